@@ -1,4 +1,4 @@
-//! One replica of one group, on openraft.
+//! One replica of one Raft group, built on openraft. [`Group`] is its handle, and the submodules add methods to it.
 
 pub mod consensus;
 pub mod integrity;
@@ -73,19 +73,19 @@ pub struct GroupOptions {
     pub election_timeout_max_ms: u64,
     /// Time between two heartbeats, in ms.
     pub heartbeat_interval_ms: u64,
-    /// A checkpoint begins after this many bytes of commands ...
+    /// A checkpoint begins after this many bytes of commands, unless its interval has passed first.
     pub checkpoint_log_bytes: u64,
-    /// ... or after this time, whichever comes first ...
+    /// A checkpoint begins after this time, unless `checkpoint_log_bytes` is reached first.
     pub checkpoint_interval: Duration,
-    /// ... or after this time if there is little to write. A checkpoint costs as much as several small writes.
+    /// Replaces `checkpoint_interval` if there is little to write. A checkpoint costs as much as several small writes.
     pub small_checkpoint_interval: Duration,
     /// Maximum log kept for a slow follower; one that is further behind gets a snapshot.
     pub log_bytes_max: u64,
-    /// What the logs of all groups of the node may take.
+    /// Limits the total size of the logs of all groups on the node.
     pub log_budget: Arc<LogBudget>,
     /// Which groups of the node are being written to.
     pub fair_share: Arc<FairShare>,
-    /// Held by the replica of the node that compacts its tree.
+    /// Lets only one replica of the node compact its tree at a time.
     pub compaction_turn: Arc<tokio::sync::Mutex<()>>,
     /// Log that all replicas of a node together keep after checkpoints, for members that lag a little when
     /// leadership moves.
@@ -94,16 +94,14 @@ pub struct GroupOptions {
     pub park_after: Option<Duration>,
     /// How often the replicas of a group that is written to compare their states; None: only when there is a reason.
     pub compare_interval: Option<Duration>,
-    /// The memory of the node.
     pub memory: Arc<MemoryWatch>,
-    /// The supervisor of the node.
     pub supervisor: Supervisor,
     /// History and metrics of watches.
     pub watch: WatchOptions,
-    /// Once it is set, this replica panics at every start.
+    /// Makes this replica panic at every start.
     #[cfg(test)]
     pub panics_at_start: Arc<OnceLock<(NodeId, GroupId)>>,
-    /// Once it is set, a task of this group panics during every start.
+    /// Makes a task of this group panic during every start.
     #[cfg(test)]
     pub task_panics_at_start: Arc<OnceLock<GroupId>>,
 }
@@ -142,7 +140,6 @@ impl GroupOptions {
         Duration::from_millis(self.election_timeout_max_ms).mul_f64(1.25)
     }
 
-    /// The state of the node's disk.
     pub(crate) fn disk_state(&self, engine: &Engine) -> DiskState {
         match engine.disk_busy_for() {
             busy if busy <= self.stall_max() / 2 => DiskState::Well,
@@ -161,9 +158,9 @@ impl GroupOptions {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum DiskState {
     Well,
-    /// No leader counts on the node. They all hear of it well before they would resign.
+    /// Syncs are slow, so no leader counts on this node. All leaders learn of that well before they would resign.
     Late,
-    /// The node stores no vote, and cannot lead.
+    /// The node can store no vote, and cannot lead.
     Hanging,
 }
 
@@ -208,7 +205,7 @@ struct Inner {
     contact: Arc<Contact>,
     upkeep: Upkeep,
     metrics: ReplicaMetrics,
-    /// Set right after the start, and again when openraft has rested.
+    /// Set right after the start, and again whenever openraft is resumed after parking.
     expiry: Mutex<Option<Scheduler>>,
     /// Set when the replica stops by itself.
     fatal_error: OnceLock<FatalError>,
@@ -219,12 +216,10 @@ struct Inner {
 pub struct Group(Arc<Inner>);
 
 impl Group {
-    /// The group.
     pub fn id(&self) -> GroupId {
         self.0.id
     }
 
-    /// This node.
     pub fn node_id(&self) -> NodeId {
         self.0.node_id
     }
@@ -239,7 +234,6 @@ impl Group {
         self.0.log.last_index()
     }
 
-    /// The openraft instance.
     fn raft(&self) -> Raft {
         self.0.raft.get()
     }
@@ -253,24 +247,23 @@ impl Group {
         self.propose_noted(frame, None);
     }
 
-    /// The same, with what the entry says about the shard.
+    /// Like [`Group::propose`], with the shard metadata that the entry carries.
     pub fn propose_noted(&self, frame: WriteFrame, shard: Option<ShardNote>) {
         self.touch();
-        // A damaged follower names the leader, like any other.
-        let sound = self
-            .0
-            .replica
-            .check_sound()
-            .or_else(|failure| if self.is_leader() { Err(failure) } else { Ok(()) });
+        // Only a leader reports its damage. A damaged follower redirects to the leader, like any other follower.
+        let sound = match self.0.replica.check_sound() {
+            Err(failure) if self.is_leader() => Err(failure),
+            _ => Ok(()),
+        };
         match sound.and_then(|()| self.check_quorum()) {
             Ok(()) => self.0.proposals.propose(frame, shard),
             Err(failure) => (frame.reply)(Err(failure)),
         }
-        // It may have been parked in between.
+        // The replica may have been parked since the `touch` above.
         self.wake();
     }
 
-    /// The same for a write of the node itself, which waits for its answer.
+    /// Proposes an internal write of the node, and waits for its result.
     ///
     /// # Errors
     /// Those of any write.
@@ -287,8 +280,8 @@ impl Group {
         receive.await.map_err(|_| Failure::stopping(self.id()).unknown())?
     }
 
-    /// The answer to a write that the disk of this node cannot take. Callers come back to an overloaded node, so one that
-    /// does not lead names the leader instead. A parked leader wakes, so that it resigns if its disk hangs.
+    /// Returns the failure for a write that this node's disk cannot take. Callers retry on an overloaded node, so a
+    /// follower redirects to the leader instead. A parked leader is woken, so that it resigns if its disk hangs.
     pub fn refuse_write(&self, why: Failure) -> Failure {
         if !self.is_leader() {
             return Failure::not_leader(self.id(), self.leader().filter(|leader| *leader != self.node_id()));
@@ -363,7 +356,7 @@ impl Group {
         self.read_with(request.consistency(), deadline, page).await
     }
 
-    /// Adds the label of its owner to a node that was just read, unless the node has changed hands since.
+    /// Adds the owner's label to a node that was just read, unless its owner has changed since.
     pub fn add_label(&self, node: &mut v1::Node) {
         let Some((owner, Ok(state))) = node.owner.as_ref().map(|owner| (owner, self.0.replica.state()))
         else {
@@ -432,8 +425,8 @@ impl Group {
         Ok(response)
     }
 
-    /// The applied index, a digest of the state in memory at this index, and the number of nodes. For tests: the group
-    /// stands still meanwhile, unlike for [`Group::digest_of_disk`].
+    /// The applied index, a digest of the state in memory at this index, and the number of nodes. For tests only:
+    /// unlike [`Group::digest_of_disk`], it blocks the group while it runs.
     ///
     /// # Errors
     /// While a snapshot is being installed.
@@ -471,8 +464,8 @@ impl Group {
         self.0.raft.server_metrics().borrow_watched().vote.leader_id.term
     }
 
-    /// Whether the replica has applied the log that it had at its start, and gets the entries of its leader or, as the
-    /// leader, commits its own and is confirmed for reads.
+    /// Whether the replica has replayed the log that it had at its start, and is making progress: a follower receives
+    /// entries, and a leader commits and has its reads confirmed by a quorum.
     pub fn is_ready(&self) -> bool {
         !self.is_stopped()
             && !self.is_damaged()
@@ -483,24 +476,25 @@ impl Group {
             && self.no_entries().is_none()
             && !self.is_too_long(self.commit_wait())
             && self.0.reads.unconfirmed_for() <= self.0.options.silence_max()
-            // An idle leader could not even note that it has been replaced.
+            // With a hanging disk, an idle leader could not even record that it has been replaced.
             && (self.disk_state() != DiskState::Hanging || !self.is_leader())
     }
 
-    /// Whether the cause lies with this replica if it is not ready: it has stopped, or it hears another one that leads.
-    /// Otherwise its group waits for a leader or a quorum, through whichever node it is called.
+    /// Whether this replica is itself the reason that it is not ready: it has stopped, or it follows a live leader.
+    /// Otherwise the whole group lacks a leader or a quorum, and calling another node would not help.
     pub fn is_at_fault(&self) -> bool {
         let hears_leader = self.has_leader() && self.0.contact.is_recent(self.0.options.silence_max());
         self.is_stopped() || hears_leader && !self.is_leader()
     }
 
-    /// Whether the group goes on without this replica: its leader leaves it out, or it has no leader although the nodes
-    /// of a majority are reachable and do not lack one.
+    /// Whether the group runs without this replica: the leader does not replicate to it, or it finds no leader although
+    /// a majority is reachable and does not report being leaderless.
     pub fn is_orphaned(&self) -> bool {
         let patience = 5 * Duration::from_millis(self.0.options.election_timeout_max_ms);
         let is_alone = || self.0.contact.is_orphaned(patience) && !self.was_group_leaderless(patience);
-        // Left over from an attempt to create a group or to add a learner, unless it replaces a voter that the disk has lost.
-        // Or a damaged table has emptied it and no leader refills it, so it may wait for a person.
+        // An empty replica is left over from an attempt to create a group or to add a learner, unless it replaces a
+        // voter that the disk has lost. It also counts as unused if a damaged table has emptied it and no leader
+        // refills it, since that may need an administrator.
         let is_unused = || {
             self.0.contact.age() > patience
                 && self.member_nodes().is_empty()
@@ -524,7 +518,7 @@ impl Group {
 
     /// Whether the node can be ready although this replica is not.
     pub(crate) fn is_excused(&self) -> bool {
-        // A voter that went back counts for no quorum until it has its snapshot, so a rolling restart must wait for it.
+        // A rolled-back voter counts for no quorum until it has its snapshot, so a rolling restart must wait for it.
         let is_awaited = self.no_entries() == Some(NoEntries::LeftOut) && self.may_replace_voter();
         self.is_damaged() || self.is_orphaned() && !is_awaited
     }

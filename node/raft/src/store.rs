@@ -1,4 +1,4 @@
-//! All replicas of this node, on one engine and one transport.
+//! The multi-Raft store: all replicas of this node, on one engine and one transport.
 
 pub mod admin;
 mod balance;
@@ -52,16 +52,16 @@ use std::time::{Duration, Instant};
 const SPACE_RETRY_AFTER_MS: u32 = 1_000;
 /// Number of replicas that are loaded at the same time when the node starts. Most of them wait for the disk.
 const STARTS_AT_ONCE: u64 = 16;
-/// Each of them needs so much of the limit, for a few entries of the largest size.
+/// The memory that one loading replica needs, for a few entries of the largest size.
 const START_BYTES: u64 = 96 << 20;
 /// How many leaderships a node that stops hands over at the same time, if the timeout allows. A handover is an
 /// election, and the group takes no writes until it is over.
 const HANDOVERS_AT_ONCE: usize = 8;
 /// Time that a handover takes on a busy node.
 const HANDOVER_TIME: Duration = Duration::from_millis(200);
-/// Each digest keeps a core busy.
+/// Limits the digests that are computed at the same time, because each keeps a core busy.
 const DIGESTS_AT_ONCE: usize = 2;
-/// How often [`Store::broken_replica`] looks at the replicas.
+/// How often [`Store::broken_replica`] polls the replicas.
 const FATAL_ERROR_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Options of the store and its replicas.
@@ -71,11 +71,10 @@ pub struct StoreOptions {
     pub group: GroupOptions,
     /// How often the upkeep of the groups runs.
     pub tick_interval: Duration,
-    /// Groups prefer to be led by nodes with a higher one.
+    /// Groups prefer to be led by nodes with a higher priority.
     pub leader_priority: u32,
     /// How the nodes watch each other.
     pub roll_call: RollCallOptions,
-    /// The memory of this node.
     pub memory: Arc<MemoryWatch>,
     /// fsync or os; only reported.
     pub durability: &'static str,
@@ -213,8 +212,12 @@ impl Store {
                 self.0.failed.write().insert(id, error.to_string());
             }
         };
-        let limit = Some(self.memory().state().limit_bytes).filter(|limit| *limit > 0).unwrap_or(u64::MAX);
-        descriptors.for_each_concurrent((limit / START_BYTES).clamp(1, STARTS_AT_ONCE) as usize, start).await;
+        let limit = match self.memory().state().limit_bytes {
+            0 => u64::MAX,
+            limit => limit,
+        };
+        let at_once = (limit / START_BYTES).clamp(1, STARTS_AT_ONCE) as usize;
+        descriptors.for_each_concurrent(at_once, start).await;
         greeting.await.map_err(io::Error::other)?;
         self.recall_removal();
         self.stop_if_removed().await;
@@ -250,7 +253,6 @@ impl Store {
         self.0.tasks.lock().spawn(self.supervisor().guard(name, work.boxed()));
     }
 
-    /// The supervisor of this node.
     pub fn supervisor(&self) -> &Supervisor {
         &self.0.options.group.supervisor
     }
@@ -286,11 +288,11 @@ impl Store {
         failed
     }
 
-    /// Looks while no replica is being destroyed. Such a replica is neither a copy nor gone: a crash brings it back until its
-    /// tombstone is durable.
-    pub async fn between_destructions<T>(&self, look: impl FnOnce(&Store) -> T) -> T {
-        let _settled = self.0.destroying.read().await;
-        look(self)
+    /// Runs `f` once all deletions of replicas are durable. Until then a crash would bring a replica back, so we may
+    /// report it neither as present nor as deleted.
+    pub async fn between_destructions<T>(&self, f: impl FnOnce(&Store) -> T) -> T {
+        let _no_deletes = self.0.destroying.read().await;
+        f(self)
     }
 
     /// The identity and state of this node.
@@ -341,7 +343,7 @@ impl Store {
         self.is_ready_among(|_| true)
     }
 
-    /// The same, if only some of the replicas count.
+    /// Like [`Store::is_ready`], but only for the replicas that `counts` selects.
     pub fn is_ready_among(&self, counts: impl Fn(&Group) -> bool) -> bool {
         let passes = |group: &Group| {
             group.is_ready() || !counts(group) || group.is_excused() || self.is_unopened_child(group)
@@ -378,7 +380,6 @@ impl Store {
         self.0.engine.is_disk_stalled()
     }
 
-    /// The memory of this node.
     pub fn memory(&self) -> &Arc<MemoryWatch> {
         &self.0.options.memory
     }
@@ -415,7 +416,6 @@ impl Store {
         self.0.identity.read().cluster_id.clone()
     }
 
-    /// Id of this node.
     pub fn node_id(&self) -> NodeId {
         self.0.identity.read().node_id
     }
@@ -432,18 +432,18 @@ impl Store {
         self.is_disk_stalled() || self.prefers_to_follow() || self.lacks_rules()
     }
 
-    /// Whether it was asked to evict its leaders, or its disk takes no more entries.
+    /// Whether this node was asked to evict its leaders, or its disk takes no more entries.
     fn prefers_to_follow(&self) -> bool {
         self.0.evicting_until.lock().is_some_and(|until| dtkv_node_base::clock::now() < until)
             || self.0.engine.disk_space().is_exhausted
     }
 
-    /// A node that lacks the access rules of the others refuses clients.
+    /// Whether this node lacks the access rules that its peers have. It then refuses clients.
     fn lacks_rules(&self) -> bool {
         self.0.transport.options().entrance.peers.stricter_peer().is_some()
     }
 
-    /// A replica that panics at its start fails like one that cannot be read.
+    /// Starts a replica. A panic during the start is reported like any other failure to open it.
     async fn start_group(&self, descriptor: &pb::Descriptor) -> io::Result<Group> {
         let opened = catch_panic(Box::pin(self.open_group(descriptor))).await;
         let opened =

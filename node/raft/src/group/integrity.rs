@@ -1,11 +1,12 @@
-//! Keeps a replica from being silently wrong.
+//! Consistency checks: detects replicas whose state has silently diverged, and repairs them.
 //!
-//! A comparison is an entry of the log. At its index every replica writes a checkpoint, which yields the tally of its
-//! state, asks the others for theirs (`compare`), and judges only itself (`verdict`). One that differs from a majority is
-//! damaged: it writes its records to a file (`set_aside`) and copies the state of another one (`repair`).
+//! A check (a *comparison*) is an entry of the log. At its index every replica writes a checkpoint, which yields the
+//! *tally* of its state: the number of records and the sum of their checksums. It asks the others for their tallies
+//! (`compare`), and reaches a verdict only on itself (`verdict`). A replica that differs from a majority is damaged: it
+//! quarantines its records in a file (`set_aside`) and copies the state of another one (`repair`).
 //!
-//! Nothing here depends on a single event. The store asks every replica regularly whether it has work, and each step is
-//! derived from the state and from the last verdict on disk.
+//! The work is level-triggered, so no single event can be missed. The store polls every replica for work, and each step
+//! is derived from the state and from the last verdict on disk.
 
 mod compare;
 mod lineage;
@@ -42,17 +43,18 @@ const DOUBLINGS_MAX: u32 = 4;
 /// How long another replica may take to answer.
 const ASK_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// What a replica knows about its state, and what is left to do.
+/// What a replica knows about the integrity of its state, and the checks and repairs that are pending.
 pub struct Integrity {
     engine: Engine,
     set_aside: Arc<SetAside>,
-    /// The damaged state that the start of the node has kept with its tables, so that it need not be set aside.
+    /// The epoch of a damaged state whose tables were already preserved at node start, so that it needs no quarantine
+    /// file.
     kept_epoch: Option<u64>,
     known: Mutex<Known>,
 }
 
 struct Known {
-    /// As it is on disk.
+    /// The last verdict, as stored on disk.
     verdict: Verdict,
     /// The index of the last comparison that the replica has applied, and when this was noticed.
     latest: (u64, Instant),
@@ -69,30 +71,31 @@ struct Known {
     repair_failure: Option<String>,
     /// The replica that last agreed to send its state.
     source: Option<NodeId>,
-    /// The epoch of the damaged state, if a replica agreed to that at the last request.
+    /// The epoch of the damaged state, if a replica agreed to send a copy at the last request.
     replaceable_epoch: Option<u64>,
     /// The work that was begun last, how often in a row, and when it may be repeated.
     attempts: Option<(Work, u32, Instant)>,
     is_working: bool,
-    /// The index after the end of the log, when the replica last refused entries because that was full.
+    /// The first missing index when the replica last refused entries because its log was full.
     refused_index: u64,
 }
 
 /// What a replica has to do next, the most urgent first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Work {
-    /// It is damaged and leads.
+    /// The replica is a damaged leader.
     HandOver,
-    /// It is damaged.
+    /// The replica is damaged.
     Repair,
-    /// It has applied the comparison at this index.
+    /// The replica has applied the comparison at this index, and has to evaluate it.
     Judge(u64),
-    /// It needs a comparison after the one at this index.
+    /// The replica needs a comparison after the one at this index.
     Request(u64),
 }
 
 impl Integrity {
-    /// Reads the last verdict, and marks the replica if that says so. To be called before it applies anything.
+    /// Reads the last verdict, and marks the replica as damaged if the verdict says so. To be called before the replica
+    /// applies anything.
     ///
     /// # Errors
     /// When the engine fails or the record is damaged.
@@ -123,7 +126,7 @@ impl Integrity {
             latest: (verdict.agreed_index, clock::now()),
             closed_index: verdict.agreed_index,
             majority: None,
-            // The tallies of an open dispute are gone.
+            // The tallies of an open dispute do not survive a restart.
             is_inconclusive: verdict.finding() == Finding::Disputed,
             is_read_back_due: false,
             proposed_at: None,
@@ -159,8 +162,8 @@ impl Group {
         self.is_damaged() && self.unloaded_bytes().is_none()
     }
 
-    /// Whether the replica keeps the log before its damaged state, which may be the only way to complete a sound one. That
-    /// log goes only if the disk has no room for a copy that is on offer.
+    /// Whether the replica keeps the log before its damaged state, which may be the only way to complete a sound one.
+    /// That log is purged only if another replica offers a copy and the disk lacks space for it.
     pub(super) fn keeps_whole_log(&self) -> bool {
         let replaceable_epoch = self.0.integrity.known.lock().replaceable_epoch;
         let is_in_the_way =
@@ -168,17 +171,21 @@ impl Group {
         self.has_damaged_records() && !is_in_the_way
     }
 
-    /// Checks whether the replica has room for more entries. A damaged one purges no new ones, and must not fill the disk of
-    /// all groups while it waits for a repair. It falls behind instead, and asks for a snapshot.
+    /// Refuses entries while the replica is damaged and its log is full. A damaged replica purges no new entries, and
+    /// must not fill the disk that all groups share while it waits for a repair. It falls behind instead, and asks for
+    /// a snapshot.
     pub(super) fn check_log_room(&self, append: &pb::AppendRequest) -> Result<(), Failure> {
-        let Some(failure) = self.0.replica.check_sound().err().filter(|_| self.is_log_full()) else {
+        let Err(failure) = self.0.replica.check_sound() else { return Ok(()) };
+        if !self.is_log_full() {
             return Ok(());
-        };
+        }
         let next = self.0.log.last_index() + 1;
         let is_repeated = std::mem::replace(&mut self.0.integrity.known.lock().refused_index, next) == next;
-        // The others have not committed them meanwhile, so the quorum needs this replica, and no snapshot has them.
+        // If entries that were refused before are still uncommitted, the quorum needs this replica, and no snapshot has
+        // them.
         let is_needed = is_repeated && append.leader_commit.is_none_or(|id| id.index < next);
-        // Removals may use half of the room for a checkpoint of this log. The snapshot that replaces it gets the rest.
+        // Removals may use half of the space that is reserved for a checkpoint of this log. The snapshot that replaces
+        // the log gets the rest.
         let fits =
             || self.0.log.engine().has_room_for_snapshot(offer::bytes(append), self.unsaved_log_bytes() / 2);
         if is_needed && fits() { Ok(()) } else { Err(failure) }
@@ -188,7 +195,7 @@ impl Group {
         self.0.log.has_outgrown(self.0.options.log_bytes_max) && !self.0.log.has_disk_space()
     }
 
-    /// The first entry that the replica has refused, and still lacks and has no room for.
+    /// The first entry that the replica has refused, as long as it still lacks the entry and its log is full.
     fn refused_index(&self) -> Option<u64> {
         let index = self.0.integrity.known.lock().refused_index;
         (index > self.0.log.last_index() && self.is_log_full()).then_some(index)
@@ -222,11 +229,14 @@ impl Group {
                 Work::Request(_) => group.request_comparison().await,
             }
             let mut known = group.0.integrity.known.lock();
-            let repeats =
-                known.attempts.filter(|(last, ..)| *last == work).map_or(0, |(_, count, _)| count + 1);
+            let repeats = match known.attempts {
+                Some((last, count, _)) if last == work => count + 1,
+                _ => 0,
+            };
             let pause =
                 Duration::from_millis(group.0.options.election_timeout_min_ms << repeats.min(DOUBLINGS_MAX));
-            (known.attempts, known.is_working) = (Some((work, repeats, clock::now() + pause / 2)), false);
+            known.attempts = Some((work, repeats, clock::now() + pause / 2));
+            known.is_working = false;
         });
     }
 
@@ -258,7 +268,7 @@ impl Group {
         call.await.map(|answer| answer.body)
     }
 
-    /// Stores a verdict, unless it is the one that is known.
+    /// Stores a verdict durably, unless it is unchanged or outdated.
     async fn save_verdict(&self, verdict: Verdict) -> Result<(), Failure> {
         let verdict = Verdict { release: RELEASE.to_owned(), ..verdict };
         let (done, written) = tokio::sync::oneshot::channel();
@@ -288,10 +298,12 @@ impl Group {
     /// The last verdict, if it is about the present state.
     fn verdict(&self) -> Option<Verdict> {
         let epoch = self.0.replica.epoch();
-        Some(self.0.integrity.known.lock().verdict.clone()).filter(|verdict| verdict.epoch == epoch)
+        let verdict = self.0.integrity.known.lock().verdict.clone();
+        (verdict.epoch == epoch).then_some(verdict)
     }
 
-    /// What is known about the state, the details, and the index at which it last agreed with a majority.
+    /// The integrity status of the state, its explanation, and the index at which the state last agreed with a
+    /// majority.
     pub fn integrity(&self) -> (v1::Integrity, String, u64) {
         // An unloaded replica has no state in memory, but nothing is wrong with its records.
         let damage = self.0.replica.damage().filter(|damage| damage.remedy != Remedy::Room);
@@ -313,12 +325,13 @@ impl Group {
         (integrity, detail, known.verdict.agreed_index)
     }
 
-    /// Whether the replica has been compared since its records were last read back. Resets that.
+    /// Whether the replica has been compared since its records were last scrubbed. Clears the flag.
     pub fn take_read_back_due(&self) -> bool {
         std::mem::take(&mut self.0.integrity.known.lock().is_read_back_due) && !self.is_damaged()
     }
 
-    /// Reads the records from the disk, with pauses. The replica is damaged if they are not those that it wrote.
+    /// Scrubs the stored state: reads the records from disk, throttled, and marks the replica as damaged if they are
+    /// not those that it wrote.
     pub async fn read_back(&self) {
         let replica = self.0.replica.clone();
         let read = self.0.replica.tasks.run_blocking("read-back", move || replica.read_back());
@@ -332,12 +345,12 @@ impl Group {
     /// # Errors
     /// GROUP_NOT_READY when the replica is damaged, INTERNAL when the disk fails or turns out to be wrong.
     pub async fn digest_of_disk(&self) -> Result<(u64, Walked), Failure> {
-        // The caller asks all replicas until they are at the same index, which held commits would prevent.
+        // The caller polls all replicas until they are at the same index, which delayed commit notices would prevent.
         self.0.leader_view.note_reader();
         let replica = self.0.replica.clone();
         replica.checkpoint_now().await.map_err(internal)?;
         replica.check_sound()?;
-        // It changes nothing, so a panic fails only this request.
+        // The digest only reads, so a panic fails only this request.
         let digest = dtkv_host::thread::spawn_blocking(move || replica.digest_of_stored_state());
         digest.await.map_err(io::Error::other).flatten().map_err(internal)
     }

@@ -1,4 +1,5 @@
-//! A replica's part in keeping the journal of a shard. `node/docs/design/journal.md` describes the whole.
+//! A replica's part in keeping the journal of a shard, which is its history of changes. See
+//! `node/docs/design/journal.md`.
 
 use super::Group;
 use bytes::Bytes;
@@ -21,7 +22,7 @@ impl Group {
     /// one of them may still turn the journal on.
     #[inline]
     pub fn needs_authors(&self) -> bool {
-        // In this order, the flag is at least as new as the term.
+        // Read the term first, so that the flag is at least as new.
         let is_caught_up = self.leads() == Some(self.0.replica.applied_term());
         self.is_recording() || (!is_caught_up && self.0.replica.entry_format() >= FORMAT_JOURNAL)
     }

@@ -1,4 +1,4 @@
-//! Who leads: detects the loss of a leader, elects the next one, and protects its read lease.
+//! Leadership: detects the loss of a leader, elects the next one, and protects its read lease.
 
 pub mod candidacy;
 pub mod contact;

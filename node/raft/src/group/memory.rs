@@ -1,4 +1,5 @@
-//! What the store needs of a replica to keep the node within its memory and its disk. See `storage/replica/memory`.
+//! Admission control for incoming entries, and the estimates with which the store keeps the node within its memory and
+//! disk. See `storage/replica/memory`.
 
 use crate::group::Group;
 use crate::group::consensus::offer;
@@ -11,11 +12,11 @@ use dtkv_node_machine::tree::Demand;
 use openraft::async_runtime::WatchReceiver;
 use std::io;
 
-/// While the reserve of the memory is short, a replica takes entries only if at most this much waits for the disk.
+/// While the memory reserve is short, a replica takes entries only if at most this much is queued for the disk.
 const QUEUED_BYTES_MAX: usize = 1 << 20;
-/// Smaller requests need no room, so that the large entries of one group do not hold up all others.
+/// Smaller requests need no memory reservation, so that the large entries of one group do not hold up all others.
 const COUNTED_BYTES_MIN: usize = 4 << 10;
-/// When a leader should try again if the disk has no room.
+/// When a leader should try again if the disk is full.
 const DISK_RETRY_AFTER_MS: u32 = 1_000;
 
 impl Group {
@@ -42,7 +43,8 @@ impl Group {
 
     /// Why the replica is unloaded; None if it is not.
     pub(super) fn unloaded_reason(&self) -> Option<String> {
-        self.unloaded_bytes().and_then(|_| Some(self.0.replica.damage()?.detail))
+        self.unloaded_bytes()?;
+        Some(self.0.replica.damage()?.detail)
     }
 
     /// The largest state that an unloaded replica can use: it must fit, and be smaller than its own. But a replica that the
@@ -54,8 +56,8 @@ impl Group {
         (!needs_any).then(|| self.0.options.memory.room_to_load().min(own / 16 * 15))
     }
 
-    /// Takes memory for entries on their way to the disk. Without any, or without room on the disk for what they add, they
-    /// are refused, and the leader offers them again.
+    /// Reserves memory for entries on their way to the disk. Refuses them if memory is short, or the disk lacks space
+    /// for the data that they add. The leader then offers them again.
     pub(super) fn room_for(&self, append: &AppendRequest) -> Result<Option<EntryRoom>, Failure> {
         // Nothing is stored after a gap, and only the answer shows a new leader that a snapshot is due.
         let has_gap = || append.prev_log_id.is_some_and(|id| id.index > self.last_index());
@@ -77,24 +79,27 @@ impl Group {
         if !memory.has_reserve() && self.0.log.engine().queue_bytes() > QUEUED_BYTES_MAX {
             return Err(is_busy());
         }
-        (bytes >= COUNTED_BYTES_MIN)
-            .then(|| memory.room_for_entries(bytes as u64).ok_or_else(is_busy))
-            .transpose()
+        if bytes < COUNTED_BYTES_MIN {
+            return Ok(None);
+        }
+        let reservation = memory.room_for_entries(bytes as u64).ok_or_else(is_busy)?;
+        Ok(Some(reservation))
     }
 
     fn has_disk_for(&self, append: &AppendRequest) -> bool {
         let engine = self.0.log.engine();
-        // The catalog is small, and destroying a keyspace to make room begins with a write to it.
+        // The catalog is small, and destroying a keyspace to free space begins with a write to it.
         if engine.has_room_for_entries() || self.id().0 == CATALOG_GROUP && self.is_of_keyspaces() {
             return true;
         }
         let Some(first) = offer::growing_index(append) else { return true };
-        // The quorum may need this replica, and no remove gets past such an entry. Leaders admit only few of them.
+        // Accept uncommitted entries if possible: the quorum may need this replica, and later removes cannot commit
+        // before them. Leaders admit only few such entries.
         let is_uncommitted = append.leader_commit.is_none_or(|id| id.index < first);
         is_uncommitted && engine.has_room_for_snapshot(offer::bytes(append), 0)
     }
 
-    /// The refusal of something for which the disk has no room.
+    /// The failure for `what` when the disk lacks space for it.
     pub(super) fn lacks_disk_for(&self, limit: Limit, what: &str) -> Failure {
         let (me, free) = (self.node_id(), self.0.log.engine().disk_space().free_bytes);
         let message = format!(
@@ -126,9 +131,9 @@ impl Group {
             return Ok(false);
         }
         self.shutdown().await;
-        // The next start takes the checkpoint that it finds for durable, and purges the log up to there.
-        self.0.replica.settle().await?;
-        // It also reads what this replica has only queued.
+        // The next start assumes that the checkpoint it finds is durable, and purges the log up to there.
+        self.0.replica.flush_checkpoints().await?;
+        // The next start also reads the log from disk, so flush the queued writes.
         self.0.log.settle().await.map(|()| true)
     }
 }

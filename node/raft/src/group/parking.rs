@@ -1,9 +1,10 @@
-//! Parks idle groups: the node's ticker skips them, so thousands of groups that nobody uses cost nothing.
+//! Quiescence. An idle group is *parked*: the node's ticker skips it, so thousands of unused groups cost nothing.
 //!
-//! Every replica decides alone, and any use of it ends the rest. The loss of the leader is still noticed, because
-//! the nodes watch each other for all groups together.
+//! Every replica decides alone, and any use wakes it. The loss of the leader is still noticed, because one failure
+//! detector for each node covers all groups.
 //!
-//! On a follower, openraft rests as well. Writes are held back from the beginning of the rest until it works again.
+//! A parked follower also suspends openraft. Writes are held back from the start of the suspension until openraft runs
+//! again.
 
 use crate::group::Group;
 use crate::group::consensus::raft_handle::Rest;
@@ -42,7 +43,6 @@ impl Parking {
         }
     }
 
-    /// Whether the replica is parked.
     pub fn is_parked(&self) -> bool {
         self.is_parked.load(Ordering::Relaxed)
     }
@@ -57,7 +57,6 @@ impl Parking {
 }
 
 impl Group {
-    /// Whether the replica is parked.
     pub fn is_parked(&self) -> bool {
         self.0.parking.is_parked()
     }
@@ -75,21 +74,21 @@ impl Group {
         self.0.reads.read(frame);
     }
 
-    /// Notes that the replica is being used.
+    /// Records a use of the replica, and wakes it.
     pub fn touch(&self) {
         let parking = &self.0.parking;
         parking.last_use_ms.store(parking.started.elapsed().as_millis() as u64, Ordering::Relaxed);
         self.wake();
     }
 
-    /// Notes that the replica is being used until the result is dropped.
+    /// Keeps the replica awake until the guard is dropped.
     pub(super) fn keep_awake(&self) -> InUse {
         self.0.parking.long_uses.fetch_add(1, Ordering::SeqCst);
         self.touch();
         InUse(self.clone())
     }
 
-    /// Ends the rest of the replica. Unless it is used, it is parked again as soon as nothing is left to do.
+    /// Unparks the replica. Unless it is used, it is parked again as soon as nothing is left to do.
     pub(super) fn wake(&self) {
         let parking = &self.0.parking;
         if parking.is_parked() && parking.is_parked.swap(false, Ordering::SeqCst) {
@@ -142,13 +141,13 @@ impl Group {
             self.0.metrics.woken.inc();
             return;
         }
-        // With deadlines, the scheduler has to keep running.
+        // While TTLs are pending, the expiry scheduler has to keep running.
         if self.0.replica.until_deadline().is_none() {
             self.spawn("rest", self.clone().rest());
         }
     }
 
-    /// Stops openraft until the next use, unless it leads. Writes wait until it works again.
+    /// Suspends openraft until the next use, unless it leads. Writes wait until it runs again.
     async fn rest(self) {
         self.0.proposals.pause();
         let is_used = || !self.is_parked();

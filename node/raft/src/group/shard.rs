@@ -1,5 +1,7 @@
-//! A group as a shard of a keyspace. Its own state says what it is, so an outdated map costs a caller a retry, and never
-//! gets it a wrong answer.
+//! Routing checks for a group that is a shard of a keyspace.
+//!
+//! Each request carries a *stamp*: the keyspace, partition depth and split level that the caller assumes. The shard
+//! checks it against its own state, so an outdated shard map costs a caller a retry, but never gets it a wrong answer.
 
 use super::Group;
 use dtkv_node_base::planted::{self, Mistake};
@@ -26,18 +28,19 @@ impl Group {
         self.is_of_keyspaces() && self.id().0 != CATALOG_GROUP
     }
 
-    /// Which shard this is, once the replica has applied or loaded its definition. None in a child that is closed.
+    /// The shard's definition, once the replica has applied or loaded it. None in the child of a split until it opens.
     #[inline]
     pub fn shard(&self) -> Option<&Defined> {
         self.0.replica.shard()
     }
 
-    /// What counts against a quota.
+    /// The bytes that count against a quota.
     pub fn used_bytes(&self) -> u64 {
         self.0.replica.used_bytes()
     }
 
-    /// The memory of the answers that a split has copied to this shard. [`Group::answers_bytes`] leaves them out.
+    /// The memory of the deduplication cache entries that a split has copied to this shard. [`Group::answers_bytes`]
+    /// leaves them out.
     pub fn copied_answers_bytes(&self) -> u64 {
         self.0.replica.state().map_or(0, |state| state.machine.copied_answers_bytes())
     }
@@ -55,9 +58,10 @@ impl Group {
         }
     }
 
-    /// Checks what a request takes this group for. Returns the note for its entry, if the group is a shard.
+    /// Checks the stamp of a request against this group. Returns the shard metadata for its entry, if the group is a
+    /// shard.
     ///
-    /// A write at a lower level passes, because the machine may remember its answer.
+    /// A write at a lower level passes, because it may be a retry whose answer is in the deduplication cache.
     ///
     /// # Errors
     /// WRONG_SHARD; NOT_LEADER or GROUP_NOT_READY while the replica is behind.
@@ -68,7 +72,8 @@ impl Group {
         }
         let own =
             self.shard().filter(|own| own.shard.level >= self.0.least_level).ok_or_else(|| self.behind())?;
-        match if stamp == 0 { Some(own.shard.level) } else { level_in(stamp, own.stamp) } {
+        let requested_level = if stamp == 0 { Some(own.shard.level) } else { level_in(stamp, own.stamp) };
+        match requested_level {
             None => Err(self.wrong_shard("belongs to another keyspace")),
             Some(level) if level > own.shard.level => Err(self.behind()),
             Some(level) if level < own.shard.level && !is_write => {
@@ -104,7 +109,7 @@ impl Group {
 
     #[cold]
     fn behind(&self) -> Failure {
-        // A replica that could not load its state does not know what it is either.
+        // A replica that could not load its state lacks the shard's definition too, so report the damage.
         if let Err(damaged) = self.0.replica.check_sound() {
             return self.refuse_write(damaged);
         }
@@ -122,10 +127,10 @@ impl Group {
         })
     }
 
-    /// Commits what this shard is, unless that has happened.
+    /// Commits the shard's definition, unless it has one.
     ///
     /// # Errors
-    /// PRECONDITION if it is something else, and those of a write.
+    /// PRECONDITION if the group is not this shard, and those of a write.
     pub async fn define_shard(&self, shard: &Shard, deadline: Instant) -> Result<(), Failure> {
         if !self.is_shard() {
             return Err(Failure::precondition(format!("{} was not created for a keyspace", self.id())));

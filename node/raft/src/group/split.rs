@@ -1,5 +1,6 @@
-//! A replica's part in a split: the leader of the parent takes pieces out of its machine and holds writes back, and the
-//! leaders of both groups commit steps. `node/docs/design/splits.md` describes the whole.
+//! A replica's part in an online shard split, a pre-copy migration. The parent's leader copies its state to the child
+//! in pieces while it keeps serving, and freezes writes only for the final switch. The leaders of both groups commit
+//! the steps to their logs. See `node/docs/design/splits.md`.
 
 use super::Group;
 use super::storage::replica::unpack_step;
@@ -22,9 +23,10 @@ use std::time::{Duration, Instant};
 const STEP_TIMEOUT: Duration = Duration::from_secs(10);
 /// A link of 1 Mbit/s carries a byte five times in this time: to the leader of a child, and on to four followers.
 const TIME_PER_BYTE: Duration = Duration::from_micros(40);
-/// A child takes no piece while one of its voters lacks more entries. So none needs a snapshot, or is empty at the switch.
+/// A child takes no piece while one of its voters lags by more entries than this. So no voter needs a snapshot, or is
+/// empty at the switch.
 pub const LAG_MAX: u64 = 4;
-/// How long a piece waits for that voter, and how often it checks.
+/// How long a piece waits for a lagging voter, and how often it polls.
 const LAG_PATIENCE: Duration = Duration::from_secs(2);
 const LAG_INTERVAL: Duration = Duration::from_millis(10);
 /// A voter that has been silent for this long is down, not behind a narrow link.
@@ -33,7 +35,7 @@ const SILENCE_MAX: Duration = Duration::from_secs(10);
 const SLICE_BYTES: usize = 128 << 10;
 const DRAIN_INTERVAL: Duration = Duration::from_millis(1);
 
-/// Where the child of a split comes from. It is kept as the layout hash, which leaders pass on to new replicas.
+/// The origin of a split's child. It is encoded in the layout hash, which leaders pass on to new replicas.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Birth {
     /// The index at which the parent began to copy.
@@ -44,7 +46,7 @@ pub struct Birth {
 }
 
 impl Birth {
-    /// None for a group that no split has created.
+    /// Parses a layout hash. Returns None for a group that no split has created.
     pub fn of(layout_hash: &str) -> Option<Birth> {
         let mut parts = layout_hash.strip_prefix(LAYOUT_PREFIX)?.strip_prefix("split/")?.split('/');
         let mut number = || parts.next()?.parse().ok();
@@ -52,7 +54,7 @@ impl Birth {
     }
 }
 
-/// The copy for one attempt. Dropping it ends the notes in the machine.
+/// Copies the parent's state for one attempt. Dropping it ends the change tracking in the machine.
 pub struct Copier {
     group: Group,
     child: Shard,
@@ -62,8 +64,8 @@ pub struct Copier {
 }
 
 impl Copier {
-    /// The next piece and, if the child lacks nothing after it, the index of that state. Other calls run between its
-    /// slices, which have the same effect in one piece as in several.
+    /// Returns the next piece and, if that completes the copy, the index of the copied state. A piece is taken in
+    /// slices, and other calls may run between them. Slices have the same effect in one piece as in several.
     ///
     /// # Errors
     /// When the attempt has ended, or the state may be wrong.
@@ -73,7 +75,7 @@ impl Copier {
             let slice_bytes = room.min(SLICE_BYTES);
             let mut unused = slice_bytes;
             let (mut slice, index) = self.take(&mut unused)?;
-            // A slice ends with the record that exceeds its room, and that may be large.
+            // A slice ends with the record that exceeds its budget, and that record may be large.
             room = room.saturating_sub((slice_bytes - unused).max(slice.encoded_len()));
             nodes.append(&mut slice.nodes);
             sessions.append(&mut slice.sessions);
@@ -107,9 +109,12 @@ impl Copier {
         let replica = &self.group.0.replica;
         let taken =
             replica.with_copy(|machine, index| Some((machine.next_piece(self.attempt, room)?, index)));
-        let (mut piece, index) =
-            taken.filter(|_| !replica.is_disputed()).ok_or_else(|| self.group.cannot_copy())?;
-        // This may be the last piece, and the first thing that the process does after a pause.
+        let Some((mut piece, index)) = taken else { return Err(self.group.cannot_copy()) };
+        if replica.is_disputed() {
+            return Err(self.group.cannot_copy());
+        }
+        // Include an outage that no check has seen yet: this may be the last piece, and the process may just have
+        // resumed from a pause.
         let clock_ms = replica.clock_ms();
         piece.expiry_delay_ms = replica.outages().delay_with_open_outage(clock::now()).as_millis() as u64;
         piece.clock_ms = piece.clock_ms.max(clock_ms.saturating_sub(piece.expiry_delay_ms));
@@ -178,12 +183,13 @@ impl Group {
         beginning_at(birth, first_index)
     }
 
-    /// What its machine stores about splits; nothing while that is not loaded.
+    /// The split state in the machine, or the default while the machine is not loaded.
     pub fn split_state(&self) -> SplitState {
         self.0.replica.state().map(|state| state.machine.split().clone()).unwrap_or_default()
     }
 
-    /// The attempt whose child this is, unless the replica has seen it open. A revived child knows it only from its state.
+    /// The split attempt that created this child, unless the replica has seen the child open. A revived child knows the
+    /// attempt only from its state.
     pub fn pending_attempt(&self) -> Option<u64> {
         if !self.is_of_keyspaces() || self.shard().is_some() {
             return None;
@@ -191,9 +197,9 @@ impl Group {
         self.0.birth.map(|birth| birth.attempt).or_else(|| Some(self.split_state().closed?.attempt))
     }
 
-    /// Whether it is a shard that has served. After a restart without a quorum, only the log of a child may show that: it
-    /// has an entry for the shard that is no piece. Nobody proposes such an entry before the switch, but a repeated piece may
-    /// follow it.
+    /// Whether this group is a shard that has begun to serve. After a restart without a quorum, only the log of a child
+    /// may show that: it has an entry for the shard that is not a piece. Nobody proposes such an entry before the
+    /// switch, but a repeated piece may follow it.
     ///
     /// # Errors
     /// When the engine fails.
@@ -250,12 +256,13 @@ impl Group {
         self.commit_packed_step(pack_step(&SplitStep { step: Some(step) }.encode_to_vec())).await
     }
 
-    /// The same for the result of [`pack_step`].
+    /// Like [`Group::commit_step`], for the result of [`pack_step`].
     ///
     /// # Errors
     /// Those of a write.
     pub async fn commit_packed_step(&self, ops: Bytes) -> Result<Option<u64>, Failure> {
-        // Steps do not wait in the queue, as other writes do while the group wakes or a new leader gets ready.
+        // Wait for a lease first. Unlike other writes, steps do not wait in the queue while the group wakes or a new
+        // leader gets ready.
         let _awake = self.keep_awake();
         let deadline = clock::now() + STEP_TIMEOUT + time_to_carry(ops.len());
         self.read_tree(Consistency::Lease, deadline, |_, _| ()).await?;
@@ -265,8 +272,8 @@ impl Group {
         Ok((answer.results[..] == [u8::from(true)]).then_some(answer.index))
     }
 
-    /// Waits a while until every voter of a group that this replica leads is close behind it. A refusal costs more,
-    /// because the piece is then sent again.
+    /// Waits a while until no voter of this leader lags. Waiting is cheaper than refusing, because a refused piece is
+    /// sent again.
     ///
     /// # Errors
     /// NOT_LEADER, or GROUP_NOT_READY with the node that lags.
@@ -326,7 +333,8 @@ impl Group {
         ))
     }
 
-    /// Holds new writes back. Nothing relies on this but progress: a switch fails if any entry has come in between.
+    /// Holds new writes back. Only liveness depends on this, not safety: a switch fails if any entry has come in
+    /// between.
     pub fn freeze(&self) -> Freeze {
         self.0.proposals.pause();
         Freeze { group: self.clone(), since: clock::now() }

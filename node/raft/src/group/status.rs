@@ -57,8 +57,9 @@ impl Group {
         let copied_answers_bytes = self.copied_answers_bytes();
         let last_log = self.0.raft.data_metrics().borrow_watched().last_log;
         let stopped = metrics.running_state.as_ref().err().map(ToString::to_string);
-        // Otherwise a second proposal would choose another survivor meanwhile.
-        let stopped = stopped.filter(|_| !self.0.is_reviving.load(Ordering::SeqCst));
+        // Hide the stop during a revival. Otherwise a second revival proposal would choose another survivor meanwhile.
+        let is_reviving = || self.0.is_reviving.load(Ordering::SeqCst);
+        let stopped = if stopped.is_some() && is_reviving() { None } else { stopped };
         let broken = self.fatal_error().map(|fatal_error| fatal_error.cause.clone());
         let contradiction = self.is_contradicted().then(|| self.contradiction());
         let (state, leader) = match self.0.contact.has_resigned() {
@@ -69,8 +70,8 @@ impl Group {
         let runs = broken.is_none() && contradiction.is_none() && stopped.is_none();
         let (integrity, integrity_detail, compared_index) = self.integrity();
         // Only the status reports slow commits. They may be mere overload, which must not take nodes out of service.
-        let too_slow = Some(self.commit_time().max(self.0.reads.unconfirmed_for()))
-            .filter(|time| *time > self.0.options.silence_max());
+        let latency = self.commit_time().max(self.0.reads.unconfirmed_for());
+        let too_slow = (latency > self.0.options.silence_max()).then_some(latency);
         v1::GroupStatus {
             group_id: self.id().0,
             node_id: self.node_id().0,
@@ -127,7 +128,7 @@ impl Group {
             compared_index,
             pinned_ms: millis(self.pinned_for()),
             starved: self.no_entries() == Some(NoEntries::Starved),
-            unloaded_bytes: self.unloaded_bytes().filter(|_| runs).unwrap_or(0),
+            unloaded_bytes: if runs { self.unloaded_bytes().unwrap_or(0) } else { 0 },
         }
     }
 

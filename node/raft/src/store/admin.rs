@@ -1,4 +1,5 @@
-//! Administration. Every method first checks the operator's epoch and can safely be repeated.
+//! The administrative API of a node. Every method is idempotent, and first checks the operator's epoch, a fencing
+//! token.
 
 use super::keyspaces::shards;
 use crate::group::Group;
@@ -47,8 +48,8 @@ impl Store {
         self.update_identity(raise).await
     }
 
-    /// Makes one change at a time; a change counts once it is durable. So nothing happens under an epoch that
-    /// a crash would undo, and an older identity never overwrites a newer one on disk.
+    /// Serializes changes of the identity, and publishes each only once it is durable. So nothing happens under an
+    /// epoch that a crash would undo, and an older identity never overwrites a newer one on disk.
     pub(super) async fn update_identity(
         &self,
         change: impl FnOnce(&mut identity::NodeIdentity) -> Result<(), Failure>,
@@ -229,7 +230,7 @@ impl Store {
         }
     }
 
-    /// A member whose address is not known could never vote.
+    /// Checks that the addresses of all members are known. A member without one could never vote.
     fn check_known(&self, members: &BTreeSet<NodeId>) -> Result<(), Failure> {
         match members.iter().find(|node| self.address(**node).is_none()) {
             Some(node) => Err(Failure::precondition(format!(
@@ -284,7 +285,7 @@ impl Store {
         self.start_group(&descriptor).await.map_err(io_failure)
     }
 
-    /// A leader asks this node to prepare an empty replica for a learner.
+    /// Handles a leader's request to prepare an empty replica for a learner.
     pub(super) async fn create_replica(
         &self,
         group_id: u32,
@@ -376,11 +377,13 @@ impl Store {
                 .any(|ids| ids.contains(&node.0))
         };
         let mut status = group.status_now();
-        // Only a confirmed leader knows that the node is no member, whose disk may have lost the replica. For a member it
-        // must not wait, because the quorum may need that very replica.
+        // Only a confirmed leader knows that the node is not a member, whose disk may have lost the replica. For a
+        // member, skip the confirmation, because the quorum may need that very replica.
         if !is_member(&status) || of_own_term().is_none() {
-            status =
-                Some(group.status(true).await?).filter(|status| status.confirmed).ok_or_else(not_leader)?;
+            status = group.status(true).await?;
+            if !status.confirmed {
+                return Err(not_leader());
+            }
         }
         let committed = of_own_term().ok_or_else(not_leader)?;
         let members = status.voters.iter().chain(&status.outgoing_voters).chain(&status.learners);
@@ -393,7 +396,8 @@ impl Store {
         let descriptor =
             records::descriptor(&self.0.engine, group.id()).map_err(io_failure)?.unwrap_or_default();
         let create = peer::CreateReplica {
-            // So the node refuses a leader that has not committed the removal of an earlier replica.
+            // Capped at the commit index, so that the node refuses a leader that has not committed the removal of an
+            // earlier replica.
             config_index: status.config_index.min(committed.index),
             committed: Some(committed),
             nodes: nodes.collect(),
@@ -511,7 +515,7 @@ impl Store {
     ) -> Result<v1::TransferLeaderResponse, Failure> {
         let mut response = self.transfer_leader(request).await?;
         let leader = NodeId(response.leader_id);
-        // A new term has no pin to end.
+        // A zero pin only ends an earlier one. That is needless after a transfer, which has begun a new term.
         if (!pin.is_zero() || leader == self.node_id())
             && let Ok(group) = self.group(GroupId(request.group_id))
             && group.pin(leader, response.term, pin).await
@@ -566,7 +570,7 @@ impl Store {
     ///
     /// # Errors
     /// PRECONDITION when, as far as this node knows, the configuration at that index still contains it, or when its
-    /// state is in doubt and cannot be set aside.
+    /// state is in doubt and cannot be quarantined.
     pub async fn destroy_replica(
         &self,
         request: v1::DestroyReplicaRequest,
@@ -595,7 +599,7 @@ impl Store {
         let names_me =
             [&status.voters, &status.outgoing_voters, &status.learners].iter().any(|set| set.contains(&me.0));
         let stays = (names_me && status.config_index >= removed_at) || group.is_member_after(removed_at);
-        // The indexes of such a replica are not those of its group.
+        // The indexes of a diverged replica are not those of its group.
         let stays = stays && !group.is_contradicted();
         // The first configuration has index 0. It cannot have removed a replica, but an attempt to add one may have failed.
         let is_blank = status.voters.is_empty() && status.last_index == 0 && status.term == 0;
@@ -733,11 +737,11 @@ fn check_tombstone(
     Ok(())
 }
 
-/// The first epoch of a replica is its number of writes followed by this many zero bits, so no replica uses an epoch of
-/// the one before.
+/// The first epoch of a recreated replica is the engine's write sequence number shifted left by this many bits, so that
+/// it uses no epoch of its predecessor.
 pub(super) const EPOCH_BITS: u32 = 16;
 
-/// The same request leads to the same generation on every member.
+/// Builds the descriptor deterministically, so that the same request leads to the same generation on every member.
 fn descriptor_of(
     request: &v1::BootstrapRequest,
     members: &BTreeSet<NodeId>,

@@ -1,7 +1,7 @@
-//! Moves leaders to where they belong, a few at a time: to the voters with the highest priority, and among equals to
-//! those that lead fewer groups.
+//! Leader balancing. Moves leaders a few at a time: to the voters with the highest priority, and among equals to those
+//! that lead fewer groups.
 //!
-//! Where an operator manages the cluster, it does this itself, and the nodes leave it alone.
+//! If an operator manages the cluster, it balances the leaders instead.
 
 use crate::group::Group;
 use crate::group::leader::candidacy::Candidacy;
@@ -20,7 +20,8 @@ use std::time::{Duration, Instant};
 
 /// How often a node compares itself with the others.
 const EVERY: Duration = Duration::from_secs(1);
-/// A node gets leaders only when it has been willing for this many roll calls. A group keeps its leader for as long.
+/// A node gets leaders only after it has accepted them for this many roll calls. A group keeps a new leader for as
+/// long.
 const CALM_ROLL_CALLS: u32 = 30;
 /// Timeout of one transfer.
 const TRANSFER_TIMEOUT: Duration = Duration::from_secs(2);
@@ -29,8 +30,8 @@ const PAUSE_AFTER_OFFER: Duration = Duration::from_secs(60);
 /// Groups that go to nodes with a higher priority in one round, besides a fiftieth of all that this node leads.
 const PREFERRED_AT_ONCE: u32 = 4;
 
-/// How many groups a node that leads `own` hands to one that leads `other` now. A small difference stays as it is, so
-/// that no group moves back and forth, and a large one is evened out within a minute or so.
+/// How many groups a node that leads `own` hands to one that leads `other` now. A small difference is tolerated as
+/// hysteresis, and a large one is evened out within a minute or so.
 fn surplus(own: u32, other: u32) -> u32 {
     let difference = own.saturating_sub(other);
     if difference <= 1 + own / 20 { 0 } else { (difference / 2).min(1 + own / 50) }
@@ -47,7 +48,7 @@ fn better(takers: &[(NodeId, Candidacy)], priority: u32, leads: u32, evens_out: 
     better.into_iter().map(|(node, _)| *node).collect()
 }
 
-/// Who gets no groups now, and until when.
+/// The nodes and replicas that are in a cooldown and get no leaders, and until when.
 #[derive(Default)]
 struct Paused {
     nodes: BTreeMap<NodeId, Instant>,
@@ -78,7 +79,7 @@ pub(super) async fn run(store: Weak<Inner>, task: Task) {
 }
 
 impl Store {
-    /// Whether this node leads more groups if others ask it to.
+    /// Whether this node accepts more leaderships.
     pub(super) fn takes_leaders(&self) -> bool {
         let has_gone_back = self.may_have_lost_replicas() && self.groups().iter().any(Group::has_gone_back);
         !self.0.is_stopping.load(Ordering::Relaxed)
@@ -89,8 +90,9 @@ impl Store {
             && !self.has_resigned_recently()
     }
 
-    /// What this node reports in roll calls, to earlier releases and to others. Earlier releases know no priorities, and
-    /// would keep returning the groups of a node with a low one. They would also keep offering to a damaged replica.
+    /// The candidacy for roll calls: a flag for earlier releases, and the full report. The flag is stricter. Earlier
+    /// releases know no priorities, and would keep returning the groups of a node with a low one. They would also keep
+    /// offering leadership to a damaged replica.
     pub(super) fn candidacy(&self) -> (bool, pb::Candidacy) {
         let (takes_leaders, priority) = (self.takes_leaders(), self.0.options.leader_priority);
         let lost = self.0.peers.watched().into_iter().filter(|node| self.0.peers.is_lost(*node));
@@ -98,14 +100,14 @@ impl Store {
         (takes_leaders && priority >= PRIORITY_DEFAULT && !self.roles().is_any_damaged, candidacy)
     }
 
-    /// One round.
+    /// Runs one round of balancing.
     async fn balance(&self, calm: Duration, evens_out: bool, paused: &mut Paused) {
         let mut takers = self.0.peers.takers(calm);
         let peers = &self.0.peers;
         // A slow node would resign, unless the others are no better.
         let are_all_slow = peers.reached().into_iter().all(|node| peers.is_slow(node));
         takers.retain(|(node, _)| are_all_slow || !peers.is_slow(*node));
-        // A node that has lost one that this node still hears would be the worse leader.
+        // A node that cannot reach a peer which this node reaches would be the worse leader.
         takers.retain(|(node, other)| {
             !paused.nodes.contains_key(node) && other.lost.iter().all(|lost| self.0.peers.is_lost(*lost))
         });

@@ -1,8 +1,9 @@
-//! Keeps a destroyed group from coming back with an older copy of a disk.
+//! Keeps a destroyed group from being resurrected when a disk is rolled back to an older copy.
 //!
-//! A node that obeys a `DestroyGroup` records the generation as *ended*, and so do its peers, because its own disk may be
-//! the one that goes back. Nothing else ends a generation: no move, and no revival. A replica is dropped only if it has
-//! gone back in time, a peer knows that its generation has ended, and no peer still has a replica that counts.
+//! A node that carries out a `DestroyGroup` records the generation as *ended* in a tombstone. So do its peers, because
+//! its own disk may be the one that is rolled back. Nothing else ends a generation: no move, and no revival. A replica
+//! is dropped only if it is rolled back, a peer knows that its generation has ended, and no peer still has a replica
+//! that counts in quorums.
 
 use crate::group::Group;
 use crate::store::admin::io_failure;
@@ -24,13 +25,13 @@ const ASK_TIMEOUT: Duration = Duration::from_secs(1);
 /// What the answers of all peers say about some groups.
 #[derive(Default)]
 struct Verdicts {
-    /// Their generation has ended for some peer, and is held by none.
+    /// The groups whose generation some peer has recorded as ended, and no peer still holds.
     ended: BTreeSet<u32>,
-    /// Their leader does not count this node as a voter.
+    /// The groups whose leader does not count this node as a voter.
     left_out: BTreeSet<u32>,
 }
 
-/// Asks again and again, for peers that were away when this node started.
+/// Polls the peers, because some may have been down when this node started.
 pub(super) async fn run(store: Weak<Inner>, task: Task) {
     loop {
         tokio::time::sleep(ASK_INTERVAL).await;
@@ -50,13 +51,13 @@ impl Store {
         self.record_end(&end).await?;
         for node in self.connected_peers() {
             let message = peer::Message { body: Some(Body::GroupEnd(end)), ..Default::default() };
-            // Every other member notifies them too.
+            // Best effort: every other member notifies the peers too.
             let _ = self.0.transport.send(node, peer::Lane::Control, message);
         }
         Ok(())
     }
 
-    /// A peer has ended a generation. A replica here stays until this node gets the request too.
+    /// Records a peer's report that a generation has ended. A replica here stays until this node gets the request too.
     pub(super) async fn note_end(self, end: peer::GroupEnd) {
         let _changing = self.0.changing.lock().await;
         if let Err(failure) = self.record_end(&end).await {
@@ -77,7 +78,7 @@ impl Store {
         self.0.engine.write(vec![records::replica_tombstone_op(&tombstone)]).await.map_err(io_failure)
     }
 
-    /// Answers the question of a peer.
+    /// Answers a peer's query whether this node holds these generations, or knows that they have ended.
     pub(super) fn fates(&self, asker: NodeId, query: &peer::FateQuery) -> peer::Fates {
         let mut fates = peer::Fates::default();
         for (&id, generation) in &query.generations {
@@ -115,7 +116,7 @@ impl Store {
     async fn drop_replica(&self, group: &Group) -> Result<(), Failure> {
         let _changing = self.0.changing.lock().await;
         let descriptor = records::descriptor(&self.0.engine, group.id()).map_err(io_failure)?;
-        // The replica may have been replaced, or its loss accepted, since the question.
+        // The replica may have been replaced, or its loss accepted, since the query.
         match descriptor.filter(|it| it.generation == group.generation() && group.has_gone_back()) {
             Some(descriptor) => {
                 tracing::warn!(group = %group.id(), "dropping a replica: its group was destroyed after this copy of the disk was made");
@@ -125,7 +126,8 @@ impl Store {
         }
     }
 
-    /// A disk that went back may have lost its tombstones. A generation that began again would count as ended.
+    /// Asks the peers whether this generation has ended, because a rolled-back disk may have lost its tombstones. If it
+    /// were created again, it would still count as ended.
     pub(super) async fn check_not_ended(&self, descriptor: &pb::Descriptor) -> Result<(), Failure> {
         let pb::Descriptor { group_id, generation, .. } = *descriptor;
         if self.may_have_lost_replicas()

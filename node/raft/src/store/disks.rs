@@ -1,4 +1,5 @@
-//! Persists what `transport::disks` knows, and recreates the replicas that a disk has lost by going back in time.
+//! Rollback detection for disks: persists the stamps (last acknowledged writes) that `transport::disks` exchanges with
+//! peers, and recreates the replicas that a rolled-back disk has lost.
 
 use crate::group::Group;
 use crate::store::admin::io_failure;
@@ -42,7 +43,9 @@ pub(super) async fn run(store: Weak<Inner>, task: Task) {
         let Some(store) = store.upgrade().map(Store) else { return };
         store.stop_if_removed().await;
         if is_new_era {
-            if let Some(history) = disks.history().filter(|_| !planted::has(Mistake::GoingBackForgotten)) {
+            if let Some(history) = disks.history()
+                && !planted::has(Mistake::GoingBackForgotten)
+            {
                 // Without a flow, so that no vote or entry overtakes it.
                 store.0.engine.submit(Write { ops: vec![records::disk_history_op(&history)], done: None });
             }
@@ -59,14 +62,15 @@ pub(super) async fn run(store: Weak<Inner>, task: Task) {
             if acknowledged == stamp {
                 store.advance_stamp();
             }
-            (stamp, stamped_at) = (acknowledged, clock::now());
+            stamp = acknowledged;
+            stamped_at = clock::now();
         }
         task.succeeded();
     }
 }
 
 impl Store {
-    /// Notes this start on disk. No stream may be opened before.
+    /// Records this start on disk. No stream may be opened before.
     pub(super) async fn begin_run(&self) -> io::Result<()> {
         let engine = &self.0.engine;
         let mut history = records::disk_history(engine)?;
@@ -76,8 +80,8 @@ impl Store {
         Ok(())
     }
 
-    /// Exchanges hellos with every peer that can be reached, because any of them may know that this disk has gone
-    /// back. A silent peer delays the start no longer than a replica waits with its first vote.
+    /// Exchanges hellos with every reachable peer, because any of them may know that this disk was rolled back. A
+    /// silent peer delays the start no longer than a replica waits with its first vote.
     pub(super) async fn greet_peers(self) {
         let patience = Duration::from_millis(self.0.options.group.election_timeout_min_ms).min(GREETING_MAX);
         let peers = self.0.transport.book().list().into_iter();
@@ -87,7 +91,8 @@ impl Store {
         }
     }
 
-    /// Nobody waits for this write, so it does not change this node's own stamp, and idle nodes do not keep each other writing.
+    /// Persists the stamps of the peers. Nobody waits for this write, so it does not change this node's own stamp, and
+    /// idle nodes do not keep each other writing.
     pub(super) fn save_peer_disks(&self) {
         if let Some(news) = self.0.transport.disks().take_news() {
             let ops = vec![records::peer_disks_op(&news)];
@@ -95,8 +100,8 @@ impl Store {
         }
     }
 
-    /// Only with `fsync`. Otherwise a power cut could lose this write, and an idle node would count as gone back. A fenced
-    /// process sends no stamps, and leaves its disk alone.
+    /// Advances the stamp of an idle node by a write. This requires `fsync`: otherwise a power cut could lose the
+    /// write, and the node would count as rolled back. A fenced process sends no stamps, and leaves its disk alone.
     fn advance_stamp(&self) {
         let is_due = self.0.engine.durability() == Durability::Fsync && !self.is_disk_late();
         if is_due && !self.0.transport.is_fenced() && !planted::has(Mistake::IdleDiskStandsStill) {
@@ -110,7 +115,7 @@ impl Store {
         self.0.transport.disks().era() > 0
     }
 
-    /// Creates the replica that a leader is sending entries to, which has committed up to this index.
+    /// Recreates a lost replica to which a leader is sending entries. `committed` is that leader's commit index.
     pub(super) async fn create_lost_replica(
         self,
         leader: NodeId,
@@ -147,28 +152,23 @@ impl Store {
         }
     }
 
-    /// The layout hash for a lost replica of a shard or the catalog. A child needs its birth, which only its other replicas
-    /// know. None without an answer.
+    /// The layout hash for a lost replica of a shard or the catalog. The child of a split needs its origin, which only
+    /// its other replicas know. Returns None if the leader does not answer.
     async fn lost_layout(&self, leader: NodeId, group_id: u32, generation: u64) -> Option<String> {
         let is_before_splits = (1..FORMAT_SPLITS).contains(&self.0.transport.data_format(leader));
         if is_before_splits || numbers_of(group_id).is_none_or(|(_, shard)| shard == 0) {
             return Some(LAYOUT_PREFIX.to_owned());
         }
         let question = peer::Message { group_id, generation, call: 0, body: Some(Body::LayoutQuery(true)) };
-        match self
-            .0
-            .transport
-            .call_within(ASK_TIMEOUT, leader, peer::Lane::Control, question)
-            .await
-            .ok()?
-            .body?
-        {
+        let call = self.0.transport.call_within(ASK_TIMEOUT, leader, peer::Lane::Control, question);
+        let answer = call.await.ok()?;
+        match answer.body? {
             Body::Layout(layout_hash) => Some(layout_hash),
             _ => None,
         }
     }
 
-    /// Answers that question of another node.
+    /// Answers the `LayoutQuery` of another node.
     pub(super) fn answer_layout(&self, question: &peer::Message, reply: &ReplySender) {
         let body = match records::descriptor(&self.0.engine, GroupId(question.group_id)) {
             Ok(Some(found)) if found.generation == question.generation => Body::Layout(found.layout_hash),
@@ -204,7 +204,7 @@ impl Store {
         answers.into_iter().try_for_each(|answer| answer.map(drop)).map(|()| false)
     }
 
-    /// Answers that question of another node.
+    /// Answers the `HistoryQuery` of another node.
     pub(super) fn answer_history(&self, question: &peer::Message, reply: &ReplySender) {
         let id = GroupId(question.group_id);
         let has_history = match self.group(id) {
@@ -214,7 +214,7 @@ impl Store {
         reply.send(peer::Message { body: Some(Body::HasHistory(has_history)), ..*question });
     }
 
-    /// Lets replicas that have gone back vote with what they have.
+    /// Lets a rolled-back replica vote with the data that it has.
     ///
     /// # Errors
     /// PRECONDITION for an old epoch or another cluster, GROUP_NOT_FOUND.

@@ -1,7 +1,8 @@
-//! Where the indexes of a new generation begin: above all that were given out before, so that no ETag, fencing token or
-//! position of a watch passes in a later group.
+//! Chooses the first index of a new generation: above all that were given out before, so that no old ETag, fencing
+//! token or watch position is valid in a later group.
 //!
-//! No group commits an entry in every µs, so the time in µs is such an index. In case a clock is or was wrong, a node also
+//! No group commits an entry in every µs, so the wall time in µs is such an index. In case a clock is or was wrong, a
+//! node also
 //! stays above every index that it has, or has destroyed.
 
 use crate::group::Group;
@@ -13,7 +14,7 @@ use dtkv_node_base::{clock, peer_v1 as peer, storage_v1 as pb};
 use std::io;
 use std::sync::atomic::Ordering;
 
-/// A later clock is wrong, and would leave too few indexes that are exact in JSON.
+/// Caps the clock. A later reading must be wrong, and would leave too few indexes that are exact in JSON.
 const CLOCK_MAX_US: u64 = INDEX_MAX - (1 << 50);
 /// If a state is ahead of the clock, this many entries are assumed to have been lost after it.
 const LOST_ENTRIES_MAX: u64 = 1 << 32;
@@ -66,7 +67,7 @@ impl Store {
         self.0.destroyed_index.fetch_max(last_index, Ordering::SeqCst);
     }
 
-    /// To be called at the start.
+    /// Loads the highest index of all replica tombstones. To be called at the start.
     pub(super) fn recall_destroyed_index(&self) -> io::Result<()> {
         for tombstone in records::replica_tombstones(&self.0.engine)? {
             self.0.destroyed_index.fetch_max(tombstone.last_index, Ordering::SeqCst);

@@ -1,8 +1,9 @@
-//! Moves this node on to the newest data format that all nodes of its cluster know. Until then, an upgrade can be
-//! rolled back.
+//! Version gating for rolling upgrades: moves this node on to the newest data format that all nodes of its cluster
+//! know. Until then, an upgrade can be rolled back.
 //!
-//! Each node decides for itself, so another one may be first. A node follows it before it stores anything of that format:
-//! otherwise an earlier release could open its directory, or get such entries from it, and apply them by its own rules.
+//! Each node decides for itself, so a peer may switch first. A node then switches too before it stores anything of the
+//! new format. Otherwise an earlier release could open its directory, or get such entries from it, and apply them by
+//! its own rules.
 
 use crate::store::{Inner, Store};
 use dtkv_contract::packed::single_ops;
@@ -14,7 +15,7 @@ use dtkv_node_base::peer_v1 as pb;
 use std::sync::Weak;
 use std::time::Duration;
 
-/// A node that runs has reported its format by then.
+/// A running node reports its format within this time.
 const REPORT_TIME_MAX: Duration = Duration::from_secs(3);
 /// How often a new node checks whether its peers have reported their formats.
 const REPORT_POLL_INTERVAL: Duration = Duration::from_millis(5);
@@ -65,7 +66,7 @@ impl Store {
         upgraded.map_err(|error| Failure::internal(format!("cannot change to data format {format}: {error}")))
     }
 
-    /// The same, but only if all nodes know that format.
+    /// Like `reach_format`, but fails unless all nodes know that format.
     pub(super) async fn reach_format_with_all(&self, needed: u32) -> Result<(), Failure> {
         if needed > self.0.engine.format() && needed > self.format_known_to_all().await {
             let message =
@@ -133,10 +134,11 @@ impl Store {
     pub(super) async fn format_known_to_all(&self) -> u32 {
         // A node that is joining has its cluster id before it knows the other nodes.
         let _changing = self.0.changing.lock().await;
-        // Asks all of them, because the first question connects to a node.
+        // Ask all nodes, without stopping early, because the first query opens the connection to a node.
         let known =
             self.other_nodes().map(|node| self.0.transport.data_format(node)).fold(FORMAT_VERSION, u32::min);
-        // A node that has joined while another is down cannot ask that one, but a peer that writes a format has.
+        // A node that has joined while another is down cannot ask that one. But a peer that already writes a format has
+        // asked all nodes.
         let written = self.other_nodes().map(|node| self.0.transport.written_format(node)).fold(0, u32::max);
         if self.cluster_id().is_empty() { 0 } else { known.max(written.min(FORMAT_VERSION)) }
     }

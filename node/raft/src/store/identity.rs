@@ -13,7 +13,6 @@ use prost::Message;
 pub struct NodeIdentity {
     /// Empty until the node joins a cluster.
     pub cluster_id: String,
-    /// This node.
     pub node_id: NodeId,
     /// New for every empty disk, so that peers notice when a node has lost its data.
     pub incarnation: String,
@@ -27,7 +26,7 @@ pub struct NodeIdentity {
     pub restore: v1::RestoreState,
     /// Whether enforced rules apply to loopback by default. They do not on the disks of earlier releases.
     pub guards_loopback: bool,
-    /// What the other nodes have last reported about access.
+    /// The access configuration that the other nodes have last reported.
     pub access: pb::KnownAccess,
     /// The groups of the cluster, by id.
     pub known_groups: Vec<pb::KnownGroup>,

@@ -1,4 +1,5 @@
-//! Passes messages and snapshots of peers to the right replica, provided that the generation matches.
+//! Dispatches the messages and snapshots of peers: handles those for the node, and passes the others to the replica of
+//! the right generation.
 
 use crate::store::{Inner, Store, format};
 use dtkv_node_base::failure::Failure;
@@ -120,13 +121,15 @@ impl Inbound for StoreInbound {
             }
             // Memory is no reason to refuse: the snapshot may be smaller than the state, and is loaded only if it fits.
             match group.is_damaged() {
-                // It applies no removal, so only a new state frees its disk. Nothing has to be set aside.
+                // An unloaded replica applies no removal, so only a new state frees its disk. Nothing has to be
+                // quarantined.
                 true if group.unloaded_bytes().is_some() => {}
                 // A repair may use the reserve for histories and renewals.
                 true if !store.0.engine.disk_space().is_low_at_base_reserve() => {}
                 true => store.check_disk_space().map_err(|failure| group.note_repair_failure(failure))?,
                 false if planted::has(Mistake::FullNodeRefusesSnapshot) => store.check_space()?,
-                // Likewise for the disk, which is checked for each chunk.
+                // The snapshot may be smaller than the stored state that it replaces, so the disk is only checked for
+                // each chunk.
                 false if group.has_checkpoint() => {}
                 false => store.check_disk_space()?,
             }

@@ -1,4 +1,5 @@
-//! Lets the replicas of this node compare, read back and repair their states, at a pace that thousands of them can share.
+//! Schedules the consistency checks, scrubs and repairs of this node's replicas, throttled so that thousands of them
+//! can share the node.
 
 use crate::group::Group;
 use crate::group::integrity::set_aside::{self, SetAside};
@@ -18,15 +19,16 @@ use std::time::Duration;
 
 /// Replicas that may begin work in one round. After an upgrade all groups are due, and each comparison wakes one.
 const BEGUN_PER_ROUND: usize = 16;
-/// Parked replicas are asked once in this many rounds.
+/// Parked replicas are polled once in this many rounds.
 const PARKED_ROUNDS: u32 = 8;
-/// The reader waits this many rounds between two passes.
+/// The scrubber waits this many rounds between two passes.
 const READ_BACK_ROUNDS: u32 = 8;
 /// A node with a damaged table runs at least this long, so that a failing disk does not keep it restarting.
 const DAMAGED_RUN_MIN: Duration = Duration::from_secs(60);
-/// How often such a node looks whether its replicas are repaired.
+/// How often a node with a damaged table polls whether its replicas are repaired.
 const REPAIRED_INTERVAL: Duration = Duration::from_millis(100);
-/// The longest wait for checkpoints after the log has refused a write. One that needs the log's database never ends.
+/// The longest wait for checkpoints after the log has refused a write. A checkpoint that needs the log's database would
+/// never end.
 const RESCUE_TIMEOUT: Duration = Duration::from_secs(60);
 
 fn round_time(store: &Weak<Inner>) -> Option<Duration> {
@@ -49,7 +51,7 @@ pub(super) async fn run(store: Weak<Inner>, task: Task) {
     }
 }
 
-/// Reads back the records of one replica after the other, with a hundredth of a core at most.
+/// Scrubs one replica after the other, with 1 % of a core at most.
 pub(super) async fn read_back(store: Weak<Inner>, task: Task) {
     let Some(interval) = round_time(&store) else { return };
     loop {
@@ -65,7 +67,7 @@ pub(super) async fn read_back(store: Weak<Inner>, task: Task) {
             let began = clock::now();
             group.read_back().await;
             drop(group);
-            // The reader pauses as well, so this leaves it a tenth of a tenth.
+            // The scrub itself sleeps 90 % of its time, so this pause brings the duty cycle down to 1 %.
             tokio::time::sleep(began.elapsed() * read_back::REST).await;
         }
         task.succeeded();
@@ -74,15 +76,15 @@ pub(super) async fn read_back(store: Weak<Inner>, task: Task) {
 }
 
 impl Store {
-    /// To be called before a replica is opened.
+    /// Drops a stored state whose progress record is unreadable. To be called before a replica is opened.
     pub(super) async fn drop_unreadable_state(&self, descriptor: &pb::Descriptor) -> io::Result<()> {
         let id = GroupId(descriptor.group_id);
         let (engine, files) = (self.0.engine.clone(), self.0.set_aside.clone());
         if !unreadable::lacks_progress(&engine, id)? {
             return Ok(());
         }
-        let empty_seed =
-            Some(first_index::of(descriptor)).filter(|index| *index > 0 && descriptor.seed.is_some());
+        let first_index = first_index::of(descriptor);
+        let empty_seed = (first_index > 0 && descriptor.seed.is_some()).then_some(first_index);
         let dropped = dtkv_host::thread::spawn_blocking(move || {
             unreadable::drop_state(&engine, &files, id, empty_seed)
         });
@@ -175,7 +177,7 @@ impl Store {
         Ok(v1::TreeDigestResponse { applied_index, digest: walked.digest.to_string(), nodes: walked.nodes })
     }
 
-    /// Keeps the state that a person has chosen.
+    /// Keeps the state that an administrator has chosen.
     ///
     /// # Errors
     /// GROUP_NOT_FOUND, or PRECONDITION when the source is not a member or its own records cannot be loaded.
@@ -187,12 +189,12 @@ impl Store {
         Ok(v1::RepairReplicaResponse {})
     }
 
-    /// The group of a state that was set aside; None if none can have this name.
+    /// The group of a quarantine file; None if this is not a valid name for one.
     pub fn set_aside_group(name: &str) -> Option<GroupId> {
         set_aside::group_of(name)
     }
 
-    /// The states that this node has set aside.
+    /// Lists the quarantined states of this node.
     ///
     /// # Errors
     /// INTERNAL when the disk fails.
@@ -200,7 +202,7 @@ impl Store {
         Ok(v1::ListSetAsideResponse { states: self.with_set_aside(SetAside::list).await? })
     }
 
-    /// A part of a state that was set aside.
+    /// Reads a part of a quarantined state.
     ///
     /// # Errors
     /// PRECONDITION when there is none of this name.
@@ -212,7 +214,7 @@ impl Store {
         Ok(v1::ReadSetAsideResponse { data: data.into() })
     }
 
-    /// Deletes a state that was set aside.
+    /// Deletes a quarantined state.
     ///
     /// # Errors
     /// INTERNAL when the disk fails.

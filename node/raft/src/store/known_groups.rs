@@ -1,8 +1,9 @@
 //! Remembers the groups of the cluster, also those without a replica on this node. Otherwise a group whose nodes are all
 //! away would look like one that has never existed.
 //!
-//! Clients send a record only to the nodes that answer. So nodes compare their records, and pass them on. Clients up to
-//! 0.24.0 send none, so a node also records the groups that it bootstraps.
+//! Clients send a record only to the nodes that answer. So the nodes run anti-entropy: they compare checksums of their
+//! records, and push them to peers that differ. Clients up to 0.24.0 send none, so a node also records the groups that
+//! it bootstraps.
 
 use super::identity::NodeIdentity;
 use super::{Inner, Store};
@@ -27,7 +28,7 @@ const COMPARE_TIMEOUT: Duration = Duration::from_secs(1);
 /// Releases that do not know this data format refuse the comparison.
 const FORMAT_COMPARED: u32 = FORMAT_INHERITED_TTLS;
 
-/// Their list must fit into one response.
+/// The list of all groups must fit into one response.
 const GROUPS_MAX: usize = 200_000;
 
 pub(super) fn public(
@@ -40,7 +41,7 @@ fn stored(v1::KnownGroup { group_id, voters, revision, destroyed }: v1::KnownGro
     pb::KnownGroup { group_id, voters, revision, destroyed }
 }
 
-/// Passes the records on to peers that have others, until the store is dropped.
+/// Pushes the records to peers whose records differ, until the store is dropped.
 pub(super) async fn run(store: Weak<Inner>, task: Task) {
     loop {
         tokio::time::sleep(COMPARE_INTERVAL).await;
@@ -67,8 +68,8 @@ impl Store {
         Ok(v1::RecordGroupsResponse {})
     }
 
-    /// Notes a numbered group that was created without an operator. It is stored with the others of the same interval,
-    /// because every write has all records.
+    /// Records a numbered group that was created without an operator. The writes are batched for each interval, because
+    /// every write contains all records.
     pub(super) async fn note_bootstrapped(&self, group_id: u32) {
         let is_end = |group: &&pb::KnownGroup| group.group_id == group_id && group.destroyed;
         let end = self.0.identity.read().known_groups.iter().find(is_end).copied();
@@ -124,7 +125,7 @@ impl Store {
         let share = |node: NodeId| {
             let question = message(Body::RecordsQuery(checksum));
             let answer = transport.call_within(COMPARE_TIMEOUT, node, peer::Lane::Control, question);
-            // All in one message, because clients would take a part of them for the whole list.
+            // Send all records in one message, because clients would mistake a part of them for the whole list.
             let all = message(Body::GroupRecords(records.clone()));
             async move {
                 if answer.await.is_ok_and(|answer| matches!(answer.body, Some(Body::HasRecords(false)))) {
@@ -138,12 +139,12 @@ impl Store {
         join_all(peers.into_iter().map(share)).await;
     }
 
-    /// Answers the question of a peer.
+    /// Answers a peer's `RecordsQuery`: whether this node's records have this checksum.
     pub(super) fn has_records(&self, checksum: u64) -> bool {
         xxh3_64(&self.shared_records()) == checksum
     }
 
-    /// Takes the records of a peer. It writes only if one of them is news.
+    /// Merges the records of a peer. Writes only if one of them is newer than this node's.
     pub(super) async fn learn_records(self, records: Bytes) {
         let Ok(v1::RecordGroupsRequest { mut groups, .. }) = Message::decode(records) else { return };
         groups.retain(|group| self.is_news(group));

@@ -1,4 +1,4 @@
-//! Checks regularly that the leaders on this node commit, and remembers what roll calls need to know of it.
+//! Runs the progress check of all leaders on this node, and keeps the results that roll calls report.
 
 use crate::group::leader::peer_liveness::NoEntries;
 use crate::group::leader::progress::COOLDOWN_STALLS;
@@ -18,7 +18,7 @@ pub(super) struct Reviews {
 }
 
 impl Store {
-    /// `resumed` is the end of the last pause of this process.
+    /// Checks the progress of all leaders. `resumed` is the end of the last pause of this process.
     pub(super) fn review_leaders(&self, resumed: Instant) {
         let now = clock::now();
         let is_any_cut = self.0.peers.is_any_lost() || !self.0.peers.cut_off_callers().is_empty();

@@ -16,7 +16,6 @@ fn get<R: Message + Default>(engine: &Engine, key: MetaKey) -> io::Result<Option
     engine.get(Family::Meta, &key.encode())?.map(|bytes| disk_format::decode_record(&bytes)).transpose()
 }
 
-/// The node's identity.
 pub(super) fn identity(engine: &Engine) -> io::Result<Option<pb::Identity>> {
     get(engine, MetaKey::Identity)
 }
@@ -51,7 +50,7 @@ pub(super) fn replica_tombstone(engine: &Engine, group: GroupId) -> io::Result<O
     get(engine, MetaKey::ReplicaTombstone(group))
 }
 
-/// Those of all groups.
+/// The replica tombstones of all groups.
 pub(super) fn replica_tombstones(engine: &Engine) -> io::Result<Vec<pb::ReplicaTombstone>> {
     let (from, to) = disk_format::replica_tombstones_range();
     let records = engine.scan(Family::Meta, &from, &to);

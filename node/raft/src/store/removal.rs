@@ -1,4 +1,4 @@
-//! Removes nodes from the cluster for good, and stops this one when that has happened to it.
+//! Permanently removes nodes from the cluster by tombstones, and stops this node when it has been removed.
 
 use crate::group::Group;
 use crate::store::Store;
@@ -8,7 +8,7 @@ use dtkv_node_base::failure::Failure;
 use dtkv_node_base::ids::NodeId;
 use std::fs::File;
 
-/// In the data directory of a removed node. It is a file, so that a person can delete it to get at the data.
+/// The marker file in the data directory of a removed node. An administrator can delete it to get at the data.
 const MARK: &str = "REMOVED";
 
 impl Store {
@@ -58,13 +58,14 @@ impl Store {
         Ok(v1::TombstoneResponse {})
     }
 
-    /// Like [`Store::list_nodes`], for callers that do not send a tombstone again once they have seen it.
+    /// Like [`Store::list_nodes`], but waits until pending tombstones are durable. For callers that do not send a
+    /// tombstone again once they have seen it.
     pub async fn list_nodes_between_removals(&self) -> v1::ListNodesResponse {
         let _settled = self.0.removing_node.lock().await;
         self.list_nodes()
     }
 
-    /// To be called at the start.
+    /// Reads the marker of an earlier removal. To be called at the start.
     pub(super) fn recall_removal(&self) {
         if self.0.engine.path().join(MARK).exists() {
             self.0.transport.note_removal();

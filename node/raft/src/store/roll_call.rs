@@ -1,11 +1,12 @@
-//! Watches the other nodes for all groups together.
+//! Coalesced heartbeats: one *roll call* between two nodes stands in for the heartbeats of all groups that they share.
 //!
-//! Several times a second, a node asks every node that has a replica in common with it: do you still lead these groups?
-//! One message and its answer replace the heartbeats of thousands of groups. A node that is silent for too long, or
-//! that refuses connections, is lost, and the groups that it led look for new leaders. The same happens to a group that
-//! the node does not lead any more, because it has been restarted, has handed over or resigned, or its replica has
-//! stopped. The answer also names the groups in which the asker gets no entries, and those with a backlog. The question
-//! also shows a leader which members do not follow it.
+//! Several times a second, a node asks every node that has a group in common with it: do you still lead these groups? A
+//! node that is silent for too long, or that refuses connections, is lost, and the groups that it led elect new
+//! leaders. So does a group that the node no longer leads, because it has restarted, handed over or resigned, or its
+//! replica has stopped.
+//!
+//! The answer also names the groups in which the asker gets no entries, and those with a backlog. The request in turn
+//! shows a leader which members do not follow it.
 
 use crate::group::leader::election::ASK_TIMEOUT;
 use crate::group::leader::peer_liveness::{NoEntries, PeerView};
@@ -26,7 +27,7 @@ use tokio::time::MissedTickBehavior;
 /// How often nodes watch each other.
 #[derive(Clone, Copy, Debug)]
 pub struct RollCallOptions {
-    /// Time between two questions to a node.
+    /// Time between two roll calls to a node.
     pub interval: Duration,
     /// A node that is silent for this long is lost.
     pub silence_max: Duration,
@@ -35,17 +36,17 @@ pub struct RollCallOptions {
 /// How often the nodes that are no longer members or leaders of any group here are forgotten.
 const FORGET_EVERY: Duration = Duration::from_secs(60);
 
-/// What the replicas of this node do, as of a number of role changes. Reading it from thousands of replicas several
-/// times a second would cost more than everything else in an idle node.
+/// A cache of the roles of this node's replicas, valid until the count of role changes moves. Reading thousands of
+/// replicas several times a second would cost more than everything else in an idle node.
 #[derive(Debug, Default)]
 pub(super) struct Roles {
     changes: Option<u64>,
     read_at: Option<Instant>,
     /// The groups that this node leads, with their terms, their members and whether these vote.
     led: FxHashMap<GroupId, (u64, BTreeMap<NodeId, bool>)>,
-    /// For each leader of the others, the question whether it still leads.
+    /// For each node that leads groups followed here, the roll call to send to it.
     followed: BTreeMap<NodeId, pb::RollCall>,
-    /// The nodes whose questions have been compared with `led`.
+    /// The nodes whose roll calls have been compared with `led`.
     compared: BTreeSet<NodeId>,
     /// Whether a replica was damaged or unloaded when the roles were read.
     pub is_any_damaged: bool,
@@ -62,8 +63,8 @@ impl Roles {
         self.led.keys().copied().collect()
     }
 
-    /// The groups that this node leads, and in which the asker is a member that does not follow it. Only the first
-    /// question of each node is looked at.
+    /// The groups that this node leads, and in which the asker is a member that does not follow it. Only the first roll
+    /// call of each node is checked, until the cache is rebuilt.
     fn not_followed(&mut self, asker: NodeId, roll: &pb::RollCall) -> Vec<GroupId> {
         if !self.compared.insert(asker) {
             return Vec::new();
@@ -78,7 +79,7 @@ impl Roles {
 /// Roles are read again after this time at the latest.
 const ROLES_KEPT: Duration = Duration::from_secs(5);
 
-/// Asks the other nodes until the store is dropped.
+/// Sends roll calls and checks the leaders' progress until the store is dropped.
 pub(super) async fn run(store: Weak<Inner>, task: Task) {
     let Some(options) = store.upgrade().map(|inner| inner.options.roll_call) else { return };
     let mut interval = tokio::time::interval(options.interval);
@@ -192,7 +193,7 @@ impl Store {
         }
     }
 
-    /// Answers the question of another node.
+    /// Answers the roll call of another node.
     pub(super) fn answer_roll_call(&self, from: NodeId, roll: &pb::RollCall, call: u64, reply: &ReplySender) {
         self.0.peers.note_candidacy(from, roll, self.0.options.roll_call.silence_max);
         self.0.peers.note_disk(from, roll.disk_hangs);
@@ -240,7 +241,7 @@ impl Store {
         reply
     }
 
-    /// A call of the node has arrived.
+    /// Records that a call of the node has arrived.
     pub(super) fn hear_call(&self, node: NodeId) {
         if self.0.peers.note_call(node) {
             self.welcome(node);
@@ -258,7 +259,7 @@ impl Store {
         self.0.groups.read().values().for_each(|group| group.node_returned(node));
     }
 
-    /// The node cannot be reached, or has not answered for too long.
+    /// Handles a node that cannot be reached, or has not answered for too long.
     pub(super) fn lose_node(&self, node: NodeId) {
         if self.0.peers.note_lost(node) {
             tracing::warn!(%node, "the node is lost; the groups that it leads look for new leaders");

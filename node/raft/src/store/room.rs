@@ -1,7 +1,9 @@
-//! Keeps the data within the memory and the disk of this node, and of the other members of the groups that it leads.
+//! Admission control by headroom: keeps the data within the memory and the disk of this node, and of the other members
+//! of the groups that it leads.
 //!
-//! A node with little of either left reports it to all nodes that share a group with it: regularly, and at once when it
-//! changes much. A report counts for a few seconds, so neither a lost message nor a dead member blocks writes for long.
+//! A node with little of either left reports its headroom to all nodes that share a group with it: regularly, and at
+//! once when it changes much. A report expires after a few seconds, so neither a lost message nor a dead member blocks
+//! writes for long.
 //!
 //! A learner counts only once it holds the data. Until then it protects its node itself: it unloads the replica, or refuses
 //! entries and snapshots.
@@ -27,16 +29,16 @@ use std::sync::Weak;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
-/// A node with more room than this does not report it: the writes in flight on a leader cannot fill it.
+/// A node with more headroom than this does not report it: the writes in flight on a leader cannot fill it.
 const REPORTED_ROOM_BYTES_MAX: u64 = 1 << 30;
 const REPORT_INTERVAL: Duration = Duration::from_millis(250);
-/// A report is sent at once when the room has changed by this fraction.
+/// A report is sent at once when the headroom has changed by its last value divided by this.
 const REPORTED_CHANGE_PART: u64 = 8;
 /// How long a report counts.
 const REPORT_AGE_MAX: Duration = Duration::from_secs(3);
-/// Writes in flight may exceed the room of a member by this much. They go into its reserve.
+/// Writes in flight may exceed the memory headroom of a member by this much. They go into its reserve.
 const EXCESS_BYTES_MAX: u64 = 8 << 20;
-/// Likewise for its disk.
+/// Writes in flight may exceed the disk headroom of a member by this much.
 const DISK_EXCESS_BYTES_MAX: u64 = 1 << 20;
 /// Checkpoints and compactions have freed what they can when a disk has been exhausted for so many checkpoint intervals.
 const EXHAUSTED_INTERVALS: u32 = 15;
@@ -44,13 +46,13 @@ const EXHAUSTED_INTERVALS: u32 = 15;
 const SMALL_REQUEST_BYTES_MAX: usize = 16 << 10;
 /// When to retry a write that was refused because of those in flight.
 const IN_FLIGHT_RETRY_AFTER_MS: u32 = 20;
-/// Each cache may take this fraction of the room, besides its minimum.
+/// Each cache may take the headroom divided by this, besides its minimum.
 const CACHE_PART: u64 = 4;
 
 /// The recent reports of other nodes.
 pub(super) struct MemberRoom {
     reports: RwLock<FxHashMap<NodeId, (Instant, MemoryReport)>>,
-    /// The fewest bytes in flight that any of them may not have room for, so that most writes need no lookup.
+    /// The smallest headroom in any report, as bytes of writes in flight, so that most writes need no lookup.
     least_room: AtomicU64,
     /// The writes that this node has admitted since the last update. A fast writer can fill a small disk between two reports.
     admitted_bytes: AtomicU64,
@@ -78,11 +80,10 @@ impl MemberRoom {
         reports.retain(|_, (at, _)| {
             at.elapsed() < REPORT_AGE_MAX || planted::has(Mistake::FullMemberRemembered)
         });
-        let room = |report: &MemoryReport| match names_groups(report) {
-            true => 0,
-            false => room_in_flight(report.room_bytes, disk_room(report)),
+        let headroom_of = |report: &MemoryReport| {
+            if names_groups(report) { 0 } else { room_in_flight(report.room_bytes, disk_room(report)) }
         };
-        let least = reports.values().map(|(_, report)| room(report)).min();
+        let least = reports.values().map(|(_, report)| headroom_of(report)).min();
         self.least_room.store(least.unwrap_or(u64::MAX), Ordering::Relaxed);
     }
 
@@ -119,7 +120,7 @@ fn room_in_flight(memory_bytes: u64, disk_bytes: u64) -> u64 {
     (memory_bytes / COPIES).min(disk_bytes / DISK_COPIES)
 }
 
-/// Whether some groups must not grow, however much room the node has.
+/// Whether some groups must not grow, however much headroom the node has.
 fn names_groups(report: &MemoryReport) -> bool {
     !report.unloaded_groups.is_empty() || !report.oversized_groups.is_empty()
 }
@@ -130,7 +131,7 @@ fn disk_room(report: &MemoryReport) -> u64 {
 
 impl Store {
     /// Checks that every member of a group has memory and disk space for these writes, besides `in_flight` bytes that no report
-    /// includes yet. Other nodes than the leader accept everything, because they only refer to it.
+    /// includes yet. A node that does not lead accepts everything, because it only redirects to the leader.
     ///
     /// # Errors
     /// OVERLOADED, with the node that is full.
@@ -161,7 +162,10 @@ impl Store {
             let unreported = if node == self.node_id() { 0 } else { admitted };
             let disk = report.disk.map(|disk| after_writes(disk, unreported));
             let own_disk = (node == self.node_id()).then(|| self.0.engine.disk_space());
-            disk.map_or(Ok(()), |disk| judge_disk((node, disk), own_disk, demand, DISK_COPIES * in_flight))
+            match disk {
+                Some(disk) => judge_disk((node, disk), own_disk, demand, DISK_COPIES * in_flight),
+                None => Ok(()),
+            }
         };
         judge((self.node_id(), &self.report()))?;
         let nodes = self.limiting_members(group);
@@ -189,12 +193,16 @@ impl Store {
         members.filter(|(node, is_voter)| *is_voter || !lacks_data(*node)).map(|(node, _)| node).collect()
     }
 
-    /// Checks that every member of a group has disk space for a remembered answer, which may use the reserve.
+    /// Checks that every member of a group has disk space for an answer in the deduplication cache, which may use the
+    /// reserve.
     ///
     /// # Errors
     /// OVERLOADED, with the node whose disk is exhausted.
     pub fn check_disks_for_answer(&self, group: &Group) -> Result<(), Failure> {
-        let Some(node) = self.exhausted_member(group).filter(|_| group.is_leader()) else { return Ok(()) };
+        let Some(node) = self.exhausted_member(group) else { return Ok(()) };
+        if !group.is_leader() {
+            return Ok(());
+        }
         let message = format!(
             "the disk of {node} is nearly full, and would have to store what this transaction reads for a retry. Send it \
              without a sequence or idempotency key, or use gets. To make room, remove keys, move groups to other nodes, or \
@@ -287,7 +295,7 @@ impl Store {
     }
 }
 
-/// Whether the memory of a member can take writes to a group, when the writes in flight may need this many bytes.
+/// Checks that the memory of a member can take writes to a group, when the writes in flight may need this many bytes.
 fn judge_memory(
     (node, report): (NodeId, &MemoryReport),
     group: GroupId,
@@ -317,7 +325,7 @@ fn judge_memory(
     }
 }
 
-/// Likewise for its disk. `own_disk` is given if the member is this node.
+/// Checks that the disk of a member can take such writes. `own_disk` is given if the member is this node.
 fn judge_disk(
     (node, disk): (NodeId, DiskReport),
     own_disk: Option<DiskSpace>,
@@ -348,7 +356,8 @@ fn judge_disk(
     }
 }
 
-/// What helps a low disk. The reports of other nodes do not say what their reserves consist of, so `own_disk` is None for them.
+/// Advice for a low disk. The reports of other nodes do not say what their reserves consist of, so `own_disk` is None
+/// for them.
 pub(super) fn disk_advice(own_disk: Option<DiskSpace>) -> String {
     const FREE_SPACE: &str = "Remove keys, move groups to other nodes, or enlarge the disk";
     const LOWER_RESERVE: &str =
@@ -399,7 +408,7 @@ fn is_short(report: &MemoryReport) -> bool {
     report.room_bytes.min(disk_room(report)) <= REPORTED_ROOM_BYTES_MAX || names_groups(report)
 }
 
-/// Regularly, and when the memory changes, fits the caches to the room and reports it, until the store is dropped.
+/// Fits the caches to the headroom and reports it, regularly and when the memory changes, until the store is dropped.
 pub(super) async fn report(store: Weak<Inner>, task: Task) {
     let Some(memory) = store.upgrade().map(|inner| inner.options.memory.clone()) else { return };
     let (mut sent, mut sent_at) = (MemoryReport::default(), clock::now());
@@ -438,7 +447,8 @@ pub(super) async fn report(store: Weak<Inner>, task: Task) {
                 let _ = store.0.transport.send(node, pb::Lane::Control, message);
             }
         }
-        (sent, sent_at) = (report, clock::now());
+        sent = report;
+        sent_at = clock::now();
     }
 }
 

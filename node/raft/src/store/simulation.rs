@@ -1,6 +1,6 @@
-//! Whole replicas of one group in one process, on real stores, engines and streams. A seed decides what
-//! happens to the messages between them, which nodes crash and when, which of them lead, and which are
-//! members. A crash loses everything that was not synced.
+//! Randomized fault injection on whole replicas of one group in one process, with real stores, engines and streams. A
+//! seed decides what happens to the messages between them, which nodes crash and when, which of them lead, and which
+//! are members. A crash loses everything that was not synced.
 //!
 //! The clock is the real one, with short timeouts. A paused clock would run ahead whenever all tasks wait,
 //! and they wait for every sync, which happens on engine threads that the runtime does not know: every

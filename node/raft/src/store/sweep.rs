@@ -1,5 +1,6 @@
-//! Deletes the state of replicas that were destroyed shortly before a crash. Their tombstones are durable at once, but
-//! the deletion of their state is not. An interrupted restore leaves the same behind.
+//! Garbage collection at start: deletes the state of replicas that were destroyed shortly before a crash. Their
+//! tombstones are durable at once, but the deletion of their state is not. An interrupted restore also leaves such
+//! state behind.
 
 use crate::store::{Inner, Store, records};
 use dtkv_node_base::disk_format::{self, Family};

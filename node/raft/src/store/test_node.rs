@@ -37,7 +37,7 @@ pub struct NodeOptions {
     pub disk_probe: Option<dtkv_node_engine::DiskProbe>,
     /// How soon a checkpoint is durable.
     pub settle_interval: Duration,
-    /// Groups prefer to be led by nodes with a higher one.
+    /// Groups prefer to be led by nodes with a higher priority.
     pub leader_priority: u32,
     /// A lane has stalled after this many pings.
     pub silent_pings_max: u32,

@@ -1,4 +1,4 @@
-//! Runs the upkeep of all groups, and evicts leaders.
+//! The node's single timer: runs the periodic work of all replicas, spread over slots by group id, and evicts leaders.
 
 use crate::group::Group;
 use crate::store::{Inner, Store};
@@ -16,9 +16,9 @@ const EVICTIONS_AT_ONCE: usize = 32;
 /// Maximum log that one group keeps after its checkpoint, even if only a few groups share the node's budget.
 const LOG_TAIL_BYTES_MAX: u64 = 4 << 20;
 
-/// Each replica has its turn once in this many ticks ...
+/// Each replica that is awake runs once in this many ticks.
 const TURNS: u32 = 4;
-/// ... and each parked one once in this many, a multiple of that.
+/// Each parked replica runs once in this many ticks, a multiple of `TURNS`.
 const PARKED_TURNS: u32 = 256;
 
 /// Ticks all replicas, those that are parked rarely, until the store is dropped.
@@ -28,7 +28,7 @@ pub(super) async fn run(store: Weak<Inner>, task: Task) {
     let (mut turns, mut idle_turns) = ((0..PARKED_TURNS).cycle(), 0);
     let mut busy = Vec::new();
     loop {
-        // Waking up is most of what an idle node costs.
+        // Batch the ticks of an idle node, because waking up is most of what it costs.
         let at_once = if idle_turns >= TURNS { TURNS } else { 1 };
         tokio::time::sleep(interval * at_once).await;
         let Some(inner) = store.upgrade() else { return };
@@ -52,8 +52,8 @@ pub(super) async fn run(store: Weak<Inner>, task: Task) {
 }
 
 impl Store {
-    /// Returns whether any replica of this turn is awake. The `busy` ones purge their logs between their turns as well,
-    /// because the engine has to write to table files whatever is purged late.
+    /// Runs the replicas of one slot, and returns whether any of them is awake. The `busy` ones purge their logs in the
+    /// other slots as well, because the engine has to write entries that are purged late to table files.
     fn tick(&self, turn: u32, busy: &mut Vec<GroupId>) -> bool {
         let (groups, mut is_any_awake) = (self.0.groups.read(), false);
         let share = self.0.options.group.log_tail_bytes / groups.len().max(1) as u64;
@@ -77,7 +77,7 @@ impl Store {
 
 async fn evict_leaders(store: Store) {
     let transport = &store.0.transport;
-    // Another node without them would only hand the group back.
+    // A successor that also lacks the access rules would only hand the group back.
     let has_rules =
         |node: &NodeId| transport.options().entrance.peers.has_rules(*node) && transport.is_connected(*node);
     let hand_over = async |group: Group| {

@@ -1,7 +1,7 @@
-//! How much of the leader's log another member has.
+//! Tracks how far another member has caught up with the leader's log.
 //!
-//! A number of entries cannot tell whether a member has caught up: twenty entries may hold all the data of a group, and a
-//! single one may take a snapshot. So the leader notes the end of its log, and waits until the member gets there.
+//! Lag in entries is no reliable measure: twenty entries may hold all the data of a group, and a single missing one may
+//! require a snapshot. So the leader records the end of its log, and waits until the member gets there.
 
 use crate::group::Group;
 use dtkv_node_base::clock;
@@ -10,12 +10,12 @@ use dtkv_node_base::ids::NodeId;
 use openraft::async_runtime::WatchReceiver;
 use std::time::{Duration, Instant};
 
-/// How often the leader looks at the progress of a member that it waits for.
+/// How often the leader polls the progress of a member that it waits for.
 const PROGRESS_INTERVAL: Duration = Duration::from_millis(20);
 
 impl Group {
-    /// On a leader: the last index that a member is known to have, or 0. openraft may still be looking for the end of
-    /// its log, so the commit index that the member has reported in this term counts too.
+    /// On a leader: the match index of a member, or 0. openraft may still be probing for the end of the member's log,
+    /// so the commit index that the member has reported in this term counts too.
     pub(in crate::group) fn stored_by(&self, node: NodeId) -> u64 {
         let metrics = self.0.raft.metrics();
         let metrics = metrics.borrow_watched();
@@ -52,7 +52,7 @@ impl Group {
         }
     }
 
-    /// What a member lacks, as a sentence.
+    /// Describes a member's lag for an error message.
     pub(super) fn describe_lag(&self, node: NodeId) -> String {
         if self.0.transport.is_sending_snapshot(node, self.id()) {
             return format!("{node} is receiving a snapshot");

@@ -29,14 +29,14 @@ pub struct FatalError {
     pub ran: Duration,
 }
 
-/// Starts the tasks of one replica, for its parts that do not know the [`Group`].
+/// Spawns the tasks of one replica, for components that have no handle on the [`Group`].
 #[derive(Default)]
 pub(in crate::group) struct ReplicaTasks {
     group: OnceLock<Weak<Inner>>,
-    /// The first panic. One during the replay of a start comes before there is a group to stop.
+    /// The first panic. It is kept here because a panic during log replay happens before the `Group` exists.
     panic: Mutex<Option<String>>,
     has_panicked: AtomicBool,
-    /// The blocking work of this name panics.
+    /// Makes the blocking work of this name panic.
     #[cfg(test)]
     panics_in: OnceLock<&'static str>,
 }
@@ -150,8 +150,8 @@ impl Group {
         self.0.fatal_error.get()
     }
 
-    /// Follows the changes of the Raft core that has just been started, and waits for its end, on a task of its own.
-    /// Returns the term in which the replica leads, which is sent again whenever its vote, leader or members change.
+    /// Spawns a task that follows the role changes of a newly started Raft core, and detects when the core ends. The
+    /// returned channel has the term in which the replica leads, and fires whenever its vote, leader or members change.
     pub(in crate::group) fn watch_raft(&self) -> watch::Receiver<Option<u64>> {
         let (group, woken) = (Arc::downgrade(&self.0), clock::now());
         self.0.raft.tasks.group.get_or_init(|| group.clone());

@@ -1,4 +1,4 @@
-//! Membership changes.
+//! Membership changes by joint consensus. New voters join as learners, and must catch up before they are promoted.
 
 use crate::group::Group;
 use crate::group::consensus::types::{LogId, Membership, TypeConfig};
@@ -19,7 +19,7 @@ use std::time::{Duration, Instant};
 pub(super) const PROMOTION_LAG_ENTRIES_MAX: u64 = 1000;
 /// How long a change waits for its new voters to catch up.
 const CATCH_UP_WITHIN: Duration = Duration::from_secs(3);
-/// How often a change looks whether a new leader has committed its first entry.
+/// How often a change polls whether a new leader has committed its first entry.
 const FIRST_COMMIT_INTERVAL: Duration = Duration::from_millis(5);
 
 type Change = ChangeMembers<NodeId, EmptyNode>;
@@ -118,8 +118,8 @@ impl Group {
         })
     }
 
-    /// A voter without the data must not take the place of one that has it. And if the new quorum needed it, the change
-    /// could be neither committed nor taken back.
+    /// Waits until the new voters have caught up. A voter without the data must not replace one that has it. And if the
+    /// new quorum depended on such a voter, the change could be neither committed nor undone.
     async fn wait_for_new_voters(&self, current: &Config, voters: &BTreeSet<NodeId>) -> Result<(), Failure> {
         let new: Vec<NodeId> = voters.difference(&current.voters).copied().collect();
         let deadline = clock::now() + CATCH_UP_WITHIN;
@@ -177,7 +177,10 @@ impl Group {
     ) -> Result<LogId, Failure> {
         let stored = self.0.raft.metrics().borrow_watched().membership_config.clone();
         let sets = stored.get_joint_config();
-        let Some(last) = sets.last().filter(|_| !sets.contains(voters)) else { return Ok(at) };
+        let Some(last) = sets.last() else { return Ok(at) };
+        if sets.contains(voters) {
+            return Ok(at);
+        }
         let nodes = stored.nodes().map(|(node, _)| *node);
         let joint = Membership::new_with_defaults(vec![last.clone(), voters.clone()], nodes);
         let raft = self.raft();
@@ -192,7 +195,7 @@ impl Group {
         deadline: Instant,
     ) -> Result<LogId, Failure> {
         if let Change::AddNodes(nodes) = &change {
-            // An earlier replica on such a node may have had the log.
+            // Progress that an earlier replica on such a node has reported no longer holds.
             nodes.keys().for_each(|node| self.0.contact.forget_told(*node));
         }
         // Naming the voters also ends a joint configuration that an earlier leader has left.

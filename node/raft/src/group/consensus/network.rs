@@ -53,8 +53,8 @@ pub struct GroupNetwork {
 }
 
 impl GroupNetwork {
-    /// The network of this generation of `group` on this node. It notes in `quorum` which replicas accepted
-    /// requests, and in `hub` whether they are watched. It sends followers how long its leases are.
+    /// The network of this generation of `group` on this node. It records in `quorum` which replicas accepted requests,
+    /// and in `hub` whether they have watches. Its append requests carry the duration of `lease`.
     pub fn new(
         transport: Transport,
         (group, generation, is_of_keyspaces): (GroupId, u64, bool),
@@ -113,7 +113,7 @@ pub struct NetworkClient {
     target: NodeId,
     appends: Appends,
     known_log: KnownLog,
-    /// The entries before this index may have been sent in vain, so they are offered first.
+    /// The follower has refused entries before this index, so they are offered before they are resent; see `offer`.
     refused_end: AtomicU64,
 }
 
@@ -273,7 +273,8 @@ impl RaftNetworkV2<TypeConfig> for NetworkClient {
             match reply {
                 Err(failure) if failure.reason == Reason::Overloaded => {
                     transport.snapshot_turn(target).await;
-                    // After any other error, openraft would pause for seconds although the peer has room.
+                    // Report a timeout: after any other error, openraft would back off for seconds although the peer
+                    // now has capacity.
                     let (action, id, timeout) = (RPCTypes::InstallSnapshot, self.network.me, began.elapsed());
                     Err(StreamingError::Timeout(Timeout { action, id, target, timeout }))
                 }
@@ -296,7 +297,7 @@ impl RaftNetworkV2<TypeConfig> for NetworkClient {
         req: TransferLeaderRequest<TypeConfig>,
         option: RPCOption,
     ) -> Result<TransferLeaderResponse<TypeConfig>, RpcError> {
-        // Every offer of leadership passes here before a node can act on it.
+        // Give up the lease here, because every leadership transfer passes this point before a node can act on it.
         self.network.quorum.note_offer(req.from_leader().leader_id.term);
         let body = Body::Transfer(pb::TransferRequest {
             from_leader: Some(vote_to_pb(req.from_leader())),
@@ -317,15 +318,16 @@ impl RaftNetworkV2<TypeConfig> for NetworkClient {
         }
     }
 
-    /// While a peer is down, the transport fails immediately and reconnects by itself. The leader ends the wait when
-    /// the node is back, so thousands of groups need not try often.
+    /// While a peer is down, the transport fails immediately and reconnects by itself. The leader resets the backoff
+    /// when the node is back, so the delays can be long, and thousands of groups need not retry often.
     fn backoff(&self) -> Option<Backoff> {
         let delays = [20, 50, 100, 200, 300, 500, 1_000, 2_000].into_iter().chain(std::iter::repeat(5_000));
         Some(Backoff::new(delays.map(Duration::from_millis)))
     }
 }
 
-/// What to send for a snapshot, with the size of its state. openraft will assume that the follower has all of `announced`.
+/// Resolves a snapshot to its metadata, its records and the size of its state. The result must cover all of
+/// `announced`, because openraft will assume that the follower has that much.
 async fn outgoing(
     announced: SnapshotMeta,
     handle: SnapshotHandle,

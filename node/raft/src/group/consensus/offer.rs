@@ -1,11 +1,12 @@
-//! Entries that a follower has refused are offered before they are sent again, so that they do not fill a narrow link
-//! while its disk is full. The follower judges an offer like the entries themselves.
+//! Flow control for refused entries. Resending them would fill a narrow link for as long as the follower's disk is
+//! full. So the leader first sends an *offer*, which only describes the entries, and the follower admits or refuses it
+//! by the same rules as the entries themselves.
 
 use dtkv_contract::{cost, packed};
 use dtkv_node_base::peer_v1::{AppendRequest, Entry, EntryOffer, entry::Payload};
 use prost::Message;
 
-/// The same request, with an offer in place of its entries.
+/// Replaces the entries of a request by an offer.
 pub fn instead_of(append: AppendRequest) -> AppendRequest {
     let offer = EntryOffer { bytes: bytes(&append) as u64, growing_index: growing_index(&append) };
     AppendRequest { entries: Vec::new(), offer: Some(offer), ..append }
@@ -16,7 +17,7 @@ pub fn bytes(append: &AppendRequest) -> usize {
     append.offer.map_or_else(|| append.encoded_len(), |offer| offer.bytes as usize)
 }
 
-/// The first of those entries that may grow the data.
+/// The index of the first carried or offered entry that may grow the data.
 pub fn growing_index(append: &AppendRequest) -> Option<u64> {
     match append.offer {
         Some(offer) => offer.growing_index,

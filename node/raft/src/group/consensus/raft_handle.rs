@@ -1,8 +1,8 @@
 //! Starts and stops a replica's openraft instance.
 //!
-//! An instance has tasks, and queues that keep their largest size. So a follower's instance is stopped when the replica is
-//! parked (it "rests"), and started for the next use. Its last metrics stay readable. A leader's instance keeps running,
-//! because the next one could only lead again after an election.
+//! An instance has tasks, and queues that keep their largest size. So a follower's instance is suspended when the
+//! replica is parked: it is stopped, and a new one is started for the next use. Its last metrics stay readable. A
+//! leader's instance keeps running, because a new one could only lead again after an election.
 
 use crate::group::consensus::fatal::ReplicaTasks;
 use crate::group::consensus::state_machine::LetGo;
@@ -55,7 +55,7 @@ where
     /// Set before this instance is stopped on purpose.
     is_dismissed: Arc<AtomicBool>,
     phase: Phase,
-    /// What openraft reported before it rested, until the next one has reported.
+    /// The metrics of the suspended instance, which are served until its successor has reported its own.
     seen: Option<Seen>,
 }
 
@@ -63,7 +63,7 @@ where
 enum Phase {
     Awake,
     Stopping {
-        /// Whether it is to be started again at once.
+        /// Whether openraft is to be restarted as soon as it has stopped.
         is_wanted: bool,
     },
     Resting,
@@ -73,11 +73,11 @@ enum Phase {
 /// The result of [`RaftHandle::rest`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Rest {
-    /// It rests until it is woken.
+    /// openraft is suspended until it is woken.
     Begun,
-    /// It was never stopped.
+    /// openraft was not stopped.
     NotBegun,
-    /// It was needed at once, and has been started again.
+    /// openraft was needed while it stopped, and has been restarted.
     Over,
 }
 
@@ -97,7 +97,7 @@ impl<SM> State<SM>
 where
     SM: RaftStateMachine<TypeConfig, SnapshotData = SnapshotHandle>,
 {
-    /// What to read instead of openraft's own metrics.
+    /// The frozen metrics, as long as openraft's own are not valid.
     fn seen(&self) -> Option<&Seen> {
         // A new core begins with empty metrics. It reports all of them at once, these last.
         let is_up = |seen: &&Seen| {
@@ -112,7 +112,7 @@ impl<SM> RaftHandle<SM>
 where
     SM: RaftStateMachine<TypeConfig, SnapshotData = SnapshotHandle>,
 {
-    /// Wraps a running instance. `start` restarts it; without `start`, it never rests.
+    /// Wraps a running instance. `start` restarts it; without `start`, it is never suspended.
     pub(in crate::group) fn new(
         (raft, let_go): Started<SM>,
         start: Option<Starter<SM>>,
@@ -123,12 +123,11 @@ where
         RaftHandle { node_id, start, state: RwLock::new(state), tasks }
     }
 
-    /// This node.
     pub fn node_id(&self) -> NodeId {
         self.node_id
     }
 
-    /// The instance. It refuses all requests while it rests, so touch the replica first.
+    /// The openraft instance. It refuses all requests while it is suspended, so touch the replica first.
     pub fn get(&self) -> Raft<TypeConfig, SM> {
         self.state.read().raft.clone()
     }
@@ -141,8 +140,9 @@ where
 
     /// Asks for this replica's vote; the first poll passes the request to openraft.
     ///
-    /// openraft's lease never ends here, and yields only to a request that names the replica's current vote. So the
-    /// request is refused if the replica has a new leader that it has not reported yet.
+    /// With our configuration, openraft's own leader lease never expires, and only a request that names the replica's
+    /// current vote overrides it. So the request is refused if the replica has a new leader that its metrics do not
+    /// show yet.
     ///
     /// # Errors
     /// When openraft has stopped.
@@ -167,19 +167,16 @@ where
         }
     }
 
-    /// All that openraft reports.
     pub fn metrics(&self) -> Receiver<RaftMetrics<TypeConfig>> {
         let state = self.state.read();
         state.seen().map_or_else(|| state.raft.metrics(), |seen| seen.all.clone())
     }
 
-    /// What openraft reports on the log.
     pub fn data_metrics(&self) -> Receiver<RaftDataMetrics<TypeConfig>> {
         let state = self.state.read();
         state.seen().map_or_else(|| state.raft.data_metrics(), |seen| seen.data.clone())
     }
 
-    /// What openraft reports on leaders and members.
     pub fn server_metrics(&self) -> Receiver<RaftServerMetrics<TypeConfig>> {
         let state = self.state.read();
         state.seen().map_or_else(|| state.raft.server_metrics(), |seen| seen.server.clone())
@@ -193,8 +190,8 @@ where
         }
     }
 
-    /// Stops openraft until it is woken, unless it leads or `is_used` by now. `settle` waits until the disk has
-    /// everything that it wrote.
+    /// Suspends openraft until it is woken, unless it leads or `is_used` by now. `settle` must complete once all its
+    /// writes are durable.
     pub async fn rest(
         &self,
         is_used: impl Fn() -> bool,
@@ -205,7 +202,7 @@ where
         if !planted::has(Mistake::StartedTooEarly) {
             let _ = let_go.await;
         }
-        // openraft takes everything in the log for durable when it starts, and would acknowledge it.
+        // When openraft starts, it assumes that the whole log is durable, and would acknowledge it.
         let is_settled = settle.await.is_ok();
         let mut state = self.state.write();
         let Phase::Stopping { is_wanted } = state.phase else { return Rest::Begun };
@@ -242,7 +239,7 @@ where
         matches!(self.state.read().phase, Phase::Stopping { .. } | Phase::Resting)
     }
 
-    /// Starts openraft if it rests. Returns whether it did.
+    /// Starts openraft if it is suspended. Returns whether it did.
     pub fn wake(&self) -> bool {
         let mut state = self.state.write();
         match state.phase {

@@ -9,7 +9,7 @@ use std::future::Future;
 use std::io;
 use std::time::Duration;
 
-/// tokio with other queues. A tokio channel allocates room for 32 messages at once and keeps it. openraft has
+/// tokio, with different channels. A tokio channel allocates space for 32 messages at once and keeps it. openraft has
 /// four channels with large messages for each replica, and thousands of replicas are idle.
 #[derive(Debug)]
 pub struct Runtime(TokioRuntime);

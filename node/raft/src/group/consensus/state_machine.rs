@@ -15,7 +15,7 @@ use std::io;
 use std::sync::Arc;
 use tokio::sync::oneshot;
 
-/// Ends when openraft has dropped the state machine: it may still apply entries after it has stopped.
+/// Completes when openraft has dropped the state machine. Until then it may apply entries, even after its shutdown.
 pub type LetGo = Shared<oneshot::Receiver<Infallible>>;
 
 /// Connects openraft to the shared [`Replica`], which holds all state.
@@ -26,7 +26,7 @@ pub struct StateMachine {
 }
 
 impl StateMachine {
-    /// A state machine on this replica.
+    /// Returns the state machine, and a future that completes when it is dropped.
     pub fn new(replica: Arc<Replica>, log: LogStore) -> (StateMachine, LetGo) {
         let (in_use, let_go) = oneshot::channel();
         (StateMachine { replica, log, _in_use: in_use }, let_go.shared())

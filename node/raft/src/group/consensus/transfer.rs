@@ -1,9 +1,10 @@
-//! Transfers of leadership.
+//! Leadership transfer: the leader *offers* its leadership to a voter, which then starts an election at once (Raft's
+//! TimeoutNow).
 //!
-//! An offer cannot be taken back: the leader stops its writes, and its term ends, with all snapshots that it is
-//! sending. So leadership is only offered to a replica that is up to date. A number of entries cannot tell that, because
-//! every follower of a busy group lacks some, and a single one may take a snapshot. Instead the leader notes the end of
-//! its log, and keeps serving while it watches whether the replica gets there soon.
+//! An offer cannot be taken back: the leader stops its writes, and its term ends, which aborts all snapshots that it is
+//! sending. So leadership is only offered to a replica that is up to date. Lag in entries cannot show that, because
+//! every follower of a busy group lacks some, and a single missing entry may require a snapshot. Instead the leader
+//! records the end of its log, and keeps serving while it watches whether the replica gets there soon.
 
 use super::membership::PROMOTION_LAG_ENTRIES_MAX;
 use crate::group::Group;
@@ -24,7 +25,7 @@ const SLICE_MIN: Duration = Duration::from_millis(100);
 const CATCH_UP_MAX: Duration = Duration::from_secs(5);
 /// How much later than another voter the preferred one may be up to date.
 const PREFERRED_DELAY: Duration = Duration::from_millis(50);
-/// How often the leader looks at the progress of the voters meanwhile.
+/// How often the leader polls the progress of the voters while it waits.
 const PROGRESS_INTERVAL: Duration = Duration::from_millis(2);
 
 impl Group {
@@ -62,9 +63,9 @@ impl Group {
     /// syncs are so slow that writes would stop for longer than `timeout`.
     ///
     /// # Errors
-    /// As there.
+    /// Those of [`Group::transfer_leader`].
     pub async fn transfer_unless_pinned(&self, to: NodeId, timeout: Duration) -> Result<(), Failure> {
-        // The successor stores its vote, and then a voter does.
+        // An election takes two syncs in a row: the successor stores its vote, and then another voter does.
         if 2 * self.peer_sync_time() > timeout {
             let (me, id) = (self.node_id(), self.id());
             return Err(Failure::precondition(format!("{me} keeps leading {id} while its syncs are slow")));
@@ -83,8 +84,8 @@ impl Group {
         self.offer_leadership(to, deadline).await.map(drop)
     }
 
-    /// Hands leadership over to a voter on a node that takes leaders. Without one, the leader stays and a parked group
-    /// keeps sleeping: a node that evicts its own leaders would only pass the group on, without end.
+    /// Hands leadership over to a voter on a node that accepts leaders. If there is none, the leader stays and a parked
+    /// group is not woken: nodes that evict their own leaders would pass the group around without end.
     pub async fn hand_over_to_taker(&self, timeout: Duration) {
         let takes = |node: &NodeId| self.0.peers.takes_leaders(*node);
         if !self.is_leader() || !self.successors().iter().any(takes) {
@@ -102,9 +103,8 @@ impl Group {
         }
     }
 
-    /// Offers leadership to each voter that `may_lead` for a slice of the time. Voters that do not answer get another
-    /// turn after the others. A leader that hands over takes no writes and sends no heartbeats, so it must not wait long
-    /// for a node that has just been started.
+    /// Offers leadership round-robin to the voters that `may_lead`, each for a slice of the time. A leader that hands
+    /// over takes no writes and sends no heartbeats, so it must not wait long for a node that has just been started.
     async fn offer_leadership_around(
         &self,
         may_lead: impl Fn(&NodeId) -> bool,
@@ -174,7 +174,8 @@ impl Group {
         )))
     }
 
-    /// The first candidate that gets the present log in half the time that a successor waits for the rest of it.
+    /// Returns the first candidate that catches up with the current end of the log. It gets half as long as a successor
+    /// would wait for missing entries.
     async fn first_up_to_date(
         &self,
         candidates: &[NodeId],
@@ -213,12 +214,12 @@ impl Group {
     ) -> Result<(NodeId, u64), Failure> {
         let term = self.term();
         if !planted::has(Mistake::OfferWithoutHeartbeat) {
-            // A follower that has rested takes over only with a log that a request has confirmed since.
+            // A follower that was suspended takes over only after an append request has confirmed its log.
             self.raft().trigger().heartbeat().await.map_err(|_| Failure::stopping(self.id()))?;
         }
         self.raft().trigger().transfer_leader(target).await.map_err(|_| Failure::stopping(self.id()))?;
-        // From now on, this replica does not lead any more, whatever becomes of the offer. If it has become the only
-        // member meanwhile, openraft sends the offer to nobody, so the network does not note it.
+        // From now on, this replica no longer leads, whatever becomes of the offer. Record that here too: if it has
+        // become the only member meanwhile, openraft sends no offer, so the network layer does not record it.
         self.0.quorum.note_offer(term);
         self.0.peers.note_role();
         self.wait_for_successor(target, deadline).await
@@ -245,8 +246,8 @@ impl Group {
         }
     }
 
-    /// The other connected voters, the best successor first: not far behind, on a node that takes leaders, and with a
-    /// high priority. Equals are in an order of its own for each group, so that the groups of a node choose different
+    /// The other connected voters, the best successor first: not far behind, on a node that accepts leaders, and with a
+    /// high priority. Ties are broken differently for each group, so that the groups of a node choose different
     /// successors.
     pub fn successors(&self) -> Vec<NodeId> {
         let mut others: Vec<NodeId> = {
@@ -269,7 +270,7 @@ impl Group {
             || self.0.transport.is_sending_snapshot(node, self.id())
     }
 
-    /// Whether the replica on that node says that it is damaged or unloaded, or has gone back in time.
+    /// Whether the replica on `node` reports that it is damaged, unloaded or rolled back.
     pub async fn is_damaged_on(&self, node: NodeId) -> bool {
         self.probe_replica(node).await.is_damaged
     }

@@ -16,15 +16,11 @@ use std::fmt;
 
 /// The leader of a term. Each term has at most one.
 pub type LeaderId = openraft::impls::leader_id_std::LeaderId<u64, NodeId>;
-/// A vote.
 pub type Vote = openraft::impls::Vote<LeaderId>;
-/// A log id: term and index.
 pub type LogId = openraft::type_config::alias::LogIdOf<TypeConfig>;
 /// A membership without its log id.
 pub type Membership = openraft::Membership<NodeId, EmptyNode>;
-/// A membership and its log id.
 pub type StoredMembership = openraft::type_config::alias::StoredMembershipOf<TypeConfig>;
-/// The last log id and the membership of a snapshot.
 pub type SnapshotMeta = openraft::type_config::alias::SnapshotMetaOf<TypeConfig>;
 
 /// The content of a proposal: packed operations that are applied in one step.
@@ -40,7 +36,7 @@ pub struct Commands {
     pub ops: Bytes,
     /// The data format by whose rules the operations are applied; 0 before format 4.
     pub format: u32,
-    /// Whether the replicas compare their states at this entry, which has no operations and no clock then.
+    /// Whether this entry starts a consistency check of the replicas. Such an entry has no operations and no clock.
     pub compares: bool,
     /// By how much the leader delayed expiries; see `ttl::outage`.
     pub expiry_delays: Vec<pb::ExpiryDelay>,
@@ -49,7 +45,7 @@ pub struct Commands {
 }
 
 impl Commands {
-    /// Whether it is an entry of a split.
+    /// Whether this entry is a step of a shard split.
     #[inline]
     pub fn is_split_step(&self) -> bool {
         self.shard.as_ref().is_some_and(|note| note.is_split_step)
@@ -73,7 +69,6 @@ impl fmt::Display for Commands {
 pub struct Applied {
     /// Index at which the entry was applied.
     pub index: u64,
-    /// Its results.
     pub outcome: EntryResult,
 }
 
@@ -111,7 +106,6 @@ impl openraft::RaftTypeConfig for TypeConfig {
     type ErrorSource = openraft::impls::BoxedErrorSource;
 }
 
-/// One log entry.
 pub type Entry = openraft::Entry<
     <LeaderId as openraft::vote::RaftLeaderId>::Committed,
     EntryPayload<Commands, Membership>,
@@ -130,28 +124,23 @@ where
     }
 }
 
-/// Encodes a log id.
 pub fn log_id_to_pb(id: &LogId) -> pb::LogId {
     pb::LogId { term: id.committed_leader_id().term, index: id.index() }
 }
 
-/// Decodes a log id.
 pub fn log_id_from_pb(id: &pb::LogId) -> LogId {
     LogId::new(openraft::vote::leader_id_std::CommittedLeaderId { term: id.term }, id.index)
 }
 
-/// Encodes a vote.
 pub fn vote_to_pb(vote: &Vote) -> pb::Vote {
     pb::Vote { term: vote.leader_id.term, node_id: vote.leader_id.voted_for.0, committed: vote.committed }
 }
 
-/// Decodes a vote.
 pub fn vote_from_pb(vote: &pb::Vote) -> Vote {
     let leader_id = LeaderId { term: vote.term, voted_for: NodeId(vote.node_id) };
     Vote { leader_id, committed: vote.committed }
 }
 
-/// Encodes a membership.
 pub fn membership_to_pb(membership: &Membership) -> pb::Membership {
     let set = |nodes: &BTreeSet<NodeId>| pb::NodeSet { nodes: nodes.iter().map(|n| n.0).collect() };
     pb::Membership {
@@ -177,7 +166,6 @@ pub fn membership_from_pb(membership: &pb::Membership) -> Result<Membership, std
     Membership::new(configs, nodes).map_err(std::io::Error::other)
 }
 
-/// Encodes a membership with its log id.
 pub fn stored_membership_to_pb(stored: &StoredMembership) -> pb::StoredMembership {
     pb::StoredMembership {
         log_id: stored.log_id().as_ref().map(log_id_to_pb),

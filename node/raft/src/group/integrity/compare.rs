@@ -25,8 +25,9 @@ impl Group {
         let (replica, interval) = (&self.0.replica, self.0.options.compare_interval);
         let ((written, compared), epoch) = (replica.written_and_compared(), replica.epoch());
         let mut known = self.0.integrity.known.lock();
-        // These belong to a finished repair.
-        (known.repair_failure, known.source) = (None, None);
+        // The replica is sound, so any repair has finished.
+        known.repair_failure = None;
+        known.source = None;
         if compared > known.latest.0 {
             known.latest = (compared, now);
         }
@@ -42,7 +43,7 @@ impl Group {
         if (is_regular || !is_open && !is_judged) && can_request() {
             return Some(Work::Request(latest));
         }
-        // Not before its checkpoint has yielded the tally.
+        // A comparison can be evaluated only after its checkpoint has yielded the tally.
         (is_open && replica.compared().1 >= latest).then_some(Work::Judge(latest))
     }
 
@@ -112,12 +113,12 @@ impl Group {
         }
     }
 
-    /// What the replica on that node reports about itself; nothing if it does not answer.
+    /// The status that the replica on `node` reports, or an empty report if it does not answer.
     pub(in crate::group) async fn probe_replica(&self, node: NodeId) -> TallyReport {
         self.ask_tally(node, 0, PROBE_TIMEOUT).await.unwrap_or_default()
     }
 
-    /// Asks the voters for their tallies at the index of a comparison, and judges this replica by them.
+    /// Asks the voters for their tallies at the index of a comparison, and checks this replica against them.
     pub(super) async fn judge(&self, index: u64) {
         let Some(own) = self.0.replica.compared().0.into_iter().find(|compared| compared.index == index)
         else {
@@ -160,7 +161,10 @@ impl Group {
                 let detail = format!("its state differs from that of a majority: {tallies}");
                 let agreeing = reports.iter().filter(|(_, report)| report.tally == Some(tally.into()));
                 let remedy = Remedy::Peers(agreeing.map(|(node, _)| *node).collect());
-                self.0.replica.mark_damaged(epoch, remedy, &detail).then_some((Finding::Damaged, detail))?
+                if !self.0.replica.mark_damaged(epoch, remedy, &detail) {
+                    return None;
+                }
+                (Finding::Damaged, detail)
             }
             Ruling::Dispute => {
                 if !was_disputed {
@@ -175,7 +179,9 @@ impl Group {
 
     fn close_comparison(&self, index: u64, is_conclusive: bool) {
         let mut known = self.0.integrity.known.lock();
-        (known.closed_index, known.is_inconclusive, known.is_read_back_due) = (index, !is_conclusive, true);
+        known.closed_index = index;
+        known.is_inconclusive = !is_conclusive;
+        known.is_read_back_due = true;
         self.0.metrics.comparisons.inc_by(is_conclusive.into());
     }
 }

@@ -1,7 +1,8 @@
-//! Checks that the log of a replica that has gone back is a part of its leader's.
+//! Detects whether the log of a rolled-back replica has diverged from its leader's.
 //!
-//! Before it hears of its loss, such a replica may lead under an old configuration, and commit entries of its own. Raft
-//! never looks at committed entries again, so it would keep them. It may even have used the same terms as the group.
+//! Before it learns of the rollback, such a replica may lead under an old configuration, and commit entries of its own.
+//! Raft never checks committed entries again, so the replica would keep them. It may even have used the same terms as
+//! the group.
 
 use crate::group::Group;
 use crate::group::consensus::types::log_id_to_pb;
@@ -27,7 +28,7 @@ impl Group {
         )
     }
 
-    /// The last entry that this replica takes for committed.
+    /// The last entry that this replica considers committed.
     pub fn last_committed(&self) -> Option<pb::LogId> {
         let committed = self.0.raft.metrics().borrow_watched().local_committed;
         committed.max(self.0.replica.applied_state().0).as_ref().map(log_id_to_pb)
@@ -74,7 +75,8 @@ impl Group {
     }
 }
 
-/// A leader that has purged more sends a snapshot, which replaces the whole state unless it is of an earlier term.
+/// Whether the leader's log continues from the `committed` entry. A leader that has purged past that entry sends a
+/// snapshot, which replaces the whole state unless it is of an earlier term.
 fn continues(committed: pb::LogId, theirs: &EntryMark) -> bool {
     theirs.log_id.is_some_and(|id| id == committed || id.index > committed.index && id.term >= committed.term)
 }

@@ -1,4 +1,5 @@
-//! Gets a sound state for a damaged replica. Its log and its vote stay as they are.
+//! Repairs a damaged replica by replacing its state, from a peer or from its own memory. Its log and its vote stay as
+//! they are.
 
 use super::{ASK_TIMEOUT, internal};
 use crate::group::Group;
@@ -29,10 +30,14 @@ impl Group {
         self.repair().await;
     }
 
-    /// A damaged leader sends no snapshot, so a voter that lacks purged entries stays behind, and it may have the only
-    /// sound state. Another damaged voter may still have those entries. If none has, each resigns once in a cooldown.
+    /// Resigns if this leader is damaged and a voter needs entries that it has purged. A damaged leader sends no
+    /// snapshot, so that voter would stay behind, although it may have the only sound state. Another damaged voter may
+    /// still have those entries. If none has, each resigns at most once per cooldown.
     pub(crate) fn resign_if_log_is_too_short(&self) {
-        let Some(term) = self.leads().filter(|_| self.has_damaged_records()) else { return };
+        let Some(term) = self.leads() else { return };
+        if !self.has_damaged_records() {
+            return;
+        }
         let purged = self.0.raft.metrics().borrow_watched().purged.map_or(0, |id| id.index());
         let stored: Vec<u64> = self.successors().into_iter().map(|node| self.stored_by(node)).collect();
         let is_one_behind = stored.iter().any(|index| *index < purged);
@@ -47,15 +52,16 @@ impl Group {
 
     /// Begins a repair, unless a new state is already on its way.
     pub(super) async fn repair(&self) {
-        let Some(damage) = self.0.replica.damage().filter(|_| self.0.receiving.try_lock().is_ok()) else {
+        let Some(damage) = self.0.replica.damage() else { return };
+        if self.0.receiving.try_lock().is_err() {
             return;
-        };
+        }
         let begun = async {
             if damage.remedy == Remedy::Memory {
                 let replica = self.0.replica.clone();
                 self.run_repair_step(move || replica.check_room_to_store(replica.loaded_bytes())).await?;
             }
-            // First, so that no copy is sent in vain.
+            // Quarantine the old state first. If that fails, a copy would have been sent in vain.
             if !damage.is_only_unreadable() {
                 self.set_aside_if_doubted().await?;
             }
@@ -77,12 +83,15 @@ impl Group {
 
     /// Whether the only sound state of the replica is in memory, or a new one is being stored.
     pub fn is_repairing_from_memory(&self) -> bool {
-        let damage = self.0.replica.damage().filter(|_| self.fatal_error().is_none());
-        damage.is_some_and(|damage| damage.remedy == Remedy::Memory || self.0.receiving.try_lock().is_err())
+        let Some(damage) = self.0.replica.damage() else { return false };
+        if self.fatal_error().is_some() {
+            return false;
+        }
+        damage.remedy == Remedy::Memory || self.0.receiving.try_lock().is_err()
     }
 
     /// Makes everything durable that the replica has applied, so that it needs none of these entries after a restart. Waits
-    /// until the disk has room for that.
+    /// until the disk has space for that.
     ///
     /// # Errors
     /// When the engine fails.
@@ -90,7 +99,7 @@ impl Group {
         while !self.0.replica.checkpoint_if_room().await? {
             tokio::time::sleep(self.0.options.checkpoint_interval).await;
         }
-        self.0.replica.settle().await
+        self.0.replica.flush_checkpoints().await
     }
 
     /// Shows in the status why the replica is still damaged.
@@ -106,7 +115,8 @@ impl Group {
         failure
     }
 
-    /// Writes the stored state to a file if it is damaged or disputed, because it is about to be replaced or deleted.
+    /// Quarantines the stored state in a file if it is damaged or disputed. To be called before it is replaced or
+    /// deleted.
     ///
     /// # Errors
     /// When the group has too many such files, or the disk is nearly full or fails.
@@ -123,7 +133,7 @@ impl Group {
         self.set_aside(reason.unwrap_or_default()).await
     }
 
-    /// Writes the stored state to a file, which stays until a person removes it.
+    /// Quarantines the stored state in a file, which stays until an administrator removes it.
     ///
     /// # Errors
     /// When the group has too many such files, or the disk is nearly full or fails.
@@ -132,7 +142,7 @@ impl Group {
         replica.checkpoint_now().await.map_err(internal)?;
         self.run_repair_step(move || {
             let (viewed, records) = replica.view();
-            // The machine has everything that comes after a damaged block.
+            // If the tree in memory is sound, it has everything after an unreadable block, so the file may end there.
             let is_in_memory = replica.damage().is_some_and(|damage| damage.remedy == Remedy::Memory);
             let is_lost = |error: &io::Error| is_in_memory && replica.is_unreadable(error);
             let records = records.take_while(|item| !item.as_ref().is_err_and(is_lost));
@@ -148,7 +158,7 @@ impl Group {
     ) -> Result<(), Failure> {
         let mut sources: Vec<NodeId> = sources.into_iter().filter(|node| *node != self.node_id()).collect();
         {
-            // A source that agrees may still be unable to send, so they take turns.
+            // A source that agrees may still be unable to send, so rotate through the sources.
             let mut known = self.0.integrity.known.lock();
             if let Some(last) = known.source.take() {
                 known
@@ -187,12 +197,13 @@ impl Group {
             Integrity::Disputed if !request.is_chosen => {
                 return Err(Failure::precondition("its own state is disputed"));
             }
-            // Its checkpoint is old, and nobody knows how large the log after it makes the state.
+            // An unloaded replica's checkpoint is old, and the size of the state after replaying the log is unknown.
             _ if replica.unloaded_bytes().is_some() => {
                 return Err(Failure::precondition("its own state does not fit into memory"));
             }
             _ if request.bytes_max.is_some_and(|bytes_max| replica.loaded_bytes() > bytes_max) => {
-                // It can store a snapshot that it cannot load, and the removal that shrinks the state may need its vote.
+                // The requester can store a snapshot that it cannot load, and the removal that shrinks the state may
+                // need its vote.
                 if self.slow_commit().is_some() {
                     self.give_up_log(request.refused_index);
                 }
@@ -201,7 +212,8 @@ impl Group {
             _ if self.0.transport.is_sending_snapshot(to, id) => return Ok(()),
             _ => {}
         }
-        // A copy must not be newer than its log, and a group that writes little would keep these entries for good.
+        // A copy must not be newer than the requester's log, which is full. Purge the entries that it has refused, so
+        // that it gets a snapshot: a group that writes little would keep them forever.
         self.give_up_log(request.refused_index);
         if replica.checkpointed().is_none_or(|id| id.index() < request.index_min) {
             replica.checkpoint_now().await.map_err(internal)?;
@@ -280,13 +292,13 @@ impl Group {
         self.save_verdict(Verdict { finding: Finding::Agreed.into(), detail: String::new(), ..verdict }).await
     }
 
-    /// A person has decided that the state on this node is the one to keep. Must run to its end.
+    /// Carries out an administrator's decision to keep the state of the replica on `source`. Must not be cancelled.
     ///
     /// # Errors
     /// PRECONDITION when the node is not a member, or the replica's own records cannot be loaded.
     pub async fn keep_state_of(&self, source: NodeId) -> Result<(), Failure> {
         if source == self.node_id() && self.has_gone_back() {
-            // It would refuse to send its state, after the others have given theirs up.
+            // A rolled-back replica would refuse to send its state, after the others have given theirs up.
             return Err(Failure::precondition(match self.is_contradicted() {
                 true => self.contradiction(),
                 false => {
@@ -308,7 +320,7 @@ impl Group {
             let message = format!("{source} is not a member of {}; dtkv group members lists them", self.id());
             return Err(Failure::precondition(message));
         }
-        // So that the file has everything.
+        // Checkpoint first, so that the quarantine file has everything.
         self.0.replica.checkpoint_now().await.map_err(internal)?;
         self.condemn(format!("an administrator has chosen the state of {source}"), Some(source)).await
     }

@@ -1,15 +1,17 @@
-//! Keeps a replica out of all quorums after its disk has gone back in time (was rolled back to an older copy), until it
-//! has caught up.
+//! Fences a replica out of all quorums after its disk was rolled back to an older copy, until it has caught up.
 //!
-//! It may have forgotten entries that it acknowledged and votes that it gave. So it refuses every message, and asks the
-//! leader for the end of its log. The leader answers once a quorum has confirmed it, which cannot include this replica.
-//! So it is the newest leader, and has everything. The replica accepts the log of this leader alone, and counts again
-//! when it has applied all that the leader had then. If its own log contradicts the leader's (`lineage`), it never does.
+//! Such a replica may have forgotten entries that it acknowledged and votes that it gave. So it refuses every message,
+//! and asks the leader for the end of its log. The leader answers once a quorum without this replica has confirmed it,
+//! which proves that it is the newest leader and has all committed entries. The replica accepts the log of this leader
+//! alone, and counts in quorums again when it has applied all that the leader had then. If its own log has diverged
+//! from the leader's (`lineage`), it never counts again.
+//!
+//! Each rollback of a disk begins a new *era*, and each replica stores the era in which it last caught up.
 //!
 //! A single replica takes the same steps if a damaged table has cost it entries (`storage/unreadable`).
 //!
-//! A replica that was removed and is added again has forgotten as much, and members that have missed the removal still
-//! count it. So a new replica ignores everyone who lacks what was committed when it was created.
+//! A replica that was removed and added again has the same amnesia, and members that have missed the removal still
+//! count it. So a new replica ignores every peer that lacks what was committed when the replica was created.
 
 use crate::group::Group;
 use crate::group::consensus::types::{LogId, log_id_from_pb, vote_from_pb};
@@ -32,14 +34,14 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
-/// The pause between two attempts to catch up doubles from the first to the second.
+/// Bounds of the exponential backoff between attempts to catch up.
 const PAUSE_MIN: Duration = Duration::from_millis(50);
 const PAUSE_MAX: Duration = Duration::from_secs(2);
 /// When a loss is accepted, the group skips this many terms. Lost terms must not be used again: a replica that is away
 /// may have other entries under the same ids.
 const TERMS_SKIPPED: u64 = 1_000;
 /// A replica that has lost entries awaits this index in the term of its vote, since its log may have had any of them.
-/// So even a release that knows nothing else of the loss gives no vote to a candidate that may lack them.
+/// So even an older release, which knows nothing else of the loss, gives no vote to a candidate that may lack them.
 const ANY_INDEX: u64 = u64::MAX;
 
 /// Whether a replica counts in quorums.
@@ -50,14 +52,14 @@ pub struct RollbackGuard {
     counted_in: AtomicU64,
     has_lost_entries: AtomicBool,
     recovery: Mutex<Option<Recovery>>,
-    /// What was committed when the replica was created, or the end of the newest log that was left when a loss was
-    /// accepted.
+    /// The replica neither campaigns nor votes for a candidate whose log ends before this entry. It is the commit point
+    /// when the replica was created, or the end of the newest surviving log when a loss was accepted.
     leads_from: Mutex<Option<pb::LogId>>,
-    /// Not stored: after a restart, the replica asks its leader again.
+    /// Whether the log has diverged from the leader's. Not stored: after a restart, the replica asks its leader again.
     is_contradicted: AtomicBool,
     /// The last term whose leader has sent other entries than those committed here; 0 if none has.
     contradicting_term: AtomicU64,
-    /// The leader has last said that this replica is no voter.
+    /// Whether the leader last reported that this replica is not a voter.
     is_left_out: AtomicBool,
 }
 
@@ -112,7 +114,7 @@ impl RollbackGuard {
         })
     }
 
-    /// Whether the disk has gone back, or the log has lost entries, since the replica last caught up.
+    /// Whether the disk was rolled back, or the log has lost entries, since the replica last caught up.
     pub fn has_gone_back(&self) -> bool {
         let is_of_earlier_era = self.counted_in.load(Ordering::SeqCst) < self.disks.era();
         (is_of_earlier_era || self.has_lost_entries.load(Ordering::SeqCst))
@@ -130,7 +132,7 @@ impl RollbackGuard {
 }
 
 impl Group {
-    /// Whether the disk has gone back in time, and the replica has not caught up since.
+    /// Whether the disk was rolled back, and the replica has not caught up since.
     pub fn has_gone_back(&self) -> bool {
         self.0.rollback_guard.has_gone_back()
     }
@@ -144,20 +146,21 @@ impl Group {
         self.0.rollback_guard.is_left_out.store(is_left_out, Ordering::SeqCst);
     }
 
-    /// Whether the replica has gone back, and may be a voter for all that it knows.
+    /// Whether the replica is rolled back, and may be a voter as far as it knows.
     pub(in crate::group) fn may_replace_voter(&self) -> bool {
         self.has_gone_back() && !self.0.rollback_guard.is_left_out.load(Ordering::SeqCst)
     }
 
-    /// Whether the replica has committed other entries than its group, because its disk went back or a loss was accepted
-    /// without it. It must be replaced.
+    /// Whether the replica has committed different entries than its group, because its disk was rolled back or a loss
+    /// was accepted without it. Such a replica must be replaced.
     pub fn is_contradicted(&self) -> bool {
         let term = self.0.rollback_guard.contradicting_term.load(Ordering::SeqCst);
         self.0.rollback_guard.is_contradicted.load(Ordering::SeqCst) || (term != 0 && term >= self.term())
     }
 
-    /// Whether the sender of this request has contradicted a committed entry in its term. Its heartbeats must then fail too,
-    /// or else the replica would pass for a sound one. Nothing is given up, because the sender may be the one that is wrong.
+    /// Whether the sender of this request has contradicted a committed entry during its term. Its heartbeats must then
+    /// fail too, or the replica would appear healthy. No data is discarded, because the sender may be the one that is
+    /// wrong.
     pub(in crate::group) fn check_contradiction(&self, append: &pb::AppendRequest) -> bool {
         let term = append.vote.map_or(0, |vote| vote.term);
         let known = &self.0.rollback_guard.contradicting_term;
@@ -188,17 +191,18 @@ impl Group {
     }
 
     fn refusal_if(&self, is_outdated: impl FnOnce(LogId) -> bool) -> Option<String> {
-        let awaited = self.awaited_entry().filter(|awaited| is_outdated(*awaited))?;
-        (!planted::has(Mistake::RemovalForgotten)).then(|| {
-            format!(
-                "the sender lacks entry {awaited} of {}; it may have been removed from the group",
-                self.id()
-            )
-        })
+        let awaited = self.awaited_entry()?;
+        if !is_outdated(awaited) || planted::has(Mistake::RemovalForgotten) {
+            return None;
+        }
+        Some(format!(
+            "the sender lacks entry {awaited} of {}; it may have been removed from the group",
+            self.id()
+        ))
     }
 
-    /// The disk of that node has gone back. A leader sends heartbeats until the replica there counts again, and they
-    /// create it if it is gone.
+    /// Handles a rollback of the disk of `node`. A leader sends heartbeats until the replica there counts again. They
+    /// also recreate that replica if it is missing.
     pub fn node_went_back(&self, node: NodeId) {
         self.0.contact.forget_told(node);
         self.node_returned(node);
@@ -218,8 +222,8 @@ impl Group {
         leader.and_then(|leader| self.refusal_if(|awaited| leader.term < awaited.committed_leader_id().term))
     }
 
-    /// Lets a replica that has gone back count with what it has. It does not lead before its log has reached `newest`.
-    /// Returns whether it had gone back.
+    /// Lets a rolled-back replica count in quorums with the data that it has. It does not lead before its log has
+    /// reached `newest`. Returns whether it was rolled back.
     ///
     /// # Errors
     /// When the engine fails, or the replica stops or must be replaced.
@@ -256,7 +260,7 @@ impl Group {
             Recovery { era, due, pause: PAUSE_MIN, source: None }
         });
         if self.is_leader() {
-            // It was elected before a peer that remembers could be reached.
+            // The replica was elected before it could reach a peer that knows of the rollback.
             let group = self.clone();
             self.spawn("skip-terms", async move { _ = group.skip_terms(1).await });
         } else if recovery.due.take_if(|due| *due <= now).is_some() {
@@ -295,11 +299,11 @@ impl Group {
         let (leader, own) = (NodeId(found.vote.node_id), self.last_committed());
         let confirmed = self.ask_index(leader, Body::CommittedQuery(false)).await.ok()?.index;
         if !self.fits_log_of(leader, own).await? {
-            // So that its own last writes are among those that are set aside.
+            // Checkpoint first, so that the quarantine file includes the replica's own last writes.
             self.0.replica.checkpoint_if_room().await.ok()?;
             rollback_guard.is_contradicted.store(true, Ordering::SeqCst);
             rollback_guard.in_era(era, |recovery| recovery.source = None);
-            // It serves no stale reads or watches either, also after a restart.
+            // Marking it as damaged also stops its stale reads and watches, even after a restart.
             self.condemn(self.contradiction(), None).await.ok()?;
             return None;
         }
@@ -322,7 +326,8 @@ impl Group {
         join_all(others).await.into_iter().flatten().max_by_key(|source| source.vote.term)
     }
 
-    /// The write is behind the entries in the engine's queue, so it never reaches the disk without them.
+    /// Lets the replica count in quorums again. The write follows the entries in the engine's queue, so it never
+    /// reaches the disk without them.
     async fn count_again(&self, era: u64, leads_from: Option<pb::LogId>) -> io::Result<()> {
         self.0.log.engine().write(vec![counted_op(self.id(), era, leads_from)]).await?;
         *self.0.rollback_guard.leads_from.lock() = leads_from;

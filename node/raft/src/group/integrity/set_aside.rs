@@ -1,5 +1,8 @@
-//! The states that this node has replaced because they were in doubt. Damage spreads by snapshot, so the replaced state
-//! may have been the right one. Each is a file of JSON Lines in the data directory, which only a person removes.
+//! Quarantine for states that this node has replaced because they were damaged or disputed. The admin API calls them
+//! *set aside*.
+//!
+//! Damage spreads by snapshot, so the replaced state may have been the right one. Each is a file of JSON Lines in the
+//! data directory, which only an administrator removes.
 //!
 //! Everything here blocks the thread.
 
@@ -30,13 +33,13 @@ const PARTIAL: &str = "set-aside.partial";
 const FILES_PER_GROUP_MAX: usize = 3;
 const READ_BYTES_MAX: u64 = 1 << 20;
 
-/// The files of one node.
+/// The quarantine files of one node.
 pub struct SetAside {
     engine: Engine,
-    /// As of the last look at the directory.
+    /// The number of files at the last scan of the directory.
     count: AtomicU32,
     writing: Mutex<()>,
-    /// Held by the replica that stores its state again, so that no two count on the same room.
+    /// Held while a replica rewrites its stored state, so that no two count on the same free space.
     pub(super) storing: tokio::sync::Mutex<()>,
 }
 
@@ -48,11 +51,14 @@ struct Head {
     reason: String,
 }
 
-/// The group of a file; None if this is no such name. So a name from a caller cannot lead anywhere else.
+/// Parses the group from the name of a quarantine file. Any other name gives None, which prevents path traversal.
 pub fn group_of(name: &str) -> Option<GroupId> {
     let numbers: Vec<&str> = name.strip_prefix(PREFIX)?.strip_suffix(SUFFIX)?.split('-').collect();
     let is_number = |text: &&str| !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit());
-    (numbers.len() == 3 && numbers.iter().all(is_number)).then(|| numbers[0].parse().ok().map(GroupId))?
+    if numbers.len() != 3 || !numbers.iter().all(is_number) {
+        return None;
+    }
+    numbers[0].parse().ok().map(GroupId)
 }
 
 impl SetAside {
@@ -61,12 +67,13 @@ impl SetAside {
         SetAside { engine, count: AtomicU32::new(0), writing: Mutex::default(), storing: Default::default() }
     }
 
-    /// The number of files at the last look. Does not block.
+    /// The number of files at the last scan of the directory. Does not block.
     pub fn count(&self) -> u32 {
         self.count.load(Ordering::Relaxed)
     }
 
-    /// Looks at the directory, where a person may have removed files, and deletes what a crash has left.
+    /// Rescans the directory, where an administrator may have removed files, and deletes a partial file left by a
+    /// crash.
     ///
     /// # Errors
     /// When the directory cannot be read.
@@ -183,7 +190,7 @@ impl SetAside {
     }
 }
 
-/// A record as people can read it, without losing a byte.
+/// Encodes a record as readable JSON, losslessly.
 fn line(key: &[u8], record: &[u8]) -> Value {
     let node = match disk_format::state_key_of(key) {
         Some(StateKey::Node(key)) => str::from_utf8(key).ok().zip(NodeRecord::decode(record).ok()),
@@ -200,10 +207,11 @@ fn line(key: &[u8], record: &[u8]) -> Value {
         Some((bytes, Err(_))) => line["value_base64"] = BASE64.encode(bytes).into(),
         None => line["dir"] = true.into(),
     }
-    for (flag, _) in
-        [("temporary", node.ttl.is_some()), ("lock", node.lock)].into_iter().filter(|(_, is)| *is)
-    {
-        line[flag] = true.into();
+    if node.ttl.is_some() {
+        line["temporary"] = true.into();
+    }
+    if node.lock {
+        line["lock"] = true.into();
     }
     line
 }

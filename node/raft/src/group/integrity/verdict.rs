@@ -1,4 +1,4 @@
-//! Decides what the tallies of the replicas at one index mean.
+//! Evaluates a consistency check: finds the tally that a majority of the voters has at one index.
 
 use crate::group::consensus::types::Membership;
 use crate::group::leader::quorum_clock::reached_by_quorum;

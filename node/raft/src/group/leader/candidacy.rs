@@ -1,4 +1,5 @@
-//! How willing and able another node is to lead more groups, according to its roll calls.
+//! How willing and able another node is to lead more groups, as reported in its roll calls (the heartbeats between
+//! nodes).
 
 use dtkv_contract::leaders::PRIORITY_DEFAULT;
 use dtkv_node_base::ids::NodeId;
@@ -10,18 +11,18 @@ use std::time::{Duration, Instant};
 pub struct Candidacy {
     /// Number of groups that it leads.
     pub leads: u32,
-    /// Its leader priority.
+    /// The node's leader priority.
     pub priority: u32,
-    /// The nodes that it has lost.
+    /// The nodes that it cannot reach.
     pub lost: Vec<NodeId>,
-    /// Since when it has taken leaders without a break; None if it takes none.
+    /// Since when the node has accepted leaders without a break; None if it accepts none.
     takes_since: Option<Instant>,
     /// When the next report is overdue.
     expires: Instant,
 }
 
 impl Candidacy {
-    /// The candidacy after a roll call, which counts for `valid`.
+    /// The candidacy after a roll call. It expires after `valid`.
     pub fn after(
         before: Option<&Candidacy>,
         roll: &pb::RollCall,
@@ -41,7 +42,7 @@ impl Candidacy {
         }
     }
 
-    /// Whether the node takes leaders, and has done so for this long.
+    /// Whether the node accepts leaders, and has done so for at least `calm`.
     pub fn is_steady(&self, now: Instant, calm: Duration) -> bool {
         now <= self.expires && self.takes_since.is_some_and(|since| now >= since + calm)
     }

@@ -20,23 +20,23 @@ use std::cmp::Reverse;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-/// What a replica is in its group. The numbers are terms.
+/// The role of a replica in its group. The numbers are terms.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Role {
-    /// It leads, on this node.
+    /// The replica leads. The id is that of its own node.
     Leads(NodeId, u64),
-    /// It has offered its leadership to another node. It still takes requests, but has no lease and holds no vote back.
+    /// The replica has offered its leadership to another node. It still takes requests, but has no lease and does not
+    /// withhold its vote.
     HandsOver(NodeId),
-    /// It has resigned, while openraft still takes it for the leader.
+    /// The replica has resigned, but openraft still considers it the leader.
     Resigned,
-    /// It has received a message of this leader, which has not turned out to be gone.
+    /// The replica has received a message from this leader, and has not lost it since.
     Follows(NodeId, u64),
-    /// It has no leader. Its vote may still name one.
+    /// The replica has no leader. Its vote may still name one.
     Searches(Option<NodeId>),
 }
 
 impl Role {
-    /// The role of the replica that these belong to.
     pub fn of(metrics: &RaftServerMetrics<TypeConfig>, quorum: &QuorumClock, view: &LeaderView) -> Role {
         let (me, term) = (metrics.id, metrics.vote.leader_id.term);
         // While the disk hangs, `metrics` stays in an earlier term, whose leader would no longer report on this replica.
@@ -73,7 +73,6 @@ pub struct Contact {
 }
 
 impl Contact {
-    /// Without any contact yet.
     pub fn new(
         raft: Arc<RaftHandle<StateMachine>>,
         peers: Arc<PeerLiveness>,
@@ -85,7 +84,6 @@ impl Contact {
         Contact { node_id, raft, peers, quorum, leader_view, replica, began }
     }
 
-    /// What the replica is in its group now.
     pub fn role(&self) -> Role {
         Role::of(&self.raft.server_metrics().borrow_watched(), &self.quorum, &self.leader_view)
     }
@@ -155,8 +153,8 @@ impl Contact {
             && self.silence().is_some_and(|silence| silence <= silence_max)
     }
 
-    /// Whether no leader was heard for `patience` although the nodes of a majority are reachable. Most likely
-    /// the group has removed this replica, or was destroyed, while this node was away.
+    /// Whether no leader was heard within the timeout although a majority is reachable. Most likely the group has
+    /// removed this replica, or was destroyed, while this node was away.
     pub fn is_orphaned(&self, patience: Duration) -> bool {
         if self.began.elapsed() < patience || self.silence().is_some_and(|silence| silence < patience) {
             return false;
@@ -166,7 +164,7 @@ impl Contact {
         nodes.is_some_and(|silence| silence < patience)
     }
 
-    /// The replica on that node may have lost what it was sent.
+    /// Forgets the commit index that the replica on `node` has acknowledged, because it may have lost data.
     pub fn forget_told(&self, node: NodeId) {
         self.quorum.forget_told(node);
     }
@@ -176,7 +174,7 @@ impl Contact {
         self.has_told_all_of(self.committed_index())
     }
 
-    /// As far as this replica knows.
+    /// The commit index, as far as this replica knows.
     pub fn committed_index(&self) -> u64 {
         self.raft.metrics().borrow_watched().local_committed.map_or(0, |id| id.index())
     }

@@ -1,11 +1,11 @@
-//! Finds a leader for a group that has none.
+//! Leader election with pre-vote, triggered by the node's failure detector instead of election timers.
 //!
-//! Replicas have no timers. They follow their leader until its node is lost, or until it answers that it no longer
-//! leads (see `store::roll_call`). Only then does a task look for a new one, and it ends with the search.
+//! A replica follows its leader until that node is lost, or answers that it no longer leads (see `store::roll_call`).
+//! Only then is a task spawned to find a new leader.
 //!
-//! A replica first asks the others whether they would vote for it, so that one that was merely cut off disturbs nobody.
-//! The voters take turns, in an order that differs from group to group: so they do not compete, and the groups of a lost
-//! node spread over those that remain.
+//! The pre-vote keeps a replica that was merely partitioned from disrupting the group. The voters campaign in staggered
+//! time slots, in an order that differs from group to group. That avoids split votes, and spreads the groups of a lost
+//! node over those that remain.
 //!
 //! An election takes as long as two syncs, so no fixed pause between attempts would do. Instead, a replica neither
 //! campaigns nor grants a pre-vote while an election in which it takes part waits for a disk (`Group::is_electing`). A
@@ -29,15 +29,15 @@ use std::sync::Weak;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
-/// How long the voters leave an election to the one whose turn it is.
+/// The time slot in which one voter may campaign before the next one does.
 const TURN: Duration = Duration::from_millis(200);
-/// How long a parked group leaves the processor to others before it looks for a leader.
+/// Extra delay before a parked group campaigns, which leaves the CPU to active groups.
 const TURN_OF_PARKED: Duration = Duration::from_millis(500);
 /// How long the members of a new group leave the first election to its preferred leader.
 const TURN_OF_PREFERRED: Duration = Duration::from_secs(10);
-/// How long the other replicas may take to say whether they would vote, unless their nodes are known to be slow.
+/// The timeout of a pre-vote, unless the voter's node is known to be slow.
 pub const ASK_TIMEOUT: Duration = Duration::from_millis(500);
-/// A peer gets this many times as long as this node's disk takes. Its write may queue behind a sync that is running.
+/// A peer's sync may take this many times as long as a local one, because its write may queue behind a running sync.
 const PEER_SYNC_FACTOR: u32 = 3;
 
 /// The search of a replica for a leader.
@@ -56,8 +56,8 @@ pub struct Search {
 }
 
 impl Search {
-    /// Another voter has reached this term. openraft ignores the term of a candidate whose log is too short, so the next
-    /// campaign would be for a term in which that candidate has already voted for itself.
+    /// Records a term that another voter has reached. openraft ignores the term of a candidate whose log is too short,
+    /// so the next campaign would otherwise be for a term in which that candidate has already voted for itself.
     pub fn note_term(&self, term: u64) {
         self.highest_term.fetch_max(term, Ordering::Relaxed);
     }
@@ -72,7 +72,7 @@ pub fn precedence(group: GroupId, node: NodeId) -> u64 {
 }
 
 impl Group {
-    /// Looks for a leader unless there is one.
+    /// Starts the search for a leader, unless there is a leader or the search is running.
     pub fn find_leader(&self) {
         let is_misled = planted::has(Mistake::VoteTakenForLeader) && self.leader().is_some();
         if self.has_leader() || is_misled || self.0.search.is_running.swap(true, Ordering::SeqCst) {
@@ -81,7 +81,7 @@ impl Group {
         self.spawn("election", search(std::sync::Arc::downgrade(&self.0)));
     }
 
-    /// The leader on that node is gone, or does not lead any more. Looks for another one if this replica followed it.
+    /// Handles the loss or resignation of `leader`. Searches for a new one if this replica followed it.
     pub fn lose_leader(&self, leader: NodeId) {
         if self.0.leader_view.forget_leader(leader) {
             self.find_leader();
@@ -90,11 +90,11 @@ impl Group {
         self.0.replica.earlier_deadline().notify_one();
     }
 
-    /// The node is back after it was lost.
+    /// Resumes replication to a node that was lost and is reachable again.
     pub fn node_returned(&self, node: NodeId) {
         if self.is_leader() && self.member_nodes().contains(&node) {
             self.touch();
-            // The replication waits longer and longer for a follower that cannot be reached.
+            // Replication backs off exponentially while a follower cannot be reached.
             let (group, nodes) = (self.clone(), [node]);
             self.spawn(
                 "reset-backoff",
@@ -136,7 +136,9 @@ impl Group {
             let metrics = self.0.raft.server_metrics();
             let metrics = metrics.borrow_watched();
             let members = metrics.membership_config.membership().nodes().map(|(node, _)| *node);
-            members.filter(|node| *node != self.node_id()).for_each(|node| drop(self.0.peers.watch(node)));
+            for node in members.filter(|node| *node != self.node_id()) {
+                self.0.peers.watch(node);
+            }
             metrics.vote
         };
         self.0.peers.note_role();
@@ -148,8 +150,9 @@ impl Group {
         self.find_leader();
     }
 
-    /// Whether a majority has said within this time that it has no leader either. Replicas that have missed their removal
-    /// may be a majority of the members that they know.
+    /// Whether a majority has reported within this time that it has no leader either. False once this replica knows
+    /// that it was removed, because replicas that have missed their removal may be a majority of the members that they
+    /// know.
     pub(in crate::group) fn was_group_leaderless(&self, within: Duration) -> bool {
         self.0.search.leaderless_at.lock().is_some_and(|at| at.elapsed() < within)
             && !self.knows_of_removal()
@@ -223,14 +226,15 @@ impl Group {
             let skipped = terms_behind.max(1);
             let target = self.term() + skipped;
             let _ = self.skip_terms(skipped).await;
-            // While that vote was stored, another candidate may have begun, or be about to win the skipped term.
+            // Repeat the pre-vote: while that vote was stored, another candidate may have begun, or be about to win the
+            // skipped term.
             let is_granted = self.ask_for_votes().await;
             if !is_granted || self.0.search.highest_term.load(Ordering::Relaxed) > target {
                 return;
             }
         }
         let elect = async {
-            // A leader's messages may have renewed the hold for a long time.
+            // Check again, because a leader's messages may have extended the vote hold for a long time.
             if self.may_campaign() && !self.has_leader() && !self.is_storing_vote() {
                 let _ = self.raft().trigger().elect(false).await;
             }
@@ -259,7 +263,8 @@ impl Group {
         committed.any(|node| node == self.node_id()) && !planted::has(Mistake::DemotedVoterRests)
     }
 
-    /// Asks the other voters whether they would vote for this replica. If one of them leads, it will be heard.
+    /// Runs a pre-vote, and returns whether a quorum would elect this replica. A voter that leads answers with a
+    /// heartbeat.
     async fn ask_for_votes(&self) -> bool {
         if !self.may_campaign() {
             return false;
@@ -282,7 +287,7 @@ impl Group {
         false
     }
 
-    /// Asks a node whether it would vote for this replica in the term after this one.
+    /// Sends a pre-vote for `term + 1` to one node.
     pub(in crate::group) async fn ask_for_vote(&self, node: NodeId, term: u64) -> Option<pb::VoteReply> {
         let last_log_id = self.last_log_id();
         let question = self.message_of(Body::PreVote(pb::VoteRequest {
@@ -325,7 +330,8 @@ impl Group {
         (granted, highest)
     }
 
-    /// How long to wait for others before attempt number `attempt`, counted from 0.
+    /// The delay before attempt number `attempt`, counted from 0: this voter's slot first, then exponential backoff
+    /// with jitter.
     fn turn(&self, attempt: u32) -> Duration {
         if attempt > 0 {
             let longest = Duration::from_millis(self.0.options.election_timeout_max_ms);
@@ -348,25 +354,32 @@ impl Group {
         // A damaged replica is the last resort: it alone may have the newest entries, which it then passes on.
         let later =
             Duration::from_millis(if self.is_damaged() { self.0.options.election_timeout_max_ms } else { 0 });
-        // A leader that has given up has the longest log, so it would win again unless it left the others some time.
+        // A leader that has given up has the longest log, so it would win again unless it gave the others a head start.
         let has_given_up = matches!(self.0.contact.role(), Role::HandsOver(_) | Role::Resigned);
-        let offered = self.0.quorum.offered_at().filter(|_| has_given_up);
-        let earliest = [voted, offered.map(|at| at + self.0.options.silence_max())].into_iter().flatten();
-        earliest.fold(self.0.vote_hold.until().max(clock::now()), Instant::max) + self.turn(attempt) + later
+        let offered_at = self.0.quorum.offered_at();
+        let mut earliest = self.0.vote_hold.until().max(clock::now());
+        if let Some(voted) = voted {
+            earliest = earliest.max(voted);
+        }
+        if has_given_up && let Some(offered_at) = offered_at {
+            earliest = earliest.max(offered_at + self.0.options.silence_max());
+        }
+        earliest + self.turn(attempt) + later
     }
 
     fn last_vote(&self) -> Option<Vote> {
         self.0.search.last_vote.lock().map(|(vote, _)| vote)
     }
 
-    /// Ends the search if it is over.
+    /// Returns whether this search task should exit, and marks the search as not running if it is over.
     fn is_found(&self) -> bool {
         let is_over = || self.has_leader() || self.is_stopped() || self.members().nodes().next().is_none();
         if !is_over() {
             return false;
         }
         self.0.search.is_running.store(false, Ordering::SeqCst);
-        // The leader may have been lost before this search was over, and no other task has begun one.
+        // Check again: the leader may have been lost just before the flag was cleared, when no other task could start a
+        // search.
         is_over() || self.0.search.is_running.swap(true, Ordering::SeqCst)
     }
 
@@ -379,7 +392,8 @@ fn is_quorum(members: &Membership, nodes: &BTreeSet<NodeId>) -> bool {
     reached_by_quorum(members, |node| nodes.contains(&node).then_some(())).is_some()
 }
 
-/// Holds the replica only while it works.
+/// Campaigns until the group has a leader. The reference is weak, so that the sleeping task does not keep the replica
+/// alive.
 async fn search(group: Weak<Inner>) {
     let deferred_until = clock::now() + TURN_OF_PREFERRED;
     while clock::now() < deferred_until && group.upgrade().is_some_and(|it| Group(it).defers_to_preferred()) {
@@ -394,7 +408,7 @@ async fn search(group: Weak<Inner>) {
                 return;
             }
             if attempt == 0 && group.0.leader_view.last().is_none() {
-                // It has just been started. If there is a leader, it answers.
+                // The replica has just started. If there is a leader, it answers the pre-vote with a heartbeat.
                 group.ask_for_votes().await;
             }
             (group.next_attempt(attempt), group.last_vote())
@@ -402,13 +416,14 @@ async fn search(group: Weak<Inner>) {
         tokio::time::sleep_until(due.into()).await;
         let Some(inner) = group.upgrade() else { return };
         let group = Group(inner);
-        // Another candidate was faster, or the hold was renewed. Replicas that waited for its end would all campaign at once.
+        // Reschedule if another candidate was faster or the vote hold was renewed. Replicas that just waited for the
+        // end of the hold would all campaign at once.
         let has_voted = group.last_vote() != vote || group.is_electing();
         if group.has_leader() || has_voted || group.0.vote_hold.until() > clock::now() {
             continue;
         }
         attempt += 1;
-        // The question may have outlasted the syncs of another election.
+        // Another election may have stored a vote while the pre-vote ran.
         if group.ask_for_votes().await && group.last_vote() == vote {
             group.campaign().await;
         }

@@ -1,5 +1,5 @@
 //! Heartbeats of a leader, for the few cases that need them. Normally, followers hear their leader by the entries that
-//! it sends, and the nodes watch each other for all groups together.
+//! it sends, and one failure detector for each node covers all groups.
 
 use crate::group::Group;
 use dtkv_node_base::ids::NodeId;
@@ -8,7 +8,8 @@ use openraft::async_runtime::WatchReceiver;
 use parking_lot::Mutex;
 use std::time::{Duration, Instant};
 
-/// How long a follower may take to hear what is committed. Normally, the next append request tells it.
+/// How long a follower may lack the commit index before it gets a heartbeat. Normally, the next append request carries
+/// it.
 const COMMIT_SENT_WITHIN: Duration = Duration::from_secs(1);
 
 /// What a leader remembers between its checks whether a heartbeat is needed.
@@ -18,12 +19,13 @@ pub struct Heartbeat(Mutex<State>);
 #[derive(Debug, Default)]
 struct State {
     checked_at: Option<Instant>,
-    /// A commit index that a follower did not know, and since when. In a busy group, one always lacks the newest.
+    /// A commit index that a follower did not know, and since when. It is kept until all followers know it, because in
+    /// a busy group some follower always lacks the newest one.
     unsent_commit: Option<(u64, Instant)>,
 }
 
 impl Group {
-    /// Sends a heartbeat if a follower has missed that something was committed, or starts elections without heartbeats.
+    /// Sends a heartbeat if a follower has missed a commit, or runs an earlier release that needs periodic heartbeats.
     pub(in crate::group) fn send_heartbeat_if_needed(&self, now: Instant) {
         let interval = Duration::from_millis(self.0.options.heartbeat_interval_ms);
         let mut state = self.0.heartbeat.0.lock();
@@ -38,7 +40,7 @@ impl Group {
         if self.has_earlier_members() || is_overdue {
             let raft = self.raft();
             let trigger = raft.trigger();
-            // If openraft is too busy to take it, the next one comes soon.
+            // If openraft is too busy to take the request, the next check tries again.
             let _ = tokio::task::unconstrained(trigger.heartbeat()).now_or_never();
         }
     }

@@ -13,7 +13,7 @@ use parking_lot::Mutex;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-/// For so long after a watch or a read, a replica expects more of them.
+/// After a watch or a read, a replica expects more readers for this long.
 const READERS_EXPECTED: Duration = Duration::from_secs(10);
 
 /// Everything that was committed by the time `at` has an index of at most `index`.
@@ -44,7 +44,7 @@ struct State {
     reached: Option<CommitMark>,
     /// The next mark, which the replica may not have reached yet. Later marks are ignored until it has.
     next: Option<CommitMark>,
-    /// The end of its log when it last heard that it was removed.
+    /// The end of the replica's log when it last learned that it was removed.
     removed_with: Option<LogId>,
 }
 
@@ -61,12 +61,12 @@ fn is_recent(last_reader: Option<Instant>) -> bool {
 }
 
 impl LeaderView {
-    /// Nothing was heard yet. Changes of the leader are noted in `peers`.
+    /// Changes of the leader are recorded in `peers`.
     pub fn new(peers: Arc<PeerLiveness>) -> LeaderView {
         LeaderView { peers, state: Mutex::default() }
     }
 
-    /// The replica has received a message of this leader, and has stored no later term.
+    /// Records a message from this leader. The caller has checked that the replica has stored no later term.
     pub fn record_leader(&self, leader: NodeId, term: u64) {
         let mut state = self.state.lock();
         state.last_heard = Some(clock::now());
@@ -76,13 +76,13 @@ impl LeaderView {
         }
         if state.leader.is_none_or(|(_, known)| known < term) {
             state.leader = Some((leader, term));
-            // A replica that is new or behind may not know it as a member.
+            // A replica that is new or behind may not know the leader as a member.
             self.peers.watch(leader);
             self.peers.note_role();
         }
     }
 
-    /// The leader no longer leads. Returns whether the replica followed it.
+    /// Forgets a leader that no longer leads. Returns whether the replica followed it.
     pub fn forget_leader(&self, leader: NodeId) -> bool {
         let followed = self.state.lock().leader.take_if(|(followed, _)| *followed == leader).is_some();
         if followed {
@@ -91,18 +91,18 @@ impl LeaderView {
         followed
     }
 
-    /// The leader that the replica follows, and its term, which the replica may not have stored yet. None since its start,
-    /// or since the leader has turned out to be gone.
+    /// The leader that the replica follows, and its term, which the replica may not have stored yet. None until a
+    /// leader is heard, and after it is lost.
     pub fn leader(&self) -> Option<(NodeId, u64)> {
         self.state.lock().leader
     }
 
-    /// Another replica says that the group has removed this one, whose log ends here.
+    /// Records another replica's report that the group has removed this one, whose log ends at `last_log_id`.
     pub fn note_removal(&self, last_log_id: Option<LogId>) {
         self.state.lock().removed_with = last_log_id;
     }
 
-    /// Whether that still holds. Any later leader would have changed the log.
+    /// Whether a reported removal still holds. If the replica had been added again, its log would have changed.
     pub fn is_removed(&self, last_log_id: Option<LogId>) -> bool {
         last_log_id.is_some()
             && self.state.lock().removed_with == last_log_id
@@ -114,7 +114,7 @@ impl LeaderView {
         self.state.lock().last_heard
     }
 
-    /// A watch or a read waits for entries. Returns whether one was expected.
+    /// Records that a watch or a read waits for entries. Returns whether readers were already expected.
     pub fn note_reader(&self) -> bool {
         is_recent(self.state.lock().last_reader.replace(clock::now()))
     }
@@ -124,12 +124,12 @@ impl LeaderView {
         is_recent(self.state.lock().last_reader)
     }
 
-    /// The next mark, unless there is one that the replica has not reached yet.
+    /// Sets the next mark, unless an earlier one has not been reached yet.
     pub fn expect(&self, mark: CommitMark) {
         self.state.lock().next.get_or_insert(mark);
     }
 
-    /// The replica has applied everything up to this mark.
+    /// Records that the replica has applied everything up to this mark.
     pub fn reach(&self, mark: CommitMark) {
         self.state.lock().reach(mark);
     }

@@ -1,13 +1,13 @@
-//! Measures progress from values that are read at regular checks.
+//! Timers for stalls and commit latency, which are fed by periodic samples.
 
 use std::time::{Duration, Instant};
 
-/// Measures how long a value has stood still although it should move.
+/// Measures how long a value that should advance has been stalled.
 #[derive(Debug, Default)]
 pub struct Standstill<T>(Option<(T, Instant)>);
 
 impl<T: PartialEq> Standstill<T> {
-    /// `value` is None while it need not move.
+    /// Records a sample, and returns the duration of the stall. `value` is None while no progress is expected.
     pub fn measure(&mut self, value: Option<T>, now: Instant) -> Duration {
         if self.0.as_ref().map(|(known, _)| known) != value.as_ref() {
             self.0 = value.map(|value| (value, now));
@@ -22,7 +22,7 @@ impl<T: PartialEq> Standstill<T> {
         }
     }
 
-    /// How long it has stood still by then.
+    /// The duration of the stall at `now`.
     pub fn until(&self, now: Instant) -> Duration {
         self.0.as_ref().map_or(Duration::ZERO, |(_, since)| now.saturating_duration_since(*since))
     }
@@ -33,7 +33,8 @@ impl<T: PartialEq> Standstill<T> {
 pub struct Streak(Standstill<()>);
 
 impl Streak {
-    /// Zero at the first check at which it holds.
+    /// Records a sample, and returns how long the condition has held. That is zero at the first sample at which it
+    /// holds.
     pub fn measure(&mut self, holds: bool, now: Instant) -> Duration {
         self.0.measure(holds.then_some(()), now)
     }
@@ -44,12 +45,12 @@ impl Streak {
     }
 }
 
-/// Measures how long entries take from the log until they are applied, by following one at a time.
+/// Measures the latency from append to apply, by sampling one entry at a time.
 #[derive(Debug, Default)]
 pub struct CommitTime {
-    /// The index of that entry, and when it was first seen.
+    /// The index of the sampled entry, and when it was first seen.
     followed: Option<(u64, Instant)>,
-    /// The times of the last two.
+    /// The latencies of the last two sampled entries.
     earlier: [Duration; 2],
 }
 
@@ -66,7 +67,7 @@ impl CommitTime {
         self.followed.get_or_insert((last_index, now));
     }
 
-    /// The time that two entries in a row have taken. One alone may have met a stall that is over.
+    /// The latency that two samples in a row have reached. A single sample may have met a stall that is over.
     pub fn at(&self, now: Instant) -> Duration {
         self.earlier[1].min(self.waited(now).max(self.earlier[0]))
     }
@@ -76,7 +77,7 @@ impl CommitTime {
         self.earlier[1].max(self.waited(now))
     }
 
-    /// No entry has waited longer than this, because all came after the last one that was followed to its end.
+    /// An upper bound on the wait of any pending entry, since all were appended after the last completed sample.
     pub fn wait_max(&self, now: Instant) -> Duration {
         self.earlier[1] + self.waited(now)
     }

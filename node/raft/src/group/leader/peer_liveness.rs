@@ -1,8 +1,8 @@
-//! What this node knows about the other nodes of its groups: when each was last heard, and whether it counts as lost.
-//! All groups share it, so the cost of watching a node does not grow with the number of groups.
+//! The node's failure detector: when each peer was last heard, and whether it counts as lost. All groups share it, so
+//! the cost of watching a node does not grow with the number of groups.
 //!
-//! Calls use connections that the caller opens, so a node may keep calling although this one cannot reach it. Such a node
-//! is *mute*: it counts as lost until it answers again.
+//! Partitions can be asymmetric. Calls use connections that the caller opens, so a node may keep calling although this
+//! one cannot reach it. Such a node is *mute*: it counts as lost until it answers again.
 
 use crate::group::leader::candidacy::Candidacy;
 use dtkv_node_base::clock;
@@ -15,8 +15,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
-/// A node is mute after this part of the longest silence. It is more than 1, because after a short cut, TCP resumes one
-/// connection later than another.
+/// A node is mute after this multiple of the silence timeout. It is more than 1, because after a short partition, TCP
+/// resumes one connection later than another.
 const MUTE_AFTER: f64 = 1.33;
 /// A node is slow after this many late answers in a row.
 const SLOW_AFTER: u64 = 5;
@@ -24,9 +24,9 @@ const SLOW_AFTER: u64 = 5;
 /// Why a follower gets no entries from its leader.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum NoEntries {
-    /// It is a voter, and they do not reach it.
+    /// The follower is a voter, but entries do not reach it.
     Starved,
-    /// It needs a snapshot, is a learner, or is no member any more.
+    /// The follower needs a snapshot, is a learner, or is no longer a member.
     LeftOut,
 }
 
@@ -37,13 +37,13 @@ pub use NoEntries as Unfed;
 /// The last answer of a node to a roll call.
 #[derive(Debug, Default)]
 pub struct PeerView {
-    /// The groups that it leads, and in which the replica on this node gets no entries.
+    /// The groups that the peer leads, and in which the replica on this node gets no entries.
     pub unfed: FxHashMap<GroupId, NoEntries>,
-    /// The nodes that it reaches.
+    /// The nodes that the peer reaches.
     pub reached: Vec<NodeId>,
-    /// Whether this node is mute for it.
+    /// Whether the peer considers this node mute.
     pub finds_us_mute: bool,
-    /// If its calls do not arrive here in time: the nodes that it reaches better.
+    /// Set if the peer's calls do not arrive here in time: the nodes that it reaches better.
     pub reaches_instead: Option<Vec<NodeId>>,
 }
 
@@ -53,11 +53,11 @@ pub struct Peer {
     began: Instant,
     /// Milliseconds from `began` to the time when the node was last heard, plus one. 0: never.
     heard_ms: AtomicU64,
-    /// Likewise, its last answer, ...
+    /// The time of its last answer, encoded like `heard_ms`.
     answered_ms: AtomicU64,
-    /// ... its last call ...
+    /// The time of its last call, encoded like `heard_ms`.
     called_ms: AtomicU64,
-    /// ... and the first one since it last answered.
+    /// The time of its first call since it last answered, encoded like `heard_ms`.
     unanswered_ms: AtomicU64,
     /// How many of its last answers to roll calls were late.
     late_answers: AtomicU64,
@@ -98,7 +98,7 @@ impl Peer {
         self.since(&self.heard_ms)
     }
 
-    /// Decides whether it is mute. A node that has stopped calling starts afresh when it returns.
+    /// Updates and returns whether the peer is mute. A peer that has stopped calling starts afresh when it returns.
     fn judge_calls(&self, silence_max: Duration) -> bool {
         if self.since(&self.called_ms).is_none_or(|silence| silence > silence_max) {
             self.unanswered_ms.store(0, Ordering::Relaxed);
@@ -133,7 +133,7 @@ impl PeerLiveness {
         self.all.write().entry(node).or_insert_with(|| Arc::new(Peer::new())).clone()
     }
 
-    /// A replica of this node leads now or does not any more, or follows another leader.
+    /// Records that a replica of this node has gained or lost leadership, or follows another leader.
     pub fn note_role(&self) {
         self.roles.fetch_add(1, Ordering::AcqRel);
     }
@@ -143,7 +143,6 @@ impl PeerLiveness {
         self.roles.load(Ordering::Acquire)
     }
 
-    /// The nodes that are watched.
     pub fn watched(&self) -> Vec<NodeId> {
         self.all.read().keys().copied().collect()
     }
@@ -159,7 +158,7 @@ impl PeerLiveness {
         });
     }
 
-    /// A call of the node has arrived. Returns whether that ends its loss.
+    /// Records a call from the node. Returns whether the node was lost and is now back.
     pub fn note_call(&self, node: NodeId) -> bool {
         let Some(peer) = self.all.read().get(&node).cloned() else { return false };
         let now_ms = peer.now_ms();
@@ -168,7 +167,7 @@ impl PeerLiveness {
         !peer.is_mute.load(Ordering::Relaxed) && self.hear(&peer, now_ms)
     }
 
-    /// The node has answered a call of this node. Returns whether it was lost until now.
+    /// Records that the node has answered a call. Returns whether it was lost until now.
     pub fn note_answer(&self, node: NodeId) -> bool {
         let Some(peer) = self.all.read().get(&node).cloned() else { return false };
         peer.unanswered_ms.store(0, Ordering::Relaxed);
@@ -199,7 +198,7 @@ impl PeerLiveness {
         is_back
     }
 
-    /// The node cannot be reached, or has been silent for too long. Returns whether this is new.
+    /// Marks a node that is unreachable or has been silent for too long as lost. Returns whether this is new.
     pub fn note_lost(&self, node: NodeId) -> bool {
         let Some(peer) = self.all.read().get(&node).cloned() else { return false };
         let is_new = !peer.is_lost.swap(true, Ordering::AcqRel);
@@ -209,7 +208,7 @@ impl PeerLiveness {
         is_new
     }
 
-    /// Records what a roll call says about the node's candidacy, which counts for `valid`.
+    /// Records the candidacy in the node's roll call. It expires after `valid`.
     pub fn note_candidacy(&self, node: NodeId, roll: &RollCall, valid: Duration) {
         let peer = self.watch(node);
         let mut known = peer.candidacy.lock();
@@ -221,7 +220,7 @@ impl PeerLiveness {
         self.watch(node).disk_hangs.store(hangs, Ordering::Relaxed);
     }
 
-    /// Whether the node can store entries, and this node or one that it reaches can reach it.
+    /// Whether the node can store entries, and is reachable from this node or from one of its reachable peers.
     pub fn can_work(&self, node: NodeId) -> bool {
         let all = self.all.read();
         let Some(peer) = all.get(&node) else { return true };
@@ -251,7 +250,7 @@ impl PeerLiveness {
         present.filter_map(|(node, peer)| Some((*node, peer.view.lock().reaches_instead.clone()?))).collect()
     }
 
-    /// Whether this node is mute for that one.
+    /// Whether `node` considers this node mute.
     pub fn finds_us_mute(&self, node: NodeId) -> bool {
         self.all.read().get(&node).is_some_and(|peer| peer.view.lock().finds_us_mute)
     }
@@ -263,7 +262,7 @@ impl PeerLiveness {
         all.iter().filter(|(_, peer)| is_reached(peer)).map(|(node, _)| *node).collect()
     }
 
-    /// The nodes that have been taking leaders for at least `calm`.
+    /// The nodes that have been accepting leaders for at least `calm`.
     pub fn takers(&self, calm: Duration) -> Vec<(NodeId, Candidacy)> {
         let all = self.all.read();
         let present = all.iter().filter(|(_, peer)| !peer.is_lost.load(Ordering::Relaxed));
@@ -276,7 +275,7 @@ impl PeerLiveness {
         Candidacy::rank(self.watch(node).candidacy.lock().as_ref())
     }
 
-    /// Whether the node takes leaders, or has not reported on that yet.
+    /// Whether the node accepts leaders, or has not reported on that yet.
     pub fn takes_leaders(&self, node: NodeId) -> bool {
         self.rank(node).0
     }
@@ -310,20 +309,19 @@ impl PeerLiveness {
         self.all.read().get(&node)?.silence()
     }
 
-    /// Whether the node has answered no roll call for that long, or since it is watched, if that is as long ago.
+    /// Whether the node has answered no roll call within `limit`. If it never has, the time counts from when it was
+    /// first watched.
     pub fn is_answer_overdue(&self, node: NodeId, limit: Duration) -> bool {
         let waited = |peer: &Arc<Peer>| peer.since(&peer.answered_ms).unwrap_or_else(|| peer.began.elapsed());
         self.all.read().get(&node).is_some_and(|peer| waited(peer) > limit)
             && !planted::has(Mistake::UnansweredFollowerReady)
     }
 
-    /// Whether the node is lost.
     pub fn is_lost(&self, node: NodeId) -> bool {
         self.is_any_lost()
             && self.all.read().get(&node).is_some_and(|peer| peer.is_lost.load(Ordering::Relaxed))
     }
 
-    /// Whether any node is lost.
     pub fn is_any_lost(&self) -> bool {
         self.lost.load(Ordering::Relaxed) > 0
     }

@@ -1,4 +1,4 @@
-//! Keeps a leader that a person has chosen from being moved for balance or priorities.
+//! Pins a leader that an administrator has chosen, so that balancing and priorities do not move it.
 //!
 //! A pin belongs to one term, and only the leader knows it. So whatever else moves the leadership also ends the pin, and
 //! no pin can keep a group on a node that cannot lead.
@@ -43,8 +43,10 @@ impl Group {
 
     /// The remaining time of this leader's pin; zero without one.
     pub fn pinned_for(&self) -> Duration {
-        let pin = *self.0.pin.0.lock();
-        let pin = pin.filter(|(term, _)| self.leads() == Some(*term));
-        pin.map_or(Duration::ZERO, |(_, until)| until.saturating_duration_since(clock::now()))
+        let Some((term, until)) = *self.0.pin.0.lock() else { return Duration::ZERO };
+        if self.leads() != Some(term) {
+            return Duration::ZERO;
+        }
+        until.saturating_duration_since(clock::now())
     }
 }

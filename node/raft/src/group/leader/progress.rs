@@ -1,5 +1,5 @@
-//! A leader counts as alive only while it commits. Followers see no more than that its node answers, so the leader checks
-//! itself, and resigns if it stands in the way of a majority that could work.
+//! The leader's watchdog, an extension of Raft's CheckQuorum. Followers only see that the leader's node answers, not
+//! whether it commits. So the leader checks its own progress, and resigns if it blocks a majority that could work.
 //!
 //! The check runs outside openraft and touches no disk, because either may be what hangs. A leader that has resigned
 //! refuses requests and denies in roll calls that it leads, so its followers elect another.
@@ -134,7 +134,8 @@ impl Group {
         Review { has_resigned: false, unfed: decision.no_entries, backlog }
     }
 
-    /// Followers learn of a backlog from roll calls, because entries would wait behind it. An outage is no backlog.
+    /// How long writes wait for their commit, if they are backlogged. An outage does not count. Followers learn this
+    /// from roll calls, because an entry would itself wait behind the backlog.
     fn backlog(&self) -> Option<Duration> {
         let queued = self.0.proposals.longest_wait();
         let in_log = self.at_last_check(|memory| memory.commit_time.recent_wait(memory.checked_at));
@@ -149,9 +150,10 @@ impl Group {
         self.at_last_check(|memory| memory.stall.until(memory.checked_at))
     }
 
-    /// That wait, if it is slow.
+    /// [`Group::commit_wait`], if it counts as slow.
     pub(in crate::group) fn slow_commit(&self) -> Option<Duration> {
-        Some(self.commit_wait()).filter(|wait| self.is_slow(*wait))
+        let wait = self.commit_wait();
+        self.is_slow(wait).then_some(wait)
     }
 
     /// Whether a write that waits this long keeps owners from renewing their TTLs.
@@ -159,12 +161,14 @@ impl Group {
         wait > self.0.options.stall_max() / 2
     }
 
-    /// How long its entries take to be applied, as of the last check. A slow disk makes progress, but too late for callers.
+    /// The leader's latency from append to apply, as of the last check. It reveals a slow disk, which makes progress,
+    /// but too late for callers.
     pub(in crate::group) fn commit_time(&self) -> Duration {
         self.at_last_check(|memory| memory.commit_time.at(memory.checked_at))
     }
 
-    /// Whether such a time makes the leader not ready. It does not while the entries are on a link that moves.
+    /// Whether this wait for commits makes the leader not ready. A wait is excused while the entries are in transit on
+    /// a link that makes progress.
     pub(in crate::group) fn is_too_long(&self, wait: Duration) -> bool {
         let limit = self.0.options.silence_max();
         wait > limit && self.at_last_check(|memory| memory.unexplained(wait)) > limit
@@ -172,8 +176,10 @@ impl Group {
 
     fn at_last_check(&self, time: impl FnOnce(&Memory) -> Duration) -> Duration {
         let last = self.0.progress.0.lock().as_ref().map(|memory| (memory.term, time(memory)));
-        let current = last.filter(|(term, _)| !self.is_parked() && self.leads() == Some(*term));
-        current.map_or(Duration::ZERO, |(_, wait)| wait)
+        match last {
+            Some((term, wait)) if !self.is_parked() && self.leads() == Some(term) => wait,
+            _ => Duration::ZERO,
+        }
     }
 
     /// Whether writes cannot succeed although the nodes answer. The leader sees that directly; followers know only whose
@@ -197,10 +203,14 @@ impl Group {
     /// Why this replica gets no entries from the leader that it follows; None if it does.
     pub(in crate::group) fn no_entries(&self) -> Option<NoEntries> {
         let why = self.0.peers.unfed(self.follows()?.0, self.id());
-        why.filter(|_| !planted::has(Mistake::StarvationIgnored))
+        if planted::has(Mistake::StarvationIgnored) {
+            return None;
+        }
+        why
     }
 
-    /// Unlike a heartbeat, the question wakes no follower and holds no vote back.
+    /// Finds out by a pre-vote whether `node` is in a later term. Unlike a heartbeat, that wakes no follower and renews
+    /// no vote hold.
     fn ask_for_term(&self, node: NodeId, term: u64) {
         let group = self.clone();
         self.spawn("ask-for-term", async move {

@@ -1,7 +1,8 @@
-//! When a quorum last confirmed this leader: the send time of the requests that the quorum answered.
+//! The basis of leader leases and ReadIndex: when a quorum last confirmed this leader. That is the send time of the
+//! requests that the quorum answered.
 //!
 //! openraft also reports such a time, but it can be too recent: it includes the answers that the leader gives itself
-//! (`known_log`), and those of replicas that have gone back in time. A leader that relied on it could return values that
+//! (`known_log`), and those of rolled-back replicas. A leader that relied on it could return values that
 //! others have overwritten meanwhile.
 
 use crate::group::consensus::types::{Membership, TypeConfig};
@@ -22,9 +23,9 @@ use tokio::sync::futures::Notified;
 pub struct QuorumClock {
     me: NodeId,
     accepted: Mutex<BTreeMap<NodeId, Accepted>>,
-    /// For each replica: when its lane last moved while requests of this group waited on it.
+    /// For each replica: when its lane last made progress while requests of this group were queued on it.
     carried: Mutex<BTreeMap<NodeId, Instant>>,
-    /// For each replica: when it last reported that it has gone back in time.
+    /// For each replica: when it last reported that it is rolled back.
     gone_back: Mutex<BTreeMap<NodeId, Instant>>,
     /// The replicas whose answer to a heartbeat is awaited, once for each heartbeat.
     asked: Mutex<Vec<NodeId>>,
@@ -32,7 +33,7 @@ pub struct QuorumClock {
     vote_requests: Arc<()>,
     /// The last term in which this leader offered its leadership to another node.
     offered_term: AtomicU64,
-    /// When it last did.
+    /// When this leader last offered its leadership.
     offered_at: Mutex<Option<Instant>>,
     /// The last term in which it resigned. openraft does not know that, because its core may be what hangs.
     resigned_term: AtomicU64,
@@ -104,7 +105,8 @@ impl QuorumClock {
 
     /// The last term in which this replica resigned.
     pub fn resigned_term(&self) -> Option<u64> {
-        Some(self.resigned_term.load(Ordering::SeqCst)).filter(|term| *term > 0)
+        let term = self.resigned_term.load(Ordering::SeqCst);
+        (term > 0).then_some(term)
     }
 
     /// Completes at the first resignation after this call.
@@ -123,13 +125,13 @@ impl QuorumClock {
         self.announced.fetch_max(committed, Ordering::SeqCst);
     }
 
-    /// No follower has applied more than this on the word of this leader.
+    /// The highest commit index sent so far. No follower has applied more on the word of this leader.
     pub fn announced(&self) -> u64 {
         self.announced.load(Ordering::SeqCst)
     }
 
-    /// The replica on `node` accepted a request that this replica sent at `sent` as the leader of `term`, and that
-    /// contained the commit index `told`.
+    /// Records that the replica on `node` accepted a request, which this replica sent at `sent` as the leader of
+    /// `term`, and which carried the commit index `told`.
     pub fn note(&self, node: NodeId, term: u64, sent: Instant, told: u64) {
         let sent = if planted::has(Mistake::LaterRequestsConfirmed) { clock::now() } else { sent };
         let new = Accepted { term, sent, told };
@@ -143,13 +145,13 @@ impl QuorumClock {
         }
     }
 
-    /// A heartbeat is on its way to `node`, until the result is dropped.
+    /// Counts a heartbeat to `node` as in flight until the guard is dropped.
     pub fn asking(&self, node: NodeId) -> Asking<'_> {
         self.asked.lock().push(node);
         Asking(self, node)
     }
 
-    /// A request for a vote is unanswered, until the result is dropped.
+    /// Counts a vote request as in flight until the guard is dropped.
     pub fn requesting_vote(&self) -> Arc<()> {
         self.vote_requests.clone()
     }
@@ -166,28 +168,29 @@ impl QuorumClock {
             .is_some()
     }
 
-    /// Requests wait on the lane to `node`, which last moved at this time. That confirms no leader.
+    /// Records when the lane to `node` last made progress while requests were queued on it. That does not confirm
+    /// leadership.
     pub fn note_carried(&self, node: NodeId, at: Instant) {
         self.carried.lock().insert(node, at);
     }
 
-    /// When the lane to `node` last moved while requests waited on it.
+    /// When the lane to `node` last made progress while requests were queued on it.
     pub fn carried_at(&self, node: NodeId) -> Option<Instant> {
         self.carried.lock().get(&node).copied()
     }
 
-    /// The replica on `node` has reported that it has gone back, so it gives no votes.
+    /// Records that the replica on `node` is rolled back, so that it gives no votes.
     pub fn note_gone_back(&self, node: NodeId) {
         self.gone_back.lock().insert(node, clock::now());
     }
 
-    /// When the replica on `node` last reported that; None if it has confirmed this leader since.
+    /// When the replica on `node` last reported a rollback; None if it has confirmed this leader since.
     pub fn gone_back_at(&self, node: NodeId) -> Option<Instant> {
         let reported = self.gone_back.lock().get(&node).copied()?;
         self.accepted.lock().get(&node).is_none_or(|last| last.sent < reported).then_some(reported)
     }
 
-    /// The replica on `node` may have lost what it was sent.
+    /// Forgets the commit index that the replica on `node` has acknowledged, because it may have lost data.
     pub fn forget_told(&self, node: NodeId) {
         self.accepted.lock().entry(node).and_modify(|last| last.told = 0);
     }
@@ -285,7 +288,7 @@ mod tests {
         assert_eq!(clock.confirmed_at(&metrics(1, 7)), None, "two of five");
         clock.note(NodeId(3), 7, at(10), 0);
         assert_eq!(clock.confirmed_at(&metrics(1, 7)), Some(at(10)));
-        // An answer that comes late takes nothing back.
+        // A late answer does not move the time backwards.
         clock.note(NodeId(2), 7, at(5), 0);
         clock.note(NodeId(4), 6, at(30), 0);
         assert_eq!(clock.confirmed_at(&metrics(1, 7)), Some(at(10)));

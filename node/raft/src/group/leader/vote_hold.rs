@@ -1,5 +1,5 @@
-//! Holds back a replica's votes while its leader's lease may still be valid. Every accepted message of the leader
-//! renews the hold.
+//! The follower's side of the leader lease: a replica withholds its vote while its leader's lease may still be valid.
+//! Every accepted message of the leader renews this *vote hold*.
 //!
 //! openraft has a similar rule, but its timeout also limits how long a leader accepts writes without hearing from its
 //! followers, so it cannot be short for groups that are written once a second. So that rule is off, and openraft only
@@ -19,7 +19,7 @@ const MARGIN: f64 = 1.25;
 /// The time before which a replica does not vote.
 #[derive(Debug)]
 pub struct VoteHold {
-    /// For leaders of earlier releases, which do not say how long their lease is.
+    /// The duration of a hold for leaders of earlier releases, which do not send the duration of their lease.
     lasts: Duration,
     until: Mutex<Instant>,
 }
@@ -36,8 +36,8 @@ impl VoteHold {
         *self.until.lock()
     }
 
-    /// Passes a leader's message to openraft and renews the hold. openraft receives requests in the order of their
-    /// first polls, so it sees no vote in front of this message that was allowed before it.
+    /// Passes a leader's message to openraft and renews the hold, atomically. openraft receives requests in the order
+    /// of their first polls, so no vote can slip in between the two.
     pub async fn keep<T>(&self, lease: Option<Duration>, message: impl Future<Output = T>) -> T {
         let lasts = lease.map_or(self.lasts, |lease| lease.mul_f64(MARGIN));
         let mut message = pin!(tokio::task::unconstrained(message));

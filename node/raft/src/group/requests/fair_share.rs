@@ -1,25 +1,27 @@
-//! Limits the writes that a group has in flight, so that its backlog waits outside the queues that all groups share.
+//! Congestion control for writes (AIMD). It limits the bytes that a group has in flight, so that its backlog waits
+//! outside the queues that all groups share.
 //!
-//! Those are the queue of the disk and the streams between nodes, and they serve large writes in order of arrival. So the
-//! commit time of a group shows how full they are, even of groups that are led elsewhere. Each leader has a window that
-//! follows this time: it halves when a proposal was delayed, and grows otherwise. With idle disks and links, it stays open.
+//! The shared queues are that of the disk and the streams between nodes, and they serve large writes in FIFO order. So
+//! a group's commit latency shows how full they are, even with the writes of groups that are led elsewhere. Each leader
+//! has a congestion window that follows this latency: it halves when a proposal was delayed, and grows otherwise. With
+//! idle disks and links, it stays open.
 
 use dtkv_node_base::ids::GroupId;
 use parking_lot::Mutex;
 use std::time::{Duration, Instant};
 
-/// How long a group counts after its last write.
+/// How long a group counts as active after its last write.
 const REMEMBERED: Duration = Duration::from_secs(10);
 
-/// A group with less in flight is never held back.
+/// A group with less in flight is never throttled.
 const WINDOW_BYTES_MIN: usize = 16 << 10;
-/// A proposal that takes longer was delayed. Two syncs of a second must fit. It is the same for all groups, or those with
-/// a longer time would crowd the others out.
+/// A proposal that takes longer counts as delayed. The limit must allow two syncs of a second each. It is the same for
+/// all groups, or those with a higher limit would crowd the others out.
 const COMMIT_TIME_MAX: Duration = Duration::from_millis(2_500);
-/// Takes its place if all callers of the proposal have given up, because the group then gains nothing from its share.
-/// Still shorter timeouts must not close the window of a long link.
+/// Replaces `COMMIT_TIME_MAX` if all callers of the proposal have timed out, because the group then gains nothing from
+/// its share. It is no lower, so that very short timeouts do not close the window of a link with a long RTT.
 const LATE_COMMIT_TIME_MAX: Duration = Duration::from_secs(1);
-/// The window grows by this part of each proposal that was not delayed.
+/// Additive increase: each proposal that was not delayed grows the window by its size divided by this.
 const GROWTH_PART: usize = 8;
 
 /// How much of the shared queues a group may take.
@@ -27,13 +29,13 @@ const GROWTH_PART: usize = 8;
 pub enum Share {
     /// No other group of the node is written to.
     Alone,
-    /// Others are.
+    /// Other groups of the node are written to as well.
     AmongOthers,
 }
 
 impl Share {
     fn bytes_max(self) -> usize {
-        // A session sends no more than the first to a follower anyway.
+        // 8 MiB is the most that a session sends to a follower anyway.
         if self == Share::Alone { 8 << 20 } else { 2 << 20 }
     }
 }
@@ -66,7 +68,7 @@ pub(super) struct Commit {
     pub in_flight_bytes: usize,
 }
 
-/// The window of one group.
+/// The congestion window of one group.
 #[derive(Debug)]
 pub(super) struct Window {
     bytes: usize,
@@ -98,7 +100,8 @@ impl Window {
     }
 
     pub fn set_share(&mut self, share: Share) {
-        (self.share, self.bytes) = (share, self.bytes.min(share.bytes_max()));
+        self.share = share;
+        self.bytes = self.bytes.min(share.bytes_max());
     }
 
     /// Frames are merged up to this size, or one proposal would delay itself.
@@ -106,7 +109,8 @@ impl Window {
         self.bytes / 2
     }
 
-    /// Closes the window while nothing is committed. A burst would otherwise fill it before the first delay is known.
+    /// Shrinks the window to the bytes in flight while nothing is committed. A burst would otherwise fill it before the
+    /// first delay is known.
     pub fn tick(&mut self, in_flight_bytes: usize, now: Instant) {
         if in_flight_bytes < WINDOW_BYTES_MIN {
             self.waiting_since = None;
@@ -115,7 +119,8 @@ impl Window {
         }
     }
 
-    /// Proposals that were in flight together have seen the same delay, which counts once.
+    /// Allows one decrease for each round trip, because proposals that were in flight together have seen the same
+    /// delay.
     fn may_narrow(&self, took: Duration, now: Instant) -> bool {
         self.narrowed_at.is_none_or(|at| now >= at + took)
     }
@@ -141,7 +146,8 @@ impl Window {
     }
 }
 
-/// A full window up to doubles in a round trip, but only as far as commits would stay in time for impatient callers.
+/// The increase of a full window. As in slow start, it up to doubles in a round trip, but only as far as commits would
+/// stay within `LATE_COMMIT_TIME_MAX`.
 fn fast_growth(bytes: usize, took: Duration) -> usize {
     let spare_part = LATE_COMMIT_TIME_MAX.div_duration_f64(took) - 1.0;
     ((bytes as f64 * spare_part) as usize).clamp(bytes / GROWTH_PART, bytes)
@@ -233,7 +239,7 @@ mod tests {
         }
     }
 
-    /// Groups with endless backlogs share a link for ten minutes. Returns the part of the
+    /// Groups with endless backlogs share a link for ten minutes. Returns the fraction of the
     /// second half that each has used, and the longest commit time in it, which a quiet group would see too.
     fn share_link(groups: usize, mbit: f64, round_trip: Duration) -> (Vec<f64>, Duration) {
         const BYTES: usize = 16 << 10;

@@ -1,21 +1,23 @@
-//! Decides how many proposals of small frames a group has in flight.
+//! Adaptive pipeline depth: decides how many proposals of small frames a group has in flight.
 //!
-//! A second proposal saves time while the first one is on a link. But if commits mostly wait for processors, it only waits
-//! too, and costs another round of Raft. So the frames then gather until the first one is committed.
+//! A second proposal saves time while the first one is on the network. But if commits mostly wait for the CPU, the
+//! second only waits too, and costs another round of Raft. In that case the frames are batched until the first proposal
+//! is committed.
 
 use std::time::{Duration, Instant};
 
-/// How long the fastest commit counts as the time of a round trip.
+/// How long the fastest commit serves as the estimate of the RTT.
 const REMEMBERED: Duration = Duration::from_secs(10);
-/// A commit has mostly waited if it took twice as long as the fastest one, and this much more.
+/// A commit counts as CPU-bound if it took twice as long as the fastest one, plus this margin.
 const JITTER: Duration = Duration::from_millis(1);
-/// Beyond this, a narrow link or a slow disk is the likelier cause, and neither should be idle between two proposals.
+/// Commits slower than this are probably bound by the network or the disk, not the CPU. Keep pipelining then, so that
+/// neither goes idle.
 const COMMIT_TIME_MAX: Duration = Duration::from_millis(20);
 
-/// What the commits of one group have shown.
+/// The pipeline depth of one group, derived from its commit latencies.
 #[derive(Debug, Default)]
 pub(super) struct Pipelining {
-    /// How long the fastest one took, and when it ended.
+    /// How long the fastest recent commit took, and when it ended.
     fastest: Option<(Duration, Instant)>,
     is_busy: bool,
 }
@@ -26,7 +28,7 @@ impl Pipelining {
         if self.is_busy { 1 } else { 2 }
     }
 
-    /// Notes a proposal that was committed now.
+    /// Records a proposal that was committed now.
     pub fn note(&mut self, took: Duration, now: Instant) {
         self.fastest.take_if(|(fastest, at)| took <= *fastest || now >= *at + REMEMBERED);
         let (fastest, _) = *self.fastest.get_or_insert((took, now));

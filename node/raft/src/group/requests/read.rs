@@ -1,4 +1,5 @@
-//! Reads: linearizable (all waiting reads share one confirmation by a quorum), by lease, or stale.
+//! Serves reads at three levels of consistency: linearizable by ReadIndex, by leader lease, or stale. ReadIndex is
+//! batched: all waiting reads share one *round*, in which a quorum confirms the leader.
 
 use crate::group::consensus::raft_handle::RaftHandle;
 use crate::group::consensus::state_machine::StateMachine;
@@ -48,7 +49,7 @@ type Grant = Box<dyn FnOnce(Result<(), Failure>) + Send>;
 struct Queue {
     waiting: Vec<(Instant, Grant)>,
     is_round_running: bool,
-    /// When the first round began that no successful one has followed.
+    /// The start of the first round since the last successful one.
     unconfirmed_since: Option<Instant>,
 }
 
@@ -60,14 +61,14 @@ enum Awaits {
     Nothing,
 }
 
-/// Times that reads depend on.
+/// The lease and the timeouts of reads.
 #[derive(Clone, Copy, Debug)]
 pub struct Patience {
     /// How long a leader may answer alone after a quorum last confirmed it. Shorter than the vote hold of its voters.
     pub lease: Duration,
-    /// After this time without an answer, the leader asks the quorum again, unless its questions are on their way.
+    /// After this time without an answer, the leader sends heartbeats again, unless enough are still in flight.
     pub round: Duration,
-    /// After this time, the leader cannot reach a quorum.
+    /// After this time without a confirmation, the quorum counts as unreachable.
     pub rounds: Duration,
 }
 
@@ -89,7 +90,6 @@ pub struct Reads {
 }
 
 impl Reads {
-    /// The reads of this replica.
     pub fn new(
         group: GroupId,
         raft: Arc<RaftHandle<StateMachine>>,
@@ -132,14 +132,16 @@ impl Reads {
         (self.holds_lease() || planted::has(Mistake::LeaseNotCheckedAgain)).then_some(found)
     }
 
-    /// Call this after a round, before a follower may answer reads. Returns the term in which it may.
+    /// Records that followers answer reads in this term, and returns the term. Call this after a round, before a read
+    /// index is given out.
     pub(super) fn share(&self) -> u64 {
         let term = self.confirmed_term.load(Ordering::Acquire);
         self.shared_term.fetch_max(term, Ordering::SeqCst);
         term
     }
 
-    /// A follower can apply an entry before its leader does, and show it to a reader who then asks here.
+    /// Whether a lease read could be stale. A follower can apply an entry before its leader does, and show it to a
+    /// client that then reads here.
     fn is_behind_followers(&self) -> bool {
         self.shared_term.load(Ordering::SeqCst) >= self.confirmed_term.load(Ordering::Acquire)
             && self.quorum.announced() > self.replica.applied_index()
@@ -202,7 +204,8 @@ impl Reads {
     fn led_at(&self, term: u64) -> Option<Instant> {
         let metrics = self.raft.metrics();
         let metrics = metrics.borrow_watched();
-        self.quorum.confirmed_at(&metrics).filter(|_| metrics.current_term == term)
+        let confirmed_at = self.quorum.confirmed_at(&metrics)?;
+        (metrics.current_term == term).then_some(confirmed_at)
     }
 
     /// Maximum age of the data for a stale read; None if it is not known.
@@ -223,7 +226,8 @@ impl Reads {
 
     /// Runs one round after another, each for all reads that wait when it begins.
     ///
-    /// A leader whose round has failed keeps trying without reads. It is not ready meanwhile, so none may come.
+    /// A leader whose round has failed keeps trying even without reads. It is not ready meanwhile, so it might never
+    /// get another read to trigger a round.
     async fn run_rounds(self: Arc<Self>) {
         let mut is_retry_due = false;
         loop {
@@ -254,7 +258,8 @@ impl Reads {
         }
     }
 
-    /// A leader may have resigned because openraft hangs, and then the round would never end.
+    /// Runs a round, but fails when the leader resigns. It may resign because openraft hangs, and then the round would
+    /// never end.
     async fn round_unless_resigned(&self, deadline: Instant, awaits: Awaits) -> Result<(), Failure> {
         let resignation = self.quorum.next_resignation();
         if !self.contact.has_resigned() {
@@ -309,7 +314,8 @@ impl Reads {
         }
     }
 
-    /// The heartbeats of a round may have failed. A repeat of one that is still on its way would only delay the next round.
+    /// Resends the heartbeats of a round, which may have failed. Skips that while enough are in flight, because a
+    /// duplicate would only delay the next round.
     async fn repeat_heartbeats(&self, raft: &Raft<TypeConfig, StateMachine>) -> Infallible {
         loop {
             tokio::time::sleep(self.patience.round).await;

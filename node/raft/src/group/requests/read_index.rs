@@ -1,8 +1,9 @@
-//! How a replica learns what is committed: it asks the leader for an index, which the leader confirms with a quorum like a
-//! read of its own. Once the replica has applied that index, it has every write that was acknowledged before it asked.
+//! Follower reads by ReadIndex. A follower asks the leader for an index, which the leader confirms with a quorum like a
+//! read of its own. Once the follower has applied that index, it has every write that was acknowledged before it asked.
 //!
-//! So one answer serves all linearizable reads that were waiting when the question was sent. Reads that arrive later wait
-//! for the next one. The same answer bounds the age of stale reads, and shows whether a watch is ahead of the group.
+//! So one answer serves all linearizable reads that were waiting when the request was sent. Reads that arrive later
+//! wait for the next one. The answer also bounds the age of stale reads, and shows whether a watch is ahead of the
+//! group.
 
 use crate::group::Group;
 use crate::group::leader::leader_view::CommitMark;
@@ -20,16 +21,16 @@ use tokio::sync::oneshot;
 
 /// How long the leader may take to answer.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(2);
-/// How long reads wait for a question until its index is applied. Beyond that, the replica lags ...
+/// How long reads wait for a read index to arrive and be applied. Beyond that, the replica counts as lagging.
 const PATIENCE: Duration = Duration::from_millis(100);
-/// ... and leaves linearizable reads to the leader for at least this long, as after any other failure.
+/// After a timeout or any other failure, the replica leaves linearizable reads to the leader for at least this long.
 const PAUSE: Duration = Duration::from_secs(1);
-/// A read may wait for two questions, and must still have time to be forwarded.
+/// A read may wait for two ReadIndex requests, and must still have time to be forwarded.
 const TIME_LEFT_MIN: Duration = PATIENCE.saturating_mul(4);
 /// How far the remaining TTLs in an answer may be from those of the leader.
 const CLOCK_ERROR_MS_MAX: u64 = 100;
 
-/// What a follower has applied at least.
+/// The read index that a follower has applied, and the term of the leader that gave it out.
 #[derive(Clone, Copy, Debug)]
 pub struct CaughtUp {
     index: u64,
@@ -40,7 +41,7 @@ pub struct CaughtUp {
 #[derive(Debug, Default)]
 pub struct FollowerReads {
     linearizable: Mutex<Queue>,
-    /// When a stale read last asked. One asks, and the others wait for it.
+    /// When a stale read last asked the leader. The lock lets one read ask while the others wait for it.
     refreshed_at: tokio::sync::Mutex<Option<Instant>>,
     /// Locked while a new watch fetches a commit, so that later ones wait for it too.
     fetching: tokio::sync::Mutex<()>,
@@ -50,7 +51,7 @@ pub struct FollowerReads {
 struct Queue {
     waiting: Vec<oneshot::Sender<CaughtUp>>,
     is_asking: bool,
-    /// When the last question failed, if it did.
+    /// When the last ReadIndex request failed, if it did.
     failed_at: Option<Instant>,
 }
 
@@ -72,7 +73,7 @@ impl Group {
         if starts {
             self.spawn("read-index", self.clone().ask_for_reads());
         }
-        // After a failure, no read waits for the question that shows whether it works again.
+        // After a failure, the request is only a probe of whether follower reads work again, and no read waits for it.
         if has_failed { None } else { granted.await.ok() }
     }
 
@@ -89,7 +90,7 @@ impl Group {
         index >= to.index && term == Some(to.term)
     }
 
-    /// Asks one question after another, each for all reads that wait when it begins.
+    /// Sends one ReadIndex request after another, each for all reads that wait when it begins.
     async fn ask_for_reads(self) {
         let queue = &self.0.follower_reads.linearizable;
         loop {
@@ -117,7 +118,10 @@ impl Group {
         self.touch();
         let (replica, at) = (&self.0.replica, clock::now());
         let is_sound = || self.is_ready() && !replica.is_disputed();
-        let leader = self.leader().filter(|leader| *leader != self.node_id() && is_sound())?;
+        let leader = self.leader()?;
+        if leader == self.node_id() || !is_sound() {
+            return None;
+        }
         let answer = self.ask_index(leader, Body::ReadIndexQuery(true)).await;
         let pb::ReadIndex { index, term, clock_ms } = answer.ok()?;
         if planted::has(Mistake::ReadIndexNotAwaited) {
@@ -173,14 +177,19 @@ impl Group {
         let _ = tokio::time::timeout(PATIENCE, asking).await;
     }
 
-    /// None if the replica does not reach the mark soon. The mark still counts for the age of its data when it does.
+    /// Waits until the replica has applied the mark. Returns None on a timeout; the mark then still counts for the age
+    /// of the data once it is reached.
     async fn wait_for_mark(&self, mark: CommitMark) -> Option<()> {
         self.0.leader_view.expect(mark);
         if self.applied_index() < mark.index {
             let wait = self.raft().wait(Some(PATIENCE));
             wait.applied_index_at_least(Some(mark.index), "a read index").await.ok()?;
         }
-        (self.applied_index() >= mark.index).then(|| self.0.leader_view.reach(mark))
+        if self.applied_index() < mark.index {
+            return None;
+        }
+        self.0.leader_view.reach(mark);
+        Some(())
     }
 
     /// A committed index, at least as high as any that was committed before this call.
@@ -191,7 +200,7 @@ impl Group {
         }
     }
 
-    /// Asks the leader on that node for such an index. Only a `ReadIndexQuery` gets the term and the clock too. It is
+    /// Asks `leader` for a confirmed commit index. Only a `ReadIndexQuery` gets the term and the clock too. Use that
     /// for linearizable reads alone, because it restricts the leader's lease for the rest of its term.
     pub(in crate::group) async fn ask_index(
         &self,
@@ -207,7 +216,7 @@ impl Group {
         }
     }
 
-    /// Returns such an index on the leader, after a quorum has confirmed it.
+    /// On the leader: returns the applied index after a round of ReadIndex.
     async fn confirm_committed(&self) -> Result<u64, Failure> {
         self.touch();
         self.check_quorum()?;
@@ -215,7 +224,7 @@ impl Group {
         Ok(self.applied_index())
     }
 
-    /// Returns the end of the leader's log to a replica that has gone back, after a quorum has confirmed the leader. It
+    /// Returns the end of the leader's log to a rolled-back replica, after a quorum has confirmed the leader. It
     /// waits for no commit, because that replica may be the only one that can take entries.
     async fn confirm_log(&self, asker: NodeId) -> Result<u64, Failure> {
         self.touch();

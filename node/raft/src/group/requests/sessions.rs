@@ -1,4 +1,4 @@
-//! What a replica remembers about the writes of clients.
+//! Queries on the client sessions of a replica, which deduplicate retried writes.
 
 use crate::group::Group;
 use dtkv_contract::packed::scope::Scope;
@@ -10,18 +10,19 @@ impl Group {
         self.0.replica.state().ok()?.machine.lowest_sequence(client)
     }
 
-    /// Whether this frame must not be proposed: its client is done with it, and its session may be unable to refuse it.
+    /// Whether this frame must not be proposed: its client no longer waits for it, and its session may be unable to
+    /// refuse it.
     pub fn is_given_up(&self, scope: &Scope) -> bool {
         let replica = &self.0.replica;
         replica.may_displace_owners() && replica.state().is_ok_and(|state| state.machine.is_given_up(scope))
     }
 
-    /// Whether this replica has applied the frame, so that another copy only gets the first answer.
+    /// Whether the frame is in the deduplication cache, so that a retry only gets the first answer.
     pub fn remembers(&self, scope: &Scope) -> bool {
         self.0.replica.state().is_ok_and(|state| state.machine.remembers(scope))
     }
 
-    /// The memory of the remembered answers that count against the limit of a keyspace.
+    /// The memory of the deduplication cache that counts against the limit of a keyspace.
     pub fn answers_bytes(&self) -> u64 {
         self.0.replica.answers_bytes()
     }

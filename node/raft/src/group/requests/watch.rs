@@ -17,7 +17,8 @@ impl Group {
     /// # Errors
     /// When the replica is gone, the id is in use, or the stream has too many watches.
     pub fn watch(&self, mut request: WatchRequest, outbox: &Arc<Outbox>) -> Result<(), Failure> {
-        // No event has ever had index 1, so it is no position in an earlier group, and asks for all events of this one.
+        // No event has ever had index 1. So an index of 0 or 1 cannot refer to an earlier generation, and asks for all
+        // events of this one.
         let asks_for_all = request.mode == WatchMode::WatchEvents && matches!(request.index, Some(0 | 1));
         let first_index = self.first_client_index();
         if asks_for_all && first_index > 0 {
@@ -76,7 +77,7 @@ impl Source for Group {
     }
 
     fn lag(&self) -> Duration {
-        // That the leader's node answers says nothing about a replica that gets no entries from it.
+        // If the replica gets no entries, contact with the leader's node says nothing about the age of its data.
         let lag =
             if self.no_entries().is_some() { self.0.contact.data_age() } else { self.0.contact.silence() };
         lag.unwrap_or(Duration::MAX)

@@ -35,25 +35,26 @@ struct Follower {
     failed: Option<(Instant, Instant)>,
 }
 
-/// A snapshot on its way.
+/// A guard for a snapshot in flight.
 pub struct Sending {
     all: Arc<CatchUp>,
     to: NodeId,
 }
 
 impl CatchUp {
-    /// Notes that `to` gets a snapshot up to `index`, until the result is dropped.
+    /// Records that `to` is getting a snapshot up to `index`, until the guard is dropped.
     pub fn sending(self: &Arc<CatchUp>, to: NodeId, index: u64) -> Sending {
         let mut followers = self.followers.lock();
         let new =
             Follower { index, snapshots: 0, progress_at: clock::now(), first_backlog: None, failed: None };
         let follower = followers.entry(to).or_insert(new);
-        (follower.index, follower.snapshots) = (index, follower.snapshots + 1);
+        follower.index = index;
+        follower.snapshots += 1;
         follower.first_backlog = None;
         Sending { all: self.clone(), to }
     }
 
-    /// A snapshot that began at this time has failed.
+    /// Records the failure of a snapshot that began at this time.
     pub fn note_failure(&self, to: NodeId, began: Instant) {
         self.followers.lock().entry(to).and_modify(|follower| follower.failed = Some((began, clock::now())));
     }
@@ -65,21 +66,22 @@ impl CatchUp {
             && !planted::has(Mistake::FailingSnapshotAwaited)
     }
 
-    /// The index up to which all of them have the log; None if there are none. `matched` is what the leader knows of a
-    /// follower.
+    /// The lowest index that a catching-up follower has; None if no follower is catching up. `matched` returns a
+    /// follower's match index.
     pub fn index(&self, now: Instant, matched: impl Fn(NodeId) -> u64) -> Option<u64> {
         let mut followers = self.followers.lock();
         followers.retain(|node, follower| {
             let matched = matched(*node);
             if matched > follower.index {
-                (follower.index, follower.progress_at) = (matched, now);
+                follower.index = matched;
+                follower.progress_at = now;
             }
             follower.snapshots > 0 || now.saturating_duration_since(follower.progress_at) < PATIENCE
         });
         followers.values().map(|follower| follower.index).min()
     }
 
-    /// Keeps nothing more for followers that fall further behind after their snapshot: by half, and `slack` bytes.
+    /// Stops retaining the log for followers whose backlog has grown by half, plus `slack` bytes, since their snapshot.
     /// `backlog` is the size of the log after an index.
     pub fn drop_slow(&self, slack: u64, backlog: impl Fn(u64) -> u64) {
         self.followers.lock().retain(|_, follower| {

@@ -1,4 +1,4 @@
-//! Takes the state out of a replica: for a backup, or to revive its group.
+//! Exports the state of a replica: for a backup, or to revive its group after a permanent loss of quorum.
 
 use crate::group::Group;
 use crate::group::consensus::types::log_id_to_pb;
@@ -20,8 +20,8 @@ const LAG_MAX: Duration = Duration::from_secs(5);
 const LAG_CHECK_INTERVAL: Duration = Duration::from_millis(10);
 
 impl Group {
-    /// The records of a checkpoint at `min_index` or later, and its last entry. They end with an error unless they are
-    /// those that were written.
+    /// The records of a checkpoint at `min_index` or later, and its last entry. The iterator ends with an error if the
+    /// records do not match their tally.
     ///
     /// # Errors
     /// GROUP_NOT_READY when the replica lags or its state is in doubt.
@@ -84,8 +84,8 @@ impl Group {
         self.0.is_reviving.store(true, Ordering::SeqCst);
         self.shutdown().await;
         let (replica, log) = (self.0.replica.clone(), self.0.log.clone());
-        // A start takes what it finds for durable.
-        replica.settle().await.and(log.settle().await).map_err(internal)?;
+        // Flush both, because a restart assumes that everything it finds is durable.
+        replica.flush_checkpoints().await.and(log.settle().await).map_err(internal)?;
         self.check_log_end(end)?;
         let stored = dtkv_host::thread::spawn_blocking(move || {
             let mut machine = replica.final_machine(&log)?;

@@ -44,7 +44,8 @@ const MEMORY_BYTES_MAX: u64 = 64 << 20;
 const LOG_BYTES_MIN: u64 = 1 << 20;
 /// Maximum bytes of entries in one replicated batch. A single entry may be larger.
 const BATCH_BYTES_MAX: usize = 1 << 20;
-/// Likewise, read at once to be applied. Every replica of a node may keep so much while it waits for a checkpoint.
+/// Maximum bytes of entries that are read at once to be applied. Every replica of a node may hold this much while it
+/// waits for a checkpoint.
 const APPLIED_BYTES_MAX: usize = 128 << 10;
 /// The committed index is written again when it has advanced by this much. It only shortens the replay after
 /// a restart.
@@ -53,12 +54,12 @@ const COMMITTED_STEP: u64 = 64;
 struct Log {
     window: Window,
     budget: Arc<LogBudget>,
-    /// What the budget knows of this log.
+    /// The usage of this log that was last reported to the budget.
     counted: Usage,
     vote: Option<Vote>,
-    /// That vote, while openraft waits for its sync.
+    /// `vote`, while openraft waits for its sync.
     unsynced_vote: Option<Vote>,
-    /// From when to when openraft last waited for a vote.
+    /// The start and end of the last sync of a vote.
     vote_sync: Option<Range<Instant>>,
     committed: Option<LogId>,
     /// The committed index on disk.
@@ -80,7 +81,7 @@ impl Log {
         }
     }
 
-    /// To be called whenever the window has changed.
+    /// Reports the current usage to the budget. To be called whenever the window has changed.
     fn count(&mut self) {
         let now = Usage { memory: self.window.memory_bytes() as u64, disk: self.window.bytes() };
         self.budget.change(self.counted, now);
@@ -120,7 +121,7 @@ pub struct LogStore(Arc<Shared>);
 struct Shared {
     group: GroupId,
     engine: Engine,
-    /// Separate, because completions hold it and must not keep the engine open.
+    /// In an `Arc` of its own, because write completions hold it and must not keep the engine open.
     log: Arc<RwLock<Log>>,
     /// An outline could not be filled in. openraft must make the next read itself, so that it learns of a damaged entry.
     has_failed_outline: AtomicBool,
@@ -166,10 +167,10 @@ impl LogStore {
                  because the state contained it"
             )));
         }
-        // The record of the committed entry lags, but whatever was applied is committed, and must not be replaced.
+        // The stored commit index lags, but every applied entry is committed, and must not be replaced.
         log.committed = log.committed.max(stored);
-        // The stored state contains whatever such a log has that was committed. The rest is of an earlier term, and
-        // never will be.
+        // Drop a log that ends before the stored state. The state contains all committed entries of that log. The
+        // others are of an earlier term, and will never be committed.
         let is_overtaken =
             |stored: &LogId| log.window.last() < Some(*stored) && !planted::has(Mistake::StateAheadOfLog);
         let Some(stored) = stored.filter(is_overtaken) else { return Ok(()) };
@@ -197,7 +198,7 @@ impl LogStore {
         self.0.unsynced.load(Ordering::SeqCst) == 0 || planted::has(Mistake::RestsBeforeSync)
     }
 
-    /// The first of the entries `from..to`, at least one.
+    /// Reads one batch from the start of `from..to`, with at least one entry.
     ///
     /// # Errors
     /// When the engine fails, or the log does not have entry `from`.
@@ -214,7 +215,7 @@ impl LogStore {
         Ok(self.0.read(index, index.saturating_add(1), usize::MAX)?.pop())
     }
 
-    /// What the log has at this index. May block the thread.
+    /// The id and checksum of the entry at this index, by which replicas compare their logs. May block the thread.
     ///
     /// # Errors
     /// When the engine fails.
@@ -231,8 +232,8 @@ impl LogStore {
         Ok(peer_v1::EntryMark { log_id: purged.as_ref().map(log_id_to_pb), checksum: None })
     }
 
-    /// Whether the request has another term than this log at a committed index. openraft would take it for a match.
-    /// A replaced leader may differ, and must hear of the newer vote.
+    /// Whether the request has a different term than this log at a committed index, which openraft would accept as a
+    /// match. A deposed leader is exempt: its log may differ, and it must learn of the newer vote.
     pub fn contradicts(&self, append: &peer_v1::AppendRequest) -> bool {
         let log = self.0.log.read();
         let Some(committed) = log.committed else { return false };
@@ -253,7 +254,6 @@ impl LogStore {
         evict_written(&self.0.log, written, truncations);
     }
 
-    /// The engine that has the log.
     pub fn engine(&self) -> &Engine {
         &self.0.engine
     }
@@ -296,7 +296,7 @@ impl LogStore {
         self.0.log.read().unsynced_vote
     }
 
-    /// From when to when the last vote waited for the disk.
+    /// The start and end of the last sync of a vote.
     pub fn last_vote_sync(&self) -> Option<Range<Instant>> {
         self.0.log.read().vote_sync.clone()
     }
@@ -374,7 +374,7 @@ impl Shared {
     }
 }
 
-/// Called when all entries up to `upto` have been written.
+/// Evicts entries from memory if the log exceeds its budget. All entries up to `upto` must be on disk.
 fn evict_written(log: &RwLock<Log>, upto: u64, truncations: u64) {
     let has_too_much = |log: &Log| log.window.memory_bytes() > log.memory_bytes_max();
     if !has_too_much(&log.read()) {
@@ -502,10 +502,12 @@ impl RaftLogReader<TypeConfig> for LogStore {
     }
 
     async fn limited_get_log_entries(&mut self, start: u64, end: u64) -> Result<Vec<Entry>, io::Error> {
-        match self.outline_for_follower(start).filter(|_| start < end) {
-            Some(outline) => Ok(vec![outline]),
-            None => self.0.read(start, end, BATCH_BYTES_MAX),
+        if let Some(outline) = self.outline_for_follower(start)
+            && start < end
+        {
+            return Ok(vec![outline]);
         }
+        self.0.read(start, end, BATCH_BYTES_MAX)
     }
 
     async fn read_vote(&mut self) -> Result<Option<Vote>, io::Error> {

@@ -1,15 +1,16 @@
-//! Remembers a snapshot or copy that did not fit on the disk.
+//! Backoff after a snapshot or copy that did not fit on the disk.
 //!
-//! Only an attempt shows how much room a state needs, but it wastes the link and takes the disk from other groups until it
-//! fails. So the next attempt waits until the state is smaller or the room is larger.
+//! Only an attempt shows how much space a state needs, but it wastes bandwidth, and takes disk space from other groups
+//! until it fails. So the next attempt waits until the state is smaller or more space is free.
 
 use std::time::{Duration, Instant};
 
-/// A change by this part of the state is worth another attempt.
+/// A change by the size of the state divided by this is worth another attempt.
 const CHANGE_PART: u64 = 16;
-/// A snapshot never takes this many times its size. If there was more room, something else has taken it.
+/// A snapshot never takes this many times its size on disk. If more than that was free, something else has used it up.
 const COPIES_MAX: u64 = 6;
-/// That may have happened with less room too. So another attempt follows after this many times the duration of the last.
+/// Something else may have caused any failure, so another attempt follows after this many times the duration of the
+/// last.
 const PAUSE_FACTOR: u32 = 10;
 const PAUSE_MAX: Duration = Duration::from_secs(600);
 
@@ -20,13 +21,12 @@ pub struct Attempt {
     pub state_bytes: u64,
     /// How much of the disk it may take.
     pub room_bytes: u64,
-    /// Whether it follows one that has run out of room.
+    /// Whether it follows an attempt that ran out of space.
     pub is_retry: bool,
-    /// When it begins.
     pub at: Instant,
 }
 
-/// An attempt that has run out of room.
+/// An attempt that ran out of disk space.
 #[derive(Clone, Copy, Debug)]
 pub struct Oversized {
     /// The last entry in its state.
@@ -43,14 +43,15 @@ impl Attempt {
         let state_bytes = self.state_bytes.max(received_bytes);
         let pause = ((now - self.at) * PAUSE_FACTOR).min(PAUSE_MAX);
         let used_max = received_bytes.saturating_mul(COPIES_MAX);
-        // Only once, because snapshots that take each other's room would retry without a pause.
+        // Cap the space only for the first attempt. Otherwise snapshots that compete for space would retry without a
+        // pause.
         let room_bytes = if self.is_retry { self.room_bytes } else { self.room_bytes.min(used_max) };
         Oversized { index, state_bytes, room_bytes, retry_at: now + pause }
     }
 }
 
 impl Oversized {
-    /// Whether the next attempt may end otherwise.
+    /// Whether the next attempt has a chance to succeed.
     pub fn allows(&self, next: Attempt) -> bool {
         let change = self.state_bytes / CHANGE_PART;
         let has_shrunk = next.state_bytes > 0 && next.state_bytes + change < self.state_bytes;

@@ -1,4 +1,4 @@
-//! The receiving end of a snapshot.
+//! Receives a snapshot: stages its records on disk, verifies them, and installs them.
 
 use crate::group::Group;
 use crate::group::consensus::types::{
@@ -35,9 +35,9 @@ const TERM_CHECK_INTERVAL: Duration = Duration::from_millis(200);
 /// dropped before that, it deletes them.
 pub struct SnapshotReceiver {
     group: Group,
-    /// The replica must not rest meanwhile: openraft would stop in the middle of the installation.
+    /// Keeps the replica from being parked, which would stop openraft in the middle of the installation.
     _use: InUse,
-    /// A replica has one receiver, until the installation has ended. So epochs become valid in their order.
+    /// Allows one receiver for each replica, until the installation has ended. So epochs become valid in order.
     _turn: Option<OwnedMutexGuard<()>>,
     /// Whether openraft may install the records, now or even after it has stopped. The next start or snapshot deletes
     /// them if it does not.
@@ -46,7 +46,7 @@ pub struct SnapshotReceiver {
     header: pb::SnapshotHeader,
     epoch: u64,
     database: Database,
-    /// A write that goes on although its caller may have left.
+    /// The running write, which continues even if its caller is cancelled.
     writing: Option<JoinHandle<io::Result<Mark>>>,
     /// When the records are durable.
     mark: Mark,
@@ -62,9 +62,13 @@ impl Group {
         self.0.oversized.lock().is_some_and(|snapshot| self.applied_index() < snapshot.index)
     }
 
-    /// The size of the skipped entries that a snapshot contains. A sound replica may still write their checkpoint.
+    /// The size of the entries that a damaged replica has skipped and this snapshot covers. Zero for a sound replica,
+    /// which may still write their checkpoint.
     fn bytes_replaced_by(&self, header: &pb::SnapshotHeader) -> u64 {
-        let Some(last) = header.last_log_id.filter(|_| self.is_damaged()) else { return 0 };
+        let Some(last) = header.last_log_id else { return 0 };
+        if !self.is_damaged() {
+            return 0;
+        }
         self.unsaved_log_bytes().saturating_sub(self.0.log.bytes_after(last.index))
     }
 
@@ -100,7 +104,7 @@ impl Group {
         let is_retry = self.is_oversized();
         let attempt = Attempt { state_bytes: header.state_bytes, room_bytes, is_retry, at: clock::now() };
         if self.0.oversized.lock().is_some_and(|last| !last.allows(attempt)) {
-            // After OVERLOADED, the sender would not back off.
+            // Not OVERLOADED, after which the sender would not back off.
             return Err(Failure::precondition(self.lacks_disk_for_snapshot().message));
         }
         let (epoch, database) = (self.0.replica.allocate_epoch(), Database::of_new(&engine));
@@ -120,7 +124,8 @@ impl Group {
             received_bytes: 0,
             attempt,
         });
-        // Epochs count on from the valid one at every start, so this one may have been used before.
+        // Clear the epoch first. Numbering resumes from the valid epoch at every start, so this one may have been used
+        // before.
         if !planted::has(Mistake::EpochUsedTwice) {
             receiver.write(vec![database.delete_op(self.id(), epoch)]).await?;
         }
@@ -138,7 +143,8 @@ impl SnapshotReceiver {
         Ok(())
     }
 
-    /// A source of release 0.10.0 sends a copy of any size, and the checkpoint of any source may predate a removal.
+    /// Aborts a copy that turns out not to fit into memory. A source of release 0.10.0 sends a copy of any size, and
+    /// the checkpoint of any source may predate a removal.
     fn check_copy_fits(&self) -> Result<(), Failure> {
         let is_needless =
             |bytes_max: u64| self.header.is_copy && self.loaded_bytes > bytes_max + bytes_max / 8;
@@ -267,9 +273,11 @@ impl SnapshotSink for SnapshotReceiver {
         Box::pin(async move { install.await.unwrap_or_else(|_| Err(Failure::stopping(group))) })
     }
 
-    /// The next leader cannot send its own snapshot meanwhile, and the link to the previous one may be narrow or dead.
+    /// Completes when the sender has been replaced as the leader, which aborts the transfer. The next leader cannot
+    /// send its own snapshot before that, and the link to the previous one may be narrow or dead.
     fn outdated(&self) -> BoxFuture<'static, pb::SnapshotReply> {
-        let (group, sender) = (self.group.clone(), self.header.vote.filter(|_| !self.header.is_copy));
+        let group = self.group.clone();
+        let sender = if self.header.is_copy { None } else { self.header.vote };
         Box::pin(async move {
             loop {
                 let own = vote_to_pb(&group.0.raft.server_metrics().borrow_watched().vote);
@@ -289,11 +297,14 @@ impl Drop for SnapshotReceiver {
     fn drop(&mut self) {
         let is_offered = self.is_offered && !planted::has(Mistake::OfferedSnapshotDeleted);
         if !is_offered && self.group.0.replica.epoch() != self.epoch {
-            // Without a runtime, the node stops, and the next start deletes them.
+            // Without a runtime, the node is stopping, and the next start deletes the records.
             let Ok(runtime) = Handle::try_current() else { return };
             let (database, engine) = (self.database, self.engine.clone());
             let ops = vec![database.delete_op(self.group.id(), self.epoch)];
-            let writing = self.writing.take().filter(|_| !planted::has(Mistake::LastChunkKept));
+            let mut writing = self.writing.take();
+            if planted::has(Mistake::LastChunkKept) {
+                writing = None;
+            }
             runtime.spawn(async move {
                 OptionFuture::from(writing).await;
                 database.write(&engine, ops).await

@@ -54,9 +54,9 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 use tokio::sync::Notify;
 
-/// Number of detached nodes that are freed while the lock is held, which takes less than a millisecond ...
+/// Number of detached nodes that are freed while the lock is held, which takes less than a millisecond.
 const FREED_AT_ONCE: usize = 2048;
-/// ... and the pause after them.
+/// The pause between two batches of freed nodes.
 const FREEING_PAUSE: Duration = Duration::from_millis(1);
 
 /// The state that reads see. Installing a snapshot replaces it as a whole.
@@ -73,9 +73,9 @@ pub struct State {
     database: Database,
     checkpointed: Checkpointed,
     frozen: Option<Frozen>,
-    /// Whether the last attempt to freeze found no room on the disk.
+    /// Whether the last attempt to freeze a checkpoint lacked disk space.
     lacks_room: bool,
-    /// Whether a compaction is running, or waits for its turn.
+    /// Whether a compaction is running, or waits for the node's compaction lock.
     is_compacting: bool,
     /// The last comparisons of this epoch.
     compared: Vec<Compared>,
@@ -132,7 +132,7 @@ pub struct Replica {
     written_index: AtomicU64,
     /// Index of the last entry at which the replicas compare their states.
     compared_index: AtomicU64,
-    /// Follows `State::damage`.
+    /// Mirrors `State::damage`, for reads without the lock.
     is_damaged: AtomicBool,
     /// The memory that the state would take, if the replica is unloaded; otherwise 0.
     unloaded_bytes: AtomicU64,
@@ -152,7 +152,7 @@ pub struct Replica {
     is_loaded: AtomicBool,
     clock: GroupClock,
     outages: Outages,
-    /// A copy from the machine, so that writes need not lock the state to ask.
+    /// Cached from the machine, so that writes need not lock the state.
     may_displace_owners: AtomicBool,
     expiry_pace: ExpiryPace,
     /// Notified when the next deadline has moved closer.
@@ -292,7 +292,6 @@ impl Replica {
         (self.written_index.load(Ordering::Relaxed), self.compared_index.load(Ordering::Relaxed))
     }
 
-    /// The group.
     pub fn id(&self) -> GroupId {
         self.id
     }
@@ -322,7 +321,7 @@ impl Replica {
         self.applied_index.load(Ordering::Acquire)
     }
 
-    /// The same, for a reader that must not keep the replica.
+    /// The applied index as a shared counter, for a reader that must not keep the replica alive.
     pub fn shared_applied_index(&self) -> Arc<AtomicU64> {
         self.applied_index.clone()
     }
@@ -355,7 +354,7 @@ impl Replica {
     ///
     /// # Errors
     /// When the engine fails.
-    pub async fn settle(&self) -> io::Result<()> {
+    pub async fn flush_checkpoints(&self) -> io::Result<()> {
         let last = self.settling.lock().waiting.iter().map(|(mark, _)| *mark).max();
         self.engine.settle(last.unwrap_or_default()).await
     }
@@ -375,7 +374,7 @@ impl Replica {
         self.used_bytes.load(Ordering::Relaxed)
     }
 
-    /// Likewise for the sessions.
+    /// The size of the deduplication cache, without waiting for an entry that is being applied.
     pub fn answers_bytes(&self) -> u64 {
         if let Some(state) = self.state.try_read().filter(|state| !state.is_dropped) {
             self.answers_bytes.store(state.machine.answers_bytes(), Ordering::Relaxed);
@@ -393,7 +392,7 @@ impl Replica {
         self.clock.at(clock::now())
     }
 
-    /// The same for an entry of this term. `leads` says whether this replica is the leader of that term.
+    /// The group clock for an entry of this term. `leads` says whether this replica is the leader of that term.
     pub fn clock_for_entry(&self, term: u64, leads: impl FnOnce() -> bool) -> u64 {
         if !self.clock.is_led_in(term) && leads() {
             self.clock.lead(term);
@@ -449,7 +448,7 @@ impl Replica {
         self.earlier_deadline.clone()
     }
 
-    /// The nodes for one log entry that have expired by `clock_ms`; only those that are due after this one.
+    /// As many nodes as fit into one log entry that have expired by `clock_ms`, continuing from `after`.
     pub fn due(&self, clock_ms: u64, after: Option<&Due>) -> Vec<Due> {
         let due = self.state().map(|state| state.machine.tree.due(clock_ms, after, self.expiry_pace.nodes()));
         due.unwrap_or_default()
@@ -461,12 +460,12 @@ impl Replica {
         self.state().is_ok_and(|state| state.machine.tree.decides_ttl(ops, clock_ms))
     }
 
-    /// The nodes for one log entry whose TTL has not started.
+    /// As many nodes as fit into one log entry whose TTL has not started.
     pub fn not_started(&self) -> Vec<Due> {
         self.state().map(|state| state.machine.tree.not_started(self.expiry_pace.nodes())).unwrap_or_default()
     }
 
-    /// Whether there are any such nodes.
+    /// Whether any node has a TTL that has not started.
     pub fn has_not_started(&self) -> bool {
         self.state().is_ok_and(|state| !state.machine.tree.not_started(1).is_empty())
     }
@@ -490,7 +489,7 @@ impl Replica {
         (state.applied, state.membership.clone())
     }
 
-    /// Applies one committed entry. A damaged replica only notes it, and has no result.
+    /// Applies one committed entry. A damaged replica only advances its applied index, and returns no result.
     pub fn apply(self: &Arc<Self>, entry: &Entry) -> Option<Applied> {
         let (mut outcome, index) = (EntryResult::default(), entry.log_id.index());
         let (called, mut state) = (clock::now(), self.state.write());
@@ -531,7 +530,8 @@ impl Replica {
                 apply_commands(self.id, &mut state.machine, entry.log_id, commands, &mut outcome);
             }
             self.may_displace_owners.store(state.machine.may_displace_owners(), Ordering::Relaxed);
-            // Without TTLs nobody checks on the group, which would look like an endless outage.
+            // Track outages only while there are TTLs. Without them no check runs, which would look like an endless
+            // outage.
             if state.machine.next_deadline().is_some() {
                 self.outages.note_ttl(age, clock::now());
                 for delay in &commands.expiry_delays {
@@ -564,8 +564,10 @@ impl Replica {
         }
         drop(state);
         self.account.set(bytes);
-        let expired =
-            events.first().filter(|event| event.kind == EventKind::Expire).map_or(0, |_| events.len());
+        let expired = match events.first() {
+            Some(event) if event.kind == EventKind::Expire => events.len(),
+            _ => 0,
+        };
         if has_gap {
             self.hub.reset(index);
         } else {
@@ -594,9 +596,10 @@ impl Replica {
         );
     }
 
-    /// Even an entry without operations counts: the group cannot be parked until a checkpoint contains its log id.
+    /// Accounts for an entry in the size of the next checkpoint. Even one without operations counts, because the group
+    /// cannot be parked until a checkpoint contains its log id.
     fn add_unsaved(&self, command_bytes: usize, machine: &mut Machine) {
-        // A small remove can put much into the journal, and a small transaction much into a remembered answer.
+        // A small remove can put much into the journal, and a small transaction much into the deduplication cache.
         let recorded_bytes = machine.take_recorded_bytes();
         let command_bytes = command_bytes as u64;
         self.unsaved_bytes.fetch_add(command_bytes.max(recorded_bytes) + 64, Ordering::Relaxed);
@@ -621,7 +624,7 @@ impl Replica {
         self.state.read().checkpointed.position.clone().into_meta()
     }
 
-    /// To be called before openraft loads the replica. It only looks at the log id of the snapshot then.
+    /// To be called before openraft loads the replica. While it loads, openraft needs only the log id of the snapshot.
     pub fn note_loading(&self) {
         self.is_loaded.store(false, Ordering::Release);
     }
@@ -631,8 +634,8 @@ impl Replica {
         self.is_loaded.store(true, Ordering::Release);
     }
 
-    /// Like [`Replica::current_snapshot`], but the sender waits for a running checkpoint: openraft applies no entry during
-    /// this call, and repeats it for as long as a follower is down.
+    /// Like [`Replica::current_snapshot`], but defers the wait for a running checkpoint to the sender. openraft applies
+    /// no entry during this call, and repeats it for as long as a follower is down.
     ///
     /// # Errors
     /// When the engine fails.
@@ -642,7 +645,8 @@ impl Replica {
         let replica = self.clone();
         let snapshot = async move {
             let current = replica.current_snapshot().await?;
-            // A disputed state would make its own majority, and replace a state that could have decided the dispute.
+            // Never send a disputed state. It would create its own majority, and replace a state that could have
+            // decided the dispute.
             let sent = |handle| if replica.is_disputed() { SnapshotHandle::Checkpointed } else { handle };
             Ok(current.map(|(meta, handle)| (meta, sent(handle))))
         };
@@ -693,7 +697,7 @@ impl Replica {
         self.state.read().epoch
     }
 
-    /// Where its records are.
+    /// The database and epoch of the stored state.
     fn location(&self) -> (Database, u64) {
         let state = self.state.read();
         (state.database, state.epoch)

@@ -24,11 +24,8 @@ pub enum SnapshotHandle {
 /// Records that were stored under an epoch of their own, and read back.
 #[derive(Clone, Copy, Debug)]
 pub struct Received {
-    /// The epoch of the records.
     pub epoch: u64,
-    /// Where they are.
     pub database: Database,
-    /// Their tally.
     pub tally: Tally,
 }
 

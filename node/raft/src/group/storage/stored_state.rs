@@ -2,7 +2,8 @@
 //! their log id and tally.
 //!
 //! The first data format kept it in the log's database. A node still writes it there until all nodes of the cluster
-//! support the state database; then the next checkpoint that finds room for a copy moves it. The same happens while that
+//! support the state database; then the next checkpoint that finds space for a copy moves it. The same happens while
+//! that
 //! database has a damaged table.
 
 use bytes::Bytes;
@@ -34,7 +35,7 @@ pub fn loaded_bytes(key: &[u8], record: &[u8]) -> u64 {
 pub enum Loaded {
     /// The state fits into memory.
     Machine(Box<Machine>),
-    /// It does not, and would take about this many bytes.
+    /// The state does not fit, and would take about this many bytes.
     TooLarge(u64),
 }
 
@@ -58,7 +59,7 @@ pub enum Database {
     State,
 }
 
-/// What a replica finds when it starts.
+/// The stored state that a replica finds when it starts.
 pub struct StoredState {
     /// The database that holds it, or will.
     pub database: Database,
@@ -131,9 +132,9 @@ impl Database {
         }
     }
 
-    /// Like [`Database::write_blocking`], for a write with a progress record. That must not reach the disk before the log
-    /// does: after a crash, the log could still have entries that the stored state contradicts. For `last_entry`, see
-    /// [`Engine::write_state_after_log`].
+    /// Like [`Database::write_blocking`], for a write with a progress record. Such a write must not reach the disk
+    /// before the log does: after a crash, the log could still have entries that the stored state contradicts. For
+    /// `last_entry`, see [`Engine::write_state_after_log`].
     ///
     /// # Errors
     /// When the engine fails.
@@ -165,7 +166,7 @@ impl Database {
         })
     }
 
-    /// Drops a machine, except for the memory that the records of an epoch can use.
+    /// Drops a machine, but keeps the allocations that the records of an epoch can reuse.
     ///
     /// # Errors
     /// When the engine fails.
@@ -215,7 +216,7 @@ impl Database {
                 return Ok(Loaded::TooLarge(bytes + rest.sum::<io::Result<u64>>()?));
             }
         }
-        // The empty list still has its capacity.
+        // Free the list of spares, which keeps its capacity even when it is empty.
         machine.tree.set_spares(Spares::default());
         account.set(machine.bytes());
         Ok(Loaded::Machine(machine))

@@ -1,5 +1,5 @@
-//! Lets a replica start whose log entries or progress record were in a damaged block. The engine has left empty records
-//! in their place.
+//! Lets a replica start although log entries or its progress record were in a damaged block. The engine has left empty
+//! records in their place.
 //!
 //! | unreadable | the replica |
 //! |---|---|
@@ -7,8 +7,8 @@
 //! | a later entry | ends its log before it |
 //! | the progress record | gives up its state, and its log too unless that begins with the first entry |
 //!
-//! It keeps its vote, and sets aside what it gives up. With a shorter log it has less than it acknowledged, so the same
-//! write takes it out of all quorums until it has caught up.
+//! The replica keeps its vote, and quarantines the records that it drops. With a shorter log it has less than it
+//! acknowledged, so the same write takes it out of all quorums until it has caught up.
 //!
 //! Everything here blocks the thread.
 
@@ -39,7 +39,7 @@ pub fn lacks_progress(engine: &Engine, id: GroupId) -> io::Result<bool> {
 /// `empty_seed` is the index before the first entry, if the replica begins again from a seed without records.
 ///
 /// # Errors
-/// When the engine fails, or the records cannot be set aside.
+/// When the engine fails, or the records cannot be quarantined.
 pub fn drop_state(engine: &Engine, files: &SetAside, id: GroupId, empty_seed: Option<u64>) -> io::Result<()> {
     if Database::Log.progress(engine, id)?.is_none() {
         give_up_state(engine, files, id, empty_seed)?;
@@ -71,7 +71,7 @@ fn give_up_state(engine: &Engine, files: &SetAside, id: GroupId, empty_seed: Opt
 /// Removes the unreadable entries from the log, and returns whether it had any. The stored state ends at `stored`.
 ///
 /// # Errors
-/// When the engine fails, or the entries after them cannot be set aside.
+/// When the engine fails, or the entries after them cannot be quarantined.
 pub fn drop_entries(
     engine: &Engine,
     files: &SetAside,
@@ -82,9 +82,10 @@ pub fn drop_entries(
     let (mut purged, mut cut) = (None, None);
     for item in engine.scan(Family::Log, &from, &to) {
         let (key, record) = item?;
-        let Some((_, index)) = disk_format::decode_log_key(&key).filter(|_| record.is_empty()) else {
+        let Some((_, index)) = disk_format::decode_log_key(&key) else { continue };
+        if !record.is_empty() {
             continue;
-        };
+        }
         match stored.filter(|stored| index <= stored.index()) {
             Some(stored) => purged = Some(stored),
             None => cut = cut.or(Some(index)),

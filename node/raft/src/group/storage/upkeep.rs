@@ -1,4 +1,5 @@
-//! Checkpoints and the length of the log.
+//! Periodic maintenance of a replica: decides when to checkpoint, and how much of the log to purge (Raft's log
+//! compaction).
 
 use crate::group::Group;
 use crate::group::consensus::types::LogId;
@@ -10,9 +11,9 @@ use std::time::Instant;
 
 /// A checkpoint of fewer bytes of commands can wait.
 const SMALL_CHECKPOINT_BYTES_MAX: u64 = 256 << 10;
-/// Number of checkpointed entries that stay in the log for members that lag a little ...
+/// Number of checkpointed entries that stay in the log for members that lag a little.
 const ENTRIES_KEPT: u64 = 64;
-/// ... but only the newest ones, up to this many bytes in total: a single entry can have 4 MiB.
+/// Caps the total size of the `ENTRIES_KEPT` entries, because a single entry can have 4 MiB.
 const ENTRIES_KEPT_BYTES_MAX: u64 = 4 << 20;
 /// A group that writes this many bytes a second purges between its upkeeps as well.
 const BUSY_RATE_MIN: f64 = 16_000_000.0;
@@ -21,14 +22,14 @@ const BUSY_RATE_MIN: f64 = 16_000_000.0;
 pub struct Upkeep {
     last_checkpoint: Mutex<Instant>,
     is_purge_due: AtomicBool,
-    /// The log up to here is kept for nobody, because a member has no room for it.
+    /// The log up to here is kept for no follower, because a member lacks the space for it.
     unwanted_index: AtomicU64,
     written: Mutex<Written>,
     recovered: AtomicBool,
     recover_to: u64,
 }
 
-/// What the last upkeep saw.
+/// The applied index and the write rate at the last upkeep.
 struct Written {
     applied: u64,
     /// In bytes a second, since the upkeep before.
@@ -99,7 +100,7 @@ impl Group {
         self.unsaved_log_bytes().max(self.0.replica.unwritten_bytes())
     }
 
-    /// How much renewals and removes can add to that.
+    /// How much renewals and removes can add to the next checkpoints.
     pub(crate) fn rewritable_bytes(&self) -> u64 {
         self.0.replica.rewritable_bytes()
     }
@@ -173,15 +174,16 @@ impl Group {
         self.0.upkeep.unwanted_index.fetch_max(index, Ordering::Relaxed);
     }
 
-    /// Only a leader with a sound state can send that snapshot. The log of any other replica may yet be the only way to
-    /// complete a sound state.
+    /// The index from `give_up_log`, if this replica is a leader with a sound state; otherwise 0. Only such a leader
+    /// can send the snapshot. The log of any other replica may yet be the only way to complete a sound state.
     fn unwanted_index(&self) -> u64 {
         let index = self.0.upkeep.unwanted_index.load(Ordering::Relaxed);
         let can_send = || self.is_leader() && !self.is_damaged() && !self.0.replica.is_disputed();
         if index > 0 && can_send() { index } else { 0 }
     }
 
-    /// openraft puts a purge off until its next attempt to reach a lost follower, and forgets it when it rests.
+    /// Whether a requested purge is still pending. openraft defers a purge until its next attempt to reach a lost
+    /// follower, and forgets it when it is suspended.
     pub(in crate::group) fn is_purge_due(&self) -> bool {
         self.0.upkeep.is_purge_due.load(Ordering::Relaxed)
     }
@@ -197,7 +199,10 @@ impl Group {
             self.0.catch_up.index(now, |node| followers.and_then(|all| all.get(&node)).map_or(0, matched));
         self.0.catch_up.drop_slow(self.0.options.log_bytes_max, |index| self.0.log.bytes_after(index));
         if self.0.log.has_outgrown(self.0.options.log_bytes_max) {
-            return catching_up.filter(|_| self.0.log.has_disk_space()).unwrap_or(u64::MAX);
+            return match catching_up {
+                Some(index) if self.0.log.has_disk_space() => index,
+                _ => u64::MAX,
+            };
         }
         followers.and_then(|all| all.values().map(matched).min()).unwrap_or(u64::MAX)
     }

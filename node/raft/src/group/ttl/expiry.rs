@@ -12,8 +12,8 @@
 //! to time whether the group has a quorum; see `outage`.
 //!
 //! If many nodes expire at once, each entry removes as many as replicas apply in about a millisecond (see
-//! `expiry_pace`), and the next entry is on its way while the previous one is replicated. The writes of clients
-//! take their turns in between, so a renewal still saves what no entry names yet.
+//! `expiry_pace`), and the entries are pipelined. The writes of clients are interleaved with them, so a renewal still
+//! saves a node that no entry names yet.
 //!
 //! The same entries start the TTLs that a restored or revived group has inherited, once their owners can renew them.
 
@@ -36,7 +36,7 @@ use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 use tokio::sync::{Notify, watch};
 
-/// Maximum entries that are on their way at the same time.
+/// Maximum expiry entries in flight.
 const ON_THEIR_WAY_MAX: usize = 2;
 /// Pause before a failed proposal is repeated.
 const RETRY: Duration = Duration::from_secs(1);
@@ -45,8 +45,8 @@ const PROPOSAL_TIMEOUT: Duration = Duration::from_secs(5);
 /// A group with TTLs proposes something at least this often, because a restart loses the part of the group
 /// clock that is not in the log.
 const TICK_AFTER: Duration = Duration::from_secs(30);
-/// A leader that inherits TTLs begins with this interval and doubles it. Otherwise they would never expire while
-/// restarted nodes take turns as leaders.
+/// A leader that inherits TTLs first writes the clock after this interval, and then backs off. Otherwise TTLs would
+/// never expire while leadership keeps moving between restarting nodes.
 const FIRST_TICK_AFTER: Duration = Duration::from_millis(500);
 /// Shortest time between two checks of the quorum.
 const CHECK_INTERVAL_MIN: Duration = Duration::from_millis(100);
@@ -101,7 +101,7 @@ async fn run(group: Weak<Inner>, earlier: Arc<Notify>, mut roles: Roles) {
 }
 
 impl Group {
-    /// Does what the replica has to do now; returns when to look again.
+    /// Runs one step of the scheduler. Returns the time until the next one.
     async fn take_turn(&self, led_term: Option<u64>, reign: &mut Reign) -> Duration {
         let next_check = self.note_quorum();
         let Some(term) = led_term else {
@@ -120,8 +120,8 @@ impl Group {
         }
     }
 
-    /// Notes whether the group works; returns when to check again. An outage that ends in between is too short to matter
-    /// for the next deadline.
+    /// Records whether the group has a working quorum. Returns the time until the next check. An outage that ends in
+    /// between is too short to matter for the next deadline.
     fn note_quorum(&self) -> Duration {
         let Some(left) = self.0.replica.until_deadline() else {
             self.0.replica.note_quorum(None);
@@ -144,7 +144,8 @@ impl Group {
         next.clamp(CHECK_INTERVAL_MIN, CHECK_INTERVAL_MAX)
     }
 
-    /// Writes, and renewals among them, have waited this long on the leader. Every replica delays expiries by as much.
+    /// Records that writes, including renewals, have waited this long on the leader. Every replica delays expiries by
+    /// as much.
     pub(crate) fn note_backlog(&self, wait: Duration) {
         self.0.replica.outages().note_slow_commit(wait, clock::now());
     }
@@ -167,7 +168,7 @@ impl Group {
         self.commits_nothing() || self.0.proposals.dropped_renewal_at().is_some_and(is_recent)
     }
 
-    /// Expires nodes as the leader; returns when to look again.
+    /// Expires nodes as the leader. Returns the time until the next step.
     async fn lead(&self, term: u64, reign: &mut Reign) -> Duration {
         if self.0.replica.applied_term() < term {
             self.0.proposals.pause();
@@ -191,7 +192,8 @@ impl Group {
         }
     }
 
-    /// Does what is due; returns when to look again.
+    /// Removes expired nodes, starts inherited TTLs or writes the clock, whichever is due. Returns the time until the
+    /// next step.
     async fn expire(&self, tick_after: Duration) -> Duration {
         let Some(wait) = self.0.replica.until_deadline() else { return NEVER };
         let tick = self.0.replica.until_idle_for(tick_after);
@@ -214,8 +216,9 @@ impl Group {
         }
     }
 
-    /// A leader may have lost its quorum without knowing it yet. What it proposes then is committed after the outage,
-    /// with a clock that has kept running, and before the renewals that the outage has held up.
+    /// Confirms the quorum before an expiry is proposed. A leader may have lost its quorum without knowing it yet. Its
+    /// entry would then be committed after the outage, with a clock that has kept running, and before the renewals that
+    /// the outage has held up.
     async fn await_quorum(&self) -> Result<(), Failure> {
         self.check_quorum()?;
         if self.refuses_renewals() {
@@ -247,11 +250,11 @@ impl Group {
     async fn start_inherited(&self) -> Result<(), Failure> {
         self.await_quorum().await?;
         let proposed = self.propose_expiry(self.0.replica.not_started());
-        // They do not count as expiries.
+        // Started TTLs must not count as expiries in the metrics.
         self.confirm(Proposed { due: Vec::new(), ..proposed }).await
     }
 
-    /// Removes everything that has expired by now. What an entry fails to remove is due again the next time.
+    /// Removes everything that has expired by now. A node that an entry fails to remove is due again the next time.
     async fn remove_expired(&self) -> Result<(), Failure> {
         self.await_quorum().await?;
         let clock_ms = self.0.replica.expired_ms();
@@ -309,7 +312,7 @@ impl Group {
     }
 }
 
-/// An entry that is on its way, and the nodes that it names.
+/// An expiry entry in flight, and the nodes that it names.
 struct Proposed {
     due: Vec<Due>,
     answer: oneshot::Receiver<Result<FrameResult, Failure>>,

@@ -1,4 +1,4 @@
-//! How many expired nodes one log entry may remove.
+//! Adaptive batch size for expiries: how many nodes one log entry may remove.
 //!
 //! A replica applies an entry in one step, and everything behind it in the log waits. So the size of such an
 //! entry follows from the time that this replica has recently needed for each node.
@@ -15,7 +15,7 @@ const NODES_MAX: usize = 2_000;
 /// Assumed until the first measurement.
 const NODE_TIME: Duration = Duration::from_micros(4);
 
-/// The time that a replica needs to remove an expired node, on average.
+/// An exponentially weighted moving average of the time that a replica needs to remove an expired node.
 #[derive(Debug)]
 pub struct ExpiryPace {
     node_ns: AtomicU64,
@@ -41,7 +41,7 @@ impl ExpiryPace {
             return;
         }
         let (latest, average) = (took.as_nanos() as u64 / nodes as u64, self.node_ns.load(Ordering::Relaxed));
-        // A thread that lost the processor for a moment says little about the next entry.
+        // Smooth the samples, because a thread that was preempted says little about the next entry.
         self.node_ns.store((7 * average + latest) / 8, Ordering::Relaxed);
     }
 }

@@ -12,7 +12,7 @@
 //! late, but never early.
 //!
 //! A follower cannot distinguish an entry that is late from a machine whose time runs faster than the leader's. So within a
-//! term, entries pull its clock back slowly. Otherwise it would gain seconds under a leader that stays for days.
+//! term, entries slew its clock back slowly. Otherwise it would gain seconds under a leader that stays for days.
 
 use dtkv_node_base::planted::{self, Mistake};
 use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
@@ -52,8 +52,8 @@ impl GroupClock {
         Duration::from_millis(self.at(now).saturating_sub(clock_ms))
     }
 
-    /// The leader of `term` read `clock_ms` at `now` or earlier. Calls come in the order of terms, from one
-    /// thread at a time.
+    /// Follows an entry for which the leader of `term` read `clock_ms`, at `now` or earlier. Calls come in the order of
+    /// terms, from one thread at a time.
     pub fn observe(&self, term: u64, clock_ms: u64, now: Instant) {
         let base_ms = self.base_for(clock_ms, now);
         let pulled = self.elapsed(now).as_millis() as u64 / PULL_EVERY_MS;
@@ -80,7 +80,7 @@ impl GroupClock {
         self.led_term.load(Ordering::Acquire) == term
     }
 
-    /// The clock showed `clock_ms` or more at some earlier time, in whichever term.
+    /// Advances the clock to at least `clock_ms`, a reading from some earlier time in any term.
     pub fn raise(&self, clock_ms: u64, now: Instant) {
         self.base_ms.fetch_max(self.base_for(clock_ms, now), Ordering::AcqRel);
     }
@@ -197,7 +197,7 @@ mod tests {
         term: u64,
         /// Term, clock and real time of each entry.
         log: Vec<(u64, u64, Instant)>,
-        /// Each with how many entries it has applied.
+        /// Each replica's clock, and how many entries it has applied.
         replicas: [(GroupClock, usize); 3],
     }
 

@@ -1,10 +1,14 @@
-//! Keeps time without a quorum from counting against TTLs, because nobody can renew them then.
+//! Keeps outages (time without a quorum) from counting against TTLs, because nobody can renew them then.
 //!
-//! Every replica of a group with TTLs notes when the group last worked. If an outage ends with a new term, the replica
-//! sets its group clock back to that time; so a leader that loses its quorum resigns (`leader/progress`). Within a term
-//! the clock must not go back, because followers would stay ahead and expire TTLs early once they lead. So after disks
-//! have hung or processes were paused, a leader that stays only delays expiries by the outage, for as long as owners need
-//! to renew. Its entries name that delay and the machine stores it, because the next leader may not have seen the outage.
+//! Every replica of a group with TTLs records when the group last worked. There are two ways to compensate an outage:
+//!
+//! - If it ends with a new term, the replica sets its group clock back to that time. This is why a leader that loses
+//!   its quorum resigns (`leader/progress`).
+//! - Within a term the clock must not go back, because followers would stay ahead and expire TTLs early once they lead.
+//!   So after disks have hung or processes were paused, a leader that stays only delays expiries by the outage, for as
+//!   long as owners need to renew. Its entries carry that delay and the machine stores it, because the next leader may
+//!   not have seen the outage.
+//!
 //! Either way TTLs expire later, never sooner, and the time with a quorum still counts.
 
 use super::group_clock::GroupClock;
@@ -14,7 +18,7 @@ use parking_lot::Mutex;
 use std::cmp::Reverse;
 use std::time::{Duration, Instant};
 
-/// A replica checks on its group at least this often, unless it [rests](Outages::rest).
+/// A replica checks its quorum at least this often, unless it calls [`Outages::rest`].
 pub const CHECK_INTERVAL_MAX: Duration = Duration::from_secs(1);
 /// A longer gap between two checks means that the process, and perhaps the whole cluster, was paused.
 const PAUSE_MIN: Duration = Duration::from_secs(2);
@@ -51,10 +55,12 @@ struct Record {
     is_out: bool,
     /// For each recent outage within a term: its length, and until when it delays expiries.
     delays: Vec<(Duration, Instant)>,
-    /// Likewise, the grace after a slow commit, or after the last outage that ended with a new term.
+    /// The length and the end of the grace period after a slow commit, or after the last outage that ended with a new
+    /// term.
     grace: (Duration, Instant),
-    /// How much of such outages was taken back from the clock, and until when it delays expiries if it returns.
+    /// How far the clock was set back for recent outages.
     taken_back: Duration,
+    /// Until when `taken_back` turns into a delay if an entry moves the clock forward again; see `note_jump`.
     returns_until: Instant,
 }
 
@@ -97,10 +103,13 @@ impl Record {
     }
 
     fn note_work(&mut self, worked_at: Instant, now: Instant) {
-        (self.checked_at, self.worked_at, self.electing_since, self.is_out) = (now, worked_at, None, false);
+        self.checked_at = now;
+        self.worked_at = worked_at;
+        self.electing_since = None;
+        self.is_out = false;
     }
 
-    /// Returns the length of the outage. The delays for earlier ones have not run out meanwhile.
+    /// Returns the length of the outage, and extends the delays for earlier ones, which must not run out during it.
     fn end_outage(&mut self, now: Instant) -> Duration {
         let (began, outage) = (self.worked_at, now.saturating_duration_since(self.worked_at));
         self.delays.retain(|(_, until)| began < *until);
@@ -139,7 +148,7 @@ impl Record {
 }
 
 impl Outages {
-    /// Notes the result of a check; None if the group has no TTLs, so that checks end.
+    /// Records the result of a quorum check. `quorum` is None if the group has no TTLs, which ends the tracking.
     pub fn note(&self, quorum: Option<Quorum>, clock: &GroupClock, now: Instant) {
         let mut record = self.0.lock();
         let Some(quorum) = quorum else {
@@ -147,7 +156,8 @@ impl Outages {
             return;
         };
         let record = record.get_or_insert_with(|| Record::new(now));
-        (record.is_out, record.checked_at) = (record.is_out(now), now);
+        record.is_out = record.is_out(now);
+        record.checked_at = now;
         match quorum {
             Quorum::Lost => record.is_out = true,
             Quorum::Electing => record.electing_since = record.electing_since.or(Some(now)),
@@ -166,20 +176,22 @@ impl Outages {
         }
     }
 
-    /// A write has waited this long for a busy link or disk, and renewals wait behind it. Unlike outages, such waits do
-    /// not add up, or no TTL would end while the link is busy.
+    /// Records that a write has waited this long for a busy link or disk, with renewals queued behind it. Unlike
+    /// outages, such waits do not add up, or no TTL would expire while the link is busy.
     pub fn note_slow_commit(&self, wait: Duration, now: Instant) {
         if let Some(record) = &mut *self.0.lock() {
             record.grace = (wait.max(record.grace_at(now)), now + DELAYED_FOR);
         }
     }
 
-    /// The next check comes this much later than usual, which is no sign of a pause.
+    /// Announces that the next check comes this much later than usual, so that the gap is not mistaken for a process
+    /// pause.
     pub fn rest(&self, longer: Duration) {
         self.0.lock().iter_mut().for_each(|record| record.checked_at += longer);
     }
 
-    /// To be called with the first entry of a term, before any operation of that term is proposed or applied.
+    /// Sets the clock back if the new term ends an outage. To be called with the first entry of a term, before any
+    /// operation of that term is proposed or applied.
     /// `floor_ms` is the clock of the last entry with operations.
     pub fn begin_term(&self, clock: &GroupClock, floor_ms: u64, now: Instant) {
         let mut record = self.0.lock();
@@ -187,12 +199,16 @@ impl Outages {
         if record.is_out(now) && !planted::has(Mistake::OutageCounted) {
             let is_whole = !planted::has(Mistake::OutagePartlyCounted);
             let outage = record.end_outage(now);
-            // Only this replica knows its delays, but the clock reaches the next leader as well.
-            let earlier: Duration = record.delays.iter().filter(|_| is_whole).map(|(by, _)| *by).sum();
+            // Include earlier delays in the setback: only this replica knows them, but the clock reaches the next
+            // leader as well.
+            let earlier: Duration =
+                if is_whole { record.delays.iter().map(|(by, _)| *by).sum() } else { Duration::ZERO };
             let taken_back = clock.set_back(outage + earlier, floor_ms, now).min(outage);
             let may_return = if now < record.returns_until { record.taken_back } else { Duration::ZERO };
-            (record.taken_back, record.returns_until) = (may_return + taken_back, now + DELAYED_FOR);
-            // A leader whose disks hung has put the outage into the clock of its entries.
+            record.taken_back = may_return + taken_back;
+            record.returns_until = now + DELAYED_FOR;
+            // A leader whose disks hung has put the outage into the clock of its entries. That part cannot be set back,
+            // and becomes a delay.
             let left = outage - taken_back;
             if is_whole && left >= APART_MIN {
                 record.add_delay(left, now + DELAYED_FOR);
@@ -204,8 +220,9 @@ impl Outages {
         record.note_work(now, now);
     }
 
-    /// To be called for an entry of a format that names no delays, which moves the clock ahead by this much. The term
-    /// may have begun before the outage, and then the clock of its leader includes what this replica has taken back.
+    /// Turns a setback into a delay when an entry of an old format, which carries no delays, moves the clock ahead by
+    /// `by`. The term may have begun before the outage, and then its leader's clock includes the time that this replica
+    /// has set back.
     pub fn note_jump(&self, by: Duration) {
         let mut record = self.0.lock();
         let Some(record) = record.as_mut().filter(|record| record.worked_at < record.returns_until) else {
@@ -237,11 +254,14 @@ impl Outages {
         steps
     }
 
-    /// To be called for each entry or snapshot of this age after which the group has TTLs. Nobody has checked on the group
-    /// since the first one was proposed.
+    /// Starts the tracking, backdated by `age`, because no check has run since the first TTL was proposed. To be called
+    /// for each entry or snapshot after which the group has TTLs.
     pub fn note_ttl(&self, age: Duration, now: Instant) {
-        let since = now.checked_sub(age).filter(|_| !planted::has(Mistake::LateTtlTrusted));
-        self.0.lock().get_or_insert_with(|| Record::new(since.unwrap_or(now)));
+        let since = match now.checked_sub(age) {
+            Some(since) if !planted::has(Mistake::LateTtlTrusted) => since,
+            _ => now,
+        };
+        self.0.lock().get_or_insert_with(|| Record::new(since));
     }
 
     /// Delays expiries at least as much as the leader did when it proposed an entry at `proposed_ms`.
@@ -284,7 +304,7 @@ impl Outages {
         self.0.lock().as_ref().map_or(Duration::ZERO, |record| record.delay(now))
     }
 
-    /// The same if the group works from now on: an outage counts although it has not ended, or no check has seen it yet.
+    /// Like [`Outages::delay`], but also counts an outage that has not ended, or that no check has seen yet.
     pub fn delay_with_open_outage(&self, now: Instant) -> Duration {
         let delay = |record: &Record| record.delay_after(Duration::ZERO, now).max(record.grace_at(now));
         self.0.lock().as_ref().map_or(Duration::ZERO, delay)
@@ -377,7 +397,7 @@ mod tests {
         other.pass(34_000, WORKS);
         let entry = leader.propose();
         for _ in 0..100 {
-            // Also when it comes late, and on the leader itself.
+            // The entry may also be applied late, and on the leader itself.
             [&leader, &other].iter().for_each(|replica| replica.apply(&entry));
             assert_eq!(other.expired_ms(), leader.expired_ms());
             leader.pass(100, WORKS);

@@ -15,7 +15,7 @@ use std::sync::Arc;
 /// The catalog at one index.
 #[derive(Default)]
 pub struct Catalog {
-    /// Of its group; 0 if this node has no copy.
+    /// The generation of the catalog's group; 0 if this node has no copy.
     pub generation: u64,
     /// Index of its last change.
     pub index: u64,
@@ -50,7 +50,7 @@ impl Catalog {
         catalog
     }
 
-    /// As another node gets it.
+    /// The form in which the catalog is stored and sent to other nodes.
     pub fn to_copy(&self) -> CatalogCopy {
         let Catalog { generation, index, last_number, has_rate_limits, .. } = *self;
         let entries = self.all().map(|keyspace| keyspace.encode_to_vec()).collect();
@@ -59,7 +59,8 @@ impl Catalog {
         CatalogCopy { generation, index, last_number, entries, rate_limits, has_rate_limits, replica_counts }
     }
 
-    /// Gives a copy without rate limits and replica counts the known ones, so that a node of 0.25.0 cannot erase them.
+    /// Fills in the known rate limits and replica counts if a copy lacks them, so that a node of 0.25.0 cannot erase
+    /// them.
     fn completed(&self, copy: CatalogCopy) -> CatalogCopy {
         if copy.has_rate_limits {
             return copy;
@@ -126,7 +127,8 @@ impl Store {
         self.0.catalog.read().clone()
     }
 
-    /// An entry with the shards that it has by now. The catalog may be unable to record a split.
+    /// A catalog entry, extended by the shards that splits have announced since. The catalog may be unable to record a
+    /// split.
     pub fn current_map(&self, entry: &Arc<Keyspace>) -> Arc<Keyspace> {
         match self.0.announced_shards.read().get(&entry.number) {
             Some(shards) if *shards > entry.shards => Arc::new(entry.grown_to(*shards)),
@@ -134,7 +136,7 @@ impl Store {
         }
     }
 
-    /// Notes that the keyspace with this number has at least so many shards.
+    /// Records that the keyspace with this number has at least so many shards.
     pub fn note_shards(&self, number: u32, shards: u32) {
         let catalog = self.catalog();
         let mut announced = self.0.announced_shards.write();
@@ -143,8 +145,8 @@ impl Store {
         *known = shards.min(SHARDS_MAX).max(*known);
     }
 
-    /// Replaces the copy. Callers take turns. The new one is used at once, and `on_use` is called, so that a slow disk delays
-    /// no quota or rate limit.
+    /// Replaces the copy. Calls must not overlap. The new copy is used, and `on_use` is called, before it is durable,
+    /// so that a slow disk delays no quota or rate limit.
     ///
     /// # Errors
     /// When the engine fails.

@@ -27,7 +27,8 @@ impl Store {
         Ok(self.index_after(parent.last_index()).max(parent.last_index() + INDEX_GAP))
     }
 
-    /// Creates this node's replica of a child. The entry that began its attempt has ended all earlier ones.
+    /// Creates this node's replica of a child, in place of one from an earlier attempt. The entry that began this
+    /// attempt has ended all earlier ones.
     ///
     /// # Errors
     /// As [`Store::bootstrap`].
@@ -96,7 +97,8 @@ impl Store {
         group.pending_attempt().is_some() && !is_in_map()
     }
 
-    /// A revived shard may be from before a switch, and must not serve the half of its child.
+    /// The split level below which a shard serves nothing. A revived shard may be from before a switch, and must not
+    /// serve the keys that now belong to its child.
     pub(in crate::store) fn least_level(&self, descriptor: &Descriptor) -> u32 {
         let level = || {
             origin::of(&descriptor.layout_hash)?;

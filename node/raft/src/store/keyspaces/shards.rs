@@ -1,4 +1,5 @@
-//! Creates shards, and keeps them apart from numbered groups. Those may have any id until the cluster has a catalog.
+//! Creates shards, and keeps their group ids apart from those of numbered groups. A numbered group may have any id
+//! until the cluster has a catalog.
 
 use crate::store::Store;
 use bytes::Bytes;

@@ -35,7 +35,7 @@ impl Store {
             let message = format!("{} has another generation of {}", self.node_id(), group.id());
             return Err(Failure::new(Reason::GroupNotReady, message));
         }
-        // Known before the checkpoint, so that the records have it too.
+        // Require the shard's definition before the checkpoint is taken, so that the records contain it.
         if !request.as_ancestor || group.shard().is_none() {
             group
                 .check_stamp(0, false)
@@ -82,8 +82,8 @@ impl Store {
         for id in &request.group_ids {
             let pb::ReplicaTombstone { ended_generations: ended, destroyed_generations: gone, .. } =
                 self.tombstone_of(GroupId(*id))?;
-            // `gone` also has those that revivals have replaced, which count once their successor is destroyed. Releases up
-            // to 0.24.0 recorded nothing else; for shards, the catalog shows the difference.
+            // `gone` also has the generations that revivals have replaced, which count once their successor is
+            // destroyed. Releases up to 0.24.0 recorded only `gone`; for shards, the catalog shows the difference.
             if gone.last().is_some_and(|last| ended.contains(last)) || numbers_of(*id).is_some() {
                 generations.extend(gone.into_iter().filter(|generation| !ended.contains(generation)));
             }
@@ -112,7 +112,8 @@ impl Store {
     ) -> Result<v1::BackupHistory, Failure> {
         self.record(request.id, request.at_ms, |known, id, at_ms| {
             if at_ms > known.newest_at_ms {
-                (known.newest_id, known.newest_at_ms) = (id, at_ms);
+                known.newest_id = id;
+                known.newest_at_ms = at_ms;
             }
         })
         .await

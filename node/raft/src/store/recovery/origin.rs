@@ -8,7 +8,7 @@ pub(super) fn layout_hash(origin: &GroupOrigin) -> String {
     format!("origin/{}/{}/{}/{}", origin.voters, origin.replaced_generation, origin.proposal, origin.backup)
 }
 
-/// None for a group that began empty.
+/// Parses a layout hash. Returns None for a group that began empty.
 pub(in crate::store) fn of(layout_hash: &str) -> Option<GroupOrigin> {
     let layout_hash = layout_hash.strip_prefix(LAYOUT_PREFIX).unwrap_or(layout_hash);
     let mut parts = layout_hash.strip_prefix("origin/")?.splitn(4, '/');

@@ -23,7 +23,7 @@ const NAME_BYTES_MAX: usize = 1_024;
 
 type Arriving = BoxStream<'static, Result<Bytes, Failure>>;
 
-/// Keeps other replicas of the group from being created.
+/// Reserves a group id during a restore, so that no other replica of the group is created.
 struct Reserved<'a>(&'a Store, GroupId);
 
 impl Drop for Reserved<'_> {
@@ -33,7 +33,7 @@ impl Drop for Reserved<'_> {
 }
 
 impl Store {
-    /// Creates a group whose only voter is this node. It must run to its end.
+    /// Restores a group with this node as its only voter. Must not be cancelled.
     ///
     /// # Errors
     /// INVALID_ARGUMENT for damaged records, PRECONDITION when the group exists or the records are too new, OVERLOADED
@@ -93,7 +93,8 @@ impl Store {
         Ok(v1::RestoreGroupResponse { index: seed.index })
     }
 
-    /// The records will reach other nodes, so all of them must know their format.
+    /// Switches to the data format of the backup. The records will reach other nodes, so all of them must know that
+    /// format.
     async fn reach_format_of(&self, state: &v1::BackupHeader) -> Result<(), Failure> {
         let needed = state.data_format.max(FORMAT_STATE_DATABASE);
         if needed > FORMAT_VERSION {
@@ -143,7 +144,7 @@ impl Store {
             let records = unpack(chunk.clone()).map_err(|error| Failure::invalid(error.to_string()))?;
             hasher.add_chunk(&chunk, records.len() as u64);
             bytes += chunk.len() as u64;
-            // They may be those of an ancestor.
+            // The backup may be that of an ancestor, which also has the records of other shards.
             for (key, record) in records.into_iter().filter(|(key, _)| !is_foreign_record(shard, key)) {
                 let record = inheritance.pass_on(&key, &record).map_or(record, Bytes::from);
                 tally.add(&key, &record);

@@ -1,4 +1,5 @@
-//! Revives a group that has lost its quorum, and ends what is left of its old generation.
+//! Revival, an unsafe recovery: recreates a group that has lost its quorum from one surviving replica, and destroys
+//! what is left of the old generation.
 
 use crate::group::split::Birth;
 use crate::store::admin::io_failure;
@@ -13,7 +14,7 @@ use dtkv_node_base::peer_v1::LogId;
 const PROPOSAL_BYTES_MAX: usize = 64;
 
 impl Store {
-    /// Replaces a replica by a new generation that has everything in its log. It must run to its end. A shard gives up
+    /// Replaces a replica by a new generation that has everything in its log. Must not be cancelled. A shard gives up
     /// the keys of its children among the [`open_shards`](Store::open_shards) of all nodes.
     ///
     /// # Errors
@@ -114,7 +115,8 @@ impl Store {
             } else if let Err(failure) =
                 group.set_aside(format!("generation {} was given up", request.generation)).await
             {
-                // A person has named this generation, and a full disk must not keep the rivals from being resolved.
+                // An administrator has named this generation, and a full disk must not keep rival generations from
+                // being resolved.
                 tracing::warn!(group = %id, %failure, "cannot set the state aside before it is destroyed");
             }
         }

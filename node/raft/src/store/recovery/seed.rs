@@ -1,4 +1,5 @@
-//! Starts a new generation of a group from records, with this node as its only voter. Restores and revivals both end here.
+//! Starts a new generation of a group from a *seed* (its initial records), with this node as its only voter. Restores
+//! and revivals both end here.
 //!
 //! The records and the descriptor are in two databases. So the records become durable first, under an epoch that nothing
 //! refers to, and one write of the descriptor makes them valid. Before that write, a crash changes nothing.
@@ -112,7 +113,10 @@ impl Store {
     ) -> Result<(), Failure> {
         let (id, replaced) = (seed.group, Some(origin.replaced_generation).filter(|old| *old != 0));
         tracing::info!(group = %id, index = seed.index, "switching to a new generation");
-        let kept = replaced.filter(|_| planted::has(Mistake::GenerationKept));
+        let kept = match replaced {
+            Some(generation) if planted::has(Mistake::GenerationKept) => Some(generation),
+            _ => None,
+        };
         let members = vec![self.node_id().0];
         let progress = first_index::seed_record(seed.epoch, seed.index, &members, seed.tally);
         let descriptor = pb::Descriptor {
@@ -126,7 +130,7 @@ impl Store {
         };
         let mut tombstone = self.tombstone_of(id)?;
         tombstone.destroyed_generations.extend(replaced);
-        let mut ops = replaced.map(|_| lifecycle::delete_ops(id)).unwrap_or_default();
+        let mut ops = if replaced.is_some() { lifecycle::delete_ops(id) } else { Vec::new() };
         ops.extend([
             records::replica_tombstone_op(&tombstone),
             records::descriptor_op(&descriptor),
@@ -145,7 +149,8 @@ impl Store {
             && StoredState::find(engine, id, descriptor.first_epoch)?.progress.is_none()
         {
             let mark = engine.write_state(vec![Database::State.progress_op(id, seed)]).await?;
-            // Many new groups are created at once, and the next start would write their empty seeds again.
+            // An empty seed need not be flushed: many new groups are created at once, and the next start would write it
+            // again.
             if first_index::of(descriptor) == 0 {
                 engine.settle(mark).await?;
             }

@@ -17,7 +17,7 @@ use std::time::{Duration, Instant};
 
 /// How often free pages are returned and unloaded replicas are considered.
 const RECOVERY_INTERVAL: Duration = Duration::from_millis(500);
-/// How long a replica that fits lets the unloaded ones on nodes with lower ids load first. They may never fit.
+/// How long a replica that fits waits for unloaded replicas on nodes with lower ids to load first. Those may never fit.
 const TURN_WAIT_MAX: Duration = Duration::from_secs(60);
 
 impl Store {
@@ -28,7 +28,7 @@ impl Store {
         self.0.groups.read().values().filter(|group| group.unloaded_bytes().is_some()).cloned().collect()
     }
 
-    /// Whether a group that serves would lose its quorum while this replica is loaded, which does not vote meanwhile.
+    /// Whether a serving group would lose its quorum during a reload of this replica, which does not vote meanwhile.
     fn is_needed_by(&self, group: &Group, waits_for_turn: bool) -> bool {
         let (me, id, leader, voters) = (self.node_id(), group.id(), group.leader(), group.voter_nodes());
         let is_unloaded = |node: NodeId| self.0.member_room.is_unloaded(node, id);
@@ -65,7 +65,7 @@ pub(in crate::store) async fn release(store: Weak<Inner>, task: Task) {
         store.upgrade().map(|inner| (inner.options.memory.clone(), inner.options.tick_interval))
     {
         memory.short().await;
-        // Large entries leave many pages behind, so a node that takes more and more does not wait.
+        // Large entries leave many free pages behind, so skip the interval while usage keeps growing.
         let used = memory.state().used_bytes;
         if memory.wants_pages_back() && (used > released.0 || released.1.elapsed() >= RECOVERY_INTERVAL) {
             release_pages().await;

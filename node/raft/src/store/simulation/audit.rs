@@ -1,5 +1,5 @@
-//! What must hold at every moment, whatever the network does. It is checked in every message between the
-//! replicas and in samples of their states.
+//! Checks Raft's safety invariants, which must hold whatever the network does, in every message between the replicas
+//! and in samples of their states.
 
 use crate::group::Group;
 use dtkv_contract::v1::Role;
@@ -35,7 +35,7 @@ struct Seen {
     committed: BTreeMap<(u64, u64), u64>,
     /// Digest of the tree at a generation and index.
     trees: HashMap<(u64, u64), String>,
-    /// By generation: the indexes of acknowledged writes that were the highest so far, and when they were.
+    /// By generation: each acknowledged write that raised the highest index, with its time.
     acknowledged: HashMap<u64, Vec<(Instant, u64)>>,
     /// Replicas that were destroyed after a configuration left them out, by generation and node.
     destroyed: HashSet<(u64, u64)>,
@@ -44,7 +44,6 @@ struct Seen {
 }
 
 impl Audit {
-    /// Notes a violation.
     pub fn violation(&self, what: String) {
         let mut violations = self.violations.lock();
         if violations.len() < 20 {
@@ -52,7 +51,6 @@ impl Audit {
         }
     }
 
-    /// All violations.
     pub fn violations(&self) -> Vec<String> {
         self.violations.lock().clone()
     }
@@ -73,7 +71,7 @@ impl Audit {
         }
     }
 
-    /// Checks a request on its way. True if it is the first message of a new leader.
+    /// Checks a request in flight. Returns whether it is the first message of a new leader.
     pub fn question(&self, from: u64, message: &pb::Message) -> bool {
         let generation = message.generation;
         let mut seen = self.seen.lock();
@@ -135,7 +133,7 @@ impl Audit {
         }
     }
 
-    /// A client got the answer that its write was applied.
+    /// Records that a client's write was acknowledged at this index.
     pub fn acknowledged(&self, generation: u64, index: u64) {
         let mut seen = self.seen.lock();
         let indexes = seen.acknowledged.entry(generation).or_default();
@@ -144,7 +142,7 @@ impl Audit {
         }
     }
 
-    /// A stale read that began at `asked` saw `index` and reported its maximum age.
+    /// Checks the maximum age that a stale read reported. The read began at `asked` and saw `index`.
     pub fn stale_read(&self, group: &Group, asked: Instant, index: u64, lag_ms: u64) {
         let Some(then) = asked.checked_sub(Duration::from_millis(lag_ms + 1)) else { return };
         let seen = self.seen.lock();
@@ -184,7 +182,7 @@ impl Audit {
         self.seen.lock().excused.insert(node);
     }
 
-    /// A replica was removed from the group and destroyed, or may be created again.
+    /// Records that a replica was removed from the group and destroyed (`is_gone`), or may be created again.
     pub fn destroyed(&self, generation: u64, node: u64, is_gone: bool) {
         let mut seen = self.seen.lock();
         if is_gone {
@@ -205,7 +203,7 @@ impl Audit {
     }
 }
 
-/// What is needed of a request to check its answer.
+/// The parts of a request that are needed to check its answer.
 #[derive(Clone, Copy, Debug)]
 pub struct Question {
     generation: u64,
@@ -213,7 +211,6 @@ pub struct Question {
 }
 
 impl Question {
-    /// The relevant parts of this message.
     pub fn of(message: &pb::Message) -> Question {
         let vote_in_term = match &message.body {
             Some(Body::Vote(request)) => request.vote.as_ref().map(|vote| vote.term),

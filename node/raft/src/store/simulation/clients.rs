@@ -1,4 +1,5 @@
-//! Clients that read and write all the time and record the answers for the checker of the end-to-end tests.
+//! Clients that read and write all the time, and record a history for the linearizability checker of the end-to-end
+//! tests.
 
 use super::cluster::Cluster;
 use crate::group::requests::reply::FrameResult;
@@ -19,7 +20,7 @@ use tokio::time::{Instant, sleep};
 const KEYS: Key = 4;
 const PATIENCE: Duration = Duration::from_millis(400);
 const PAUSE: Duration = Duration::from_millis(4);
-/// The clients work for this long and are silent for this long, all at the same time: so replicas rest and wake.
+/// All clients alternate between this much work and `SILENCE`, at the same time, so that replicas are parked and woken.
 const WORK: Duration = Duration::from_millis(500);
 const SILENCE: Duration = Duration::from_millis(200);
 /// How often a write with an unknown outcome is repeated.

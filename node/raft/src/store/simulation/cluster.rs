@@ -42,8 +42,8 @@ const ABSENT: u64 = 9;
 /// What to simulate.
 #[derive(Clone)]
 pub struct Setup {
-    /// Every replica gets stale reads all the time, which check the age that it reports. Those of clients wake the
-    /// replica and make the leader ask its quorum, so a script that needs an idle group has them do neither.
+    /// Whether the stale reads that check each replica's reported age behave like those of clients, which wake the
+    /// replica and make the leader ask its quorum. A script that needs an idle group turns this off.
     pub reads_wake: bool,
     pub seed: u64,
     /// Number of nodes. The first three are members of the group.
@@ -127,7 +127,7 @@ pub struct Cluster {
     is_damaged: AtomicBool,
 }
 
-/// A runtime whose threads know the plot.
+/// A runtime whose threads see the mistakes and pauses that `plot` plants.
 pub fn runtime(plot: &Plot) -> tokio::runtime::Runtime {
     let enter = plot.clone();
     tokio::runtime::Builder::new_multi_thread()
@@ -201,7 +201,7 @@ impl Cluster {
         (1..=self.setup.nodes).collect()
     }
 
-    /// How often replicas that rested were woken, since the last start of their nodes.
+    /// How often parked replicas were woken, since the last start of their nodes.
     pub fn woken(&self) -> u64 {
         self.nodes.lock().values().map(|node| node.running.store.0.metrics.woken.get()).sum()
     }
@@ -232,8 +232,8 @@ impl Cluster {
         self.directories.lock()[&id].clone()
     }
 
-    /// The node loses its power. Other nodes see nothing of what it does from now on, and everything that it
-    /// did not sync is lost.
+    /// Simulates a power cut. Other nodes see nothing that the node does from now on, and everything that it did not
+    /// sync is lost.
     pub async fn crash(&self, id: u64) {
         self.check_records(id);
         let Some(node) = self.nodes.lock().remove(&id) else { return };
@@ -361,12 +361,11 @@ impl Cluster {
     }
 
     async fn ask(&self, id: u64, send: impl FnOnce(&Group, Reply)) -> Result<FrameResult, Failure> {
-        let Some((group, alive)) = self
-            .nodes
-            .lock()
-            .get(&id)
-            .and_then(|node| Some((node.running.store.group(GROUP).ok()?, node.alive.clone())))
-        else {
+        let found = self.nodes.lock().get(&id).and_then(|node| {
+            let group = node.running.store.group(GROUP).ok()?;
+            Some((group, node.alive.clone()))
+        });
+        let Some((group, alive)) = found else {
             return Err(Failure::stopping(NodeId(id)));
         };
         let (sender, receiver) = tokio::sync::oneshot::channel();
@@ -446,7 +445,7 @@ impl Cluster {
         eventually("the replicas are equal", || async {
             let groups: Vec<Group> = nodes.iter().filter_map(|id| self.group(*id)).collect();
             let digests: Vec<_> = groups.iter().flat_map(Group::digest).collect();
-            // Afterwards, so that the index at which they meet is always compared.
+            // Sample after the digests, so that the index at which the replicas meet is always compared.
             groups.iter().for_each(|group| self.network.audit.sample(group));
             nodes.iter().for_each(|id| self.check_records(*id));
             digests.len() == nodes.len() && digests.windows(2).all(|pair| pair[0].0 == pair[1].0)
@@ -505,7 +504,7 @@ impl Cluster {
         engine.settle(engine.write_state(ops).await.expect("a write")).await.expect("a flush");
     }
 
-    /// Unless a script has changed them, records are what was written, and no comparison finds a difference.
+    /// Checks that no scrub or comparison has found a difference, unless a script has changed records.
     fn check_records(&self, id: u64) {
         let mismatches = self.store(id).map_or(0, |store| store.0.metrics.record_mismatches.get());
         let (integrity, detail, _) = self.group(id).map(|group| group.integrity()).unwrap_or_default();

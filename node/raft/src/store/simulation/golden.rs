@@ -1,4 +1,4 @@
-//! Fixed scripts, and what must happen in them in which order.
+//! Fixed scenarios on the simulated cluster, each with the events that must happen and their order.
 
 use super::cluster::{Cluster, GROUP, Setup, runtime};
 use super::nemesis::{change_members, set_members};
@@ -51,7 +51,7 @@ fn a_replica_without_a_configuration_notices_the_loss_of_its_leader() {
                 v1::DestroyGroupRequest { group_id: GROUP.0, cluster_id: "c".into(), ..Default::default() };
             cluster.store(id).expect("it runs").destroy_group(request).await.expect("it is destroyed");
         }
-        // So that it watches no node.
+        // Restart n2, so that its failure detector watches no node.
         cluster.crash(2).await;
         cluster.restart(2).await.expect("it starts");
         cluster.network.catch(|_, to, message| match &message.body {
@@ -70,7 +70,7 @@ fn a_replica_without_a_configuration_notices_the_loss_of_its_leader() {
     });
 }
 
-/// n4 has no replica. The state of one that it destroyed has come back, as after a crash.
+/// n4 has no replica. The state of one that it destroyed has reappeared, as after a crash.
 #[test]
 fn state_that_comes_back_after_its_replica_was_destroyed_is_deleted() {
     play(async |cluster: Arc<Cluster>| {
@@ -81,7 +81,7 @@ fn state_that_comes_back_after_its_replica_was_destroyed_is_deleted() {
             engine.write(vec![records::replica_tombstone_op(&tombstone)]).await.expect("a write");
             let leftover = WriteOp::put(Family::State, disk_format::state_key(GROUP, 7, b"key"), "old");
             let ops = if id == 4 { vec![leftover] } else { Vec::new() };
-            // Also on n1: its checkpoint can be read before it is durable.
+            // Flush on n1 too, because its checkpoint can be read before it is durable.
             engine.settle(engine.write_state(ops).await.expect("a write")).await.expect("it is durable");
             drop(engine);
             cluster.crash(id).await;

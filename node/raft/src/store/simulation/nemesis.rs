@@ -1,4 +1,4 @@
-//! The faults that a seed causes in a cluster.
+//! The nemesis, as in Jepsen: injects the faults that a seed chooses.
 
 use super::clients::rng_pick;
 use super::cluster::{Cluster, GROUP};
@@ -17,7 +17,7 @@ use tokio::time::sleep;
 pub struct Nemesis {
     cluster: Arc<Cluster>,
     rng: SmallRng,
-    /// What was done, for messages.
+    /// The faults so far, for failure messages.
     pub done: Vec<String>,
 }
 

@@ -1,4 +1,4 @@
-//! The network between the replicas. The streams are real; this code sits at their ends and decides what
+//! A fault-injecting network between the replicas. The streams are real; this code sits at their ends and decides what
 //! happens to every message and every answer.
 //!
 //! It keeps the guarantee of a stream, as TCP does: on the append lane, messages arrive in order, and if one
@@ -32,20 +32,20 @@ const SLOW_DELAY: Duration = Duration::from_millis(150);
 /// What happens to everything that one node sends to another.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Flow {
-    /// It arrives.
+    /// Messages arrive.
     #[default]
     Open,
-    /// It is lost.
+    /// Messages are lost.
     Cut,
-    /// It waits.
+    /// Messages wait until the flow changes.
     Held,
-    /// It arrives late, and append requests one by one.
+    /// Messages arrive late, and append requests one by one.
     Slow,
-    /// Likewise, but so late that a round trip is too long for a new connection.
+    /// Like `Slow`, but so late that a round trip is too long for a new connection.
     Far,
 }
 
-/// What happens to messages at random.
+/// The rates of random faults.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Weather {
     /// Share of the messages that are lost.
@@ -63,9 +63,9 @@ pub struct Weather {
 pub enum Fate {
     /// The message is treated like any other.
     Pass,
-    /// It is lost.
+    /// The message is dropped.
     Lose,
-    /// It is caught, to be delivered later.
+    /// The message is caught, to be delivered later.
     Keep,
 }
 
@@ -90,7 +90,7 @@ pub struct Network {
     dead: Mutex<BTreeSet<u64>>,
     /// The next snapshot is interrupted after this many chunks.
     break_snapshot_after: Mutex<Option<u64>>,
-    /// Whether snapshots wait before they begin, as they do once one was made to be interrupted.
+    /// Whether new snapshots wait before they begin. Set once a script has interrupted one.
     holds_snapshots: AtomicBool,
     /// Snapshots wait after this many chunks.
     stall_snapshots_after: Mutex<Option<u64>>,
@@ -159,7 +159,7 @@ impl Network {
         self.holds_snapshots.store(false, Ordering::SeqCst);
     }
 
-    /// From now on, the other nodes see nothing of this node, or see it again.
+    /// Disconnects a crashed node from all others, or connects it again.
     pub fn set_dead(&self, node: u64, is_dead: bool) {
         let mut dead = self.dead.lock();
         if is_dead {
@@ -183,7 +183,8 @@ impl Network {
         self.given_up.notify_waiters();
     }
 
-    /// Decides about every message first, by sender, receiver and content.
+    /// Installs a filter that decides the fate of every message before any other fault, by sender, receiver and
+    /// content.
     pub fn catch(&self, judge: impl Fn(u64, u64, &pb::Message) -> Fate + Send + Sync + 'static) {
         *self.catch.lock() = Some(Box::new(judge));
     }
@@ -276,7 +277,7 @@ impl Network {
     }
 }
 
-/// A message on its way.
+/// A message in flight.
 struct Parcel {
     due: Instant,
     message: pb::Message,
@@ -286,12 +287,12 @@ struct Parcel {
 /// Keeps the order of the messages on one stream.
 type Lane = mpsc::UnboundedSender<Parcel>;
 
-/// The receiving end of all streams to one node, for one of its lives.
+/// The receiving end of all streams to one node, from one start of it until its crash.
 pub struct Door {
     me: u64,
     store: Arc<StoreInbound>,
     network: Arc<Network>,
-    /// False once this life of the node has ended. What still runs of it is no longer heard.
+    /// False once the node has crashed. Its remaining tasks are no longer heard.
     alive: Arc<AtomicBool>,
     questions: Mutex<HashMap<u64, Lane>>,
     answers: Arc<Mutex<HashMap<u64, Lane>>>,
@@ -462,7 +463,7 @@ impl Inbound for Door {
     }
 }
 
-/// A snapshot on its way.
+/// A snapshot in flight.
 struct Sink {
     inner: Option<Box<dyn SnapshotSink>>,
     network: Arc<Network>,

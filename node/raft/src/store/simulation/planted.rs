@@ -1,4 +1,5 @@
-//! Proves that the simulation finds mistakes. Each script provokes a mistake of [`dtkv_node_base::planted`]: with
+//! Mutation testing, which proves that the simulation finds bugs. Each script provokes a mistake of
+//! [`dtkv_node_base::planted`]: with
 //! the mistake there must be a violation, and none without it. The run with the mistake needs `DTKV_TEST_PLANTED`, which
 //! `e2e/test --long` sets. Other mistakes have property tests, or `e2e/simulate --planted` searches for them.
 
@@ -39,7 +40,6 @@ struct Play {
 }
 
 impl Play {
-    /// Plants the mistake.
     fn plant(&self) {
         self.cluster.plot.plant(self.mistake);
     }
@@ -61,7 +61,7 @@ impl Play {
         }
     }
 
-    /// Waits for what the mistake makes happen. Without the mistake, it has a moment to happen all the same.
+    /// Waits for the effect of the mistake. A run without the mistake only gives that effect a moment to occur.
     async fn let_happen(&self, what: &str, has_happened: impl Fn() -> bool) {
         match self.mistake {
             Some(_) => eventually(what, || async { has_happened() }).await,
@@ -79,7 +79,8 @@ impl Play {
         eventually(&format!("n{candidate} tries to be elected"), || async { is_over() }).await;
     }
 
-    /// How long to wait for something that the mistake prevents for good. Only a run without it must be patient.
+    /// The timeout for something that the mistake prevents forever. Only a run without the mistake needs a generous
+    /// one.
     fn patience(&self) -> Duration {
         if self.mistake.is_some() { Duration::from_secs(10) } else { dtkv_checker::wait::PATIENCE }
     }
@@ -99,7 +100,7 @@ impl Play {
     }
 }
 
-/// The violations in one run of the script.
+/// Runs the script once, and returns the violations.
 fn play<F: Future<Output = ()>>(
     setup: &Setup,
     mistake: Option<Mistake>,
@@ -348,7 +349,7 @@ fn a_disk_that_forgot_and_votes_is_found() {
     });
 }
 
-/// Log and state together, so that only the watermark can tell.
+/// Replaces the log and the state together, so that only the watermark can reveal the rollback.
 fn replace_databases(of: &std::path::Path, with: &std::path::Path) {
     for name in ["db", "state"] {
         let _ = std::fs::remove_dir_all(of.join(name));
@@ -512,7 +513,7 @@ fn a_snapshot_that_is_deleted_during_its_installation_is_found() {
     });
 }
 
-/// The followers rest while they still apply a write, and the next write wakes them.
+/// The followers are suspended while they still apply a write, and the next write wakes them.
 #[test]
 fn a_replica_that_starts_again_too_early_is_found() {
     let mut setup = Setup::script();

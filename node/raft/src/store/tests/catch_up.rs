@@ -73,7 +73,7 @@ async fn a_follower_fetches_the_commit_that_its_leader_holds_back() {
     let follower = followers.iter().max_by_key(|follower| follower.last_index()).unwrap();
 
     let began = clock::now();
-    // The second one stands for a watch that arrives meanwhile.
+    // The second call stands for a watch that arrives meanwhile.
     let fetch = async || {
         follower.fetch_held_commit().await;
         assert!(follower.applied_index() >= written || began.elapsed() >= WAIT_MAX);

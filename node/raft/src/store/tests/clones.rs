@@ -13,7 +13,8 @@ use dtkv_node_engine::crash::copy_unsynced_lost;
 use std::time::Duration;
 use tempfile::TempDir;
 
-/// n1 is the only voter of group 1, which has the key "k". Returns its fenced clone too, and the directory of that.
+/// n1 is the only voter of group 1, which has the key "k". Also returns a fenced clone of n1, and the clone's
+/// directory.
 async fn with_fenced_clone() -> (Cluster, TestNode, TempDir) {
     let mut cluster = Cluster::start(2, Options::default()).await;
     cluster.bootstrap(1, &[1]).await;
@@ -64,7 +65,7 @@ async fn the_clone_of_an_only_voter_proposes_no_comparison() {
 
     replica.begin_integrity_work(request);
     eventually("the attempt ends without a comparison", || async { is_due() }).await;
-    // An only voter would apply its entry meanwhile.
+    // A sole voter would apply its entry meanwhile.
     test_node::tick_for(std::slice::from_ref(&clone.store), Duration::from_millis(300)).await;
     assert_eq!(replica.integrity_work(later), Some(request));
     clone.stop().await;

@@ -62,7 +62,7 @@ async fn store_applied(cluster: &Cluster, node: u64) {
     }
 }
 
-/// A start moves the log into a table.
+/// Kills a node and flips a bit in one of its tables. The log is in a table only after a start.
 async fn kill_and_flip(cluster: &mut Cluster, node: u64, database: &str, bytes: &str) {
     cluster.restart(node).await;
     cluster.kill(node).await;
@@ -129,7 +129,7 @@ async fn a_damaged_shard_without_its_definition_says_that_it_is_damaged() {
     let probe = move |_: &_| Ok(DiskSize { free: seen.load(Ordering::Relaxed), total: 1 << 30 });
     let options = Options::no_checkpoints().and_no_settling().with_disk(1, Arc::new(probe));
     let cluster = filled_with(&[1], &[1], options).await;
-    // The closed child of a split lacks it, as does a shard that could not load its state.
+    // The closed child of a split lacks a shard definition, as does a shard that could not load its state.
     let id = v1::Keyspace { number: 1, ..Default::default() }.group_id(1);
     let child = CreateChild { layout_hash: format!("{LAYOUT_PREFIX}split/7/1/0"), nodes: vec![1] };
     cluster.store(1).create_child(GroupId(id), child).await.unwrap();
@@ -174,7 +174,8 @@ async fn a_repair_from_memory_waits_for_room_and_keeps_the_machine() {
 async fn a_state_that_is_damaged_at_a_start_is_copied_from_another_replica() {
     let mut cluster = filled(&[1, 2, 3], &[1]).await;
     store_applied(&cluster, 3).await;
-    // The kept tables stand for the state that is set aside, unless the progress record is lost. The first block may have it.
+    // The preserved tables stand in for the quarantine file, unless the progress record is lost. The first block may
+    // have that record.
     for (set_aside_max, bytes) in (0..).zip(["<g1:12>", "<g1:0>"]) {
         cluster.kill(3).await;
         cluster.flip_bit(3, "state", bytes);

@@ -1,4 +1,4 @@
-//! Nodes whose disks fill. The harness proposes without asking for room, as leaders of earlier releases do.
+//! Nodes whose disks fill. The harness proposes without checking headroom, as leaders of earlier releases do.
 
 use super::harness::{Cluster, Options};
 use crate::group::integrity::Work;
@@ -22,9 +22,9 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 const TOTAL_BYTES: u64 = 1 << 30;
-/// With this much free, the disk stops growth ...
+/// With this much free, the disk stops growth.
 const LOW_BYTES: u64 = 40 << 20;
-/// ... and with this much, it takes a small snapshot, but no entries that grow the data.
+/// With this much free, the disk takes a small snapshot, but no entries that grow the data.
 const EXHAUSTED_BYTES: u64 = 15 << 20;
 /// The owner of temporary values.
 const SESSION: Option<([u8; 16], u64)> = Some(([1; 16], 0));
@@ -141,7 +141,7 @@ async fn apply_to_session(cluster: &Cluster, kind: Kind) {
     eventually("n3 has applied it", || async { replica.applied_index() >= index }).await;
 }
 
-/// Renews the temporary values while n3 has no room to write them again.
+/// Renews the temporary values while n3 lacks the space to write them again.
 async fn renew_without_room(cluster: &Cluster, free: &AtomicU64) {
     free.store(1_500_000, Ordering::Relaxed);
     cluster.store(3).0.engine.look_at_space();
@@ -225,7 +225,7 @@ async fn an_exhausted_follower_takes_removes_and_gets_a_snapshot_instead_of_entr
     wait_refused(&cluster, "old").await;
     cluster.write(1, 1, Op::new(Kind::Remove, b"old", b"")).await.unwrap();
     cluster.wait_equal(1, &[1, 2, 3]).await;
-    // Without any room, it refuses them even before they are committed.
+    // Without any free space, the node refuses the entries even before they are committed.
     free.store(0, Ordering::Relaxed);
     cluster.store(3).0.engine.look_at_space();
     for key in ["new", "newer", "newest"] {

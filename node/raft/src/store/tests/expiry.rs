@@ -104,7 +104,7 @@ async fn the_successor_of_a_leader_knows_a_backlog_that_no_entry_names() {
     let backlog = Duration::from_secs(1_000);
     let delay = |cluster: &Cluster, node| cluster.store(node).group(1.into()).unwrap().expiry_delay();
     eventually("the followers know it", || async {
-        // Each check of the leader replaces it.
+        // Each progress check of the leader replaces this backlog.
         cluster.store(1).0.progress.lock().backlogs.insert(1.into(), backlog);
         [2, 3].map(|node| delay(&cluster, node)) == [backlog; 2]
     })

@@ -267,7 +267,6 @@ impl Cluster {
         self.deaf.push(Server::without_store(&self.addresses[&id], self.dirs[&id].path(), &options).await);
     }
 
-    /// The transport of a node.
     pub fn transport(&self, id: u64) -> &Transport {
         &self.store(id).0.transport
     }
@@ -288,7 +287,6 @@ impl Cluster {
         }
     }
 
-    /// The store of a node.
     pub fn store(&self, id: u64) -> &Store {
         &self.nodes[&id].store
     }
@@ -298,7 +296,6 @@ impl Cluster {
         identity::load(&self.store(id).0.engine, NodeId(id)).await.unwrap().operator_epoch
     }
 
-    /// The addresses of a node.
     pub fn address(&self, id: u64) -> v1::NodeAddress {
         self.addresses[&id].clone()
     }
@@ -349,7 +346,6 @@ impl Cluster {
         .await;
     }
 
-    /// The status of a replica.
     pub fn status(&self, node: u64, group: u32) -> v1::GroupStatus {
         self.store(node).group(GroupId(group)).unwrap().status_now()
     }
@@ -428,7 +424,6 @@ impl Cluster {
         eventually("the log is purged", || async { self.status(node, 1).purged_index > 400 }).await;
     }
 
-    /// Puts a value.
     pub async fn put(&self, node: u64, group: u32, key: &str, value: &str) -> Result<Code, Failure> {
         let answer = self.write(node, group, Op::new(Kind::Put, key.as_bytes(), value.as_bytes())).await?;
         match packed::results(&answer.results).next(Kind::Put) {
@@ -452,7 +447,6 @@ impl Cluster {
         }
     }
 
-    /// Gets a value.
     pub async fn get(
         &self,
         node: u64,

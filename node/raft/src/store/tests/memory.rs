@@ -19,9 +19,9 @@ use std::time::Duration;
 
 const VALUE_BYTES: usize = 32 << 10;
 const LIMIT_BYTES: u64 = 2 << 20;
-/// So many values make a node with this limit full, but leave it half of its reserve ...
+/// So many values make a node with this limit full, but leave it half of its reserve.
 const FULL: usize = 50;
-/// ... and so many exceed the limit.
+/// So many values exceed the limit.
 const TOO_MANY: usize = 70;
 
 async fn restart_small(cluster: &mut Cluster, node: u64) {
@@ -112,7 +112,7 @@ fn a_follower_that_is_overrun_unloads_its_replica_until_the_group_has_shrunk() {
         let refused = cluster.try_get(3, 1, "data.0", Consistency::Stale).await.unwrap_err();
         assert!(refused.message.contains("does not fit into memory"), "{refused}");
 
-        // It still counts for commits.
+        // The unloaded replica still counts for commits.
         cluster.kill(2).await;
         empty(&cluster, 1).await;
         cluster.wait_equal(1, &[1, 3]).await;
@@ -158,9 +158,9 @@ fn a_learner_stops_growth_only_while_it_holds_the_data() {
     });
 }
 
-/// With this much free, a disk is not low, but has no space for more log than usual ...
+/// With this much free, a disk is not low, but has no space for more log than usual.
 const TIGHT_BYTES: u64 = 100 << 20;
-/// ... and with this much, it stops growth.
+/// With this much free, a disk stops growth.
 const LOW_BYTES: u64 = 40 << 20;
 
 /// More than twice the tail that a small log keeps behind a checkpoint.
@@ -324,7 +324,7 @@ fn an_unloaded_replica_on_a_low_disk_takes_the_copy_that_frees_it() {
     });
 }
 
-/// n3 gets a small copy, while these many values are written.
+/// n3 gets a small copy, while this many values are written.
 async fn repair_during(cluster: &Cluster, values: usize) {
     empty(cluster, 1).await;
     cluster.wait_equal(1, &[1, 3]).await;
@@ -341,7 +341,7 @@ fn a_repair_stays_within_memory_while_it_applies_the_log_after_its_copy() {
     run(async {
         let cluster = with_small_follower(Options::keeps_a_tail()).await;
         let memory = cluster.store(3).memory().clone();
-        // They fit into memory, but not into one checkpoint.
+        // These values fit into memory, but not into one checkpoint.
         repair_during(&cluster, FULL / 2).await;
         cluster.wait_equal(1, &[1, 3]).await;
         assert!(memory.has_ever_unloaded());

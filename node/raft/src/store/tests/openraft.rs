@@ -81,7 +81,8 @@ async fn a_learner_refuses_an_offer_of_leadership() {
     cluster.stop().await;
 }
 
-/// The leader takes that index for stored, but openraft does not wait for the entries behind the heartbeat.
+/// The leader treats the reported commit index as stored, but openraft does not wait for the entries after the
+/// heartbeat.
 #[tokio::test(flavor = "multi_thread")]
 async fn the_answer_to_a_heartbeat_reports_no_commit_beyond_it() {
     let cluster = cluster(Options::no_elections()).await;

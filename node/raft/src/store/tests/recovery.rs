@@ -77,7 +77,7 @@ async fn restored_ttls_start_in_full_once_the_old_clients_are_admitted() {
     let exists = async |cluster: &Cluster, key| {
         cluster.get(cluster.leader(2).await, 2, key, Consistency::Linearizable).await.unwrap().is_some()
     };
-    // On a slow machine, it may expire before the backup.
+    // On a slow machine, the TTL may expire before the backup.
     let (state, records) = loop {
         cluster.write(1, 1, temporary(b"restored", TTL)).await.unwrap();
         let (state, records) = back_up(&cluster).await;

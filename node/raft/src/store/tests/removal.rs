@@ -9,7 +9,7 @@ use dtkv_node_base::peer_v1::{self as pb, message::Body};
 use dtkv_node_base::planted::Mistake;
 use futures::FutureExt;
 
-/// Whether n2 does what n3 asks.
+/// Whether n2 grants this request of n3.
 async fn helps(cluster: &Cluster, generation: u64, body: Body) -> bool {
     let message = pb::Message { group_id: 1, generation, call: 0, body: Some(body) };
     let ask = || async {

@@ -1,4 +1,4 @@
-//! Spares a follower the search for the end of its log.
+//! Shortens a new leader's search for the point where a follower's log matches its own.
 //!
 //! A new leader knows nothing of its followers. If one lacks the end of the log, openraft bisects the whole log with
 //! requests that carry old entries, and the follower gets no write until then: 20 round trips for 10,000 entries. But the
@@ -15,13 +15,15 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
-/// The search follows an answer at once. A later one has another cause: the follower may have lost its log.
+/// How long a reported commit index is trusted. The search follows the follower's answer at once. A later search has
+/// another cause: the follower may have lost its log.
 const VALID_FOR: Duration = Duration::from_secs(1);
 
 /// What a leader knows to be committed in the log of one follower.
 #[derive(Debug)]
 pub(super) struct KnownLog {
-    /// The leader's own. After `accept-loss`, a replica that returns may have committed other entries beyond it.
+    /// The leader's applied index, which caps what followers report. After `accept-loss`, a returning replica may have
+    /// committed different entries beyond it.
     applied_index: Arc<AtomicU64>,
     /// The index, and when the follower's answer arrived.
     committed: Mutex<Option<(u64, Instant)>>,
@@ -32,13 +34,14 @@ impl KnownLog {
         KnownLog { applied_index, committed: Mutex::default() }
     }
 
-    /// The follower has answered. It says 0 if it knows of nothing committed, or runs an earlier release.
+    /// Records the commit index in a follower's answer. That is 0 if the follower knows of no commit, or runs an
+    /// earlier release.
     pub fn note(&self, committed_index: u64) {
         let index = committed_index.min(self.applied_index.load(Ordering::Acquire));
         *self.committed.lock() = Some((index, clock::now()));
     }
 
-    /// Whether the follower can be spared a request that ends at this index.
+    /// Whether a request that ends at this index can be answered locally.
     pub fn covers(&self, index: u64) -> bool {
         self.committed.lock().is_some_and(|(committed, at)| index < committed && at.elapsed() < VALID_FOR)
             && !planted::has(Mistake::CommittedLogSearched)

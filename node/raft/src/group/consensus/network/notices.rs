@@ -1,5 +1,5 @@
-//! Holds back *notices*: append requests that only carry the commit index. In a busy group, the next entries carry it too,
-//! which saves half of all messages.
+//! Coalesces *notices*, the append requests that only carry the commit index. In a busy group, the index can piggyback
+//! on the next entries instead, which saves half of all messages.
 
 use crate::group::consensus::types::{Entry, TypeConfig};
 use openraft::EntryPayload;
@@ -9,7 +9,7 @@ use std::task::Context;
 use std::time::{Duration, Instant};
 use tokio::time::Sleep;
 
-/// A notice waits this long at most. A group counts as busy while its entries are less far apart.
+/// The longest delay of a notice. A group counts as busy while its entries follow each other faster than this.
 const HOLD_TIME: Duration = Duration::from_millis(25);
 
 type Request = AppendEntriesRequest<TypeConfig>;
@@ -17,7 +17,7 @@ type Request = AppendEntriesRequest<TypeConfig>;
 /// The notices of one session.
 #[derive(Default)]
 pub(super) struct Notices {
-    /// The newest one, and when the oldest one that it has replaced is due.
+    /// The newest notice, and the deadline of the oldest one that it has replaced.
     held: Option<(Request, Instant)>,
     timer: Option<Pin<Box<Sleep>>>,
     follower_accepts_delay: bool,
@@ -28,13 +28,13 @@ pub(super) struct Notices {
 }
 
 impl Notices {
-    /// Replaces an earlier notice, which gets no more time by that.
+    /// Holds a notice back. If it replaces an earlier one, it inherits that one's deadline.
     pub fn hold(&mut self, notice: Request, now: Instant) {
         let due = self.held.take().map_or(now + HOLD_TIME, |(_, due)| due);
         self.held = Some((notice, due));
     }
 
-    /// Notes a request that is being sent. It has the newest commit index, so it replaces the notice.
+    /// Records a request that is being sent. The request has the newest commit index, so the held notice is dropped.
     pub fn note_sent(&mut self, request: &Request, now: Instant) {
         self.held = None;
         if !request.entries.is_empty() {
@@ -46,7 +46,7 @@ impl Notices {
         self.urgent_index.take_if(|index| Some(*index) <= committed);
     }
 
-    /// Notes what the follower's last answer says. Returns whether a notice has to be sent now.
+    /// Records whether the follower accepts delayed notices. Returns whether a notice has to be sent now.
     pub fn note_answer(&mut self, accepts_delay: bool) -> bool {
         self.follower_accepts_delay = accepts_delay;
         !accepts_delay && self.held.is_some()
@@ -75,7 +75,8 @@ impl Notices {
     }
 }
 
-/// Followers act on the other entries: they begin a term, change the members, or take a step of a split.
+/// Whether the entry is a plain write, whose commit may be announced late. Followers must act on other entries, which
+/// begin a term, change the members, or take a step of a split.
 fn is_write(entry: &Entry) -> bool {
     matches!(&entry.payload, EntryPayload::Normal(commands) if !commands.is_split_step())
 }
@@ -118,7 +119,7 @@ mod tests {
         notices.take_if_due(&mut Context::from_waker(Waker::noop())).is_some()
     }
 
-    /// No timer fires in a test that begins then.
+    /// A start time so far in the future that no timer fires during a test.
     fn much_later() -> Instant {
         clock::now() + Duration::from_secs(3_600)
     }

@@ -36,7 +36,8 @@ pub(super) async fn answer_if_cast_within<T>(
     if was_cast {
         return Some(answer.await);
     }
-    timeout_at(deadline, answer).await.ok().filter(|_| is_in_time())
+    let answer = timeout_at(deadline, answer).await.ok()?;
+    is_in_time().then_some(answer)
 }
 
 #[cfg(test)]

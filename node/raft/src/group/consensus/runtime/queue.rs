@@ -12,23 +12,20 @@ use std::task::{Poll, Waker};
 use tokio::sync::Semaphore;
 use tokio::task::coop;
 
-/// Creates queues.
 pub struct Queues;
 
-/// Sends messages.
 pub struct Sender<T>(Arc<Senders<T>>);
 
 /// Sends messages as long as there is a [`Sender`].
 pub struct WeakSender<T>(Weak<Senders<T>>);
 
-/// Receives messages.
 pub struct Receiver<T>(Arc<Queue<T>>);
 
 /// All senders of a queue. Closes it when the last one is gone.
 struct Senders<T>(Arc<Queue<T>>);
 
 struct Queue<T> {
-    /// The free places. Senders get them in the order in which they asked.
+    /// One permit for each free slot. Senders get them in FIFO order.
     room: Semaphore,
     state: Mutex<State<T>>,
 }
@@ -97,8 +94,8 @@ impl<T: OptionalSend> MpscSender<Queues, T> for Sender<T> {
     async fn send(&self, message: T) -> Result<(), SendError<T>> {
         let Senders(queue) = &*self.0;
         match queue.room.acquire().await {
-            // The receiver gives it back.
-            Ok(database) => database.forget(),
+            // The receiver returns the permit when it takes the message.
+            Ok(permit) => permit.forget(),
             Err(_) => return Err(SendError(message)),
         }
         queue.push(message)
@@ -143,7 +140,7 @@ impl<T> Clone for WeakSender<T> {
 }
 
 impl<T> Drop for Senders<T> {
-    /// The receiver still gets what is in the queue.
+    /// Closes the queue. The receiver still gets the messages that are in it.
     fn drop(&mut self) {
         let waiting = {
             let mut state = self.0.state.lock();

@@ -1,4 +1,4 @@
-//! What a leader remembers from one check to the next, and when it forgets that.
+//! The state that the progress check carries from one run to the next, and when it is reset.
 
 use super::observation::Observation;
 use crate::group::leader::pace::{CommitTime, Standstill, Streak};
@@ -6,17 +6,16 @@ use dtkv_node_base::ids::NodeId;
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
-/// The state of the check.
 #[derive(Debug)]
 pub struct Memory {
     pub term: u64,
     pub checked_at: Instant,
-    /// The time from the check before that one.
+    /// The time between the last two checks.
     pub interval: Duration,
     /// The index that a quorum has, and the applied index, while the leader has work.
     pub stall: Standstill<(u64, u64)>,
     pub commit_time: CommitTime,
-    /// Whether the next commit waited only for lanes that move.
+    /// Whether the next commit waited only for entries in transit on lanes that make progress.
     pub are_entries_moving: bool,
     /// The last check at which no other leader could have done better.
     pub no_better_leader_at: Instant,
@@ -40,7 +39,7 @@ pub struct Resignation {
 }
 
 impl Memory {
-    /// The memory with which a check begins: the earlier one, without what no longer holds.
+    /// The state with which a check begins: the earlier state, without the parts that are outdated.
     pub fn carried_over(earlier: Option<Memory>, seen: &Observation) -> Memory {
         let Some(mut memory) = earlier else { return Memory::new(seen, None) };
         if memory.term != seen.term || memory.checked_at < seen.resumed {
@@ -57,7 +56,7 @@ impl Memory {
         memory
     }
 
-    /// This wait for commits, unless a narrow link explains it.
+    /// Returns `wait`, or zero if a narrow link explains it.
     pub fn unexplained(&self, wait: Duration) -> Duration {
         if self.are_entries_moving { Duration::ZERO } else { wait }
     }

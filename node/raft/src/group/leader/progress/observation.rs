@@ -12,7 +12,7 @@ pub struct Observation {
     pub now: Instant,
     /// The end of the last pause of this process.
     pub resumed: Instant,
-    /// How long a leader may commit nothing. Most other limits are parts of it.
+    /// How long a leader may commit nothing. Most other limits are fractions of it.
     pub stall_max: Duration,
     /// How long a follower may make no progress.
     pub silence_max: Duration,
@@ -29,7 +29,7 @@ pub struct Observation {
     pub disk_hangs: bool,
     /// Whether the voters that are not lost, including the leader, are a quorum.
     pub reaches_quorum: bool,
-    /// Whether the group has TTLs, and has not worked since an outage began.
+    /// Whether the group has TTLs, and is in an outage.
     pub has_ttl_outage: bool,
     /// Voters and learners, including the leader, in the order of their ids.
     pub members: Vec<Member>,
@@ -50,7 +50,7 @@ pub struct Member {
     pub is_mute: bool,
     /// Whether it can store entries, and the leader or a node that the leader reaches can reach it.
     pub can_work: bool,
-    /// When it last reported that it has gone back in time; None if it has caught up since.
+    /// When it last reported that it is rolled back; None if it has caught up since.
     pub gone_back_at: Option<Instant>,
     /// Time since anything arrived from it, even a late answer; None if nothing ever did.
     pub silence: Option<Duration>,
@@ -58,9 +58,9 @@ pub struct Member {
     pub finds_us_mute: bool,
     /// If it answers the leader, but its own calls do not arrive in time: the nodes that it reaches better.
     pub reaches_instead: Option<Vec<NodeId>>,
-    /// When its lane for entries last moved while those of this group waited on it.
+    /// When its append lane last made progress while requests of this group were queued on it.
     pub carried_at: Option<Instant>,
-    /// Whether that lane has been stuck for `stall_max`.
+    /// Whether its append lane has been stuck for `stall_max`.
     pub is_append_jammed: bool,
     /// The snapshot of this group that is on its way to it.
     pub snapshot: Option<Snapshot>,
@@ -69,7 +69,7 @@ pub struct Member {
 /// A snapshot that the leader is sending.
 #[derive(Debug)]
 pub struct Snapshot {
-    /// Time since any snapshot to that node has moved.
+    /// Time since any snapshot to that node has made progress.
     pub idle_for: Duration,
     /// Whether an attempt has just failed after taking longer than `stall_max`.
     pub follows_failure: bool,

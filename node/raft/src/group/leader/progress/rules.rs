@@ -20,8 +20,8 @@ use dtkv_node_base::ids::NodeId;
 use dtkv_node_base::planted::{self, Mistake};
 use std::time::Duration;
 
-/// After a resignation, the node asks for no leaderships for this many times the longest stall: a minute by default. The
-/// cause may show only when it leads.
+/// After a resignation, the node accepts no leadership for this many times `stall_max`: a minute by default. The cause
+/// may show only while the node leads.
 pub const COOLDOWN_STALLS: u32 = 24;
 
 /// The result of one check.
@@ -38,12 +38,12 @@ pub struct Decision {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Remedy {
     None,
-    /// Send entries again at once. openraft pauses for seconds after a follower has refused them a few times.
+    /// Reset the replication backoff. openraft backs off for seconds after a follower has refused entries a few times.
     Retry,
-    /// Answer the writes that wait, so that their callers try another node.
+    /// Fail the pending writes, so that their callers try another node.
     GiveUpWrites,
     Resign(Cause),
-    /// Resign through no fault of its own, because only a new term can take an outage back from the TTLs.
+    /// Resign although the leader is not at fault, because only a new term can extend the TTLs by the outage.
     EndTerm,
 }
 
@@ -100,13 +100,13 @@ fn remedy_without_quorum(seen: &Observation, memory: &mut Memory, stalled_for: D
     if seen.has_ttl_outage && !planted::has(Mistake::TermOutlastsOutage) {
         return Remedy::EndTerm;
     }
-    // A leader that reaches nobody holds nobody back, and can continue when the others return.
+    // A fully isolated leader blocks no election, and can continue when the others return.
     if stalled_for > seen.stall_max { Remedy::GiveUpWrites } else { Remedy::None }
 }
 
 fn remedy_with_quorum(seen: &Observation, memory: &mut Memory, stalled_for: Duration) -> Remedy {
     memory.heard_without_quorum.reset();
-    // Its entries would keep renewing the vote holds of followers that have given it up.
+    // An unreachable leader's entries would keep renewing the vote holds of followers that have given it up.
     if is_unreachable(seen, memory) && !planted::has(Mistake::UnreachableLeaderStays) {
         memory.resigned_as_unreachable = Some(Resignation { term: seen.term, at: seen.now });
         return Remedy::Resign(Cause::Unreachable);
@@ -114,8 +114,9 @@ fn remedy_with_quorum(seen: &Observation, memory: &mut Memory, stalled_for: Dura
     if !could_others_commit(seen, |_| true) {
         memory.no_better_leader_at = seen.now;
     }
-    // If all disks hung, the others may just have recovered a moment earlier. If all are slow, the others seem well for
-    // the first half of `stall_max` in every sync, and until their next roll call.
+    // Blame the leader only if the others have been healthy for a while. If all disks hung, theirs may just have
+    // recovered a moment earlier. If all are slow, the others seem healthy for the first half of `stall_max` in every
+    // sync, and until their next roll call.
     let others_well_for = seen.now.saturating_duration_since(memory.no_better_leader_at);
     let is_to_blame = others_well_for > seen.stall_max * 3 / 4;
     let disk_hangs = !seen.is_parked && seen.disk_hangs;
@@ -131,7 +132,8 @@ fn remedy_with_quorum(seen: &Observation, memory: &mut Memory, stalled_for: Dura
     if stalled_for > seen.stall_max / 4 { Remedy::Retry } else { Remedy::None }
 }
 
-/// Whether the next commit waits only for lanes that move. Another leader would have to send the same bytes again.
+/// Whether the next commit waits only for entries in transit on lanes that make progress. Another leader would have to
+/// send the same bytes again.
 fn are_entries_moving(seen: &Observation) -> bool {
     let quorum_index = seen.quorum_index();
     seen.other_voters().any(|voter| is_fed(seen, voter) && voter.matched <= quorum_index)
@@ -139,14 +141,15 @@ fn are_entries_moving(seen: &Observation) -> bool {
             .is_quorum(|voter| voter.node == seen.me || voter.matched > quorum_index || is_fed(seen, voter))
 }
 
-/// Whether entries for the member wait on a lane that moves.
+/// Whether entries for the member are queued on a lane that makes progress.
 fn is_fed(seen: &Observation, member: &Member) -> bool {
     member.carried_at.is_some_and(|at| seen.now <= at + seen.stall_max)
 }
 
 /// Whether the messages of the leader may arrive at another voter, and keep it from voting.
 fn reaches_any_voter(seen: &Observation, memory: &mut Memory) -> bool {
-    // A node whose answers all come too late is lost, but heard. So is any node at the edges of a loss, so this must last.
+    // A node whose answers all come too late is both lost and heard. That briefly holds for any node as it is lost or
+    // returns, so the condition must persist.
     let is_heard = |voter: &Member| voter.silence.is_some_and(|silence| silence < seen.stall_max / 2);
     let heard_for = memory.heard_without_quorum.measure(seen.other_voters().any(is_heard), seen.now);
     seen.other_voters().any(|voter| !voter.is_lost || voter.is_mute)
@@ -191,14 +194,16 @@ fn could_others_commit(seen: &Observation, count: impl Fn(&Member) -> bool) -> b
     }) || planted::has(Mistake::ResignsInVain)
 }
 
-/// A voter that has gone back gives none until it has caught up, and would have to begin again under the next leader. An
-/// old report proves nothing, because a leader that hangs gets no new ones.
+/// Whether the voter would take part in an election. A rolled-back voter does not until it has caught up, and would
+/// have to begin again under the next leader. An old report of a rollback proves nothing, because a leader that hangs
+/// gets no new ones.
 fn gives_votes(seen: &Observation, voter: &Member) -> bool {
     voter.gone_back_at.is_none_or(|at| seen.now > at + seen.silence_max)
 }
 
-/// Until a voter has its snapshot, it cannot help to commit, and the next leader would send it again. But the leader may
-/// be the cause if the snapshot breaks off, or stands still while entries do not pass either.
+/// Whether the voter is waiting for a snapshot that makes progress. Such a voter cannot help to commit, and the next
+/// leader would have to send the snapshot again. But the leader may be at fault if the snapshot has failed, or is
+/// stalled while entries are stuck too.
 fn awaits_snapshot(seen: &Observation, voter: &Member) -> bool {
     let Some(snapshot) = &voter.snapshot else { return false };
     let is_any_jammed = seen.voters().any(|other| !other.is_lost && other.is_append_jammed);
@@ -227,7 +232,7 @@ fn followers_without_entries(seen: &Observation, memory: &mut Memory) -> Vec<(No
     for follower in seen.members.iter().filter(|member| member.node != seen.me) {
         let is_behind = !seen.is_parked && follower.matched < seen.applied_index;
         let standstill = memory.followers.entry(follower.node).or_default();
-        // The count pauses and does not start again, or a follower that is lost now and then would never be found.
+        // Pause the timer instead of resetting it, or a follower that is lost now and then would never be reported.
         if follower.is_lost {
             standstill.excuse(memory.interval);
         }
@@ -242,7 +247,8 @@ fn followers_without_entries(seen: &Observation, memory: &mut Memory) -> Vec<(No
 }
 
 fn why_no_entries(seen: &Observation, follower: &Member) -> NoEntries {
-    // Also between two attempts, so that the readiness of its node does not flap.
+    // Compare with the purged index too, so that the node's readiness does not flap between two attempts to send a
+    // snapshot.
     let needs_snapshot = follower.matched < seen.purged_index || follower.snapshot.is_some();
     if follower.is_voter && !needs_snapshot { NoEntries::Starved } else { NoEntries::LeftOut }
 }

@@ -1,4 +1,5 @@
-//! The rules, as tables. A row has the facts, and each ms at which the result changes, so it also fixes the boundaries.
+//! Table-driven tests of the rules. A row has the facts, and each ms at which the result changes, so it also fixes the
+//! boundaries.
 //! `stall_max` is 100 ms, and `silence_max` 160 ms.
 
 mod story;
@@ -20,7 +21,7 @@ const JOINT: Fact = Voters(&[&[1, 2, 3], &[1, 4, 5]]);
 // The followers cannot forward calls to the leader, but they reach each other.
 const JAM_2: Fact = CannotForward(2, &[3]);
 const JAM_3: Fact = CannotForward(3, &[2]);
-// The same for all calls.
+// None of the followers' calls reach the leader, but they reach each other.
 const CUT_2: Fact = FindsUsMute(2, &[3]);
 const CUT_3: Fact = FindsUsMute(3, &[2]);
 
@@ -93,11 +94,11 @@ fn a_leader_stays_while_its_entries_move_to_a_quorum() {
         (&[EntryWaits, Fed(2, END)], RETRIES),
         (&[EntryWaits, Fed(2, 200)], &[(26, Retry), (301, Resign(NoCommits))]),
         (&[FIVE, EntryWaits, Fed(2, END), Matched(3, 11)], RETRIES),
-        // They would not be enough.
+        // The leader and one voter that receives entries are no quorum of five.
         (&[FIVE, EntryWaits, Fed(2, END)], RETRIES_AND_RESIGNS),
         (&[JOINT, EntryWaits, Fed(2, END), Fed(3, END)], RETRIES_AND_RESIGNS),
         (&[EntryWaits, Learner(4), Fed(4, END)], RETRIES_AND_RESIGNS),
-        // A link does not excuse a disk.
+        // Entries in transit do not excuse a hanging disk.
         (&[DiskBusy(101), Fed(2, END)], &[(0, Resign(DiskHangs))]),
     ]);
 }
@@ -121,7 +122,7 @@ fn a_leader_stays_while_no_other_could_commit() {
         (&[EntryWaits, Learner(4), Down(3)], RETRIES),
         (&[JOINT, EntryWaits, Down(5)], RETRIES),
         (&[DiskBusy(101), Down(3)], &[]),
-        // Here the others could.
+        // Another node reaches the lost voter, so the others could commit.
         (&[EntryWaits, Lost(3)], RETRIES_AND_RESIGNS),
         (&[EntryWaits, GoneBack(3, 40)], &[(26, Retry), (276, Resign(NoCommits))]),
         (&[FIVE, EntryWaits, Down(5)], RETRIES_AND_RESIGNS),
@@ -136,7 +137,7 @@ fn a_leader_gets_most_of_a_stall_to_recover_after_the_others() {
         (&[EntryWaits, Before(200, &DiskHangsOn(3))], &[(26, Retry), (275, Resign(NoCommits))]),
         // A disk that is just as slow reports each sync after half a stall and a roll call.
         (&[DiskBusy(101), Before(200, &DiskHangsOn(3)), Since(260, &DiskHangsOn(3))], &[]),
-        // The same after the return of a quorum, and after a pause of the process.
+        // The others must also be healthy for a while after the return of a quorum, and after a pause of the process.
         (&[DiskBusy(101), Before(200, &Lost(2)), Before(200, &Lost(3))], &[(275, Resign(DiskHangs))]),
         (&[DiskBusy(101), Resumed(0)], &[(76, Resign(DiskHangs))]),
     ]);
@@ -155,7 +156,7 @@ fn a_stalled_leader_waits_for_a_snapshot_unless_that_is_stuck() {
         (&[EntryWaits, GetsSnapshot(3, 101), Learner(4), AppendJammed(4)], RETRIES),
         // The others do not need this voter.
         (&[FIVE, EntryWaits, GetsSnapshot(5, 0)], RETRIES_AND_RESIGNS),
-        // A snapshot does not excuse a disk.
+        // A snapshot in transit does not excuse a hanging disk.
         (&[DiskBusy(101), GetsSnapshot(3, 0)], &[(0, Resign(DiskHangs))]),
     ]);
 }
@@ -191,7 +192,7 @@ fn a_leader_resigns_at_once_if_a_working_majority_finds_it_mute() {
         (&[CUT_2, CUT_3], &[(0, Resign(Unreachable))]),
         (&[CUT_2], &[]),
         (&[CUT_2, CUT_3, DiskHangsOn(3)], &[]),
-        // One of them must reach the others.
+        // The leader resigns only if one of the voters that are cut off reaches the others.
         (&[CUT_2, FindsUsMute(3, &[])], &[(0, Resign(Unreachable))]),
         (&[FindsUsMute(2, &[]), FindsUsMute(3, &[])], &[]),
         (&[FindsUsMute(2, &[]), FindsUsMute(3, &[]), Learner(4), FindsUsMute(4, &[2, 3])], &[]),

@@ -1,4 +1,4 @@
-//! Joins frames into entries, and divides the results of an entry among its frames again.
+//! Merges frames into log entries, and splits the results of an entry among its frames again.
 
 use super::waiting::Waiting;
 use crate::group::consensus::types::Applied;
@@ -33,7 +33,7 @@ pub(super) fn entries_of(frames: Vec<Waiting>) -> Vec<Vec<Waiting>> {
     entries
 }
 
-/// The operations of an entry, their number, and its note.
+/// Concatenates the frames of an entry. Returns the operations, their number, and the shard metadata.
 pub(super) fn merge(frames: &mut [Waiting]) -> (Bytes, u32, Option<ShardNote>) {
     if let [single] = frames {
         // A lone frame gets all results, so it need not keep its operations. The log can then drop them from memory
@@ -48,13 +48,15 @@ pub(super) fn merge(frames: &mut [Waiting]) -> (Bytes, u32, Option<ShardNote>) {
     (ops.freeze(), count, merge_notes(frames))
 }
 
-/// The note of the first frame, with the authors of all.
+/// The shard metadata of the first frame, with the authors of all frames.
 fn merge_notes(frames: &mut [Waiting]) -> Option<ShardNote> {
     let (mut authors, mut offset, mut last) = (Vec::new(), 0, None);
     for frame in &*frames {
-        if frame.author() != std::mem::replace(&mut last, frame.author()) {
-            authors.push(Authorship { offset, author: last.cloned().unwrap_or_default() });
+        let author = frame.author();
+        if author != last {
+            authors.push(Authorship { offset, author: author.cloned().unwrap_or_default() });
         }
+        last = author;
         offset += frame.ops.len() as u32;
     }
     Some(ShardNote { authors, ..frames.first_mut()?.shard.take()? })
@@ -138,7 +140,8 @@ fn mismatch(index: u64) -> String {
     format!("the results of entry {index} do not match its operations; read before you write again")
 }
 
-/// A part of large results is copied. Otherwise a small answer that waits for its reader would keep them all in memory.
+/// Slices `results`, or copies the range if they are large. Otherwise a small answer that waits for its reader would
+/// keep them all in memory.
 fn part_of(results: &Bytes, range: Range<usize>) -> Bytes {
     if results.len() > FRAME_BYTES_TARGET {
         Bytes::copy_from_slice(&results[range])

@@ -1,4 +1,4 @@
-//! The frames of a group that wait: which of them are proposed next, and which never.
+//! The queue of a group's unproposed frames: forms batches, and sheds load that cannot meet its deadline.
 
 use super::waiting::{DIRECT_OPS_MIN, Waiting};
 use crate::group::requests::fair_share::Window;
@@ -22,20 +22,21 @@ pub(super) struct Queue {
     pub commit_time: Duration,
     /// The frames of proposals that count as in flight, but have not been passed to Raft yet.
     pub ready: VecDeque<Vec<Waiting>>,
-    /// Whether a thread is passing them on. Only one does, so that they keep their order.
+    /// Whether a thread is passing `ready` to Raft. Only one does, so that the frames keep their order.
     pub is_submitting: bool,
     pub in_flight: u32,
     pub in_flight_bytes: usize,
     pub window: Window,
     pub pipelining: Pipelining,
-    /// How many callers are waking the group or let it rest. Frames wait for them.
+    /// The number of pauses in effect while openraft is being suspended or woken. Frames wait until all have ended.
     pub paused: u32,
     pub closed: bool,
     pub dropped_renewal_at: Option<Instant>,
 }
 
 impl Queue {
-    /// Frames of one caller keep their order, so a large frame takes a few small ones along, or waits behind more.
+    /// Queues a frame, and starts a proposal at once if it is large. Frames of one caller must keep their order, so a
+    /// large frame takes a few waiting small ones along, or waits behind more.
     pub fn push(&mut self, frame: Waiting) {
         let starts = frame.is_large()
             && !self.is_held()
@@ -58,8 +59,9 @@ impl Queue {
         self.paused > 0 || self.in_flight_bytes >= self.window.bytes()
     }
 
-    /// Under overload, the oldest frame is always close to its deadline. If those were proposed, the link would be full and
-    /// every caller would fail. Returns the shed frames whose deadline has passed.
+    /// Sheds the frames that cannot be committed before their deadline. Under overload, the oldest frame is always
+    /// close to its deadline. If such frames were proposed, the link would be full and every caller would fail. Returns
+    /// the shed frames whose deadline has passed.
     pub fn shed(&mut self, now: Instant, decides_ttl: impl Fn(&Waiting) -> bool) -> Vec<Waiting> {
         let is_hopeless = |frame: &Waiting| now < frame.deadline && frame.is_hopeless(self.commit_time, now);
         if self.waiting.iter().any(is_hopeless) {
@@ -75,8 +77,8 @@ impl Queue {
         self.shed.drain(..).chain(self.waiting.drain(..)).collect()
     }
 
-    /// Takes the waiting frames whose deadline has passed. Those whose operations decide whether a TTL ends keep their places,
-    /// or a long backlog would end the TTLs of live owners, or none at all.
+    /// Takes the waiting frames whose deadline has passed. Renewals and expiries stay queued. Otherwise a long backlog
+    /// would expire the TTLs of live owners, or none at all.
     pub fn take_expired(
         &mut self,
         now: Instant,
@@ -89,7 +91,7 @@ impl Queue {
         let mut kept_bytes = 0;
         let mut is_dropped = |frame: &Waiting| {
             if !is_late(frame) {
-                // It would overtake a renewal that found no room.
+                // Once renewals have been dropped, an expiry must not overtake them.
                 return kept_bytes > LATE_BYTES_MAX && frame.is_expiry();
             }
             if !decides_ttl(frame) {

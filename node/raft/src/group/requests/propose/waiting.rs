@@ -29,12 +29,12 @@ impl Waiting {
         Some(&self.shard.as_ref()?.authors.first()?.author)
     }
 
-    /// What it adds to an entry.
+    /// The bytes that the frame adds to an entry.
     pub fn bytes(&self) -> usize {
         self.ops.len() + self.author().map_or(0, Bytes::len)
     }
 
-    /// Whether one note can stand for those of both frames.
+    /// Whether both frames have the same shard metadata, apart from their authors.
     pub fn has_note_of(&self, other: &Waiting) -> bool {
         fn common(note: &ShardNote) -> (u32, &Bytes, bool, &Bytes) {
             let ShardNote { level, definition, is_split_step, authors: _, journal_step } = note;
@@ -43,7 +43,8 @@ impl Waiting {
         self.shard.as_ref().map(common) == other.shard.as_ref().map(common)
     }
 
-    /// Whether it has waited for half of its time, and too little is left for a commit that takes about this long.
+    /// Whether the frame has waited for half of its timeout, and too little is left for a commit that takes about
+    /// `commit_time`.
     pub fn is_hopeless(&self, commit_time: Duration, now: Instant) -> bool {
         let left = self.deadline.saturating_duration_since(now);
         left < 2 * commit_time && self.arrived_at + left <= now

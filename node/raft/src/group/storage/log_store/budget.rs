@@ -1,4 +1,4 @@
-//! What the logs of all groups of a node may take together, in memory and on disk.
+//! The memory and disk budget that the logs of all groups of a node share, divided by dynamic thresholds.
 
 use dtkv_node_base::counter::Subtract;
 use dtkv_node_base::threshold::DynamicThreshold;
@@ -20,7 +20,7 @@ struct Shared {
     withheld: AtomicU64,
 }
 
-/// What the log of one group takes.
+/// The bytes that the log of one group uses.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct Usage {
     pub memory: u64,
@@ -28,7 +28,6 @@ pub(super) struct Usage {
 }
 
 impl LogBudget {
-    /// A budget of which nothing is used.
     pub fn new(memory_bytes_max: u64, disk_bytes_max: u64) -> LogBudget {
         let shared = |bytes_max| Shared { used: AtomicU64::new(0), bytes_max, withheld: AtomicU64::new(0) };
         LogBudget {
@@ -38,7 +37,8 @@ impl LogBudget {
         }
     }
 
-    /// Shrinks the memory to an eighth, and this many bytes, while the node is short of it.
+    /// Limits the memory budget to an eighth of its maximum plus `spare_bytes`, so that it shrinks under memory
+    /// pressure.
     pub fn fit(&self, spare_bytes: u64) {
         let withheld = (self.memory.bytes_max / 8 * 7).saturating_sub(spare_bytes);
         self.memory.withheld.store(withheld, Ordering::Relaxed);
@@ -87,7 +87,8 @@ impl Default for LogBudget {
 }
 
 impl Shared {
-    /// As much as it then leaves free for the others, so groups that need much get equal parts.
+    /// The limit for a group that uses `own`: as much as it would leave free, so groups that need much get equal
+    /// shares.
     fn fair(&self, own: u64) -> u64 {
         let used = self.used.load(Ordering::Relaxed);
         debug_assert!(used >= own, "the {used} bytes of all logs must include the {own} of this one");

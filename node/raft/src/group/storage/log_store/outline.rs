@@ -1,8 +1,9 @@
-//! Gives openraft entries without their operations where it would keep too many bytes in memory.
+//! Lazy loading of log entries, for the places where openraft would keep too many bytes in memory.
 //!
-//! It reads a thousand entries or more before it applies the first, and they may have 4 MiB each. And it reads the entries
-//! for a follower with every attempt, so a dead node would cost a batch for each group. An *outline* has the right log id,
-//! and the whole entry is read just before it is applied or sent.
+//! openraft reads a thousand entries or more before it applies the first, and they may have 4 MiB each. It also reads
+//! the entries for a follower with every attempt, so a dead node would cost a batch for each group. So it gets
+//! *outlines*: stubs with the right log id but no operations. The whole entry is read just before it is applied or
+//! sent.
 
 use super::{LogStore, broken};
 use crate::group::consensus::types::{Commands, Entry};
@@ -33,7 +34,7 @@ pub async fn with_outlines<T>(read: impl Future<Output = T>) -> (T, Option<LogSt
     OUTLINED_BY.scope(RefCell::default(), async { (read.await, OUTLINED_BY.with(RefCell::take)) }).await
 }
 
-/// An entry that is to be applied. Memberships stay whole.
+/// Turns a large entry that is to be applied into an outline. Memberships stay whole.
 pub(super) fn if_large(mut entry: Entry) -> Entry {
     if let EntryPayload::Normal(commands) = &mut entry.payload
         && commands.ops.len() >= OUTLINED_BYTES_MIN
@@ -46,14 +47,17 @@ pub(super) fn if_large(mut entry: Entry) -> Entry {
 }
 
 impl LogStore {
-    /// See [`with_outlines`]; None outside of it.
+    /// An outline of the entry at `index`, if that entry is only on disk and the caller runs within [`with_outlines`].
     pub(super) fn outline_for_follower(&self, index: u64) -> Option<Entry> {
         let outline = |by: &RefCell<Option<LogStore>>| {
             let window = &self.0.log.read().window;
             let is_outlined = window.is_evicted(index)
                 && !self.0.has_failed_outline.swap(false, Relaxed)
                 && !planted::has(Mistake::EntriesKeptDuringBackoff);
-            let log_id = window.id_at(index).filter(|_| is_outlined)?;
+            if !is_outlined {
+                return None;
+            }
+            let log_id = window.id_at(index)?;
             by.replace(Some(self.clone()));
             Some(Entry::new(log_id, EntryPayload::Normal(Commands { count: 1, ..Commands::default() })))
         };

@@ -44,7 +44,7 @@ fn budget(memory_bytes_max: usize) -> Arc<LogBudget> {
     Arc::new(LogBudget::new((memory_bytes_max as u64).saturating_mul(2), u64::MAX))
 }
 
-/// Waits until everything is on disk and the excess has been removed from memory.
+/// Waits until everything is on disk and the excess has been evicted from memory.
 async fn settle(store: &LogStore) {
     store.0.engine.write(Vec::new()).await.unwrap();
 }

@@ -1,4 +1,5 @@
-//! Writes the changes of a replica to its stored state.
+//! Incremental checkpoints: freezes the changes since the last checkpoint, and writes them to the stored state in one
+//! atomic batch.
 
 use super::{Checkpointed, Position, Replica, State, progress_record};
 use crate::group::consensus::types::Membership;
@@ -17,16 +18,16 @@ use std::time::{Duration, Instant};
 
 /// Number of changed nodes that are taken in one go while the lock is held.
 const DRAINED_AT_ONCE: usize = 64;
-/// A checkpoint sleeps this many times as long as it works, because clients need the processor as well.
+/// Throttles a checkpoint: it sleeps this many times as long as it works, because clients need the CPU as well.
 const REST: u32 = 2;
-/// But no longer than this at a time. A piece that seems to have taken long has included a pause of the process.
+/// The longest single sleep. A piece that seems to have taken longer has included a pause of the process.
 const REST_MAX: Duration = Duration::from_millis(5);
 /// Number of comparisons whose tallies a replica keeps for those that reach them later.
 const COMPARED_MAX: usize = 4;
 /// How often an awaited checkpoint checks whether the detached nodes have been freed.
 const DETACHED_PAUSE: Duration = Duration::from_millis(10);
 
-/// A checkpoint waits for room on the disk. The log keeps its changes meanwhile.
+/// A checkpoint waits for disk space. The log keeps its changes meanwhile.
 #[derive(Debug, thiserror::Error)]
 #[error(
     "the disk has no room yet for a checkpoint of renewed values, remembered answers and the history. If that lasts, remove \
@@ -39,7 +40,7 @@ struct NoRoom;
 pub(super) struct Frozen {
     /// Bytes of the commands that led to them, or of what they rewrite if that is more.
     bytes: u64,
-    /// One for each freeze that they consist of.
+    /// The disk reservations, one for each freeze that was merged into this set.
     rooms: Vec<CheckpointRoom>,
     position: Position,
     /// Whether the replicas compare their tallies at this position.
@@ -49,18 +50,17 @@ pub(super) struct Frozen {
 /// The tally of the state at the index of a comparison.
 #[derive(Clone)]
 pub struct Compared {
-    /// The index.
     pub index: u64,
     /// The members at this index.
     pub members: Membership,
     /// The epoch of the state.
     pub epoch: u64,
-    /// Its tally.
     pub tally: Tally,
 }
 
 impl Replica {
-    /// Freezes the changes since the last checkpoint, if there are any. A checkpoint that is being written takes them in.
+    /// Freezes the changes since the last checkpoint, if there are any. They are merged into a checkpoint that is being
+    /// written.
     pub fn begin_checkpoint(&self) {
         let mut state = self.state.write();
         // The checkpoint of a comparison must stay at its index.
@@ -69,8 +69,8 @@ impl Replica {
         }
     }
 
-    /// Does nothing while detached nodes wait to be freed: that would take too long here. Nor while the disk has no room: a
-    /// flush that fails ends the node.
+    /// Freezes the changes for a checkpoint. Does nothing while detached nodes wait to be freed, which would take too
+    /// long here, or while the disk lacks space, because a failed flush ends the node.
     pub(super) fn freeze(&self, state: &mut State, is_compared: bool) {
         let lacked_room = std::mem::take(&mut state.lacks_room);
         let is_usable = !state.is_dropped && state.damage.is_none() && !state.machine.tree.has_detached();
@@ -92,7 +92,7 @@ impl Replica {
         state.frozen = Some(Frozen { bytes, rooms, position: state.position(), is_compared });
     }
 
-    /// Whether the last checkpoint could not begin, because the disk had no room for it.
+    /// Whether the last checkpoint could not begin for lack of disk space.
     pub fn lacks_room(&self) -> bool {
         self.state.read().lacks_room
     }
@@ -118,13 +118,14 @@ impl Replica {
     /// Brings the stored state up to the entry that is applied now, unless the replica is damaged or stops.
     ///
     /// # Errors
-    /// When the engine fails, or the disk has no room for the checkpoint.
+    /// When the engine fails, or the disk lacks space for the checkpoint.
     pub async fn checkpoint_now(self: &Arc<Self>) -> io::Result<()> {
         let (replica, index) = (self.clone(), self.applied_index());
         // A task of its own, which keeps `disk` locked even if the caller goes away.
         let task = self.tasks.run("checkpoint", async move {
             loop {
-                // Locked first: taking changes in again and again could keep a checkpoint from ever ending.
+                // Lock before freezing: merging changes into a running checkpoint again and again could keep it from
+                // ever ending.
                 let disk = replica.disk.lock().await;
                 if replica.state().is_err() || replica.is_closed() || replica.viewed().index >= index {
                     return Ok(());
@@ -142,7 +143,7 @@ impl Replica {
         task.await?
     }
 
-    /// Like [`Replica::checkpoint_now`], but returns false if the disk has no room for the checkpoint.
+    /// Like [`Replica::checkpoint_now`], but returns false if the disk lacks space for the checkpoint.
     ///
     /// # Errors
     /// When the engine fails.
@@ -166,9 +167,12 @@ impl Replica {
     async fn write_locked(self: &Arc<Self>) -> io::Result<bool> {
         // A checkpoint that has panicked has taken changes out of the machine, and has not written them.
         self.tasks.check_no_panic()?;
-        // An earlier checkpoint may have taken the changes in, or a snapshot may have replaced the machine.
+        // An earlier checkpoint may have written the changes, or a snapshot may have replaced the machine.
         let frozen_bytes = self.state.read().frozen.as_ref().map(|frozen| frozen.bytes);
-        let Some(frozen_bytes) = frozen_bytes.filter(|_| !self.is_closed()) else { return Ok(false) };
+        let Some(frozen_bytes) = frozen_bytes else { return Ok(false) };
+        if self.is_closed() {
+            return Ok(false);
+        }
         let _room = self.memory().room_for_checkpoint(frozen_bytes).await;
         self.move_stored_state().await?;
         let replica = self.clone();
@@ -196,7 +200,10 @@ impl Replica {
             pieces.try_for_each(|piece| database.write_blocking(&self.engine, piece).map(drop))?;
         }
         let progress = std::iter::once_with(|| {
-            let (checkpointed, _) = drained.get().filter(|_| !planted::has(Mistake::ProgressSkipped))?;
+            let (checkpointed, _) = drained.get()?;
+            if planted::has(Mistake::ProgressSkipped) {
+                return None;
+            }
             Some(database.progress_op(self.id, &progress_record(epoch, checkpointed)))
         });
         // Each piece goes into the batch as it is collected, so the changes are in memory only once more.
@@ -224,7 +231,7 @@ impl Replica {
             }
             if let Some((worked, frozen_bytes)) = last.map(|(began, bytes)| (began.elapsed(), bytes)) {
                 planted::pause(Spot::Checkpoint);
-                // Unless changes arrive faster than they are written, or entries wait for this checkpoint.
+                // Throttle, unless changes arrive faster than they are written, or entries wait for this checkpoint.
                 if self.unsaved_bytes() < frozen_bytes && frozen_bytes < self.memory().unsaved_bytes_max() {
                     dtkv_host::thread::sleep(REST_MAX.min(worked * REST));
                 }
@@ -252,14 +259,15 @@ impl Replica {
         })
     }
 
-    /// Moves the stored state to the state database, if the disk has room for a copy. Nothing else may change it meanwhile.
+    /// Migrates the stored state to the state database, if the disk has space for a copy. Nothing else may change the
+    /// stored state meanwhile.
     async fn move_stored_state(&self) -> io::Result<()> {
         let (database, epoch) = self.location();
         if database == Database::State || Database::of_new(&self.engine) == Database::Log {
             return Ok(());
         }
         if let Some(progress) = database.progress(&self.engine, self.id)? {
-            // Spares a full disk the scan below at every checkpoint.
+            // A cheap estimate, so that a full disk does not cause the scan below at every checkpoint.
             if self.loaded_bytes() >= self.engine.disk_room() / 2 {
                 return Ok(());
             }
@@ -366,7 +374,7 @@ mod tests {
                 metrics,
             );
             engine.write(vec![Database::Log.progress_op(id, &Default::default())]).await.unwrap();
-            // It is larger on the disk than in memory, as after a removal.
+            // The state is larger on disk than in memory, as after a removal.
             let key = disk_format::state_key(id, 1, b"removed");
             engine.write(vec![WriteOp::put(Database::Log.family(), key, vec![1; 1 << 20])]).await.unwrap();
             (0..2).for_each(|_| engine.look_at_space());

@@ -1,16 +1,16 @@
 //! Compacts the tree in the background, after a checkpoint has freed the slots of removed nodes.
 //!
-//! A compaction may take as much memory again as the tree has. So the replicas of a node take turns, or each would count on
-//! the same room.
+//! A compaction may take as much memory again as the tree has. So only one replica of a node compacts at a time, or
+//! each would count on the same headroom.
 
 use super::{Replica, State};
 use dtkv_node_base::memory::release_pages;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Number of nodes that are moved or copied while the lock is held, which takes about a millisecond ...
+/// Number of nodes that are moved or copied while the lock is held, which takes about a millisecond.
 const COMPACTED_AT_ONCE: usize = 2_048;
-/// ... and the pause after them.
+/// The pause between two batches.
 const PAUSE: Duration = Duration::from_millis(3);
 
 impl Replica {
@@ -26,7 +26,7 @@ impl Replica {
                 return;
             };
             let compacting = replica.clone();
-            // A thread of the runtime would put the copies into the holes of its own pages.
+            // Use a blocking thread. A runtime thread would allocate the copies in the holes of its own pages.
             let _ = replica.tasks.run_blocking("compaction", move || compacting.finish_compaction()).await;
             release_pages().await;
             replica.memory().look();
@@ -36,7 +36,7 @@ impl Replica {
     /// Returns whether there is anything to do.
     fn begin_compaction(&self) -> bool {
         let mut state = self.state.write();
-        // The checkpoint that has begun meanwhile asks again.
+        // Skip the compaction if a checkpoint has begun meanwhile. That checkpoint requests another one.
         state.is_compacting = state.frozen.is_none();
         state.is_compacting && self.compact_some(&mut state, 1)
     }

@@ -1,6 +1,7 @@
-//! A replica whose state cannot be trusted.
+//! Takes a replica whose state cannot be trusted out of service until it is repaired.
 //!
-//! It refuses reads and watches, and applies nothing: the applied log id moves on, but machine and stored state stay as
+//! Such a *damaged* replica refuses reads and watches, and applies nothing: the applied log id moves on, but machine
+//! and stored state stay as
 //! they are. So its log is not purged either, and whichever state replaces the damaged one can catch up from it. Raft
 //! does not notice any of this, so the replica still votes and counts for commits.
 
@@ -15,10 +16,10 @@ use dtkv_node_base::planted::{self, Mistake};
 use std::io;
 use std::sync::atomic::Ordering;
 
-/// Begins the description of a state in a damaged table.
+/// The prefix of the damage description for a state in a damaged table.
 pub(super) const UNREADABLE: &str = "its records cannot be read";
-/// A state that is stored again is written by a flush, and copied by a compaction or by the start that drops a damaged
-/// table. The third copy is for the write-ahead files and the old state that is set aside.
+/// A repair needs this many times the size of the state on disk. The new state is written by a flush, and copied by a
+/// compaction or by the start that drops a damaged table. The third copy is for the WAL and the quarantined old state.
 const REPAIR_COPIES: u64 = 3;
 
 /// Where a damaged replica gets a sound state.
@@ -28,7 +29,7 @@ pub enum Remedy {
     Memory,
     /// From any sound replica, these first.
     Peers(Vec<NodeId>),
-    /// From the replica that a person has chosen.
+    /// From the replica that an administrator has chosen.
     Chosen(NodeId),
     /// From its own disk or any sound replica, as soon as it fits into memory; see `memory`.
     Room,
@@ -37,9 +38,7 @@ pub enum Remedy {
 /// What is wrong with a replica.
 #[derive(Clone)]
 pub struct Damage {
-    /// A description of the damage.
     pub detail: String,
-    /// How to repair it.
     pub remedy: Remedy,
     /// The position at which the machine stopped.
     position: Position,
@@ -93,7 +92,7 @@ impl Replica {
         self.is_damaged.load(Ordering::Acquire)
     }
 
-    /// Notes whether the state of this epoch is disputed.
+    /// Records whether the state of this epoch is disputed.
     pub fn note_verdict(&self, epoch: u64, is_disputed: bool) {
         self.disputed_epoch.store(if is_disputed { epoch } else { 0 }, Ordering::Release);
     }
@@ -136,7 +135,7 @@ impl Replica {
     /// Checks that a state of this size can be stored beside the old one. A write that does not fit would end the process.
     ///
     /// # Errors
-    /// When the disk has too little room.
+    /// When the disk has too little space.
     pub fn check_room_to_store(&self, state_bytes: u64) -> io::Result<()> {
         let (needed, room) = (REPAIR_COPIES * state_bytes, self.engine.room_for_repair());
         if needed <= room {
@@ -148,7 +147,7 @@ impl Replica {
         )))
     }
 
-    /// Whether this start of the node has kept the tables with the stored state as they were.
+    /// Whether this start of the node has preserved the original tables that hold the stored state.
     pub fn has_kept_tables(&self) -> bool {
         self.engine.has_kept_original(self.location().0.family())
     }
@@ -156,7 +155,7 @@ impl Replica {
     /// Writes the machine of a replica whose remedy is [`Remedy::Memory`] under a new epoch. Blocks the thread.
     ///
     /// # Errors
-    /// When the engine fails, the disk has no room, or the machine is not the remedy any more.
+    /// When the engine fails, the disk lacks space, or the machine is not the remedy any more.
     pub fn store_machine(&self) -> io::Result<(SnapshotMeta, Received)> {
         self.check_room_to_store(self.loaded_bytes())?;
         let _disk = dtkv_host::thread::block_on(self.disk.lock());
@@ -180,7 +179,7 @@ impl Replica {
     /// Copies the records of the stored state to a new epoch, whatever their tally is. Blocks the thread.
     ///
     /// # Errors
-    /// When the engine fails, or the disk has no room.
+    /// When the engine fails, or the disk lacks space.
     pub fn copy_stored_state(&self) -> io::Result<(SnapshotMeta, Received)> {
         let _disk = dtkv_host::thread::block_on(self.disk.lock());
         let (old_database, old_epoch) = self.location();

@@ -43,7 +43,8 @@ impl Replica {
         );
         let loaded = self.switch_stored_state(meta, received).await?;
         let mut state = self.state.write();
-        (state.applied, state.membership) = (meta.last_log_id, meta.last_membership.clone());
+        state.applied = meta.last_log_id;
+        state.membership = meta.last_membership.clone();
         let term = term_of(meta.last_log_id);
         if let Loaded::Machine(machine) = &loaded
             && !machine.is_closed()
@@ -104,8 +105,8 @@ impl Replica {
         self.account.set(0);
         self.memory().look();
         self.close_hub();
-        is_loaded
-            .and(Err(io::Error::other("the new state, with the log after it, does not fit into memory now")))
+        is_loaded?;
+        Err(io::Error::other("the new state, with the log after it, does not fit into memory now"))
     }
 
     /// Brings a state at the index `at` to the applied entry, and serves with it. If memory is short, it unloads the replica
@@ -116,7 +117,8 @@ impl Replica {
             let applied = state.applied_index();
             let is_last = applied - at <= REPLAYED_LOCKED_MAX;
             let mut replay = || self.replay(&mut machine, log, at, applied);
-            if !(if is_last { replay()? } else { RwLockWriteGuard::unlocked(&mut state, replay)? }) {
+            let fits = if is_last { replay()? } else { RwLockWriteGuard::unlocked(&mut state, replay)? };
+            if !fits {
                 // The machine is freed after the lock has been released.
                 self.mark_unloaded(&mut state, machine.bytes());
                 return Ok(false);
@@ -138,15 +140,17 @@ impl Replica {
     pub fn final_machine(&self, log: &LogStore) -> io::Result<Machine> {
         let at = self.state().map_err(io::Error::other)?.applied_index();
         let mut state = self.state.write();
-        (state.is_dropped, state.frozen) = (true, None);
+        state.is_dropped = true;
+        state.frozen = None;
         let mut machine = std::mem::take(&mut state.machine);
         drop(state);
         let to = if planted::has(Mistake::RevivalSkipsLog) { at } else { log.last_index() };
         let fits = self.replay(&mut machine, log, at, to);
         self.account.set(0);
-        fits?
-            .then_some(machine)
-            .ok_or_else(|| io::Error::other("the rest of its log does not fit into memory"))
+        if !fits? {
+            return Err(io::Error::other("the rest of its log does not fit into memory"));
+        }
+        Ok(machine)
     }
 
     /// The indexes of states that can replace a damaged one: the log is there from the stored state on, and openraft
@@ -165,12 +169,13 @@ impl Replica {
             self.epoch()
         );
         let (engine, id) = (self.engine.clone(), self.id);
-        // The disk may have no room for another copy, so only a later checkpoint moves these records.
+        // The disk may lack space for another copy, so only a later checkpoint moves these records.
         let database = received.database;
         let (epoch, metrics, (old_database, _)) = (received.epoch, self.metrics.clone(), self.location());
         let old = {
             let mut state = self.state.write();
-            (state.is_dropped, state.frozen) = (true, None);
+            state.is_dropped = true;
+            state.frozen = None;
             state.compared.clear();
             std::mem::take(&mut state.machine)
         };
@@ -202,12 +207,14 @@ impl Replica {
         let index = checkpointed.position.index();
         {
             let mut state = self.state.write();
-            (state.database, state.epoch, state.checkpointed) = (database, epoch, checkpointed);
+            state.database = database;
+            state.epoch = epoch;
+            state.checkpointed = checkpointed;
         }
-        // The log is purged as soon as this returns.
+        // The switch must be durable, because the log is purged as soon as this returns.
         self.engine.settle(mark).await?;
         if (old_database, database) == (Database::State, Database::Log) {
-            // A start would prefer the old state.
+            // Delete the old state, which a restart would otherwise prefer.
             self.engine.settle(self.engine.write_state(vec![delete_state_op(id)]).await?).await?;
         } else if database != old_database {
             self.engine.write(stored_state::leave_log_ops(id, epoch)).await?;
@@ -267,7 +274,9 @@ impl Replica {
             "{}: the old machine must be dropped before a new one serves",
             self.id
         );
-        (state.machine, state.is_dropped, state.damage) = (machine, false, None);
+        state.machine = machine;
+        state.is_dropped = false;
+        state.damage = None;
         self.account.set(state.machine.bytes());
         self.unloaded_bytes.store(0, Ordering::Release);
         self.is_damaged.store(false, Ordering::Release);

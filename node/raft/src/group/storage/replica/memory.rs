@@ -14,7 +14,6 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 impl Replica {
-    /// The memory of the node.
     pub fn memory(&self) -> &MemoryWatch {
         self.account.node()
     }
@@ -26,10 +25,13 @@ impl Replica {
 
     /// About how much memory the state would take; None unless the replica is unloaded.
     pub fn unloaded_bytes(&self) -> Option<u64> {
-        Some(self.unloaded_bytes.load(Ordering::Acquire)).filter(|bytes| *bytes > 0)
+        let bytes = self.unloaded_bytes.load(Ordering::Acquire);
+        (bytes > 0).then_some(bytes)
     }
 
-    /// To be called after each entry. `has_grown`: the entry of another leader has enlarged the state.
+    /// Unloads the replica if memory is overrun, or applies backpressure by waiting for a checkpoint if too much is
+    /// unsaved. To be called after each entry. `has_grown` says whether the entry of another leader has enlarged the
+    /// state.
     ///
     /// # Errors
     /// When the engine fails.
@@ -38,7 +40,7 @@ impl Replica {
         if has_grown && memory.is_overrun() && !planted::has(Mistake::ReplicaNeverUnloaded) {
             return self.unload().await;
         }
-        // It must not wait for room on the disk: later entries renew locks, and may be those that make it fit.
+        // Never wait for disk space here: later entries renew locks, and may be the ones that make the checkpoint fit.
         let is_due = self.unsaved_bytes() > memory.unsaved_bytes_max() && !self.lacks_room();
         if is_due && !planted::has(Mistake::CatchUpNotPaced) {
             self.checkpoint_if_room().await?;
@@ -65,7 +67,7 @@ impl Replica {
         Ok(())
     }
 
-    /// Notes that the state, which takes this many bytes, is not in memory. The caller closes the hub.
+    /// Records that the state, which takes this many bytes, is not in memory. The caller closes the hub.
     pub(super) fn mark_unloaded(&self, state: &mut State, bytes: u64) {
         let (needed, limit) = (bytes.div_ceil(1 << 20), self.memory().state().limit_bytes >> 20);
         let detail = format!(
@@ -75,7 +77,8 @@ impl Replica {
         );
         tracing::error!(group = %self.id, detail, "the replica is not loaded; it still votes and stores the log");
         state.mark_damaged(Remedy::Room, &detail);
-        (state.is_dropped, state.frozen) = (true, None);
+        state.is_dropped = true;
+        state.frozen = None;
         self.unsaved_bytes.store(0, Ordering::Relaxed);
         self.memory().note_unloaded();
         self.unloaded_bytes.store(bytes.max(1), Ordering::Release);

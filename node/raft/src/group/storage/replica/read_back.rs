@@ -1,5 +1,5 @@
-//! Compares the records on disk with what was written. RocksDB's checksums cover the bytes of a record, but they miss a
-//! record that was deleted, left over or written wrongly.
+//! Scrubbing: compares the records on disk with the tally of what was written. RocksDB's checksums cover the bytes of a
+//! record, but they miss a record that was deleted, left over or written wrongly.
 
 use super::damage::UNREADABLE;
 use super::{Remedy, Replica};
@@ -18,9 +18,9 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// A reader in the background works for this long ...
+/// How long the background scrub works between two sleeps.
 const WORK: Duration = Duration::from_millis(1);
-/// ... and then sleeps this many times as long.
+/// Throttles the scrub: it sleeps this many times as long as it works.
 pub const REST: u32 = 9;
 
 /// Checks that the records which were read back are those that were written.
@@ -39,10 +39,9 @@ pub fn check<T: PartialEq + Display>(
     Err(WrongRecords(format!("the disk has {found}, but {written} were written")))
 }
 
-/// Which stored state a view of the disk shows.
+/// Identifies the stored state that a consistent view of the disk shows.
 #[derive(Clone, Copy)]
 pub struct Viewed {
-    /// Its epoch.
     pub epoch: u64,
     /// The last entry that it contains.
     pub index: u64,
@@ -67,7 +66,8 @@ impl SortedRecords for InEpoch<'_> {
 }
 
 impl Replica {
-    /// The records of the stored state, however long the reading takes. Blocks the thread while the stored state changes.
+    /// A consistent view of the stored state, however long the reading takes. Blocks the thread while the stored state
+    /// changes.
     pub fn view(&self) -> (Viewed, impl Iterator<Item = io::Result<(Bytes, Bytes)>>) {
         let _disk = dtkv_host::thread::block_on(self.disk.lock());
         let (database, epoch) = self.location();
@@ -84,7 +84,7 @@ impl Replica {
         }
     }
 
-    /// Reads the stored state with pauses, and checks it. Blocks the thread.
+    /// Scrubs the stored state, throttled. Blocks the thread.
     ///
     /// # Errors
     /// When the engine fails, or the records are not those that were written.
@@ -107,7 +107,7 @@ impl Replica {
         self.check_view(viewed, tally)
     }
 
-    /// The digest of the stored state, and its index. Blocks the thread, and nothing else.
+    /// The digest of the stored state, and its index. Blocks the thread, but not the group.
     ///
     /// # Errors
     /// When the engine fails, or the records are not those that were written.
@@ -137,8 +137,11 @@ impl Replica {
                 tally.take().map(|_| Err(error))
             }
             None => {
-                let checked = replica.check_view(viewed, tally.take()?);
-                checked.and_then(|()| replica.check_stored_state().map_err(io::Error::other)).err().map(Err)
+                if let Err(error) = replica.check_view(viewed, tally.take()?) {
+                    return Some(Err(error));
+                }
+                let failure = replica.check_stored_state().err()?;
+                Some(Err(io::Error::other(failure)))
             }
         }))
     }

@@ -1,4 +1,4 @@
-//! What a replica does when its machine becomes a shard, or another one by a split.
+//! Tracks which shard a replica is, and applies the steps of a split that change it.
 
 use super::{Replica, apply_commands};
 use crate::group::consensus::types::{Commands, LogId};
@@ -22,22 +22,23 @@ use std::time::Duration;
 
 const LEVELS: usize = SHARDS_MAX.ilog2() as usize + 1;
 
-/// What a shard is.
+/// The definition of a shard.
 pub struct Defined {
-    /// As its machine has it.
+    /// The definition as the machine stores it.
     pub shard: Shard,
     /// The name of its keyspace, to be shared.
     pub keyspace: Arc<str>,
-    /// That of requests which take it for what it is.
+    /// The stamp that requests with an up-to-date shard map carry.
     pub stamp: u64,
 }
 
-/// A copy from the machine, so that requests need not lock the state. A closed child has none.
+/// The shard's definition, cached from the machine so that requests need not lock the state. The child of a split has
+/// none until it opens.
 #[derive(Default)]
 pub(super) struct KnownShard {
     by_level: [OnceLock<Box<Defined>>; LEVELS],
     level: AtomicUsize,
-    /// The hub may have watches of a lower level.
+    /// Whether the level has changed, so that the hub may still have watches of a lower one.
     has_changed: AtomicBool,
     has_journal: AtomicBool,
     is_recording: AtomicBool,
@@ -52,7 +53,10 @@ impl KnownShard {
     /// To be called under the lock of the state, so that a reader of the new state also finds the new level.
     #[inline]
     pub(super) fn update(&self, machine: &Machine) {
-        let Some(shard) = machine.tree.shard().filter(|_| !machine.is_closed()) else { return };
+        let Some(shard) = machine.tree.shard() else { return };
+        if machine.is_closed() {
+            return;
+        }
         self.has_journal.store(machine.tree.journal().exists(), Relaxed);
         self.is_recording.store(machine.tree.journal().is_on(), Relaxed);
         let known_level = self.get().map(|known| known.shard.level);
@@ -97,7 +101,7 @@ impl Replica {
         }
     }
 
-    /// The same after the entry of a switch, from which the watches then resume.
+    /// Like `end_outdated_watches`, for the entry that switches a split. The watches then resume from that entry.
     #[inline]
     pub(super) fn hand_watches_over(&self) {
         if self.known_shard.has_changed.load(SeqCst) {
@@ -118,7 +122,9 @@ impl Replica {
         if let Some(history) = machine.take_inherited() {
             self.hub.copy_in(history);
         }
-        if let Some(closed) = before.filter(|_| !machine.is_closed()) {
+        if let Some(closed) = before
+            && !machine.is_closed()
+        {
             // The time since the last piece does not count, so TTLs expire late, and never early.
             let clock_ms = machine.tree.counters().clock_ms;
             self.clock.restart(clock_ms, clock::now());
@@ -131,7 +137,7 @@ impl Replica {
         }
     }
 
-    /// Calls `copy` with the machine and its index. It may change only the notes of a copy.
+    /// Calls `copy` with the machine and its index. `copy` may change only the change tracking of a split.
     pub(in crate::group) fn with_copy<T>(
         &self,
         copy: impl FnOnce(&mut Machine, u64) -> Option<T>,
@@ -155,7 +161,7 @@ pub(super) fn apply_step(machine: &mut Machine, at: ApplyContext, ops: &Bytes) -
     Some(())
 }
 
-/// A child takes the expiry delay of its parent for an outage that has just ended, so later outages add to it.
+/// A child treats the expiry delay of its parent as an outage that has just ended, so later outages add to it.
 fn inherited_delay(closed: Closed, child: &Machine) -> Option<ExpiryDelay> {
     let until_ms = child.tree.counters().clock_ms + DELAYED_FOR.as_millis() as u64;
     let delay = ExpiryDelay { by_ms: closed.expiry_delay_ms, until_ms, is_grace: false };

@@ -21,7 +21,8 @@ struct Attempt {
 }
 
 impl Backoff {
-    /// Records that the replica was loaded and has replayed its log. The pause after a slow attempt is as long as that.
+    /// Records that the replica was loaded and has replayed its log. The next pause is at least as long as this attempt
+    /// took.
     pub(super) fn record(&mut self, id: GroupId, began: Instant, ended: Instant) {
         let doubled = self.0.get(&id).map_or(RECOVERY_INTERVAL, |last| 2 * last.pause);
         let pause = doubled.max(ended - began).min(PAUSE_MAX);

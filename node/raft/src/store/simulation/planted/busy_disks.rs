@@ -1,4 +1,4 @@
-//! Replicas that rest or vote while their disks are busy.
+//! Replicas that are parked, or vote, while their disks are busy.
 
 use super::{Play, finds, finds_with};
 use crate::store::simulation::cluster::Setup;
@@ -55,7 +55,7 @@ fn a_replica_that_is_parked_in_a_checkpoint_is_found() {
         engine.hold_syncs(true);
         let writing = group.clone();
         let checkpoint = tokio::spawn(async move { writing.digest_of_disk().await.map(drop) });
-        // Not a wait that can fail, because no node can stop while its syncs are held.
+        // This wait must not panic, because no node can stop while its syncs are held.
         let within = if play.mistake.is_some() { play.patience() } else { Duration::from_secs(1) };
         let parked = eventually("n3 is parked", || async { group.is_parked() });
         if tokio::time::timeout(within, parked).await.is_ok() && !checkpoint.is_finished() {
@@ -84,7 +84,7 @@ fn a_vote_that_is_promised_with_a_hanging_disk_is_found() {
         if group.term() > term {
             play.violation("n2 campaigns, although it has no other voter that could store a vote");
         }
-        // It may have become a voter while n3 got no entries.
+        // n4 is unknown to n3, but may have become a voter while n3 got no entries.
         let (stranger, generation) =
             (cluster.store(4).expect("it runs").0.transport.clone(), group.generation());
         let request = pb::VoteRequest {
@@ -125,7 +125,7 @@ fn hang_during_elections(leaders: &[u64]) {
         cluster.put_among(&[last], "key", b"1").await;
         let knows_it =
             || async { follower.follows() == Some((NodeId(last), leader.term())) && !follower.is_ready() };
-        // Not a wait that can fail, because no node can stop while its syncs are held.
+        // This wait must not panic, because no node can stop while its syncs are held.
         if tokio::time::timeout(play.patience(), eventually("n3 is not ready", knows_it)).await.is_err() {
             play.violation("n3 does not learn that it gets no entries");
         }

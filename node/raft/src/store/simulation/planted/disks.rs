@@ -1,4 +1,4 @@
-//! Disks that go back in time.
+//! Disks that are rolled back to an older copy.
 
 use super::{Play, finds, play};
 use crate::store::records;
@@ -18,7 +18,7 @@ use tempfile::TempDir;
 use tokio::time::timeout;
 
 impl Play {
-    /// Copies the disk of a node, and waits until the running nodes durably know that it has gone on.
+    /// Copies the disk of a node, and waits until the running nodes have durably recorded a later stamp of it.
     async fn copy_disk(&self, id: u64) -> TempDir {
         let (cluster, copy) = (&self.cluster, tempfile::tempdir().expect("a directory"));
         cluster.crash(id).await;
@@ -126,7 +126,7 @@ fn an_older_copy_that_votes_is_found() {
         for id in [1, 4] {
             cluster.crash(id).await;
         }
-        // It starts alone, and hears of its loss from the node that asks for its vote.
+        // n2 starts alone, and learns of its rollback from the node that asks for its vote.
         play.restore_disk(2, &copy).await;
         play.restart(3).await;
         play.expect_to_wait_for_n1().await;
@@ -149,7 +149,7 @@ fn an_idle_disk_that_its_peers_cannot_tell_from_an_older_copy_is_found() {
     });
 }
 
-/// Only n1 knows, and it is gone when n2 starts for the second time.
+/// Only n1 knows of the rollback of n2, and is down when n2 starts for the second time.
 #[test]
 fn a_loss_that_is_forgotten_in_a_restart_is_found() {
     finds(Mistake::GoingBackForgotten, async |play: Play| {
@@ -166,7 +166,7 @@ fn a_loss_that_is_forgotten_in_a_restart_is_found() {
         let is_saved = || records::disk_history(&engine).expect("a record").era > 0;
         match play.mistake {
             None => eventually("n2 saves what it knows", || async { is_saved() }).await,
-            // It never does, but it gets the time that a save takes.
+            // With the mistake, n2 never saves it. Give it the time that a save would take.
             Some(_) => cluster.tick_for(Duration::from_millis(500)).await,
         }
         engine.write(Vec::new()).await.expect("a sync");
@@ -181,7 +181,7 @@ fn a_loss_that_is_forgotten_in_a_restart_is_found() {
     });
 }
 
-/// n2 forgets that it has helped to replace n1, which does not know it either.
+/// n2 forgets that it has helped to replace n1, and n1 does not know that it was replaced.
 #[test]
 fn an_older_copy_gives_a_replaced_leader_no_quorum() {
     holds(async |play: Play| {
@@ -219,7 +219,7 @@ fn a_follower_catches_up_under_the_leader_that_it_had_acknowledged_more_to() {
         });
         play.restore_disk(2, &copy).await;
         eventually("n2 follows", || async { cluster.group(2).is_some_and(|g| g.follows().is_some()) }).await;
-        // It answers heartbeats by now, but lacks entries.
+        // n2 answers heartbeats by now, but lacks entries.
         network.set_both(1, 3, Flow::Cut);
         assert!(cluster.get(1, "key", Consistency::Linearizable).await.is_err());
         assert!(has_gone_back(cluster, 2));
@@ -227,7 +227,7 @@ fn a_follower_catches_up_under_the_leader_that_it_had_acknowledged_more_to() {
         network.caught();
         network.repair();
         wait_counted(cluster, 2).await;
-        // The same copy again, which needs a snapshot this time.
+        // Roll back to the same copy again, which needs a snapshot this time.
         cluster.outgrow_log(&[1, 3]).await;
         play.restore_disk(2, &copy).await;
         assert!(has_gone_back(cluster, 2));
@@ -311,7 +311,7 @@ fn a_replica_from_after_the_copy_is_created_again_and_new_groups_need_not_wait()
         let store = cluster.store(4).expect("it runs");
         eventually("n4 knows of its loss", || async { store.may_have_lost_replicas() }).await;
         let again = bootstrap(4).await;
-        // On a busy machine it may have caught up by now.
+        // On a busy machine the replica may have caught up by now.
         let has_log = || again.status_now().last_index > 0;
         assert!(again.has_gone_back() || has_log(), "a repeated bootstrap makes no empty voter");
     });
@@ -341,7 +341,7 @@ fn without_a_majority_the_group_waits_until_the_loss_is_accepted() {
     });
 }
 
-/// No peer that remembers runs when n2 is elected.
+/// No peer that knows of the rollback is running when n2 is elected.
 #[test]
 fn a_leader_that_hears_of_its_loss_steps_down() {
     holds(async |play: Play| {
@@ -365,8 +365,8 @@ fn a_leader_that_hears_of_its_loss_steps_down() {
 #[test]
 fn a_copy_that_has_committed_entries_of_its_own_never_counts_again() {
     let mut setup = Setup::script();
-    // So that the new members get the entry in question in their logs, and not in a snapshot. The keys that the
-    // cluster begins with would otherwise cause a checkpoint at any time after the restart.
+    // Disable checkpoints, so that the new members get the entry in question in their logs, and not in a snapshot. The
+    // keys that the cluster begins with would otherwise cause a checkpoint at any time after the restart.
     setup.group.small_checkpoint_interval = Duration::MAX;
     setup.group.checkpoint_interval = Duration::MAX;
     setup.group.checkpoint_log_bytes = u64::MAX;
@@ -466,7 +466,7 @@ fn an_older_copy_does_not_bring_back_a_destroyed_group() {
     holds(async |play: Play| {
         let cluster = &play.cluster;
         cluster.lead(2).await;
-        // So only its peers can remember the destroy.
+        // With n2 as the only member, only nodes without a replica can remember the destruction.
         set_members(cluster, &[2]).await;
         let copy = play.copy_disk(2).await;
         cluster.put_somewhere("key", b"destroyed").await;

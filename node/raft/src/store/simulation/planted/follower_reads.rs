@@ -36,7 +36,7 @@ fn a_follower_that_reads_before_it_has_caught_up_is_found() {
     });
 }
 
-/// Another read arrives at n3 whenever its question arrives at the leader.
+/// Another read arrives at n3 whenever its ReadIndex request arrives at the leader.
 #[test]
 fn a_read_index_that_serves_a_later_read_is_found() {
     finds(Mistake::ReadIndexServesLaterReads, async |play: Play| {
@@ -51,7 +51,7 @@ fn a_read_index_that_serves_a_later_read_is_found() {
                 let mut begun = begun.lock();
                 let group = group.clone();
                 let mut read = async move { group.catch_up_for_read(PATIENCE).await }.boxed();
-                // One is enough. It is granted only after a question of its own.
+                // One later read is enough. It may be granted only after a ReadIndex request of its own.
                 let waits = begun.is_empty() && (&mut read).now_or_never().is_none();
                 begun.push(waits.then_some(read));
             }

@@ -34,7 +34,7 @@ fn repairs(cluster: &Cluster, id: u64) -> u64 {
     cluster.store(id).expect("it runs").0.metrics.repairs.get()
 }
 
-/// The keys `a` and `b` are in the stored states of all replicas, which are in the newest format.
+/// Puts the keys `a` and `b` into the stored states of all replicas, in the newest format.
 async fn prepare(cluster: &Cluster) {
     let is_newest =
         |id: &u64| cluster.store(*id).is_some_and(|store| store.0.engine.format() == FORMAT_VERSION);
@@ -81,7 +81,7 @@ async fn wait_sound(cluster: &Cluster, nodes: &[u64]) {
     .await;
 }
 
-/// The keys among `a` and `b` in each state that a node has set aside.
+/// The keys among `a` and `b` in each state that a node has quarantined.
 async fn set_aside(cluster: &Cluster, id: u64) -> Vec<Vec<&'static str>> {
     let (store, mut states) = (cluster.store(id).expect("it runs"), Vec::new());
     for state in store.list_set_aside().await.expect("a list").states {

@@ -1,4 +1,5 @@
-//! A new leader looks for the end of each follower's log, and a woken follower needs its own confirmed.
+//! Log matching after a change of leader: a new leader probes for the end of each follower's log, and a woken follower
+//! needs its log confirmed before it can take over.
 
 use super::super::network::Fate;
 use super::{Cluster, Play, Setup, finds_with};
@@ -55,7 +56,7 @@ fn a_new_leader_that_searches_the_committed_log_of_a_follower_is_found() {
         cluster.put_somewhere("key", b"new").await;
         cluster.wait_equal(&[1, 2, 3]).await;
         let steps = steps.lock().clone();
-        // The first answer spares these steps. A busy machine may need some.
+        // The commit index in the first answer makes these steps needless. A busy machine may need some.
         if steps.len() > 2 {
             play.violation(&format!("n2 has sent n3 old entries up to {steps:?}"));
         }

@@ -1,4 +1,5 @@
-//! A majority that can work serves, whatever else is broken, and a replica that cannot serve says so.
+//! Liveness and readiness: a majority that can work serves, whatever else is broken, and a replica that cannot serve
+//! reports that.
 //!
 //! Where a script sleeps, real time is the subject: TTLs, outages, silences and the age of a replica follow the clock,
 //! not the ticks.
@@ -105,7 +106,7 @@ fn an_idle_leader_that_misses_its_successor_is_found() {
     });
 }
 
-/// As before, but n1 reaches only n2, which cannot call it.
+/// n1 is idle while the others elect a leader, and reaches only n2, which cannot call it.
 #[test]
 fn an_idle_leader_that_waits_for_roll_calls_that_cannot_come_is_found() {
     let setup = Setup { reads_wake: false, ..Setup::script() };
@@ -146,7 +147,7 @@ fn a_leader_that_gets_all_answers_too_late_and_stays_is_found() {
         let (cluster, store) = (&play.cluster, play.cluster.store(1).expect("it runs"));
         play.plant();
         [2, 3].into_iter().for_each(|id| cluster.network.set(id, 1, Flow::Held));
-        // So that no successor ends its term.
+        // Cut the followers off from each other, so that no successor ends the term of n1.
         lose_if(cluster, |from, to, _| from != 1 && to != 1);
         let resigned = eventually("n1 resigns", || async { store.0.metrics.resignations.get() > 0 });
         if timeout(play.patience(), resigned).await.is_err() {
@@ -205,7 +206,7 @@ fn a_leader_that_overlooks_the_voters_that_it_has_lost_is_found() {
     });
 }
 
-/// As before, but the disk of n3 hangs, so only n1 can lead.
+/// n2 cannot call n1, and n3 is cut off from it. But the disk of n3 hangs, so only n1 can lead.
 #[test]
 fn a_leader_that_has_resigned_for_a_lost_voter_in_vain_stays() {
     let violations = super::play(&Setup::script(), None, async |play: Play| {
@@ -245,7 +246,7 @@ fn a_leader_to_which_nobody_can_forward_and_that_stays_is_found() {
     });
 }
 
-/// So that a busy machine does not make nodes lose each other on far links.
+/// Long election timeouts, so that a busy machine does not make nodes lose each other on far links.
 fn patient_setup() -> Setup {
     let mut setup = Setup::script();
     (setup.group.election_timeout_min_ms, setup.group.election_timeout_max_ms) = (2_000, 2_500);
@@ -302,7 +303,8 @@ fn a_learner_that_stays_ready_under_a_leader_without_a_quorum_is_found() {
         add_learner(cluster).await;
         let learner = cluster.group(4).expect("it runs");
         eventually("n4 is ready", || async { learner.is_ready() }).await;
-        // For n1, this is like a cut behind which they elect another. If it heard their pings, it would resign.
+        // For n1, this is like a partition behind which the voters elect another leader. If it heard their pings, it
+        // would resign.
         cluster.crash(2).await;
         cluster.crash(3).await;
         if timeout(play.patience(), eventually("n4 notices", || async { !learner.is_ready() })).await.is_err()
@@ -316,7 +318,7 @@ fn a_learner_that_stays_ready_under_a_leader_without_a_quorum_is_found() {
 #[test]
 fn the_only_node_that_can_dial_keeps_leading() {
     let mut setup = Setup::script();
-    // So that a busy machine does not make n1 lose its followers.
+    // Long timeouts, so that a busy machine does not make n1 lose its followers.
     (setup.group.election_timeout_min_ms, setup.group.election_timeout_max_ms) = (3_000, 3_500);
     let violations = super::play(&setup, None, async |play: Play| {
         let store = play.cluster.store(1).expect("it runs");
@@ -342,7 +344,7 @@ fn a_leader_whose_disk_hangs_and_that_stays_is_found() {
     });
 }
 
-/// It has nothing to commit, and n2 could not lead without it.
+/// n1 has nothing to commit, and n2 could not lead without it.
 #[test]
 fn an_idle_leader_whose_disk_hangs_is_not_ready() {
     let violations = super::play(&Setup::script(), None, async |play: Play| {

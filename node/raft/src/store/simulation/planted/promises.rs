@@ -1,5 +1,4 @@
-//! Promises beyond single reads and writes: TTLs, writes that happen once, and the maximum age of stale
-//! reads.
+//! Guarantees beyond single reads and writes: TTLs, exactly-once writes, and the maximum age of stale reads.
 
 use super::super::network::{Fate, Flow};
 use super::{Cluster, Play, finds};

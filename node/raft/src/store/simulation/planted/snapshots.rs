@@ -139,7 +139,7 @@ fn a_stored_state_that_reaches_the_disk_before_the_log_is_found() {
         play.plant();
         engine.hold_syncs(true);
         let written = cluster.write(1, Op::new(Kind::Put, b"key", b"1"), PATIENCE).await;
-        // Not a wait that can fail, because no node can stop while its syncs are held.
+        // This wait must not panic, because no node can stop while its syncs are held.
         cluster.tick_for(Duration::from_millis(700)).await;
         if written.is_ok() && group.is_checkpointed() {
             play.violation("the stored state has an entry that the log on disk lacks");
@@ -247,7 +247,7 @@ fn a_snapshot_of_a_replaced_leader_that_holds_up_the_next_is_found() {
         play.plant();
         leave_behind(cluster).await;
         receive_first_chunk(cluster).await;
-        // It would give the snapshot up itself if it learned of its successor.
+        // Isolate the sender, which would abort the snapshot itself if it learned of its successor.
         let old = cluster.leader().await;
         cluster
             .network

@@ -17,12 +17,12 @@ use parking_lot::Mutex;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// The append requests of one lane to the follower.
+/// The link to the follower on one lane, and the append requests that it has carried.
 #[derive(Default)]
 struct Way {
-    /// The number of entries in each.
+    /// The number of entries in each request.
     seen: Vec<usize>,
-    /// None: they are lost.
+    /// How long requests are delayed; None if they are lost.
     delay: Option<Duration>,
 }
 
@@ -63,7 +63,7 @@ impl Inbound for Tap {
     }
 }
 
-/// Two nodes, their leader, and the way to the other one.
+/// Starts two nodes. Returns them, their leader, and the link to the follower.
 async fn start(lane: pb::Lane, delay: Option<Duration>) -> (Cluster, u64, Arc<Mutex<Way>>) {
     let cluster = Cluster::start(2, Options::default()).await;
     cluster.disable_balancing().await;

@@ -89,7 +89,7 @@ async fn one_election_is_enough_however_long_its_two_votes_take() {
 
     let is_any_storing = || async { survivors.iter().any(|(group, _)| group.is_storing_vote()) };
     eventually("a replica campaigns", is_any_storing).await;
-    // The turn of the other replica passes.
+    // The election slot of the other replica passes.
     cluster.tick_for(Duration::from_millis(600)).await;
     survivors.sort_by_key(|(group, _): &(Group, _)| !group.is_storing_vote());
     let [(candidate, candidate_syncs), (voter, voter_syncs)] = survivors;

@@ -6,7 +6,7 @@ use tokio::task::unconstrained;
 
 const SENDERS: usize = 8;
 const MESSAGES: usize = 5_000;
-/// A lost wake-up stops the test for ever, so it has a limit.
+/// Without a timeout, a lost wake-up would hang the test.
 const PATIENCE: Duration = Duration::from_secs(60);
 
 /// Receives in all ways in turn, also by futures that are dropped before they are ready.
@@ -30,7 +30,7 @@ async fn stress(capacity: usize) {
         let sender = sender.clone();
         tokio::spawn(async move {
             for number in 0..MESSAGES {
-                // A dropped attempt must neither send nor keep a place.
+                // A cancelled attempt must neither send nor keep a permit.
                 drop(unconstrained(sender.0.0.room.acquire()).now_or_never());
                 assert!(sender.send((id, number)).await.is_ok());
                 if number % 1000 == id {

@@ -49,25 +49,25 @@ pub enum Fact {
     /// A group with TTLs has an outage.
     TtlOutage,
     DiskHangsOn(u64),
-    /// It reports that it has gone back, until this ms.
+    /// The member reports that it is rolled back, until this ms.
     GoneBack(u64, u64),
-    /// No node reaches it.
+    /// No node reaches the member.
     Down(u64),
-    /// The leader has lost it, but another node reaches it.
+    /// The leader has lost the member, but another node reaches it.
     Lost(u64),
     Mute(u64),
-    /// It was heard so many ms ago.
+    /// The member was heard so many ms ago.
     Heard(u64, u64),
-    /// It finds the leader mute, and reaches these nodes.
+    /// The member considers the leader mute, and reaches these nodes.
     FindsUsMute(u64, &'static [u64]),
-    /// Its forwarded calls do not arrive in time, and it reaches these nodes better.
+    /// The member's forwarded calls do not arrive in time, and it reaches these nodes better.
     CannotForward(u64, &'static [u64]),
     AppendJammed(u64),
-    /// Entries wait on its lane, which moves until this ms.
+    /// Entries are queued on the member's lane, which makes progress until this ms.
     Fed(u64, u64),
-    /// It gets a snapshot, of which no part has been sent for so many ms.
+    /// The member gets a snapshot, of which no part has been sent for so many ms.
     GetsSnapshot(u64, u64),
-    /// It gets a snapshot after another one has broken off.
+    /// The member gets a snapshot after another one has failed.
     GetsSnapshotAgain(u64),
 }
 
@@ -144,7 +144,7 @@ impl Story {
         Some(seen)
     }
 
-    /// None if no check runs.
+    /// Applies a fact to the observation. Returns None if no check runs at this ms.
     fn apply(&self, fact: &Fact, ms: u64, seen: &mut Observation) -> Option<()> {
         match *fact {
             Fact::Since(from, fact) if ms >= from => self.apply(fact, ms, seen)?,

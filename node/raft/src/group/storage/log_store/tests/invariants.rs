@@ -1,4 +1,4 @@
-//! The assertions that release builds have too. Each test does what openraft never may.
+//! The assertions that release builds have too. Each test makes a call that openraft must never make.
 
 use super::*;
 use crate::group::metrics::ReplicaMetrics;
