@@ -12,7 +12,7 @@ use std::time::{Duration, Instant};
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
-/// Log that is kept, for all groups together.
+/// Bytes of log that are retained, for all groups together.
 const KEPT_BYTES: u64 = 32 << 20;
 
 struct Load {

@@ -1,4 +1,4 @@
-//! For tests: the content of a data directory after a power failure of its node, or a fault of its disk.
+//! Fault injection for tests: simulates a power failure or a flipped bit in a data directory.
 
 use crate::directory::manifest::DATABASES;
 use std::collections::BTreeMap;
@@ -10,7 +10,7 @@ use std::path::{Path, PathBuf};
 /// the files do not contain it. The watermark is copied first, so it never promises more than the files that
 /// are copied after it.
 pub fn copy_unsynced_lost(from: &Path, to: &Path) {
-    // RocksDB may flush a memtable and delete its log in the meantime. The manifest shows this.
+    // RocksDB may flush a memtable and delete its WAL during the copy. That changes the MANIFEST, so retry then.
     loop {
         let _ = std::fs::remove_dir_all(to);
         DATABASES.iter().for_each(|name| std::fs::create_dir_all(to.join(name)).expect("a directory"));
@@ -22,7 +22,7 @@ pub fn copy_unsynced_lost(from: &Path, to: &Path) {
     }
 }
 
-/// The files of a data directory, those of the directory itself first, with the sizes of manifests.
+/// Lists the files of a data directory, top-level files first. The value is the size of a MANIFEST, and 0 for others.
 fn files(directory: &Path) -> BTreeMap<PathBuf, u64> {
     let mut found = BTreeMap::new();
     for inner in iter::once("").chain(DATABASES) {
@@ -37,7 +37,7 @@ fn files(directory: &Path) -> BTreeMap<PathBuf, u64> {
     found
 }
 
-/// Flips a bit where the tables of a database (`db` or `state`) have these bytes.
+/// Flips one bit in each table of a database (`db` or `state`) that contains `bytes`.
 pub fn flip_bit(directory: &Path, database: &str, bytes: &[u8]) {
     let mut flipped = 0;
     let is_table =

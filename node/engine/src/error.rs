@@ -12,32 +12,19 @@ pub enum EngineError {
         "{path} has data format {found}, but this build supports formats up to {known}: run the newer build again; \
          older builds cannot read this directory"
     )]
-    NewerFormat {
-        /// The data directory.
-        path: PathBuf,
-        /// Format of the directory.
-        found: u32,
-        /// Newest format that this build supports.
-        known: u32,
-    },
+    NewerFormat { path: PathBuf, found: u32, known: u32 },
     /// The FORMAT file is malformed.
     #[error(
         "{file} contains {found:?} instead of a data format: this is not a DtKV data directory, or it is damaged. \
          Use another directory, or replace the node by a new one with an empty directory"
     )]
-    BadFormat {
-        /// The file.
-        file: PathBuf,
-        /// Content of the file.
-        found: String,
-    },
+    BadFormat { file: PathBuf, found: String },
     /// The directory contains files that do not belong to a node.
     #[error(
         "{path} contains other files ({found}): set node.data_dir (--data) to an empty directory or to an existing \
          data directory. Nothing was written"
     )]
     Foreign {
-        /// The directory.
         path: PathBuf,
         /// Some of the files in it.
         found: String,
@@ -47,20 +34,12 @@ pub enum EngineError {
         "{path} contains data but no FORMAT file: it is damaged or an incomplete copy. Do not start this node on it; \
          replace the node by a new one with an empty directory"
     )]
-    NoFormat {
-        /// The data directory.
-        path: PathBuf,
-    },
+    NoFormat { path: PathBuf },
     /// Another process uses the directory.
     #[error(
         "{path} is in use by another process: stop it first, or give this node its own directory ({cause})"
     )]
-    Locked {
-        /// The data directory.
-        path: PathBuf,
-        /// The error of RocksDB.
-        cause: String,
-    },
+    Locked { path: PathBuf, cause: String },
     /// Writes that were known to be durable are missing.
     #[error(
         "{path} has lost acknowledged writes: it ends at write {found}, but write {durable} was known to be durable. \
@@ -68,11 +47,10 @@ pub enum EngineError {
          groups, and add it as a new node with a new id and an empty directory"
     )]
     LostWrites {
-        /// The data directory.
         path: PathBuf,
-        /// Last write found.
+        /// Sequence number of the last write found.
         found: u64,
-        /// Last write known to be durable.
+        /// Sequence number of the last write known to be durable.
         durable: u64,
     },
     /// A part of a database is missing.
@@ -84,7 +62,6 @@ pub enum EngineError {
     Incomplete {
         /// The folder of the database.
         path: PathBuf,
-        /// What is missing.
         what: String,
     },
     /// The WATERMARK file is missing or damaged.
@@ -93,26 +70,13 @@ pub enum EngineError {
          directory again. Remove the node from its groups, and add it as a new node with a new id and an empty \
          directory"
     )]
-    BadWatermark {
-        /// The file.
-        file: PathBuf,
-    },
+    BadWatermark { file: PathBuf },
     /// RocksDB cannot be opened.
     #[error("cannot open {path}: {cause}. {}", advice(.cause))]
-    Rocks {
-        /// The data directory.
-        path: PathBuf,
-        /// The error of RocksDB.
-        cause: String,
-    },
+    Rocks { path: PathBuf, cause: String },
     /// The operating system reported an error.
     #[error("{path}: {cause}. {}", advice(&.cause.to_string()))]
-    Io {
-        /// The file or directory.
-        path: PathBuf,
-        /// The error of the operating system.
-        cause: io::Error,
-    },
+    Io { path: PathBuf, cause: io::Error },
 }
 
 impl EngineError {

@@ -1,4 +1,4 @@
-//! The threads that only RocksDB and its files need.
+//! Starts and stops the background threads that only an engine on RocksDB needs, not a simulated one.
 
 use crate::EngineMetrics;
 use crate::directory::watermark::{self, WatermarkFile, WatermarkKeeper};
@@ -52,7 +52,8 @@ impl Housekeeping {
     }
 }
 
-/// A completion can drop the last handle on a thread of the engine itself, which then does not wait for itself.
+/// Joins a thread, unless it is the current one: a completion callback can drop the last handle of the engine on one of
+/// the engine's own threads.
 pub(crate) fn join(thread: Thread) {
     if !thread.join() {
         tracing::error!("a thread of the engine panicked");

@@ -1,6 +1,7 @@
-//! The disk, for all groups of the node: one RocksDB behind one queue of writes, and another one for the state of the
-//! groups. What waits in the queue is written in one batch and made durable by one sync. Then the callers are
-//! notified, in order. State becomes durable later; see [`Engine::settled`].
+//! The storage engine that all groups of a node share: one RocksDB for the Raft logs, and another for the state.
+//!
+//! Log writes use group commit. All queued writes go into one batch and become durable with one fsync; then their
+//! callers are notified, in order. State is written without a WAL and becomes durable later; see [`Engine::settled`].
 
 use bytes::Bytes;
 use dtkv_host::thread::{self, Thread};
@@ -55,7 +56,6 @@ pub type Rescue = Arc<dyn Fn() + Send + Sync>;
 pub struct Write {
     /// The operations, in this order. An empty write is done as soon as all earlier writes are.
     pub ops: Vec<WriteOp>,
-    /// Called when the write is done.
     pub done: Option<Completion>,
 }
 
@@ -64,7 +64,6 @@ pub struct Write {
 pub enum WriteOp {
     /// Sets a key.
     Put {
-        /// The column family.
         family: Family,
         /// Key, from `disk_format`.
         key: Vec<u8>,
@@ -73,39 +72,33 @@ pub enum WriteOp {
     },
     /// Removes a key.
     Delete {
-        /// The column family.
         family: Family,
         /// Key, from `disk_format`.
         key: Vec<u8>,
     },
     /// Removes the keys `from..to`.
     DeleteRange {
-        /// The column family.
         family: Family,
-        /// First key.
+        /// Inclusive.
         from: Vec<u8>,
-        /// First key that stays.
+        /// Exclusive.
         to: Vec<u8>,
     },
 }
 
 impl WriteOp {
-    /// Sets a key.
     pub fn put(family: Family, key: impl Into<Vec<u8>>, value: impl Into<Bytes>) -> WriteOp {
         WriteOp::Put { family, key: key.into(), value: value.into() }
     }
 
-    /// Removes a key.
     pub fn delete(family: Family, key: impl Into<Vec<u8>>) -> WriteOp {
         WriteOp::Delete { family, key: key.into() }
     }
 
-    /// Removes a range of keys.
     pub fn delete_range(family: Family, (from, to): dtkv_node_base::disk_format::KeyRange) -> WriteOp {
         WriteOp::DeleteRange { family, from, to }
     }
 
-    /// The column family.
     pub fn family(&self) -> Family {
         match self {
             WriteOp::Put { family, .. }
@@ -127,7 +120,7 @@ impl WriteOp {
     }
 }
 
-/// The node's one disk. Cheap to clone.
+/// A handle to the node's storage engine. Cheap to clone.
 #[derive(Clone)]
 pub struct Engine(Arc<Inner>);
 
@@ -139,7 +132,7 @@ struct Inner {
     databases: Arc<dyn Databases>,
     commit: Arc<Commit>,
     settler: Arc<Settler>,
-    /// None in a simulation.
+    /// The background threads of RocksDB. A simulation has none.
     housekeeping: Option<Housekeeping>,
     space: Arc<SpaceWatch>,
     stall: StallWatch,
@@ -190,8 +183,8 @@ impl Engine {
         Ok(Engine(Arc::new(inner)))
     }
 
-    /// For the simulation: an engine on other databases, which have this format. It measures the free space only in
-    /// [`Engine::look_at_space`].
+    /// For the simulation: an engine on the given databases, whose data format is `format`. It measures the free space
+    /// only in [`Engine::look_at_space`].
     pub fn on(
         databases: Arc<dyn Databases>,
         format: u32,
@@ -209,7 +202,8 @@ impl Engine {
         self.enqueue(None, write);
     }
 
-    /// Like [`Engine::submit`], for a write on which no other flow depends. Writes of different flows may overtake each other.
+    /// Like [`Engine::submit`], but ordered only within its flow: writes of different flows may overtake each other. No
+    /// other flow may depend on this write.
     pub fn submit_in(&self, flow: FlowId, write: Write) {
         self.enqueue(Some(flow), write);
     }
@@ -253,8 +247,8 @@ impl Engine {
         thread::block_on(self.write(ops))
     }
 
-    /// Writes state, all of it or nothing. Readers see it at once; it is durable when [`Engine::settled`] has reached the
-    /// result. Waits while the disk is behind.
+    /// Writes state atomically. Readers see it at once; it is durable when [`Engine::settled`] has reached the returned
+    /// mark. Blocks during a write stall.
     ///
     /// # Errors
     /// When the disk failed or the engine was shut down.
@@ -262,9 +256,11 @@ impl Engine {
         self.write_state_batch(self.0.databases.state_batch(&mut ops.into_iter()))
     }
 
-    /// Like [`Engine::write_state_blocking`], but only when everything is done that was queued before the last operation
-    /// was taken from `ops`. During a [rescue](Engine::set_rescue) the queue stands still, and it is enough that the log has
-    /// the last entry that the state contains. `last_entry` returns its key, if the log is to have it.
+    /// Like [`Engine::write_state_blocking`], but the state never gets ahead of the log: first waits for all writes
+    /// that were queued before the last operation was taken from `ops`.
+    ///
+    /// During a [rescue](Engine::set_rescue) the queue is stopped. It is then enough that the log has the last entry
+    /// that the state contains. `last_entry` returns the key of that entry, if the log should have it.
     ///
     /// # Errors
     /// When the disk failed or the engine was shut down.
@@ -290,15 +286,16 @@ impl Engine {
         }
     }
 
-    /// Sets what runs before the node ends because a damaged table makes RocksDB refuse writes to the log. It runs on a thread
-    /// of the engine, and must limit its time. Meanwhile state can be written, and all other writes wait.
+    /// Sets the callback that saves the states from memory when a damaged table makes RocksDB refuse writes to the log,
+    /// just before the node exits. The callback runs on a thread of the engine, and must limit its own time. Meanwhile
+    /// state can be written, and all other writes wait.
     pub fn set_rescue(&self, rescue: Rescue) {
         *self.0.commit.rescue.lock() = Some(rescue);
     }
 
     fn write_state_batch(&self, batch: StateBatch<'_>) -> io::Result<Mark> {
         let written = batch();
-        // RocksDB interrupts what waits when it stops. That is no failure of the disk.
+        // RocksDB interrupts waiting writes when it shuts down. That is no failure of the disk.
         if self.0.stopped.load(Ordering::SeqCst) {
             return Err(commit::stopped());
         }
@@ -341,12 +338,12 @@ impl Engine {
         self.0.settler.settle(mark).await
     }
 
-    /// A number that is higher after every write.
+    /// The latest sequence number of the log database. It grows with every write.
     pub fn sequence(&self) -> u64 {
         self.0.databases.latest_sequence(Family::Log)
     }
 
-    /// The number of the last write whose caller has learned that it is done. With `fsync`, no crash can lose it.
+    /// The sequence number of the last acknowledged write. With `fsync`, no crash can lose that write.
     pub fn acknowledged(&self) -> Arc<AtomicU64> {
         self.0.commit.acknowledged.clone()
     }
@@ -370,15 +367,15 @@ impl Engine {
         Ok(())
     }
 
-    /// Deletes all state of a group, and gives its disk space back. That needs no free space: most of it is in tables that have
-    /// nothing else. A crash may bring back any part of this state, so no replica may use its epochs again. Nothing may
-    /// write to the group meanwhile.
+    /// Deletes all state of a group, and reclaims its disk space. This needs no free space, because most of the state
+    /// is in tables that can be dropped whole. A crash may bring back any part of this state, so no replica may use its
+    /// epochs again. Nothing may write to the group meanwhile.
     ///
     /// # Errors
     /// When the disk failed or the engine was shut down.
     pub async fn destroy_state(&self, group: GroupId) -> io::Result<()> {
         if let Some(rocks) = self.0.housekeeping.as_ref().map(|housekeeping| housekeeping.rocks.clone()) {
-            // First, because a dropped table may have the deletion of records in other tables.
+            // Drop tables before the range deletion: a dropped table may hold tombstones for records in other tables.
             let dropped = thread::spawn_blocking(move || rocks.drop_tables(&group_state_range(group)));
             dropped.await.map_err(io::Error::other)?;
         }
@@ -387,14 +384,14 @@ impl Engine {
         Ok(())
     }
 
-    /// Gives the disk space of a group back in the background, after its records were deleted.
+    /// Reclaims the disk space of a group in the background, after its records were deleted.
     pub fn reclaim(&self, group: GroupId) {
         if let Some(housekeeping) = &self.0.housekeeping {
             housekeeping.reclaimer.destroyed(group);
         }
     }
 
-    /// Gives the disk space of purged entries back in the background, although the disk is not low yet.
+    /// Reclaims the disk space of purged entries in the background, even if the disk is not low yet.
     pub fn reclaim_log(&self) {
         if let Some(housekeeping) = &self.0.housekeeping {
             housekeeping.reclaimer.request_log();
@@ -406,7 +403,7 @@ impl Engine {
         self.0.commit.queue_bytes()
     }
 
-    /// Waits until the queue is below `queue_bytes_max`.
+    /// Backpressure: waits until the queue is below `queue_bytes_max`.
     pub async fn room(&self) {
         self.0.commit.room().await;
     }
@@ -421,7 +418,7 @@ impl Engine {
         self.0.space.room(Limit::Growth)
     }
 
-    /// Deducts the room for state that a checkpoint will write, and that no entry of the log has accounted for.
+    /// Reserves disk space for state that a checkpoint will write, and that no log entry has accounted for.
     pub fn expect_state(&self, bytes: u64) {
         self.0.space.take(STATE_COPIES * bytes);
     }
@@ -431,26 +428,27 @@ impl Engine {
         self.0.space.room(Limit::Entries) > 0 || planted::has(Mistake::FollowerFillsDisk)
     }
 
-    /// How much of the disk a snapshot may take. It may replace a larger state, so it can use more of the reserve. It may also
-    /// use the room for a checkpoint of `replaced_bytes` of entries, which it makes unnecessary.
+    /// The disk space that a snapshot may take. A snapshot may replace a larger state, so it can use more of the
+    /// reserve than other writes. It can also use the space for the checkpoint of `replaced_bytes` of entries, which it
+    /// makes unnecessary.
     pub fn room_for_snapshot(&self, replaced_bytes: u64) -> u64 {
         self.0.space.room_for_snapshot(replaced_bytes)
     }
 
-    /// Whether that room is enough for so many more bytes of it.
+    /// Whether `bytes` more of a snapshot fit in [`Engine::room_for_snapshot`].
     pub fn has_room_for_snapshot(&self, bytes: usize, replaced_bytes: u64) -> bool {
         self.fits_state(bytes, || self.room_for_snapshot(replaced_bytes))
     }
 
-    /// Whether a snapshot of `total_bytes` is smaller than the margin of the reserve, and so many more bytes of it fit. Such
-    /// a snapshot may also use the space for compactions: it is how a replica that lags learns of a removal.
+    /// Whether a snapshot of `total_bytes` is within the margin of the reserve, and `bytes` more of it fit. Such a
+    /// small snapshot may also use the space for compactions, because it is how a lagging replica learns of a removal.
     pub fn has_room_for_small_snapshot(&self, total_bytes: u64, bytes: usize, replaced_bytes: u64) -> bool {
         self.0.space.is_within_margin(total_bytes)
             && self.fits_state(bytes, || self.0.space.room_for_small_snapshot(replaced_bytes))
     }
 
     fn fits_state(&self, bytes: usize, headroom: impl Fn() -> u64) -> bool {
-        // The estimate counts the latest chunks twice, which must not end a snapshot that fits.
+        // The estimate counts the latest chunks twice. Measure again before refusing a snapshot that may fit.
         (0..3).any(|attempt| {
             if attempt > 0 {
                 self.look_at_space();
@@ -459,20 +457,21 @@ impl Engine {
         })
     }
 
-    /// Calls `copy`, which stores a state of this size once more, if that fits above the reserve. Other writes and copies
-    /// leave it the room until it returns.
+    /// Reserves disk space for a second copy of a state of `bytes`, and runs `copy`. Returns `None` if the copy does
+    /// not fit above the reserve. Other writes and copies cannot use that space until `copy` returns.
     pub fn with_room_for_copy<T>(&self, bytes: u64, copy: impl FnOnce() -> T) -> Option<T> {
         self.0.space.with_room_for_copy(bytes, copy)
     }
 
-    /// Room for a checkpoint that writes so much earlier data again, and for its compaction. None if it has to wait.
+    /// Reserves disk space for a checkpoint that rewrites `rewritten_bytes` of existing data, and for its compaction.
+    /// Returns `None` if the checkpoint has to wait.
     pub fn room_for_checkpoint(&self, rewritten_bytes: u64) -> Option<CheckpointRoom> {
         // The entries of a damaged log survive only in a checkpoint.
         let is_urgent = self.damage(Family::Log).is_some();
         self.0.space.room_for_checkpoint(rewritten_bytes, is_urgent)
     }
 
-    /// Notes what the logs contain, for which the reserve must have room. To be called regularly.
+    /// Records the sizes of the logs, from which the reserve is computed. To be called regularly.
     pub fn note_logs(&self, logs: Logs) {
         self.0.space.set_logs(logs);
     }
@@ -509,7 +508,8 @@ impl Engine {
         self.0.commit.busy_for()
     }
 
-    /// For how long the disk has kept writes from completing. With `Durability::Os`, most do not wait for a sync.
+    /// For how long the disk has blocked writes from completing. With `Durability::Os`, most writes do not wait for a
+    /// sync.
     pub fn disk_holds_writes_for(&self) -> std::time::Duration {
         self.0.commit.holds_writes_for()
     }
@@ -555,17 +555,18 @@ impl Engine {
         self.0.databases.damage(family)
     }
 
-    /// The most room that the next start needs to rewrite the damaged databases.
+    /// An upper bound for the disk space that the next start needs to rewrite the damaged databases.
     pub fn rewrite_bytes(&self) -> u64 {
         self.0.databases.rewrite_bytes()
     }
 
-    /// Whether this start could not read all of a family, and has kept it in [`Engine::damaged_tables`].
+    /// Whether this start could not read all of a family, and has quarantined the original in
+    /// [`Engine::damaged_tables`].
     pub fn has_kept_original(&self, family: Family) -> bool {
         self.0.databases.has_kept_original(family)
     }
 
-    /// The folder with the databases that starts could not read completely; None if there is none.
+    /// The quarantine folder, if it exists. It holds the databases that a start could not read completely.
     pub fn damaged_tables(&self) -> Option<std::path::PathBuf> {
         Some(self.path().join(rocks::salvage::ORIGINALS)).filter(|folder| folder.exists())
     }
@@ -577,15 +578,14 @@ impl Engine {
         if total_bytes == 0 { u64::MAX } else { free_bytes.saturating_sub(base_reserve_bytes) }
     }
 
-    /// Measures how much of the disk a state may take that is stored again. A damaged replica applies no removal and keeps
-    /// its log, so waiting frees nothing, and it may use as much of the reserve as a snapshot. A fixed reserve is left alone,
-    /// because it may not cover what RocksDB still has to write.
+    /// Measures the disk space available for storing a damaged state again. A damaged replica applies no removal and
+    /// keeps its log, so waiting frees nothing. The repair may therefore use as much of the reserve as a snapshot. A
+    /// configured reserve is not touched, because it may not cover RocksDB's pending writes.
     pub fn room_for_repair(&self) -> u64 {
         let spare = self.spare_disk_bytes();
         if self.0.options.disk_reserve_bytes.is_some() { spare } else { spare.max(self.room_for_snapshot(0)) }
     }
 
-    /// The data directory.
     pub fn path(&self) -> &std::path::Path {
         &self.0.options.path
     }

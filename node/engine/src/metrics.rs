@@ -4,7 +4,6 @@ use dtkv_node_base::disk_format::Family;
 use prometheus::core::Collector;
 use prometheus::{Histogram, HistogramOpts, IntCounter, IntGauge, IntGaugeVec, Opts, Registry};
 
-/// Metrics of one engine.
 #[derive(Clone)]
 pub struct EngineMetrics {
     pub(super) sync_seconds: Histogram,

@@ -14,7 +14,6 @@ pub const OPEN_TABLES_MAX: u32 = 512;
 /// Called with the cause when a write or a sync has failed. It must stop the node.
 pub type FailStop = Arc<dyn Fn(&str) + Send + Sync>;
 
-/// Options of the engine.
 #[derive(Clone)]
 pub struct EngineOptions {
     /// The data directory; created if missing.
@@ -29,8 +28,8 @@ pub struct EngineOptions {
     pub batch_bytes_max: usize,
     /// With more bytes than this in the queue, [`Engine::room`](super::Engine::room) waits.
     pub queue_bytes_max: usize,
-    /// With fewer free bytes than this, the disk counts as low. None: what the node still has to write, and a
-    /// margin; 0: never.
+    /// With fewer free bytes than this, the disk counts as low. `None` derives the reserve from the pending writes plus
+    /// a margin, and 0 turns the check off.
     pub disk_reserve_bytes: Option<u64>,
     /// A disk that takes longer for one write or sync counts as stalled; None: never.
     pub disk_stall: Option<Duration>,
@@ -40,7 +39,7 @@ pub struct EngineOptions {
     pub maps_tables: bool,
     /// Measures the free space.
     pub disk_probe: DiskProbe,
-    /// State is in table files after this time at the latest, and the log before it can go.
+    /// The longest time until written state is flushed to table files, after which the log before it can be purged.
     pub settle_interval: Duration,
     /// Called when the disk fails.
     pub fail_stop: FailStop,

@@ -34,10 +34,10 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 
-/// For snapshots, which are large. Other scans often find a single record; RocksDB itself reads ahead for them
-/// as soon as they read on.
+/// Readahead for snapshots, which are large. Other scans often find a single record, so they rely on RocksDB's
+/// automatic readahead.
 const SNAPSHOT_READAHEAD_BYTES: usize = 1 << 20;
-/// The most that a batch of state reserves before its size is known.
+/// The largest capacity that is preallocated for a batch of state.
 const STATE_BATCH_ROOM_MAX: usize = 128 << 20;
 
 /// The open databases.
@@ -47,7 +47,7 @@ pub(super) struct Rocks {
     state: DB,
     /// Held during a write to the log. RocksDB would merge concurrent batches into one record, which has no valid seal.
     seal: Mutex<Seal>,
-    /// None if they are unknown. Held during a write, so that they fit the sequence number.
+    /// Where each log ends, if known. Locked during a write, so that the ends match the sequence number.
     log_ends: Mutex<Option<LogEnds>>,
     log_buffer_bytes: usize,
     log_buffers_max: u8,
@@ -59,7 +59,7 @@ pub(super) struct Rocks {
     failures: Arc<background::Failures>,
     /// For each family, whether its automatic compactions are off.
     paused: Mutex<[bool; Family::ALL.len()]>,
-    /// The families whose originals this start has kept.
+    /// The families whose damaged originals this start has quarantined.
     kept: Vec<Family>,
 }
 
@@ -126,9 +126,9 @@ impl Rocks {
         Ok(value.map_err(io_error)?.unwrap_or(0))
     }
 
-    /// Starts to flush the memtable of the log if it is mostly full. Right after a purge, the least of its
-    /// content is still needed, and only that is written; new file pages are the main cost of writing.
-    /// RocksDB blocks here until there is room for another table, and may still refuse.
+    /// Starts to flush the log's memtable if it is mostly full. A flush writes only live entries, and right after a
+    /// purge these are fewest; new file pages are the main cost of writing. RocksDB blocks here until it can accept
+    /// another table, and may still refuse.
     pub(super) fn flush_purged_log(&self) -> io::Result<()> {
         // A busy group purges about a quarter of the memtable at a time, so one purge comes before it is full.
         let is_due =
@@ -144,10 +144,11 @@ impl Rocks {
         self.log.flush_cfs_opt(&self.logged_families(), &options).map_err(io_error)
     }
 
-    /// Fixes a view of the records and calls `ready`. If that returns true, calls `each` for them.
+    /// Opens a consistent view of `from..to` and calls `ready`. If `ready` returns true, calls `each` for every record
+    /// until it returns false.
     ///
-    /// The view is an iterator, which only keeps the present tables. A snapshot of RocksDB would make every compaction copy
-    /// all that is deleted meanwhile, in any group.
+    /// The view is an iterator, which only pins the current tables. A RocksDB snapshot would make every compaction copy
+    /// all records that are deleted meanwhile, in any group.
     pub(super) fn scan_snapshot(
         &self,
         family: Family,
@@ -180,14 +181,14 @@ impl Rocks {
         (property(CUR_SIZE_ALL_MEM_TABLES), property(TOTAL_SST_FILES_SIZE))
     }
 
-    /// Bytes of the table files that a range takes, deleted or not.
+    /// The approximate bytes of table files that a range takes, including deleted records.
     pub(super) fn table_bytes(&self, family: Family, (from, to): &KeyRange) -> u64 {
         let range = rocksdb::Range::new(from, to);
         self.database(family).get_approximate_sizes_cf(self.family(family), &[range]).into_iter().sum()
     }
 
-    /// Moves the tables with the keys `from..=to` to the last level, without what was deleted, and returns whether it has
-    /// succeeded. Writes, and the compactions that RocksDB begins by itself, go on.
+    /// Compacts the tables with the keys `from..=to` into the last level, which drops deleted records. Returns whether
+    /// that succeeded. Writes and automatic compactions continue meanwhile.
     pub(super) fn compact(&self, family: Family, range: &KeyRange) -> bool {
         self.compact_with(family, range, BottommostLevelCompaction::Skip)
     }
@@ -251,7 +252,7 @@ impl Rocks {
         }
     }
 
-    /// Flushes the memtables, so that tests can look at the files on disk.
+    /// Flushes the memtables, so that tests can inspect the files on disk.
     #[cfg(test)]
     pub(super) fn flush_tables(&self) {
         for family in Family::ALL {
@@ -312,7 +313,8 @@ impl Databases for Rocks {
 
     fn state_batch(&self, ops: &mut dyn Iterator<Item = WriteOp>) -> StateBatch<'_> {
         let handle = self.family(Family::State);
-        // A batch that grows is copied to new pages each time. Room that stays unused takes no memory.
+        // Preallocate, because a growing batch is copied to new pages each time. Capacity that stays unused takes no
+        // memory.
         let recent_bytes = self.state_batch_bytes.load(Ordering::Relaxed);
         let room = STATE_BATCH_ROOM_MAX.min(2 * recent_bytes);
         let (mut batch, mut change) = (WriteBatch::with_capacity_bytes(room), room::Change::default());
@@ -437,7 +439,7 @@ fn layout(
     Ok((path, database, families.collect()))
 }
 
-/// What a database would have if it were opened.
+/// The result of a read-only recovery of a database.
 pub(super) struct Content {
     /// Sequence number of the last operation.
     pub sequence: u64,

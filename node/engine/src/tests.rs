@@ -630,7 +630,7 @@ async fn state_survives_a_crash_as_soon_as_it_is_settled_and_each_write_as_a_who
         engine.get(Family::State, &log_key(GroupId(1), index)).unwrap()
     };
     assert_eq!((found(1), found(2)), (Some(b"settled".to_vec()), None));
-    // Stopping in order settles everything.
+    // A clean shutdown flushes all state.
     engine.shutdown();
     drop(engine);
     copy_unsynced_lost(dir.path(), after.path());

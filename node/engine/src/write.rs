@@ -1,4 +1,4 @@
-//! Writes to the disk: commits, flushes, and the return of free space.
+//! The write path: group commit, flushes, and the reclamation of disk space.
 
 pub(crate) mod commit;
 pub(crate) mod flush;

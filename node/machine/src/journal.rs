@@ -1,9 +1,10 @@
-//! The journal of a shard: for every change of a permanent key, who made it when, and what the key was before. The state at
-//! an earlier moment is the present one with the later changes undone; see [`Past`].
+//! The journal of a shard: an undo log for point-in-time reads. For every change of a permanent key, it records the
+//! author, the time and the previous state of the key. The state at an earlier moment is the present state with all
+//! later changes undone; see [`Past`].
 //!
-//! It is part of the state. So what it records and drops depends only on the log: on recorded sizes and the clocks of
-//! entries. Changes are packed into blocks, and each block is one record. Only the last block grows, so readers and
-//! checkpoints share the others without copying them.
+//! The journal is replicated state, so it must be deterministic: recording and trimming depend only on recorded sizes
+//! and the clocks in log entries. Changes are packed into blocks, and each block is one record. Only the last block
+//! grows, so readers and checkpoints share the others without copying them.
 
 mod block;
 mod page;
@@ -34,21 +35,23 @@ use stored::Stored;
 use timeline::Timeline;
 
 // These numbers decide what the records contain, so a change needs a new data format.
-/// A block is closed at this size ...
+/// A block is closed when it reaches this size.
 const BLOCK_BYTES: u64 = 32 << 10;
-/// ... or at this fraction of the size of the journal, which is trimmed by whole blocks ...
+/// A block is also closed at this fraction of the size limit, because the journal is trimmed by whole blocks.
 const BLOCK_SIZE_DIVISOR: u64 = 16;
-/// ... or at this fraction of its age.
+/// A block is also closed when it spans this fraction of the age limit.
 const BLOCK_AGE_DIVISOR: u64 = 32;
 const BLOCK_AGE_DIVISOR_IN_FORMAT_9: u64 = 16;
 /// One entry drops at most this many blocks more than it adds.
 const TRIMMED_AT_ONCE: u64 = 512;
-/// Beyond this many lapses, the horizon moves past the oldest.
+/// A lapse is a range of writes that a restore or revival may have lost. With more lapses than this, the horizon (the
+/// earliest readable moment) moves past the oldest.
 const LAPSES_MAX: usize = 64;
 
-/// A crash loses the group clock since the last entry. So an idle shard gets an entry after this fraction of the age ...
+/// A crash loses the group clock's progress since the last entry. So an idle shard gets an entry after this fraction of
+/// the age limit.
 const TICK_AGE_DIVISOR: u64 = 256;
-/// ... or after this time, if that is shorter.
+/// The upper bound for that interval between the entries of an idle shard.
 const TICK_MS_MAX: u64 = 300_000;
 
 /// The journal of one machine. It is off, and has no records, until an entry gives it limits.
@@ -56,20 +59,20 @@ const TICK_MS_MAX: u64 = 300_000;
 pub struct Journal {
     head: JournalHead,
     blocks: BTreeMap<u64, Arc<Block>>,
-    /// The size of their records.
+    /// The total size of the blocks' records.
     bytes: u64,
-    /// By how much that has grown since it was last asked for.
+    /// The bytes appended since the last [`Journal::take_added_bytes`].
     added_bytes: u64,
-    /// This shard's part of the size, during the current entry.
+    /// This shard's share of the size limit, during the current entry.
     share_bytes: u64,
     /// The term and the group clock of the current entry.
     term: u64,
     clock_ms: u64,
     /// The number that the next block had when the current entry began.
     first_new_block: u64,
-    /// The room for more values of the current operation.
+    /// The bytes of previous values that the current operation may still record.
     op_bytes_left: u64,
-    /// The author of the current operation, and those of the rest of the entry, the next one last.
+    /// The author of the current operation. `later_authors` has those of the rest of the entry, in reverse order.
     author: Bytes,
     later_authors: Vec<Authorship>,
     /// The changes of a transaction that may still fail.
@@ -80,37 +83,37 @@ pub struct Journal {
 }
 
 impl Journal {
-    /// Whether it records changes.
+    /// Whether the journal records changes.
     #[inline]
     pub fn is_on(&self) -> bool {
         self.head.age_ms > 0
     }
 
-    /// Whether it has ever had limits, and so has a record.
+    /// Whether the journal has ever had limits, and so has a head record.
     #[inline]
     pub fn exists(&self) -> bool {
         self.head.limits_index > 0
     }
 
-    /// The size of its blocks.
+    /// The total size of the blocks.
     #[inline]
     pub fn bytes(&self) -> u64 {
         self.bytes
     }
 
-    /// What it has recorded since the last call, which the next checkpoint has to write.
+    /// The bytes recorded since the last call, which the next checkpoint has to write.
     #[inline]
     pub fn take_added_bytes(&mut self) -> u64 {
         std::mem::take(&mut self.added_bytes)
     }
 
-    /// Its limits, and the index of the entry that has set them.
+    /// The limits, and the index of the entry that set them.
     pub fn limits(&self) -> (HistoryLimits, u64) {
         let JournalHead { age_ms, size_bytes, limits_index, .. } = self.head;
         (HistoryLimits { age_ms, size_bytes }, limits_index)
     }
 
-    /// None while it is off.
+    /// The limits, size and horizon of the journal, if it is on.
     pub fn status(&self, now_ms: u64) -> Option<HistoryStatus> {
         let horizon = Timeline::of(&self.head).shown(self.horizon());
         let kept_ms = now_ms.saturating_sub(horizon.time_ms);
@@ -123,7 +126,7 @@ impl Journal {
         })
     }
 
-    /// What a reader needs of it. This shares the blocks, and stays as it is while the journal changes.
+    /// An immutable view for readers. It shares the blocks, and later changes of the journal do not affect it.
     pub(crate) fn past(&self, shard: Option<&Shard>) -> Past {
         let blocks = self.blocks.iter().map(|(number, block)| (*number, Arc::clone(block)));
         Past::new(self.head.clone(), blocks.collect(), shard.cloned())
@@ -133,22 +136,23 @@ impl Journal {
         self.head.horizon.unwrap_or_default()
     }
 
-    /// The last entry that it has seen. No later change has an earlier time, unless a wall clock goes back.
+    /// The last entry that the journal has seen. No later change has an earlier time, unless a wall clock goes back.
     pub fn latest(&self) -> Point {
         self.head.latest.unwrap_or_default()
     }
 
-    /// The part of the size for a shard that has the partitions of this level.
+    /// The share of the size limit for a shard at this level. Each split halves it.
     pub(crate) fn share_at(&self, level: u32) -> u64 {
         self.head.size_bytes >> level
     }
 
-    /// The most that the values of one call may take in such a shard.
+    /// The most bytes of previous values that one call may record in a shard at this level.
     pub(crate) fn call_bytes_max(&self, level: u32) -> u64 {
         self.share_at(level) / CALL_PART
     }
 
-    /// Turning it on starts a new history, even if blocks of an earlier one are left.
+    /// Sets the limits, unless they have changed since the index `replaces`. Turning the journal on starts a new
+    /// history, even if blocks of an earlier one are left.
     pub(crate) fn set_limits(&mut self, at: Point, NewLimits { age_ms, size_bytes, replaces }: NewLimits) {
         if replaces != self.head.limits_index {
             return;
@@ -164,7 +168,7 @@ impl Journal {
         self.head.is_cut_by_size = false;
     }
 
-    /// Takes the authors of the next entry.
+    /// Sets the authors of the next entry.
     #[inline]
     pub(crate) fn set_authors(&mut self, authors: &[Authorship]) {
         if self.is_on() {
@@ -182,7 +186,7 @@ impl Journal {
         }
     }
 
-    /// Takes the term of the next entry.
+    /// Sets the term of the next entry.
     #[inline]
     pub(crate) fn set_term(&mut self, term: u64) {
         self.term = term;
@@ -217,7 +221,7 @@ impl Journal {
         }
     }
 
-    /// Begins an operation of the entry. A batch or a transaction is one.
+    /// Begins an operation of the entry. A batch or a transaction counts as one operation.
     #[inline]
     pub(crate) fn begin_op(&mut self) {
         self.op_bytes_left = self.share_bytes / CALL_PART;
@@ -225,7 +229,7 @@ impl Journal {
 
     /// Ends the entry, and drops the blocks that are past a limit.
     pub(crate) fn end_entry(&mut self) {
-        // They may share the buffer of a whole message.
+        // Drop the authors, which may keep the buffer of a whole message alive.
         self.author = Bytes::new();
         self.later_authors.clear();
         let now_ms = self.latest().time_ms;
@@ -267,8 +271,8 @@ impl Journal {
         self.head.lapses.retain(|lapse| lapse.to.is_none_or(|end| end.index > horizon.index));
     }
 
-    /// Whether an entry now would drop a block, end a lapse, or record a clock that must not be lost. An idle shard needs
-    /// one from its leader then. `previous_clock_ms` is the group clock of the last entry.
+    /// Whether an entry now would drop a block, end a lapse, or record a clock that must not be lost. If so, the leader
+    /// of an idle shard must propose one. `previous_clock_ms` is the group clock of the last entry.
     pub(crate) fn needs_entry(&self, now: Clocks, previous_clock_ms: u64, level: u32) -> bool {
         let is_lapse_open = self.head.lapses.last().is_some_and(|lapse| lapse.to.is_none());
         let is_outdated = |oldest: &Arc<Block>| self.is_outdated(oldest, now.time_ms, now.clock_ms);
@@ -302,16 +306,18 @@ impl Journal {
         self.author = author;
     }
 
-    /// Holds the next changes back, until [`Journal::release`].
+    /// Buffers the changes of a transaction until [`Journal::release`].
     #[inline]
     pub(crate) fn hold(&mut self) {
         self.held = self.is_on().then(Block::default);
     }
 
-    /// Records the changes that were held back, or drops them.
+    /// Records the buffered changes if the transaction succeeded, and drops them otherwise.
     #[inline]
     pub(crate) fn release(&mut self, are_kept: bool) {
-        if let Some(held) = self.held.take().filter(|_| are_kept) {
+        if let Some(held) = self.held.take()
+            && are_kept
+        {
             held.changes().for_each(|change| self.append(&change));
         }
     }

@@ -1,5 +1,5 @@
-//! The state machine of a group: its tree of keys and their journal, the sessions of its clients, and the watches on it. No
-//! disk, no network.
+//! The replicated state machine of a group: its tree of keys and their journal, the sessions of its clients, and its
+//! watches. This crate does no disk or network I/O.
 
 pub mod journal;
 pub mod machine;

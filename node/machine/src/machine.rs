@@ -1,9 +1,10 @@
 //! The state machine to which a replica applies its log: the tree of keys with its journal, the group clock and the
-//! sessions of clients. Like its parts, it does no I/O and reads no clock, and it is the same on every replica at the
-//! same index.
+//! client sessions. It is deterministic: it does no I/O, reads no clock, and is the same on every replica at the same
+//! index.
 //!
-//! It has one record for itself, one for each session and tree node, and those of the journal. The changes of all of them
-//! are frozen in the same instant, so a checkpoint or a snapshot contains everything at exactly one index.
+//! It is stored as one record for the machine itself, one for each session and tree node, and those of the journal.
+//! Checkpoints are incremental. The dirty records of all parts are frozen in the same instant, so a checkpoint or a
+//! snapshot is consistent at exactly one index.
 
 mod digest;
 mod displaced;
@@ -49,16 +50,16 @@ pub struct EntryResult {
 pub struct Repeat {
     /// Where the frame begins in the operations of the entry.
     pub offset: usize,
-    /// The index at which it was applied.
+    /// The index at which the frame was first applied.
     pub index: u64,
-    /// The results of the first time, shared with its session.
+    /// The original results, shared with the session.
     pub results: Arc<[u8]>,
 }
 
-/// The most that the gets of an entry may return, plus ample room for the codes of its other operations.
+/// The most that the gets of an entry may return, plus ample space for the codes of its other operations.
 const RESULTS_BYTES_MAX: usize = ANSWER_BYTES_MAX + (1 << 20);
 
-/// Draining so much of the journal takes about as long as a node.
+/// Draining this many bytes of the journal takes about as long as draining one tree node.
 const JOURNAL_BYTES_PER_NODE: usize = 2 << 10;
 
 impl EntryResult {
@@ -99,7 +100,7 @@ impl Changes {
         let sessions = self.sessions.changed.into_iter();
         let sessions = sessions.filter(|_| !planted::has(Mistake::SessionsNotSaved));
         let sessions = sessions.map(move |(id, record)| (session_key(&id), Bytes::from(record)));
-        // It comes with the last piece.
+        // Only the last piece of a checkpoint has the machine's record.
         let machine = Some(self.machine).filter(|record| !record.is_empty());
         let machine =
             machine.map(|record| (Arc::from(disk_format::MACHINE_KEY.as_slice()), Bytes::from(record)));
@@ -112,7 +113,6 @@ impl Changes {
 
 /// The state machine of one group.
 pub struct Machine {
-    /// The keys.
     pub tree: Tree,
     sessions: Sessions,
     displaced: DisplacedOwners,
@@ -122,7 +122,7 @@ pub struct Machine {
     expiry_delays: Vec<ExpiryDelay>,
     /// The level that the current entry assumes, if the shard has another one.
     wrong_level: Option<u32>,
-    /// The events of the last piece, until the hub takes them.
+    /// The events from the last piece that a parent has copied here, until the watch hub takes them.
     inherited: Option<CopiedHistory>,
 }
 
@@ -182,7 +182,7 @@ impl Machine {
             if op.kind == Kind::Scope {
                 self.apply_scope(at, &op, &mut ops, &mut ahead, outcome)?;
             } else {
-                // An expiry asks for a trim with a size in the place of the expected index.
+                // An expiry can request a trim of the sessions. The size limit is in the field for the expected index.
                 if let (Kind::Expire, Some(memory_bytes_max)) = (op.kind, op.expect_index)
                     && at.format >= disk_format::FORMAT_TRIMMED_SESSIONS
                 {
@@ -195,18 +195,21 @@ impl Machine {
         Ok(())
     }
 
-    /// Takes what the next entry says about the shard. To be called before every [`Machine::apply`] of a shard.
+    /// Sets the shard definition, level and authors of the next entry. To be called before every [`Machine::apply`] of
+    /// a shard.
     #[inline]
     pub fn note_shard(&mut self, note: Option<&ShardNote>) {
         let definition = note.map(|note| &note.definition[..]).filter(|bytes| !bytes.is_empty());
-        definition.and_then(record::read_shard).into_iter().for_each(|shard| self.tree.define(shard));
+        if let Some(shard) = definition.and_then(record::read_shard) {
+            self.tree.define(shard);
+        }
         let own = self.tree.shard().map(|shard| shard.level);
         self.wrong_level = note.map(|note| note.level).filter(|level| Some(*level) != own);
         self.tree.set_level_wrong(self.wrong_level.is_some());
         self.tree.journal.set_authors(note.map_or(&[], |note| &note.authors));
     }
 
-    /// Takes the term of the next entry. Within a term, the group clock loses no time.
+    /// Sets the term of the next entry. Within a term, the group clock loses no time.
     #[inline]
     pub fn set_term(&mut self, term: u64) {
         self.tree.journal.set_term(term);
@@ -231,7 +234,7 @@ impl Machine {
         &self.expiry_delays
     }
 
-    /// Applies what an entry does to the journal. [`Machine::apply`] follows, and trims it.
+    /// Applies an entry's command for the journal. [`Machine::apply`] must follow, and trims the journal.
     pub fn apply_journal_step(&mut self, at: ApplyContext, JournalStep { step }: JournalStep) {
         match step {
             Some(journal_step::Step::Limits(limits)) => self.tree.journal.set_limits(at.point(), limits),
@@ -240,13 +243,15 @@ impl Machine {
         }
     }
 
-    /// What the journal and the sessions have stored since the last call. It can be far more than the entries were.
+    /// The bytes that the journal and the sessions have stored since the last call. They can far exceed the size of the
+    /// entries.
     #[inline]
     pub fn take_recorded_bytes(&mut self) -> u64 {
         self.tree.journal.take_added_bytes() + self.sessions.take_added_bytes()
     }
 
-    /// About how much of the next frozen set is a copy of earlier data, for which no entry has claimed disk space.
+    /// About how many bytes of the next checkpoint are a rewrite of existing data, for which no entry has reserved disk
+    /// space.
     pub fn rewritten_bytes(&self) -> u64 {
         self.tree.rewritten_bytes() + self.sessions.large_changed_bytes()
     }
@@ -265,7 +270,7 @@ impl Machine {
         let switched_at =
             self.wrong_level.and_then(|level| self.switch_from(level)).map(|switch| switch.index);
         let verdict = match self.sessions.begin(moment, &scope) {
-            // A later answer covers only one half of what this frame asks for.
+            // An answer from after the split covers only one half of what this frame asks for.
             Verdict::Repeated(index, _) if switched_at.is_some_and(|switch| index > switch) => Verdict::Fresh,
             verdict => verdict,
         };
@@ -280,7 +285,8 @@ impl Machine {
                     // The session must get all results, or see that they are too large to keep.
                     outcome.cut_to(offset + SESSION_BYTES_MAX + 1);
                 }
-                // After a refusal for the level, the same number comes again at the right one.
+                // Do not cache a refusal for the wrong level: the client retries with the same sequence at the right
+                // one.
                 let displaced =
                     match self.wrong_level.is_some() && !planted::has(Mistake::WrongShardRemembered) {
                         true => self.sessions.make_room(),
@@ -308,29 +314,29 @@ impl Machine {
         Ok(())
     }
 
-    /// The sessions of the clients.
     #[inline]
     pub fn sessions(&self) -> &Sessions {
         &self.sessions
     }
 
-    /// Whether [`Machine::is_given_up`] may recognize a frame that its session will no longer refuse when it is applied.
+    /// Whether sessions of owners may be evicted. [`Machine::is_given_up`] may then recognize a frame that its session
+    /// would no longer refuse when it is applied.
     pub fn may_displace_owners(&self) -> bool {
         self.tree.ttl_count() > 0 && self.sessions.is_crowded(self.tree.counters().clock_ms)
     }
 
-    /// Whether the client is known to be done with this frame. Replicas may differ in what they know.
+    /// Whether the client is known to have completed or abandoned this frame. Replicas may differ in what they know.
     pub fn is_given_up(&self, scope: &Scope) -> bool {
         let displaced = self.displaced.acknowledged_below(&scope.client_id, &self.tree).unwrap_or(0);
         scope.sequence < displaced.max(self.sessions.acknowledged_below(&scope.client_id))
     }
 
-    /// Whether this frame was applied, so that it will not be again.
+    /// Whether the deduplication cache knows that this frame was applied, so that it will not be applied again.
     pub fn remembers(&self, scope: &Scope) -> bool {
         self.sessions.remembers(scope)
     }
 
-    /// The lowest sequence of the client that is not refused for being too low; None if none is.
+    /// The lowest sequence of the client that is not refused for being too low, or `None` if there is no such bound.
     pub fn lowest_sequence(&self, id: &ClientId) -> Option<u64> {
         self.sessions.lowest_sequence(id).max(self.displaced.acknowledged_below(id, &self.tree))
     }
@@ -352,8 +358,8 @@ impl Machine {
         nodes.chain(sessions).chain(self.tree.journal.records()).chain([own])
     }
 
-    /// Freezes what [`Machine::drain_frozen`] hands out: everything that changed since the last call, in its
-    /// current state, and everything that has not been drained yet.
+    /// Begins a checkpoint. Freezes, in their current state, all records that changed since the last call or have not
+    /// been drained yet. [`Machine::drain_frozen`] returns them.
     pub fn freeze_dirty(&mut self) {
         self.tree.freeze_dirty();
         self.sessions.freeze_dirty();
@@ -361,7 +367,8 @@ impl Machine {
         self.frozen = self.record().encode();
     }
 
-    /// Hands out about `limit` frozen nodes, and some of the sessions and of the journal. True if none are left.
+    /// Moves about `limit` frozen nodes, and some sessions and journal blocks, into `into`. Returns true if none are
+    /// left.
     pub fn drain_frozen(&mut self, limit: usize, into: &mut Changes) -> bool {
         let nodes_drained = self.tree.drain_frozen(limit, &mut into.nodes);
         // A session is encoded here, and may be a thousand times as large as a node.
@@ -401,7 +408,9 @@ impl Machine {
                 self.frozen = record.to_vec();
                 let record = MachineRecord::decode(record).ok_or(BadState::Machine)?;
                 self.tree.restore_counters(record.counters);
-                record.shard.into_iter().for_each(|shard| self.tree.define(shard));
+                if let Some(shard) = record.shard {
+                    self.tree.define(shard);
+                }
                 self.sessions.set_suspect_until_ms(record.suspect_until_ms);
                 if record.split.shedding.is_some() {
                     self.tree.hide_foreign();

@@ -1,26 +1,28 @@
-//! Exactly-once writes: what a group remembers about the frames of its clients.
+//! Exactly-once writes through client sessions (as in section 6.3 of the Raft dissertation): a replicated deduplication
+//! cache.
 //!
-//! Clients number their frames. For each client, the table keeps the answers that the client has not
-//! acknowledged yet. A repeated frame gets its first answer and is not applied again. If the table no longer
-//! knows whether a frame was applied, the frame is refused: it is never applied twice.
+//! Clients number their frames. For each client, the table keeps the answers that the client has not acknowledged yet.
+//! A repeated frame gets its first answer and is not applied again. If the table no longer knows whether a frame was
+//! applied, the frame is refused: it is never applied twice.
 //!
-//! The table is limited in clients, answers and bytes. Its decisions depend only on its input: indexes, the
-//! group clock and the scopes. So it is the same on every replica.
+//! The table is limited in clients, answers and bytes. Its decisions depend only on its input: indexes, the group clock
+//! and the scopes (the client id and sequence in front of a frame). So it is the same on every replica.
 //!
 //! | the frame's sequence | answer |
 //! |---|---|
 //! | acknowledged | expired |
-//! | remembered | its first answer |
-//! | below an answer that was dropped to make room | expired |
-//! | a retry that an earlier session of the client, dropped to make room, may have applied | expired |
+//! | cached | its first answer |
+//! | below an evicted answer | expired |
+//! | a retry that an evicted session of the client may have applied | expired |
 //! | any other | the frame is applied |
 //!
-//! When bytes are short, sessions that take more than an equal share lose answers, the least recently used first. A
-//! session is dropped if there are too many, in the same order, or because its client has written nothing
-//! for [`Bounds::idle_ms`]. Clients must not repeat a frame after that time, so an idle client needs no trace.
+//! Eviction is LRU. When bytes are short, sessions that take more than an equal share lose answers. Whole sessions are
+//! evicted if there are too many. A session also expires when its client has written nothing for [`Bounds::idle_ms`].
+//! Clients must not repeat a frame after that time, so an idle client needs no trace.
 //!
-//! If a retry is applied, its first attempt may still be under way, and nothing in that shows its age. So the session is
-//! pinned for the same time: it does not make room. While too many are pinned, such a retry of another client is refused.
+//! If a retry is applied, its first attempt may still be in flight, and nothing in that attempt shows its age. So the
+//! session is *pinned* for the idle time, which exempts it from eviction. While too many sessions are pinned, such a
+//! retry of another client is refused.
 
 mod changes;
 mod client;
@@ -45,7 +47,6 @@ use std::sync::Arc;
 use uses::Uses;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
-/// The id of a client.
 pub type ClientId = [u8; 16];
 
 /// Limits of the table.
@@ -98,24 +99,24 @@ pub struct Moment {
 /// What to do with the operations of a scope.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Verdict<'a> {
-    /// They have not been applied. Apply them, then call [`Sessions::record`].
+    /// The operations have not been applied. Apply them, then call [`Sessions::record`].
     Fresh,
-    /// They were applied at this index, with these results.
+    /// The operations were applied at this index, with these results.
     Repeated(u64, &'a Arc<[u8]>),
-    /// It is no longer known whether they were applied. Refuse them.
+    /// It is no longer known whether the operations were applied. Refuse them.
     Expired,
 }
 
-/// What is left of a session that has made room.
+/// What remains known of an evicted session.
 #[derive(Clone, Copy, Debug)]
 pub struct Displaced {
-    /// Its client is done with all lower sequences.
+    /// The client is done with all lower sequences.
     pub acknowledged_below: u64,
-    /// The value of the group clock at which it would have been dropped as idle.
+    /// The group clock at which the session would have expired as idle.
     pub idle_at_ms: u64,
 }
 
-/// Hashes client ids with a random seed, because clients choose their ids.
+/// Hashes client ids with a random seed, against hash flooding: clients choose their ids.
 struct IdHashes(u64);
 
 struct IdHasher(u64);
@@ -141,10 +142,9 @@ impl Hasher for IdHasher {
     }
 }
 
-/// Maximum idle sessions that are dropped with one scope, so that many sessions that end together do not hold
-/// up the group.
+/// The most idle sessions that one scope drops, so that a mass expiry does not block the group.
 const FORGOTTEN_AT_ONCE: usize = 16;
-/// Likewise for one trim.
+/// The most idle sessions that one trim drops.
 const TRIMMED_AT_ONCE: usize = 4_096;
 /// Memory of a session that [`Bounds::bytes`] does not count: slack in its containers, and its checksum.
 const UNCOUNTED_BYTES: u64 = 512;
@@ -154,14 +154,15 @@ pub struct Sessions {
     bounds: Bounds,
     clients: HashMap<ClientId, Client, IdHashes>,
     uses: Uses,
-    /// The index of the last use and the client of all sessions that take more than their share, and of some that did.
+    /// Every session that takes more than its share, and some that no longer do, ordered by the index of their last
+    /// use.
     large: BTreeSet<(u64, ClientId)>,
     bytes: usize,
     /// The size of the results that were stored since [`Sessions::take_added_bytes`].
     added_bytes: u64,
-    /// The data format by whose rules scopes are judged.
+    /// The data format whose rules apply to scopes.
     format: u32,
-    /// Until the group clock reaches this value, an unknown client may be one whose session was dropped to make room.
+    /// Until the group clock reaches this value, an unknown client may be one whose session was evicted.
     suspect_until_ms: u64,
     changes: SessionChanges,
     /// The sessions that a leader has yet to copy to a child.
@@ -169,7 +170,6 @@ pub struct Sessions {
 }
 
 impl Sessions {
-    /// An empty table.
     pub fn new(bounds: Bounds) -> Sessions {
         Sessions {
             bounds,
@@ -185,7 +185,7 @@ impl Sessions {
         }
     }
 
-    /// Judges the next scopes by the rules of this data format.
+    /// Sets the data format whose rules apply to the next scopes.
     pub fn set_format(&mut self, format: u32) {
         self.format = format;
     }
@@ -249,7 +249,7 @@ impl Sessions {
         scope.is_retry && self.format >= FORMAT_PINNED_SESSIONS && !planted::has(Mistake::SessionNotPinned)
     }
 
-    /// Stores the results of operations that were [`Verdict::Fresh`]. Returns the sessions that have made room.
+    /// Stores the results of operations that were [`Verdict::Fresh`]. Returns the sessions that this evicted.
     pub fn record(&mut self, at: Moment, scope: &Scope, results: &[u8]) -> Vec<(ClientId, Displaced)> {
         let needs_pin = self.needs_pin(scope);
         let Some(client) = self.clients.get_mut(&scope.client_id) else { return Vec::new() };
@@ -276,8 +276,8 @@ impl Sessions {
         std::mem::take(&mut self.added_bytes)
     }
 
-    /// Drops some idle sessions, and large answers until the rest take at most this much memory. It forgets no other client,
-    /// because a repeated idempotency key would be applied again.
+    /// Drops some idle sessions, then evicts large answers until the table takes at most `memory_bytes_max`. Active
+    /// sessions stay, because a repeated idempotency key would otherwise be applied again.
     pub fn trim(&mut self, clock_ms: u64, memory_bytes_max: u64) {
         self.forget_idle(clock_ms, TRIMMED_AT_ONCE);
         self.drop_answers(|all| all.memory_bytes() > memory_bytes_max);
@@ -310,7 +310,7 @@ impl Sessions {
         }
     }
 
-    /// Drops the sessions that exceed the limits, and returns them.
+    /// Evicts the least recently used sessions until the table is within its limits, and returns them.
     pub(crate) fn make_room(&mut self) -> Vec<(ClientId, Displaced)> {
         let mut displaced = Vec::new();
         debug_assert_eq!(self.uses.count(), self.clients.len(), "each session must have one last use");
@@ -341,8 +341,9 @@ impl Sessions {
         }
     }
 
-    /// The lowest sequence that is not refused for being too low; None if the client has no session. Clients skip only a
-    /// limited number of sequences from there, so if an answer lies far above, it is the sequence after that answer.
+    /// The lowest sequence that is not refused for being too low, if the client has a session. Clients skip only a
+    /// limited number of sequences from there. So if a cached answer lies far above, this returns the sequence after
+    /// that answer instead.
     pub fn lowest_sequence(&self, id: &ClientId) -> Option<u64> {
         let client = self.clients.get(id)?;
         let lowest = client.acknowledged_below.max(client.lost_below);
@@ -350,7 +351,7 @@ impl Sessions {
         Some(if unused.saturating_sub(lowest) > limits::SESSION_ANSWERS_MAX as u64 { unused } else { lowest })
     }
 
-    /// The client is done with all lower sequences; 0 if it has no session.
+    /// The sequence below which the client has acknowledged everything; 0 if it has no session.
     pub fn acknowledged_below(&self, id: &ClientId) -> u64 {
         self.clients.get(id).map_or(0, |client| client.acknowledged_below)
     }
@@ -363,20 +364,18 @@ impl Sessions {
         self.clients.get(&scope.client_id).is_some_and(knows)
     }
 
-    /// Whether a session has made room within the idle time, or one may have to soon.
+    /// Whether a session was evicted within the idle time, or one may be soon.
     pub fn is_crowded(&self, clock_ms: u64) -> bool {
         clock_ms < self.suspect_until_ms
             || 2 * self.len() >= self.bounds.clients
             || 2 * self.bytes >= self.bounds.bytes
     }
 
-    /// How many clients are known.
     #[inline]
     pub fn len(&self) -> usize {
         self.clients.len()
     }
 
-    /// Whether no client is known.
     #[inline]
     pub fn is_empty(&self) -> bool {
         self.clients.is_empty()
@@ -388,14 +387,14 @@ impl Sessions {
         self.bytes as u64
     }
 
-    /// A closer estimate, which counts for the keyspace.
+    /// A closer estimate than [`Sessions::bytes`]. This one counts against the keyspace's limit.
     #[inline]
     pub fn memory_bytes(&self) -> u64 {
         self.bytes() + self.len() as u64 * UNCOUNTED_BYTES
     }
 
-    /// The group clock, in ms, until which an unknown client may be one whose session was dropped to make
-    /// room. It must be stored with the sessions' records.
+    /// The group clock, in ms, until which an unknown client may be one whose session was evicted. It must be stored
+    /// with the sessions' records.
     pub fn suspect_until_ms(&self) -> u64 {
         self.suspect_until_ms
     }

@@ -1,9 +1,9 @@
 //! The keys of a group: a tree of values and directories, with their metadata. It is one part of the state machine,
 //! [`crate::machine::Machine`].
 //!
-//! It does no I/O, reads no clock and starts no tasks. Its results and its state depend only on the
-//! operations applied, never on hash order or memory layout. To check this, compare the
-//! [`Tree::digest`] of two replicas.
+//! The tree is deterministic: it does no I/O, reads no clock and starts no tasks. Its results and its state depend only
+//! on the operations applied, never on hash order or memory layout. To check this, compare the [`Tree::digest`] of two
+//! replicas.
 //!
 //! Nodes are stored in a slab. A hash index maps each full key to its node, so reading or overwriting a
 //! value takes one look-up at any depth. Each directory keeps its children sorted. A removed node keeps
@@ -111,14 +111,14 @@ pub struct Tree {
     undo: Undo,
     allowance: Allowance,
     pub(crate) journal: Journal,
-    /// How many more nodes below removed directories the current operation may record there.
+    /// How many more nodes below removed directories the current operation may record in the journal.
     recordable_nodes: usize,
     shard: Option<Box<Shard>>,
     /// Whether the current entry assumes another level than the shard has.
     is_level_wrong: bool,
-    /// Whether it may store nodes that a split has handed to another shard.
+    /// Whether the tree may still store nodes that a split has handed to another shard.
     has_foreign: bool,
-    /// What a leader has yet to copy to a child.
+    /// On a leader during a split, the nodes that it has yet to copy to the child.
     outgoing: Option<Box<copy::Outgoing>>,
     reallocation: compact::Reallocation,
     nodes: u64,
@@ -129,9 +129,7 @@ pub struct Tree {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("record of key \"{}\" cannot be loaded: {what}", key.escape_ascii())]
 pub struct BadRecord {
-    /// The key of the record.
     pub key: Vec<u8>,
-    /// Why the record cannot be loaded.
     pub what: &'static str,
 }
 
@@ -210,7 +208,7 @@ impl Tree {
         }
     }
 
-    /// Sets the memory that [`Tree::load`] uses where it fits.
+    /// Provides preallocated buffers, which [`Tree::load`] reuses where they fit.
     pub fn set_spares(&mut self, spares: Spares) {
         self.spares = spares;
     }
@@ -330,7 +328,7 @@ impl Tree {
         slot
     }
 
-    /// The same without an event, and without a change of the directories above.
+    /// Like [`Tree::insert`], but emits no event and does not update the directories above.
     #[inline]
     fn place(&mut self, parent: Slot, key: &[u8], meta: Meta, new: NewNode<'_>) -> Slot {
         let hash = self.index.hash(key);
@@ -388,6 +386,7 @@ impl Tree {
         slot
     }
 
+    /// Adds a node to its directory and, if it has a TTL, to the TTL indexes.
     fn adopt(&mut self, parent: Slot, key: &Arc<[u8]>, slot: Slot) {
         if let Body::Dir(children) = &mut self.slab[parent].body {
             children.insert(key, slot);

@@ -6,9 +6,9 @@
 //! [`Outbox`] of each stream that has one. A stream packs the content of its outbox whenever the connection
 //! can take more and the client's window is open.
 //!
-//! Nothing waits for a client. A state watch is only marked, and its state is read when it is sent. An event
-//! watch whose stream is full falls back to the history, which the stream reads when there is room again. If
-//! that part of the history is gone by then, the watch ends, and the client learns where the history begins.
+//! A slow client never blocks the group. A state watch is only marked, and its state is read when it is sent. An event
+//! watch whose stream is full falls back to the history, which the stream reads once it has capacity again. If that
+//! part of the history is gone by then, the watch ends, and the client learns where the history begins.
 
 mod ahead;
 mod by_key;
@@ -71,11 +71,10 @@ pub enum Presence {
 /// that of the nearest existing directory above, which changed when the key was removed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct KeyState {
-    /// What is there.
     pub presence: Presence,
-    /// The index since which it is there.
+    /// The index since which the key has had this state.
     pub index: u64,
-    /// Whether it is a lock or an entry in one.
+    /// Whether the node is a lock or an entry in one.
     pub lock: bool,
 }
 
@@ -92,7 +91,8 @@ impl KeyState {
 
 /// A replica, as watches see it.
 pub trait Source: Send + Sync {
-    /// What a key holds now. None while the tree is being replaced; [`Hub::reset`] then marks all state watches again.
+    /// The current state of a key. Returns `None` while the tree is being replaced; [`Hub::reset`] then marks all state
+    /// watches again.
     fn state(&self, key: &[u8]) -> Option<KeyState>;
     /// Time since the replica last heard from its leader, or as leader from a quorum.
     fn lag(&self) -> Duration;

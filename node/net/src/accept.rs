@@ -1,5 +1,5 @@
-//! Accepts the connections of a port. Their number is bounded, and each connection has to begin its protocol within a
-//! deadline. So a client that connects and sends nothing holds its permit for only a few seconds.
+//! Accepts the connections of a port, with a connection limit and a handshake deadline. So a client that connects and
+//! sends nothing (as in a Slowloris attack) holds its permit for only a few seconds.
 //!
 //! `entrance` performs the handshake, in TLS or plaintext. The result is a `connection` with an `origin`. `census`
 //! tracks all open connections.
@@ -61,12 +61,12 @@ pub struct Port {
     metrics: AcceptMetrics,
     late: Arc<Semaphore>,
     is_full: Box<dyn Fn(i64) -> bool + Send + Sync>,
-    /// An error is the reason of a refusal.
+    /// The running handshakes. A failed one returns the reason for the refusal.
     handshakes: JoinSet<Result<Connection, &'static str>>,
 }
 
 impl Port {
-    /// Accepts nothing before it is asked for a connection.
+    /// Creates a port. It accepts nothing until it is polled for a connection.
     pub fn new(
         listener: impl Into<Listener>,
         kind: PortKind,
@@ -87,7 +87,8 @@ impl Port {
         }
     }
 
-    /// Lets the port count as full below its limit. The function gets the number of open connections.
+    /// Adds a condition under which the port counts as full below its limit. `is_full` gets the number of open
+    /// connections.
     pub fn full_when(self, is_full: impl Fn(i64) -> bool + Send + Sync + 'static) -> Port {
         Port { is_full: Box::new(is_full), ..self }
     }

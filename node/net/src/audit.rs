@@ -1,5 +1,5 @@
-//! The record of changes and refusals, as JSON lines. Nothing here blocks: lines that cannot be written are counted, and
-//! their number is a line of its own.
+//! The audit log: changes and refusals as JSON lines, rate-limited and aggregated. Logging never blocks the caller.
+//! Lines that cannot be written are counted, and that count is logged as a line of its own.
 
 mod sink;
 
@@ -18,7 +18,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 const QUEUE_LINES: usize = 8_192;
-/// Refusals and single writes each have this limit, so that neither crowds out changes through `Admin`.
+/// The rate limit for refusals, and separately for single writes, so that neither crowds out changes through `Admin`.
 const LINES_PER_SECOND: usize = 1_000;
 const SUMMARIES_MAX: usize = 10_000;
 const SUMMARY_SECONDS: u64 = 60;
@@ -59,13 +59,13 @@ pub struct Line {
     pub reason: Option<String>,
 }
 
-/// Text from a caller, for a line or an error.
+/// Truncates text from a caller, for a line or an error.
 pub fn shortened(text: &[u8]) -> String {
     let cut = if text.len() > TEXT_BYTES_MAX { "..." } else { "" };
     String::from_utf8_lossy(&text[..text.len().min(TEXT_BYTES_MAX)]).into_owned() + cut
 }
 
-/// The audit of one node.
+/// The audit log of one node.
 #[derive(Debug)]
 pub struct Audit {
     queue: Sender<Task>,
@@ -73,28 +73,28 @@ pub struct Audit {
 }
 
 enum Task {
-    /// With its time in ms.
+    /// A line, with its time in ms since the Unix epoch.
     Write(u64, Box<Line>),
     Flush(Sender<()>),
 }
 
-/// Lines with the same identity, verb, outcome, group, and rule or first key segment are aggregated.
+/// The key by which lines are aggregated: identity, verb, outcome, group, keyspace, and rule or first key segment.
 type Same = (String, &'static str, &'static str, Option<u32>, [Option<String>; 2]);
 
 /// Lines that are being aggregated.
 #[derive(Debug)]
 struct HeldLines {
-    /// The repetitions in this second.
+    /// The repetitions of each refusal in this second.
     refusals: Mutex<HashMap<(Same, Option<IpAddr>), Line>>,
     summaries: Mutex<HashMap<Same, Line>>,
-    /// The lines for single writes in this second.
+    /// The number of single writes in this second.
     singles: Mutex<usize>,
     lost: IntCounter,
     problem: Mutex<Option<String>>,
 }
 
 impl Audit {
-    /// Starts the thread that writes. It ends when the audit is dropped.
+    /// Starts the writer thread. It ends when the audit is dropped.
     pub fn start(config: &AuditConfig, node: u64, registry: &Registry, supervisor: &Supervisor) -> Audit {
         let (audit, tasks) = Audit::new(registry);
         if dtkv_host::is_simulated() {
@@ -119,7 +119,6 @@ impl Audit {
         self.held.problem.lock().clone()
     }
 
-    /// Writes a line.
     pub fn write(&self, line: Line) {
         if self.queue.try_send(Task::Write(clock::wall_ms(), Box::new(line))).is_err() {
             self.held.lost.inc();
@@ -147,12 +146,14 @@ impl Audit {
         if *singles <= LINES_PER_SECOND { self.write(line()) } else { self.held.lost.inc() }
     }
 
-    /// Adds writes to the line of this minute.
+    /// Adds writes to their summary line, which is written once a minute.
     pub fn summarize(&self, line: Line) {
         let (same, mut summaries) = (line.same(), self.held.summaries.lock());
         if let Some(sum) = summaries.get_mut(&same) {
             sum.count += line.count;
-            sum.from = sum.from.filter(|_| sum.from == line.from);
+            if sum.from != line.from {
+                sum.from = None;
+            }
             sum.indexes =
                 sum.indexes.into_iter().chain(line.indexes).reduce(|a, b| [a[0].min(b[0]), a[1].max(b[1])]);
         } else if summaries.len() < SUMMARIES_MAX {
@@ -162,7 +163,7 @@ impl Audit {
         }
     }
 
-    /// Writes everything that is held back. Blocks for a few seconds at most.
+    /// Writes all queued and aggregated lines. Blocks for a few seconds at most.
     pub fn flush(&self) {
         let (done, waiting) = crossbeam_channel::bounded(1);
         if self.queue.send_timeout(Task::Flush(done), SECOND).is_ok() {
@@ -201,7 +202,7 @@ impl HeldLines {
         }
     }
 
-    /// The lines that are due.
+    /// Resets the limits for the next second, and returns the aggregated lines that are due.
     fn end_second(&self, with_summaries: bool) -> Vec<Line> {
         *self.singles.lock() = 0;
         let mut refusals = self.refusals.lock();

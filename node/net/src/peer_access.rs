@@ -1,5 +1,5 @@
-//! What nodes report to each other about access: their rules, and the nodes that were removed. Each node reads its own
-//! access file and may miss a removal, so this is how it learns that it would allow more than the others.
+//! The access state that nodes exchange in their hellos: their rules, and the nodes that were removed. Each node reads
+//! its own access file and may miss a removal. These reports let it detect that it would allow more than its peers.
 
 use dtkv_credentials::access_file::Mode;
 use dtkv_node_base::ids::NodeId;
@@ -8,7 +8,7 @@ use dtkv_node_base::storage_v1::KnownAccess;
 use std::collections::{BTreeMap, BTreeSet};
 use tokio::sync::watch;
 
-/// Bounds what peers can make this node store.
+/// Bounds the number of removed nodes that peers can make this node store.
 const REMOVED_MAX: usize = 100_000;
 
 /// What this node knows about access in its cluster.
@@ -18,7 +18,7 @@ pub struct PeerAccess(watch::Sender<Known>);
 /// See [`PeerAccess::changes`].
 #[derive(Debug, Default)]
 pub struct Known {
-    /// None without an access file.
+    /// The rules of this node, if it has an access file.
     own: Option<Rules>,
     /// The last report of each peer that has an access file.
     peers: BTreeMap<u64, Rules>,
@@ -48,7 +48,7 @@ impl Known {
 }
 
 impl PeerAccess {
-    /// Takes what an earlier run has stored, so that it holds before any peer is heard.
+    /// Restores the state that an earlier run has stored, so that it applies before any peer has reported.
     pub fn recall(&self, stored: &KnownAccess) {
         let enforced = Rules { mode: Mode::Enforce.name().to_owned(), ..Rules::default() };
         self.0.send_modify(|known| {
@@ -57,7 +57,7 @@ impl PeerAccess {
         });
     }
 
-    /// What the next run must know.
+    /// The state to persist for the next run.
     pub fn to_store(&self) -> KnownAccess {
         let known = self.0.borrow();
         KnownAccess {
@@ -71,25 +71,28 @@ impl PeerAccess {
         self.0.subscribe()
     }
 
-    /// Notes the access file of this node.
+    /// Sets the rules from this node's access file.
     pub fn set_own(&self, rules: Rules) {
         self.0.send_modify(|known| known.own = Some(rules));
     }
 
-    /// Notes that nodes were permanently removed.
+    /// Records that nodes were permanently removed.
     pub fn remove(&self, nodes: impl IntoIterator<Item = NodeId>) {
         self.0.send_if_modified(|known| known.remove(nodes.into_iter().map(|node| node.0)));
     }
 
-    /// Whether this node or any peer has a tombstone for that one.
+    /// Whether this node or any peer has a tombstone for `node`.
     pub fn is_removed(&self, node: NodeId) -> bool {
         self.0.borrow().removed.contains(&node.0)
     }
 
-    /// If this node has no access file: a peer that enforces one.
+    /// A peer that enforces an access file, if this node has none.
     pub fn stricter_peer(&self) -> Option<NodeId> {
         let known = self.0.borrow();
-        known.own.is_none().then(|| known.enforcing().next())?.map(NodeId)
+        if known.own.is_some() {
+            return None;
+        }
+        known.enforcing().next().map(NodeId)
     }
 
     /// Whether this peer has last reported an access file.
@@ -110,7 +113,7 @@ impl PeerAccess {
         pb::AccessReport { rules: known.own.clone(), removed_nodes: known.removed.iter().copied().collect() }
     }
 
-    /// A peer of an earlier release has no report.
+    /// Records the report in a peer's hello. A peer of an earlier release sends none.
     pub(crate) fn hear(&self, NodeId(from): NodeId, report: Option<&pb::AccessReport>) {
         self.0.send_if_modified(|known| {
             if known.removed.contains(&from) {
@@ -119,7 +122,7 @@ impl PeerAccess {
             let is_new = if report.is_some() { known.heard.insert(from) } else { known.heard.remove(&from) };
             let has_changed = match report.and_then(|report| report.rules.as_ref()) {
                 None => known.peers.remove(&from).is_some(),
-                // A file that cannot be read says nothing.
+                // The peer could not read its file, so keep its earlier report.
                 Some(rules) if rules.mode.is_empty() => false,
                 Some(rules) => known.peers.insert(from, rules.clone()).as_ref() != Some(rules),
             };

@@ -1,4 +1,5 @@
-//! The certificate of this node. New files replace it only if they are valid, and no error here stops the node.
+//! The node's TLS certificate, with hot reload. New files replace the current ones only if they are valid, and no error
+//! here stops the node.
 
 use dtkv_contract::v1;
 use dtkv_credentials::chain::check_times;
@@ -51,7 +52,6 @@ pub struct Tls {
 /// One valid version of the files.
 #[derive(Debug)]
 pub struct Loaded {
-    /// Certificate, key and CAs.
     pub credentials: Credentials,
     /// The cluster that the certificate names.
     pub cluster: String,
@@ -59,12 +59,12 @@ pub struct Loaded {
     path: Vec<Certificate>,
     /// The fingerprint of the trusted CA.
     issuer: String,
-    /// By [`PortKind`].
+    /// The server configuration for each [`PortKind`].
     ports: [Arc<ServerConfig>; 3],
 }
 
 impl Tls {
-    /// Has no certificate before the first [`Tls::reload`].
+    /// Creates the state. It has no certificate before the first [`Tls::reload`].
     pub fn new(config: &Config, registry: &Registry) -> Tls {
         let failures = IntCounter::new(
             "dtkv_tls_reload_failures_total",
@@ -97,16 +97,17 @@ impl Tls {
         self.loaded.borrow().clone()
     }
 
-    /// Reports when other files are in use.
+    /// Signals when other files are loaded.
     pub fn changes(&self) -> watch::Receiver<Option<Arc<Loaded>>> {
         self.loaded.subscribe()
     }
 
     /// Reads the directory, which blocks. `cluster_id` is empty until the node has joined a cluster.
     pub fn reload(&self, cluster_id: &str) {
-        let Some(directory) = self.config.dir.as_ref().filter(|_| self.config.mode != TlsMode::Off) else {
+        let Some(directory) = &self.config.dir else { return };
+        if self.config.mode == TlsMode::Off {
             return;
-        };
+        }
         let result = self.load(directory, cluster_id);
         self.reading.note(
             result.map_err(|problem| format!("cannot use tls.dir = {}: {problem}", directory.display())),
@@ -114,9 +115,10 @@ impl Tls {
     }
 
     fn load(&self, directory: &Path, cluster_id: &str) -> Result<(), Problem> {
-        // Even if the files are the same, because they may have expired.
+        // Validate the files even if they are unchanged, because they may have expired.
         let loaded = Loaded::new(Files { token: None, ..Files::read(directory)? }, self.node, cluster_id)?;
-        // Handshakes ignore the end of a trusted CA. So such files are used, unless they would replace valid ones.
+        // Handshakes ignore the expiry of a trusted CA. So files with an expired CA are used, unless they would replace
+        // valid ones.
         let validity = loaded.check_expiry();
         let is_better = |old: Arc<Loaded>| {
             (old.credentials.files() != loaded.credentials.files() || old.path != loaded.path)
@@ -146,7 +148,7 @@ impl Tls {
             .or_else(|| Some(format!("cannot use its certificate: {}", self.loaded()?.check_expiry().err()?)))
     }
 
-    /// What is loaded, without the connections.
+    /// The status of the loaded files, without the counts of connections.
     pub fn state(&self) -> v1::TlsState {
         let (mode, problem) = (self.config.mode.name().to_owned(), self.problem().unwrap_or_default());
         let state = v1::TlsState { mode, problem, ..v1::TlsState::default() };
@@ -195,7 +197,8 @@ impl Loaded {
         })
     }
 
-    /// Of links that expire together, the highest: renewing the others would not help.
+    /// The certificate of the chain that expires first. In a tie it is the one nearest the root, because renewing the
+    /// others would not help.
     fn first_to_expire(&self) -> &Certificate {
         self.path.iter().rev().min_by_key(|link| link.not_after).expect("a path has the certificate")
     }

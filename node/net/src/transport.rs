@@ -1,6 +1,6 @@
-//! The network between nodes. Each node has one stream per lane to every peer, which carries the messages of
-//! all groups; snapshots have connections of their own. The transport knows addresses, but not what a group
-//! is.
+//! The transport between nodes. It multiplexes the messages of all groups over one stream to every peer for each
+//! *lane*, a class of traffic with its own connection and queue. Snapshots have connections of their own. The transport
+//! knows addresses, but nothing of a group besides its id.
 
 mod admission;
 pub mod book;
@@ -77,7 +77,7 @@ use wire::Wire;
 const UNDECIDED_GREETING_MAX: Duration = Duration::from_secs(10);
 const GREETING_RETRY_DELAY: Duration = Duration::from_millis(50);
 
-/// Receives everything that peers send. No method may block.
+/// Receives all messages and snapshots from peers. No method may block.
 pub trait Inbound: Send + Sync + 'static {
     /// A message of a peer. `reply` sends answers back on the stream that it came from.
     fn message(&self, from: NodeId, message: pb::Message, reply: ReplySender);
@@ -93,7 +93,7 @@ pub trait Inbound: Send + Sync + 'static {
     fn address_changed(&self, node: NodeAddress);
 }
 
-/// Receives one snapshot. If it is dropped before `finish`, it must leave nothing behind.
+/// Receives one snapshot. If the sink is dropped before `finish`, it must leave nothing behind.
 pub trait SnapshotSink: Send {
     /// The next records; see [`unpack_records`]. The sender waits until they are stored.
     fn records(&mut self, chunk: Bytes) -> BoxFuture<'_, Result<(), Failure>>;
@@ -102,7 +102,7 @@ pub trait SnapshotSink: Send {
         self: Box<Self>,
         end: pb::SnapshotEnd,
     ) -> BoxFuture<'static, Result<pb::SnapshotReply, Failure>>;
-    /// Completes with the answer for the sender if the snapshot would not be installed any more.
+    /// Completes, with the reply for the sender, once the snapshot is obsolete and would not be installed.
     fn outdated(&self) -> BoxFuture<'static, pb::SnapshotReply> {
         Box::pin(std::future::pending())
     }
@@ -124,7 +124,7 @@ pub(crate) struct Shared {
     admissions: Mutex<admission::Admissions>,
     /// The peers that refuse this process as a duplicate, each with its message.
     fenced_by: Mutex<BTreeMap<NodeId, String>>,
-    /// Whether there are any, so that a write takes no lock to find out.
+    /// Whether `fenced_by` has any entries, so that a write can check without a lock.
     has_refusals: AtomicBool,
     metrics: TransportMetrics,
     inbound: RwLock<Option<Arc<dyn Inbound>>>,
@@ -159,20 +159,20 @@ struct Peer {
     bypass: ForwardLane,
     bulk: ForwardLane,
     backlog: Arc<Backlog>,
-    /// Its own permit to be sent a snapshot, so that it never waits for a slow peer.
+    /// A permit for one snapshot that only this peer can use, so that it never waits behind a slow peer.
     first_snapshot: Arc<Semaphore>,
     refused_snapshots: snapshot_stream::Refused,
     tunnels: tunnel::Tunnels,
     contact: Mutex<Contact>,
-    /// The last reading of its wall clock.
+    /// The last reading of the peer's wall clock.
     clock: Mutex<Option<cluster_time::PeerClock>>,
-    /// Whether it said in its last hello that it answers roll calls. True until it has said hello.
+    /// Whether the peer said in its last hello that it answers roll calls. True until its first hello.
     answers_roll_calls: AtomicBool,
-    /// Whether its release knows receipts for snapshots.
+    /// Whether the peer's release knows receipts for snapshots.
     sends_snapshot_receipts: AtomicBool,
-    /// The newest data format that it knows; 0 before the first contact.
+    /// The newest data format that the peer knows; 0 before the first contact.
     data_format: AtomicU32,
-    /// The data format that it wrote at its last hello; 0 if it has not said.
+    /// The data format that the peer wrote at its last hello; 0 if it has not reported one.
     written_format: AtomicU32,
 }
 
@@ -225,12 +225,12 @@ impl Transport {
         self.0.is_removed.load(Ordering::Relaxed)
     }
 
-    /// Notes that this has happened in an earlier run.
+    /// Records that a peer refused this node as removed in an earlier run.
     pub fn note_removal(&self) {
         self.0.is_removed.store(true, Ordering::Relaxed);
     }
 
-    /// Sets the receiver of what peers send. Until then, peers get the answer that the node is starting.
+    /// Sets the receiver of messages from peers. Until then, peers get the answer that the node is starting.
     pub fn set_inbound(&self, inbound: Arc<dyn Inbound>) {
         *self.0.inbound.write() = Some(inbound);
     }
@@ -241,12 +241,11 @@ impl Transport {
         *inbound = inbound.take().map(tap);
     }
 
-    /// The identity of this node.
     pub fn identity(&self) -> Identity {
         self.0.identity()
     }
 
-    /// The node has joined this cluster.
+    /// Sets the cluster that the node has joined.
     pub fn set_cluster_id(&self, cluster_id: &str) {
         self.0.identity.write().cluster_id = cluster_id.to_owned();
         self.0.book.touch();
@@ -274,7 +273,6 @@ impl Transport {
         &self.0.cluster_time
     }
 
-    /// Limits and intervals.
     pub fn options(&self) -> &TransportOptions {
         &self.0.options
     }
@@ -329,8 +327,8 @@ impl Transport {
         self.call_within(timeout, peer, pb::Lane::Control, peer_stream::ping()).await.map(drop)
     }
 
-    /// Exchanges hellos with a peer, if it answers within `timeout`. A peer that has yet to accept this process gets
-    /// longer, because its hello may show that this disk is an older copy.
+    /// Exchanges hellos with a peer, if it answers within `timeout`. Waits longer for a peer that has yet to accept
+    /// this process, because its hello may show that this node's disk is stale.
     pub async fn greet(&self, peer: NodeId, timeout: Duration) {
         let began = clock::now();
         while let Err(failure) = self.probe(peer, timeout).await
@@ -369,7 +367,7 @@ impl Transport {
         snapshot_stream::send(self.0.clone(), to, header, records)
     }
 
-    /// After a snapshot was refused as overloaded: waits until it should be sent again.
+    /// Backs off after a snapshot was refused as overloaded, until it should be sent again.
     pub async fn snapshot_turn(&self, to: NodeId) {
         self.0.watch(to).refused_snapshots.turn().await;
     }
@@ -401,7 +399,8 @@ impl Transport {
         let (tunnel_port, tunnels) = mpsc::unbounded();
         *self.0.tunnel_port.lock() = Some(tunnel_port);
         let incoming = futures::stream::select(incoming, tunnels.map(Ok));
-        // It sends no pings. A peer that is writing a large frame would read nothing more until it has answered one.
+        // The server sends no HTTP/2 pings. A peer that is writing a large frame would read nothing more until it has
+        // answered one.
         tonic::transport::Server::builder()
             .initial_connection_window_size(options.connection_window_bytes)
             .initial_stream_window_size(options.stream_window_bytes)
@@ -411,12 +410,12 @@ impl Transport {
             .await
     }
 
-    /// Whether a snapshot of this group is on its way to this peer.
+    /// Whether a snapshot of this group is being sent to this peer.
     pub fn is_sending_snapshot(&self, to: NodeId, group: GroupId) -> bool {
         self.0.snapshots_outgoing.lock().contains_key(&(to, group))
     }
 
-    /// How much of that snapshot has been sent; None without one. Each attempt begins at 0.
+    /// The bytes sent of this group's snapshot to this peer, if one is being sent. Each attempt begins at 0.
     pub fn snapshot_sent_bytes(&self, to: NodeId, group: GroupId) -> Option<u64> {
         self.0.snapshots_outgoing.lock().get(&(to, group)).map(|snapshot| snapshot.sent_bytes)
     }
@@ -431,7 +430,7 @@ impl Transport {
         self.0.peer(peer).is_none_or(|peer| peer.answers_roll_calls.load(Ordering::Relaxed))
     }
 
-    /// The newest data format that this peer knows, as it said last. The first question opens a stream to the peer.
+    /// The newest data format that this peer knows, as it last reported. The first call opens a stream to the peer.
     pub fn data_format(&self, peer: NodeId) -> u32 {
         self.0.watch(peer).data_format.load(Ordering::Relaxed)
     }
@@ -446,12 +445,12 @@ impl Transport {
         self.0.peer(peer)?.last_contact()
     }
 
-    /// Whether the peer has neither answered nor taken bytes on the lane for entries for so long, now or just before.
+    /// Whether the append lane is, or just was, stalled: the peer has neither answered nor accepted bytes for `limit`.
     pub fn is_append_jammed(&self, peer: NodeId, limit: Duration) -> bool {
         self.0.peer(peer).is_some_and(|peer| peer.append.is_stuck(limit))
     }
 
-    /// Time since any snapshot that is on its way to this peer has moved.
+    /// Time since any snapshot that is being sent to this peer last made progress.
     pub fn snapshot_idle(&self, to: NodeId) -> Duration {
         let outgoing = self.0.snapshots_outgoing.lock();
         let moved_at = outgoing.iter().filter(|((peer, _), _)| *peer == to).map(|(_, it)| it.moved_at).max();
@@ -508,7 +507,7 @@ impl Shared {
         })
     }
 
-    /// The peer. If it is new, its streams are opened in the background.
+    /// Returns a peer. If it is new, its streams are opened in the background.
     fn watch(self: &Arc<Self>, node: NodeId) -> Arc<Peer> {
         if let Some(peer) = self.peer(node) {
             return peer;
@@ -543,14 +542,14 @@ impl Shared {
         peer
     }
 
-    /// Notes that a peer was heard.
+    /// Records a contact with a peer.
     fn heard(&self, node: NodeId) {
         if let Some(peer) = self.peer(node) {
             peer.hear();
         }
     }
 
-    /// The port of the peer refuses connections.
+    /// Marks a peer as lost, because its port refuses connections.
     fn note_refusal(&self, node: NodeId) {
         if let Some(peer) = self.peer(node) {
             peer.lose();
@@ -585,11 +584,12 @@ impl Shared {
         self.check_accepted(theirs)
     }
 
-    /// Checks a hello and stores what is new in it. `is_dialled`: it answers a hello of this node.
+    /// Checks a peer's hello and stores its new information. `is_dialled` says that it answers a hello of this node.
     async fn meet(self: &Arc<Self>, theirs: &pb::Hello, is_dialled: bool) -> Result<(), Refusal> {
         self.knows_format(theirs)?;
         let (node, identity) = (NodeId(theirs.node_id), self.identity());
-        // The book has no tombstones from before this node joined. For a known node, only its own count.
+        // The book has no tombstones from before this node joined, so use those that peers report. For a node in the
+        // book, only the book's tombstone counts.
         if theirs.cluster_id == identity.cluster_id
             && self.book.get(node).is_none()
             && self.options.entrance.peers.is_removed(node)

@@ -1,6 +1,6 @@
 //! What to do about a data directory that cannot be read or written.
 
-/// Ends the error of a damaged table that a running node has found.
+/// The suffix of the error for a damaged table that a running node has found.
 pub(crate) const REWRITTEN_AT_START: &str = "the next start rewrites the damaged tables";
 
 /// Fragments of the operating system's errors, which RocksDB passes on, and what to do about them.
@@ -45,7 +45,7 @@ const OTHERWISE: &str = "Check the disk of node.data_dir; see also the kernel's 
                          node on the same directory. If it has lost data, remove the node from its groups, and add a \
                          new one with a new id and an empty directory";
 
-/// What to do about this cause.
+/// The advice for an operator that fits this error message.
 pub fn advice(cause: &str) -> &'static str {
     let cause = cause.to_ascii_lowercase();
     let known = KNOWN.iter().find(|(words, _)| words.iter().any(|words| cause.contains(words)));

@@ -1,5 +1,5 @@
-//! Recognizes directories that contain other files. `--data /etc` is a mistake, and nothing must be written
-//! there.
+//! Refuses a data directory that contains unrelated files. After a mistake such as `--data /etc`, nothing must be
+//! written there.
 
 use crate::EngineError;
 use crate::directory::manifest::DATABASES;
@@ -10,7 +10,7 @@ use std::path::Path;
 const OF_VOLUMES: [&str; 4] = ["lost+found", ".snapshot", ".snapshots", ".zfs"];
 /// Names that an interrupted first start leaves, and the configuration file as named in `--help`.
 const OF_NODES: [&str; 5] = ["db", "state", "WATERMARK", "FORMAT.new", "dtkv.toml"];
-/// Beginnings and ends of the names of RocksDB's files.
+/// Prefixes and suffixes of the names of RocksDB's files.
 const OF_ROCKSDB: [&str; 9] =
     ["CURRENT", "IDENTITY", "LOCK", "LOG", "MANIFEST-", "OPTIONS-", ".log", ".sst", ".dbtmp"];
 /// Maximum number of names in an error.

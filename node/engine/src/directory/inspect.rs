@@ -10,7 +10,8 @@ use dtkv_node_base::planted::{self, Mistake};
 use std::io::ErrorKind;
 use std::path::Path;
 
-/// Fails unless both databases have everything that was known to be durable. Then marks those that must be rewritten.
+/// Checks an existing directory. Fails unless both databases have everything that was known to be durable, then marks
+/// damaged databases for a rewrite.
 pub(crate) fn used(options: &EngineOptions, format: u32, known: Watermark) -> Result<(), EngineError> {
     if planted::has(Mistake::LossIgnored) {
         return Ok(());
@@ -22,7 +23,8 @@ pub(crate) fn used(options: &EngineOptions, format: u32, known: Watermark) -> Re
     if found < known.durable {
         return Err(EngineError::LostWrites { path: options.path.clone(), found, durable: known.durable });
     }
-    // An earlier release notes no end. But the identity is the first write of every node.
+    // Earlier releases record no end of the MANIFEST. The identity is every node's first write, so its absence shows
+    // the loss too.
     if end.number != log_end.number && known.durable > 0 && !has_identity {
         return Err(incomplete(&log, "its MANIFEST lists no table with the identity of the node"));
     }
@@ -40,7 +42,7 @@ fn mark_damaged(database: &Path) -> Result<(), EngineError> {
     rocks::damage::mark(database).map_err(|e| EngineError::io(database, e))
 }
 
-/// Fails if a directory without a format has data. An interrupted first start leaves none.
+/// Checks that a directory without a FORMAT file has no data. An interrupted first start leaves no data either.
 pub(crate) fn fresh(options: &EngineOptions) -> Result<(), EngineError> {
     let path = &options.path;
     let has_tables = |name: &&str| {
@@ -54,6 +56,7 @@ pub(crate) fn fresh(options: &EngineOptions) -> Result<(), EngineError> {
     if has_data { Err(EngineError::NoFormat { path: path.clone() }) } else { Ok(()) }
 }
 
+/// Returns the end of a database's MANIFEST. Fails if the MANIFEST is missing, or ends before `known`.
 fn manifest(database: &Path, known: ManifestEnd) -> Result<ManifestEnd, EngineError> {
     let what = match ManifestEnd::of(database) {
         Ok(end) if end >= known => return Ok(end),

@@ -1,17 +1,17 @@
-//! How far the MANIFEST of a database has come. RocksDB takes one that was cut for the whole, and then deletes the tables
-//! that it no longer lists.
+//! Finds the end of a database's MANIFEST, so that truncation can be detected. RocksDB treats a truncated MANIFEST as
+//! complete, and then deletes the tables that it no longer lists.
 
 use std::fs::{self, File};
 use std::io;
 use std::path::{Path, PathBuf};
 
-/// The folders of the two databases: that of the log, and that of the state.
+/// The folders of the log database and the state database.
 pub(crate) const DATABASES: [&str; 2] = ["db", "state"];
 
 /// The end of a MANIFEST. It only grows: RocksDB appends to the file, or begins one with a higher number.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct ManifestEnd {
-    /// 0: not known.
+    /// The number in the name of the file, or 0 if unknown.
     pub number: u64,
     pub bytes: u64,
 }
@@ -26,7 +26,8 @@ impl ManifestEnd {
         Ok(ManifestEnd { number, bytes: fs::metadata(file(database, number))?.len() })
     }
 
-    /// The same, made durable if it differs from `known`: RocksDB may be between its write and its sync.
+    /// Like [`ManifestEnd::of`], but syncs the file if its end differs from `known`: RocksDB may be between its write
+    /// and its sync.
     pub(crate) fn durable(database: &Path, known: ManifestEnd) -> io::Result<ManifestEnd> {
         let end = ManifestEnd::of(database)?;
         if end != known {

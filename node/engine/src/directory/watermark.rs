@@ -1,6 +1,6 @@
-//! Detects lost writes. RocksDB's recovery silently drops everything after the first bad record of its log.
-//! So the engine stores the number of the last durable write in a file beside it, at most a fraction of a
-//! second late. The file also notes where the MANIFEST of each database ends.
+//! Detects lost writes with a durability watermark. RocksDB's recovery silently drops everything after the first bad
+//! record of its WAL. So the engine stores the sequence number of the last durable write in a separate file, at most a
+//! fraction of a second late. The file also records where the MANIFEST of each database ends.
 
 use crate::directory::format::sync_directory;
 use crate::directory::manifest::{DATABASES, ManifestEnd};
@@ -37,13 +37,12 @@ const FILE_BYTES: u64 = 8192;
 /// What is known to be durable.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Watermark {
-    /// The number of the last write.
+    /// The sequence number of the last durable write.
     pub durable: u64,
     /// In the order of [`DATABASES`].
     pub manifests: [ManifestEnd; 2],
 }
 
-/// The file with the watermark.
 pub(crate) struct WatermarkFile {
     file: File,
     directory: PathBuf,
@@ -88,15 +87,16 @@ impl WatermarkFile {
         for (slot, offset) in SLOTS.into_iter().enumerate() {
             let mut record = [0; RECORD_BYTES];
             let complete = file.read_exact_at(&mut record, offset).is_ok();
-            let found = decode(&record).filter(|_| complete).map(|stored| (stored, slot));
-            best = best.max(found);
+            if complete && let Some(stored) = decode(&record) {
+                best = best.max(Some((stored, slot)));
+            }
         }
         let (stored, slot) = best.ok_or_else(|| EngineError::BadWatermark { file: directory.join(FILE) })?;
         Ok(WatermarkFile { file, directory: directory.to_owned(), stored, next_slot: 1 - slot })
     }
 
-    /// Keeps other nodes from checking the directory while this one changes it, which would look like damage. If the
-    /// file system cannot do that, RocksDB's own lock still keeps them from writing.
+    /// Locks the directory. Another node that inspected it during our writes would mistake them for damage. If the file
+    /// system has no locks, RocksDB's own lock still prevents a second writer.
     pub(crate) fn lock(&self) -> Result<(), EngineError> {
         match self.file.try_lock() {
             Err(TryLockError::WouldBlock) => {
@@ -106,7 +106,6 @@ impl WatermarkFile {
         }
     }
 
-    /// What the file says.
     pub(crate) fn stored(&self) -> Watermark {
         self.stored
     }
@@ -115,7 +114,7 @@ impl WatermarkFile {
     pub(crate) fn update(&mut self, durable: u64) -> io::Result<()> {
         let manifests = std::array::from_fn(|at| {
             let known = self.stored.manifests[at];
-            // RocksDB may just be replacing the file. What is known stays true.
+            // RocksDB may be replacing the file right now. The known end is still a valid lower bound.
             ManifestEnd::durable(&self.directory.join(DATABASES[at]), known).unwrap_or(known)
         });
         let watermark = Watermark { durable, manifests };
@@ -152,12 +151,12 @@ fn decode(record: &[u8; RECORD_BYTES]) -> Option<Watermark> {
     if whole == record {
         return Some(found);
     }
-    whole
-        .starts_with(&record[..FIRST_PART_BYTES])
-        .then(|| Watermark { manifests: Default::default(), ..found })
+    // Earlier releases write only the first part.
+    let is_first_part_valid = whole.starts_with(&record[..FIRST_PART_BYTES]);
+    is_first_part_valid.then(|| Watermark { manifests: Default::default(), ..found })
 }
 
-/// Updates the file, measures sizes and the free space, and checks the background work of RocksDB.
+/// The periodic thread that updates the watermark, measures sizes and free space, and checks RocksDB's background jobs.
 pub(crate) struct WatermarkKeeper {
     commit: Arc<Commit>,
     rocks: Arc<Rocks>,
@@ -217,6 +216,7 @@ impl WatermarkKeeper {
         }
     }
 
+    /// Sleeps for one interval, and returns whether the thread must stop.
     fn wait(&self) -> bool {
         let mut stopping = self.stopping.lock();
         if !*stopping {
@@ -226,7 +226,7 @@ impl WatermarkKeeper {
     }
 
     fn look_up_sizes(&self) {
-        // Two families have state.
+        // The two state families share a name, so their sizes are added.
         let mut sizes = BTreeMap::new();
         for family in Family::ALL {
             let (memtables, tables) = self.rocks.sizes(family);
@@ -240,7 +240,6 @@ impl WatermarkKeeper {
     }
 }
 
-/// Starts the thread.
 pub(crate) fn spawn(keeper: &Arc<WatermarkKeeper>, file: WatermarkFile, supervisor: &Supervisor) -> Thread {
     let keeper = keeper.clone();
     supervisor.spawn_thread("engine-mark", move |task| keeper.run(file, &task))

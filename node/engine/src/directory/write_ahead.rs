@@ -1,8 +1,9 @@
-//! Keeps RocksDB from replaying old bytes of a recycled write-ahead file, which are mostly values of users.
+//! Keeps RocksDB from replaying stale bytes of a recycled WAL file, which are mostly user values.
 //!
-//! RocksDB takes anything with a correct checksum for the next record. So before it recovers, this reads each file as it
-//! would, and breaks the checksum of the first record that the node has not written there. To RocksDB, that is the usual end
-//! of a recycled file. The format is that of `db/log_format.h`.
+//! RocksDB accepts any bytes with a correct checksum as the next record. So before recovery, this module parses each
+//! file as RocksDB would, and breaks the checksum of the first *foreign* record: one that the node did not write at
+//! that position. To RocksDB, a bad checksum is the usual end of a recycled file. The format is that of
+//! `db/log_format.h`.
 
 use crate::EngineError;
 use crate::rocks::seal::{BATCH_HEADER_BYTES, Seal};
@@ -25,10 +26,10 @@ const FULL: u8 = 5;
 const FIRST: u8 = 6;
 const MIDDLE: u8 = 7;
 const LAST: u8 = 8;
-/// The types with the number of the file. The last two are for features that the engine does not use.
+/// The types whose header has the file number. The last two are for features that the engine does not use.
 const RECYCLABLE: [u8; 6] = [FULL, FIRST, MIDDLE, LAST, 11, 131];
 
-/// Ends every write-ahead file of a database before its first foreign record. A file without one is not changed.
+/// Invalidates the first foreign record in each WAL file of a database. A file without such a record is not changed.
 pub(crate) fn disarm(database: &Path) -> Result<(), EngineError> {
     // The inspection reports a folder that is missing or cannot be read.
     for entry in database.read_dir().into_iter().flatten() {
@@ -101,11 +102,11 @@ enum Parsed<'a> {
     Fragment { kind: u8, payload: &'a [u8] },
     /// A correct checksum, but a type that the engine does not write.
     Other,
-    /// No room for a header. It continues with the next block.
+    /// Too few bytes for a header. RocksDB continues with the next block.
     Padding,
-    /// It continues with the next block, and does not notice what is missing.
+    /// A header of zeros. RocksDB continues with the next block, and does not notice the gap.
     Zeros,
-    /// It stops here.
+    /// RocksDB stops reading here.
     End,
 }
 
@@ -139,21 +140,22 @@ fn checksum(bytes: &[u8]) -> u32 {
     crc32c::crc32c(bytes).rotate_right(15).wrapping_add(0xa282_ead8)
 }
 
-/// The records of a file so far.
+/// The state of the parser after the records read so far.
 #[derive(Default)]
 struct Log {
     /// The fragments of the latest batch.
     batch: Vec<u8>,
     /// The offset of a batch that lacks its last fragment so far.
     unfinished: Option<u64>,
-    /// From the first batch that has one.
+    /// The seal of the first batch that has one. All later batches must carry it.
     seal: Option<Seal>,
     next_sequence: Option<u64>,
     has_gap: bool,
 }
 
 impl Log {
-    /// Whether a fragment of this type can come next. RocksDB forgives a first fragment that is empty.
+    /// Whether a fragment of this type can come next. RocksDB tolerates an unfinished record if its first fragment is
+    /// empty.
     fn expects(&self, kind: u8) -> bool {
         match kind {
             FULL | FIRST => self.unfinished.is_none() || self.batch.is_empty(),
@@ -161,7 +163,7 @@ impl Log {
         }
     }
 
-    /// Fails with the offset of a record that does not continue the log.
+    /// Adds a fragment. If it completes a record that does not continue the log, fails with the offset of that record.
     fn add(&mut self, offset: u64, kind: u8, payload: &[u8]) -> Result<(), u64> {
         if matches!(kind, FULL | FIRST) {
             self.batch.clear();
@@ -174,6 +176,7 @@ impl Log {
         }
     }
 
+    /// Whether the completed batch continues the log: it has the seal and the next sequence number, and follows no gap.
     fn accept_batch(&mut self) -> bool {
         let Some((sequence, count)) = header(&self.batch) else {
             return false;

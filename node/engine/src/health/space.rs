@@ -1,12 +1,14 @@
-//! Watches the free space of the disk under the data directory.
+//! Admission control by free disk space.
 //!
-//! A write that fails for lack of space ends the process, so growth has to stop earlier. The reserve is what the node still
-//! has to write for the data that it has taken, and a margin for votes, removes and the writes that are on their way. A
-//! filling disk stops the growth of its groups first, then takes no entries that grow the data, and at last no snapshots.
-//! Renewals and removes are never refused, and a follower cannot foresee the answers that it will have to remember. So a
-//! checkpoint that these have made large waits until it fits.
+//! A write that fails for lack of space ends the process, so growth has to stop earlier. The node keeps a reserve: the
+//! bytes that it still has to write for data that it has accepted, plus a margin for votes, removes and writes in
+//! flight. As the disk fills, the node first refuses growth in its groups, then replicated entries that grow the data,
+//! and finally snapshots.
 //!
-//! The rules for the reserve are in [`dtkv_contract::capacity`], because planners need them too.
+//! Renewals and removes are never refused, and a follower cannot predict how much its deduplication cache will grow.
+//! These can make a checkpoint large, so a large checkpoint waits until it fits.
+//!
+//! The formulas for the reserve are in [`dtkv_contract::capacity`], because planners need them too.
 
 use crate::{EngineMetrics, EngineOptions};
 use dtkv_contract::capacity::{self, DiskUsage};
@@ -30,14 +32,13 @@ const SMALL_REWRITE_BYTES_MAX: u64 = 128 << 10;
 pub struct DiskSize {
     /// Free for this process.
     pub free: u64,
-    /// Total size.
     pub total: u64,
 }
 
 /// Measures the disk under a directory.
 pub type DiskProbe = Arc<dyn Fn(&Path) -> io::Result<DiskSize> + Send + Sync>;
 
-/// Asks the operating system.
+/// Measures the disk with `statvfs`.
 ///
 /// # Errors
 /// When the directory cannot be accessed.
@@ -56,7 +57,8 @@ pub struct DiskSpace {
     pub total_bytes: u64,
     /// Growth is refused when less than this is free.
     pub reserve_bytes: u64,
-    /// The reserve without [`Logs::rewritable_bytes`], whose checkpoints can wait for other work to give its space back.
+    /// The reserve without [`Logs::rewritable_bytes`]. Checkpoints of those bytes can wait until other work has freed
+    /// space.
     pub base_reserve_bytes: u64,
     /// Whether growth is refused now.
     pub is_low: bool,
@@ -71,25 +73,26 @@ impl DiskSpace {
     }
 }
 
-/// What the logs of all groups contain.
+/// The total sizes of the logs of all groups.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Logs {
     /// All entries that are not purged.
     pub bytes: u64,
-    /// Those that no checkpoint contains yet, or their changes to the state if these are larger.
+    /// The entries that no checkpoint contains yet, or their changes to the state if these are larger.
     pub unsaved_bytes: u64,
-    /// How much of the states renewals and removes can make a checkpoint write again.
+    /// The bytes of existing state that a checkpoint may have to write again because of renewals and removes.
     pub rewritable_bytes: u64,
 }
 
-/// The room of a checkpoint, which no other one gets until this is dropped.
+/// Disk space that is reserved for one checkpoint until this guard is dropped.
 pub struct CheckpointRoom {
     watch: Arc<SpaceWatch>,
     bytes: u64,
 }
 
 impl CheckpointRoom {
-    /// Gives the room back after the checkpoint was written, once a measurement has seen it.
+    /// Releases the reservation after the checkpoint was written. For a large one, first measures the disk again, so
+    /// that its bytes are never uncounted.
     pub fn release(self) {
         if self.bytes > STATE_COPIES * SMALL_REWRITE_BYTES_MAX {
             self.watch.look();
@@ -103,19 +106,19 @@ impl Drop for CheckpointRoom {
     }
 }
 
-/// What the engine has yet to write, and what it has now.
+/// The bytes that the engine has yet to write, and the current size of its memtables and tables.
 #[derive(Default)]
 pub(crate) struct Debt {
     pub bytes: u64,
     /// The part of `bytes` that is for compactions.
     pub compaction_bytes: u64,
-    /// What the removal of keys would add.
+    /// The bytes that tombstones would add if keys were removed.
     pub removal_bytes: u64,
     pub memtable_bytes: u64,
     pub table_bytes: u64,
 }
 
-/// The debt while the logs have this size.
+/// Computes the pending writes from the total size of the logs.
 pub(crate) type Owed = Box<dyn Fn(u64) -> Debt + Send + Sync>;
 
 /// The steps in which a filling disk stops taking data.
@@ -127,10 +130,10 @@ pub(crate) enum Limit {
     Checkpoints,
 }
 
-/// What the limits were last computed from.
+/// The inputs from which the limits were last computed.
 #[derive(Clone, Copy, Default)]
 struct Measurement {
-    /// The part of `taken` that it has seen.
+    /// The part of `taken` that this measurement already reflects.
     seen: u64,
     free: u64,
     total: u64,
@@ -143,7 +146,7 @@ struct Measurement {
     table_bytes: u64,
 }
 
-/// Watches the free space.
+/// Measures the free space periodically, and deducts the writes in between from it.
 pub(crate) struct SpaceWatch {
     directory: PathBuf,
     probe: DiskProbe,
@@ -156,11 +159,11 @@ pub(crate) struct SpaceWatch {
     measurement: Mutex<Measurement>,
     /// What `taken` was at the last measurement. Locked during a measurement.
     taken_at_look: Mutex<u64>,
-    /// The room that all writes so far may need.
+    /// A running total of the disk space that all writes so far may need.
     taken: AtomicU64,
     /// The size of the states that are being copied.
     copied: AtomicU64,
-    /// The size of every [`CheckpointRoom`].
+    /// The total size of all [`CheckpointRoom`]s.
     promised: AtomicU64,
     /// For each [`Limit`], the value of `taken` at which it is reached.
     limits: [AtomicU64; 4],
@@ -189,7 +192,7 @@ impl SpaceWatch {
         watch
     }
 
-    /// Notes that writes may need this much room, before any measurement shows them.
+    /// Reserves disk space for writes that no measurement reflects yet.
     pub(crate) fn take(&self, bytes: u64) {
         self.taken.fetch_add(bytes, Ordering::Relaxed);
     }
@@ -206,7 +209,7 @@ impl SpaceWatch {
         Some(result)
     }
 
-    /// See [`crate::Engine::room_for_checkpoint`]. An urgent one needs no room for its compaction.
+    /// See [`crate::Engine::room_for_checkpoint`]. An urgent checkpoint reserves no space for its compaction.
     pub(crate) fn room_for_checkpoint(
         self: &Arc<Self>,
         rewritten_bytes: u64,
@@ -220,25 +223,25 @@ impl SpaceWatch {
         Some(CheckpointRoom { watch: self.clone(), bytes })
     }
 
-    /// How much is left before a limit.
+    /// The bytes that are left before a limit is reached.
     pub(crate) fn room(&self, limit: Limit) -> u64 {
         self.limits[limit as usize].load(Ordering::Relaxed).saturating_sub(self.taken.load(Ordering::Relaxed))
     }
 
-    /// How much is left for a snapshot after which so many bytes of entries need no checkpoint.
+    /// The bytes left for a snapshot that makes the checkpoint of `replaced_bytes` of entries unnecessary.
     pub(crate) fn room_for_snapshot(&self, replaced_bytes: u64) -> u64 {
         let measurement = *self.measurement.lock();
         self.snapshot_headroom(measurement, replaced_bytes)
     }
 
-    /// Like [`SpaceWatch::room_for_snapshot`], if compactions may wait.
+    /// Like [`SpaceWatch::room_for_snapshot`], but includes the space reserved for compactions, which can wait.
     pub(crate) fn room_for_small_snapshot(&self, replaced_bytes: u64) -> u64 {
         let measurement = *self.measurement.lock();
         let owed = measurement.owed - measurement.compaction_bytes;
         self.snapshot_headroom(Measurement { owed, ..measurement }, replaced_bytes)
     }
 
-    /// Whether so many bytes are at most the margin of the reserve.
+    /// Whether `bytes` fit in the margin of the reserve.
     pub(crate) fn is_within_margin(&self, bytes: u64) -> bool {
         bytes <= capacity::disk_margin(self.measurement.lock().total)
     }
@@ -287,10 +290,11 @@ impl SpaceWatch {
         };
         let [reserve, for_entries, for_snapshots] = self.floors(total, owed, possible);
         let [base_reserve_bytes, ..] = self.floors(total, owed, debt.removal_bytes);
-        // Compactions can wait, and that of the log may fit only after a checkpoint.
+        // Checkpoints may use the space for compactions. Those can wait, and the log's may fit only after a checkpoint.
         let floors = [reserve, for_entries, for_snapshots, debt.bytes - compaction_bytes];
         let was_low = self.state().is_low;
-        let is_low = free < if was_low { capacity::with_hysteresis(reserve) } else { reserve };
+        let low_threshold = if was_low { capacity::with_hysteresis(reserve) } else { reserve };
+        let is_low = free < low_threshold;
         let is_exhausted = free < for_entries;
         *self.state.lock() = DiskSpace {
             free_bytes: free,
@@ -317,7 +321,8 @@ impl SpaceWatch {
         }
     }
 
-    /// The free space below which growth, entries and snapshots stop. Renewals and removes may add `possible` to the debt.
+    /// The free space below which growth, entries and snapshots stop. `owed` bytes are yet to be written, and renewals
+    /// and removes may add `possible` more.
     fn floors(&self, total: u64, owed: u64, possible: u64) -> [u64; 3] {
         let (usual, margin) = (capacity::disk_reserve_min(total), capacity::disk_margin(total));
         match self.configured_reserve.or(planted::has(Mistake::ReserveIgnoresOwed).then_some(usual)) {
@@ -344,7 +349,10 @@ impl SpaceWatch {
             rewrite_bytes: possible,
             configured_reserve: self.configured_reserve,
         };
-        (total > 0).then(|| if self.state().is_low { 0 } else { capacity::disk_headroom(usage) })
+        if total == 0 {
+            return None;
+        }
+        Some(if self.state().is_low { 0 } else { capacity::disk_headroom(usage) })
     }
 
     pub(crate) fn memtable_bytes(&self) -> u64 {
@@ -370,7 +378,8 @@ mod tests {
 
     const MIB: u64 = 1 << 20;
 
-    /// A watch of a disk of 100,000 bytes whose free bytes the test sets. The engine owes the size of the logs.
+    /// A monitor for a disk of 100,000 bytes whose free bytes the test sets. The pending writes equal the size of the
+    /// logs.
     fn watch(disk_reserve_bytes: Option<u64>) -> (Arc<AtomicU64>, SpaceWatch) {
         let free = Arc::new(AtomicU64::new(50_000));
         let seen = free.clone();
@@ -493,7 +502,7 @@ mod tests {
         assert!(fits(1_000_000));
     }
 
-    /// A disk with only the tables of an engine, which owes the size of the logs.
+    /// A disk with only the tables of an engine. The pending writes equal the size of the logs.
     fn with_tables(total: u64, table_bytes: u64, disk_reserve_bytes: Option<u64>) -> SpaceWatch {
         let disk_probe: DiskProbe = Arc::new(move |_| Ok(DiskSize { free: total - table_bytes, total }));
         let options =

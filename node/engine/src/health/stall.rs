@@ -8,7 +8,6 @@ use crate::EngineMetrics;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-/// Notices when the disk stalls and when it recovers.
 pub(crate) struct StallWatch {
     longest: Option<Duration>,
     metrics: EngineMetrics,
@@ -16,7 +15,7 @@ pub(crate) struct StallWatch {
 }
 
 impl StallWatch {
-    /// A disk that is busy with one write or sync for longer than `longest` is stalled; None: never.
+    /// The disk counts as stalled when one write or sync takes longer than `longest`. `None` turns the detection off.
     pub(crate) fn new(longest: Option<Duration>, metrics: EngineMetrics) -> StallWatch {
         StallWatch { longest, metrics, is_stalled: AtomicBool::new(false) }
     }

@@ -20,7 +20,7 @@ impl SyncTimes {
         samples[0] = Some((clock::now(), took));
     }
 
-    /// Samples that are missing or too old count as zero.
+    /// The median of the samples. Those that are missing or too old count as zero.
     pub(crate) fn median(&self, now: Instant) -> Duration {
         let is_recent =
             |(ended, _): &(Instant, Duration)| now.saturating_duration_since(*ended) < SAMPLE_AGE_MAX;

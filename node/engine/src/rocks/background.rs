@@ -26,22 +26,22 @@ const COUNT_LABEL: &str = "Accumulated background error counts";
 /// The longest wait for the line that RocksDB logs about a failure that it has counted.
 const LOG_LINE_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// The failures of background jobs.
+/// The causes of failed background jobs.
 #[derive(Default)]
 pub(super) struct Failures {
-    /// Of the first flush of the state that has failed.
+    /// Why the first failed flush of the state failed.
     flush: OnceLock<String>,
-    /// Of the first compaction of the state that has met a damaged block.
+    /// The error of the first compaction of the state that met a damaged block.
     damage: OnceLock<String>,
-    /// Of the first compaction of the state that has failed otherwise, but not for lack of space: on a bad sector, for
-    /// example. RocksDB would retry it for ever, and block all writes once the new tables have piled up.
+    /// The first compaction error of the state that is neither damage nor lack of space, such as a bad sector. RocksDB
+    /// would retry that compaction for ever, and block all writes once the new tables have piled up.
     io_error: OnceLock<String>,
-    /// Of the latest compaction of the state that has failed.
+    /// When and why a compaction of the state last failed.
     compaction: Mutex<Option<(Instant, String)>>,
     /// How many failed flushes and compactions of the state the info log has shown.
     logged: Mutex<u64>,
     has_logged: Condvar,
-    /// The errors that RocksDB keeps for the log and for the state, until it recovers or is opened again.
+    /// RocksDB's sticky background errors for the log and for the state. They last until it recovers or is reopened.
     lasting: Mutex<[Option<String>; 2]>,
 }
 
@@ -138,7 +138,7 @@ impl Rocks {
         count
     }
 
-    /// Only this call of RocksDB returns the error without a write.
+    /// The sticky background error of a database. `wait_for_compact` is the only call that returns it without a write.
     fn lasting_error(&self, family: Family) -> Option<String> {
         let mut at_once = WaitForCompactOptions::default();
         at_once.set_timeout(1);
@@ -170,7 +170,7 @@ impl Rocks {
             || family == Family::State && self.failures.io_error.get().is_some()
     }
 
-    /// Compactions that cannot succeed stay paused.
+    /// Pauses or resumes the automatic compactions of a family. Compactions that cannot succeed stay paused.
     pub(super) fn pause_compactions(&self, family: Family, is_wanted: bool) {
         let mut paused = self.paused.lock();
         let is_paused = is_wanted || self.cannot_compact(family);

@@ -16,7 +16,7 @@ pub(super) struct RawCursor<'a> {
 impl Seek for RawCursor<'_> {
     fn seek(&mut self, key: &[u8]) -> io::Result<Option<(&[u8], &[u8])>> {
         let is_before = |records: &DBRawIterator<'_>| records.key().is_some_and(|at| at < key);
-        // It is usually the next one, and a step costs a fraction of a search.
+        // The key is usually the next record, and `next` costs a fraction of a seek.
         let has_stepped = is_before(&self.records) && {
             self.records.next();
             !is_before(&self.records)

@@ -1,4 +1,4 @@
-//! Notes that RocksDB has found a damaged table.
+//! Records that RocksDB has found a damaged table.
 //!
 //! Only a compaction drops a table, and one that meets a damaged block fails. In the database of the log, RocksDB then
 //! refuses all writes (see [`crate::Engine::set_rescue`]). So compactions stop, and a file in the folder of the database
@@ -39,7 +39,8 @@ pub(super) fn is_marked(folder: &Path) -> bool {
     folder.join(MARKER).exists()
 }
 
-/// An I/O error is no damage: it may pass, and a rewrite would drop what a later attempt can read.
+/// Whether an error means corruption. An I/O error does not: it may be transient, and a rewrite would drop records that
+/// a later attempt can read.
 pub(super) fn is_damage(error: &rocksdb::Error) -> bool {
     error.kind() == rocksdb::ErrorKind::Corruption
 }
@@ -55,7 +56,7 @@ pub(super) fn read_all(database: &DB, family: &ColumnFamily) -> Result<(), rocks
 }
 
 impl Rocks {
-    /// Converts an error of the database that has this family, and notes damage.
+    /// Converts an error of the database that has this family, and records any damage.
     pub(super) fn failed(&self, family: Family, error: rocksdb::Error) -> io::Error {
         if !is_damage(&error) {
             return io_error(error);
@@ -64,12 +65,12 @@ impl Rocks {
         io::Error::new(io::ErrorKind::InvalidData, format!("{error}; {REWRITTEN_AT_START}"))
     }
 
-    /// Stops the compactions of the database that has this family, and marks it.
+    /// Stops the compactions of the database that has this family, and marks the database for a rewrite.
     pub(super) fn record_damage(&self, family: Family, cause: &str) {
         let mut is_first = false;
         self.damage.of(family).get_or_init(|| {
             is_first = true;
-            // Before anybody learns of the damage, which may end the process.
+            // Write the marker before any other thread learns of the damage, which may end the process.
             if let Err(error) = mark(self.database(family).path()) {
                 tracing::warn!(%error, "cannot record the damage on disk; the next start has to find it again");
             }

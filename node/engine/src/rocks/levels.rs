@@ -1,4 +1,4 @@
-//! The tables of a family by level, and how much a compaction of them writes.
+//! Estimates the output of compactions from the tables in each level of the LSM tree.
 //!
 //! A compaction deletes its input only after it has written all of its output. So it needs free space for the records that
 //! it keeps, which after a removal is much less than it reads.
@@ -16,13 +16,13 @@ struct Table {
     first: Vec<u8>,
     last: Vec<u8>,
     bytes: u64,
-    /// The share of its deletions, which a compaction must keep until they reach the last level.
+    /// The bytes of tombstones, which compactions must keep until they reach the last level.
     tombstone_bytes: u64,
 }
 
 /// A histogram of the records that are not deleted or replaced, by key.
 pub(crate) struct LiveBytes {
-    /// Some keys, each with the size of all records up to it.
+    /// Sampled keys, each with the cumulative size of all records up to it.
     marks: Vec<(Box<[u8]>, u64)>,
     step: u64,
     total: u64,
@@ -34,7 +34,7 @@ impl LiveBytes {
         LiveBytes { marks: Vec::new(), step, total: 0 }
     }
 
-    /// To be called in the order of the keys.
+    /// Adds a record. Records must come in key order.
     pub(super) fn add(&mut self, key: &[u8], value: &[u8]) {
         self.total += (key.len() + value.len()) as u64 + RECORD_OVERHEAD_BYTES;
         if self.total >= self.marks.last().map_or(0, |(_, sum)| *sum) + self.step {
@@ -42,7 +42,7 @@ impl LiveBytes {
         }
     }
 
-    /// An upper bound for the keys `first..=last`.
+    /// An upper bound for the live bytes of the keys `first..=last`.
     fn between(&self, first: &[u8], last: &[u8]) -> u64 {
         let marks_before = |bound: &[u8]| self.marks.partition_point(|(key, _)| **key < *bound);
         let start = self.marks[..marks_before(first)].last().map_or(0, |(_, sum)| *sum);
@@ -86,17 +86,18 @@ impl Levels {
         self.base < LAST || self.tables[1..LAST].iter().any(|level| !level.is_empty())
     }
 
-    /// What a compaction of all tables writes. Without `live`, every record counts as kept, here and below.
+    /// The output size of a compaction of all tables. In all `output_of_*` methods, every record counts as live if
+    /// `live` is `None`.
     pub(super) fn output_of_all(&self, live: Option<&LiveBytes>) -> u64 {
         output(self.tables.iter().flatten(), live)
     }
 
-    /// What the merge of level 0 into the base level writes. New tables overlap nearly all of that level.
+    /// The output size of merging level 0 into the base level. New tables overlap nearly all of that level.
     pub(super) fn output_of_base(&self, live: Option<&LiveBytes>) -> u64 {
         output(self.tables[0].iter().chain(&self.tables[self.base]), live)
     }
 
-    /// The most that the merge of one table with keys in `from..=to` into the next level writes, from the base level on.
+    /// The largest output of merging one table with keys in `from..=to` into the next level, from the base level on.
     pub(super) fn output_of_widest(&self, (from, to): &KeyRange, live: Option<&LiveBytes>) -> u64 {
         let merges = (1..LAST).flat_map(|level| {
             let below = move |table: &Table| self.overlapping(level + 1, &table.first, &table.last);
@@ -112,7 +113,8 @@ impl Levels {
         bottom.into_iter().flatten().map(|table| &table.last[..])
     }
 
-    /// The keys of the first `count` or more neighbours in the last level that are each smaller than `bytes`.
+    /// The key range of the first run of at least `count` adjacent tables in the last level that are each smaller than
+    /// `bytes`.
     pub(super) fn small_run(&self, count: usize, bytes: u64) -> Option<KeyRange> {
         let mut runs = self.tables[LAST].split(|table| table.bytes >= bytes);
         let run = runs.find(|run| run.len() >= count)?;

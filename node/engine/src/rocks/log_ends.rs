@@ -1,7 +1,8 @@
-//! Where the log of each group ends.
+//! Tracks where the log of each group ends, for the salvage of a damaged database.
 //!
-//! Every key within the range of a damaged block is unreadable, whether or not the block had it. So `salvage` cannot tell
-//! from the tables that no entry follows the last one. A node that stops with a damaged log leaves the ends in a file.
+//! Every key within the range of a damaged block is unreadable, whether or not the block had it. So the tables alone
+//! cannot show `salvage` that no entry follows the last readable one. A node that stops with a damaged log therefore
+//! saves the ends in a file.
 
 use crate::WriteOp;
 use crate::directory::format::sync_directory;
@@ -11,10 +12,11 @@ use rocksdb::{ColumnFamily, DB, ReadOptions};
 use std::collections::BTreeMap;
 use std::{fs, io};
 
-/// In the folder of the database: the number of its last write, each end as a key of the log, and a checksum.
+/// A file in the folder of the database. It holds the last sequence number, each end as a log key, and a checksum.
 pub(super) const FILE: &str = "log.ends";
 
-/// For each group, an index from which on its log has no entry. One that is too high only makes a replica suspect a loss.
+/// For each group, an exclusive upper bound of its log indexes. A bound that is too high only makes a replica suspect a
+/// loss.
 #[derive(Default)]
 pub(super) struct LogEnds(BTreeMap<GroupId, u64>);
 
@@ -40,7 +42,7 @@ impl LogEnds {
         self.0.get(&id).copied().unwrap_or(0)
     }
 
-    /// Follows an operation that was written.
+    /// Updates the ends after an operation was written.
     pub(super) fn apply(&mut self, op: &WriteOp) {
         match op {
             WriteOp::Put { family: Family::Log, key, .. } => {
@@ -59,7 +61,7 @@ impl LogEnds {
         }
     }
 
-    /// Writes the file. The ends must have followed all writes to the database.
+    /// Writes the file. All writes to the database must have been applied to the ends.
     pub(super) fn save(&self, database: &DB) -> io::Result<()> {
         let mut bytes = database.latest_sequence_number().to_be_bytes().to_vec();
         for (id, end) in &self.0 {
@@ -73,7 +75,7 @@ impl LogEnds {
         sync_directory(database.path())
     }
 
-    /// None if the file is missing or damaged, or if the database has had another write.
+    /// Reads the file. Returns `None` if it is missing or damaged, or if the database was written after it.
     pub(super) fn load(database: &DB) -> Option<LogEnds> {
         let bytes = fs::read(database.path().join(FILE)).ok()?;
         let (content, checksum) = bytes.split_last_chunk::<4>()?;

@@ -1,4 +1,5 @@
-//! How much room on the disk RocksDB still needs for what it has taken, and how much it could give back.
+//! Space accounting: how much disk space RocksDB's flushes and compactions still need, and how much a compaction could
+//! reclaim.
 
 use super::levels::{Levels, LiveBytes};
 use super::{Rocks, tuning};
@@ -12,20 +13,21 @@ use rocksdb::properties::{
 use std::io;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-/// Less than this is left to RocksDB: a compaction also rewrites the neighbours in the same tables.
+/// Less garbage than this is left to automatic compactions, because a compaction also rewrites the other records of its
+/// tables.
 pub(crate) const WORTHWHILE_BYTES: u64 = 1 << 20;
-/// Number of tables of the last level in one piece of a compaction of all state.
+/// A full compaction of the state runs in pieces, each with this many tables of the last level.
 const PIECE_TABLES: usize = 8;
 /// Greater than every key.
 const END: [u8; 32] = [0xff; 32];
-/// Earlier releases let one table overlap so many of the next level. A table that overlaps more has a deleted range, which
-/// a compaction does not copy.
+/// Earlier releases let one table overlap up to this many tables of the next level. A table that overlaps more has a
+/// deleted range, which a compaction does not copy.
 const OVERLAPPED_TABLES_MAX: u64 = 12;
-/// The reserve has space for at most so many tables of tombstones.
+/// The reserve has space for at most this many tables of tombstones.
 const REMOVAL_TABLES_MAX: u64 = 12;
 /// Live records are measured in steps of this fraction of a table, and a table below it is small.
 const TABLE_DIVISOR: u64 = 16;
-/// So many small tables in a row are merged.
+/// A run of this many small tables is merged.
 const SMALL_TABLES_MAX: usize = 8;
 
 /// The range of all keys.
@@ -33,7 +35,7 @@ pub(crate) fn everything() -> KeyRange {
     (Vec::new(), END.to_vec())
 }
 
-/// What is known about each family.
+/// Counters and cached table statistics for each family.
 pub(super) struct Accounts {
     /// About how much the writes since the last compaction of everything may have made obsolete.
     garbage: [AtomicU64; Family::ALL.len()],
@@ -42,13 +44,13 @@ pub(super) struct Accounts {
     tables: Mutex<[Option<Tables>; Family::ALL.len()]>,
 }
 
-/// The tables of a family with state, which are listed only when they have changed.
+/// Statistics of the tables of a state family. They are recomputed only when RocksDB's `version` changes.
 #[derive(Clone, Copy)]
 struct Tables {
     version: u64,
     /// The most that one compaction writes.
     compaction_bytes: u64,
-    /// What the keys take. Their removal writes as much.
+    /// The space that the keys take. Their tombstones would take as much.
     key_bytes: u64,
     has_small_ones: bool,
 }
@@ -56,11 +58,11 @@ struct Tables {
 /// The live records of a family at one moment.
 pub(crate) struct Measured {
     live: LiveBytes,
-    /// The size of all writes until then.
+    /// The value of `Accounts::written` at that moment.
     written: u64,
 }
 
-/// What operations add to the accounts.
+/// The bytes that operations add to the counters.
 #[derive(Clone, Copy, Default)]
 pub(super) struct Change {
     written: u64,
@@ -71,7 +73,7 @@ impl Change {
     /// A removal may free any amount, and a record of the state may replace one of its size.
     pub(super) fn of(op: &WriteOp) -> Change {
         let garbage = match op {
-            // Neither is measured, and they are most of all operations.
+            // These families are not measured, and their puts are most of all operations.
             WriteOp::Put { family: Family::Log | Family::Meta, .. } => return Change::default(),
             WriteOp::Put { value, .. } => value.len() as u64,
             WriteOp::Delete { .. } | WriteOp::DeleteRange { .. } => WORTHWHILE_BYTES,
@@ -86,7 +88,7 @@ impl Change {
 }
 
 impl Accounts {
-    /// An earlier run may have left anything.
+    /// Starts with enough garbage for a compaction, because an earlier run may have left any amount.
     pub(super) fn new() -> Accounts {
         Accounts {
             garbage: Family::ALL.map(|_| AtomicU64::new(WORTHWHILE_BYTES)),
@@ -95,7 +97,7 @@ impl Accounts {
         }
     }
 
-    /// To be called after the write, so that the compaction that it causes sees it.
+    /// To be called after the write, so that a compaction that these counters trigger includes the write.
     pub(super) fn record(&self, family: Family, change: Change) {
         if change.written > 0 {
             self.written[family as usize].fetch_add(change.written, Ordering::Relaxed);
@@ -113,13 +115,13 @@ impl Rocks {
     pub(super) fn owed(&self, log_bytes: u64) -> u64 {
         let log = self.sizes(Family::Log).0 + self.automatic_compaction_bytes(Family::Log, log_bytes);
         let state = [Family::State1, Family::State].map(|family| {
-            // New tables are written once by a flush, and once more by the compaction that takes them in.
+            // A memtable is written twice: by its flush, and by the compaction that merges the new table.
             self.automatic_compaction_bytes(family, log_bytes) + 2 * self.sizes(family).0
         });
         log + state.iter().sum::<u64>()
     }
 
-    /// The most that a compaction writes which RocksDB begins by itself, while the logs have this size.
+    /// An upper bound for the output of one automatic compaction, given the size of the logs.
     pub(super) fn automatic_compaction_bytes(&self, family: Family, log_bytes: u64) -> u64 {
         if family != Family::Log {
             return self.tables(family).compaction_bytes;
@@ -129,13 +131,14 @@ impl Rocks {
         (memtables + tables).min(log_bytes + self.log_buffer_bytes as u64)
     }
 
-    /// A removal writes its key twice. Removals are compacted in pieces, so only those of one piece need room at a time.
+    /// The disk space for a mass removal. A removal writes its key twice. Removals are compacted in pieces, so only
+    /// those of one piece need space at a time.
     pub(super) fn room_to_remove(&self) -> u64 {
         let key_bytes = self.tables(Family::State1).key_bytes + self.tables(Family::State).key_bytes;
         (2 * key_bytes).min(REMOVAL_TABLES_MAX * self.usual_table_bytes())
     }
 
-    /// The most that [`Rocks::flush`] writes, while the logs have this size.
+    /// An upper bound for the output of [`Rocks::flush`], given the size of the logs.
     pub(crate) fn flush_bytes(&self, family: Family, log_bytes: u64) -> u64 {
         let memtables = |family| self.sizes(family).0;
         match family {
@@ -156,8 +159,8 @@ impl Rocks {
         is_whole.then_some(Measured { live, written })
     }
 
-    /// The free space that [`Rocks::compact`] needs for a range after a flush, while the logs have this size. It goes through
-    /// the levels in steps, each of which frees its input.
+    /// The free space that [`Rocks::compact`] needs for a range after a flush, given the size of the logs. The
+    /// compaction goes through the levels in steps, each of which frees its input.
     pub(crate) fn room_to_compact(
         &self,
         family: Family,
@@ -201,13 +204,14 @@ impl Rocks {
         if levels.has_middle_levels() { limit.min(levels.output_of_all(None)) } else { 0 }
     }
 
-    /// The size of the tables that compactions have replaced, and that a scan still keeps.
+    /// The size of the obsolete tables that a scan still pins.
     pub(crate) fn pinned_bytes(&self, family: Family) -> u64 {
         let all = self.sizes(family).1;
         all.saturating_sub(self.property(family, LIVE_SST_FILES_SIZE).unwrap_or(all))
     }
 
-    /// Whether a compaction of this family may free space. It then counts as clean, until [`Rocks::keep_garbage`].
+    /// Whether a compaction of this family may free space. If so, resets the family's garbage counter;
+    /// [`Rocks::keep_garbage`] undoes that.
     pub(crate) fn take_garbage(&self, family: Family) -> bool {
         let take = |bytes| (bytes >= WORTHWHILE_BYTES).then_some(0);
         self.accounts.garbage[family as usize]
@@ -215,7 +219,7 @@ impl Rocks {
             .is_ok()
     }
 
-    /// Notes that the compaction has not happened.
+    /// Records that the compaction has not happened, so the garbage is still there.
     pub(crate) fn keep_garbage(&self, family: Family) {
         self.accounts.garbage[family as usize].store(WORTHWHILE_BYTES, Ordering::Relaxed);
     }
@@ -228,12 +232,21 @@ impl Rocks {
         let levels = self.levels(family);
         let cuts = levels.bottom_ends().skip(PIECE_TABLES - 1).step_by(PIECE_TABLES).chain([&END[..]]);
         let mut from = Vec::new();
-        cuts.map(|to| (std::mem::replace(&mut from, [to, &[0]].concat()), to.to_vec())).collect()
+        let mut pieces = Vec::new();
+        for to in cuts {
+            let next_from = [to, &[0]].concat();
+            pieces.push((from, to.to_vec()));
+            from = next_from;
+        }
+        pieces
     }
 
-    /// The keys of some small tables that are worth a merge.
+    /// The key range of a run of small tables that is worth a merge.
     pub(crate) fn small_tables(&self, family: Family) -> Option<KeyRange> {
-        self.tables(family).has_small_ones.then(|| self.small_run(&self.levels(family)))?
+        if !self.tables(family).has_small_ones {
+            return None;
+        }
+        self.small_run(&self.levels(family))
     }
 
     fn small_run(&self, levels: &Levels) -> Option<KeyRange> {
@@ -299,7 +312,7 @@ mod tests {
         (Engine::open(options, EngineMetrics::register(&prometheus::Registry::new())).unwrap(), free)
     }
 
-    /// Writes so many MiB of state, in an order in which all tables overlap.
+    /// Writes `mib` MiB of state, in an order in which all tables overlap.
     fn fill(engine: &Engine, mib: u32) {
         for round in 0..mib {
             let put =

@@ -1,14 +1,15 @@
-//! Gets rid of damaged tables at a start, by copying what can be read into a new column family.
+//! Salvages a database with damaged tables at startup, by copying all readable records into a new column family.
 //!
-//! The copy is a table file beside the database. From the moment it has its final name, it replaces the family, so a start
-//! after a crash continues there. The database itself stays, and with it the numbers of its writes. They show whether an
-//! earlier release, which knows no copies, has written to it in between.
+//! The copy is a table file beside the database. Renaming it to its final name is the commit point: from then on it
+//! replaces the family, and a start after a crash resumes with its installation. The database itself stays, and so do
+//! its sequence numbers. They reveal whether an earlier release, which ignores copies, has written to the database in
+//! between.
 //!
 //! Checksums are always verified: RocksDB does not check the lengths within a block.
 //!
 //! | unreadable | in the copy |
 //! |---|---|
-//! | a log entry or a progress record | an empty record, which makes its replica give up what depends on it |
+//! | a log entry or a progress record | an empty record, which makes its replica discard the data that depends on it |
 //! | records of a state | nothing of the block's range of keys, from any table; the tally shows that they are missing |
 //! | a vote, a descriptor or another small record | there is no copy, and the node does not start |
 
@@ -28,15 +29,16 @@ use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::{fs, io};
 
-/// The folder that keeps a database as it was, if its copy lacks something. Only a person removes it.
+/// The quarantine folder. It keeps the original of a database whose copy is incomplete, and only an operator removes
+/// it.
 pub(crate) const ORIGINALS: &str = "damaged-tables";
-/// The file with the number of the last write that a copy contains. A database has one copy at a time.
+/// The file with the last sequence number that a copy contains. A database has one copy at a time.
 const SEQUENCE: &str = "copy.sequence";
 /// The end of a log that no rescue has recorded.
 const UNKNOWN_END: u64 = u64::MAX;
 /// No log has this many entries. An end that is further away is unknown, or that of an earlier replica of the group.
 const LOG_ENTRIES_MAX: u64 = 1 << 24;
-/// No block has this many entries. After so many unreadable ones, the search for an unknown end gives up.
+/// No block has this many entries. After this many unreadable entries in a row, the search for an unknown end gives up.
 const UNREADABLE_ENTRIES_MAX: u64 = 2_048;
 /// The end of a damaged block is searched among keys that are this much longer than the last readable one.
 const SEARCHED_BYTES: usize = 256;
@@ -44,8 +46,8 @@ const SEARCHED_BYTES: usize = 256;
 /// The replicas of the node, and the indexes that each log may have.
 type Replicas = BTreeMap<GroupId, Range<u64>>;
 
-/// Rewrites the databases that are marked as damaged. Their compactions must be off. Returns the families whose originals
-/// it has kept.
+/// Rewrites the databases that are marked as damaged. Their compactions must be off. Returns the families whose
+/// originals were quarantined.
 pub(super) fn run(
     log: &mut DB,
     state: &mut DB,
@@ -54,7 +56,8 @@ pub(super) fn run(
 ) -> io::Result<Vec<Family>> {
     let settings = |family| tuning::family(family, options, cache);
     let (mut resumed, mut kept) = (Vec::new(), Vec::new());
-    // Both come first, because the rewrite of a family may count as a write.
+    // Load the log ends and resume interrupted rewrites first. Both compare sequence numbers, which a rewrite may
+    // raise.
     let ends = LogEnds::load(log);
     for family in Family::ALL {
         let database = if family == Family::State { &mut *state } else { &mut *log };
@@ -82,7 +85,8 @@ pub(super) fn run(
         rewrite(log, Family::Log, &replicas)?;
         finish(log.path())?;
     }
-    // Also without damage, or its sequence number could match again after the folder was restored from a copy.
+    // Remove the file even without damage. Its sequence number could match again after the folder is restored from a
+    // copy.
     LogEnds::remove(log)?;
     if damage::is_marked(state.path()) {
         rewrite(state, Family::State, &replicas(log)?)?;
@@ -99,7 +103,8 @@ pub(super) fn run(
     Ok(kept)
 }
 
-/// Whether an interrupted rewrite has left a copy that can be installed. One that would undo later writes is moved away.
+/// Whether an interrupted rewrite has left a copy that can be installed. A copy that would undo later writes is
+/// quarantined.
 fn has_current_copy(database: &DB, family: Family, data: &Path) -> io::Result<bool> {
     let copy = copy_path(database.path(), family);
     if !copy.exists() {
@@ -147,7 +152,8 @@ fn replicas(log: &DB) -> io::Result<Replicas> {
     Ok(replicas)
 }
 
-/// Returns whether the copy is whole. If not, the originals are kept.
+/// Copies the readable records of a family to a table file, and returns whether all were readable. If not, quarantines
+/// the original.
 fn write_copy(
     database: &DB,
     family: Family,
@@ -191,14 +197,15 @@ fn copy_error(database: &DB, family: Family, error: rocksdb::Error) -> io::Error
     }
 }
 
-/// What cannot be read may be the last copy of something. The tables are linked, not copied.
+/// Quarantines a database, because an unreadable block may hold the last copy of some keys. The tables are hard-linked,
+/// not copied.
 fn keep_original(database: &DB, data: &Path) -> io::Result<()> {
     let folder = next_original(data)?;
     Checkpoint::new(database).and_then(|original| original.create_checkpoint(folder)).map_err(io_error)?;
     sync_directory(&data.join(ORIGINALS))
 }
 
-/// An unused name among the originals.
+/// An unused path in the quarantine folder.
 fn next_original(data: &Path) -> io::Result<PathBuf> {
     let originals = data.join(ORIGINALS);
     fs::create_dir_all(&originals)?;
@@ -221,7 +228,7 @@ fn install_copy(database: &mut DB, family: Family, settings: &Options) -> io::Re
     if copy.exists() {
         fs::remove_file(&copy)?;
     }
-    // A copy that came back after a crash would undo later writes.
+    // Make the removal durable: a copy that reappeared after a crash would undo later writes.
     sync_directory(database.path())?;
     fs::remove_file(database.path().join(SEQUENCE))
 }
@@ -281,7 +288,7 @@ impl Copier<'_> {
         }
     }
 
-    /// Copies a range up to its end and returns true, or up to a damaged block. Moves `from` past what it has copied.
+    /// Copies `from..to` and advances `from` past the copied records. Returns false if it stopped at a damaged block.
     fn range(&mut self, from: &mut Vec<u8>, to: &[u8]) -> Copied<bool> {
         let database = self.database;
         let mut records = database.raw_iterator_cf_opt(self.family, range_options(from, to));
@@ -291,10 +298,11 @@ impl Copier<'_> {
             *from = [key, &[0]].concat();
             records.next();
         }
-        records
-            .status()
-            .map(|()| true)
-            .or_else(|error| if is_damage(&error) { Ok(false) } else { Err(error) })
+        match records.status() {
+            Ok(()) => Ok(true),
+            Err(error) if is_damage(&error) => Ok(false),
+            Err(error) => Err(error),
+        }
     }
 
     fn log(&mut self, id: GroupId, first: u64, end: u64) -> Copied {
@@ -329,7 +337,8 @@ impl Copier<'_> {
         Ok(())
     }
 
-    /// The first key after the damaged block at `from`. RocksDB does not reveal it, so it is found bit by bit.
+    /// The first key after the damaged block at `from`. RocksDB does not reveal that key, so this is a binary search,
+    /// one bit at a time.
     fn end_of_damage(&self, from: &[u8], to: &[u8]) -> Vec<u8> {
         let is_unreadable = |key: &[u8]| {
             let mut records = self.database.raw_iterator_cf_opt(self.family, range_options(from, to));

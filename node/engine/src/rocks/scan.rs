@@ -12,9 +12,9 @@ type Chunk = Vec<io::Result<Record>>;
 
 const CHUNK_BYTES: usize = 256 << 10;
 
-/// Records of a range as they were when the scan was created. A separate thread holds RocksDB's iterator
-/// until the scan is dropped or read to the end. It reads one chunk ahead, and nothing before the first record is asked for:
-/// a node opens a scan for each group at once when a follower returns.
+/// Records of a range as they were when the scan was created. A separate thread holds RocksDB's iterator until the scan
+/// is dropped or read to the end. The thread reads one chunk ahead, but starts only when the first record is requested:
+/// a node opens a scan for every group at once when a follower returns.
 pub(super) struct ThreadScan {
     chunks: Receiver<Chunk>,
     current: std::vec::IntoIter<io::Result<Record>>,

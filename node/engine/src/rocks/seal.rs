@@ -1,8 +1,9 @@
-//! Marks each batch in the write-ahead log as one that this process has written.
+//! Seals each batch in the WAL with a keyed hash, so that recovery can distinguish it from stale bytes.
 //!
-//! A recycled file has old bytes behind the end of the log, and users have chosen most of them. They can look like a record
-//! with a correct checksum, but they cannot have the key of the process. So a batch begins with that key, and ends with a
-//! hash that depends on it. Both are "log data", which RocksDB writes to the log and never applies, in any release.
+//! A recycled file has old bytes after the end of the log, and users have chosen most of them. Those bytes can look
+//! like a record with a correct checksum, but they cannot contain the random key of this process. So a batch begins
+//! with that key, and ends with a hash seeded with it. Both are "log data", which RocksDB writes to the WAL and never
+//! applies, in any release.
 
 use rocksdb::WriteBatch;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
@@ -13,7 +14,7 @@ pub(crate) const BATCH_HEADER_BYTES: usize = 12;
 const LOG_DATA: [u8; 2] = [3, 8];
 const PART_BYTES: usize = LOG_DATA.len() + 8;
 
-/// The key of a process. All batches in one file have the same, because RocksDB begins a new file at each start.
+/// The key of a process. All batches in one file have the same key, because RocksDB begins a new file at each start.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Seal(u64);
 

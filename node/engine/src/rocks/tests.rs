@@ -1,4 +1,4 @@
-//! What the engine assumes of RocksDB when it frees space, on the real library.
+//! Tests the engine's assumptions about how RocksDB frees space, on the real library.
 
 use super::room::everything;
 use crate::crash::flip_bit;
@@ -15,7 +15,7 @@ use std::time::Duration;
 use tempfile::TempDir;
 
 const MIB: u64 = 1 << 20;
-/// A table has about as many records.
+/// Also about the number of records in a table.
 const RECORDS_PER_MIB: u32 = 16;
 const SMALL: GroupId = GroupId(1);
 const BIG: GroupId = GroupId(2);
@@ -59,7 +59,7 @@ impl Disk {
         Disk { engine, capacity, failures, directory }
     }
 
-    /// Stores so many MiB in the last level.
+    /// Stores `mib` MiB in the last level.
     fn fill(&self, group: GroupId, mib: u32) {
         self.put(group, 0..mib * RECORDS_PER_MIB);
         self.engine.rocks().flush_tables();

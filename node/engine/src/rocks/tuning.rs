@@ -10,25 +10,27 @@ use rocksdb::{
 const META_BUFFER_BYTES: usize = 4 << 20;
 const BLOCK_BYTES: usize = 16 << 10;
 
-/// State is written to table files when it has this part of the log's memtable.
+/// The state is flushed when its memtable reaches the size of the log's memtable divided by this.
 pub(crate) const STATE_PART: usize = 4;
 
-/// What the state may write to table files in a second. RocksDB takes a twentieth of it, so that a flush or a
-/// compaction does not keep the syncs of the log waiting, and more only while that is not enough.
+/// The rate limit for flushes and compactions of the state, so that they do not delay the log's fsyncs. RocksDB's
+/// auto-tuner uses a twentieth of the limit, and more only while that is not enough.
 const STATE_BYTES_PER_SECOND_MAX: i64 = 1 << 30;
-/// Likewise for the log. RocksDB raises the rate slowly, and meanwhile full memtables would stop all writes.
+/// The rate limit for the log's tables. It is higher, because the auto-tuner raises the rate slowly, and meanwhile full
+/// memtables would stop all writes.
 const LOG_BYTES_PER_SECOND_MAX: i64 = 2 << 30;
-/// After a hundred of these periods, it takes up to five percent more or less.
+/// The refill period of the rate limiters. Every hundred periods, the auto-tuner changes the rate by up to five
+/// percent.
 const RATE_PERIOD_US: i64 = 2_000;
 const RATE_FAIRNESS: i32 = 10;
 
-/// Write-ahead files that are kept to be overwritten.
+/// The number of WAL files that are kept for recycling.
 pub(crate) const RECYCLED_FILES: usize = 4;
 
 /// A table of the state is as large as its memtable, but has at least this size.
 const TABLE_BYTES_MIN: usize = 1 << 20;
-/// The first level of the state has so many tables, and a compaction of a later one takes about so many. A nearly full
-/// disk must have space for the output of one compaction to get any back.
+/// The number of tables in the first level of the state, and (below) about the most in a compaction of a later level.
+/// Both are small, because a nearly full disk must fit the output of one compaction to reclaim any space.
 const FIRST_LEVEL_TABLES: u64 = 4;
 const COMPACTION_TABLES_MAX: u64 = 4;
 
@@ -36,11 +38,11 @@ const COMPACTION_TABLES_MAX: u64 = 4;
 /// six times the size of the list of its tables if that is more. Its default is 1 GiB.
 const MANIFEST_BYTES_MAX: usize = 1 << 20;
 
-/// Flushes at the same time. One that waits for another one can stop all writes.
+/// The number of concurrent flushes. A flush that waits for another one can stop all writes.
 const FLUSHES_AT_ONCE: i32 = 4;
 
-/// The threads that write table files, for all databases of this process. They keep the normal priority: RocksDB stops
-/// all writes when compactions fall behind, and with a low one they get no processor on a busy machine.
+/// The threads that write table files, for all databases of this process. They keep the normal priority: with a low one
+/// they get no CPU time on a busy machine, and RocksDB stops all writes when compactions fall behind.
 pub(crate) fn threads(options: &EngineOptions) -> Result<Env, EngineError> {
     let mut env =
         Env::new().map_err(|e| EngineError::Rocks { path: options.path.clone(), cause: e.into() })?;
@@ -80,8 +82,8 @@ pub(crate) fn state_database(options: &EngineOptions, threads: &Env) -> Options 
     db
 }
 
-/// RocksDB would take the room for a whole file in advance, and for a compaction as much as its input has, however little of
-/// that is still needed. On a small disk, another write fails meanwhile.
+/// Turns `fallocate` off. RocksDB would preallocate whole files, and for a compaction the size of its input, however
+/// little of that is live. On a small disk, another write would fail meanwhile.
 fn without_preallocation() -> Options {
     with_option(Options::default(), "allow_fallocate=false")
 }
@@ -149,15 +151,16 @@ fn log_options(options: &mut Options, buffer_bytes: usize) {
     options.set_level_zero_file_num_compaction_trigger(8);
 }
 
-/// The engine flushes the memtable itself, which has `bytes` then. RocksDB does it only if the engine is late.
+/// The engine flushes the memtable itself when it reaches `bytes`. RocksDB's own limit applies only if the engine is
+/// late.
 fn state_options(options: &mut Options, bytes: usize) {
     options.set_write_buffer_size(2 * bytes);
     options.set_max_write_buffer_number(2);
     options.set_level_zero_file_num_compaction_trigger(6);
 }
 
-/// State is compacted in levels, a few tables at a time, so that the disk needs no room for a second copy of it. RocksDB
-/// merges small new tables with each other, until they are worth a merge into the first level.
+/// The state uses leveled compaction, a few tables at a time, so that the disk needs no space for a second copy of it.
+/// RocksDB merges small new tables with each other, until they are worth a merge into the first level.
 fn levels(options: &mut Options, log_buffer_bytes: usize) {
     options.set_compaction_style(DBCompactionStyle::Level);
     options.set_target_file_size_base(table_bytes(log_buffer_bytes));

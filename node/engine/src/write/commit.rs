@@ -1,7 +1,8 @@
-//! The path of every write: queue, batch, sync, completion. Two threads share two roles. The thread with the
-//! *write* role puts what waits into one batch (see `queue`), and the thread with the *sync* role makes durable
-//! what has been written so far. So a large batch is built while the disk syncs. With a single write in
-//! flight, the same thread writes it, syncs it and notifies the caller.
+//! Pipelined group commit, the path of every log write: queue, batch, fsync, completion.
+//!
+//! Two threads share two roles. The thread with the *write* role puts the queued writes into one batch (see `queue`),
+//! and the thread with the *sync* role makes all written batches durable. So a large batch is built while the disk
+//! syncs. With a single write in flight, the same thread writes it, syncs it and notifies the caller.
 
 use crate::databases::Databases;
 use crate::health::sync_time::SyncTimes;
@@ -23,12 +24,14 @@ use std::time::{Duration, Instant};
 const THREADS: usize = 2;
 /// Number of full batches that may be written while a sync runs.
 const BATCHES_AHEAD: usize = 4;
-/// Fewer bytes wait for the end of a running sync. Waking a thread for each small write costs more than writing them all then.
+/// During a sync, the next batch starts only once this many bytes are queued. Waking a thread for each small write
+/// costs more than writing them all after the sync.
 const AHEAD_BYTES_MIN: usize = 64 << 10;
 /// The size of a batch just before a *write stop*, in which RocksDB blocks all writes until a flush has ended. Large writes
 /// wait for that flush here instead, where small ones can pass them.
 const SMALL_BATCH_BYTES: usize = 128 << 10;
-/// After that, large writes go on. So a flush that hangs shows as a write that hangs.
+/// The longest time that large writes wait here for a flush. Then they proceed, so a hung flush shows up as a hung
+/// write.
 const FLUSH_WAIT_MAX: Duration = Duration::from_secs(2);
 /// RocksDB does not announce the end of a flush.
 const FLUSH_POLL_INTERVAL: Duration = Duration::from_millis(1);
@@ -77,7 +80,7 @@ struct State {
 }
 
 impl State {
-    /// Whether large writes have to wait. They do so only once for each write stop.
+    /// Whether large writes have to wait for a flush. They wait at most [`FLUSH_WAIT_MAX`] for each write stop.
     fn waits_for_flush(&mut self, is_near_stop: bool) -> bool {
         let now = clock::now();
         self.near_write_stop = is_near_stop.then(|| self.near_write_stop.unwrap_or(now));
@@ -94,14 +97,14 @@ struct Written {
 }
 
 enum Role {
-    /// Whether enough waits for the size of the batch to matter.
+    /// `has_backlog`: enough bytes are queued for the size of the batch to matter.
     Write {
         has_backlog: bool,
     },
     Sync(Written),
 }
 
-/// The error for writes that come too late.
+/// The error for writes after a shutdown.
 pub(crate) fn stopped() -> io::Error {
     io::Error::new(io::ErrorKind::BrokenPipe, "the engine has stopped: the write was not done")
 }
@@ -200,8 +203,8 @@ impl Commit {
     /// Like [`Commit::busy_for`], but without a sync that no write waits for.
     pub(crate) fn holds_writes_for(&self) -> Duration {
         let state = self.state.lock();
-        let syncing =
-            state.syncing.filter(|_| self.durability == Durability::Fsync || !self.may_run_ahead(&state));
+        let writes_wait_for_sync = self.durability == Durability::Fsync || !self.may_run_ahead(&state);
+        let syncing = if writes_wait_for_sync { state.syncing } else { None };
         let since = [state.writing, syncing].into_iter().flatten().min();
         since.map_or(Duration::ZERO, |since| clock::now().saturating_duration_since(since))
     }
@@ -235,7 +238,7 @@ impl Commit {
         }
     }
 
-    /// Waits for a role. None: the engine stops.
+    /// Waits for a role. Returns `None` when the engine stops.
     fn next_role(&self) -> Option<Role> {
         let mut state = self.state.lock();
         loop {
@@ -276,7 +279,7 @@ impl Commit {
     }
 
     fn write_next(&self, has_backlog: bool) {
-        // Asked outside the lock, because RocksDB takes one of its own.
+        // Ask before taking our lock, because RocksDB takes one of its own.
         let is_near_stop = has_backlog.then(|| self.is_near_write_stop());
         let mut state = self.state.lock();
         let bytes_max = if is_near_stop.is_some_and(|is_near| state.waits_for_flush(is_near)) {
@@ -336,7 +339,7 @@ impl Commit {
         written.sequence = sequence;
     }
 
-    /// The thread keeps the write role, so nothing is written after this batch.
+    /// Handles a failed batch. The thread keeps the write role, so nothing is written after this batch.
     fn fail_write(&self, batch: Vec<Write>, bytes: usize, cause: &io::Error) {
         let mut state = self.state.lock();
         state.unwritten_bytes += bytes;
@@ -352,8 +355,9 @@ impl Commit {
         self.fail(&format!("write of {bytes} bytes: {cause}"), Vec::new());
     }
 
-    /// RocksDB refuses writes after a compaction has met a damaged block. Its write-ahead log and the database of the state
-    /// still work, so the replicas can save what the block may have. To them, the disk only seems to stall.
+    /// Runs the rescue callback. RocksDB refuses writes after a compaction has met a damaged block. Its WAL and the
+    /// state database still work, so the replicas can save from memory the data that the block may hold. To the
+    /// replicas, the disk only seems to stall.
     fn run_rescue(&self) {
         let Some(rescue) = self.rescue.lock().clone() else { return };
         if self.sync_log().is_err() {
@@ -417,7 +421,7 @@ impl Commit {
         self.databases.flush_log(true)
     }
 
-    /// The other thread may sync while this one is still notifying callers.
+    /// Releases the sync role. The other thread may then sync while this one is still notifying callers.
     fn end_sync(&self) {
         let mut state = self.state.lock();
         debug_assert!(state.syncing.is_some(), "only the thread with the sync role may end a sync");
@@ -436,8 +440,8 @@ impl Commit {
         self.room.notify_waiters();
     }
 
-    /// The disk can no longer be trusted. The sync must not be repeated: what it failed to write may be gone
-    /// from the page cache.
+    /// Stops the node after a disk error (fail-stop). A failed fsync must not be retried: the pages that it failed to
+    /// write may be gone from the page cache.
     pub(crate) fn fail(&self, cause: &str, done: Vec<Completion>) {
         let mut state = self.state.lock();
         let first = !std::mem::replace(&mut state.failed, true);
@@ -468,7 +472,6 @@ fn complete(done: Option<Completion>, result: impl FnOnce() -> io::Result<()>) {
     }
 }
 
-/// Starts the threads.
 pub(crate) fn spawn(commit: &Arc<Commit>) -> Vec<Thread> {
     let one = |number| {
         let (commit, plot) = (commit.clone(), Plot::here());
@@ -484,7 +487,7 @@ pub(crate) fn spawn(commit: &Arc<Commit>) -> Vec<Thread> {
 }
 
 pub(crate) mod faults {
-    //! Disks that fail when a test says so.
+    //! Fault injection for tests.
 
     use dtkv_node_base::planted::ENABLED;
     use std::io;

@@ -1,7 +1,7 @@
-//! Flushes the memtable of the log right after a purge, when the least of its content is still needed.
+//! Flushes the log's memtable right after a purge, when it has the fewest live entries to write.
 //!
-//! RocksDB blocks the caller until there is room for another table, which takes seconds on a slow disk. So a
-//! separate thread flushes, and no write waits for it.
+//! RocksDB blocks the caller until it can accept another table, which takes seconds on a slow disk. So a separate
+//! thread flushes, and no write waits for it.
 
 use crate::rocks::Rocks;
 use dtkv_host::thread::Thread;
@@ -26,13 +26,12 @@ impl Flusher {
         Flusher { rocks, state: Mutex::default(), wake: Condvar::new() }
     }
 
-    /// Notes that entries were purged from the log.
+    /// Wakes the thread after entries were purged from the log.
     pub(crate) fn purged(&self) {
         self.state.lock().has_purged = true;
         self.wake.notify_one();
     }
 
-    /// Ends the thread.
     pub(crate) fn stop(&self) {
         self.state.lock().stopping = true;
         self.wake.notify_one();
@@ -49,7 +48,7 @@ impl Flusher {
         }
     }
 
-    /// Waits for the next purge. False: the engine stops.
+    /// Waits for the next purge. Returns false when the engine stops.
     fn wait(&self) -> bool {
         let mut state = self.state.lock();
         while !state.has_purged && !state.stopping {
@@ -60,7 +59,6 @@ impl Flusher {
     }
 }
 
-/// Starts the thread.
 pub(crate) fn spawn(flusher: &Arc<Flusher>, supervisor: &Supervisor) -> Thread {
     let flusher = flusher.clone();
     supervisor.spawn_thread("engine-flush", move |task| flusher.run(&task))

@@ -1,7 +1,8 @@
-//! The writes that wait for a batch, and which of them the next batch takes.
+//! Fair queueing: chooses the queued writes that go into the next batch.
 //!
-//! A batch has the oldest writes. Behind a backlog, a small write would wait for all imports of other keyspaces. So a flow
-//! that has less than an equal share of the batch fills it up with its later writes, which *overtake* those of other flows.
+//! A batch takes the oldest writes. With strict FIFO order, a small write would wait behind all bulk imports of other
+//! keyspaces. So a flow that has less than an equal share of the batch fills that share with its later writes, which
+//! *overtake* those of other flows.
 //!
 //! - The writes of one flow keep their order.
 //! - A write without a flow overtakes nothing. So an empty one is a barrier for all earlier writes.
@@ -24,7 +25,7 @@ impl Queued {
     }
 }
 
-/// Takes the oldest writes up to `bytes_max`, and at most as much of those that overtake.
+/// Takes the oldest writes up to `bytes_max`, plus at most `bytes_max` of overtaking writes.
 pub(super) fn take_batch(queue: &mut VecDeque<Queued>, bytes_max: usize) -> Vec<Queued> {
     let mut bytes = 0;
     let fits = |queued: &&Queued| {
@@ -52,7 +53,7 @@ fn fill_up_shares(batch: &mut Vec<Queued>, queue: &mut VecDeque<Queued>, bytes_m
     for queued in batch.iter() {
         fits_share(queued);
     }
-    // A write that stays counts too, so that all later ones of its flow stay.
+    // A write that does not fit still counts against the share, so that no later write of its flow overtakes it.
     let mut left = VecDeque::with_capacity(queue.len());
     for queued in queue.drain(..reachable) {
         if fits_share(&queued) { batch.push(queued) } else { left.push_back(queued) }

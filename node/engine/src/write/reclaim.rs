@@ -1,7 +1,8 @@
-//! Gives disk space back: that of destroyed groups, and while the disk is low, that of everything that was removed or purged.
-//! A deletion only hides records; their tables shrink when RocksDB compacts them, which may never happen by itself.
+//! Reclaims disk space with manual compactions: for destroyed groups, and while the disk is low, for everything that
+//! was removed or purged. A deletion only writes a tombstone. The tables shrink when RocksDB compacts them, which may
+//! never happen by itself.
 //!
-//! Recycled write-ahead files keep their size, too. They shrink as soon as the node is quiet or its disk is low.
+//! Recycled WAL files also keep their size. This thread shrinks them as soon as the node is quiet or its disk is low.
 
 use crate::databases::Databases;
 use crate::health::space::SpaceWatch;
@@ -18,16 +19,16 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-/// How often the thread retries what it had to put off. A node is quiet if it logs less than [`WORTHWHILE_BYTES`] in this time.
+/// How often the thread retries deferred work. A node is quiet if it logs less than [`WORTHWHILE_BYTES`] in this time.
 const INTERVAL: Duration = Duration::from_secs(2);
-/// How often votes and descriptors are read. Nothing else reads most of them, and a compaction that finds them damaged ends a
-/// node that cannot start again.
+/// How often votes and descriptors are scrubbed. Nothing else reads most of them. If a compaction were the first to
+/// find them damaged, it would stop a node that cannot start again.
 const SCRUB_INTERVAL: Duration = Duration::from_secs(10);
-/// After it has compacted everything, the thread rests so many times as long, within these bounds.
+/// After a full compaction, the thread backs off for this multiple of its duration, within the bounds below.
 const REST: u32 = 2;
 const REST_MIN: Duration = Duration::from_millis(500);
 const REST_MAX: Duration = Duration::from_secs(30);
-/// A compaction leaves this much for the writes that go on meanwhile.
+/// A compaction leaves this much space free for concurrent writes.
 const SLACK_BYTES: u64 = 1 << 20;
 
 pub(crate) struct Reclaimer {
@@ -43,7 +44,7 @@ struct State {
     is_disk_low: bool,
     is_log_requested: bool,
     rests_until: Option<Instant>,
-    /// What had been logged when the write-ahead files last shrank.
+    /// The bytes that had been written to the WAL when its files last shrank.
     logged_at_shrink: u64,
     stopping: bool,
 }
@@ -68,7 +69,8 @@ impl Reclaimer {
         }
     }
 
-    /// Has the next round compact the log. A compaction of the state could take more space than the reserve covers.
+    /// Requests a compaction of the log in the next round. Only of the log: a compaction of the state could take more
+    /// space than the reserve covers.
     pub(crate) fn request_log(&self) {
         self.state.lock().is_log_requested = true;
     }
@@ -116,7 +118,10 @@ impl Reclaimer {
         let mut state = self.state.lock();
         let is_idle = |state: &mut State| state.destroyed.is_empty() && !state.is_disk_low && !state.stopping;
         self.wake.wait_while_for(&mut state, is_idle, INTERVAL);
-        (!state.stopping).then(|| (std::mem::take(&mut state.destroyed), state.is_disk_low))
+        if state.stopping {
+            return None;
+        }
+        Some((std::mem::take(&mut state.destroyed), state.is_disk_low))
     }
 
     fn shrink_log_files(&self) {
@@ -131,7 +136,7 @@ impl Reclaimer {
         }
     }
 
-    /// False: it must be tried again.
+    /// Compacts the ranges of a destroyed group. Returns false if that must be retried.
     fn compact_group(&self, group: GroupId) -> bool {
         let state = || group_state_range(group);
         let mut is_done = true;
@@ -150,8 +155,9 @@ impl Reclaimer {
         is_done
     }
 
-    /// A flush often leaves a table that overlaps no other one, such as that with the deletion of a new group. RocksDB moves it
-    /// to the last level as it is, where it would stay for ever, and take memory and a file descriptor.
+    /// Merges runs of small tables. A flush often leaves a table that overlaps no other, such as one with only the
+    /// range deletion of a new group. RocksDB moves it to the last level unchanged, where it would take memory and a
+    /// file descriptor for ever.
     fn merge_small_tables(&self) {
         for family in [Family::Meta, Family::State1, Family::State] {
             let Some(range) = self.rocks.small_tables(family) else { continue };
@@ -181,7 +187,7 @@ impl Reclaimer {
         }
     }
 
-    /// False: some piece is left.
+    /// Compacts a family, piece by piece if the whole does not fit. Returns false if some piece is left.
     fn compact_in_pieces(&self, family: Family) -> bool {
         if !self.may_compact(family, 0) {
             return false;
@@ -202,8 +208,8 @@ impl Reclaimer {
         is_done
     }
 
-    /// A long scan, as for a backup, keeps the tables that it began with. Once it keeps some that are replaced, further
-    /// compactions would only take space.
+    /// Whether a compaction that needs `needed` bytes may run now. A long scan, as for a backup, pins the tables that
+    /// it began with. While it pins obsolete tables, further compactions would only take more space.
     fn may_compact(&self, family: Family, needed: u64) -> bool {
         !self.is_stopping()
             && !self.rocks.cannot_compact(family)
@@ -211,8 +217,8 @@ impl Reclaimer {
             && self.fits(needed)
     }
 
-    /// A damaged block that a compaction of the log's database meets ends the node. One that a read meets prevents the
-    /// compaction, and lets the replicas save their states.
+    /// Scrubs a family of the log database before its compaction. If a compaction meets a damaged block there, the node
+    /// stops. If a read meets the block first, the compaction is skipped and the replicas can save their states.
     fn is_safe(&self, family: Family) -> bool {
         family == Family::State || self.is_sound(family)
     }
@@ -226,7 +232,7 @@ impl Reclaimer {
         self.space.free_bytes() > needed + SLACK_BYTES
     }
 
-    /// What the flushes write with which a compaction may begin.
+    /// The output of the flushes with which a compaction may begin.
     fn flush_bytes(&self) -> u64 {
         [Family::Log, Family::State]
             .map(|family| self.rocks.flush_bytes(family, self.log_bytes()))
@@ -243,7 +249,6 @@ impl Reclaimer {
     }
 }
 
-/// Starts the thread.
 pub(crate) fn spawn(reclaimer: &Arc<Reclaimer>, supervisor: &Supervisor) -> Thread {
     let reclaimer = reclaimer.clone();
     supervisor.spawn_thread("engine-reclaim", move |task| reclaimer.run(&task))

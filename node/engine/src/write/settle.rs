@@ -1,5 +1,5 @@
-//! Brings the state of the groups to the disk. It has no write-ahead log, so it is durable only when it is in table
-//! files, and until then the log of its group must stay. Nobody waits for that, except at the end of a snapshot.
+//! Flushes the state of the groups to table files. The state has no WAL, so it is durable only after a flush, and until
+//! then the log of its group must be kept. No caller waits for a flush, except at the end of a snapshot.
 
 use crate::EngineOptions;
 use crate::databases::Databases;
@@ -15,7 +15,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 use tokio::sync::watch;
 
-/// How often the thread looks whether there is enough to write.
+/// How often the thread polls whether there is enough to flush.
 const LOOK_EVERY: Duration = Duration::from_millis(50);
 
 /// A point in the order of all writes of state. It is durable if [`crate::Engine::settled`] has reached it.
@@ -27,7 +27,7 @@ pub(crate) struct Settler {
     /// The memtable is flushed when it has this many bytes, or when the log has grown by as many: most of a log that is
     /// purged soon is never written to a table file.
     bytes: u64,
-    /// ... or after this time.
+    /// The longest time for which written state stays unflushed.
     interval: Duration,
     state: Mutex<State>,
     wake: Condvar,
@@ -38,7 +38,7 @@ pub(crate) struct Settler {
 struct State {
     /// Since when there is something to flush.
     written: Option<Instant>,
-    /// Whether somebody waits.
+    /// Whether a caller waits for the flush.
     is_wanted: bool,
     stopping: bool,
 }
@@ -62,7 +62,7 @@ impl Settler {
         }
     }
 
-    /// Notes that state was written.
+    /// Records that state was written.
     pub(crate) fn written(&self) {
         let mut state = self.state.lock();
         if state.written.is_none() {
@@ -110,8 +110,8 @@ impl Settler {
         }
     }
 
-    /// Waits until there is enough to flush, or the engine stops. Returns whether there is anything, and whether it
-    /// stops.
+    /// Waits until a flush is due, or the engine stops. Returns whether there is unflushed state, and whether the
+    /// engine stops.
     fn wait(&self, logged: u64) -> io::Result<(bool, bool)> {
         let mut state = self.state.lock();
         loop {
@@ -126,7 +126,7 @@ impl Settler {
                 None => false,
             };
             if is_due || state.stopping {
-                // Whatever is written from now on may miss this flush.
+                // State that is written from now on may miss this flush.
                 (state.written, state.is_wanted) = (None, false);
                 return Ok((has_news, state.stopping));
             }
@@ -139,7 +139,6 @@ impl Settler {
     }
 }
 
-/// Starts the thread.
 pub(crate) fn spawn(settler: &Arc<Settler>, commit: &Arc<Commit>, supervisor: &Supervisor) -> Thread {
     let (settler, commit) = (settler.clone(), commit.clone());
     let run = move |task| {

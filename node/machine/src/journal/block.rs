@@ -17,7 +17,7 @@ use xxhash_rust::xxh3::xxh3_64;
 const VERSION: u8 = 1;
 const HEADER_BYTES: usize = 5;
 const LARGE_LENGTH_BYTES: usize = 4;
-/// A larger value is taken over from the tree. Copies could take a second for one batch of removes.
+/// A larger value is shared with the tree instead of copied. Copying could take a second for one batch of removes.
 const SMALL_VALUE_BYTES_MAX: usize = 1 << 10;
 
 const POINT: u8 = 0;
@@ -41,7 +41,7 @@ pub(crate) enum Before<'a> {
     Forgotten,
     /// A value that was too large to keep.
     OversizedValue,
-    /// A directory that was removed with too much in it. What was below it has no changes of its own.
+    /// A removed directory whose contents were too large to keep. The keys below it have no changes of their own.
     OversizedDirectory,
 }
 
@@ -84,7 +84,7 @@ pub(super) struct Block {
     items: Vec<u8>,
     large_values: Vec<Arc<[u8]>>,
     large_bytes: usize,
-    /// The index by key: one for each change. A search for a key reads these, and unpacks only the blocks that match.
+    /// A filter by key, with one fingerprint for each change. A search unpacks only the blocks that match.
     fingerprints: Vec<u16>,
     has_oversized_directory: bool,
     first: Point,
@@ -94,7 +94,7 @@ pub(super) struct Block {
 }
 
 impl Block {
-    /// An empty block that will probably not have to grow.
+    /// An empty block with slightly more capacity than `earlier` has used, so that it will probably not reallocate.
     pub fn with_room_of(earlier: Option<&Block>) -> Block {
         let room = |len: usize| len + len / 32;
         Block {
@@ -104,31 +104,31 @@ impl Block {
         }
     }
 
-    /// None without changes.
+    /// A block of these changes, or `None` if there are none.
     pub fn of<'a>(changes: impl Iterator<Item = Change<'a>>) -> Option<Block> {
         Block::default().filled(changes)
     }
 
-    /// Adds changes, and gives the rest of its room back. None if it stays empty.
+    /// Adds changes and releases unused capacity. Returns `None` if the block stays empty.
     pub fn filled<'a>(mut self, changes: impl Iterator<Item = Change<'a>>) -> Option<Block> {
         changes.for_each(|change| self.push(&change));
         self.items.shrink_to_fit();
         (!self.fingerprints.is_empty()).then_some(self)
     }
 
-    /// The size of its record.
+    /// The size of the block's record.
     #[inline]
     pub fn bytes(&self) -> u64 {
         (HEADER_BYTES + self.large_bytes + self.items.len()) as u64
     }
 
-    /// The entry of its first change.
+    /// The entry of the first change.
     #[inline]
     pub fn first(&self) -> Point {
         self.first
     }
 
-    /// The entry of its last change.
+    /// The entry of the last change.
     #[inline]
     pub fn last(&self) -> Point {
         self.last
@@ -138,7 +138,7 @@ impl Block {
         &self.fingerprints
     }
 
-    /// Such a change also concerns keys that it does not name.
+    /// Whether the block removes an oversized directory. That change affects keys which have no fingerprint here.
     pub fn has_oversized_directory(&self) -> bool {
         self.has_oversized_directory
     }
@@ -186,14 +186,14 @@ impl Block {
         self.items.extend_from_slice(&at.time_ms.to_le_bytes());
     }
 
-    /// Keys, authors and small values all have less than 64 KiB.
+    /// Appends bytes with a 16-bit length. Keys, authors and small values are all smaller than 64 KiB.
     #[inline]
     fn push_sized(&mut self, bytes: &[u8]) {
         self.items.extend_from_slice(&(bytes.len() as u16).to_le_bytes());
         self.items.extend_from_slice(bytes);
     }
 
-    /// In the order in which they were applied.
+    /// The changes in the order in which they were applied.
     pub fn changes(&self) -> impl Iterator<Item = Change<'_>> {
         Reader::new(&self.items, &self.large_values)
     }
@@ -210,7 +210,7 @@ impl Block {
         record
     }
 
-    /// None if the record is damaged, or was written by a newer release.
+    /// Decodes a record. Returns `None` if it is damaged, or was written by a newer release.
     pub fn decode(record: &[u8]) -> Option<Block> {
         let mut rest = record.strip_prefix(&[VERSION])?;
         let mut large_values = Vec::new();
@@ -218,7 +218,7 @@ impl Block {
             let len = u32::from_le_bytes(take(&mut rest)?) as usize;
             large_values.push(Arc::from(rest.split_off(..len)?));
         }
-        // The reader stops at what it cannot read.
+        // The reader stops silently at an item that it cannot parse, so check that the block encodes to the same bytes.
         let block = Block::of(Reader::new(rest, &large_values))?;
         (block.items == rest && block.bytes() == record.len() as u64).then_some(block)
     }

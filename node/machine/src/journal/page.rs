@@ -1,5 +1,5 @@
-//! Pages of the past. Every item has a *position*, which sorts as bytes and means the same on every shard. A continuation is
-//! the last position that was examined, so it stays valid through splits and trimming.
+//! Keyset pagination for reads of the history. Every item has a *position*, which sorts as bytes and means the same on
+//! every shard. A continuation is the last position that was examined, so it stays valid through splits and trimming.
 
 use bytes::Bytes;
 use dtkv_contract::history::PAGE_ITEMS_MAX;
@@ -10,9 +10,9 @@ use prost::Message;
 use std::cmp::Ordering;
 use std::collections::BTreeMap;
 
-/// What an item adds to a page besides its encoded form.
+/// The overhead of an item in a page, besides its encoded form.
 const ITEM_BYTES: usize = 32;
-/// The time and the index before the key, in the position of a change.
+/// The length of the prefix (time and index) before the key, in the position of a change.
 pub(super) const POINT_BYTES: usize = 16;
 
 /// Selects one page.
@@ -52,7 +52,7 @@ fn items_max(limit: u32) -> usize {
 
 /// An item of a page.
 pub trait Paged: Message {
-    /// Where it sorts.
+    /// The sort key of the item.
     fn position(&self) -> Bytes;
 }
 
@@ -68,7 +68,7 @@ impl Paged for Edit {
     }
 }
 
-/// The newest first.
+/// Changes sort newest first.
 impl Paged for KeyChange {
     fn position(&self) -> Bytes {
         let (time, index) = ((!self.time_ms).to_be_bytes(), (!self.index).to_be_bytes());
@@ -79,7 +79,7 @@ impl Paged for KeyChange {
 /// All items between two positions, sorted.
 #[derive(Debug, Default, PartialEq)]
 pub struct Page<T> {
-    /// They may be none although more follow.
+    /// May be empty even if more pages follow.
     pub items: Vec<T>,
     /// Empty on the last page.
     pub next: Bytes,
@@ -98,7 +98,7 @@ impl<T: Paged> Page<T> {
         self
     }
 
-    /// Joins the pages of two shards after the same position. Of items that both have, it keeps one.
+    /// Merges the pages that two shards returned for the same continuation, without duplicates.
     #[must_use]
     pub fn merge(self, other: Page<T>, limit: u32) -> Page<T> {
         let next = earlier_end(self.next, other.next);
@@ -113,7 +113,7 @@ pub(super) fn earlier_end(one: Bytes, other: Bytes) -> Bytes {
     [one, other].into_iter().filter(|next| !next.is_empty()).min().unwrap_or_default()
 }
 
-/// What is left of a page.
+/// Counts items and bytes against the limits of a page.
 pub(crate) struct Room {
     items_max: usize,
     items: usize,
@@ -173,15 +173,18 @@ impl<K: Ord + Copy, V> Selection<K, V> {
 
     /// The last position, if later ones were left out.
     pub fn end(&self) -> Option<K> {
-        self.items.last_key_value().filter(|_| self.is_cut).map(|(position, _)| *position)
+        if !self.is_cut {
+            return None;
+        }
+        self.items.last_key_value().map(|(position, _)| *position)
     }
 
-    /// Leaves out all later items, as if the page were full. It must have an item.
+    /// Leaves out all later items, as if the page were full. The selection must not be empty.
     pub fn close(&mut self) {
         self.is_cut = true;
     }
 
-    /// Keeps an item that has the position already.
+    /// Adds an item, and evicts the last ones if the page overflows. If the position is taken, the earlier item stays.
     pub fn add(&mut self, position: K, item: V, bytes: usize) {
         if self.end().is_some_and(|end| position > end) || self.items.contains_key(&position) {
             return;

@@ -1,7 +1,8 @@
-//! Reads the past. A [`Past`] is taken while the machine is locked, and searched afterwards, so no search holds up a write.
+//! Point-in-time reads. A [`Past`] is a view of the journal that is taken under the machine's lock and searched outside
+//! of it, so no search blocks a write.
 //!
-//! A key that has changed since a moment was then what it was before the first of those changes. Any other key is as it is
-//! now. So a search also needs some of the tree, as it was when the `Past` was taken.
+//! If a key has changed since a moment, its state at that moment is the "before" of its first later change. Any other
+//! key is as it is now. So a search also needs part of the tree, as it was when the `Past` was taken.
 
 mod changes;
 mod diff;
@@ -33,9 +34,10 @@ pub enum Unreadable {
     BeforeHorizon(Point),
     /// A restore or revival has lost the writes around the moment.
     Lost(Lapse),
-    /// A wrong clock has left it open which of the writes after the first index, up to the second, came before the time.
+    /// Because of a wrong clock, it is unknown which writes after the first index, up to the second, came before the
+    /// time.
     Misdated([u64; 2]),
-    /// The journal lacks a value or the contents of a directory, as explained here.
+    /// The journal lacks a value or the contents of a directory. The text says why.
     Gap(String),
 }
 
@@ -66,7 +68,7 @@ impl Past {
         self.blocks.iter().map(|(_, block)| block.bytes()).sum()
     }
 
-    /// What a key was at an index, given what it is now.
+    /// The state of a key at an index, given its present state.
     pub fn state(&self, key: &[u8], index: u64, present: KeyState) -> KeyState {
         self.undone(&[(key, index)]).pop().flatten().unwrap_or_else(|| unchanged(&present))
     }
@@ -85,7 +87,7 @@ impl Past {
         (numbers, values)
     }
 
-    /// A parent keeps the changes of its child until it has shed them.
+    /// Whether a key belongs to this shard. After a split, the parent keeps the child's changes until it has shed them.
     fn is_own(&self, key: &[u8]) -> bool {
         !self.shard.as_ref().is_some_and(|shard| shard.excludes(key))
     }
@@ -102,7 +104,7 @@ impl Past {
         self.blocks_after(index).flat_map(Block::changes).skip_while(move |change| change.at.index <= index)
     }
 
-    /// What keys were at their indexes; None for those that have not changed since.
+    /// The state of each key at its index, or `None` for a key that has not changed since.
     fn undone(&self, wanted: &[(&[u8], u64)]) -> Vec<Option<KeyState>> {
         let mut search = Search::new(wanted);
         for block in self.blocks_after(wanted.iter().map(|(_, index)| *index).min().unwrap_or(NOW)) {
@@ -121,9 +123,9 @@ fn may_concern(block: &Block, key: &[u8]) -> bool {
 
 /// Looks for the first change of each key after its index.
 struct Search<'a> {
-    /// For each key: its indexes, the highest first, each with its place in `found`.
+    /// For each key, its unresolved indexes in descending order, each with its position in `found`.
     waiting: BTreeMap<&'a [u8], Vec<(u64, usize)>>,
-    /// By fingerprint.
+    /// For each fingerprint, whether a wanted key has it.
     is_wanted: Vec<bool>,
     /// The key, if there is only one. Comparing its fingerprint is several times as fast as looking each one up.
     only_key: Option<&'a [u8]>,
@@ -169,7 +171,7 @@ impl<'a> Search<'a> {
         }
     }
 
-    /// Answers the waiting indexes before a change, for a range of keys.
+    /// For a range of keys, resolves all waiting indexes that are before `change`.
     fn settle(
         &mut self,
         from: Bound<&[u8]>,
@@ -206,7 +208,7 @@ fn unknown() -> KeyState {
     KeyState { kind: Kind::Unknown.into(), gap: Gap::TooLarge.into(), ..KeyState::default() }
 }
 
-/// The past of a key that has not changed: its present, without what only the present has.
+/// The past state of an unchanged key: its present kind and value, without the metadata that the journal does not keep.
 fn unchanged(present: &KeyState) -> KeyState {
     match present.exists() {
         true => KeyState { kind: present.kind, value: present.value.clone(), ..KeyState::default() },
@@ -214,7 +216,7 @@ fn unchanged(present: &KeyState) -> KeyState {
     }
 }
 
-/// About what a change adds to a page.
+/// The approximate size of a change in a page.
 fn bytes_of(change: &Change<'_>, keys_only: bool) -> usize {
     match change.before {
         Before::Value(value) if !keys_only => change.key.len() + value.len(),

@@ -1,8 +1,8 @@
-//! Measures the wall clock of entries against the group clock, which never jumps.
+//! Detects jumps of the wall clock by comparing the time of each entry with the group clock, which is monotonic.
 //!
-//! Their difference is the *skew*. With correct clocks it stays the same, except that it rises when the group clock loses
-//! time in a restart or an outage. Each jump of the skew begins a [`Period`]. Changes keep the times that their leaders have
-//! given them, and `timeline` decides from the periods which of those can be trusted.
+//! Their difference is the *skew*. With correct clocks the skew is constant, except that it rises when the group clock
+//! loses time in a restart or an outage. Each jump of the skew begins a [`Period`]. Changes keep the times that their
+//! leaders gave them, and `timeline` decides from the periods which times can be trusted.
 
 use dtkv_node_base::peer_v1::period::Kind;
 use dtkv_node_base::peer_v1::{JournalHead, Period, Point};
@@ -20,7 +20,7 @@ pub struct Clocks {
     pub time_ms: u64,
     /// The group clock.
     pub clock_ms: u64,
-    /// The data format by whose rules they count.
+    /// The data format whose rules apply to the entry.
     pub format: u32,
 }
 
@@ -53,7 +53,8 @@ fn position_of(periods: &[Period], index: u64) -> usize {
     periods.partition_point(|period| first_of(period).index <= index).saturating_sub(1)
 }
 
-/// Begins the first period with the entry at `index`. What format 9 has recorded gets a period before it.
+/// Begins the first period with the entry at `index`. Changes that were recorded in format 9 get an unmeasured period
+/// before it.
 pub(super) fn begin(head: &mut JournalHead, index: u64, now: Clocks, previous_clock_ms: u64) {
     let (horizon, latest) = (head.horizon.unwrap_or_default(), head.latest.unwrap_or_default());
     if horizon.index < index {
@@ -86,8 +87,11 @@ pub(super) fn observe(head: &mut JournalHead, index: u64, now: Clocks, term: u64
     now.time_ms.max(head.latest.unwrap_or_default().time_ms)
 }
 
-/// Drops a period from before the horizon, which was only kept as evidence about later ones. Otherwise it merges the
-/// periods around the shortest restart, whose times stay exact, or gives up the times of the shortest two. No change is lost.
+/// Keeps the number of periods within [`PERIODS_MAX`], without losing a change. In order of preference, it:
+///
+/// 1. drops a period before the horizon, which was only kept as evidence about later ones;
+/// 2. merges the periods around the shortest restart, whose times stay exact;
+/// 3. merges the shortest two neighbours, whose times become unusable.
 fn limit_count(periods: &mut Vec<Period>, horizon: Point) {
     if periods.len() <= PERIODS_MAX {
         return;
@@ -117,7 +121,8 @@ fn shortest_restart(periods: &[Period]) -> Option<usize> {
     (1..periods.len() - 1).filter(is_restart).min_by_key(merged_range)
 }
 
-/// The position of the later one of the two neighbours that have the least usable time. It is not the last one.
+/// Finds the two adjacent periods with the least usable time, and returns the position of the later one. The last
+/// period is excluded.
 fn shortest_pair(periods: &[Period]) -> Option<usize> {
     let usable_ms = |at: usize| match periods[at].kind() {
         Kind::Unsorted => 0,

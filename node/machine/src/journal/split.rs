@@ -9,17 +9,21 @@ use dtkv_node_base::disk_format::{JOURNAL_HEAD_KEY, StateKey, journal_block_key,
 use dtkv_node_base::peer_v1::{CopiedRecord, JournalHead};
 use dtkv_node_base::planted::{self, Mistake};
 
-/// One entry sheds this many blocks.
+/// The number of blocks from which one entry removes the child's changes.
 const SHED_AT_ONCE: usize = if cfg!(test) { 2 } else { 32 };
 
 impl Journal {
-    /// Begins a copy, or ends it.
+    /// Begins or ends the tracking of the blocks that must be copied to a child.
     pub(crate) fn set_copying(&mut self, is_copying: bool) {
         let is_left_behind = is_copying && planted::has(Mistake::JournalNotCopied);
-        self.outgoing = is_copying.then(|| self.blocks.keys().copied().filter(|_| !is_left_behind).collect());
+        self.outgoing = if is_left_behind {
+            Some(Default::default())
+        } else {
+            is_copying.then(|| self.blocks.keys().copied().collect())
+        };
     }
 
-    /// Takes the head, and blocks until they have used up the room.
+    /// Returns the head, and the child's part of outgoing blocks until the byte budget `room` is used up.
     pub(crate) fn copy_out(&mut self, child: &Shard, room: &mut usize) -> Vec<CopiedRecord> {
         let copied = |key: &[u8], record: Vec<u8>| CopiedRecord {
             shared: 0,
@@ -53,8 +57,8 @@ impl Journal {
         Some(())
     }
 
-    /// Removes the changes of other shards from some blocks before this one, and returns where to continue; None if there was
-    /// nothing to do. It works backwards, so that new blocks cannot keep it from ending.
+    /// Removes the changes of other shards from a few blocks below the number `before`. Returns where to continue, or
+    /// `None` if no block was left. It goes backwards, so that new blocks cannot keep it from ending.
     pub(crate) fn shed(&mut self, shard: &Shard, before: Option<u64>) -> Option<u64> {
         let left = self.blocks.range(..before.unwrap_or(u64::MAX)).rev();
         let numbers = Vec::from_iter(left.take(SHED_AT_ONCE).map(|(number, _)| *number));

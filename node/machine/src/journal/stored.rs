@@ -1,4 +1,5 @@
-//! The records of a journal: its head, and one for each block. They are frozen and drained like those of the tree.
+//! Checkpoints of a journal: one record for its head, and one for each block. As in the tree, a checkpoint first
+//! freezes the dirty records, and then drains them in pieces.
 
 use super::Journal;
 use super::block::Block;
@@ -9,15 +10,15 @@ use dtkv_node_base::tally::{Checksum, Tally};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-/// What is on disk, and what has yet to get there.
+/// Tracks which blocks are on disk, and which are dirty.
 #[derive(Default)]
 pub(super) struct Stored {
     changed: BTreeSet<u64>,
-    /// None for a block that is gone.
+    /// The blocks of the running checkpoint. `None` marks a removed block.
     frozen: BTreeMap<u64, Option<Arc<Block>>>,
-    /// As it was frozen or loaded; empty if there was none.
+    /// The head's record as it was frozen or loaded; empty if there was none.
     head: Vec<u8>,
-    /// Of the blocks that were drained or loaded.
+    /// The checksums of the blocks that were drained or loaded.
     checksums: BTreeMap<u64, Checksum>,
     tally: Tally,
 }
@@ -28,7 +29,8 @@ impl Stored {
         self.changed.insert(number);
     }
 
-    /// Returns whether the block had a record before.
+    /// Updates the checksum and the tally for a block that is written or removed. Returns whether the block had a
+    /// record before.
     fn note_record(&mut self, number: u64, record: Option<&[u8]>) -> bool {
         let new = record.map(|record| Checksum::of(&journal_block_key(number), record));
         let old = match new {
@@ -78,13 +80,14 @@ impl Journal {
         }
     }
 
-    /// Drains frozen blocks of about this size. True if none are left.
+    /// Drains about `room` bytes of frozen blocks. Returns true if none are left.
     pub(crate) fn drain_frozen(&mut self, mut room: usize, into: &mut Drained) -> bool {
         while room > 0
             && let Some((number, block)) = self.stored.frozen.pop_first()
         {
             let (key, record) = (journal_block_key(number).to_vec(), block.map(|block| block.encode()));
-            let record = record.filter(|_| !planted::has(Mistake::JournalNotSaved));
+            let record =
+                if record.is_some() && planted::has(Mistake::JournalNotSaved) { None } else { record };
             room = room.saturating_sub(key.len() + record.as_ref().map_or(0, Vec::len));
             let was_stored = self.stored.note_record(number, record.as_deref());
             match record {
@@ -111,16 +114,19 @@ impl Journal {
         tally
     }
 
-    /// None if the record is damaged.
+    /// Loads the head. Returns `None` if the record is damaged.
     pub(crate) fn load_head(&mut self, record: &[u8]) -> Option<()> {
         self.head = decode_head(record)?;
         self.stored.head = record.to_vec();
         Some(())
     }
 
-    /// None if the record is damaged, or the head does not know it.
+    /// Loads a block. Returns `None` if the record is damaged, or if the head has not assigned its number.
     pub(crate) fn load_block(&mut self, number: u64, record: &[u8]) -> Option<()> {
-        let block = Block::decode(record).filter(|_| number < self.head.next_block)?;
+        let block = Block::decode(record)?;
+        if number >= self.head.next_block {
+            return None;
+        }
         self.bytes += block.bytes();
         self.blocks.insert(number, Arc::new(block));
         self.stored.note_record(number, Some(record));
@@ -128,15 +134,15 @@ impl Journal {
     }
 }
 
-/// Refuses fields of later releases, which the next checkpoint would lose.
+/// Decodes a head. Refuses fields of later releases, which the next checkpoint would lose.
 pub(super) fn decode_head(record: &[u8]) -> Option<JournalHead> {
     decode_record(record)
         .ok()
         .filter(|head: &JournalHead| head.limits_index > 0 && encode_record(head) == record)
 }
 
-/// The head for the next generation of the group, which may lack the writes after `complete_at_ms` and after its last entry.
-/// None if it stays as it is.
+/// Opens a lapse in a head's record, for the next generation of the group. That generation may lack the writes after
+/// `complete_at_ms` and after its last entry. Returns `None` if the record needs no change.
 pub(crate) fn interrupted(record: &[u8], complete_at_ms: u64) -> Option<Vec<u8>> {
     let mut head = decode_head(record).filter(|head| head.age_ms > 0)?;
     if head.lapses.last().is_some_and(|lapse| lapse.to.is_none()) {

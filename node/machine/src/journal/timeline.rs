@@ -1,4 +1,4 @@
-//! Decides which recorded times can be trusted, and bounds the error of the others.
+//! Decides which recorded wall-clock times can be trusted, and computes error bounds for the others.
 //!
 //! The true skew never falls (see `periods`). So a fall shows that a wall clock was wrong, but not on which side of it:
 //!
@@ -9,7 +9,7 @@
 //! A rise alone looks like a restart. Only within a term is it a step of the clock, and the times that it skips are unusable.
 //! Soon after a restart or the start of the history, steps may correct a clock that was behind. Their sum counts.
 //!
-//! Nothing of this is stored, so each verdict is revised when the clock is corrected.
+//! None of this is stored, so each verdict is revised when the clock is corrected.
 
 use super::periods::{SKEW_RANGE_MS, clock_of, first_of, new_period, signed};
 use dtkv_contract::history::CLOCK_TOLERANCE_MS;
@@ -20,7 +20,7 @@ use std::ops::Range;
 pub(super) const TOLERANCE_MS: i64 = CLOCK_TOLERANCE_MS.cast_signed();
 /// A monotonic clock gains at most this fraction on the true time.
 const DRIFT_DIVISOR: i64 = 1_000;
-/// A skew that creeps up by less than this fraction of the time shows a slow monotonic clock, not a correction.
+/// A skew that creeps up by less than this fraction of the elapsed time shows a slow monotonic clock, not a correction.
 const SLOW_DRIFT_DIVISOR: i64 = 50;
 /// The restarts around an excursion may have lost this fraction of the jump that ends it.
 const LOSS_DIVISOR: i64 = 4;
@@ -30,16 +30,16 @@ const CORRECTED_WITHIN_MS: i64 = 3_600_000;
 /// Stands for a time or an error without a bound.
 const UNBOUNDED_MS: i64 = 1 << 60;
 
-/// What the node that reads knows about the time.
+/// The clocks of the node that serves a read.
 #[derive(Clone, Copy, Debug)]
 pub struct Present {
-    /// In ms since the Unix epoch.
+    /// The wall clock, in ms since the Unix epoch.
     pub time_ms: u64,
-    /// The group clock of its replica.
+    /// The group clock of the node's replica.
     pub clock_ms: u64,
-    /// That clock may be behind the one that the next entry will carry, as on a follower that has restarted.
+    /// Whether `clock_ms` may be behind the clock that the next entry will carry, as on a follower that has restarted.
     pub may_lag: bool,
-    /// Another node shows another time, and no majority decides between them.
+    /// Whether another node's wall clock disagrees, and no majority decides between them.
     pub is_disputed: bool,
 }
 
@@ -56,16 +56,16 @@ enum Verdict {
 pub(super) struct Span {
     pub indexes: Range<u64>,
     pub kind: Kind,
-    /// The most by which a recorded time is ahead of the true one, and behind it.
+    /// Upper bounds for how far a recorded time is ahead of the true time, and (below) behind it.
     pub ahead_ms: i64,
     pub behind_ms: i64,
-    /// No entry came before the first time, or after the second.
+    /// The true time of every entry lies between `floor_ms` and `ceiling_ms`.
     pub floor_ms: i64,
     pub ceiling_ms: i64,
-    /// The times that the clock has skipped just before the first entry, if that may have been no restart. While nodes
-    /// dispute that jump, also all later times.
+    /// The times that the clock jumped over just before the first entry, unless a restart surely explains the jump.
+    /// While nodes dispute that jump, the range also includes all later times.
     pub skipped: Range<i64>,
-    /// The estimated error, which is taken off the times that are shown, and the highest of those.
+    /// The estimated error, which is subtracted from displayed times. `shown_max_ms` caps the result.
     error_ms: i64,
     shown_max_ms: i64,
 }
@@ -93,7 +93,7 @@ impl Span {
         (signed(time_ms) - self.ahead_ms).max(self.floor_ms).min(self.ceiling_ms)
     }
 
-    /// The latest true time of such an entry.
+    /// The latest true time of an entry with this recorded time.
     pub fn latest(&self, time_ms: u64) -> i64 {
         (signed(time_ms) + self.behind_ms).min(self.ceiling_ms)
     }
@@ -103,7 +103,7 @@ impl Span {
     }
 }
 
-/// A span for each period, the oldest first. There is at least one, and together they have all indexes.
+/// A span for each period, the oldest first. There is at least one, and together they cover all indexes.
 pub(super) struct Timeline {
     pub spans: Vec<Span>,
 }
@@ -113,7 +113,8 @@ impl Timeline {
         Timeline::new(&periods_of(head), false)
     }
 
-    /// Includes a jump of the clock since the last entry. The log may learn of that only later.
+    /// The timeline as a reader sees it now. It includes a jump of the clock since the last entry, which the log may
+    /// record only later.
     pub fn seen_at(head: &JournalHead, present: Present) -> Timeline {
         let (mut periods, latest) = (periods_of(head), head.latest.unwrap_or_default());
         if let Some(skew_ms) = periods.last().and_then(|last| skew_after_jump(last, latest, present)) {
@@ -129,7 +130,7 @@ impl Timeline {
         let mut spans = Vec::from_iter((0..measured.len()).map(|at| measured_span(measured, &verdicts, at)));
         // The last jump may be the error that the nodes dispute, and nothing has corrected it.
         let last_jump = (1..measured.len()).rfind(|at| jump_at(measured, *at).abs() > TOLERANCE_MS);
-        if let Some(at) = last_jump.filter(|_| is_disputed) {
+        if is_disputed && let Some(at) = last_jump {
             let before_ms = signed(first_of(&measured[at]).time_ms) - jump_at(measured, at).max(0);
             spans[at].skipped = before_ms..UNBOUNDED_MS;
         }
@@ -152,7 +153,7 @@ impl Timeline {
     }
 }
 
-/// A journal of format 9 is one unmeasured period.
+/// The periods of a journal. One of format 9 counts as a single unmeasured period.
 fn periods_of(head: &JournalHead) -> Vec<Period> {
     match head.periods.is_empty() {
         true => vec![new_period(Kind::Unmeasured, head.horizon.unwrap_or_default(), 0)],
@@ -160,7 +161,7 @@ fn periods_of(head: &JournalHead) -> Vec<Period> {
     }
 }
 
-/// The present skew, if it has left the last period.
+/// The present skew, if it is outside the range of the last period.
 fn skew_after_jump(last: &Period, latest: Point, present: Present) -> Option<i64> {
     let fall_ms = signed(latest.time_ms) - signed(present.time_ms);
     if fall_ms > TOLERANCE_MS {
@@ -216,7 +217,7 @@ fn lost_in(periods: &[Period], start: usize, end: usize) -> i64 {
     periods[end].skew_min_ms - periods[start - 1].skew_max_ms
 }
 
-/// The last period is always trusted.
+/// Classifies each period. The last one is always trusted.
 fn verdicts(periods: &[Period]) -> Vec<Verdict> {
     let mut verdicts = vec![Verdict::Trusted; periods.len()];
     find_excursions(periods, &mut verdicts);
@@ -224,7 +225,7 @@ fn verdicts(periods: &[Period]) -> Vec<Verdict> {
     verdicts
 }
 
-/// Matches jumps like parentheses.
+/// Marks excursions as wrong, by matching jumps like parentheses.
 fn find_excursions(periods: &[Period], verdicts: &mut [Verdict]) {
     let (mut open, mut excursions) = (Vec::new(), Vec::new());
     for end in (1..periods.len()).filter(|at| jump_at(periods, *at).abs() > TOLERANCE_MS) {
@@ -236,8 +237,8 @@ fn find_excursions(periods: &[Period], verdicts: &mut [Verdict]) {
             None => open.push(end),
         }
     }
-    // A restart that has lost as much time as a later clock is behind looks like the start of an excursion. The fall then
-    // fits the rise that corrects that clock at least as well.
+    // A restart may lose as much time as a later clock is behind. That looks like the start of an excursion, but the
+    // fall then pairs at least as well with the rise that corrects the later clock.
     for Range { start, end: fall } in excursions.iter().filter(|it| jump_at(periods, it.end) < 0) {
         let fits = |rise: &&usize| {
             *rise > fall
@@ -273,7 +274,7 @@ fn find_other_falls(periods: &[Period], verdicts: &mut [Verdict]) {
 fn unmeasured_span(period: &Period, trusted_before: Option<&Period>) -> Span {
     let span = Span::exact(first_of(period).index..u64::MAX, period.kind());
     match period.kind() {
-        // All its changes are shown at the start of the next period.
+        // All changes of the period are shown at the start of the next one.
         Kind::Unsorted => Span {
             ahead_ms: UNBOUNDED_MS,
             behind_ms: UNBOUNDED_MS,
@@ -285,8 +286,8 @@ fn unmeasured_span(period: &Period, trusted_before: Option<&Period>) -> Span {
     }
 }
 
-/// The true skew of a period that is not trusted lies between those of the trusted periods around it. The bounds include
-/// the recorded times too, in case the verdict is mistaken.
+/// Computes the error bounds of a measured period. If it is not trusted, its true skew lies between those of the
+/// trusted periods around it. The bounds also include the recorded times, in case the verdict is wrong.
 fn measured_span(periods: &[Period], verdicts: &[Verdict], at: usize) -> Span {
     let (own, is_trusted) = (&periods[at], |other: &usize| verdicts[*other] == Verdict::Trusted);
     let mut span = Span::exact(first_of(own).index..u64::MAX, own.kind());
@@ -351,7 +352,7 @@ fn has_lost_no_time(periods: &[Period], earlier: usize, later: usize) -> bool {
     periods[earlier + 1..=later].iter().all(|period| period.kind() == Kind::Stepped)
 }
 
-/// No entry came after one with a higher index.
+/// Bounds each span from above by the next one: no entry happened after an entry with a higher index.
 fn bound_by_later(periods: &[Period], spans: &mut [Span]) {
     for later in (1..spans.len()).rev() {
         let (first, next) = (first_of(&periods[later]), spans[later].clone());

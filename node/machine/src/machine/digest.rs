@@ -1,4 +1,5 @@
-//! The digest of a machine, from memory or from its records. Both are the same, in every release.
+//! The digest of a machine, computed from memory or from its stored records. Both ways give the same digest, in every
+//! release.
 
 use super::Machine;
 use crate::tree::{Digest, NodeRecord, TreeHasher};
@@ -23,7 +24,7 @@ pub struct Walked {
     pub digest: Digest,
     /// Number of tree nodes, including the root.
     pub nodes: u64,
-    /// Of the records that the digest covers.
+    /// The tally of the records that the digest covers.
     pub tally: Tally,
 }
 
@@ -37,7 +38,7 @@ impl Hasher {
         Hasher(hasher)
     }
 
-    /// A session by its client id, or a record of the journal by its key.
+    /// Adds a session under its client id, or a record of the journal under its key.
     fn add(&mut self, name: &[u8], record: &[u8]) {
         self.0.update(name);
         self.0.update(&(record.len() as u32).to_le_bytes());
@@ -67,8 +68,11 @@ pub fn walk_records(records: &mut impl SortedRecords) -> io::Result<Walked> {
     let (empty, mut tally) = (Machine::default(), Tally::default());
     // Root and machine have no record until they change.
     let mut own = |key: &[u8]| {
-        let found = records.seek(key)?.filter(|(found, _)| *found == key);
-        io::Result::Ok(found.inspect(|(_, record)| tally.add(key, record)).map(|(_, record)| record.to_vec()))
+        let Some((_, record)) = records.seek(key)?.filter(|(found, _)| *found == key) else {
+            return io::Result::Ok(None);
+        };
+        tally.add(key, record);
+        Ok(Some(record.to_vec()))
     };
     let root = own(b"")?.or_else(|| empty.tree.records().next().map(|(_, record)| record));
     let own_record = own(&MACHINE_KEY)?.unwrap_or_else(|| empty.record().encode());
@@ -109,7 +113,7 @@ fn walk_nodes(records: &mut impl SortedRecords, mut visit: impl FnMut(&[u8], &[u
         };
         from.clear();
         if let Some(dot) = memchr::memchr(b'.', &key[dir.len()..]) {
-            // It is below an earlier child.
+            // This key is below a child that was already visited. Skip that subtree.
             from.extend_from_slice(&key[..dir.len() + dot]);
             from.push(b'.' + 1);
             continue;

@@ -1,15 +1,16 @@
-//! Protects the locks and temporary nodes of a client whose session has made room for others.
+//! Protects the locks and temporary nodes of a client whose session was evicted.
 //!
-//! A request that the client has given up may still arrive, and release or shorten what it has been granted since. Its
-//! session would have refused that request. So each replica keeps the lowest valid sequence of such owners in memory, and
-//! the leader refuses lower ones before they reach the log. This is not part of the state: a restart forgets it.
+//! A request that the client has abandoned may still arrive, and release or shorten a lock or TTL that the client was
+//! granted since. The session would have refused that request. So each replica keeps the lowest valid sequence of such
+//! owners in memory, and the leader refuses lower ones before they reach the log. This is not replicated state: a
+//! restart forgets it.
 
 use crate::session::{ClientId, Displaced};
 use crate::tree::Tree;
 use dtkv_node_base::planted::{self, Mistake};
 use std::collections::BTreeMap;
 
-/// The displaced sessions of owners.
+/// The evicted sessions of clients that own locks or temporary nodes.
 #[derive(Default)]
 pub(super) struct DisplacedOwners(BTreeMap<ClientId, Displaced>);
 
@@ -22,13 +23,13 @@ impl DisplacedOwners {
                 Displaced { acknowledged_below: session.acknowledged_below.max(known), ..session },
             );
         }
-        // Rarely enough to cost a constant for each owner.
+        // Prune former owners, rarely enough that the amortized cost is constant.
         if self.0.len() as u64 > 2 * tree.ttl_count() {
             self.0.retain(|id, _| tree.is_owner(id));
         }
     }
 
-    /// None once the session would have ended anyway.
+    /// The lowest valid sequence of an evicted owner, until its session would have expired anyway.
     pub fn acknowledged_below(&self, id: &ClientId, tree: &Tree) -> Option<u64> {
         let session = self.0.get(id).filter(|session| tree.counters().clock_ms < session.idle_at_ms)?;
         Some(session.acknowledged_below)

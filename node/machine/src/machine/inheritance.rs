@@ -1,5 +1,6 @@
-//! Turns the records of a group into those of its next generation, in which every TTL starts again in full. Its owner may
-//! have renewed it after these records were written. Likewise, the journal notes that later writes may be lost.
+//! Converts the records of a group for its next generation, after a restore or revival. Every TTL starts again in full,
+//! because its owner may have renewed it after these records were written. For the same reason, the journal records
+//! that later writes may be lost.
 
 use super::record::MachineRecord;
 use crate::journal;
@@ -8,7 +9,7 @@ use dtkv_contract::v1::Shard;
 use dtkv_node_base::disk_format::{self, FORMAT_INHERITED_TTLS, StateKey};
 use dtkv_node_base::peer_v1::{Shedding, SplitState};
 
-/// Changes the records of one state.
+/// Converts the records of one state.
 pub struct Inheritance {
     start_ms: u64,
     heir: Option<Shard>,
@@ -16,8 +17,8 @@ pub struct Inheritance {
 }
 
 impl Inheritance {
-    /// For a node that writes this data format. `clock_ms` is the group clock of the state; 0 will do if the records come
-    /// in the order of their keys.
+    /// `format` is the data format that the node writes. `clock_ms` is the group clock of the state; it may be 0 if the
+    /// records come in key order.
     pub fn new(format: u32, clock_ms: u64) -> Inheritance {
         // A leader of an earlier release would never start a TTL.
         Inheritance {
@@ -27,26 +28,27 @@ impl Inheritance {
         }
     }
 
-    /// Makes the records those of this shard, if it comes from theirs by splits. The caller may leave out
-    /// [foreign records](is_foreign_record).
+    /// Converts the records for the shard `heir`, if that descends from their own shard by splits. The caller may leave
+    /// out [foreign records](is_foreign_record).
     #[must_use]
     pub fn for_shard(self, heir: Option<Shard>) -> Inheritance {
         Inheritance { heir, ..self }
     }
 
-    /// For records that are known to have every write up to this time, in ms since the Unix epoch.
+    /// Declares that the records have every write up to this time, in ms since the Unix epoch.
     #[must_use]
     pub fn complete_at(self, complete_at_ms: u64) -> Inheritance {
         Inheritance { complete_at_ms, ..self }
     }
 
-    /// The record for the next generation; None if it stays as it is. A damaged record stays, and fails to load.
+    /// Converts one record, or returns `None` if it needs no change. A damaged record is left as it is, and fails to
+    /// load.
     pub fn pass_on(&mut self, key: &[u8], record: &[u8]) -> Option<Vec<u8>> {
         match disk_format::state_key_of(key)? {
             StateKey::Machine => {
                 let old = MachineRecord::decode(record)?;
                 self.start_ms = self.start_ms.max(old.counters.clock_ms);
-                // TTLs start again in full, so a delay would only hold up new ones.
+                // TTLs start again in full, so an expiry delay would only postpone the expiry of new nodes.
                 let mut new = MachineRecord { expiry_delays: Vec::new(), ..old.clone() };
                 if let (Some(own), Some(heir)) = (&old.shard, &self.heir)
                     && heir != own

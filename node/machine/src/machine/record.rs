@@ -1,9 +1,12 @@
-//! The machine's own record: what belongs to no tree node and no session. All integers are little endian:
-//! version (1), the group clock, the last fencing token and the last ticket of a lock queue (3 x 8), and
-//! until when unknown clients are suspect (8). A shard adds its definition, as an encoded `dtkv.v1.Shard`.
-//! Version 2 is for shards that have taken part in a split. It has a length-delimited `SplitState` before the definition.
-//! Version 3 is for groups that delay expiries. After the `SplitState`, it has the number of delays (4), and a
-//! length-delimited `ExpiryDelay` for each.
+//! The machine's own record, for the state that belongs to no tree node and no session. All integers are little endian.
+//!
+//! - Version 1 has the version (1 byte), then the group clock, the last fencing token, the last ticket of a lock queue,
+//!   and `suspect_until_ms` of the sessions (8 bytes each). A shard appends its definition, as an encoded
+//!   `dtkv.v1.Shard`.
+//! - Version 2 is for shards that have taken part in a split. It has a length-delimited `SplitState` before the
+//!   definition.
+//! - Version 3 is for groups that delay expiries. After the `SplitState`, it has the number of delays (4 bytes), and a
+//!   length-delimited `ExpiryDelay` for each.
 
 use crate::session::BadSession;
 use crate::tree::{BadRecord, Counters};
@@ -102,7 +105,7 @@ fn read_delays(bytes: &mut &[u8]) -> Option<Vec<ExpiryDelay>> {
     (0..count).map(|_| ExpiryDelay::decode_length_delimited(&mut *bytes).ok()).collect()
 }
 
-/// Refuses fields of later releases, which the next checkpoint would lose.
+/// Decodes a shard's definition. Refuses fields of later releases, which the next checkpoint would lose.
 pub(super) fn read_shard(bytes: &[u8]) -> Option<Shard> {
     Shard::decode(bytes).ok().filter(|shard| shard.is_valid() && shard.encoded_len() == bytes.len())
 }

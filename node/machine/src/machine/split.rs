@@ -1,5 +1,10 @@
-//! The steps of a split, in the parent and in its child. No step has an effect outside its own machine, and only the
-//! parent's log decides whether a split happens.
+//! The log entries of an online shard split, in the parent and in its child.
+//!
+//! The parent *begins* an attempt and copies half of its keys to the child in *pieces*. The child is *closed*, and
+//! serves nothing. The parent's *switch* is the commit point: it raises the parent's level, which gives up that half.
+//! Then the child *opens*, and the parent *sheds* the keys that it no longer owns.
+//!
+//! No step has an effect outside its own machine, and only the parent's log decides whether a split happens.
 
 use super::{Machine, record};
 use crate::tree::{ApplyContext, Counters};
@@ -13,12 +18,11 @@ use dtkv_node_base::planted::{self, Mistake};
 use prost::Message;
 
 impl Machine {
-    /// What it stores about splits.
     pub fn split(&self) -> &SplitState {
         &self.split
     }
 
-    /// Whether it is a child that serves nothing yet.
+    /// Whether this is a child that serves nothing yet.
     #[inline]
     pub fn is_closed(&self) -> bool {
         self.split.closed.is_some()
@@ -27,10 +31,11 @@ impl Machine {
     /// The earliest deadline of the TTLs that run here. Those of a closed child still run in its parent.
     #[inline]
     pub fn next_deadline(&self) -> Option<u64> {
-        self.tree.next_deadline().filter(|_| !self.is_closed())
+        let deadline = self.tree.next_deadline();
+        if self.is_closed() { None } else { deadline }
     }
 
-    /// What counts against a quota. Each key counts in one shard only.
+    /// The bytes of keys that count against a quota. During a split, each key counts in one shard only.
     #[inline]
     pub fn used_bytes(&self) -> u64 {
         match &self.split.shedding {
@@ -40,7 +45,8 @@ impl Machine {
         }
     }
 
-    /// Likewise for the sessions. Those from its parent count there, until the last of them is used again or dropped.
+    /// The bytes of sessions that count against a quota. Sessions that were copied from the parent count there, until
+    /// the last of them is used again or dropped.
     #[inline]
     pub fn answers_bytes(&self) -> u64 {
         let copies = self.split.opened.filter(|opened| self.sessions.has_unused_since(opened.index));
@@ -54,7 +60,8 @@ impl Machine {
         self.sessions.memory_bytes() - self.answers_bytes()
     }
 
-    /// Gives up the half of each child whose bit is set, because it has missed those switches.
+    /// Catches up with splits whose switch this shard has missed: gives up the half of each child whose bit is set in
+    /// `open_shards`.
     pub fn yield_to(&mut self, open_shards: u64) {
         let next_child = |machine: &Machine| machine.child_at(machine.tree.shard()?.level);
         while next_child(self).is_some_and(|child| open_shards & (1 << child.number) != 0) {
@@ -62,12 +69,12 @@ impl Machine {
         }
     }
 
-    /// The switch by which it has left a level.
+    /// The switch by which this shard left a level.
     pub fn switch_from(&self, level: u32) -> Option<Switched> {
         self.split.switched.iter().find(|switch| switch.level == level).copied()
     }
 
-    /// Whether an attempt has not switched, and never will. False if that is not known.
+    /// Whether an attempt is known not to have switched, and never to switch.
     pub fn is_abandoned(&self, Attempt { level, attempt }: Attempt) -> bool {
         match self.switch_from(level) {
             Some(switch) => switch.attempt != attempt,
@@ -79,7 +86,7 @@ impl Machine {
         }
     }
 
-    /// The child of its next split, if it has this level and can split.
+    /// The child of the next split, if this shard has this level and can split.
     fn child_at(&self, level: u32) -> Option<Shard> {
         let [_, child] = self.tree.shard().filter(|own| own.level == level && !self.is_closed())?.halves();
         Some(child).filter(Shard::is_valid)
@@ -87,15 +94,18 @@ impl Machine {
 
     /// The child of an attempt that may still switch.
     fn child_of(&self, attempt: u64) -> Option<Shard> {
-        self.child_at(self.tree.shard()?.level)
-            .filter(|_| self.split.is_copying && self.split.attempt == attempt)
+        let child = self.child_at(self.tree.shard()?.level)?;
+        let is_running = self.split.is_copying && self.split.attempt == attempt;
+        is_running.then_some(child)
     }
 
-    /// Applies an entry of a split. None if its conditions do not hold.
+    /// Applies an entry of a split. Returns `None` if its preconditions do not hold.
     pub fn apply_step(&mut self, at: ApplyContext, step: Step) -> Option<()> {
         match step {
             Step::Begin(level) => {
-                self.child_at(level).filter(|_| self.split.shedding.is_none())?;
+                if self.child_at(level).is_none() || self.split.shedding.is_some() {
+                    return None;
+                }
                 self.end_copy();
                 debug_assert!(
                     at.index > self.split.attempt,
@@ -111,8 +121,11 @@ impl Machine {
                 self.end_copy();
             }
             Step::Switch(Switch { attempt, copied_through, kept_bytes }) => {
-                // Any entry in between may have changed what the child has.
-                let child = self.child_of(attempt).filter(|_| at.index == copied_through + 1)?;
+                let child = self.child_of(attempt)?;
+                // Any entry between the last piece and the switch may have changed the child's keys.
+                if at.index != copied_through + 1 {
+                    return None;
+                }
                 self.split.switched.push(Switched { level: child.level - 1, attempt, index: at.index });
                 self.raise_level(kept_bytes);
             }
@@ -130,7 +143,9 @@ impl Machine {
                     self.split.opened =
                         Some(Opened { index: at.index, answers_bytes: self.sessions.memory_bytes() });
                 }
-                self.tree.shard().filter(|_| !self.is_closed())?;
+                if self.tree.shard().is_none() || self.is_closed() {
+                    return None;
+                }
             }
         }
         self.debug_assert_split();
@@ -156,7 +171,7 @@ impl Machine {
         );
     }
 
-    /// Sheds some of the journal or, after that, of the tree. None at the end.
+    /// Sheds a part of the journal or, once that is done, of the tree. Returns where to continue, or `None` at the end.
     fn shed(&mut self, at: ApplyContext, shedding: Shedding) -> Option<Shedding> {
         let shard = self.tree.shard()?.clone();
         if let journal_block @ Some(_) = self.tree.journal.shed(&shard, shedding.journal_block) {
@@ -208,7 +223,8 @@ impl Machine {
         self.inherited.take()
     }
 
-    /// Starts to note what the child of an attempt lacks, and returns that child. None if the attempt has ended.
+    /// Starts to track the records that the child of an attempt lacks, and returns that child. Returns `None` if the
+    /// attempt has ended.
     pub fn begin_copy(&mut self, attempt: u64) -> Option<Shard> {
         let child = self.child_of(attempt)?;
         self.tree.copy_to(Some(child.clone()));
@@ -217,15 +233,15 @@ impl Machine {
         Some(child)
     }
 
-    /// Stops that.
+    /// Stops the tracking that [`Machine::begin_copy`] started.
     pub fn end_copy(&mut self) {
         self.tree.copy_to(None);
         self.sessions.set_copying(false);
         self.tree.journal.set_copying(false);
     }
 
-    /// Takes the next piece, without a number or events. If it leaves some of the room, the child lacks nothing after it.
-    /// None if the copy has ended.
+    /// Takes the next piece, still without a number or events, and deducts its size from the byte budget `room`. If
+    /// some budget is left, the child is complete after this piece. Returns `None` if the copy has ended.
     pub fn next_piece(&mut self, attempt: u64, room: &mut usize) -> Option<Piece> {
         let Counters { clock_ms, last_token, last_ticket } = self.tree.counters();
         let child = self.child_of(attempt)?;

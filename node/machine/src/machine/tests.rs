@@ -166,7 +166,7 @@ impl SortedRecords for Disk {
 }
 
 proptest! {
-    /// With segments that sort before the dot, and after it.
+    /// The keys have segments that sort before the dot, and after it.
     #[test]
     fn the_records_of_a_checkpoint_have_the_digest_of_the_machine(
         keys in prop::collection::vec(("a[-!/a]{0,2}(\\.[-a/]{1,2}){0,3}", any::<bool>(), 0u8..3), 0..40),

@@ -1,7 +1,7 @@
-//! The sessions that changed since the last checkpoint, each once.
+//! The dirty set of sessions, for incremental checkpoints.
 //!
-//! As in the tree, the set is frozen in an instant and handed out in pieces. If a frozen session is about to
-//! change, its old state is set aside first.
+//! As in the tree, the set is frozen in an instant and drained in pieces. It is copy-on-write: before a frozen session
+//! changes, its old state is saved for the checkpoint.
 
 use super::{ClientId, Sessions, record};
 use dtkv_node_base::disk_format::session_key;
@@ -18,7 +18,6 @@ pub struct Changed {
 }
 
 impl Changed {
-    /// True when there is nothing to write.
     pub fn is_empty(&self) -> bool {
         self.changed.is_empty() && self.removed.is_empty()
     }
@@ -39,7 +38,7 @@ pub(super) struct SessionChanges {
     frozen: BTreeSet<ClientId>,
     /// The old states of frozen sessions that have changed since.
     aside: Changed,
-    /// Of the records that were last handed out or loaded.
+    /// The checksums of the records that were last drained or loaded.
     checksums: BTreeMap<ClientId, Checksum>,
     tally: Tally,
 }
@@ -49,7 +48,7 @@ impl SessionChanges {
         self.fixed + 1
     }
 
-    /// Notes the record that a client has on disk from now on, or that it has none.
+    /// Updates the checksum and the tally for a client's record that is written or removed.
     pub(super) fn note_stored(&mut self, id: ClientId, record: Option<&[u8]>) {
         let new = record.map(|record| Checksum::of(&session_key(&id), record));
         let old = match new {
@@ -61,12 +60,12 @@ impl SessionChanges {
 }
 
 impl Sessions {
-    /// Freezes what [`Sessions::drain_frozen`] hands out: everything that changed since the last call, in its
-    /// current state, and everything that has not been drained yet.
+    /// Begins a checkpoint. Freezes, in their current state, all sessions that changed since the last call or have not
+    /// been drained yet. [`Sessions::drain_frozen`] returns them.
     pub fn freeze_dirty(&mut self) {
         self.debug_assert_totals();
         let changes = &mut self.changes;
-        // Sessions that were set aside have changed since, so they are in `dirty`.
+        // Sessions with a saved old state have changed since, so they are in `dirty`.
         changes.aside = Changed::default();
         changes.frozen.append(&mut changes.dirty);
         changes.fixed += 1;
@@ -79,7 +78,7 @@ impl Sessions {
         changed.map(|client| client.bytes() as u64).sum()
     }
 
-    /// Recomputes the size of a small table. A large one would block the group.
+    /// Verifies the cached size, but only of a small table: recomputing it for a large one would block the group.
     fn debug_assert_totals(&self) {
         const SESSIONS_MAX: usize = 1_024;
         if cfg!(debug_assertions) && self.len() <= SESSIONS_MAX {
@@ -88,7 +87,7 @@ impl Sessions {
         }
     }
 
-    /// Hands out at most `limit` frozen sessions, and those set aside. True if none are left.
+    /// Drains at most `limit` frozen sessions, plus all saved old states. Returns true if none are left.
     pub fn drain_frozen(&mut self, limit: usize, into: &mut Changed) -> bool {
         let mut piece = std::mem::take(&mut self.changes.aside);
         for _ in 0..limit {

@@ -1,4 +1,4 @@
-//! One client's session: what it has acknowledged, and the answers after that.
+//! One client's session: the sequence up to which it has acknowledged answers, and the cached answers after that.
 
 use super::{Bounds, Moment, Verdict};
 use dtkv_contract::packed::scope::Scope;
@@ -16,7 +16,7 @@ const ANSWER_BYTES: usize = 48;
 pub(super) struct StoredAnswer {
     pub(super) sequence: u64,
     pub(super) index: u64,
-    /// None: too large to keep.
+    /// The packed results, or `None` if they were too large to keep.
     pub(super) results: Option<Arc<[u8]>>,
 }
 
@@ -29,19 +29,19 @@ impl StoredAnswer {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Client {
     pub(super) acknowledged_below: u64,
-    /// An answer below this was dropped to make room.
+    /// An answer below this sequence was evicted.
     pub(super) lost_below: u64,
-    /// A retry below this may have been answered by an earlier session.
+    /// A retry below this sequence may have been answered by an earlier, evicted session.
     pub(super) began_at: u64,
-    /// Until the group clock reaches this value, the same is true of any other retry.
+    /// Until the group clock reaches this value, an earlier session may have answered any retry.
     pub(super) doubtful_until_ms: u64,
-    /// The session does not make room. That ends with its first use from this value of the group clock on.
+    /// While set, the session is exempt from eviction. Its first use at or after this group clock clears the pin.
     pub(super) pinned_until_ms: Option<u64>,
     pub(super) used: Moment,
     /// Sorted by sequence.
     pub(super) answers: VecDeque<StoredAnswer>,
     answer_bytes: usize,
-    /// The generation in which it was last marked as changed. It is not stored.
+    /// The checkpoint generation in which the session was last marked dirty. Not stored.
     pub(super) generation: u64,
 }
 
@@ -66,7 +66,7 @@ impl Client {
 
     pub(super) fn push(&mut self, answer: StoredAnswer) {
         self.answer_bytes += answer.bytes();
-        // Nearly always the newest.
+        // The answer nearly always has the highest sequence, which saves the search.
         let at = match self.answers.back() {
             Some(last) if last.sequence > answer.sequence => {
                 self.answers.partition_point(|other| other.sequence < answer.sequence)
@@ -123,7 +123,8 @@ impl Client {
         self.answers.get(at)
     }
 
-    /// Keeps an answer, and returns the size of its results if they fit. The lowest sequences are dropped to make room.
+    /// Caches an answer, and returns the size of its results, or 0 if they are too large to keep. Evicts the lowest
+    /// sequences to stay within the limits.
     pub(super) fn remember(&mut self, sequence: u64, index: u64, results: &[u8], bounds: &Bounds) -> usize {
         debug_assert!(
             sequence >= self.acknowledged_below && self.find(sequence).is_none()

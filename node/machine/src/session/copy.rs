@@ -5,7 +5,7 @@ use bytes::Bytes;
 use dtkv_node_base::peer_v1::CopiedRecord;
 
 impl Sessions {
-    /// Begins a copy, or ends it.
+    /// Begins or ends the tracking of the sessions that must be copied to a child.
     pub(crate) fn set_copying(&mut self, is_copying: bool) {
         self.outgoing = is_copying.then(|| self.clients.keys().copied().collect());
     }
@@ -25,7 +25,7 @@ impl Sessions {
             .is_some_and(|client| client.used.index < index)
     }
 
-    /// Takes records until they have used up the room.
+    /// Takes outgoing records until the byte budget `room` is used up.
     pub(crate) fn copy_out(&mut self, room: &mut usize) -> Vec<CopiedRecord> {
         let mut records = Vec::new();
         while *room > 0

@@ -24,9 +24,7 @@ const NOT_KEPT: u32 = u32::MAX;
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("the session of client {} cannot be loaded: {what}", client.escape_ascii())]
 pub struct BadSession {
-    /// The client of the session.
     pub client: ClientId,
-    /// What is wrong with the record.
     pub what: &'static str,
 }
 

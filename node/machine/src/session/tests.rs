@@ -437,7 +437,7 @@ proptest! {
                     pending = Some((Changed::default(), image(&sessions), sessions.suspect_until_ms()));
                 }
                 (1, Some((changed, ..))) => {
-                    // Not drained to the end: what was handed out reaches the disk, and the rest follows
+                    // The set was not drained completely. The drained part reaches the disk, and the rest follows
                     // later.
                     disk.write(changed, disk.suspect_until_ms);
                     sessions.freeze_dirty();

@@ -1,4 +1,4 @@
-//! The sessions in the order of their last use.
+//! The LRU order of the sessions, kept separately for pinned and unpinned ones.
 
 use super::ClientId;
 use super::client::Client;
@@ -29,12 +29,10 @@ impl Uses {
         debug_assert!(removed.is_some(), "the session of {id:?} must be in the order at {:?}", client.used);
     }
 
-    /// How many sessions there are.
     pub(super) fn count(&self) -> usize {
         self.unpinned.len() + self.pinned.len()
     }
 
-    /// How many sessions are pinned.
     pub(super) fn pinned(&self) -> usize {
         self.pinned.len()
     }
@@ -45,7 +43,7 @@ impl Uses {
         firsts.min().map(|((_, id), clock_ms)| (*id, *clock_ms))
     }
 
-    /// The same among those that may make room.
+    /// Like [`Uses::oldest`], among the sessions that may be evicted.
     pub(super) fn oldest_unpinned(&self) -> Option<(ClientId, u64)> {
         self.unpinned.first_key_value().map(|((_, id), clock_ms)| (*id, *clock_ms))
     }

@@ -1,7 +1,7 @@
-//! Looks up nodes before their operations are applied.
+//! Software prefetching: looks up the nodes of several operations before they are applied.
 //!
-//! Without this, each operation would wait for memory several times, one operation after the other.
-//! Looking up several operations together overlaps these waits and brings the nodes into the CPU caches.
+//! Without this, each operation would stall on several cache misses, one operation after the other. Looking up several
+//! operations together overlaps the misses and brings the nodes into the CPU caches.
 
 use super::Tree;
 use super::node::Body;

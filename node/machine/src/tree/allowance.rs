@@ -1,4 +1,5 @@
-//! Limits the work of an entry that depends on the tree, and so cannot be judged before the entry is applied.
+//! A work budget for each entry. The cost of gets and recursive removes depends on the tree, so it cannot be checked
+//! before the entry is applied.
 //!
 //! An entry of several calls never reaches these limits; see `dtkv_contract::cost`.
 
@@ -6,18 +7,18 @@ use dtkv_contract::limits::{ANSWER_BYTES_MAX, FAILED_REMOVES_MAX};
 use dtkv_node_base::disk_format::FORMAT_RULES_IN_ENTRY;
 use dtkv_node_base::planted::{self, Mistake};
 
-/// A remove or transaction that visits more nodes below directories is large. Changing this changes the results of
-/// entries.
+/// A remove or transaction that visits more nodes than this below directories is *large*. Changing this changes the
+/// results of entries.
 const SMALL_VISIT_NODES_MAX: usize = 256;
 
-/// What the current entry may still do.
+/// The remaining budget of the current entry.
 #[derive(Default)]
 pub(super) struct Allowance {
     read_bytes: usize,
     failed_removes: usize,
     /// Nodes that the current remove or transaction has visited while it was small.
     visited_nodes: usize,
-    /// Whether it has become large.
+    /// Whether the current remove or transaction has become large.
     has_visited: bool,
 }
 
@@ -33,9 +34,11 @@ impl Allowance {
         }
     }
 
-    /// Whether a get may return this many bytes. They stay spent if its transaction fails.
+    /// Charges a get of this many bytes, and returns whether it fits. The bytes stay spent if its transaction fails.
     pub(super) fn read(&mut self, bytes: usize) -> bool {
-        self.read_bytes.checked_sub(bytes).map(|left| self.read_bytes = left).is_some()
+        let Some(left) = self.read_bytes.checked_sub(bytes) else { return false };
+        self.read_bytes = left;
+        true
     }
 
     /// Whether a remove may visit the contents of a directory. `count` counts its nodes up to a limit.
@@ -52,7 +55,8 @@ impl Allowance {
         self.has_visited
     }
 
-    /// Ends a remove or a transaction. Only failed visits count, because the others cannot be repeated.
+    /// Ends a remove or a transaction. Only a large one that failed is charged: a successful removal cannot be
+    /// repeated.
     pub(super) fn settle(&mut self, has_failed: bool) {
         self.visited_nodes = 0;
         self.failed_removes -= usize::from(std::mem::take(&mut self.has_visited) && has_failed);

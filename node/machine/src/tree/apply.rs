@@ -1,5 +1,5 @@
-//! The operations. Each one makes its checks in the order of the contract's tables. The first check that
-//! fails determines the result, and the tree does not change.
+//! Applies operations to the tree. Each operation makes its checks in the order of the contract's tables. The first
+//! check that fails determines the result, and the tree does not change.
 //!
 //! An operation ignores flags that it does not know, except a TTL, which it refuses with
 //! `CLIENT_REQ_ERROR`.
@@ -240,7 +240,7 @@ impl Tree {
     }
 }
 
-/// Number of items; none if they are malformed or outside the limits.
+/// The number of items in a batch, or `None` if they are malformed or outside the limits.
 fn batch_items(bytes: &[u8]) -> Option<u16> {
     let (mut items, mut item_bytes) = (0, 0);
     for item in packed::ops(bytes) {
@@ -249,5 +249,5 @@ fn batch_items(bytes: &[u8]) -> Option<u16> {
         item_bytes += item.key.len() + item.value.len();
     }
     let fits = (1..=BATCH_ITEMS_MAX).contains(&items) && item_bytes <= BATCH_BYTES_MAX;
-    u16::try_from(items).ok().filter(|_| fits)
+    if fits { u16::try_from(items).ok() } else { None }
 }

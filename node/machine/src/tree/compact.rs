@@ -1,5 +1,6 @@
-//! Gives the memory of removed nodes back. A split removes every other node, which frees no whole chunk of the slab and no
-//! whole page of the allocator. So nodes move from the end of the slab into its holes, and `reallocate` empties the pages.
+//! Defragments the tree's memory after many removals. A split removes every other node, which frees no whole chunk of
+//! the slab and no whole page of the allocator. So nodes move from the end of the slab into its holes, and `reallocate`
+//! empties the pages.
 
 mod reallocate;
 
@@ -9,14 +10,14 @@ use super::slab::Slot;
 
 pub(super) use reallocate::Reallocation;
 
-/// A larger directory stays, because each of its children names its slot.
+/// A directory with more children is not moved, because each child refers to its slot.
 const CHILDREN_MAX: usize = 4_096;
 
 impl Tree {
-    /// Looks at about `limit` nodes; true when nothing is left to do before the next checkpoint. It may take up to `room`
-    /// bytes for a while. No result or record changes.
+    /// Does one step of about `limit` nodes, and returns true when nothing is left to do before the next checkpoint. It
+    /// may temporarily use up to `room` more bytes. No result or record changes.
     pub fn compact(&mut self, limit: usize, room: u64) -> bool {
-        // A detached node has no parent that could name its new slot.
+        // A detached node has no parent in which its slot could be updated.
         if self.has_detached() {
             return true;
         }
@@ -50,7 +51,7 @@ impl Tree {
         }
         for child in Vec::from_iter(self.slab[to].children().into_iter().flat_map(|children| children.iter()))
         {
-            // The queue of a lock names the slot of its directory.
+            // The queue of a lock is keyed by the slot of its directory.
             self.withdraw(child);
             self.slab[child].parent = to;
             self.enroll(child);

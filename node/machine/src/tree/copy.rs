@@ -1,7 +1,9 @@
-//! Copies the partitions of a child out of a tree that keeps changing, and into the tree of that child.
+//! The live copy of a split: sends the child's partitions out of a tree that keeps changing, and stores them in the
+//! child's tree.
 //!
-//! A walk sends every node once, and a node that changes is sent again. The child has the directories of a node before it
-//! gets that node. So it is a valid tree after every piece, and equals its half once nothing is left.
+//! As in pre-copy migration, a walk sends every node once, and a node that changes is sent again. The child always gets
+//! a node's directories before the node. So the child is a valid tree after every piece, and equals its half of the
+//! parent once nothing is left to send.
 
 use super::apply::remove::Below;
 use super::node::{NewNode, Node};
@@ -16,13 +18,14 @@ use dtkv_node_base::planted::{self, Mistake};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-/// What a node counts against the size of a piece, even if it stays. That bounds the time for which the tree is locked.
+/// Each visited node counts this much against the size of a piece, even if it is not sent. That bounds the time for
+/// which the tree is locked.
 const VISIT_BYTES: usize = 64;
-/// A write changes all directories above its key, so those of a deep key would fill many pieces. The child only looks
-/// their keys up, which counts this fraction of storing them.
+/// A write changes all directories above its key, and those of a deep key would fill many pieces. The child has their
+/// keys already and only looks them up, so such a key counts only this fraction of its length.
 const KNOWN_KEY_DIVISOR: usize = 16;
 
-/// What is still to be copied. Only the leader has it, and it affects no result.
+/// The progress of a copy. Only the leader has it, and it affects no result.
 pub(super) struct Outgoing {
     child: Shard,
     /// The last key of the walk; None after its end.
@@ -39,7 +42,7 @@ impl Outgoing {
         partition::of(key, self.child.partition_depth).is_some_and(|partition| self.child.has(partition))
     }
 
-    /// Sends a node of the walk, if it moves.
+    /// Sends a node of the walk, if it belongs to the child.
     fn visit(&mut self, node: &Node, writer: &mut Writer) {
         writer.bytes += VISIT_BYTES;
         if self.moves(&node.key) {
@@ -65,7 +68,7 @@ struct Writer {
 }
 
 impl Writer {
-    /// `is_known`: the child stores this key already.
+    /// Adds a node. `is_known` says that the child already stores this key.
     fn add_node(&mut self, node: &Node, is_known: bool) {
         let mut record = Vec::new();
         node.record().encode(&mut record);
@@ -103,7 +106,7 @@ impl Tree {
         self.outgoing.as_ref().map_or(0, |outgoing| outgoing.changed.len())
     }
 
-    /// Takes records until they have used up the room. None without a copy.
+    /// Takes records until the byte budget `room` is used up. Returns `None` if no copy is running.
     pub(crate) fn copy_out(&mut self, room: &mut usize) -> Option<Vec<CopiedRecord>> {
         let mut outgoing = self.outgoing.take()?;
         let mut writer = Writer::default();
@@ -131,8 +134,8 @@ impl Tree {
         }
     }
 
-    /// The directories above the next node of a walk that were created again since it passed them. The child empties such
-    /// a directory when it gets the new one, so that must come before anything below it.
+    /// The directories above the walk's next node that were created again since the walk passed them. The child empties
+    /// such a directory when it gets the new one, so the directory must be sent before anything below it.
     fn replaced_dirs(&self, next: &Node, walked_path: &[u64]) -> Vec<&Node> {
         let mut dirs = self.path_to(&self.slab[next.parent]);
         let same = dirs.iter().zip(walked_path).take_while(|(dir, index)| dir.meta.create_index == **index);
@@ -148,8 +151,8 @@ impl Tree {
         path
     }
 
-    /// Sends nothing before the walk has ended. A directory sorts before the keys below it, so the child has the present
-    /// directories of the first changed key.
+    /// Sends the keys that have changed, once the walk has ended. A directory sorts before the keys below it, so the
+    /// child has the current directories of the first changed key.
     fn copy_changes(&self, outgoing: &mut Outgoing, writer: &mut Writer, bytes_max: usize) {
         while writer.bytes < bytes_max
             && let Some(key) = outgoing.changed.pop_first()
@@ -169,7 +172,8 @@ impl Tree {
 
     /// Stores the records of a piece, without events. None if one is malformed.
     pub(crate) fn copy_in(&mut self, at: ApplyContext, records: &[CopiedRecord]) -> Option<()> {
-        // A missing key has the index of its nearest directory, which must be news for every watch of the parent.
+        // A missing key reports the index of its nearest directory. Raise it, so that every watch from the parent sees
+        // a change.
         self.touch(at, ROOT);
         let mut key = Vec::new();
         for CopiedRecord { shared, rest, record } in records {
@@ -186,7 +190,7 @@ impl Tree {
     }
 
     fn store_copy(&mut self, at: ApplyContext, key: &[u8], record: NodeRecord) -> Option<()> {
-        // One that was removed and created again has lost what was below it.
+        // A directory that was removed and created again has lost its old contents.
         let is_same_dir = |node: &Node| {
             node.is_dir() && record.value.is_none() && node.meta.create_index == record.meta.create_index
         };
@@ -207,7 +211,7 @@ impl Tree {
         Some(())
     }
 
-    /// Creates the implicit directories.
+    /// Finds the directory for a copied node, and creates the implicit directories above the partitions.
     fn parent_for_copy(&mut self, at: ApplyContext, key: &[u8]) -> Option<Slot> {
         let Some(dir) = memchr::memrchr(b'.', key).map(|dot| &key[..dot]) else { return Some(ROOT) };
         match self.find(dir) {

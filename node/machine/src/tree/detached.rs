@@ -1,8 +1,9 @@
-//! Frees the nodes of a very large directory in the background, so that removing it does not block the group.
+//! Lazy freeing: the nodes of a very large directory are freed in the background, so that removing it does not block
+//! the group.
 //!
 //! The removal only takes the directory out of its parent. The nodes below it are *detached*: they are still in the key
 //! index, but no path from the root leads to them. While there are such nodes, every look-up checks that path. So
-//! results never depend on how many have been freed, and each replica frees them at its own pace.
+//! results never depend on how many have been freed, and each replica frees them at its own rate.
 
 use super::node::Body;
 use super::slab::Slot;
@@ -24,15 +25,15 @@ impl Tree {
                 Some(slot) if self.slab.get(slot).is_some_and(|node| node.live) && self.is_detached(slot) => {
                     self.free(slot)
                 }
-                // It was freed early, and another node may have its slot.
+                // The child was freed early, and another node may have its slot.
                 Some(_) => {}
                 None => drop(self.detached.pop()),
             }
         }
     }
 
-    /// Removes a directory without events. The nodes with a TTL are freed at once, because their indexes find them
-    /// without a look-up.
+    /// Removes a directory without events. The nodes with a TTL are freed at once, because the TTL indexes would reach
+    /// them without the check of their path.
     pub(super) fn detach(&mut self, at: ApplyContext, dir: Slot, with_ttl: &[Slot]) {
         self.events.has_gap = true;
         with_ttl.iter().for_each(|slot| self.free(*slot));

@@ -16,12 +16,12 @@ impl fmt::Display for Digest {
     }
 }
 
-/// Takes the records of all nodes: first the root, then each directory before its children, which are sorted by segment.
+/// Hashes the records of all nodes: first the root, then each directory before its children, which are sorted by
+/// segment.
 #[derive(Default)]
 pub struct TreeHasher(Xxh3);
 
 impl TreeHasher {
-    /// Adds the next node.
     pub fn add(&mut self, key: &[u8], record: &[u8]) {
         for bytes in [key, record] {
             self.0.update(&(bytes.len() as u32).to_le_bytes());
@@ -29,7 +29,6 @@ impl TreeHasher {
         }
     }
 
-    /// The digest of the nodes.
     pub fn finish(&self) -> Digest {
         Digest(self.0.digest128().to_be_bytes())
     }

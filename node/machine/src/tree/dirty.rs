@@ -1,10 +1,8 @@
-//! Tracks the changes that are still to be written to disk: each changed node once, however often it
-//! changed.
+//! Dirty tracking for incremental checkpoints. Each changed node is written once, however often it changed.
 //!
-//! Changes are taken in two steps. [`Tree::freeze_dirty`] fixes the set at one applied index and returns
-//! immediately. [`Tree::drain_frozen`] drains the set in pieces, so that a large set does not block the
-//! group. Operations may be applied between the pieces: before a frozen node changes, its frozen state is
-//! put aside.
+//! A checkpoint has two steps. [`Tree::freeze_dirty`] fixes the dirty set at one applied index and returns immediately.
+//! [`Tree::drain_frozen`] drains the set in pieces, so that a large set does not block the group. Operations may be
+//! applied between the pieces, so the set is copy-on-write: before a frozen node changes, its frozen state is saved.
 
 use super::NodeRecord;
 use super::node::Node;
@@ -28,12 +26,11 @@ pub struct Dirty {
     pub removed: Vec<Arc<[u8]>>,
     /// Total size of all keys and records.
     pub bytes: u64,
-    /// Where each record is encoded for its checksum.
+    /// A buffer in which each record is encoded for its checksum.
     scratch: Vec<u8>,
 }
 
 impl Dirty {
-    /// True when there is nothing to write.
     pub fn is_empty(&self) -> bool {
         self.changed.is_empty() && self.removed.is_empty()
     }
@@ -82,8 +79,8 @@ pub(super) struct NodeChanges {
     frozen: Vec<Slot>,
     /// The frozen state of nodes that changed before they were drained.
     aside: Dirty,
-    /// Always the sum over the checksums of all nodes. A rollback need not restore either: a node that was put aside is
-    /// still to be drained, which replaces its checksum.
+    /// Always the sum over the checksums of all nodes. A rollback need not restore the tally or the checksums: a node
+    /// whose frozen state was saved is still to be drained, which replaces its checksum.
     tally: Tally,
     /// The size of the nodes that a renewal has added to `dirty`. Some may have been removed since.
     renewed_bytes: u64,
@@ -149,7 +146,7 @@ impl Tree {
             self.free_detached(usize::MAX);
         }
         self.debug_assert_totals();
-        // Nodes that were put aside have changed since, so they are in `dirty`.
+        // Nodes with a saved frozen state have changed since, so they are in `dirty`.
         self.changes.aside = Dirty::default();
         self.changes.renewed_bytes = 0;
         // Reset the marks before they wrap around to one that is still in use.
@@ -160,14 +157,14 @@ impl Tree {
         if changes.frozen.is_empty() {
             (changes.frozen, changes.frozen_sets) = (std::mem::take(&mut changes.dirty), 1);
         } else {
-            // No node is visited, because there may be millions.
+            // Merge the sets without updating the marks, because there may be millions of nodes.
             changes.frozen.append(&mut changes.dirty);
             changes.frozen_sets += 1;
         }
         changes.current = Mark(changes.current.0 % u8::MAX + 1);
     }
 
-    /// Recomputes the totals of a small tree. A large one would block the group.
+    /// Verifies the cached totals, but only of a small tree: recomputing them for a large one would block the group.
     fn debug_assert_totals(&self) {
         const NODES_MAX: u64 = 1_024;
         if !cfg!(debug_assertions) || self.nodes > NODES_MAX || self.has_detached() {
@@ -235,7 +232,7 @@ impl Tree {
         self.changes.tally.replace(node.checksum.replace(checksum), Some(checksum));
     }
 
-    /// Keeps a node among the changes in its new slot. The old one is skipped, as is every clean one.
+    /// Keeps a dirty node in the dirty set after it moved to a new slot. The drain skips the old slot, which is clean.
     pub(super) fn note_moved(&mut self, to: Slot) {
         if self.slab[to].mark != Mark::CLEAN {
             self.changes.dirty.push(to);
@@ -247,15 +244,16 @@ impl Tree {
         (self.changes.dirty.len() + self.changes.frozen.len()) as u64
     }
 
-    /// To be called before the TTL of a node changes.
+    /// Counts the bytes that a renewal makes the next checkpoint rewrite. To be called before the TTL of a node
+    /// changes.
     pub(super) fn count_renewal(&mut self, slot: Slot) {
         if self.slab[slot].mark != self.changes.current {
             self.changes.renewed_bytes += self.slab[slot].renewal_bytes();
         }
     }
 
-    /// About how much of the next frozen set is a copy of earlier data: renewed nodes, and blocks of the journal. Tiny
-    /// entries can make this large.
+    /// About how many bytes of the next checkpoint are a rewrite of existing data: renewed nodes, and blocks of the
+    /// journal. Tiny entries can make this large.
     pub fn rewritten_bytes(&self) -> u64 {
         self.changes.renewed_bytes.min(self.ttls.renewal_bytes) + self.journal.changed_bytes()
     }
@@ -284,6 +282,7 @@ impl Tree {
         self.slab.release(slot);
     }
 
+    /// Returns a node for modification, after recording the change for undo, a running copy and the next checkpoint.
     /// Every change to the contents of a node's record goes through here.
     #[inline]
     pub(super) fn change(&mut self, slot: Slot) -> &mut Node {

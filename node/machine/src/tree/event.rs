@@ -1,10 +1,9 @@
 //! Events for watches.
 //!
-//! Every change of a visible node becomes one [`Event`], in the order in which the changes were applied.
-//! The functions that change nodes emit the events ([`Tree::insert`], [`Tree::overwrite`],
-//! [`Tree::empty_slot`]), so no operation can omit one. Two kinds of update emit no event: a directory's new
-//! index after a change below it, and the renewal of a TTL. A removal whose events nobody could keep leaves a gap
-//! instead; see [`Tree::limit_events`].
+//! Every change of a visible node becomes one [`Event`], in the order in which the changes were applied. The functions
+//! that change nodes emit the events ([`Tree::insert`], [`Tree::overwrite`], [`Tree::empty_slot`]), so no operation can
+//! omit one. Two kinds of update emit no event: a directory's new index after a change below it, and the renewal of a
+//! TTL. A removal with more events than the event history could keep leaves a gap instead; see [`Tree::limit_events`].
 
 use super::Tree;
 use super::node::Node;
@@ -33,14 +32,13 @@ pub enum EventKind {
 /// One change of one node. Its index and time are those of the log entry.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Event {
-    /// The kind of change.
     pub kind: EventKind,
     /// Whether the node is, or was, a directory.
     pub dir: bool,
     /// Whether the node is, or was, a lock or an entry in one.
     pub lock: bool,
-    /// Whether the node is, or was, temporary or a lock, or is below one. Unknown in the events that the child of a split
-    /// has got from a node of 0.25.0.
+    /// Whether the node is, or was, temporary or a lock, or is below one. Unknown in events that the child of a split
+    /// received from a node of release 0.25.0.
     pub temp: Option<bool>,
     /// The full key.
     pub key: Arc<[u8]>,
@@ -74,7 +72,7 @@ pub(super) struct Events {
     bytes_max: Option<u64>,
     /// Whether nodes were removed without events.
     pub(super) has_gap: bool,
-    /// Events of the current entry for the contents of removed directories.
+    /// The number of events in the current entry for the contents of removed directories.
     pub(super) removed_below: usize,
     /// Directories with fewer segments are implicit.
     pub(super) partition_depth: u32,
@@ -140,8 +138,9 @@ impl Events {
 }
 
 impl Tree {
-    /// Sets how many bytes of events the caller can keep. A directory whose removal would cause more, together with
-    /// those before it in the entry, is detached without events. This affects neither results nor state, so replicas may have different limits.
+    /// Sets how many bytes of events the caller can keep. If the removal of a directory would exceed that, together
+    /// with earlier removals in the entry, the directory is detached without events. This affects neither results nor
+    /// state, so replicas may have different limits.
     #[inline]
     pub fn limit_events(&mut self, bytes_max: u64) {
         self.events.bytes_max = Some(bytes_max);
@@ -158,7 +157,9 @@ impl Tree {
         self.events.taken_before = self.events.pending.len();
         let mut events = std::mem::take(&mut self.events.pending);
         // Foreign nodes still expire, but their new shard reports that.
-        if let Some(shard) = self.shard().filter(|_| self.has_foreign) {
+        if self.has_foreign
+            && let Some(shard) = self.shard()
+        {
             events.retain(|event| !shard.excludes(&event.key));
         }
         let ops = std::mem::take(&mut self.events.ops);

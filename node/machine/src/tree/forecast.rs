@@ -1,4 +1,5 @@
-//! Estimates from the current tree what operations will cost, before they are applied.
+//! Cost estimates for admission control: predicts from the current tree what operations will cost, before they are
+//! applied.
 
 mod net_size;
 
@@ -18,19 +19,19 @@ use std::collections::HashMap;
 /// A temporary node counts as a registration if its key, its value and its missing parents have at most this many bytes.
 pub const REGISTRATION_BYTES_MAX: usize = 4 << 10;
 
-/// What writes need of a node's memory, from the least to the most.
+/// The class of memory that writes need, from the least to the most.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Demand {
-    /// They only remove and renew.
+    /// The writes only remove and renew.
     Nothing,
-    /// They keep applications alive: locks, registrations, and values that are no larger than those they replace.
+    /// The writes keep applications alive: locks, registrations, and values that are no larger than those they replace.
     Reserve,
-    /// They grow the data.
+    /// The writes grow the data.
     Growth,
 }
 
 impl Tree {
-    /// What these operations need, unless other callers change their keys first.
+    /// The class of memory that these operations need, unless other callers change their keys first.
     pub fn demand_of(&self, ops: &[u8]) -> Demand {
         single_ops(ops).map(|op| self.demand_of_one(&op)).max().unwrap_or(Demand::Nothing)
     }
@@ -46,7 +47,8 @@ impl Tree {
         if stays_small && !planted::has(Mistake::ReserveNotUsed) { Demand::Reserve } else { Demand::Growth }
     }
 
-    /// About how much these operations add at most. One that only replaces what is there counts nothing.
+    /// An approximate upper bound for the bytes that these operations add. An operation that only replaces existing
+    /// data counts as 0.
     pub fn bytes_added_by(&self, ops: &[u8]) -> usize {
         let adds = |op: &Op<'_>| match op.kind {
             Kind::TryLock => !self.has_lock_entry(op),
@@ -70,8 +72,9 @@ impl Tree {
         op.session.is_some_and(|(client, _)| self.find(&entry_key(op.key, &client)).is_some())
     }
 
-    /// Whether these operations may end a TTL, or keep one from ending. A small write may renew the node that it names,
-    /// which matters once a third of its TTL has passed. Owners often repeat it at the half, so the next may come too late.
+    /// Whether these operations are urgent, because they may end a TTL or keep one from expiring. A small write may
+    /// renew the node that it names, and is urgent once a third of the TTL has passed: owners often repeat it at half
+    /// the TTL, so the next one may come too late.
     pub fn decides_ttl(&self, ops: &[u8], clock_ms: u64) -> bool {
         single_ops(ops).any(|op| self.ms_until_decisive(&op, clock_ms) == 0)
     }
@@ -90,10 +93,11 @@ impl Tree {
     fn ms_until_decisive(&self, op: &Op<'_>, clock_ms: u64) -> u64 {
         match op.kind {
             Kind::UpdateTtl | Kind::UpdateLease | Kind::KeepAlive | Kind::Expire => 0,
-            // Only a holder or a waiter renews anything. Another caller would get the lock after it has given up.
+            // Only a holder or a waiter renews anything. For another caller, a delayed request may win the lock after
+            // it has given up.
             Kind::TryLock if self.has_lock_entry(op) => 0,
             Kind::TryLock => u64::MAX,
-            // They must not be dropped behind such a renewal.
+            // Releases are urgent too, so that they are not dropped while renewals get through.
             Kind::Unlock | Kind::DropOwner => 0,
             _ if op.value.len() > REGISTRATION_BYTES_MAX => u64::MAX,
             _ => {
@@ -140,7 +144,8 @@ impl Tree {
         keys.iter().zip(std::iter::once(&b""[..]).chain(keys.iter().copied())).map(missing).sum()
     }
 
-    /// The key whose missing parents an operation creates. Those above a partition need no request.
+    /// The key whose missing parents an operation creates, if any. Directories above a partition are created even
+    /// without `create_parents`.
     fn made_path<'k>(&self, op: &Op<'k>) -> Option<&'k [u8]> {
         if op.create_parents {
             return Some(op.key);

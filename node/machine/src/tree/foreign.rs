@@ -1,5 +1,5 @@
-//! The nodes that a split has handed to another shard. Removing them at once would stop the group, so a test of their
-//! hash hides them until later entries have *shed* them.
+//! Lazy removal of *foreign* nodes: those that a split has handed to another shard. Removing them at once would block
+//! the group. So reads hide them by the hash of their partition, until later entries have *shed* them.
 
 use super::node::Node;
 use super::slab::Slot;
@@ -9,7 +9,7 @@ use dtkv_contract::keyspace::partition;
 use dtkv_node_base::disk_format::FORMAT_DEEP_SHEDDING;
 use std::sync::Arc;
 
-/// One entry visits this many nodes after the first one that it removes or passes.
+/// One entry visits this many nodes after the first one that it removes or keeps.
 const SHED_AT_ONCE: usize = if cfg!(test) { 3 } else { 4_096 };
 
 impl Tree {
@@ -19,15 +19,18 @@ impl Tree {
         self.hide_foreign();
     }
 
-    /// For a tree that has not been shed to its end.
+    /// Marks the tree as still containing foreign nodes, which reads must hide.
     pub(crate) fn hide_foreign(&mut self) {
         self.has_foreign = true;
     }
 
-    /// An implicit directory is foreign if everything below it is.
+    /// Whether a node belongs to another shard. An implicit directory does if everything below it does.
     #[inline]
     pub(super) fn is_foreign(&self, node: &Node) -> bool {
-        let Some(shard) = self.shard().filter(|_| self.has_foreign) else { return false };
+        if !self.has_foreign {
+            return false;
+        }
+        let Some(shard) = self.shard() else { return false };
         match partition::of(&node.key, shard.partition_depth) {
             Some(partition) => !shard.has(partition),
             None => node
@@ -36,6 +39,7 @@ impl Tree {
         }
     }
 
+    /// Like [`Tree::find`], but hides foreign nodes.
     #[inline]
     pub(super) fn find_own(&self, key: &[u8]) -> Option<Slot> {
         self.find(key).filter(|slot| !self.has_foreign || !self.is_foreign(&self.slab[*slot]))
@@ -51,7 +55,8 @@ impl Tree {
                 is_done = false;
                 break;
             }
-            // Each entry descends through the same directories until they are empty. Those of a deep key would use it up.
+            // Each entry descends through the same directories until they are empty. Those of a deep key would use up
+            // its budget, so they do not count.
             visited += usize::from(has_advanced || at.format < FORMAT_DEEP_SHEDDING);
             if !self.is_foreign(node) {
                 passed = Some(&node.key);
@@ -67,10 +72,13 @@ impl Tree {
             self.shard()
         );
         self.has_foreign = !is_done;
-        (!is_done).then(|| passed.unwrap_or_else(|| after.into()))
+        if is_done {
+            return None;
+        }
+        Some(passed.unwrap_or_else(|| after.into()))
     }
 
-    /// Also removes the directories that become empty.
+    /// Removes a foreign leaf, and the directories above it that become empty.
     fn shed_leaf(&mut self, at: ApplyContext, mut slot: Slot) {
         while slot != ROOT && self.slab[slot].child_count() == 0 {
             let parent = self.disown(slot);

@@ -1,4 +1,5 @@
-//! Where the tree meets its [journal](crate::journal): what it records there, and what a search of the past needs from it.
+//! Connects the tree to its [journal](crate::journal): records changes, and provides the present state for reads of the
+//! past.
 
 mod present;
 mod recording;

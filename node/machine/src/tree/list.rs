@@ -100,7 +100,7 @@ pub(super) fn fill_page<'a>(
     for node in nodes {
         bytes += listed_bytes(node, keys_only);
         let full = page.nodes.len() >= limit || bytes > LIST_BYTES_MAX;
-        if let Some(last) = last.filter(|_| full) {
+        if full && let Some(last) = last {
             page.continuation = continuation(last);
             break;
         }
@@ -111,7 +111,7 @@ pub(super) fn fill_page<'a>(
 }
 
 pub(super) fn listed_bytes(node: &Node, keys_only: bool) -> usize {
-    let value = NodeView(node).value().filter(|_| !keys_only);
+    let value = if keys_only { None } else { NodeView(node).value() };
     let label = node.ttl.as_ref().map_or(0, |ttl| ttl.label_len());
     NODE_OVERHEAD_BYTES + label + node.key.len() + value.map_or(0, |value| value.len())
 }

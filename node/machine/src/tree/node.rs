@@ -69,7 +69,7 @@ pub(super) struct Node {
     pub(super) mark: Mark,
     /// A record of this key was drained or loaded, so its removal must be drained too.
     pub(super) stored: bool,
-    /// Of the record that was last drained or loaded; the tree's tally contains it.
+    /// The checksum of the record that was last drained or loaded. The tree's tally contains it.
     pub(super) checksum: Option<Checksum>,
     /// False for a removed node, which is kept only until its removal is drained.
     pub(super) live: bool,
@@ -112,7 +112,7 @@ impl Node {
         self.ttl.as_ref().is_some_and(|ttl| Some(ttl.owner) != caller)
     }
 
-    /// Leaves what a node is after its removal has been drained.
+    /// Moves the node out, and leaves in its place a removed node that needs no draining.
     pub(super) fn take(&mut self) -> Node {
         let (key, body) = (Arc::default(), Body::Value(Arc::default()));
         let removed = Node {
@@ -134,7 +134,7 @@ impl Node {
         NODE_BYTES + ttl + (self.key.len() + self.body.value_len()) as u64
     }
 
-    /// About how much a checkpoint writes after a renewal: the record has the value beside the TTL. 0 without a TTL.
+    /// About how much a checkpoint writes after a renewal, which rewrites the value too. 0 without a TTL.
     #[inline]
     pub(super) fn renewal_bytes(&self) -> u64 {
         self.ttl.as_ref().map_or(0, |_| TTL_RECORD_BYTES + (self.key.len() + self.body.value_len()) as u64)
@@ -177,7 +177,7 @@ impl<'a> NodeView<'a> {
         self.0.meta
     }
 
-    /// None for a directory.
+    /// The value, or `None` for a directory.
     #[inline]
     pub fn value(&self) -> Option<&'a Arc<[u8]>> {
         match &self.0.body {
@@ -186,7 +186,6 @@ impl<'a> NodeView<'a> {
         }
     }
 
-    /// True for a directory, false for a value.
     #[inline]
     pub fn is_dir(&self) -> bool {
         self.0.is_dir()
@@ -247,7 +246,7 @@ impl<'a> NodeView<'a> {
             lock: self.is_lock(),
             ttl: self.ttl().cloned(),
             child_count: self.child_count(),
-            value: self.value().filter(|_| !keys_only).cloned(),
+            value: if keys_only { None } else { self.value().cloned() },
         }
     }
 }
@@ -259,7 +258,6 @@ pub struct ListedNode {
     pub key: Arc<[u8]>,
     /// Indexes and times of creation and last change.
     pub meta: Meta,
-    /// True for a directory, false for a value.
     pub dir: bool,
     /// True for a lock directory and for an entry in one.
     pub lock: bool,
@@ -267,7 +265,7 @@ pub struct ListedNode {
     pub ttl: Option<Ttl>,
     /// Number of direct children; 0 for values.
     pub child_count: u32,
-    /// None for directories and in keys-only listings.
+    /// The value. Directories and keys-only listings have none.
     pub value: Option<Arc<[u8]>>,
 }
 

@@ -17,12 +17,12 @@ pub(super) const SAMPLED_NODES: usize = 2_048;
 const LARGE_DIVISOR: u64 = 10;
 const LARGE_PARTITIONS_MAX: usize = 4;
 
-/// Some nodes of a shard. It shares their keys with the tree, so it can be evaluated after the tree is unlocked.
+/// A sample of a shard's nodes. It shares their keys with the tree, so it can be evaluated after the tree is unlocked.
 pub struct Sample {
     shard: Shard,
-    /// The key and the size of each.
+    /// The key and the size of each sampled node.
     nodes: Vec<(Arc<[u8]>, u64)>,
-    /// The size of as many average nodes of the tree.
+    /// The total size that the sample would have if all its nodes were of average size.
     expected_bytes: u64,
 }
 
@@ -38,7 +38,7 @@ pub struct PartitionSizes {
 }
 
 impl Tree {
-    /// Takes a sample without reading a key. None unless this is a shard with partitions.
+    /// Takes a sample without reading a key. Returns `None` unless this is a shard with partitions.
     pub fn sample(&self) -> Option<Sample> {
         let shard = self.partitioned()?.clone();
         let sampled = self.slab.sample(SAMPLED_NODES);
@@ -111,7 +111,7 @@ fn large<'k>(weights: &Weights<'k>) -> impl Iterator<Item = &'k [u8]> + use<'k> 
     large.into_iter().take(LARGE_PARTITIONS_MAX).map(|(partition, _)| partition)
 }
 
-/// `bytes * part / whole`, without overflow. An empty whole has only empty parts.
+/// `bytes * part / whole`, without overflow. If `whole` is 0, so is `part`, and the result is 0.
 fn scale(bytes: u64, part: u64, whole: u64) -> u64 {
     (u128::from(bytes) * u128::from(part) / u128::from(whole.max(1))) as u64
 }

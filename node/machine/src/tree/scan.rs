@@ -7,7 +7,7 @@ use dtkv_contract::limits::{LIST_BYTES_MAX, check_key_or_root};
 use dtkv_contract::v1::Code;
 use memchr::memmem::Finder;
 
-/// One step looks at this many nodes and bytes of keys at most.
+/// One step visits at most this many nodes, and (below) bytes of keys.
 const STEP_NODES_MAX: u32 = 16_384;
 const STEP_KEY_BYTES_MAX: usize = 2 << 20;
 /// Sorting this many temporary nodes is about as much work as one step.
@@ -43,7 +43,7 @@ pub struct ScanPage {
     pub nodes: Vec<ListedNode>,
     /// The `after` of the next step; empty after the last one.
     pub next: Vec<u8>,
-    /// Number of nodes that it looked at.
+    /// Number of nodes that the step visited.
     pub scanned: u32,
     /// Number of their children, if the scan is recursive.
     pub discovered: u64,
@@ -51,7 +51,7 @@ pub struct ScanPage {
     pub matched: u32,
     /// Size of the page so far.
     pub bytes: u32,
-    /// The step has ended because the page has no more room.
+    /// Whether the step ended because the page is full.
     pub is_full: bool,
 }
 
@@ -79,7 +79,9 @@ impl<'a> ScanQuery<'a> {
             key_bytes += node.key.len();
             let is_full = page.matched >= self.limit || bytes > LIST_BYTES_MAX;
             let is_long = page.scanned >= STEP_NODES_MAX || key_bytes > STEP_KEY_BYTES_MAX;
-            if let Some(last) = last.replace(node).filter(|_| is_full || is_long) {
+            if let Some(last) = last.replace(node)
+                && (is_full || is_long)
+            {
                 (page.next, page.is_full) = (last.key.to_vec(), is_full);
                 break;
             }
@@ -94,7 +96,7 @@ impl<'a> ScanQuery<'a> {
 }
 
 impl Tree {
-    /// Takes one step. A value has nothing below it.
+    /// Runs one step of a scan. A scan of a value is empty.
     ///
     /// # Errors
     /// `INVALID_KEY` (also if `after` is not below the directory), `KEY_TOO_LONG`, `NOT_FOUND`.
@@ -116,7 +118,8 @@ impl Tree {
         })
     }
 
-    /// Takes the nodes from the index of TTLs if that is little work: a few locks may lie among millions of keys.
+    /// Takes the matching nodes from the TTL index, if that is cheap. A walk could visit millions of keys to find a few
+    /// locks.
     fn few_temporary(&self, query: &ScanQuery<'_>) -> Option<Vec<&Node>> {
         if !query.temporary || !query.recursive || self.ttl_count() > SORTED_MAX {
             return None;

@@ -36,7 +36,8 @@ impl Segment {
         }
     }
 
-    /// Numbers that sort like the bytes of an inline segment, and compare without a call. Its unused bytes are zero.
+    /// An inline segment as integers that sort like its bytes, and compare without a call of `memcmp`. Unused bytes are
+    /// zero.
     #[inline]
     fn as_numbers(&self) -> Option<(u128, u64, u8)> {
         let Segment::Inline { len, bytes } = self else { return None };

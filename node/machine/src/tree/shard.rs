@@ -1,5 +1,5 @@
-//! What differs in the tree of a shard: it takes only the keys of its own partitions, and the directories above those
-//! are implicit. They come and go with what is below them, without events.
+//! The rules for the tree of a shard. It accepts only the keys of its own partitions. The directories above partitions
+//! are *implicit*: they are created and removed with their contents, without events.
 
 use super::slab::Slot;
 use super::{ApplyContext, ROOT, Tree};
@@ -32,8 +32,8 @@ impl Tree {
         self.shard().filter(|shard| shard.partition_depth > 0)
     }
 
-    /// A lock guards only its own partition, so it has to lie inside what it guards: even if that is temporary, or is
-    /// to be removed.
+    /// Whether a lock may lie inside a temporary directory, or inside a directory whose removal it guards. Shards must
+    /// allow this, because a lock guards only its own partition.
     pub(super) fn allows_inner_locks(&self, at: ApplyContext) -> bool {
         self.partitioned().is_some() && at.format >= FORMAT_PARTITION_RULES
     }
@@ -64,7 +64,7 @@ impl Tree {
         }
     }
 
-    /// Checks the level, and that an operation which ties keys together stays within one partition of this shard.
+    /// Checks the level, and that an operation with several keys or a guard stays within one partition of this shard.
     #[inline]
     pub(super) fn check_partition(&self, op: &Op<'_>) -> Result<(), Code> {
         match self.partitioned() {
@@ -97,7 +97,8 @@ fn is_plain_mkdir(op: &Op<'_>) -> bool {
     op.kind == Kind::Mkdir && op.ttl_ms.is_none()
 }
 
-/// Invalid keys are left to the operation, which has a code for them.
+/// Checks that all keys of an operation are in one partition of this shard. Invalid keys are left to the operation,
+/// which has a code for them.
 fn check_together(shard: &Shard, op: &Op<'_>) -> Result<(), Code> {
     let partition_of = |key| partition::of(key, shard.partition_depth);
     let (own, inside, compares) = match op.kind {
@@ -111,7 +112,10 @@ fn check_together(shard: &Shard, op: &Op<'_>) -> Result<(), Code> {
     let ops =
         own.into_iter().chain(inside.into_iter().flat_map(|ops| packed::ops(ops).map_while(Result::ok)));
     let keys = ops.filter(|op| !is_plain_mkdir(op) || partition_of(op.key).is_some()).map(|op| op.key);
-    let lock = op.guard.map(|(_, lock)| lock).filter(|_| !planted::has(Mistake::GuardAcrossPartitions));
+    let lock = match op.guard {
+        Some((_, lock)) if !planted::has(Mistake::GuardAcrossPartitions) => Some(lock),
+        _ => None,
+    };
     let keys = compares.iter().map(|compare| compare.key).chain(keys).chain(lock);
     let mut first = None;
     for key in keys.filter(|key| check_key_or_root(key).is_ok()) {

@@ -1,4 +1,4 @@
-//! Storage of the nodes, and the hash index from full keys to nodes.
+//! A slab allocator for the nodes, and the hash index from full keys to nodes.
 
 use super::node::Node;
 use dtkv_node_base::work;
@@ -13,7 +13,7 @@ use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
 pub(super) struct Slot(pub(super) u32);
 
 impl Slot {
-    /// The number of its chunk, and its place there.
+    /// The number of the slot's chunk, and its offset there.
     #[inline]
     fn parts(self) -> (usize, usize) {
         (self.0 as usize / CHUNK, self.0 as usize % CHUNK)
@@ -25,16 +25,16 @@ const CHUNK: usize = if cfg!(test) { 2 } else { 1024 };
 /// A compaction begins when new holes make up this fraction of all slots, and more than a chunk.
 const HOLES_PART: usize = 8;
 
-/// Nodes in chunks. A growing slab never moves a full chunk, so it causes no pause and no doubled peak. A chunk gives
-/// its memory back with its last node.
+/// Nodes in fixed-size chunks. A growing slab never moves a full chunk, so it causes no pause and no doubled peak of
+/// memory. A chunk is freed with its last node.
 #[derive(Default)]
 pub(super) struct Slab {
     chunks: Vec<Chunk>,
-    /// The chunks with room. New nodes go to the first, so that the later ones can become empty.
+    /// The chunks with free slots. New nodes go to the first, so that the later ones can become empty.
     open: BTreeSet<usize>,
-    /// A compaction has yet to look at the slots below this one; 0 without one.
+    /// The running compaction has yet to visit the slots below this one; 0 if none is running.
     unvisited: usize,
-    /// The fewest holes since the last compaction, which could not fill them.
+    /// The holes that the last compaction could not fill: the lowest number of holes since it ended.
     lasting_holes: usize,
 }
 
@@ -49,7 +49,7 @@ impl Chunk {
         self.nodes.len() == CHUNK && self.free.is_empty()
     }
 
-    /// Returns the place of the node.
+    /// Returns the offset of the node in the chunk.
     fn insert(&mut self, node: Node) -> usize {
         let Some(at) = self.free.pop().map(usize::from) else {
             self.nodes.push(node);
@@ -103,7 +103,8 @@ impl Slab {
         self.chunks.iter().map(|chunk| chunk.free.len()).sum()
     }
 
-    /// The next slot of a compaction, from the end on. None if none is needed, or it has reached the first chunk with room.
+    /// The next slot that a compaction should move, going backwards from the end. Returns `None` if no compaction is
+    /// needed, or if it has reached the first chunk with a free slot.
     pub(super) fn next_to_move(&mut self) -> Option<Slot> {
         if self.unvisited == 0 {
             let (holes, slots) = (self.holes(), self.slots());
@@ -121,7 +122,7 @@ impl Slab {
         None
     }
 
-    /// Moves a node to the first chunk with room, and returns its new slot.
+    /// Moves a node to the first chunk with a free slot, and returns its new slot.
     pub(super) fn move_forward(&mut self, from: Slot) -> Slot {
         let node = self[from].take();
         let to = self.insert(node);
@@ -129,7 +130,7 @@ impl Slab {
         to
     }
 
-    /// Up to this many nodes, one from each of as many equal ranges of slots. The same slab gives the same nodes.
+    /// A stratified sample of up to `count` nodes, one from each of `count` equal ranges of slots. It is deterministic.
     pub(super) fn sample(&self, count: usize) -> impl Iterator<Item = &Node> {
         let range_len = self.slots().div_ceil(count).max(1);
         let mut nodes = self.chunks.iter().flat_map(|chunk| &chunk.nodes);
@@ -144,7 +145,7 @@ impl Slab {
         picked.filter(|node| node.live)
     }
 
-    /// For a slot that may have been released. It then has no node, a removed one, or another one.
+    /// Reads a slot that may have been released. Such a slot has no node, a removed node, or a different node.
     #[inline]
     pub(super) fn get(&self, slot: Slot) -> Option<&Node> {
         let (number, at) = slot.parts();

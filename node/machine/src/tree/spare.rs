@@ -1,7 +1,7 @@
-//! Hands the memory of values from a tree to the one that replaces it.
+//! Reuses the buffers of keys and values from a tree in the tree that replaces it.
 //!
-//! Dropping the old tree is not enough: the allocator keeps what is freed for the threads that allocated it, and the
-//! thread that loads the new tree would take as much again.
+//! Dropping the old tree is not enough: the allocator keeps freed memory for the threads that allocated it, and the
+//! thread that loads the new tree would allocate as much again.
 
 use super::NodeRecord;
 use super::Tree;

@@ -1,5 +1,5 @@
-//! TTLs of temporary nodes and lock entries, and the indexes that find them. The indexes are derived from
-//! the nodes and never stored.
+//! TTLs of temporary nodes and lock entries, and their secondary indexes. The indexes are derived from the nodes and
+//! never stored.
 
 pub(super) mod annotation;
 pub(super) mod inherited;
@@ -67,9 +67,9 @@ pub(super) struct Ttls {
     entry_keys: BTreeSet<Arc<[u8]>>,
     /// The entries of each client that wait for their lock.
     waiting: BTreeMap<ClientId, BTreeSet<Slot>>,
-    /// The clients whose keep-alive the current log entry has applied, with what it has found.
+    /// The clients whose keep-alive the current log entry has applied, with its result.
     pub(super) renewed: BTreeMap<ClientId, owner::Exceptions>,
-    /// What a checkpoint writes after a renewal of all nodes in `owned`.
+    /// The bytes that a checkpoint would write after a renewal of all nodes in `owned`.
     pub(super) renewal_bytes: u64,
 }
 
@@ -89,7 +89,7 @@ impl Ttls {
         self.owned(owner).map_or(0, BTreeMap::len) - self.waiting.get(owner).map_or(0, BTreeSet::len)
     }
 
-    /// Notes that an entry does not wait for its lock any more.
+    /// Records that an entry no longer waits for its lock.
     pub(super) fn end_wait(&mut self, owner: &ClientId, entry: Slot) {
         if self.waiting.get_mut(owner).is_some_and(|waiting| waiting.remove(&entry) && waiting.is_empty()) {
             self.waiting.remove(owner);
@@ -116,7 +116,7 @@ impl Ttls {
     }
 }
 
-/// The keys below a directory other than the root are at least the first, and less than the second.
+/// The half-open range of the keys below a directory other than the root.
 fn bounds_below(dir: &[u8]) -> [Vec<u8>; 2] {
     [b'.', b'.' + 1].map(|end| [dir, &[end]].concat())
 }
@@ -139,8 +139,8 @@ impl Tree {
         self.ttls.deadlines.len() as u64
     }
 
-    /// Returns nodes whose TTL has expired, earliest deadline first; only those that come `after` this one. To
-    /// remove them is about as much work as to remove `limit` nodes.
+    /// Returns a batch of nodes whose TTL has expired, earliest deadline first, starting after `after`. Removing the
+    /// batch is about as much work as removing `limit` nodes.
     pub fn due(&self, clock_ms: u64, after: Option<&Due>, limit: usize) -> Vec<Due> {
         let from = after.map_or(Bound::Unbounded, |last| match planted::has(Mistake::DueSkipped) {
             true => Bound::Included((last.deadline_ms + 1, Slot(0))),

@@ -1,8 +1,8 @@
-//! Rollback of operations, for atomic transactions.
+//! An in-memory undo log, which makes transactions atomic.
 //!
-//! While a savepoint is open, the tree notes each change. A rollback undoes the notes from the last to
-//! the first and restores everything: nodes, orders, events, and the changes that wait to be written to
-//! disk. Only the free slots may differ, and they never affect a result.
+//! While a savepoint is open, the tree logs each change. A rollback undoes the records from the last to the first and
+//! restores everything: nodes, orders, events, and the dirty set. Only the free slots may differ, and they never affect
+//! a result.
 
 use super::Meta;
 use super::dirty::{ChangesLen, Mark};
@@ -12,7 +12,7 @@ use super::{Counters, Tree, Ttl};
 use dtkv_node_base::planted::{self, Mistake};
 use std::sync::Arc;
 
-/// The state of a node before a change. The children of a directory are noted separately.
+/// The before-image of a node. Changes to the children of a directory are logged separately.
 struct Image {
     parent: Slot,
     mark: Mark,
@@ -39,7 +39,7 @@ enum Note {
     Detached(Slot),
 }
 
-/// The notes of the open savepoint; `None` if no savepoint is open.
+/// The undo records of the open savepoint; `None` if no savepoint is open.
 #[derive(Default)]
 pub(super) struct Undo(Option<Vec<Note>>);
 
@@ -111,7 +111,7 @@ impl Undo {
 }
 
 impl Tree {
-    /// Starts to take notes. Only one savepoint can be open at a time.
+    /// Starts to log changes. Only one savepoint can be open at a time.
     pub(super) fn open_savepoint(&mut self) -> Savepoint {
         debug_assert!(!self.undo.is_open(), "savepoints must not nest");
         self.undo.0 = Some(Vec::new());

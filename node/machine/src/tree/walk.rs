@@ -1,4 +1,5 @@
-//! Walks over a directory in key order. They do not recurse, because a key may have 4,096 segments.
+//! Iterators over a directory in key order. They use an explicit stack instead of recursion, because a key may have
+//! 4,096 segments.
 
 use super::node::Node;
 use super::segment::ChildIter;
@@ -33,13 +34,13 @@ impl<'a> Walk<'a> {
             walk.stack.push(children.after(segment));
             node = children.get(segment).map(|slot| &tree.slab[slot]);
         }
-        if let Some(node) = node.filter(|_| deep) {
+        if deep && let Some(node) = node {
             walk.enter(node);
         }
         walk
     }
 
-    /// Leaves out what a split has handed to another shard.
+    /// Skips the nodes that a split has handed to another shard.
     pub(super) fn without_foreign(self) -> Walk<'a> {
         Walk { skips_foreign: self.tree.has_foreign, ..self }
     }

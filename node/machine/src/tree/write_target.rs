@@ -91,14 +91,13 @@ impl Tree {
 
     /// Finds the parent directory or, if that is implicit and missing, the deepest one above it.
     pub(super) fn find_parent(&self, key: &[u8]) -> Result<Slot, Code> {
-        let parent = match parent_key(key) {
-            Some(parent) => self
-                .find(parent)
-                .or_else(|| self.is_above_partitions(parent).then(|| self.find_nearest(parent)))
-                .ok_or(Code::ParentDirNotExists)?,
-            None => ROOT,
+        let Some(parent) = parent_key(key) else { return self.check_parent(ROOT) };
+        let slot = match self.find(parent) {
+            Some(slot) => slot,
+            None if self.is_above_partitions(parent) => self.find_nearest(parent),
+            None => return Err(Code::ParentDirNotExists),
         };
-        self.check_parent(parent)
+        self.check_parent(slot)
     }
 
     /// Finds the deepest existing directory above a missing key.

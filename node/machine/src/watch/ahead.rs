@@ -1,7 +1,7 @@
 //! Watches for an index that this replica has not reached.
 //!
-//! Either the replica lags, and the client knows the index from another replica; or the group has never
-//! reached the index, and the watch would wait forever. Only the leader can tell, and only if it is asked
+//! Either the replica lags, and the client knows the index from another replica; or the group has never reached the
+//! index, and the watch would wait forever. Only the leader can distinguish the two cases, and only if it is asked
 //! after the watch has arrived.
 
 use crate::watch::outbox::Outbox;
@@ -15,7 +15,7 @@ pub struct Ahead {
     key: Arc<[u8]>,
     /// The index that the client asks for.
     asked: u64,
-    /// The last index that the group must have reached for it.
+    /// The index that the group must have reached for the watch to be valid.
     needed: u64,
 }
 

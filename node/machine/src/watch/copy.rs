@@ -1,5 +1,5 @@
-//! Hands the history of some partitions to the child of a split, so that their watches resume there from any index at
-//! which they could have resumed in the parent.
+//! Copies the event history of the moving partitions to the child of a split, so that their watches can resume there
+//! from any index at which they could have resumed in the parent.
 
 use super::{EntryEvents, Hub};
 use crate::tree::{Event, EventKind, dominant_partition};
@@ -12,11 +12,11 @@ use prost::Message;
 const ENTRIES_AT_ONCE: usize = 4_096;
 /// The events of an entry must fit into one message. Only the removal of a huge directory has more, and leaves a gap.
 const ENTRY_BYTES_MAX: usize = BATCH_BYTES_MAX + FRAME_BYTES_TARGET;
-/// So many events show which partition is the busiest.
+/// The number of recent entries that are sampled to find the busiest partition.
 const SAMPLED_EVENTS: usize = 1_024;
 
 impl Hub {
-    /// The child's events after an index, or from the oldest one on, until they have about this size.
+    /// The child's events after an index, or from the oldest one on, up to about `room` bytes.
     pub fn copy_out(&self, child: &Shard, after: u64, mut room: usize) -> CopiedHistory {
         let history = self.history.lock();
         let after = after.max(history.oldest() - 1);
@@ -55,7 +55,7 @@ impl Hub {
     /// The partition that has most of the latest events.
     pub fn busiest_partition(&self, shard: &Shard) -> Option<Bytes> {
         let batches = self.history.lock().latest(SAMPLED_EVENTS);
-        // One of each entry, because a single batch may be all for one partition.
+        // Sample one key of each entry, because a single batch may be all for one partition.
         let keys = batches
             .iter()
             .filter_map(|batch| Some((&batch.events.first()?.key[..], batch.events.len() as u64)));
@@ -68,7 +68,7 @@ fn pack(event: &Event) -> CopiedEvent {
     CopiedEvent { kind: kind as u32, dir, lock, temp, key: Bytes::from_owner(key), value, prev_index }
 }
 
-/// The value is copied, or it would keep the whole piece in memory.
+/// Decodes an event. The value is copied, or it would keep the whole piece in memory.
 fn unpack(event: &CopiedEvent) -> Option<Event> {
     let kinds = [EventKind::Put, EventKind::Remove, EventKind::Expire, EventKind::Mkdir];
     Some(Event {

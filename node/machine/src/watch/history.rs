@@ -1,8 +1,8 @@
-//! The recent events of one group, shared by all its watches.
+//! The event history: a bounded buffer of one group's recent events, shared by all its watches.
 //!
-//! A group's share of the node's memory can be smaller than one entry. That must not end the watches of other keys. So
-//! entries wait for their dispatch in a separate reserve, and an entry that is larger than the share stays in the history
-//! without its large values or, if that is not enough, without any.
+//! A group's share of the node's memory can be smaller than one entry, and such an entry must not end the watches of
+//! other keys. So entries wait for their dispatch in a separate reserve. Afterwards, an entry that is larger than the
+//! share stays in the history without its large values or, if that is not enough, without any values.
 
 use crate::tree::{Event, EventKind};
 use bytes::Bytes;
@@ -17,10 +17,10 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
-/// Maximum age of events in a group that has not been watched here for long. Watches that come from a lost node need
-/// some.
+/// Maximum age of events in a group that has had no watch here recently. Some history is still needed for watches that
+/// fail over from a lost node.
 const UNWATCHED_AGE_MAX: Duration = Duration::from_secs(30);
-/// One in this many bytes of the node's memory for history is the reserve for entries that wait for their dispatch.
+/// This fraction of the node's memory for history is the reserve for entries that wait for their dispatch.
 const RESERVE_PART: u64 = 16;
 /// However little memory there is, the reserve holds the largest request and the overhead of its events.
 pub(super) const RESERVE_BYTES_MIN: u64 = REQUEST_BYTES_MAX as u64 + (1 << 20);
@@ -38,7 +38,7 @@ pub struct EntryEvents {
     pub events: Vec<Event>,
     bytes: u64,
     at: Instant,
-    /// How often the queues of streams refer to it.
+    /// The number of references to this entry from the queues of streams.
     queued: AtomicU64,
 }
 
@@ -59,7 +59,7 @@ impl EntryEvents {
         event.kind == EventKind::Put && event.value.is_none()
     }
 
-    /// The same events without values of more than `value_bytes`, if they take at most `bytes_max` then.
+    /// A copy without the values of more than `value_bytes`, if that copy takes at most `bytes_max`.
     fn without_values_above(&self, value_bytes: usize, bytes_max: u64) -> Option<EntryEvents> {
         let is_small = |value: &&Bytes| value.len() <= value_bytes;
         let values = self.events.iter().filter_map(|event| event.value.as_ref());
@@ -85,7 +85,7 @@ pub struct NodeHistory {
     /// Bytes in the shares of the groups.
     kept: AtomicU64,
     kept_max: u64,
-    /// The part of `kept_max` for which the node has no memory now.
+    /// The part of `kept_max` that is withheld because the node is short of memory.
     withheld: AtomicU64,
     /// Bytes of the entries that wait in the queues of streams, which may keep them longer than the history does.
     queued: AtomicU64,
@@ -110,7 +110,7 @@ impl NodeHistory {
         }
     }
 
-    /// Shrinks the shares to a quarter, and this many bytes, while the node is short of memory.
+    /// Adapts to memory pressure: limits the shares to a quarter of their maximum plus `spare_bytes`.
     pub fn fit(&self, spare_bytes: u64) {
         self.withheld.store((self.kept_max / 4 * 3).saturating_sub(spare_bytes), Ordering::Relaxed);
     }
@@ -143,7 +143,8 @@ impl NodeHistory {
         }
     }
 
-    /// No group keeps more than is still free, so a new group can get as much as each existing one.
+    /// The dynamic threshold for shares: no group keeps more than is still free, so a new group can get as much as each
+    /// existing one.
     fn threshold(&self) -> DynamicThreshold {
         DynamicThreshold::new(1, self.shares_max(), self.kept.load(Ordering::Relaxed))
     }
@@ -257,7 +258,7 @@ impl History {
         self.trim(now);
     }
 
-    /// Notes an applied entry. [`History::push`] adds its events.
+    /// Records that an entry was applied. [`History::push`] adds its events.
     pub(super) fn note_applied(&mut self, index: u64) {
         debug_assert!(
             index >= self.applied,
@@ -280,7 +281,7 @@ impl History {
         self.floor + 1
     }
 
-    /// Notes that there is a watch.
+    /// Records that the group has a watch.
     pub(super) fn note_watched(&mut self, now: Instant) {
         self.watched_at = Some(now);
     }
@@ -315,7 +316,7 @@ impl History {
         }
     }
 
-    /// The tree was replaced by one at index `applied`.
+    /// Clears the history after the tree was replaced by one at index `applied`.
     pub(super) fn reset(&mut self, applied: u64) {
         self.settle(u64::MAX);
         while !self.batches.is_empty() {

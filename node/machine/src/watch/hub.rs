@@ -1,4 +1,4 @@
-//! The watches of one group. Finds the watches that an event concerns.
+//! Fan-out of one group's events: finds the watches that each event concerns, and offers it to their streams.
 
 use crate::tree::Event;
 use crate::watch::ahead::Ahead;
@@ -18,7 +18,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use tokio::sync::Notify;
 
-/// Entries that are dispatched before other tasks get a turn.
+/// The number of entries that are dispatched before the task yields.
 const DISPATCHED_AT_ONCE: usize = 256;
 
 /// History and watches of one replica.
@@ -34,7 +34,7 @@ pub struct Hub {
     is_running: AtomicBool,
     /// A copy of [`History::is_watched`], because every append reads it.
     is_watched: AtomicBool,
-    /// Whether a follower has reported that since the last trim.
+    /// Whether a follower has reported a watch since the last trim.
     is_watched_on_follower: AtomicBool,
     /// Index of the last entry whose dispatch is complete.
     completed: AtomicU64,
@@ -88,13 +88,11 @@ impl Hub {
         &self.node
     }
 
-    /// The group.
     #[inline]
     pub fn group(&self) -> GroupId {
         self.group
     }
 
-    /// Metrics of the node.
     pub(super) fn metrics(&self) -> &WatchMetrics {
         &self.metrics
     }
@@ -110,8 +108,8 @@ impl Hub {
         self.is_watched.load(Ordering::Relaxed)
     }
 
-    /// Keeps events as long as a follower that [is watched](Hub::is_watched), because the child of a split gets only those
-    /// of the leader.
+    /// Makes the leader keep events as long as a follower that [is watched](Hub::is_watched) does, because the child of
+    /// a split gets only the leader's events.
     #[inline]
     pub fn record_watch_on_follower(&self) {
         self.is_watched_on_follower.store(true, Ordering::Relaxed);
@@ -132,7 +130,7 @@ impl Hub {
         }
     }
 
-    /// The tree is at index `applied` now, but the events that led there are not known.
+    /// Clears the history after the tree has jumped to index `applied` without events.
     pub fn reset(&self, applied: u64) {
         self.history.lock().reset(applied);
         self.woken.notify_one();
@@ -176,8 +174,8 @@ impl Hub {
         self.end_watches(&failure);
     }
 
-    /// Lets all streams report how far they have come. A watch of a quiet key that ends next would otherwise resume from its
-    /// last regular mark, which the history of a busy group may not reach.
+    /// Makes all streams send a progress mark. Otherwise a watch of a quiet key that is ended next would resume from
+    /// its last periodic mark, which may be older than the history of a busy group.
     pub fn mark_progress(&self) {
         while self.dispatch() {}
         let registry = self.registry.lock();
@@ -245,7 +243,7 @@ impl Hub {
         }
     }
 
-    /// Notes a watch for an index that has not been applied here.
+    /// Records a watch for an index that has not been applied here.
     pub(super) fn note_ahead(&self, watch: Ahead) {
         self.ahead.lock().push(watch);
     }
@@ -345,7 +343,7 @@ impl Registry {
         }
     }
 
-    /// Events were lost before they could be dispatched. The history continues from `oldest`.
+    /// Handles events that were evicted before their dispatch. The history continues from `oldest`.
     fn lose(&mut self, oldest: u64) {
         self.by_key.retain(|subscribers| {
             subscribers.retain(|_, subscriber| {

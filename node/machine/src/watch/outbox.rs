@@ -1,4 +1,4 @@
-//! The deliveries that a stream of watches has yet to send.
+//! The send queue of one watch stream, with credit-based flow control: the client acknowledges bytes to open a window.
 //!
 //! A state watch is either marked or not. Its state is read when it is sent, so the cost does not depend on
 //! how often it changes. An event watch is either *live*: the hub queues each of its events here; or it is
@@ -6,8 +6,8 @@
 //! index, and when the queue is full.
 //!
 //! There is no gap between catching up and live. A watch becomes live when it has read the history to its end,
-//! under the lock of the outbox. The hub dispatches only what is in the history, and needs the same lock, so all
-//! later events will be queued here.
+//! under the lock of the outbox. The hub dispatches only events that are in the history, and needs the same lock, so
+//! all later events will be queued here.
 
 mod build;
 mod catch_up;
@@ -55,7 +55,6 @@ pub struct WatchRequest {
     pub id: u32,
     /// The key; empty for the root.
     pub key: Arc<[u8]>,
-    /// State or events.
     pub mode: v1::WatchMode,
     /// See `WatchCreate.index`.
     pub index: Option<u64>,
@@ -65,11 +64,11 @@ pub struct WatchRequest {
     pub kinds: Vec<v1::EventKind>,
     /// Generation of the group to which `index` belongs; 0: not known.
     pub generation: u64,
-    /// What is reserved for the watch. It is dropped when the watch ends.
+    /// A guard for the resources that are reserved for the watch. It is dropped when the watch ends.
     pub hold: Option<Arc<dyn Send + Sync>>,
 }
 
-/// Maximum answers that wait for a client which sends requests without reading.
+/// The most control messages (created, ended, refused) that may wait for a client which sends requests without reading.
 const NEWS_WAITING_MAX: usize = 16_384;
 
 /// The deliveries of one stream that wait to be sent.
@@ -78,7 +77,7 @@ pub struct Outbox {
     pub(super) id: usize,
     options: OutboxOptions,
     state: Mutex<State>,
-    /// Notified when some answers have been sent.
+    /// Notified when some control messages have been sent.
     news_sent: Notify,
     /// Wakes the stream.
     waker: AtomicWaker,
@@ -93,7 +92,7 @@ struct State {
     catching_up: FxHashMap<GroupId, CatchUp>,
     created: VecDeque<v1::WatchCreated>,
     ended: VecDeque<v1::WatchEnded>,
-    /// They go out alone, before any news.
+    /// Progress marks. They are sent in a response of their own, before any control message.
     marks: Vec<v1::WatchProgress>,
     /// Requests for an id that is in use.
     refused: VecDeque<v1::WatchEnded>,
@@ -138,7 +137,8 @@ enum Mode {
 }
 
 impl Mode {
-    /// The index must have been read under the lock of the outbox, so that the hub has not passed it.
+    /// Makes an event watch live from this index. The index must have been read under the lock of the outbox, so that
+    /// the hub has not passed it.
     fn go_live_at(&mut self, index: u64) {
         if let Mode::Events { next, is_live, .. } = self {
             *next = Position::of_entry(index + u64::from(planted::has(Mistake::RegistrationGap)));
@@ -156,7 +156,6 @@ fn kinds_wanted(kinds: &[v1::EventKind]) -> u8 {
 }
 
 impl Outbox {
-    /// Creates an empty outbox.
     pub fn new(options: OutboxOptions) -> Arc<Outbox> {
         let (state, news_sent) = (Mutex::default(), Notify::new());
         static CREATED: AtomicUsize = AtomicUsize::new(0);
@@ -175,7 +174,7 @@ impl Outbox {
         self.state.lock().has_more_of_entry
     }
 
-    /// Leaves out the first events of the cursor's entry, which the client already has. Call it before the first poll.
+    /// Skips the first events of the cursor's entry, which the client already has. Call it before the first poll.
     pub fn skip(&self, known: v1::WatchCursor) {
         self.state.lock().known = known;
     }
@@ -252,7 +251,7 @@ impl Outbox {
         let mode = match request.mode {
             // Marked, but not in the queue of marked watches yet, so nothing is sent before the registration.
             v1::WatchMode::WatchState => {
-                Mode::State { known: request.index.filter(|_| !is_of_another), is_marked: true }
+                Mode::State { known: if is_of_another { None } else { request.index }, is_marked: true }
             }
             v1::WatchMode::WatchEvents => {
                 let kinds = kinds_wanted(&request.kinds);
@@ -336,7 +335,7 @@ impl Outbox {
         let mut state = self.state.lock();
         let verdict = |(id, watch): (&u32, &Watch)| Some((*id, judge(watch.hub.group(), &watch.key)?));
         let forbidden: FxHashMap<u32, v1::Failure> = state.watches.iter().filter_map(verdict).collect();
-        // Otherwise a new watch with the same id would get them.
+        // Drop the queued events, or a new watch with the same id would get them.
         state.queue.retain(|id| !forbidden.contains_key(&id));
         let mut ended = Vec::new();
         for (id, failure) in forbidden {
@@ -380,7 +379,7 @@ impl Outbox {
         self.waker.wake();
     }
 
-    /// Waits until most answers to the client's requests have been sent.
+    /// Backpressure on the client's requests: waits until at most [`NEWS_WAITING_MAX`] control messages are unsent.
     pub async fn room_for_news(&self) {
         while self.state.lock().news() > NEWS_WAITING_MAX {
             self.news_sent.notified().await;
@@ -457,7 +456,7 @@ impl Outbox {
                     state.mark(*id);
                     true
                 }
-                // It reads the history itself and will notice.
+                // This watch reads the history itself, and will notice the loss there.
                 Mode::Events { is_live: false, .. } => true,
                 Mode::Events { next, .. } if next.index >= oldest => true,
                 Mode::Events { .. } => {
@@ -511,7 +510,8 @@ fn needed(request: &WatchRequest) -> Option<(u64, u64)> {
     Some((asked, needed))
 }
 
-/// Clients of earlier releases do not know the code, and use the failure instead.
+/// The end of a watch whose index is ahead of its group. Clients of earlier releases do not know the code, and use the
+/// failure instead.
 fn ahead(id: u32, group: GroupId, asked: u64, reached: u64) -> v1::WatchEnded {
     let message = format!(
         "the watch asks for index {asked}, but {group} is only at {reached}; use an index that the group has returned"
@@ -531,14 +531,13 @@ impl State {
         self.created.len() + self.ended.len() + self.refused.len()
     }
 
-    /// Removes a watch.
     fn remove(&mut self, id: u32) -> Option<Watch> {
         let watch = self.watches.remove(&id)?;
         self.leave_catch_up(id, &watch.hub, &watch.key);
         Some(watch)
     }
 
-    /// Empties the lists of watches for an event of this entry if the client already has the event.
+    /// Clears the recipients of an event of this entry, if the client already has the event.
     fn skip_known(&mut self, index: u64, ids: &mut [Vec<u32>; 2]) {
         if self.known.skip > 0 && index == self.known.index && ids.iter().any(|ids| !ids.is_empty()) {
             self.known.skip -= 1;
@@ -570,7 +569,8 @@ impl State {
             {
                 false
             }
-            // Without the value, the scan of the history ends the watch, after the events that are queued.
+            // Fall back to the history. If the event lacks its value, the scan ends the watch, after the events that
+            // are queued.
             Mode::Events { is_live, next, .. }
                 if !self.queue.has_room(batch, options.queue_bytes_max)
                     || !watch.hub.node_history().may_queue(batch)

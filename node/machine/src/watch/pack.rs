@@ -22,7 +22,7 @@ pub(super) fn pack_event(
     watches: &[u32],
     out: &mut Vec<u8>,
 ) {
-    let value = event.value.as_deref().filter(|_| !keys_only).unwrap_or_default();
+    let value = if keys_only { &[][..] } else { event.value.as_deref().unwrap_or_default() };
     let delivery = Delivery {
         kind: delivery_kind(event.kind),
         dir: event.dir,

@@ -1,4 +1,4 @@
-//! The open connections of all ports.
+//! A registry of the open connections of all ports, for metrics and for the limit of connections per identity.
 
 use super::Origin;
 use crate::tls::PortKind;
@@ -15,7 +15,6 @@ use std::time::Instant;
 
 const ADDRESSES_SHOWN: usize = 8;
 
-/// The open connections.
 #[derive(Debug)]
 pub struct Census {
     state: Mutex<State>,
@@ -26,11 +25,11 @@ pub struct Census {
 struct State {
     open: FxHashMap<u64, Arc<Origin>>,
     by_identity: HashMap<String, u32>,
-    /// The last client that has left: in plaintext, and with TLS.
+    /// When the last client disconnected, and its address: for plaintext, and for TLS.
     left: [(Instant, Option<IpAddr>); 2],
 }
 
-/// Counts as an open connection until it is dropped.
+/// Keeps a connection in the registry until it is dropped.
 pub(super) struct Member {
     census: Arc<Census>,
     pub origin: Arc<Origin>,
@@ -69,7 +68,8 @@ impl Census {
         self.state.lock().open.values().cloned().collect()
     }
 
-    /// Counts a connection for this identity instead of its previous one. False if the identity has `limit` others.
+    /// Counts a connection against this identity instead of its previous one. Returns false if the identity already has
+    /// `limit` other connections.
     pub fn count_for(&self, origin: &Origin, identity: &str, limit: u32) -> bool {
         let mut counted = origin.counted.lock();
         if counted.as_deref() == Some(identity) {
@@ -92,8 +92,13 @@ impl Census {
         let state = self.state.lock();
         let open = || state.open.values().filter(|origin| origin.is_tls == is_tls && is_client(origin));
         let (count, (left, last)) = (open().count() as u32, state.left[usize::from(is_tls)]);
-        let addresses = open().map(|origin| origin.address).chain(last.filter(|_| count == 0));
-        let addresses: BTreeSet<IpAddr> = addresses.filter(|_| with_addresses).collect();
+        let mut addresses = BTreeSet::new();
+        if with_addresses {
+            addresses.extend(open().map(|origin| origin.address));
+            if count == 0 {
+                addresses.extend(last);
+            }
+        }
         v1::ClientConnections {
             open: count,
             idle_ms: if count == 0 { left.elapsed().as_millis() as u64 } else { 0 },

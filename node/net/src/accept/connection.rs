@@ -19,7 +19,7 @@ const AHEAD_BYTES_MAX: usize = 4 << 10;
 
 /// The bytes of a connection.
 pub(super) trait Stream: Duplex {
-    /// None in a simulation.
+    /// The TCP socket. A simulated stream has none.
     fn tcp(&self) -> Option<&TcpStream>;
 }
 
@@ -61,7 +61,8 @@ impl Connection {
         self.permit.late.is_some()
     }
 
-    /// Counts a write. A caller that does not read must not keep a connection open that the node has closed.
+    /// Counts the written bytes, and aborts a blocked write if the node has closed the connection. Otherwise a caller
+    /// that does not read could keep it open.
     fn after_write(
         &self,
         context: &Context<'_>,
@@ -76,7 +77,8 @@ impl Connection {
         written
     }
 
-    /// HTTP/1 does not read while it answers, and so would miss that the caller has gone.
+    /// Reads ahead to detect a disconnect. HTTP/1 does not read while it answers, and so would miss that the caller has
+    /// gone.
     fn read_ahead(&mut self, context: &mut Context<'_>) -> io::Result<()> {
         let mut bytes = [0; AHEAD_BYTES_MAX / 4];
         let mut ahead = ReadBuf::new(&mut bytes);

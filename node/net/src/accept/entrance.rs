@@ -29,12 +29,11 @@ pub(super) const PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
 /// The first byte of every TLS connection.
 const TLS_HANDSHAKE: u8 = 0x16;
 
-/// What all ports of a node share.
+/// The state that all ports of a node share for their handshakes.
 #[derive(Debug)]
 pub struct Entrance {
     /// The node's certificate.
     pub tls: Tls,
-    /// The open connections.
     pub census: Arc<Census>,
     /// Where refusals are recorded.
     pub audit: Audit,
@@ -44,14 +43,14 @@ pub struct Entrance {
 }
 
 impl Default for Entrance {
-    /// For plaintext.
+    /// For a node without TLS.
     fn default() -> Entrance {
         Entrance::new(&Config::default(), &Registry::new())
     }
 }
 
 impl Entrance {
-    /// Has no certificate yet.
+    /// Creates the state, still without a certificate.
     pub fn new(config: &Config, registry: &Registry) -> Entrance {
         Entrance::supervised(config, registry, &Supervisor::default())
     }
@@ -69,8 +68,8 @@ impl Entrance {
         }
     }
 
-    /// Closes the connections that are unwanted or have outlived their certificates. It may verify each of them again,
-    /// which blocks.
+    /// Closes the connections that are marked for closing or have outlived their certificates. This may verify each
+    /// certificate again, which blocks.
     pub fn check_connections(&self, now_seconds: u64) {
         let loaded = self.tls.loaded();
         self.census.all().iter().for_each(|origin| origin.check(loaded.as_ref(), now_seconds));
@@ -80,7 +79,7 @@ impl Entrance {
         self.refusals.with_label_values(&[port.name(), reason]).inc();
     }
 
-    /// The error is the reason for the metric.
+    /// Performs the handshake of one connection. An error is the `reason` label for the metric of refusals.
     pub(super) async fn handshake(
         &self,
         accepted: Accepted,
@@ -108,7 +107,8 @@ impl Entrance {
         if socket.set_nodelay(true).is_err() || !matches!(socket.peek(&mut first).await, Ok(1)) {
             return Err("closed");
         }
-        // Otherwise the system queues megabytes, and a client that reads slowly seems to take nothing for seconds.
+        // Limit the unsent bytes in the kernel. It would otherwise queue megabytes, and a slow reader would seem to
+        // make no progress for seconds.
         #[cfg(target_os = "linux")]
         if port == PortKind::Client {
             let _ = socket2::SockRef::from(&socket).set_tcp_notsent_lowat(256 << 10);
@@ -162,7 +162,7 @@ impl Entrance {
         Ok((stream, shown))
     }
 
-    /// Records that a caller was not let in.
+    /// Writes a refused connection to the audit log.
     pub fn failed_login(&self, who: Option<String>, port: PortKind, from: IpAddr, why: &str) {
         self.audit.refusal(Line {
             who: who.unwrap_or_else(|| ANYONE.to_owned()),

@@ -1,4 +1,4 @@
-//! Who is at the other end of a connection.
+//! The remote end of a connection: its address and its client certificate.
 
 use crate::tls::{self, Loaded, PortKind};
 use dtkv_credentials::inspect::Certificate;
@@ -19,17 +19,16 @@ const DISTRUST_GRACE_SECONDS: u64 = 3_600;
 /// The other end of a connection. Every request has it as an extension.
 #[derive(Debug)]
 pub struct Origin {
-    /// Its address.
     pub address: IpAddr,
     /// Whether the connection is encrypted.
     pub is_tls: bool,
-    /// Its verified certificate.
+    /// The caller's verified certificate.
     pub certificate: Option<CallerCertificate>,
-    /// How closely the node watches whether it is still there.
+    /// Detects that the caller has disconnected.
     pub presence: super::Presence,
     pub(super) port: PortKind,
     pub(super) id: u64,
-    /// The identity whose limit of connections it counts against.
+    /// The identity against whose limit the connection counts.
     pub(super) counted: Mutex<Option<String>>,
     sent_bytes: AtomicU64,
     is_unwanted: AtomicBool,
@@ -40,22 +39,21 @@ pub struct Origin {
 /// The certificate of a caller.
 #[derive(Debug)]
 pub struct CallerCertificate {
-    /// `None` if it has no DNS name.
+    /// The identity from the certificate's DNS names, if it has any.
     pub identity: Option<String>,
-    /// For messages; it never identifies the caller.
+    /// Only for messages; the subject never identifies the caller.
     pub subject: String,
-    /// The nodes of this cluster that it names.
+    /// The nodes of this cluster that the certificate names.
     pub nodes: Vec<u64>,
-    /// When it or an intermediate CA expires, in seconds since the Unix epoch.
+    /// When the certificate or an intermediate CA expires, in seconds since the Unix epoch.
     pub not_after: u64,
     pub(super) is_insider: bool,
     chain: Vec<CertificateDer<'static>>,
-    /// The files with which it was last checked, and since when they do not trust it.
+    /// The TLS files against which the chain was last verified, and since when they have not trusted it.
     trust: Mutex<(Arc<Loaded>, Option<u64>)>,
 }
 
 impl Origin {
-    /// The origin of a new connection.
     pub fn new(
         port: PortKind,
         address: IpAddr,
@@ -80,17 +78,17 @@ impl Origin {
         }
     }
 
-    /// Not all of 127.0.0.0/8: service meshes pass on the calls of others from such addresses.
+    /// Whether the caller is on this machine. The rest of 127.0.0.0/8 does not count, because service meshes forward
+    /// remote calls from such addresses.
     pub fn is_local(&self) -> bool {
         self.address == Ipv4Addr::LOCALHOST || self.address == Ipv6Addr::LOCALHOST
     }
 
-    /// The bytes that the connection has taken so far.
+    /// The bytes that have been written to the connection.
     pub fn sent_bytes(&self) -> u64 {
         self.sent_bytes.load(Ordering::Relaxed)
     }
 
-    /// Notes that the connection has taken more bytes.
     pub fn note_sent(&self, bytes: usize) {
         self.sent_bytes.fetch_add(bytes as u64, Ordering::Relaxed);
     }
@@ -100,7 +98,7 @@ impl Origin {
         self.is_unwanted.store(true, Ordering::Relaxed);
     }
 
-    /// Closes the connection, without what it has yet to send.
+    /// Closes the connection, and drops unsent data.
     pub fn close_now(&self) {
         self.is_cut.store(true, Ordering::Release);
         self.reader.wake();
@@ -130,7 +128,7 @@ impl Origin {
 }
 
 impl CallerCertificate {
-    /// For a chain that a handshake has verified with these files.
+    /// Parses a chain that a handshake has verified against the TLS files `loaded`.
     pub(super) fn new(chain: &[CertificateDer<'static>], loaded: Arc<Loaded>) -> Option<CallerCertificate> {
         let names = names::of_certificate(chain.first()?);
         let node = |name: &String| match loaded.role(name)? {
@@ -139,7 +137,7 @@ impl CallerCertificate {
         };
         let identity = names::identity(&names);
         let own = Certificate::from_der(chain.first()?).ok()?;
-        let links = (chain.len() > 1).then(|| loaded.credentials.links_of(chain).ok()).flatten();
+        let links = if chain.len() > 1 { loaded.credentials.links_of(chain).ok() } else { None };
         Some(CallerCertificate {
             nodes: names.iter().filter_map(node).collect(),
             not_after: links.iter().flatten().chain([&own]).map(tls::not_after).min()?,

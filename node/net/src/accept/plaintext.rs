@@ -1,4 +1,4 @@
-//! The answer to a caller in plaintext on a port that requires TLS.
+//! Refuses a plaintext caller on a port that requires TLS, with an error that its client can show.
 
 use dtkv_credentials::connect::WANTS_TLS;
 use std::io;
@@ -15,7 +15,7 @@ pub(super) async fn ask_for_tls(mut socket: TcpStream, is_http1: bool, patience:
         true => socket.write_all(bad_request().as_bytes()).await?,
         false => go_away(&mut socket, patience).await?,
     }
-    // Closing with unread bytes would reset the connection, and the text with it.
+    // Drain the input: closing with unread bytes would send a TCP reset, and the client would lose the message.
     timeout(patience, tokio::io::copy(&mut socket.take(READ_BYTES_MAX), &mut tokio::io::sink()))
         .await?
         .map(drop)
@@ -44,7 +44,7 @@ async fn go_away(socket: &mut TcpStream, patience: Duration) -> io::Result<()> {
     let (reader, mut writer) = socket.split();
     let (mut reader, mut sink) = (reader.take(READ_BYTES_MAX), tokio::io::sink());
     writer.write_all(&frame(SETTINGS, &[])).await?;
-    // Clients show the text only if they have a call that fails with it.
+    // Wait for the first call: clients show the message only if a call fails with it.
     let first_call = async {
         let mut head = [0; 9];
         while head[3] != HEADERS {

@@ -1,4 +1,5 @@
-//! Notices that a caller has gone while its request is open.
+//! Detects that a caller has disconnected while its request is open: by the end of its input, or by TCP keep-alive
+//! probes.
 
 use dtkv_node_base::counter::Subtract;
 use futures::task::AtomicWaker;
@@ -13,14 +14,14 @@ use tokio_util::sync::CancellationToken;
 const PROBE_INTERVAL: Duration = Duration::from_secs(1);
 const PROBES_MAX: u32 = 4;
 
-/// What the open requests of a connection need to know about their caller.
+/// The disconnect detection of one connection, shared by its open requests.
 #[derive(Debug, Default)]
 pub struct Presence {
     ends_with_input: AtomicBool,
     input_end: CancellationToken,
     /// Number of requests that want probes.
     probing: AtomicU32,
-    /// Whether the socket sends them.
+    /// Whether TCP keep-alive is on for the socket.
     is_probed: AtomicBool,
     connection: AtomicWaker,
 }
@@ -29,8 +30,8 @@ pub struct Presence {
 pub struct Probing<'a>(&'a Presence);
 
 impl Presence {
-    /// For HTTP/1: whether the end of the input closes the connection at once. A caller that has hung up looks the same
-    /// as one that has only finished sending.
+    /// For HTTP/1: sets whether the end of the input closes the connection at once. A caller that has disconnected
+    /// looks the same as one that has only half-closed.
     pub fn set_ends_with_input(&self, ends: bool) {
         self.ends_with_input.store(ends, Ordering::Relaxed);
     }
@@ -56,14 +57,16 @@ impl Presence {
         Probing(self)
     }
 
-    /// To be called whenever the connection is flushed, which both protocols do each time they are woken.
+    /// Turns TCP keep-alive on or off as the requests need it. To be called whenever the connection is flushed, which
+    /// both protocols do each time they are woken.
     pub(super) fn adjust(&self, socket: &TcpStream, context: &Context<'_>) -> io::Result<()> {
         self.connection.register(context.waker());
         let (socket, is_wanted) = (SockRef::from(socket), self.probing.load(Ordering::Relaxed) > 0);
         if self.is_probed.swap(is_wanted, Ordering::Relaxed) == is_wanted {
             return Ok(());
         }
-        // TCP sends no probes while data is unacknowledged, like a ping of HTTP/2.
+        // TCP sends no keep-alive probes while data, such as an HTTP/2 ping, is unacknowledged. The user timeout covers
+        // that case.
         #[cfg(target_os = "linux")]
         socket.set_tcp_user_timeout(is_wanted.then(|| PROBE_INTERVAL * (PROBES_MAX + 1)))?;
         let probes = TcpKeepalive::new().with_time(PROBE_INTERVAL).with_interval(PROBE_INTERVAL);

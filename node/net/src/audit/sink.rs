@@ -1,4 +1,4 @@
-//! Where the lines of the audit go.
+//! Writes the audit log to a file, which it rotates by size, or to the node's log.
 
 use super::Line;
 use dtkv_node_base::clock;
@@ -17,10 +17,10 @@ const WARNING_INTERVAL: Duration = Duration::from_secs(60);
 pub(super) struct Sink {
     config: AuditConfig,
     node: u64,
-    /// With its length.
+    /// The open file, with its length.
     file: Option<(File, u64)>,
     lost: IntCounter,
-    /// How many of the lost lines a line has reported.
+    /// How many of the lost lines have been reported.
     reported: u64,
     warned: Option<Instant>,
     /// Why the last line could not be written.
@@ -46,7 +46,7 @@ impl Sink {
         }
     }
 
-    /// Reports losses. Also closes the file, so that others can move it away.
+    /// Reports lost lines. Also closes the file, so that external log rotation can move it.
     pub fn end_second(&mut self) {
         let count = self.lost.get() - self.reported;
         let line = Line { verb: "audit", outcome: "lost", count, ..Line::default() };
@@ -60,11 +60,12 @@ impl Sink {
         let time = format!("{:.3}", Timestamp::from_millisecond(time_ms as i64).unwrap_or_default());
         let text =
             serde_json::to_string(&Stamped { time, node: self.node, line }).expect("texts and numbers");
-        // A flood of refusals can rotate the file, and must not erase changes of the cluster with it.
+        // Changes of the cluster also go to the node's log, because a flood of refusals can rotate them out of the
+        // file.
         let is_change = matches!((line.verb, line.outcome), ("operate" | "rules", "ok" | "unknown"));
         let log = || tracing::info!(target: "audit", "{text}");
         let Some(path) = self.config.file.clone() else {
-            // The queue of the log would drop lines without the audit knowing.
+            // Bypass the queue of the node's log, which would drop lines without the audit knowing.
             let describe =
                 |error| format!("loses lines of the audit, because its log cannot be written: {error}");
             self.problem = dtkv_host::stderr::unqueued(log).err().map(describe);
@@ -96,7 +97,7 @@ impl Sink {
             fs::rename(path, path.with_added_extension("1"))?;
             (file, length) = open(path)?;
         }
-        // Half a line would spoil the next one.
+        // Truncate after a failed write, because half a line would corrupt the next one.
         file.write_all(text.as_bytes()).inspect_err(|_| drop(file.set_len(length)))?;
         self.file = Some((file, length + text.len() as u64));
         Ok(())

@@ -1,8 +1,10 @@
-//! Decides which process is a peer, when several have its identity because they run on copies of one directory.
+//! Clone detection: decides which process is a peer, when several have its identity because they run on copies of one
+//! data directory.
 //!
 //! A hello cannot show whether its sender is the restarted peer or a clone. So before a node accepts a new process, it
-//! probes the old one. Until it has decided, it takes nothing from the hello. A process that has been seen running
-//! beside another one is a *duplicate*, and stays one while that other process restarts. See `fence` for its side.
+//! probes the old one, and until it has decided, it stores nothing from the hello. A process that has been seen running
+//! beside another one is a *duplicate*, and stays one while that other process restarts. `fence` describes what the
+//! duplicate does.
 
 use super::hello::Refusal;
 use super::probe::Answer;
@@ -27,15 +29,15 @@ pub(super) const UNDECIDED_TEXT: &str = "waiting to see whether the previous pro
 /// A candidate is forgotten this long after its last hello.
 const CANDIDATE_TTL: Duration = Duration::from_secs(30);
 const CANDIDATES_MAX: usize = 64;
-/// A hello waits this long for the decision. Its sender must get an answer before it takes this node for silent.
+/// A hello waits this long for the decision. Its sender must get an answer before it considers this node silent.
 const DECISION_WAIT: Duration = Duration::from_millis(200);
 
 /// One run of a node.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Process {
-    /// 0 if unknown.
+    /// The id of the run; 0 if unknown.
     run: u64,
-    /// The peer address that it advertises.
+    /// The peer address that the process advertises.
     pub address: String,
 }
 
@@ -44,7 +46,8 @@ impl Process {
         Process { run: hello.run, address: hello.peer_address.clone() }
     }
 
-    /// Some hellos of earlier releases have no run, which leaves only the address to compare.
+    /// Whether both are the same process. Some hellos of earlier releases have no run, which leaves only the address to
+    /// compare.
     fn is(&self, other: &Process) -> bool {
         if self.run == 0 || other.run == 0 { self.address == other.address } else { self.run == other.run }
     }
@@ -62,11 +65,11 @@ type Decision = futures::future::Shared<oneshot::Receiver<Result<(), Refusal>>>;
 #[derive(Debug)]
 struct Candidate {
     last_hello: Instant,
-    /// The first hello, or the last probe that another process has answered.
+    /// The time of the first hello, or of the last probe that another process has answered.
     unopposed_since: Instant,
-    /// When it turned out to be a duplicate, and the address of the process that is accepted instead.
+    /// When the candidate turned out to be a duplicate, and the address of the process that is accepted instead.
     duplicate: Option<(Instant, String)>,
-    /// Of the running probe, which all its hellos share.
+    /// The result of the running probe, which all hellos of the candidate share.
     decision: Option<Decision>,
 }
 
@@ -87,7 +90,8 @@ impl Admissions {
         candidate
     }
 
-    /// A duplicate that restarts stays one. Only its address shows that, unless the original advertises the same.
+    /// Finds an earlier duplicate at this address, because a duplicate that restarts stays one. The address is the only
+    /// evidence, and is none if the original advertises the same.
     fn earlier_duplicate(&self, node: NodeId, address: &str) -> Option<(Instant, String)> {
         let earlier =
             self.candidates.iter().filter(|((id, process), _)| *id == node && process.address == address);
@@ -126,8 +130,8 @@ impl Transport {
 }
 
 impl Shared {
-    /// Accepts the sender of a valid hello as the process of its node, or refuses it. `is_dialled`: this node has just
-    /// reached it at the address in the book.
+    /// Accepts the sender of a valid hello as the process of its node, or refuses it. `is_dialled` says that this node
+    /// has just reached the sender at the address in the book.
     pub(super) async fn accept_process(
         self: &Arc<Self>,
         theirs: &pb::Hello,
@@ -152,7 +156,8 @@ impl Shared {
         }
     }
 
-    /// After a restart, the saved stamp and address say which process was accepted. None before the first contact.
+    /// The accepted process of a node, or `None` before the first contact. After a restart of this node, the saved
+    /// stamp and address identify it.
     fn accepted(&self, admissions: &Admissions, node: NodeId) -> Option<Process> {
         admissions.accepted.get(&node).cloned().or_else(|| {
             let entry = self.book.get(node).filter(|entry| !entry.incarnation.is_empty())?;
@@ -161,7 +166,8 @@ impl Shared {
         })
     }
 
-    /// None if the process needs no probe. The probe is a task, because it may take longer than any one hello waits.
+    /// Starts or joins a probe of the accepted process, or returns `None` if the sender needs none. The probe is a
+    /// task, because it may take longer than any one hello waits.
     fn start_decision(self: &Arc<Self>, theirs: &pb::Hello, is_dialled: bool) -> Option<Decision> {
         let (node, process) = (NodeId(theirs.node_id), Process::of(theirs));
         let mut admissions = self.admissions.lock();
@@ -188,7 +194,7 @@ impl Shared {
         Some(decision)
     }
 
-    /// `probed` was the accepted process when the probe began.
+    /// Accepts or refuses a candidate after a probe. `probed` was the accepted process when the probe began.
     fn decide(&self, probed: &Process, theirs: &pb::Hello, answer: Option<Answer>) -> Result<(), Refusal> {
         let (node, process) = (NodeId(theirs.node_id), Process::of(theirs));
         let mut admissions = self.admissions.lock();
@@ -206,11 +212,14 @@ impl Shared {
                 answer.process.address
             }
             None if !self.may_replace(node, is_duplicate, candidate.unopposed_since) => {
-                is_duplicate.then(|| probed.address.clone()).ok_or_else(|| undecided(node))?
+                if !is_duplicate {
+                    return Err(undecided(node));
+                }
+                probed.address.clone()
             }
             _ => {
                 admissions.accept(node, process);
-                // The streams of the previous process close.
+                // This closes the streams of the previous process.
                 self.book.touch();
                 return Ok(());
             }

@@ -10,7 +10,6 @@ use tokio::sync::watch;
 /// What is known about a node.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct NodeAddress {
-    /// The node.
     pub node: NodeId,
     /// Address for peers (host:port); empty if not known.
     pub peer_address: String,
@@ -41,13 +40,11 @@ impl Default for AddressBook {
 }
 
 impl AddressBook {
-    /// A book with these entries.
     pub fn new(entries: impl IntoIterator<Item = NodeAddress>) -> AddressBook {
         let nodes = entries.into_iter().map(|entry| (entry.node, entry)).collect();
         AddressBook(Arc::new(Shared { nodes: RwLock::new(nodes), changed: watch::channel(0).0 }))
     }
 
-    /// What is known about a node.
     pub fn get(&self, node: NodeId) -> Option<NodeAddress> {
         self.0.nodes.read().get(&node).cloned()
     }
@@ -57,7 +54,7 @@ impl AddressBook {
         self.0.nodes.read().values().cloned().collect()
     }
 
-    /// Address for peers; None for unknown and tombstoned nodes.
+    /// The address for peers, unless the node is unknown or has a tombstone.
     pub fn peer_address(&self, node: NodeId) -> Option<String> {
         let nodes = self.0.nodes.read();
         let entry = nodes.get(&node).filter(|entry| !entry.tombstone)?;
@@ -81,10 +78,12 @@ impl AddressBook {
                 .entry(entry.node)
                 .or_insert_with(|| NodeAddress { node: entry.node, ..NodeAddress::default() });
             let merged = merge(known, entry)?;
-            (*known != merged).then(|| {
+            if *known == merged {
+                None
+            } else {
                 *known = merged;
-                known.clone()
-            })
+                Some(known.clone())
+            }
         };
         if changed.is_some() {
             self.touch();
@@ -102,7 +101,8 @@ impl AddressBook {
         let changed = {
             let mut nodes = self.0.nodes.write();
             let known = nodes.entry(node).or_insert_with(|| NodeAddress { node, ..NodeAddress::default() });
-            (!std::mem::replace(&mut known.tombstone, true)).then(|| known.clone())
+            let was_tombstone = std::mem::replace(&mut known.tombstone, true);
+            if was_tombstone { None } else { Some(known.clone()) }
         };
         if changed.is_some() {
             self.touch();

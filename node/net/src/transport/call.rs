@@ -1,5 +1,5 @@
-//! Requests and answers over a link: single calls, and append sessions, which have many requests in flight
-//! and get their answers in the same order.
+//! RPCs over a link: single calls, and pipelined append sessions, which have many requests in flight and get their
+//! answers in the same order.
 
 use super::fair_queue::Ticket;
 use super::peer_stream::Link;
@@ -34,7 +34,7 @@ impl Pending {
     }
 }
 
-/// The peer cannot be reached now. Nothing was sent.
+/// The definite failure for a peer that cannot be reached now. Nothing was sent.
 pub(super) fn unreachable(peer: NodeId, why: impl std::fmt::Display) -> Failure {
     Failure {
         retry_after_ms: Some(100),
@@ -51,7 +51,7 @@ pub(super) fn push_failure(peer: NodeId, error: PushError) -> Failure {
     }
 }
 
-/// The deadline of a forwarded call has passed before it was sent.
+/// The failure for a forwarded call whose deadline passed before it was sent.
 pub(super) fn expired(peer: NodeId, group: GroupId) -> Failure {
     let text = format!(
         "the call for {group} was not sent to {peer} before its deadline, because the link is busy or slow; try again, \
@@ -200,7 +200,7 @@ impl Session {
         self.in_flight.len()
     }
 
-    /// When the lane last carried a part of what waits on it, for this session or for others.
+    /// When the lane last made progress with its queued data, for this session or for others.
     pub fn moved_at(&self) -> Option<Instant> {
         self.attached.link.moved_at()
     }

@@ -12,7 +12,7 @@ use std::time::Duration;
 
 /// The nonce of a ping that asks for the clock. An earlier release answers with an ordinary pong.
 pub(super) const CLOCK_NONCE: u64 = u64::MAX;
-/// A slower answer would say little about the clock.
+/// With a longer RTT, the answer would say little about the clock.
 const ROUND_TRIP_MAX: Duration = Duration::from_secs(2);
 /// Each of the times is rounded down to ms.
 const ROUNDING_MS: i128 = 3;
@@ -20,12 +20,13 @@ const ROUNDING_MS: i128 = 3;
 const PINGS_VALID: u32 = 32;
 
 impl Peer {
-    /// The last reading of its clock, if that is recent.
+    /// The last reading of the peer's clock, if it is recent.
     pub(super) fn recent_clock(&self, ping_interval: Duration) -> Option<PeerClock> {
         self.clock.lock().filter(|reading| reading.answered_at.elapsed() < ping_interval * PINGS_VALID)
     }
 
-    /// How far its clock is ahead of this node's at least; negative if it is behind. None without a recent measurement.
+    /// A lower bound for how far the peer's clock is ahead of this node's; negative if it is behind. Needs a recent
+    /// measurement.
     pub(super) fn clock_offset_ms(&self, ping_interval: Duration) -> Option<i64> {
         let PeerClock { wall_ms, asked_at, answered_at } = self.recent_clock(ping_interval)?;
         // The thread may pause between two readings, which adds to the uncertainty.
@@ -53,7 +54,7 @@ pub(super) fn measure(shared: &Arc<Shared>, peer: Arc<Peer>) {
     });
 }
 
-/// Passes the recent readings on, and thereby drops the old ones.
+/// Updates the cluster time from the recent readings, which drops the old ones.
 pub(super) fn update_cluster_time(shared: &Shared) {
     let peers = shared.peers().into_iter().filter(|peer| !shared.book.is_tombstone(peer.node));
     let clocks = Vec::from_iter(peers.filter_map(|peer| peer.recent_clock(shared.options.ping_interval)));

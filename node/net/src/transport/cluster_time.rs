@@ -1,8 +1,8 @@
-//! The wall clock by which a node dates entries: its own, unless a majority of the measured clocks outvotes it. This is a
-//! median, so one wrong clock among three has no effect.
+//! A fault-tolerant wall clock for the times of entries: the node's own, unless a majority of the measured clocks
+//! outvotes it. This is a median, so one wrong clock among three has no effect.
 //!
-//! The clocks of peers are carried forward by monotonic time. So a jump of this node's clock is outvoted at once, and not
-//! only after the next measurement.
+//! The readings of peers are extrapolated with monotonic time. So a jump of this node's clock is outvoted at once, and
+//! not only after the next measurement.
 
 use dtkv_contract::history::CLOCK_TOLERANCE_MS;
 use dtkv_node_base::clock;
@@ -30,10 +30,11 @@ pub struct PeerClock {
 #[derive(Debug)]
 pub struct ClusterTime {
     origin: Instant,
-    /// A majority says that the time at `origin` was at least this, and a majority that it was at most that.
+    /// The bounds for the wall time at `origin`. A majority says that it was at least `earliest_ms`, and a majority
+    /// that it was at most `latest_ms`.
     earliest_ms: AtomicI64,
     latest_ms: AtomicI64,
-    /// When they have voted, in ms since `origin`.
+    /// When the bounds were last updated, in ms since `origin`.
     updated_ms: AtomicI64,
     is_disputed: AtomicBool,
 }
@@ -51,18 +52,18 @@ impl Default for ClusterTime {
 }
 
 impl ClusterTime {
-    /// In ms since the Unix epoch. Like any wall clock, it may jump.
+    /// The agreed time, in ms since the Unix epoch. Like any wall clock, it may jump.
     #[inline]
     pub fn now_ms(&self) -> u64 {
         self.correct(clock::wall_ms(), clock::now())
     }
 
-    /// Whether at least half of the measured clocks differ from that time, so that it may be wrong.
+    /// Whether at least half of the measured clocks differ from the agreed time, so that it may be wrong.
     pub fn is_disputed(&self) -> bool {
         self.is_disputed.load(Relaxed)
     }
 
-    /// Takes the recent measurements, one for each peer.
+    /// Recomputes the bounds from the recent measurements, one for each peer.
     pub(super) fn update(&self, peers: &[PeerClock]) {
         self.update_at(peers, clock::wall_ms(), clock::now());
     }
@@ -74,7 +75,7 @@ impl ClusterTime {
         let (mut earliest, mut latest): (Vec<i64>, Vec<i64>) = peers.iter().map(range_of).unzip();
         earliest.sort_unstable_by(|a, b| b.cmp(a));
         latest.sort_unstable();
-        // Of all clocks, this node's included.
+        // A majority of all clocks, including this node's.
         let majority = peers.len().div_ceil(2) + 1;
         self.earliest_ms.store(earliest.get(majority - 1).copied().unwrap_or(i64::MIN), Relaxed);
         self.latest_ms.store(latest.get(majority - 1).copied().unwrap_or(i64::MAX), Relaxed);
@@ -100,7 +101,7 @@ impl ClusterTime {
         if is_outvoted { own_ms.saturating_sub_signed(error_ms) } else { own_ms }
     }
 
-    /// What a clock showed at `origin`, if it has this reading at that instant.
+    /// Extrapolates a clock back to `origin`, from its reading `wall_ms` at the instant `at`.
     #[inline]
     fn at_origin(&self, wall_ms: u64, at: Instant) -> i64 {
         i64::try_from(wall_ms).unwrap_or(i64::MAX) - self.elapsed_ms(at)

@@ -14,7 +14,8 @@ use tokio::io::DuplexStream;
 use tonic::codegen::{Service, StdError};
 use tonic::transport::{Channel, Endpoint, Error, Uri};
 
-/// Pings only give a quiet connection some bytes. Their answers may wait behind data, so `Wire` judges it instead.
+/// In effect, no timeout. HTTP/2 pings only put some bytes on a quiet connection. Their answers may wait behind data,
+/// so `Wire` detects dead connections instead.
 const PING_TIMEOUT: Duration = Duration::from_secs(86_400);
 
 /// How long an attempt to connect waits for DNS, besides its own timeout. A later answer serves the next attempt.
@@ -31,7 +32,7 @@ pub(super) struct Dialled {
 #[derive(Debug)]
 pub(super) struct Obstacle {
     pub text: String,
-    /// Nobody listens at the address, so the process of the peer has ended.
+    /// Nothing listens at the address, so the process of the peer has ended.
     pub is_refused: bool,
     /// The network is the cause, not a certificate or a hello, so a tunnel may help.
     pub is_of_network: bool,
@@ -115,7 +116,8 @@ where
     Ok(Dialled { client, is_tls: false, meter })
 }
 
-/// None if one of the two nodes has no TLS and plaintext is allowed. An invalid certificate never causes this fallback.
+/// Connects with TLS. Returns `None` to fall back to plaintext, if one of the two nodes has no TLS and plaintext is
+/// allowed. An invalid certificate never causes this fallback.
 async fn dial_tls(
     options: &TransportOptions,
     peer: NodeId,

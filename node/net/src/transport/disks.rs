@@ -1,9 +1,10 @@
-//! Detects that this node's disk has gone back in time, for example because an old copy was restored. Only its peers
-//! can know that.
+//! Detects that this node's disk is stale: that it was rolled back, for example because an old copy was restored. Only
+//! its peers can know that.
 //!
-//! Every batch carries a stamp with the position of the sender's last acknowledged write, so a peer that gets a vote or
-//! an acknowledgement also gets a stamp that covers it. The peer returns the last stamp in its next hello, before any
-//! other message. If the disk's history does not contain that stamp, the disk has gone back, and a new era begins.
+//! Every batch carries a *stamp* with the position of the sender's last acknowledged write, so a peer that gets a vote
+//! or an acknowledgement also gets a stamp that covers it. The peer returns the last stamp in its next hello, before
+//! any other message. If the disk's history does not contain that stamp, the disk was rolled back, and a new *era*
+//! begins.
 
 use dtkv_node_base::ids::{GroupId, NodeId};
 use dtkv_node_base::peer_v1::DiskStamp;
@@ -37,8 +38,8 @@ struct Own {
     acknowledged: Arc<AtomicU64>,
 }
 
-/// Adds a run, whose writes come after number `began`. Its random id distinguishes them from lost writes with the same
-/// numbers.
+/// Adds a run (one start of the node), whose writes come after number `began`. Its random id distinguishes these writes
+/// from lost ones with the same numbers.
 pub fn begin_run(history: &mut DiskHistory, began: u64) {
     history.runs.drain(..history.runs.len().saturating_sub(RUNS_MAX - 1));
     history.runs.push(DiskRun { id: rand::random(), began });
@@ -50,7 +51,7 @@ impl Own {
         Some(DiskStamp { era, run, sequence: self.acknowledged.load(Ordering::Acquire) })
     }
 
-    /// Whether the stamp shows a loss that is not known yet.
+    /// Whether the stamp shows a loss of writes that is not known yet.
     fn lacks(&self, stamp: &DiskStamp) -> bool {
         let DiskHistory { era, runs } = &self.history;
         if stamp.era != *era {
@@ -64,8 +65,8 @@ impl Own {
 }
 
 impl Disks {
-    /// Begins to send and check stamps. The last run of the history is this one, and must be on disk. `acknowledged`
-    /// is the number of the last write that anybody may rely on.
+    /// Begins to send and check stamps. The last run of the history is the current one, and must be on disk.
+    /// `acknowledged` is the number of the last acknowledged write.
     pub fn open(&self, history: DiskHistory, peers: PeerDisks, acknowledged: Arc<AtomicU64>) {
         self.era.store(history.era, Ordering::SeqCst);
         *self.peers.lock() = peers;
@@ -77,7 +78,7 @@ impl Disks {
         *self.own.write() = None;
     }
 
-    /// Grows whenever the disk turns out to have gone back; 0 if it never has.
+    /// The current era. It grows whenever the disk turns out to have been rolled back; 0 if it never was.
     pub fn era(&self) -> u64 {
         self.era.load(Ordering::SeqCst)
     }
@@ -102,7 +103,7 @@ impl Disks {
         std::mem::take(&mut self.peers_gone_back.lock())
     }
 
-    /// Notes that a lost replica cannot be created again. Returns whether that is new.
+    /// Records that a lost replica cannot be created again. Returns true the first time.
     pub fn note_not_created(&self, group: GroupId) -> bool {
         self.not_created.lock().insert(group)
     }
@@ -117,7 +118,8 @@ impl Disks {
         self.peers.lock().stamps.get(&peer.0).copied()
     }
 
-    /// Notes the stamp of a batch. It may replace a later one, because the peer has checked that one in the hello.
+    /// Stores the stamp of a peer's batch. It may replace a later stamp of another run, because the peer has checked
+    /// that one in the hello.
     pub(super) fn remember(&self, peer: NodeId, stamp: Option<DiskStamp>) {
         let Some(stamp) = stamp else { return };
         let mut peers = self.peers.lock();
@@ -125,14 +127,14 @@ impl Disks {
         if stamp.era > known.era {
             self.peers_gone_back.lock().insert(peer);
         }
-        // Batches of different streams overtake each other.
+        // Within a run, keep the highest stamp: batches of different streams overtake each other.
         if known.run != stamp.run || (known.era, known.sequence) < (stamp.era, stamp.sequence) {
             *known = stamp;
             self.has_news_of_peers.store(true, Ordering::SeqCst);
         }
     }
 
-    /// Checks what a peer remembers of this node's disk.
+    /// Checks the stamp that a peer remembers of this node's disk, and begins a new era if the disk lacks it.
     pub(super) fn check(&self, peer: NodeId, remembered: &DiskStamp) {
         let mut own = self.own.write();
         let Some(own) = own.as_mut().filter(|own| own.lacks(remembered)) else { return };

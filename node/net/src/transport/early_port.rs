@@ -49,9 +49,9 @@ impl Shared {
         serving.ok_or_else(|| Status::unavailable("the node is stopping"))
     }
 
-    /// Without the id of its run, this process could be taken for another one.
+    /// Fails until the id of this run is known. Without it, peers could mistake this process for another one.
     pub(super) fn check_run_known(&self) -> Result<(), Status> {
         let is_known = self.serving.is_cancelled() || self.disks.stamp().is_some();
-        is_known.then_some(()).ok_or_else(|| Status::unavailable("the node is starting"))
+        if is_known { Ok(()) } else { Err(Status::unavailable("the node is starting")) }
     }
 }

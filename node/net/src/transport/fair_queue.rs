@@ -1,7 +1,7 @@
 //! Fair queueing for forwarded calls and their answers, by deficit round robin.
 //!
-//! In order of arrival, a small call would wait behind all uploads of other keyspaces. So each *flow* has a queue of its
-//! own, and the flows take turns by bytes. The messages of one flow keep their order.
+//! In FIFO order, a small call would wait behind all uploads of other keyspaces. So each *flow* has a queue of its own,
+//! and the flows share the link equally by bytes. The messages of one flow keep their order.
 
 use dtkv_node_base::ids::FlowId;
 use dtkv_node_base::peer_v1 as pb;
@@ -10,7 +10,7 @@ use rustc_hash::FxHashMap;
 use std::collections::VecDeque;
 use std::time::Instant;
 
-/// What a flow may send in each round.
+/// The bytes that a flow may send in each round.
 const QUANTUM_BYTES: usize = 16 << 10;
 
 /// Identifies a message while it waits.
@@ -24,7 +24,7 @@ pub(super) struct Ticket {
 pub(super) struct FairQueue {
     /// Only flows that have messages.
     flows: FxHashMap<FlowId, Flow>,
-    /// These flows in the order of their turns.
+    /// The flows that have messages, in round-robin order.
     round: VecDeque<FlowId>,
     last_number: u64,
 }
@@ -49,7 +49,7 @@ impl FairQueue {
         self.round.is_empty()
     }
 
-    /// What waits in the flow of this group.
+    /// The bytes queued in the flow of this group.
     pub fn bytes_of(&self, group_id: u32) -> usize {
         self.flows.get(&FlowId::of(group_id)).map_or(0, |flow| flow.bytes)
     }
@@ -71,7 +71,11 @@ impl FairQueue {
     pub fn pop(&mut self, bytes_max: usize, now: Instant) -> Option<(pb::Message, usize)> {
         let id = self.next_flow()?;
         let flow = self.flows.get_mut(&id)?;
-        flow.deficit -= flow.entries.front().map(|entry| entry.bytes).filter(|bytes| *bytes <= bytes_max)?;
+        let first_bytes = flow.entries.front()?.bytes;
+        if first_bytes > bytes_max {
+            return None;
+        }
+        flow.deficit -= first_bytes;
         let Entry { mut message, bytes, queued_at, .. } = self.take(id, 0)?;
         if let Some(Body::Forwarded(call)) = &mut message.body {
             let waited = now.saturating_duration_since(queued_at);

@@ -1,8 +1,8 @@
 //! Fences this process once a peer has refused it as a duplicate; see `admission`.
 //!
-//! Otherwise it could work with the peers that cannot reach the other process, or form a second quorum with other
-//! clones. A fenced process closes its streams and accepts none. It dials only the peers that have refused it, until
-//! all of them accept it. Its hello says that it is fenced, so that a peer still knows after a restart.
+//! Without fencing, the process could work with the peers that cannot reach the original, or form a second quorum with
+//! other clones. A fenced process closes its streams and accepts none. It dials only the peers that have refused it,
+//! until all of them accept it. Its hello says that it is fenced, so that a peer still knows after a restart.
 
 use super::hello::Refusal;
 use super::{Shared, Transport};
@@ -18,7 +18,8 @@ impl Transport {
         self.0.check_fence().is_err()
     }
 
-    /// For the only voter of a group, which needs no peer to commit.
+    /// Fails while this process is fenced. The only voter of a group must check this, because it needs no peer to
+    /// commit.
     ///
     /// # Errors
     /// GROUP_NOT_READY while this process is fenced.
@@ -42,7 +43,8 @@ impl Shared {
         }
     }
 
-    /// Fails if the fence forbids a hello to this peer. An earlier release would take the address from it.
+    /// Fails if the fence forbids a hello to this peer. A peer of an earlier release would store the address from that
+    /// hello.
     pub(super) fn check_may_dial(&self, peer: NodeId) -> Result<(), Refusal> {
         let has_refused = self.fenced_by.lock().contains_key(&peer);
         if has_refused { Ok(()) } else { self.check_fence() }

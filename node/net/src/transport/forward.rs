@@ -2,12 +2,12 @@
 //! answers neither delay Raft nor close its streams. It is opened on first use.
 //!
 //! This one connection can turn into a black hole while the peer is heard on all others, for example if a firewall or a
-//! wrong MTU drops only some packets. So the lane is probed before a write if it has been idle: a write that was never
-//! sent can take another way. Calls also take other ways while the link remembers a stall.
+//! wrong MTU drops only some packets. So an idle lane is probed before a write, because a write that was never sent can
+//! safely take another route. Calls also take other routes for a while after a stall.
 //!
-//! Keyspaces take turns in its queue (`fair_queue`). But renewals and small writes must not wait behind uploads that have
-//! left the queue either. So they take a second connection of the same kind: the *bypass* (`backlog`). And no client should
-//! wait behind the copy of a split, which takes a third: *bulk*.
+//! Keyspaces share the lane by fair queueing (`fair_queue`). That does not prevent head-of-line blocking behind uploads
+//! that have already left the queue. So renewals and small writes can take a second connection, the *bypass* (see
+//! `backlog`). The copy of a split takes a third, *bulk*, so that no client waits behind it.
 
 mod backlog;
 
@@ -33,9 +33,9 @@ use std::time::{Duration, Instant};
 
 /// How often a call checks whether a new peer has sent its hello.
 const HELLO_INTERVAL: Duration = Duration::from_millis(5);
-/// A message of this size may need a larger packet than the network carries ...
+/// A message of this size may need a larger packet than the network carries (an MTU black hole).
 const LARGE_BYTES_MIN: usize = 1_000;
-/// ... so it is preceded by a probe that fills even a jumbo frame.
+/// The size of the probe before a large message. It fills even a jumbo frame.
 const LARGE_PROBE_BYTES: usize = 10_000;
 
 /// The method of a call that only tests the lane. Any answer will do, even the refusal of an earlier release.
@@ -47,7 +47,7 @@ pub type ForwardHandler = Arc<dyn Fn(Vec<pb::Message>, ReplySender) + Send + Syn
 /// The lane to one peer.
 #[derive(Debug, Default)]
 pub(super) struct ForwardLane {
-    /// Whether the peer offered it in its last hello. None before the first one.
+    /// Whether the peer offered the lane in its last hello. None before the first hello.
     is_offered: Mutex<Option<bool>>,
     link: OnceLock<Arc<Link>>,
     health: Mutex<LaneHealth>,
@@ -57,12 +57,12 @@ pub(super) struct ForwardLane {
 
 #[derive(Debug, Default)]
 struct LaneHealth {
-    /// When the last call that got an answer was sent, and the last large one.
+    /// When the last answered call was sent, and (below) the last answered large call.
     passed: Option<Instant>,
     large_passed: Option<Instant>,
     /// When the last large call was sent.
     large_sent: Option<Instant>,
-    /// Whether a large call may have caused the last stall, and none has passed since.
+    /// Whether a large call may have caused the last stall, and no large call was answered since.
     doubts_large: bool,
 }
 
@@ -88,7 +88,7 @@ impl ForwardLane {
         }
     }
 
-    /// The whole peer is lost, which says nothing against this lane.
+    /// Closes the lane because the whole peer is lost. That is no fault of the lane, so its stalls are forgotten.
     pub fn cut(&self) {
         *self.health.lock() = LaneHealth::default();
         if let Some(link) = self.link.get() {
@@ -97,7 +97,7 @@ impl ForwardLane {
         }
     }
 
-    /// The link, if it cannot be opened. An open one gets no pings while it is idle, so its silence means nothing.
+    /// The link, if it cannot be opened. An open link gets no pings while it is idle, so its silence means nothing.
     pub fn failed_link(&self) -> Option<&Arc<Link>> {
         self.link.get().filter(|link| self.is_offered() == Some(true) && link.failure().is_some())
     }
@@ -110,7 +110,7 @@ impl ForwardLane {
         self.failed_link().is_none() && !self.has_stalled()
     }
 
-    /// Whether a large call may be on its way, or the lane has moved within this time.
+    /// Whether a large call may be in flight, or the lane has made progress within this time.
     fn is_busy(&self, within: Duration) -> bool {
         let moved_at = self.link.get().and_then(|link| link.moved_at());
         let health = self.health.lock();
@@ -123,7 +123,8 @@ impl ForwardLane {
         is_silent || self.health.lock().doubts_large
     }
 
-    /// What had left the queue by this time has arrived, or has ended with its connection.
+    /// The time up to which nothing is in flight: every message that had left the queue by then has arrived, or was
+    /// lost with its connection.
     fn settled(&self) -> Option<Instant> {
         let ended = self.link.get().and_then(|link| link.ended_at());
         ended.max(self.passed(0))
@@ -133,7 +134,7 @@ impl ForwardLane {
         self.link.get().and_then(|link| link.moved_at()).is_some_and(|at| at >= since)
     }
 
-    /// Whether a new connection has not helped after a stall.
+    /// Whether the lane has stalled, and a new connection has not helped.
     pub fn is_jammed(&self, pings_max: u32) -> bool {
         let Some(link) = self.link.get().filter(|link| link.stalls() > 0) else { return false };
         link.silent_pings() > pings_max || (link.stalls() > 1 && self.health.lock().doubts_large)
@@ -147,7 +148,7 @@ impl ForwardLane {
         }
     }
 
-    /// When the last message like one of this size was sent that is known to have arrived.
+    /// When the last message of this size class (large, or any) that is known to have arrived was sent.
     fn passed(&self, bytes: usize) -> Option<Instant> {
         let health = self.health.lock();
         if bytes >= LARGE_BYTES_MIN { health.large_passed } else { health.passed }
@@ -169,8 +170,8 @@ impl Transport {
         self.0.predates_forwarding(peer)
     }
 
-    /// False if calls to this peer should take another way: it is lost, cannot be dialled, or its lane has stalled. What
-    /// the bulk connection has met, large calls would meet too.
+    /// Whether calls can go directly to this peer. They should take another route if it is lost, cannot be dialled, or
+    /// its lane has stalled. The bulk connection counts too, because its faults would also hit large calls.
     pub fn can_forward(&self, peer: NodeId) -> bool {
         self.0
             .peer(peer)
@@ -210,7 +211,7 @@ impl Transport {
         let Peer { forward: lane, bypass, backlog, .. } = &*usual.peer;
         backlog.forget_abandoned(lane.settled(), bypass.settled());
         let is_usable = if write.may_renew { bypass.failed_link().is_none() } else { bypass.is_usable() };
-        // Its large probe would block the renewals there.
+        // A large write needs a large probe, which could get stuck and block the renewals on the bypass.
         let may_block = write.bytes >= LARGE_BYTES_MIN && lane.may_drop_large();
         let bypass = if !is_usable || may_block {
             Bypass::Unusable
@@ -225,7 +226,7 @@ impl Transport {
         Forwarder { connection, reservation: Some(reservation), ..usual }
     }
 
-    /// Like [`Transport::forwarder`], for much data that no client waits for.
+    /// Like [`Transport::forwarder`], for bulk data that no client waits for.
     pub fn bulk_forwarder(&self, to: NodeId) -> Forwarder<'_> {
         Forwarder { connection: Connection::Bulk, ..self.forwarder(to) }
     }
@@ -261,7 +262,6 @@ pub struct Forwarder<'a> {
 }
 
 impl Forwarder<'_> {
-    /// The receiver.
     pub fn peer(&self) -> NodeId {
         self.peer.node
     }
@@ -279,7 +279,7 @@ impl Forwarder<'_> {
         self.lane().is_busy(options.ping_interval * options.silent_pings_max)
     }
 
-    /// Checks that the lane carries a message of this size. Costs a round trip unless it has just carried one.
+    /// Checks that the lane carries a message of this size. Costs an RTT unless the lane has just carried one.
     ///
     /// # Errors
     /// When it does not. The failure is definite.
@@ -300,7 +300,7 @@ impl Forwarder<'_> {
             }
             if works() { Ok(()) } else { Err(unreachable(to, "its lane for forwarded calls has stalled")) }
         };
-        // Boxed, so that calls do not carry its state.
+        // Boxed, so that the futures of calls do not grow by the size of this one.
         match Box::pin(tokio::time::timeout_at(deadline.into(), check)).await {
             Ok(Err(failure)) if !failure.outcome_unknown && failure.reason != Reason::Timeout => Err(failure),
             Ok(Ok(())) => Ok(()),
@@ -319,7 +319,7 @@ impl Forwarder<'_> {
                 reservation.set_on_its_way(is_on_its_way);
             }
         };
-        // The caller may drop this future.
+        // Set before the await, because the caller may drop this future.
         set_on_its_way(true);
         let answer = self.exchange(message, deadline).await;
         let is_late = |failure: &Failure| failure.outcome_unknown && failure.reason == Reason::Timeout;
@@ -349,7 +349,8 @@ impl Forwarder<'_> {
     }
 }
 
-/// Calls avoid a lane that has stalled, so only a probe can show whether its new connection carries large messages.
+/// Probes a stalled lane with a large message. Calls avoid such a lane, so only a probe can show whether its new
+/// connection carries large messages.
 async fn try_large(transport: Transport, peer: Arc<Peer>, link: Arc<Link>) {
     // The probe may block the connection. So it waits for earlier calls, and later writes check the lane first.
     if link.is_connected() && !link.has_calls() {
@@ -359,7 +360,7 @@ async fn try_large(transport: Transport, peer: Arc<Peer>, link: Arc<Link>) {
     }
 }
 
-/// A probe has waited too long on a lane that moves.
+/// The failure for a probe that timed out on a lane that is congested, but makes progress.
 fn congested(peer: NodeId) -> Failure {
     let text = format!(
         "the link to {peer} is busy with other forwarded calls, and this one was not sent; try again, or send less at a \
@@ -375,20 +376,20 @@ fn probe(padding: usize) -> pb::Message {
 }
 
 impl Shared {
-    /// Applies the rule for a stuck lane. To be called at every ping interval.
+    /// Checks the forwarding connections to a peer for stalls. To be called at every ping interval.
     pub(super) fn look_at_forwarding(self: &Arc<Self>, peer: &Arc<Peer>, pings_max: u32) {
         for link in [&peer.bypass, &peer.bulk].into_iter().filter_map(|lane| lane.link.get()) {
-            // Their packets wait in the same buffers as those of the busy lane.
+            // Allow twice as long, because their packets wait in the same network buffers as those of the busy lane.
             link.look(2 * pings_max);
         }
         let Some(link) = peer.forward.link.get() else { return };
         let mut health = peer.forward.health.lock();
         let is_on_trial = link.stalls() == 1 && health.doubts_large;
-        // A lane that is used although it has stalled is the only way, so it stays open. But small calls must not wait
-        // behind the large message that tries the new connection.
+        // A lane that is still used after a stall is the only route, so it stays open. The exception is a stall during
+        // the large probe of the new connection: small calls must not wait behind that.
         let may_close = link.stalls() == 0 || (is_on_trial && health.large_sent.is_some());
-        if link.look(if may_close && !planted::has(Mistake::StalledLaneKept) { pings_max } else { u32::MAX })
-        {
+        let closes = may_close && !planted::has(Mistake::StalledLaneKept);
+        if link.look(if closes { pings_max } else { u32::MAX }) {
             tracing::warn!(peer = %peer.node, "the lane for forwarded calls has stalled; calls take other ways");
             let doubts_large =
                 health.large_sent > health.large_passed && !planted::has(Mistake::StalledLaneNotTried);
@@ -406,12 +407,12 @@ impl Shared {
         match peer.forward.is_offered() {
             Some(false) => return Err(unreachable(peer.node, "its release answers no forwarded calls")),
             Some(true) if !peer.is_lost() => {}
-            // A write that is not sent can go to the next leader.
+            // Fail early: a write that was not sent can go to the next leader.
             _ => return Err(unreachable(peer.node, "it does not respond")),
         }
         let open = |name| self.open_forward_link(name, peer.node);
         let link = peer.forward.link.get_or_init(|| open(lane_name(pb::Lane::Forward)));
-        // When the bypass is needed, the network may be too busy to open it in time.
+        // Open the bypass now: when it is needed, the network may be too busy to open it in time.
         peer.bypass.link.get_or_init(|| open("bypass"));
         Ok(link.clone())
     }

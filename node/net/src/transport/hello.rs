@@ -1,4 +1,5 @@
-//! The hello with which every stream begins: both nodes check whether they may communicate.
+//! The handshake with which every stream begins: the nodes exchange *hellos*, and each checks whether it may
+//! communicate with the other.
 
 use super::book::{AddressBook, NodeAddress};
 use dtkv_node_base::disk_format::{
@@ -19,7 +20,6 @@ const RELEASE: &str = env!("CARGO_PKG_VERSION");
 pub struct Identity {
     /// Empty until the node has joined a cluster. Until then, it communicates with no peer.
     pub cluster_id: String,
-    /// This node.
     pub node: NodeId,
     /// Created with the data directory.
     pub incarnation: String,
@@ -94,7 +94,7 @@ pub(super) fn judge(
     book.put(entry).map_err(other_incarnation)
 }
 
-/// Checks a hello, and changes nothing. Returns what it says about its sender.
+/// Checks a hello without changing the address book. Returns the sender's entry as it would be stored.
 pub(super) fn check(
     identity: &Identity,
     book: &AddressBook,

@@ -1,5 +1,6 @@
-//! Reports whether the connections that this node opens work. That a peer is heard does not show it, because the peer
-//! has connections of its own. A lane in a tunnel works, but the fault that it goes around is still reported.
+//! Reports the health of the connections that this node opens. Hearing from a peer does not prove that they work,
+//! because the peer has connections of its own. A lane in a tunnel works, but the fault that the tunnel bypasses is
+//! still reported.
 
 use super::peer_stream::Link;
 use super::{Peer, Transport};
@@ -10,7 +11,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 impl Transport {
-    /// The links to all peers that this node has had to do with, except tombstoned ones.
+    /// The links to all peers that this node has communicated with, except tombstoned ones.
     pub fn links(&self) -> Vec<v1::PeerLink> {
         let peers = self.0.peers().into_iter().filter(|peer| !self.0.book.is_tombstone(peer.node));
         let report =

@@ -1,6 +1,6 @@
-//! Watches at every ping interval which peers are heard, and which lanes are stuck.
+//! The failure detector for peers: checks at every ping interval which peers are silent, and which lanes have stalled.
 //!
-//! A silent peer gets no forwarded calls. Whether its groups need new leaders is for the roll calls to decide.
+//! A silent peer gets no forwarded calls. Whether its groups need new leaders is decided by the roll calls, not here.
 
 use super::{Peer, Shared, clock_offset};
 use dtkv_host::network;
@@ -18,17 +18,18 @@ const PINGS_PER_ACCESS_REPORT: u64 = 4;
 const PINGS_PER_CLOCK_MEASUREMENT: u64 = 4;
 const PINGS_PER_LOOKUP: u64 = 100;
 
-/// Whether anything arrives from a peer, on any connection.
+/// The last contact with a peer, on any connection.
 #[derive(Debug, Default)]
 pub(super) struct Contact {
     heard: Option<Instant>,
-    /// Ping intervals since then. They are counted, so that a pause of this process is no silence.
+    /// Ping intervals since then. They are counted rather than timed, so that a pause of this process does not count as
+    /// silence.
     silent_pings: u32,
     is_lost: bool,
 }
 
 impl Peer {
-    /// Notes that something has arrived.
+    /// Records that a message has arrived from the peer.
     pub(super) fn hear(&self) {
         let heard = Contact { heard: Some(clock::now()), ..Contact::default() };
         if std::mem::replace(&mut *self.contact.lock(), heard).is_lost {
@@ -45,11 +46,11 @@ impl Peer {
         self.contact.lock().is_lost
     }
 
-    /// The peer is silent, or its process has ended.
+    /// Marks the peer as lost, because it is silent or its process has ended.
     pub(super) fn lose(&self) {
         if !std::mem::replace(&mut self.contact.lock().is_lost, true) {
             tracing::warn!(peer = %self.node, last_contact = ?self.last_contact(), "lost a peer");
-            // Clients must not wait for it while its groups have new leaders.
+            // Fail the forwarded calls. Clients must not wait for this peer while its groups have new leaders.
             self.forward_lanes().iter().for_each(|lane| lane.cut());
         }
     }
@@ -61,7 +62,7 @@ impl Peer {
     }
 }
 
-/// Looks at every peer until the transport stops.
+/// Checks every peer periodically until the transport stops.
 pub(super) async fn run(shared: Arc<Shared>, task: Task) {
     let mut ticks = tokio::time::interval(shared.options.ping_interval);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
@@ -83,8 +84,8 @@ pub(super) async fn run(shared: Arc<Shared>, task: Task) {
     }
 }
 
-/// Open streams need no DNS, so without these lookups a problem would show only at the next restart, and the report of
-/// one would outlast it.
+/// Refreshes the DNS lookups of peers. Open streams need no DNS, so a problem would otherwise show only at the next
+/// restart, and a solved problem would still be reported.
 fn refresh_lookups(shared: &Shared, are_all_due: bool) {
     let addresses = shared.peers().into_iter().filter_map(|peer| shared.book.peer_address(peer.node));
     for address in addresses.filter(|address| are_all_due || network::lookup_problem(address).is_some()) {
@@ -92,7 +93,8 @@ fn refresh_lookups(shared: &Shared, are_all_due: bool) {
     }
 }
 
-/// Repeats the report of the hello, which may have changed. An empty one has been empty since the start.
+/// Repeats the access report of the hello, which may have changed. An empty report has been empty since the start, and
+/// is not sent.
 fn report_access(shared: &Shared) {
     let report = shared.options.entrance.peers.report();
     if report == pb::AccessReport::default() {
@@ -113,10 +115,10 @@ fn look(shared: &Arc<Shared>, peer: &Arc<Peer>) {
         peer.lose();
         peer.append.forget_stalls();
     }
-    // The peer may still be heard on its own connections. A new attempt shows what is wrong with this one.
+    // The peer may still be heard on its own connections. Reconnecting shows what is wrong with ours.
     peer.control.look(2 * pings_max);
-    // If a new connection has not helped the entries, the next one gets twice as long: earlier releases send no
-    // receipts, and a leader whose large packets are lost must find the time to resign.
+    // Double the timeout of the append lane after each stall. Earlier releases send no receipts, and a leader whose
+    // large packets are lost needs time to resign.
     let is_kept = planted::has(Mistake::SilentAppendLaneKept);
     peer.append.look(if is_kept { u32::MAX } else { (2 * pings_max) << peer.append.stalls() });
     shared.look_at_forwarding(peer, pings_max);

@@ -7,7 +7,6 @@ use dtkv_node_base::peer_v1::Lane;
 use prometheus::core::Collector;
 use prometheus::{IntCounter, IntCounterVec, IntGauge, IntGaugeVec, Opts, Registry};
 
-/// Metrics of the transport.
 #[derive(Clone, Debug)]
 pub struct TransportMetrics {
     append: LaneMetrics,
@@ -19,7 +18,8 @@ pub struct TransportMetrics {
     pub(super) snapshot_received_bytes: IntCounter,
     pub(super) snapshots_refused: IntCounter,
     refused_hellos: IntCounterVec,
-    /// For the whole node: the transport is the lowest layer from which refusals leave, and the others all have it.
+    /// Counts for the whole node. It is here because the transport is the lowest layer that sends refusals, and all
+    /// others can reach it.
     pub(super) overloaded: IntCounterVec,
     pub(super) accept: AcceptMetrics,
 }

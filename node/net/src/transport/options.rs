@@ -11,7 +11,7 @@ use std::time::Duration;
 /// Limits and intervals of the transport.
 #[derive(Clone, Debug)]
 pub struct TransportOptions {
-    /// Time between two looks at each lane. A quiet one gets a ping.
+    /// Time between two checks of each lane. A quiet lane gets a ping.
     pub ping_interval: Duration,
     /// A peer is lost after this many ping intervals of silence.
     pub silent_pings_max: u32,
@@ -26,15 +26,15 @@ pub struct TransportOptions {
     pub move_delay: Duration,
     /// How long a peer must be absent before its duplicate replaces it. A reboot takes less.
     pub takeover_delay: Duration,
-    /// A gRPC message is sent when it has this size ...
+    /// A batch is sent as one gRPC message when it has this size.
     pub batch_bytes_max: usize,
-    /// ... or contains this many messages.
+    /// A batch is also sent when it contains this many messages.
     pub batch_messages_max: usize,
     /// Maximum bytes queued for one stream.
     pub queue_bytes_max: usize,
-    /// Maximum bytes of append requests on their way to one peer.
+    /// Maximum bytes of append requests in flight to one peer.
     pub append_bytes_max: usize,
-    /// Maximum append requests of one group on their way to one peer.
+    /// Maximum append requests of one group in flight to one peer.
     pub session_requests_max: usize,
     /// Maximum bytes of these requests.
     pub session_bytes_max: usize,

@@ -1,4 +1,5 @@
-//! One lane to one peer: keeps a stream open, sends queued messages, and passes answers to their callers.
+//! A link: one lane to one peer. It keeps a stream open, reconnects with backoff, sends queued messages, and passes
+//! answers to their callers.
 
 pub(super) mod renewal;
 
@@ -38,7 +39,7 @@ const RECONNECT_DELAY_MIN: Duration = Duration::from_millis(50);
 pub(super) struct Link {
     pub peer: NodeId,
     pub lane: pb::Lane,
-    /// Its label in the metrics of connections.
+    /// The label in the metrics of connections.
     name: &'static str,
     pub budget: AppendBudget,
     pub session_limits: SessionLimits,
@@ -52,24 +53,24 @@ pub(super) struct Link {
 #[derive(Debug)]
 struct LinkState {
     phase: Phase,
-    /// Belongs to one connection, like the messages in it.
+    /// The send queue. It belongs to one connection, like the messages in it.
     outbound: Arc<Outbound>,
     pending: FxHashMap<u64, Pending>,
     next_call: u64,
-    /// Of the present connection.
+    /// Measures the progress of the present connection.
     meter: Arc<Meter>,
-    /// When the last answer arrived, or the connection last moved; at first, when the link was made.
+    /// When the last answer arrived, or the connection last made progress; at first, when the link was created.
     answered: Instant,
-    /// When the connection last moved, in either direction.
+    /// When the connection last made progress, in either direction.
     moved: Option<Instant>,
-    /// Whether that has happened since the last [`Link::look`].
+    /// Whether there was an answer or progress since the last [`Link::look`].
     is_answered: bool,
-    /// The looks in a row that have found no answer. They are counted rather than timed, so that a pause of this process
-    /// is no silence.
+    /// The checks in a row that have found no answer. They are counted rather than timed, so that a pause of this
+    /// process does not count as silence.
     silent_pings: u32,
     /// When the lane last stalled, and how often in a row.
     stalled: Option<(Instant, u32)>,
-    /// Since the lane has needed a tunnel: the last answer on a connection of its own, and why it has none.
+    /// Set while the lane needs a tunnel: the time of the last answer on a direct connection, and why there is none.
     undialled: Option<(Instant, String)>,
     /// When the last connection ended, and with it all its messages.
     ended: Option<Instant>,
@@ -86,7 +87,7 @@ enum Phase {
     Down(Failure),
 }
 
-/// What a stream was opened with. The stream is closed when this changes.
+/// The identity and address with which a stream was opened. The stream is closed when they change.
 #[derive(Debug, PartialEq)]
 struct Basis {
     identity: Identity,
@@ -149,12 +150,12 @@ impl Link {
         matches!(self.state.lock().phase, Phase::Connected)
     }
 
-    /// Time since the peer last answered or took bytes on this lane, over all connections.
+    /// Time since the peer last answered or accepted bytes on this lane, over all connections.
     pub fn silence(&self) -> Duration {
         clock::now().saturating_duration_since(self.state.lock().answered)
     }
 
-    /// While the lane is in a tunnel, or between two: how long it has had no connection of its own, and why.
+    /// While the lane is in a tunnel, or between two: how long it has had no direct connection, and why.
     pub fn undialled(&self) -> Option<(Duration, String)> {
         self.state.lock().undialled.clone().map(|(since, why)| (since.elapsed(), why))
     }
@@ -175,8 +176,8 @@ impl Link {
         self.state.lock().ended
     }
 
-    /// The rule for a stuck lane, to be applied at every ping interval: a lane on which the peer has neither answered nor
-    /// taken bytes gets a ping. After `pings_max` of them it has *stalled*, and is closed. Returns whether it was.
+    /// Detects a stall. To be called at every ping interval. If the peer has neither answered nor accepted bytes, the
+    /// lane gets a ping. After `pings_max` unanswered pings it has *stalled*: this closes it and returns true.
     pub fn look(&self, pings_max: u32) -> bool {
         let stalls = self.stalls();
         let mut state = self.state.lock();
@@ -194,7 +195,8 @@ impl Link {
         }
         if state.silent_pings < pings_max {
             state.silent_pings += 1;
-            // The calls may be waiting for a disk or an event. A full queue does not matter here.
+            // Ping, because the pending calls may just be waiting for a disk or an event. A full queue does not matter
+            // here.
             let _ = state.outbound.push(ping());
             return false;
         }
@@ -214,7 +216,7 @@ impl Link {
         stalled.filter(|(at, _)| at.elapsed() < STALL_REMEMBERED).map_or(0, |(_, stalls)| stalls)
     }
 
-    /// The whole peer is lost, which says nothing against this lane.
+    /// Forgets the stalls when the whole peer is lost, which is no fault of this lane.
     pub fn forget_stalls(&self) {
         self.state.lock().stalled = None;
     }
@@ -268,8 +270,8 @@ impl Link {
         self.state.lock().cut.cancel();
     }
 
-    /// The peer was heard. A link that could not reach it tries again immediately. A link whose streams close
-    /// right after they open keeps its delays.
+    /// Ends the backoff of a link that is down, because the peer was heard. A link whose streams close right after they
+    /// open keeps backing off.
     pub fn retry(&self) {
         if matches!(self.state.lock().phase, Phase::Down(_)) {
             self.retry.notify_waiters();
@@ -302,7 +304,9 @@ impl Link {
             None => return Duration::ZERO,
         };
         let cut = self.connected(shared, &stream);
-        if let Some(peer) = shared.peer(self.peer).filter(|_| self.lane == pb::Lane::Control) {
+        if self.lane == pb::Lane::Control
+            && let Some(peer) = shared.peer(self.peer)
+        {
             clock_offset::measure(shared, peer);
         }
         let since = clock::now();
@@ -331,7 +335,8 @@ impl Link {
 
     /// Dials the peer, or else asks it for a tunnel. Each failure takes the link down.
     async fn connect_somehow(&self, shared: &Arc<Shared>, basis: &Basis) -> Option<Opened> {
-        // Read first: a peer that has only just come back can be dialled at the next attempt.
+        // Get the doorbell before dialling. A peer that has only just come back needs no tunnel: the next attempt can
+        // dial it.
         let doorbell = shared.doorbell(self.peer);
         let outbound = || self.state.lock().outbound.clone();
         let go_down = |obstacle: &Obstacle| {
@@ -346,7 +351,10 @@ impl Link {
             tracing::warn!(peer = %self.peer, lane = ?self.lane, "{failure}");
         }
         go_down(&obstacle);
-        let doorbell = doorbell.filter(|_| obstacle.is_of_network)?;
+        if !obstacle.is_of_network {
+            return None;
+        }
+        let doorbell = doorbell?;
         let tunnelled = self.connect(shared, basis, outbound(), Some(&doorbell)).await;
         let stream = tunnelled.inspect_err(|_| go_down(&obstacle)).ok()?;
         let mut state = self.state.lock();
@@ -355,7 +363,7 @@ impl Link {
         Some(stream)
     }
 
-    /// With a doorbell, it asks for a tunnel instead of dialling.
+    /// Makes one attempt to open a stream. With a doorbell, it asks for a tunnel instead of dialling.
     async fn connect(
         &self,
         shared: &Arc<Shared>,
@@ -392,7 +400,7 @@ impl Link {
         shared
             .is_removed
             .fetch_or(obstacle.text == super::hello::removal(basis.identity.node), Ordering::Relaxed);
-        // While a tunnel is open, a firewall has refused, and the process is there.
+        // If a tunnel is open, the peer's process is alive, and the refusal came from a firewall.
         let has_tunnel =
             || self.is_tunnelled() || shared.peer(self.peer).is_some_and(|peer| peer.control.is_tunnelled());
         if obstacle.is_refused && !has_tunnel() {
@@ -401,8 +409,8 @@ impl Link {
         Err(Obstacle { text: format!("{address}: {}", obstacle.text), ..obstacle })
     }
 
-    /// How long an attempt to connect may take. The lane for forwarded calls is opened on demand, so the link may have
-    /// become slow while the other lanes go on. No call waits for it once an attempt has failed.
+    /// The timeout for an attempt to connect. The lane for forwarded calls gets longer after a failure: it is opened on
+    /// demand, so the network may have become slow while the other lanes stay open. No call waits for that attempt.
     fn patience(&self, shared: &Shared) -> Duration {
         let is_there = || shared.peer(self.peer).is_some_and(|peer| !peer.is_lost());
         let may_be_slow = self.lane == pb::Lane::Forward && self.failure().is_some() && is_there();
@@ -457,7 +465,9 @@ impl Link {
         let mut state = self.state.lock();
         state.phase = Phase::Connected;
         state.meter = stream.meter.clone();
-        state.undialled.take_if(|_| !stream.is_tunnel);
+        if !stream.is_tunnel {
+            state.undialled = None;
+        }
         state.answered = clock::now();
         state.cut = CancellationToken::new();
         state.outbound.open();
@@ -539,7 +549,7 @@ impl Link {
         }
     }
 
-    /// Fails everything that waits on this connection, and prepares an empty queue for the next one.
+    /// Fails all calls that wait on this connection, and prepares an empty queue for the next one.
     fn fail(&self, phase: impl FnOnce(&Failure) -> Phase, failure: Failure) {
         let (outbound, pending) = {
             let mut state = self.state.lock();
@@ -559,7 +569,7 @@ pub(super) fn ping() -> pb::Message {
     pb::Message { body: Some(Body::Ping(0)), ..pb::Message::default() }
 }
 
-/// Delays between attempts: short at first, then doubled up to the maximum, with jitter.
+/// Exponential backoff with jitter between attempts to connect.
 #[derive(Debug)]
 struct Delays {
     next: Duration,

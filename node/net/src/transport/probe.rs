@@ -1,7 +1,7 @@
 //! Finds out which process of a peer runs right now, for `admission`.
 //!
-//! Only the answer to a question that was sent after a hello proves that two processes have run at once. An open
-//! stream or a recent message does not, because a machine can vanish without closing its connections.
+//! Only the answer to a probe that was sent after a hello proves that two processes have run at once. An open stream or
+//! a recent message does not, because a machine can vanish without closing its connections.
 
 use super::admission::Process;
 use super::call::call;
@@ -33,9 +33,9 @@ impl Answer {
 }
 
 impl Shared {
-    /// Asks on the open streams, which also reach a process whose name points elsewhere by now, and then at the address
-    /// in the book. Tunnels come last, because a clone that advertises the address of its original has only those. None
-    /// if nobody answers.
+    /// Returns the process that answers for a node, if any. It tries three routes in order: the open streams, which
+    /// also reach a process whose DNS name points elsewhere by now; the address in the book; and tunnels. Tunnels come
+    /// last, because a clone that advertises the address of its original is reachable only through them.
     pub(super) async fn probe_process(
         &self,
         accepted: &Process,
@@ -43,7 +43,7 @@ impl Shared {
         is_dialled: bool,
     ) -> Option<Answer> {
         let node = NodeId(new.node_id);
-        // A fenced process closes its streams.
+        // A process that answers a ping is not fenced, because a fenced one closes its streams.
         let pong = Answer { process: accepted.clone(), is_fenced: false };
         if self.answers_ping(node, |link| link.is_connected() && !link.is_tunnelled()).await {
             return Some(pong);
@@ -83,10 +83,11 @@ impl Shared {
     async fn ask_at(&self, node: NodeId, address: &str) -> Option<pb::Hello> {
         let dialled = dial(&self.options, node, address, self.options.connect_patience()).await;
         let mut client = dialled.ok()?.client;
-        // On the control lane, an earlier release would send its requests for tunnels to this stream.
+        // Use the append lane: on the control lane, an earlier release would send its requests for tunnels to this
+        // stream.
         let ours = self.introduction(&self.identity(), node, pb::Lane::Append);
         let first = pb::Batch { hello: Some(pb::Hello { is_probe: true, ..ours }), ..pb::Batch::default() };
-        // An earlier release sends no hello on a stream that has already ended.
+        // Keep the stream open: an earlier release sends no hello on a stream that has already ended.
         let done = CancellationToken::new();
         let _end_stream = done.clone().drop_guard();
         let batches =

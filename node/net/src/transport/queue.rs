@@ -1,4 +1,4 @@
-//! Messages that wait for a stream, and limits for them.
+//! Bounded send queues with adaptive batching, and the byte budget that gives append sessions backpressure.
 
 use super::Disks;
 use super::fair_queue::{FairQueue, Ticket};
@@ -18,7 +18,7 @@ use tonic::Status;
 
 /// A batch of this size gains little from more messages.
 const GATHERED_BYTES: usize = 64 << 10;
-/// A flow may queue this multiple of what is still free, so that some capacity is left for the others.
+/// A dynamic threshold: a flow may queue this multiple of the free bytes, so that some capacity is left for the others.
 const SHARE_FACTOR: usize = 3;
 
 /// Limits of a queue, and of the batches taken from it.
@@ -27,7 +27,7 @@ pub(super) struct QueueLimits {
     pub bytes_max: usize,
     pub batch_bytes_max: usize,
     pub batch_messages_max: usize,
-    /// Whether keyspaces take turns. Otherwise all messages keep their order.
+    /// Whether to use fair queueing between keyspaces. Otherwise all messages keep their order.
     pub is_fair: bool,
 }
 
@@ -37,7 +37,7 @@ pub(super) enum PushError {
     Closed,
 }
 
-/// The queue of one gRPC stream. Whenever the stream can send, it takes what waits. So batches
+/// The queue of one gRPC stream. Whenever the stream can send, it takes the queued messages as one batch. So batches
 /// grow with the load, without a timer.
 #[derive(Debug)]
 pub(super) struct Outbound {
@@ -87,7 +87,7 @@ impl Outbound {
         self.push_sized(message, bytes)
     }
 
-    /// For callers that already know the size of the message.
+    /// Like [`Outbound::push`], for callers that already know the size of the message.
     pub fn push_sized(&self, message: pb::Message, bytes: usize) -> Result<(), PushError> {
         self.enqueue(message, bytes).map(drop)
     }
@@ -117,7 +117,7 @@ impl Outbound {
         Ok(ticket)
     }
 
-    /// Drops a message that still waits. Returns whether it did, so that the peer will never get the message.
+    /// Drops a message if it is still queued. If this returns true, the peer will never get the message.
     pub fn withdraw(&self, ticket: Ticket) -> bool {
         let mut state = self.state.lock();
         let Some(bytes) = state.flows.remove(ticket) else { return false };
@@ -127,7 +127,7 @@ impl Outbound {
         true
     }
 
-    /// Shows the peer that its bytes arrive, with an empty batch.
+    /// Sends a *receipt*: an empty batch that shows the peer that its bytes are arriving.
     pub fn send_receipt(&self) {
         let reader = {
             let mut state = self.state.lock();
@@ -165,7 +165,8 @@ impl Outbound {
             keep_waker(&mut state.reader, cx);
             return Poll::Pending;
         }
-        // tokio runs a woken task next, so the reader would take the first message before other groups can add theirs.
+        // Yield once to gather a batch. tokio runs a woken task next, so the reader would otherwise take the first
+        // message before other groups can add theirs.
         if state.bytes < GATHERED_BYTES && !std::mem::replace(&mut state.has_yielded, true) {
             drop(state);
             cx.waker().wake_by_ref();
@@ -191,7 +192,8 @@ impl State {
         self.messages.is_empty() && self.flows.is_empty()
     }
 
-    /// Like [`State::cut`]. The peer reads a whole batch before it acts, so small messages share none with a large one.
+    /// Like [`State::cut`], for a fair queue. The peer reads a whole batch before it acts, so small messages never
+    /// share a batch with a large one.
     fn cut_fairly(&mut self, limits: &QueueLimits) -> (Vec<pb::Message>, usize) {
         let (bytes_max, now) = (limits.batch_bytes_max.min(GATHERED_BYTES), clock::now());
         let (mut messages, mut bytes) = (Vec::new(), 0);
@@ -266,8 +268,8 @@ impl Stream for Replies {
     }
 }
 
-/// Limits the bytes of append requests that are on their way to one peer, queued or unanswered. When the
-/// budget is used up, sessions wait.
+/// Limits the bytes of append requests that are in flight to one peer, queued or unanswered. When the budget is used
+/// up, sessions wait.
 #[derive(Debug)]
 pub(super) struct AppendBudget {
     bytes_max: usize,
@@ -280,7 +282,7 @@ impl AppendBudget {
         AppendBudget { bytes_max, used: AtomicUsize::new(0), waiting: Mutex::default() }
     }
 
-    /// Ready while there is room. Otherwise `session` is woken later.
+    /// Ready while some budget is left. Otherwise `session` is woken later.
     pub fn poll_room(&self, session: u64, cx: &Context<'_>) -> Poll<()> {
         if self.has_room() {
             return Poll::Ready(());
@@ -311,7 +313,7 @@ impl AppendBudget {
         }
     }
 
-    /// `session` no longer waits.
+    /// Removes the waker of a session that no longer waits.
     pub fn forget(&self, session: u64) {
         if !self.has_room() {
             self.waiting.lock().remove(&session);

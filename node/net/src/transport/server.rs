@@ -1,4 +1,4 @@
-//! The answering side of the transport, which serves the peer port.
+//! The server side of the transport, which serves the peer port.
 
 use super::admission::{DUPLICATE, UNDECIDED};
 use super::clock_offset::CLOCK_NONCE;
@@ -24,7 +24,7 @@ use tokio::time::MissedTickBehavior;
 use tokio_util::sync::CancellationToken;
 use tonic::{Request, Response, Status, Streaming};
 
-/// How often an answer that waits for room tries again.
+/// How often an answer retries while the queue is full.
 const ROOM_INTERVAL: Duration = Duration::from_millis(10);
 
 /// The tonic service of the peer port.
@@ -102,7 +102,7 @@ impl std::fmt::Debug for Tap {
 
 /// Hooks for tests.
 impl ReplySender {
-    /// The same stream, but all answers go to `take`.
+    /// A sender for the same stream that passes all answers to `take` instead.
     pub fn tapped(&self, take: impl Fn(pb::Message) + Send + Sync + 'static) -> ReplySender {
         planted::require_hooks();
         ReplySender(Arc::new(Connection { tap: Some(Tap(Arc::new(take))), ..Connection::clone(&self.0) }))
@@ -171,7 +171,7 @@ impl PeerService {
         first.and_then(hello_of).ok_or_else(|| Status::invalid_argument(RULE))
     }
 
-    /// Introduces this process, even if it is fenced, and takes nothing from the hello.
+    /// Answers a probe with this process's hello, even if it is fenced. Stores nothing from the peer's hello.
     fn answer_probe(&self, caller: &Caller, theirs: &pb::Hello) -> Result<Replies, Status> {
         let (shared, identity, lane) = (&self.0, self.0.identity(), pb::Lane::Append);
         shared.check_run_known()?;
@@ -210,7 +210,8 @@ impl Shared {
         self.meet(theirs, false).await.map_err(|refusal| self.refuse(theirs, refusal))
     }
 
-    /// Refusals are counted, and logged at a limited rate. An undecided one is part of an ordinary restart.
+    /// Converts a refusal to a status, counts it, and logs it at a limited rate. An undecided refusal is part of an
+    /// ordinary restart, and is neither counted nor logged.
     fn refuse(&self, theirs: &pb::Hello, Refusal { reason, message }: Refusal) -> Status {
         if reason == UNDECIDED {
             return Status::unavailable(message);
@@ -269,7 +270,7 @@ async fn read(
             },
             () = connection.cut.cancelled() => break,
             _ = changes.changed() => {
-                // In this order, so that a replaced process does not put its address back.
+                // Check the stream first, so that a replaced process does not put its address back into the book.
                 if shared.check_stream(&theirs).is_err() || judge(&shared.identity(), &shared.book, &theirs).is_err() {
                     break;
                 }
@@ -292,7 +293,7 @@ fn deliver(shared: &Shared, connection: &Arc<Connection>, batch: pb::Batch) {
     {
         return handle(messages, reply);
     }
-    let inbound = shared.inbound().filter(|_| connection.lane != pb::Lane::Forward);
+    let inbound = if connection.lane == pb::Lane::Forward { None } else { shared.inbound() };
     for message in messages {
         match (&message.body, &inbound) {
             (Some(Body::Ping(CLOCK_NONCE)), _) => {

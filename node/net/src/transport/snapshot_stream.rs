@@ -34,13 +34,15 @@ pub type Records = Box<dyn Iterator<Item = io::Result<(Box<[u8]>, Box<[u8]>)>> +
 const CHUNK_BYTES: usize = 256 << 10;
 /// Number of chunks that are read ahead.
 const CHUNKS_AHEAD: usize = 1;
-/// Further records wait until the receiver has accepted the snapshot, or refused ones would fill a narrow link.
+/// Records beyond this size wait until the receiver has accepted the snapshot. Otherwise refused snapshots would fill a
+/// slow link.
 const UNACCEPTED_BYTES_MAX: usize = 4 << 10;
-/// The receipt may have been lost, so they wait no longer than this.
+/// The longest wait for that acceptance, because the receipt may have been lost.
 const ACCEPTANCE_TIMEOUT: Duration = Duration::from_secs(2);
 /// How often a peer that has refused snapshots is offered one of them.
 const ATTEMPT_INTERVAL: Duration = Duration::from_millis(500);
-/// After a snapshot that has taken longer, the next one waits for that interval, so that other senders get their share.
+/// Only a snapshot that was faster than this lets the next one start at once. Otherwise the next waits for
+/// [`ATTEMPT_INTERVAL`], so that other senders get their share.
 const QUICK_MAX: Duration = Duration::from_secs(2);
 const RETRY_AFTER_MS: u32 = 1_000;
 
@@ -73,11 +75,11 @@ fn count_records(mut chunk: &[u8]) -> Option<u64> {
     Some(count)
 }
 
-/// A limit in bytes per second, shared by all snapshots that this node sends.
+/// A rate limiter in bytes per second, shared by all snapshots that this node sends.
 #[derive(Debug)]
 pub(super) struct RateLimit {
     bytes_per_second: u64,
-    /// When everything granted so far has been sent at this rate.
+    /// The time at which all bytes granted so far will have been sent at this rate.
     paid: Mutex<Instant>,
 }
 
@@ -108,7 +110,7 @@ impl RateLimit {
     }
 }
 
-/// Gives time back if its chunk is not sent, as when the snapshot is refused.
+/// A reservation of sending time. It is refunded if its chunk is not sent, as when the snapshot is refused.
 struct Booked<'a>(&'a RateLimit, Duration);
 
 impl Drop for Booked<'_> {
@@ -117,17 +119,18 @@ impl Drop for Booked<'_> {
     }
 }
 
-/// The snapshots for one peer that were refused because too many others are on their way.
+/// The retry queue of the snapshots for one peer that were refused because too many others are in flight.
 #[derive(Debug, Default)]
 pub(super) struct Refused {
-    /// When the next regular attempt is due. Locked by the first in line.
+    /// When the next periodic attempt is due. The first waiter in the queue holds the lock.
     line: tokio::sync::Mutex<Option<Instant>>,
-    /// A snapshot from this node has been installed.
+    /// Notified when a snapshot from this node has been installed.
     room: Notify,
 }
 
 impl Refused {
-    /// Lets one of them go when there is room. Snapshots from other nodes end unnoticed, so it also lets one try regularly.
+    /// Waits until one refused snapshot may retry: when another one from this node has finished, or periodically,
+    /// because snapshots from other nodes end unnoticed.
     pub async fn turn(&self) {
         let (mut due, now) = (self.line.lock().await, clock::now());
         let at = due.filter(|at| *at > now).unwrap_or(now + ATTEMPT_INTERVAL);
@@ -169,9 +172,8 @@ fn pack(records: Records, chunks: &mpsc::Sender<io::Result<Chunk>>) {
 
 /// Packed records; see [`records`].
 pub struct Chunk {
-    /// The records.
     pub bytes: Bytes,
-    /// Their number.
+    /// The number of records.
     pub records: u64,
 }
 
@@ -192,7 +194,7 @@ impl Chunks {
     /// The next chunk, once it may be sent.
     pub async fn next(&mut self) -> Option<io::Result<Chunk>> {
         let Some(chunk) = self.packed.recv().await else {
-            // A thread that has not finished must not look like the end of the records.
+            // A thread that has panicked or was cancelled must not look like the end of the records.
             return self.packing.take()?.await.err().map(|error| Err(io::Error::other(error)));
         };
         if let Ok(chunk) = &chunk {
@@ -276,21 +278,23 @@ impl Outgoing {
     }
 }
 
-/// The snapshots of one group that are on their way to one peer.
+/// The progress of a group's snapshot that is being sent to one peer.
 pub(super) struct OnItsWay {
-    /// Normally one.
+    /// The number of concurrent attempts, normally one.
     count: usize,
     /// When a part was last sent, or a receipt last arrived.
     pub moved_at: Instant,
-    /// The records that one attempt has sent. Attempts do not add up, or a snapshot that is always refused would progress.
+    /// The bytes of records that one attempt has sent. Attempts do not add up, or a snapshot that is always refused
+    /// would seem to progress.
     pub sent_bytes: u64,
-    /// Of the newest connection.
+    /// The meter of the newest connection.
     meter: Arc<Meter>,
     accepted: Arc<Notify>,
 }
 
 impl Shared {
-    /// Nothing comes back on the connection of a snapshot, so its receipts arrive on the control lane.
+    /// Records a receipt for a snapshot. Receipts arrive on the control lane, because nothing comes back on the
+    /// snapshot's own connection before its end.
     pub(super) fn note_snapshot_receipt(&self, from: NodeId, group: GroupId) {
         if let Some(snapshot) = self.snapshots_outgoing.lock().get_mut(&(from, group)) {
             snapshot.moved_at = clock::now();
@@ -300,7 +304,7 @@ impl Shared {
     }
 }
 
-/// Marks a snapshot as being sent.
+/// Registers a snapshot as being sent, until it is dropped.
 struct Marked {
     shared: Arc<Shared>,
     key: (NodeId, GroupId),
@@ -314,8 +318,8 @@ impl Marked {
         Marked { shared: shared.clone(), key }
     }
 
-    /// Completes when the snapshot has not moved for `idle_max`. The installation after the last chunk takes as long as
-    /// the group is large; the connection ends if the receiver is gone.
+    /// Completes when the snapshot has made no progress for `idle_max`. The installation after the last chunk has no
+    /// timeout, because its time grows with the group; if the receiver is gone, the connection ends.
     async fn stuck(&self, progress: &Progress, idle_max: Duration) {
         let mut seen = None;
         loop {
@@ -447,7 +451,7 @@ pub(super) async fn receive(
     })
 }
 
-/// The first receipt accepts the snapshot.
+/// Sends receipts while bytes of a snapshot arrive. The first receipt accepts the snapshot.
 async fn send_receipts(shared: &Arc<Shared>, meter: &Meter, to: NodeId, group: GroupId) -> Infallible {
     let receipt =
         pb::Message { group_id: group.0, body: Some(Body::SnapshotReceipt(true)), ..Default::default() };

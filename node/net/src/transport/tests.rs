@@ -292,7 +292,7 @@ async fn messages_of_many_groups_keep_their_order_and_share_batches() {
     }
     let after = a.transport.0.metrics.sent(pb::Lane::Append);
     assert_eq!(after.0 - before.0, 20_000);
-    // With a single thread, everything is queued before the stream gets its turn.
+    // With a single thread, everything is queued before the stream's task runs.
     assert_eq!(after.1 - before.1, 20_000_u64.div_ceil(1024));
 }
 

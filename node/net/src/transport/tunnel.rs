@@ -1,8 +1,8 @@
-//! Connections to a peer that this node cannot dial, but that can dial this node.
+//! Reverse tunnels: connections to a peer that this node cannot dial, but that can dial this node.
 //!
-//! The node asks on the control stream that the peer has opened. The peer dials, and the bytes of that call carry an
-//! ordinary connection in the opposite direction. So lanes and snapshots work as they always do. The outer connection
-//! proves both identities, and the inner one may speak only for the node that the peer has dialled.
+//! The node requests a tunnel on the control stream that the peer has opened. The peer dials, and the bytes of that
+//! call carry an ordinary connection in the opposite direction. So lanes and snapshots work unchanged. The outer
+//! connection authenticates both nodes, and the inner one may speak only for the node that the peer has dialled.
 
 use super::dial::{Dialled, Obstacle, describe, dial, speak_over};
 use super::peer_stream::renewal::AGE_MAX;
@@ -32,15 +32,15 @@ const CHUNK_BYTES_MAX: usize = 64 << 10;
 /// The bytes that leave through a tunnel.
 pub(super) type Chunks = BoxStream<'static, pb::TunnelChunk>;
 
-/// What this node needs to get tunnels from one peer.
+/// The state for requesting tunnels from one peer.
 #[derive(Debug, Default)]
 pub(super) struct Tunnels {
     control: Mutex<Option<Doorbell>>,
-    /// The requests that wait, oldest first.
+    /// The pending requests, oldest first.
     wanted: Mutex<VecDeque<oneshot::Sender<DuplexStream>>>,
 }
 
-/// The newest control stream that the peer has opened.
+/// The channel on which to request a tunnel: the newest control stream that the peer has opened.
 #[derive(Clone, Debug)]
 pub(super) struct Doorbell {
     pub answers: Arc<Outbound>,
@@ -69,12 +69,15 @@ impl Shared {
         tunnelled.unwrap_or_else(|_| Err("it cannot be dialled, and has opened no tunnel".to_owned().into()))
     }
 
-    /// None unless the peer opens tunnels, and is heard.
+    /// The channel for tunnel requests, if the peer supports tunnels and was heard recently.
     pub(super) fn doorbell(&self, node: NodeId) -> Option<Doorbell> {
         let (peer, silence_max) =
             (self.peer(node)?, self.options.ping_interval * self.options.silent_pings_max);
         let doorbell = peer.tunnels.control.lock().clone()?;
-        (!doorbell.closed.is_cancelled() && peer.last_contact()? <= silence_max).then_some(doorbell)
+        if doorbell.closed.is_cancelled() || peer.last_contact()? > silence_max {
+            return None;
+        }
+        Some(doorbell)
     }
 
     /// Opens a new connection to the peer, in a tunnel. The caller must limit the time.
@@ -111,7 +114,7 @@ impl Shared {
         Ok(leaving.boxed())
     }
 
-    /// Obeys the request of a peer, and serves the connection in the tunnel like one of the peer port.
+    /// Opens a tunnel that a peer has requested, and serves the connection in it like one of the peer port.
     pub(super) async fn open_tunnel(self: Arc<Self>, to: NodeId) -> Result<(), Obstacle> {
         let address = self.book.peer_address(to).ok_or_else(|| "its address is not known".to_owned())?;
         let mut certificates = self.options.entrance.tls.changes();

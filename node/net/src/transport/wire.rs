@@ -1,7 +1,8 @@
-//! Measures the bytes that move on a connection between nodes, and ends a connection on which none do.
+//! Measures the progress of a connection between nodes in bytes, and closes a connection that makes none.
 //!
-//! On a narrow link, one message takes many seconds, and so does a ping of HTTP/2 that waits behind it. So progress is
-//! counted below both. Written bytes do not count, because the kernel may merely have buffered them.
+//! On a slow link, one message takes many seconds, and so does an HTTP/2 ping that waits behind it. So progress is
+//! measured on the byte stream, below both. A write alone does not count, because the kernel may merely have buffered
+//! it.
 
 use dtkv_host::network::Duplex;
 use std::io;
@@ -14,19 +15,20 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::time::{Instant, Sleep, sleep};
 use tonic::transport::server::Connected;
 
-/// A connection moves each time it has carried this much. It exceeds the small packets that pass a wrong MTU, and
-/// takes an eighth of a second at 1 Mbit/s.
+/// A connection counts as having *moved* each time it has carried this much. That is more than the small packets that
+/// pass despite a wrong MTU, and takes an eighth of a second at 1 Mbit/s.
 const STEP_BYTES: usize = 16 << 10;
-/// A connection is checked so many times in each keep-alive interval ...
+/// A connection is checked this many times in each keep-alive interval.
 const CHECKS_PER_INTERVAL: u32 = 5;
-/// ... and ends within two intervals of silence. Checks are counted, so that a pause of this process is no silence.
+/// A connection is closed within two keep-alive intervals of silence. Checks are counted rather than timed, so that a
+/// pause of this process does not count as silence.
 const SILENT_CHECKS_MAX: u32 = 2 * CHECKS_PER_INTERVAL - 1;
 
 /// Counts the bytes that have certainly crossed a connection.
 #[derive(Debug, Default)]
 pub(super) struct Meter {
     bytes: AtomicUsize,
-    /// The count when it last moved.
+    /// The value of `bytes` when the connection last moved.
     step_at: AtomicUsize,
 }
 
@@ -60,7 +62,7 @@ pub(super) struct Wire<I = ()> {
 }
 
 impl<I> Wire<I> {
-    /// The side that has dialled pings after `keep_alive` of silence.
+    /// Wraps a stream. The side that has dialled pings after `keep_alive` of silence.
     pub fn new(stream: Box<dyn Duplex>, meter: Arc<Meter>, keep_alive: Duration, info: I) -> Wire<I> {
         let period = keep_alive / CHECKS_PER_INTERVAL;
         let check = Box::pin(sleep(period));
@@ -80,7 +82,8 @@ impl<I> Wire<I> {
         Poll::Ready(Err(io::Error::new(io::ErrorKind::TimedOut, text)))
     }
 
-    /// A full buffer has room again only after the other machine has taken bytes.
+    /// Counts a write as progress if the previous one was blocked: a full buffer drains only when the other machine has
+    /// accepted bytes.
     fn note_write(
         &mut self,
         context: &mut Context<'_>,

@@ -97,7 +97,7 @@ fn no_record_behind_the_end_of_the_log_is_replayed() {
 fn a_log_without_seals_is_replayed_up_to_its_end_and_no_further() {
     let directory = tempdir().unwrap();
     drop(open(directory.path()).unwrap());
-    // As releases up to 0.24.0 write it.
+    // The WAL as releases up to 0.24.0 write it.
     let options = options(directory.path());
     let settings = tuning::log_database(&options, &tuning::threads(&options).unwrap());
     let names = Family::LOGGED.map(Family::name);

@@ -18,7 +18,7 @@ fn open(path: &Path) -> Result<Engine, EngineError> {
     Engine::open(options(path), EngineMetrics::register(&prometheus::Registry::new()))
 }
 
-/// A block has about 16 of them.
+/// A block holds about 16 of these values.
 fn value(id: GroupId, number: u64) -> String {
     format!("<{id}:{number}>{}", "x".repeat(1_000))
 }
@@ -89,8 +89,8 @@ fn a_block_between_two_groups_leaves_the_end_of_a_log_and_a_progress_unknown() {
     }
 }
 
-/// A rescue after damage to the block with the end of the first log. That log has got the entry `last`
-/// since the start, and the next one was refused.
+/// A directory after a rescue. The block with the end of the first log is damaged. That log has received the entry
+/// `last` since the start, and the next entry was refused.
 fn rescued(last: u64) -> TempDir {
     let (directory, engine) = filled();
     drop(engine);
@@ -151,7 +151,7 @@ fn a_start_ignores_ends_of_logs_that_are_outdated_or_damaged() {
         } else {
             let file = path.join("db").join(log_ends::FILE);
             let mut bytes = fs::read(&file).unwrap();
-            // In the end of the first log.
+            // Flip a bit in the recorded end of the first log.
             bytes[19] ^= 1;
             fs::write(file, bytes).unwrap();
         }
@@ -196,7 +196,7 @@ async fn a_low_disk_finds_damage_before_its_compaction_would_stop_the_writes() {
     write().unwrap();
 }
 
-/// No scan reads deleted records, so only the note on disk keeps the next start from failing in the same way.
+/// No scan reads deleted records, so only the marker file keeps the next start from failing in the same way.
 #[test]
 fn a_compaction_that_finds_damage_among_deleted_records_fails_only_once() {
     for (database, family) in [("db", Family::Log), ("state", Family::State)] {

@@ -1,5 +1,5 @@
-//! The changes of a key or a directory, the newest first. The journal has only what each key was before. So one search
-//! picks the changes of a page, and a second one finds what their keys were afterwards.
+//! Lists the changes of a key or a directory, newest first. The journal has only the state before each change. So one
+//! search picks the changes of a page, and a second one finds the states after them.
 
 use super::entry::{self, Row};
 use super::{Past, Unreadable, may_concern, unchanged};
@@ -11,7 +11,8 @@ use dtkv_contract::v1::key_state::Kind;
 use dtkv_contract::v1::{KeyChange, KeyState, ListChangesRequest, Shard};
 use dtkv_node_base::peer_v1::Point;
 
-/// A folded write takes one row of a page, but the work of all its changes. So a page ends after this many of those.
+/// A folded write takes one row of a page, but costs the work of all its changes. So a page ends after this many folded
+/// changes.
 const FOLDED_CHANGES_MAX: usize = 100_000;
 
 /// Which of the changes of a key are listed, and how. By default all of them, each by itself.
@@ -52,14 +53,15 @@ impl Past {
         !key.is_empty() && self.shard.as_ref().is_none_or(is_in)
     }
 
-    /// One page of changes, still without `after`. What one entry did to a key counts as one change.
+    /// Picks one page of changes, still without `after`. All changes of one entry to one key count as one.
     ///
     /// # Errors
     /// If the journal is off.
     pub fn pick_changes(&self, query: &Query, filter: ChangeFilter) -> Result<Page<KeyChange>, Unreadable> {
         let horizon = self.horizon()?;
         let after = query.after.split_first_chunk().map(|(point, key)| (*point, key_at(key)));
-        // Estimated times can change between two pages, so they count only after a change of another shard.
+        // Estimated times can change between two pages. So compare by index alone, unless the continuation may come
+        // from another shard.
         let ignores_time = after.as_ref().is_some_and(|(_, key)| self.has_alone(key));
         let comparable = |mut point: [u8; POINT_BYTES]| {
             if ignores_time {
@@ -85,7 +87,9 @@ impl Past {
 
         let mut selection = Selection::<Position<'_>, Row<'_>>::new(query.limit);
         let (mut next_change, mut folded_changes) = (changes.next(), 0);
-        while let Some(Change { at, .. }) = next_change.filter(|_| selection.end().is_none()) {
+        while let Some(Change { at, .. }) = next_change
+            && selection.end().is_none()
+        {
             // An entry can span several blocks.
             let mut entry = Vec::new();
             while let Some(change) = next_change.filter(|change| change.at.index == at.index) {
@@ -110,11 +114,15 @@ impl Past {
         }
         let is_cut = selection.end().is_some();
         let items = Vec::from_iter(selection.into_items().map(|(_, row)| row.into_message(&self.timeline)));
-        let next = items.last().filter(|_| is_cut).map(Paged::position).unwrap_or_default();
+        let next = match items.last() {
+            Some(last) if is_cut => last.position(),
+            _ => Bytes::new(),
+        };
         Ok(Page { items, next })
     }
 
-    /// Adds `after` to changes that were picked from this journal or an earlier one. `present` is for their keys.
+    /// Adds `after` to changes that were picked from this view or an earlier one. `present` has the present states of
+    /// their keys.
     ///
     /// # Errors
     /// If the journal has been turned off.
@@ -133,16 +141,21 @@ impl Past {
                 continue;
             }
             change.after = Some(undone.unwrap_or_else(|| unchanged(present)));
-            for state in change.before.iter_mut().chain(&mut change.after).filter(|_| query.keys_only) {
-                state.value = Bytes::new();
+            if query.keys_only {
+                for state in change.before.iter_mut().chain(&mut change.after) {
+                    state.value = Bytes::new();
+                }
             }
         }
         let is_absent = |state: &Option<KeyState>| state.as_ref().is_some_and(|it| it.kind() == Kind::Absent);
-        page.items.retain(|change| match is_absent(&change.after) {
-            _ if change.index <= horizon.index => false,
-            _ if change.folded.is_some() => true,
-            true => !is_absent(&change.before),
-            false => !filter.removals_only,
+        page.items.retain(|change| {
+            if change.index <= horizon.index {
+                return false;
+            }
+            if change.folded.is_some() {
+                return true;
+            }
+            if is_absent(&change.after) { !is_absent(&change.before) } else { !filter.removals_only }
         });
         Ok(page.cut(query.limit))
     }

@@ -1,5 +1,5 @@
 //! The differences between two moments. One search picks the keys that have changed in between, and a second one finds
-//! what they were at both.
+//! their states at both moments.
 
 use super::{NOW, Past, Unreadable, bytes_of, unchanged};
 use crate::journal::block::Before;
@@ -29,8 +29,9 @@ impl Past {
         Page { items: selection.into_items().map(edit).collect(), next }
     }
 
-    /// Adds the states to edits that were picked when the shard had applied `picked_at`, and drops those without a difference.
-    /// `present` is for their keys. A later write is undone too, because the page may have only some of its keys.
+    /// Adds the states to edits that were picked when the shard had applied `picked_at`, and drops those without a
+    /// difference. `present` has the present states of their keys. Writes after `picked_at` are undone too, because the
+    /// page may have only some of their keys.
     ///
     /// # Errors
     /// If the horizon has passed one of the indexes since.
@@ -58,8 +59,10 @@ impl Past {
         }
         page.items
             .retain(|edit| edit.before.iter().zip(&edit.after).any(|(before, after)| differ(before, after)));
-        for edit in page.items.iter_mut().filter(|_| query.keys_only) {
-            edit.before.iter_mut().chain(&mut edit.after).for_each(|state| state.value = Bytes::new());
+        if query.keys_only {
+            for edit in &mut page.items {
+                edit.before.iter_mut().chain(&mut edit.after).for_each(|state| state.value = Bytes::new());
+            }
         }
         Ok(page.cut(query.limit))
     }

@@ -1,7 +1,7 @@
 //! Turns the changes of one log entry into rows of a history: one for each key, or one for a whole write that is large.
 //!
-//! A caller's rights are checked only for the key that it asks for. So no row names, counts or has a value of any key
-//! outside of that one.
+//! A caller's rights are checked only for the key that it asks for. So a row must not reveal the name, the number or
+//! the value of keys outside of that key.
 
 use super::changes::ChangeFilter;
 use super::{bytes_of, state_before, unknown};
@@ -18,7 +18,7 @@ use std::collections::BTreeMap;
 
 /// What an entry has done to one key, or to all keys of a folded write.
 pub(super) struct Row<'a> {
-    /// The key of `first`, unless that has removed a directory above the key of the query.
+    /// The key of `first`, or that of the query if `first` removed a directory above it.
     key: &'a [u8],
     /// The first change of the key in the entry.
     first: Change<'a>,
@@ -26,13 +26,13 @@ pub(super) struct Row<'a> {
     folded: Option<FoldedWrite>,
 }
 
-/// The removal of an oversized directory stands for those of the keys in it.
+/// Whether a change affects the queried key. The removal of an oversized directory affects all keys below it.
 pub(super) fn concerns(change: &Change<'_>, Query { key, recursive, .. }: &Query) -> bool {
     let is_named = if *recursive { covers(key, change.key) } else { change.key == key };
     is_named || matches!(change.before, Before::OversizedDirectory) && is_below(key, change.key)
 }
 
-/// Takes the changes of an entry that concern the query, in the order in which they were applied.
+/// Builds the rows from an entry's changes that concern the query, given in the order in which they were applied.
 pub(super) fn rows<'a>(changes: &[Change<'a>], query: &'a Query, filter: ChangeFilter) -> Vec<Row<'a>> {
     if filter.removals_only && !changes.iter().any(|change| change.is_removal) {
         return Vec::new();
@@ -86,7 +86,7 @@ impl<'a> Row<'a> {
         self.key
     }
 
-    /// A key below an oversized directory may have existed.
+    /// Whether the key existed before the entry. A key below an oversized directory may have, and counts as existing.
     fn has_existed(&self) -> bool {
         !matches!(self.first.before, Before::Absent)
     }
@@ -96,12 +96,12 @@ impl<'a> Row<'a> {
         self.folded.as_ref().map_or(0, |counts| counts.created + counts.changed + counts.removed) as usize
     }
 
-    /// About what it adds to a page.
+    /// The approximate size of the row in a page.
     pub fn bytes(&self, keys_only: bool) -> usize {
         self.first.author.len() + bytes_of(&self.first, keys_only || self.folded.is_some())
     }
 
-    /// Only a folded write has its `after` already.
+    /// Converts the row. Only a folded write gets its `after` here.
     pub fn into_message(self, timeline: &Timeline) -> KeyChange {
         let Row { key, first, folded, .. } = self;
         let Author { label, reason } = Author::decode(first.author).unwrap_or_default();

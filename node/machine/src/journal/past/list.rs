@@ -1,4 +1,4 @@
-//! A key or a directory at an earlier moment.
+//! Reads a key or lists a directory at an earlier moment.
 
 use super::{Past, Unreadable, bytes_of, state_before};
 use crate::journal::page::{Page, Paged, Query, Selection, Sorted, earlier_end, key_at};
@@ -9,15 +9,15 @@ use dtkv_contract::v1::{Code, KeyState, Node};
 use std::collections::BTreeMap;
 
 impl Past {
-    /// A key at an index, given what it is now. None if it did not exist.
+    /// A key at an index, given its present state. Returns `None` if it did not exist.
     ///
     /// # Errors
-    /// If the journal lacks what it was.
+    /// If the journal lacks the key's earlier state.
     pub fn get(&self, key: &Bytes, index: u64, present: KeyState) -> Result<Option<Node>, Unreadable> {
         to_node(key.clone(), self.state(key, index, present), &Query::default())
     }
 
-    /// One page of a directory at an index, given what the key is now, and the same page of the present.
+    /// One page of a directory at an index, given the directory's present state and the same page of the present.
     ///
     /// # Errors
     /// If the journal lacks a part of the page. The inner error is NOT_FOUND or PARENT_NOT_DIR.
@@ -48,7 +48,8 @@ impl Past {
         Ok(Ok(Page { items: nodes.into_values().collect(), next }.cut(query.limit)))
     }
 
-    /// The keys of a listing that have changed since an index, up to a position, with what they were then.
+    /// The keys of a listing that have changed since an index, up to the position `end`, with their states at that
+    /// index.
     fn changed_since(&self, query: &Query, index: u64, end: &Bytes) -> Page<(Bytes, KeyState)> {
         let (after, end) = (query.after_key(), key_at(end));
         let is_listed = |key| is_below(key, &query.key) && (query.recursive || parent(key) == query.key);
@@ -66,14 +67,16 @@ impl Past {
     }
 }
 
-/// A gap counts only if the query asks for what is missing.
+/// Converts a past state to a node. A gap in the journal is an error only if the query needs the missing data.
 fn to_node(key: Bytes, state: KeyState, query: &Query) -> Result<Option<Node>, Unreadable> {
     let is_needed = match state.kind() {
         Kind::Value => !query.keys_only,
         Kind::Directory => query.recursive,
         _ => true,
     };
-    if let Some(gap) = state.explain_gap(&key).filter(|_| is_needed) {
+    if let Some(gap) = state.explain_gap(&key)
+        && is_needed
+    {
         return Err(Unreadable::Gap(gap));
     }
     let (exists, dir) = (state.exists(), state.kind() == Kind::Directory);

@@ -1,5 +1,5 @@
-//! Finds the index of a moment. Each change has an interval in which it truly happened, which is a single point unless a
-//! clock was wrong. A time is answered only if it lies in none of those intervals.
+//! Maps a point in time to a log index. Each change has an uncertainty interval in which it really happened, which is a
+//! single point unless a clock was wrong. A time is answered only if it lies in none of those intervals.
 
 use super::{NOW, Past, Unreadable};
 use crate::journal::periods::signed;
@@ -27,7 +27,8 @@ impl Past {
         }
     }
 
-    /// A group clock that lags looks like a wall clock that was corrected. Then both readings must agree.
+    /// The index of a time. A lagging group clock looks like a wall clock that was corrected. So if the group clock may
+    /// lag, both interpretations must give the same index.
     fn index_at_time(&self, time_ms: i64, present: Present) -> Result<u64, Unreadable> {
         let by_own_clock = self.index_on(&Timeline::seen_at(&self.head, present), time_ms)?;
         if !present.may_lag {
@@ -62,7 +63,7 @@ impl Past {
         }
     }
 
-    /// The last change of a span that may have come by this time.
+    /// The last change of a span that may have happened by this time.
     fn last_possibly_in(&self, span: &Span, time_ms: i64) -> Option<u64> {
         if span.kind != Kind::Unmeasured {
             return self.last_in(span, |recorded| span.earliest(recorded) <= time_ms);
@@ -83,7 +84,8 @@ impl Past {
         self.last_change(is_passed).filter(is_in_span)
     }
 
-    /// The index of the last change after the horizon that is passed. All changes before it must be passed too.
+    /// The index of the last change after the horizon for which `is_passed` holds. The predicate must also hold for all
+    /// earlier changes.
     fn last_change(&self, is_passed: impl Fn(Point) -> bool) -> Option<u64> {
         let horizon = self.recorded_horizon().index;
         let blocks = self.numbered_after(horizon);

@@ -1,4 +1,4 @@
-//! What one entry may cost, and that entries of earlier formats still reach the state that they always did.
+//! Tests the limits on the cost of one entry, and that entries of earlier formats still produce the same state.
 
 use super::*;
 use dtkv_contract::cost::Cost;

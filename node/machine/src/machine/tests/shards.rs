@@ -1,4 +1,4 @@
-//! The shards of a keyspace, against one tree.
+//! Compares the shards of a keyspace with a single tree.
 
 use super::*;
 use crate::tree::tests::steps::{Action, Step, steps};

@@ -1,4 +1,4 @@
-//! A keyspace that splits between random operations, against one shard that does not.
+//! Compares a keyspace that splits between random operations with one shard that does not.
 
 use super::shards::{events, map, nodes, play, shard};
 use super::*;

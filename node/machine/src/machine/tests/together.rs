@@ -1,5 +1,5 @@
-//! Keys, TTLs, locks and sessions together: compares the machine with the naive model of the tree and a naive
-//! memory of answers, with repeated frames and restarts from checkpoints.
+//! Keys, TTLs, locks and sessions together: compares the machine with a naive model of the tree and a naive
+//! deduplication cache, with repeated frames and restarts from checkpoints.
 
 use super::*;
 use crate::tree::tests::model::{Model, assert_same};

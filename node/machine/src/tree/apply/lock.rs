@@ -51,12 +51,15 @@ impl Tree {
             Err(above) => self.create(at, above, op, NewNode::lock(None, None)),
         };
         let own = self.find(&name).and_then(|slot| Some((slot, self.slab[slot].lock_entry()?)));
-        let holder = self.holder(lock).filter(|_| own.is_some() || !planted::has(Mistake::LockGrantedTwice));
+        let mut holder = self.holder(lock);
+        if holder.is_some() && own.is_none() && planted::has(Mistake::LockGrantedTwice) {
+            holder = None;
+        }
         match (holder, own) {
             (None, _) => Ok((Code::Success, self.enter_free_lock(at, lock, &name, held))),
             (Some(holder), Some((slot, entry))) if holder == slot => {
-                // The client keeps its grant and fencing token; only the hold time restarts. But if the grant is
-                // inherited, higher tokens may have been given out since.
+                // The client keeps its grant and fencing token; only the hold time restarts. But a grant from before a
+                // restore or revival gets a new token, because higher ones may have been issued since.
                 let (code, token) = match self.is_inherited(at, slot) {
                     true => (Code::Success, self.next_token(at)),
                     false => (Code::LockBySelf, entry.token),
@@ -88,11 +91,15 @@ impl Tree {
         }
     }
 
-    /// A request to wait may have been sent before the grant, and so must not shorten the hold that its client relies on.
+    /// The lower bound for the holder's new hold time. A request to wait may have been sent before the grant, so it
+    /// must not shorten the hold time that the client relies on.
     fn least_hold_ms(&self, at: ApplyContext, holder: Slot, wait_ms: u64) -> u64 {
         let is_kept =
             wait_ms > 0 && at.format >= FORMAT_RULES_IN_ENTRY && !planted::has(Mistake::HoldShortened);
-        self.slab[holder].ttl.as_ref().filter(|_| is_kept).map_or(0, |ttl| ttl.ttl_ms)
+        match &self.slab[holder].ttl {
+            Some(ttl) if is_kept => ttl.ttl_ms,
+            _ => 0,
+        }
     }
 
     /// Returns the lock, or as `Err` the directory in which to create it.
@@ -126,7 +133,7 @@ impl Tree {
 
     /// `entry` must keep its ticket, which orders the queue.
     fn replace_entry(&mut self, at: ApplyContext, slot: Slot, entry: LockEntry, ttl: Ttl) {
-        // Keeping a place or a grant is a renewal, of which watches learn nothing.
+        // An unchanged entry is only a renewal, which emits no watch event.
         if at.format < FORMAT_ANNOTATIONS || self.slab[slot].lock_entry() != Some(entry) {
             self.overwrite(at, slot, &entry.pack());
         }

@@ -33,10 +33,13 @@ impl Tree {
         let below = self.below(slot);
         // Every lock has a holder, whose entry has a TTL.
         let (Below::Few(nodes) | Below::Many(nodes)) = &below;
-        let guard = op.guard.filter(|_| self.allows_inner_locks(at)).and_then(|(_, lock)| self.find(lock));
+        let guard = match op.guard {
+            Some((_, lock)) if self.allows_inner_locks(at) => self.find(lock),
+            _ => None,
+        };
         let checked =
             self.check_removable(nodes, caller, guard).and_then(|()| self.check_expected(op, Some(slot)));
-        // A transaction can still fail later.
+        // A transaction can still fail later, so it is charged when it ends.
         if !self.undo.is_open() {
             self.allowance.settle(checked.is_err());
         }
@@ -46,8 +49,8 @@ impl Tree {
         Ok(Code::Success)
     }
 
-    /// All replicas must agree, so the nodes are counted here: what [`Tree::below`] visits depends on the size of this
-    /// replica's history.
+    /// Whether the entry's budget allows a visit of this directory. All replicas must agree, so this counts the nodes
+    /// itself: the nodes that [`Tree::below`] visits depend on the size of this replica's event history.
     fn may_visit(&mut self, dir: Slot) -> bool {
         let mut allowance = std::mem::take(&mut self.allowance);
         let may_visit = allowance.visit(|limit| match self.slab[dir].child_count() >= limit {
@@ -58,8 +61,8 @@ impl Tree {
         may_visit
     }
 
-    /// A lock takes precedence over another client's temporary node in the error. The lock that guards the removal
-    /// can go, with its queue.
+    /// Fails if one of the nodes is a lock or another client's temporary node; a lock takes precedence in the error.
+    /// The lock that guards the removal may be removed, with its queue.
     fn check_removable(
         &self,
         slots: &[Slot],

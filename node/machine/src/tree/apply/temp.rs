@@ -13,9 +13,9 @@ use dtkv_contract::packed::expiry::{Expired, expired};
 use dtkv_contract::v1::Code;
 use dtkv_node_base::planted::{self, Mistake};
 
-/// After this time, a temporary directory that a lock has kept is due again.
+/// A temporary directory cannot expire while it contains a lock. Its expiry is retried after this time.
 const POSTPONED_MS: u64 = 1_000;
-/// Owns such a directory after its owner was dropped, so that no heartbeat renews it.
+/// The owner of such a directory after its real owner was dropped, so that no keep-alive renews it.
 const NOBODY: ClientId = [0xFF; 16];
 
 impl Tree {
@@ -87,7 +87,8 @@ impl Tree {
         Ok(Code::Success)
     }
 
-    /// Removes the named nodes whose TTL has expired, and returns their number. Starts the TTL of those that wait for it.
+    /// Removes the named nodes whose TTL has expired, and returns their number. Starts the TTLs that have not started
+    /// since a restore or revival.
     pub(in crate::tree) fn expire(&mut self, at: ApplyContext, op: &Op<'_>) -> Result<u32, Code> {
         let named = expired(op.value).map_err(|_| Code::ClientReqError)?;
         let mut removed = 0;
@@ -118,12 +119,13 @@ impl Tree {
         if self.slab[slot].lock {
             return self.leave_lock(at, slot);
         }
-        // It contains no other temporary node, and the caller has checked for locks.
+        // A temporary directory contains no other temporary node, and the caller has checked for locks.
         let below = self.below(slot);
         self.remove_subtree(at, slot, below);
     }
 
-    /// Such a directory must stay, because the holder of the lock relies on its hold time.
+    /// Whether a directory contains a lock. If so it must not expire, because the lock's holder relies on its hold
+    /// time.
     pub(in crate::tree) fn contains_lock(&self, slot: Slot) -> bool {
         self.slab[slot].child_count() > 0 && self.ttls.has_lock_below(&self.slab[slot].key)
     }
@@ -144,7 +146,7 @@ impl Tree {
         self.enroll(slot);
     }
 
-    /// The TTL keeps its length, for the next renewal.
+    /// Delays an expiry by [`POSTPONED_MS`]. Only the start moves, so the TTL keeps its length for the next renewal.
     fn postpone(&mut self, at: ApplyContext, slot: Slot) {
         let Some(ttl) = &self.slab[slot].ttl else { return };
         let start_ms = (at.clock_ms + POSTPONED_MS).saturating_sub(ttl.ttl_ms);
@@ -153,7 +155,8 @@ impl Tree {
     }
 }
 
-/// False if the node was renewed or created again after the leader saw it expire.
+/// Whether the TTL that the leader saw expire is still the node's, and is over. The node may have been renewed or
+/// created again since.
 fn is_expired(at: ApplyContext, ttl: &Ttl, named: &Expired<'_>) -> bool {
     ttl.ttl_index == named.ttl_index && ttl.is_over(ttl::expiry_clock(at.clock_ms))
         || planted::has(Mistake::ExpiryUnguarded)

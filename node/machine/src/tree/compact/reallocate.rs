@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 /// A tree is copied when it has lost a third of its size, and at least this much. So a removal costs two copies at most.
 const FREED_BYTES_MIN: u64 = if cfg!(test) { 1 } else { 16 << 20 };
-/// Copying so many bytes takes about as long as the other work for a node.
+/// Copying this many bytes takes about as long as the other work for a node.
 const BYTES_PER_NODE: u64 = 4 << 10;
 
 #[derive(Default)]
@@ -36,10 +36,13 @@ impl Tree {
         if is_due && self.reallocation.after.is_none() && room / 2 >= self.bytes {
             self.reallocation = Reallocation { peak_bytes: self.bytes, after: Some(Arc::default()) };
         }
-        let Some(after) = self.reallocation.after.take_if(|_| room >= self.bytes / 2) else { return true };
+        if room < self.bytes / 2 {
+            return true;
+        }
+        let Some(after) = self.reallocation.after.take() else { return true };
 
         let slots = self.slots_after(&after, limit);
-        // All leave their directories first, so that the maps drop their old nodes.
+        // Take all nodes out of their directories first, so that the child maps free their old B-tree nodes.
         for slot in &slots {
             self.disown(*slot);
         }
@@ -62,7 +65,7 @@ impl Tree {
         slots
     }
 
-    /// Also puts the node back into its directory.
+    /// Copies a node's data to new memory, and puts the node back into its directory.
     fn reallocate_node(&mut self, slot: Slot) {
         // The indexes of TTLs share the key.
         self.withdraw(slot);
@@ -71,7 +74,7 @@ impl Tree {
         node.ttl = node.ttl.clone();
         node.body = match &mut node.body {
             Body::Value(value) => Body::value(value),
-            // An emptied map keeps its first node.
+            // An emptied B-tree keeps its first allocation, so replace it.
             Body::Dir(children) if children.len() == 0 => Body::dir(),
             Body::Dir(children) => Body::Dir(Box::new(std::mem::take(children))),
         };

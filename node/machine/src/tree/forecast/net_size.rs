@@ -1,7 +1,8 @@
-//! The net effect of a transaction or a batch on the size of the tree, so that a full keyspace can take a step that
-//! removes more than it writes.
+//! The net effect of a transaction or a batch on the size of the tree, so that a keyspace at its quota can accept a
+//! request that removes more than it writes.
 //!
-//! The operations run on an overlay of sizes. The result is an upper bound: only what is sure to be freed counts as freed.
+//! This is a dry run on an overlay of sizes. The result is an upper bound: bytes count as freed only if they are sure
+//! to be.
 
 use crate::tree::Tree;
 use crate::tree::node::{NODE_BYTES, TTL_BYTES};
@@ -15,19 +16,19 @@ use dtkv_contract::packed::txn::Txn;
 use dtkv_contract::packed::{self, Kind, Op};
 use std::collections::{BTreeMap, HashSet};
 
-/// Bounds the time for which the tree is locked. So many nodes outweigh what any request can write.
+/// Bounds the time for which the tree is locked. Removing this many nodes frees more than any request can write.
 const VISITS_MAX: usize = 200_000;
-/// The label of an owner is encoded in less.
+/// An upper bound for the encoded label of an owner.
 const LABEL_BYTES_MAX: u64 = 256;
 
 /// How many bytes an operation adds to the tree at most; 0 if it does not grow it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct NetGrowth {
-    /// If it is applied to the tree as it is.
+    /// The growth if the operation is applied to the current tree.
     pub expected: u64,
-    /// If other writes make a transaction take its other branch.
+    /// The growth if other writes make a transaction take its other branch.
     pub otherwise: u64,
-    /// Whether the tree as it is gets smaller.
+    /// Whether the operation makes the current tree smaller.
     pub shrinks: bool,
 }
 
@@ -39,7 +40,8 @@ impl NetGrowth {
 }
 
 impl Tree {
-    /// None for an operation that is neither a transaction nor a batch, or that creates more than a request may.
+    /// Estimates the growth by a transaction or a batch. Returns `None` for other operations, and for one that creates
+    /// more than a request may.
     pub fn net_growth(&self, op: &Op<'_>) -> Option<NetGrowth> {
         let created_bytes = Cost::of(op).created_bytes;
         if created_bytes > CREATED_BYTES_MAX {
@@ -65,10 +67,10 @@ struct Overlay<'a> {
     tree: &'a Tree,
     /// The nodes that the operations leave behind, with their sizes.
     written: BTreeMap<&'a [u8], u64>,
-    /// The nodes of the tree that they remove or overwrite.
+    /// The nodes of the tree that the operations remove or overwrite.
     replaced: HashSet<&'a [u8]>,
     freed_bytes: u64,
-    /// A recursive remove is followed no further once so much is freed.
+    /// A recursive remove is followed no further once this much is freed.
     enough_bytes: u64,
     visits: usize,
 }
@@ -85,7 +87,8 @@ impl<'a> Overlay<'a> {
         }
     }
 
-    /// If one operation fails, none has an effect, so each can be taken to succeed.
+    /// The growth by a branch of a transaction. If one operation fails, none has an effect, so each is assumed to
+    /// succeed.
     fn of_branch(mut self, ops: &'a [u8]) -> i64 {
         for op in packed::ops(ops).flatten() {
             match op.kind {
@@ -102,7 +105,7 @@ impl<'a> Overlay<'a> {
         self.growth()
     }
 
-    /// Each item can fail by itself, so only a valid one on a permanent value frees anything.
+    /// The growth by a batch. Each item can fail by itself, so only a valid item on a permanent value frees anything.
     fn of_batch(mut self, items: &'a [u8]) -> i64 {
         for item in packed::ops(items).flatten() {
             let is_valid =
@@ -145,7 +148,9 @@ impl<'a> Overlay<'a> {
     }
 
     fn free(&mut self, key: &'a [u8]) {
-        if let Some(slot) = self.tree.find_own(key).filter(|_| self.replaced.insert(key)) {
+        if let Some(slot) = self.tree.find_own(key)
+            && self.replaced.insert(key)
+        {
             self.freed_bytes += self.tree.slab[slot].heap_bytes();
         }
     }

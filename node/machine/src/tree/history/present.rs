@@ -1,4 +1,5 @@
-//! What a search of the [`Past`] needs from the tree. Take both while the machine stays locked.
+//! The present state that a search of the [`Past`] needs. Take the `Past` and this state under the same lock of the
+//! machine.
 
 use crate::journal::{Page, Past, Query, Room};
 use crate::tree::node::{Body, Node};
@@ -14,7 +15,7 @@ impl Tree {
         self.journal.past(self.shard())
     }
 
-    /// What a key is now. A directory above the partitions always exists.
+    /// The present state of a key. A directory above the partitions always exists.
     pub fn key_state(&self, key: &[u8]) -> KeyState {
         if key.is_empty() || self.is_above_partitions(key) {
             return KeyState::new(None);
@@ -39,8 +40,8 @@ impl Tree {
         let (mut page, mut room, mut last) = (Page::default(), Room::new(query.limit), &b""[..]);
         for node in dir.into_iter().flat_map(|dir| self.walk_from(dir, path, query.recursive)) {
             let is_listed = self.is_permanent(node) && !self.is_above_partitions(&node.key);
-            let value = (is_listed && !query.keys_only).then(|| shared_value(node)).flatten();
-            // The others count too, which bounds the time for which the tree is locked.
+            let value = if is_listed && !query.keys_only { shared_value(node) } else { None };
+            // Nodes that are not listed count too, which bounds the time for which the tree is locked.
             if !room.take(node.key.len() + value.as_ref().map_or(0, Bytes::len)) {
                 page.next = Query::position_of(last);
                 break;

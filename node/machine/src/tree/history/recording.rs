@@ -1,5 +1,5 @@
-//! Records the changes of permanent keys in the [journal](crate::journal). Expiries, locks and the steps of a split never
-//! come here, and neither do the implicit directories above partitions.
+//! Records the changes of permanent keys in the [journal](crate::journal). Expiries, locks, the steps of a split and
+//! the implicit directories above partitions are never recorded.
 
 use crate::journal::{Before, Clocks, Journal, Value};
 use crate::tree::node::{Body, NewNode, Node};
@@ -17,13 +17,12 @@ impl ApplyContext {
 }
 
 impl Tree {
-    /// The journal.
     #[inline]
     pub fn journal(&self) -> &Journal {
         &self.journal
     }
 
-    /// Whether the journal needs an entry with these clocks, even if nobody writes.
+    /// Whether the journal needs an entry with these clocks, even if no client writes.
     pub fn journal_needs_entry(&self, now: Clocks) -> bool {
         let now = Clocks { clock_ms: now.clock_ms.max(self.counters.clock_ms), ..now };
         self.journal.needs_entry(now, self.counters.clock_ms, self.journal_level())
@@ -36,13 +35,13 @@ impl Tree {
         self.journal.begin_entry(at.index, now, self.counters.clock_ms, self.journal_level());
     }
 
-    /// The level by which the shard gets its share of the journal's size. While it still has the changes of other shards,
-    /// trimming to that share would cost it its own.
+    /// The level that determines the shard's share of the journal's size. It is 0 while the journal still has the
+    /// changes of other shards, because trimming to the real share would drop the shard's own changes.
     pub(in crate::tree) fn journal_level(&self) -> u32 {
-        self.shard().filter(|_| !self.has_foreign).map_or(0, |shard| shard.level)
+        if self.has_foreign { 0 } else { self.shard().map_or(0, |shard| shard.level) }
     }
 
-    /// Whether the journal could not keep all that is below a key, if it were removed now.
+    /// Whether the contents of a directory would be too large for the journal, if it were removed now.
     pub fn is_removal_too_large(&self, key: &[u8]) -> bool {
         let slot = self.find_own(key).filter(|slot| self.is_permanent(&self.slab[*slot]));
         slot.is_some_and(|slot| self.removed_with(slot, &mut { REMOVED_NODES_MAX }).is_none())
@@ -93,8 +92,10 @@ impl Tree {
         let Some(below) = below else {
             return self.journal.record(&node.key, Before::OversizedDirectory, true);
         };
-        for below in below.into_iter().filter(|_| !planted::has(Mistake::RemovedContentsNotRecorded)) {
-            self.journal.record(&self.slab[below].key, before(&self.slab[below]), true);
+        for below in below {
+            if !planted::has(Mistake::RemovedContentsNotRecorded) {
+                self.journal.record(&self.slab[below].key, before(&self.slab[below]), true);
+            }
         }
         self.journal.record(&node.key, before(node), true);
     }

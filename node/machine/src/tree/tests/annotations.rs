@@ -1,4 +1,4 @@
-//! What data format 6 has changed, and that earlier entries keep their results.
+//! Tests the changes of data format 6, and that earlier entries keep their results.
 
 use super::*;
 use dtkv_contract::packed::txn::Txn;

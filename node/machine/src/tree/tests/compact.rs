@@ -1,4 +1,4 @@
-//! A tree gives the memory of scattered removals back. The tests against models also compact, between their steps.
+//! Tests that a tree releases the memory of scattered removals. The model tests also compact, between their steps.
 
 use super::*;
 use std::collections::BTreeSet;

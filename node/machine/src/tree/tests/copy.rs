@@ -1,4 +1,4 @@
-//! The copy for a split, and the shedding after it, cost as much for deep keys as for flat ones.
+//! Tests that the copy for a split, and the shedding after it, cost no more for deep keys than for flat ones.
 
 use super::cost::deep_key;
 use super::*;
@@ -42,7 +42,7 @@ impl Split {
         assert!(self.child.records().skip(1).eq(self.parent.tree.records().skip(1)), "the child differs");
     }
 
-    /// The slices that the bytes of the tree fill.
+    /// The number of slices that the bytes of the tree fill.
     fn full_slices(&self) -> usize {
         self.parent.tree.bytes() as usize / SLICE_BYTES
     }
@@ -106,7 +106,7 @@ proptest! {
     }
 }
 
-/// The entries that shed 40 keys from a directory at this depth.
+/// The number of entries needed to shed 40 keys from a directory at this depth.
 fn shedding_entries(depth: usize, format: u32) -> u64 {
     let mut parent = Fixture::shard(0);
     parent.put_all((0..40).map(|number| format!("a.{}{number}", "k.".repeat(depth))), 1);

@@ -10,7 +10,7 @@ use dtkv_node_base::planted::Mistake;
 use dtkv_node_base::work;
 use proptest::prelude::*;
 
-/// What happens before one of the usual steps, which rarely remove a directory that has content.
+/// Extra writes before one of the usual steps, which rarely remove a directory that has content.
 #[derive(Clone, Debug)]
 struct Extra {
     /// Keys to put with their parents, or with `true`, to remove with everything below.

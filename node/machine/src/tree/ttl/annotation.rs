@@ -1,11 +1,12 @@
-//! What a leader adds to an operation about its caller, since [`FORMAT_ANNOTATIONS`].
+//! Annotations: information about the caller that a leader adds to an operation, since [`FORMAT_ANNOTATIONS`].
 //!
 //! | operation | annotation |
 //! |---|---|
 //! | put or mkdir with a TTL, try-lock, transaction | the label of the owner: an encoded `OwnerLabel` |
 //! | keep-alive, drop-owner | the prefixes that the caller may write, separated by blanks; without it, all keys |
 //!
-//! It travels in the place of the expected value. None of these operations takes one, so clients cannot send it.
+//! An annotation is stored in the field for the expected value. None of these operations takes an expected value, so
+//! clients cannot send an annotation themselves.
 
 use crate::tree::ApplyContext;
 use dtkv_contract::packed::txn::Txn;
@@ -50,14 +51,14 @@ fn creates_owned(op: &Op<'_>) -> bool {
 }
 
 fn read<'a>(at: ApplyContext, op: &Op<'a>) -> Option<&'a [u8]> {
-    op.expect.filter(|_| at.format >= FORMAT_ANNOTATIONS)
+    if at.format >= FORMAT_ANNOTATIONS { op.expect } else { None }
 }
 
 pub(in crate::tree) fn label(at: ApplyContext, op: &Op<'_>) -> Option<Arc<[u8]>> {
     read(at, op).filter(|label| label.len() <= LABEL_BYTES_MAX).map(Arc::from)
 }
 
-/// None stands for all keys.
+/// The prefixes that the caller may write, or `None` if it may write all keys.
 pub(super) fn prefixes<'a>(at: ApplyContext, op: &Op<'a>) -> Option<impl Iterator<Item = &'a [u8]>> {
     Some(read(at, op)?.split(|byte| *byte == b' ').filter(|prefix| !prefix.is_empty()))
 }

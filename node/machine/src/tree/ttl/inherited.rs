@@ -1,8 +1,8 @@
 //! TTLs that a restored or revived group has inherited from its previous generation.
 //!
-//! The group has lost writes, so an inherited node may be one that its owner has released since, and the owner may
-//! believe in one that is gone. A TTL stays *inherited* until its owner names the node in a put, a try-lock or a renewal.
-//! Since [`FORMAT_INHERITED_TTLS`]:
+//! The group has lost writes. So the owner of an inherited node may have released it since, or may believe that it
+//! still has a node that is gone. A TTL stays *inherited* until its owner names the node in a put, a try-lock or a
+//! renewal. Since [`FORMAT_INHERITED_TTLS`]:
 //!
 //! | operation | with an inherited TTL |
 //! |---|---|
@@ -19,7 +19,7 @@ use std::ops::Bound;
 
 /// The index of an inherited TTL. No operation has it.
 pub(crate) const INHERITED: u64 = 0;
-/// The start of a TTL that has not started. No group clock gets there, and its deadline still fits into an `i64`.
+/// The `start_ms` of a TTL that has not started. No group clock reaches it, and the deadline still fits into an `i64`.
 pub(crate) const NOT_STARTED_MS: u64 = 1 << 62;
 
 /// Whether this entry treats the TTL as inherited.
@@ -28,7 +28,8 @@ fn is_inherited(ttl: &Ttl, at: ApplyContext) -> bool {
     ttl.ttl_index == INHERITED && at.format >= FORMAT_INHERITED_TTLS
 }
 
-/// The index for a new start that the owner has not asked for by name.
+/// The `ttl_index` after a restart of the TTL in which the owner did not name the node. An inherited TTL stays
+/// inherited.
 #[inline]
 pub(in crate::tree) fn next_index(ttl: &Ttl, at: ApplyContext) -> u64 {
     if is_inherited(ttl, at) { INHERITED } else { at.index }

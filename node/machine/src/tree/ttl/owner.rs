@@ -23,7 +23,7 @@ pub struct OwnedQuery<'a> {
     pub keys_only: bool,
 }
 
-/// The numbers of an owner's nodes that a keep-alive has not treated as usual.
+/// Counts the nodes of an owner that a keep-alive could not renew, or that are inherited.
 #[derive(Clone, Copy, Default)]
 pub(in crate::tree) struct Exceptions {
     forbidden: usize,
@@ -53,7 +53,8 @@ impl Tree {
     /// Entries that wait for a lock keep their original time limit, and so do [inherited](super::inherited) locks.
     /// With the flag `recursive`, which only leaders set, the number also leaves out inherited temporary nodes.
     ///
-    /// The code is `FORBIDDEN` if the caller may not write some of them, so that it does not rely on those.
+    /// The code is `FORBIDDEN` if the caller may not write some of the nodes, so that it does not rely on their
+    /// renewal.
     pub(in crate::tree) fn keep_alive(
         &mut self,
         at: ApplyContext,
@@ -62,15 +63,16 @@ impl Tree {
     ) -> (Code, u32) {
         let Some(owner) = caller else { return (Code::ClientReqError, 0) };
         let held = self.held_count(&owner);
-        // Many tasks of one client may renew at once, and one log entry may contain all their requests. Every TTL that
-        // is set after the first one begins with this entry anyway.
+        // Renew only once for each entry. Many tasks of one client may send keep-alives at once, and one entry may
+        // contain them all. A TTL that is set after the first keep-alive starts with this entry anyway.
         if !self.ttls.renewed.contains_key(&owner) {
             let exceptions = self.renew_owned(at, op, &owner);
             self.ttls.renewed.insert(owner, exceptions);
         }
         let Exceptions { forbidden, inherited_locks, inherited_nodes } = self.ttls.renewed[&owner];
         let left_out = forbidden + inherited_locks + if op.recursive { inherited_nodes } else { 0 };
-        (if forbidden == 0 { Code::Success } else { Code::Forbidden }, held.saturating_sub(left_out) as u32)
+        let code = if forbidden == 0 { Code::Success } else { Code::Forbidden };
+        (code, held.saturating_sub(left_out) as u32)
     }
 
     fn renew_owned(&mut self, at: ApplyContext, op: &Op<'_>, owner: &ClientId) -> Exceptions {
@@ -101,7 +103,7 @@ impl Tree {
         caller: Option<ClientId>,
     ) -> Result<u32, Code> {
         let mut owned = self.writable_slots(at, op, &caller.ok_or(Code::ClientReqError)?);
-        // Directories with locks come last, because those may be the owner's.
+        // Directories that contain locks come last: the locks may be the owner's, and are then gone by that time.
         owned.sort_by_cached_key(|slot| self.contains_lock(*slot));
         for &slot in &owned {
             match self.contains_lock(slot) {
@@ -114,9 +116,10 @@ impl Tree {
 
     /// The number of the owner's temporary nodes and held locks.
     fn held_count(&self, owner: &ClientId) -> usize {
-        let Some(owned) = self.ttls.owned(owner).filter(|_| self.has_foreign) else {
+        if !self.has_foreign {
             return self.ttls.held_count(owner);
-        };
+        }
+        let Some(owned) = self.ttls.owned(owner) else { return self.ttls.held_count(owner) };
         let own = owned.values().map(|slot| &self.slab[*slot]).filter(|node| !self.is_foreign(node));
         own.filter(|node| node.lock_entry().is_none_or(|entry| entry.token != 0)).count()
     }

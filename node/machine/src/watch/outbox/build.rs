@@ -21,9 +21,9 @@ pub(super) struct Packed {
     bytes: Vec<u8>,
     deliveries: u64,
     bytes_max: u64,
-    /// Whether to note `last`, which only a stream that keeps the order needs.
+    /// Whether to track `last`, which only a stream that keeps the order needs.
     notes_last: bool,
-    /// The last event: its entry, and its place there.
+    /// The last packed event: its entry, and its offset there.
     last: Option<(Arc<EntryEvents>, u32)>,
 }
 
@@ -43,7 +43,8 @@ impl Packed {
         }
     }
 
-    /// Many streams share the count of references, so it changes only once for each entry.
+    /// Records the last packed event. The `Arc` is cloned only once for each entry, because many streams contend on its
+    /// reference count.
     fn note_last(&mut self, batch: &Arc<EntryEvents>, at: u32) {
         match &mut self.last {
             Some((known, last)) if Arc::ptr_eq(known, batch) => *last = at,
@@ -123,9 +124,11 @@ impl State {
         }
     }
 
-    /// All hubs share the metrics of the node, so those of any watch will do.
+    /// Updates the metrics. All hubs share those of the node, so any watch's hub will do.
     fn count(&self, packed: &Packed) {
-        if let (Some(watch), true) = (self.watches.values().next(), packed.deliveries > 0) {
+        if packed.deliveries > 0
+            && let Some(watch) = self.watches.values().next()
+        {
             watch.hub.metrics().deliveries.inc_by(packed.deliveries);
             watch.hub.metrics().bytes.inc_by(packed.bytes.len() as u64);
         }
@@ -151,7 +154,8 @@ impl State {
 
     /// The index of each group up to which everything has been sent.
     fn progress(&self) -> Vec<v1::WatchProgress> {
-        // A client that does not know yet that a watch has ended would move it past the events that it has missed.
+        // Send no progress before pending ends: the client would advance an ended watch past the events that it has
+        // missed.
         let hides_ends = !self.ended.is_empty() && !planted::has(Mistake::ProgressBeforeEnd);
         if !self.queue.is_empty() || hides_ends {
             return Vec::new();
@@ -175,8 +179,10 @@ impl State {
     /// The progress of one group, even while events are queued.
     pub(super) fn mark_for(&self, group: GroupId) -> Option<v1::WatchProgress> {
         let is_of_group = |watch: &&Watch| watch.hub.group() == group;
-        let watch =
-            self.watches.values().find(is_of_group).filter(|_| self.is_opened && self.ended.is_empty())?;
+        if !self.is_opened || !self.ended.is_empty() {
+            return None;
+        }
+        let watch = self.watches.values().find(is_of_group)?;
         let progress = self.progress_of(watch);
         let queued = self.queue.first_index(|id| self.watches.get(&id).filter(is_of_group).is_some());
         Some(v1::WatchProgress {

@@ -11,7 +11,7 @@ use std::sync::Arc;
 
 /// Entries of history that are read at once.
 const SCANNED_AT_ONCE: usize = 256;
-/// Number of such reads before other streams get a turn.
+/// Number of such reads before the stream yields.
 const SCANS_MAX: usize = 8;
 
 /// A position among the events of a group: an entry, and the number of its events that come before.
@@ -111,7 +111,7 @@ impl State {
         !self.catching_up.is_empty()
     }
 
-    /// True if the watches are live now.
+    /// Reads and packs a bounded part of the history. Returns true if the watches are live now.
     fn scan(&mut self, catch_up: &mut CatchUp, packed: &mut Packed) -> bool {
         for _ in 0..SCANS_MAX {
             let batches = match catch_up.hub.read(catch_up.cursor.index, SCANNED_AT_ONCE) {
@@ -198,7 +198,7 @@ impl State {
         }
     }
 
-    /// Notes in the watches how far the scan has read, so that they never get these events again.
+    /// Records in the watches how far the scan has read, so that they never get these events again.
     fn note_read(&mut self, catch_up: &CatchUp) {
         if catch_up.began == catch_up.cursor {
             return;

@@ -1,7 +1,7 @@
-//! Whether an entry has further events for a stream that keeps their order.
+//! Determines whether more events of the last sent entry will follow, for a stream that keeps their order.
 //!
-//! The hub offers events one by one, so those that have arrived may not be all. But each comes with its whole entry, so
-//! the answer never has to wait.
+//! The hub offers events one by one, so the queue may not have all of them yet. But each event refers to its whole
+//! entry, so the question can be answered without waiting.
 
 use super::{Mode, State, bit};
 use crate::tree::Event;
@@ -14,12 +14,13 @@ impl State {
         let rest = &batch.events[at as usize + 1..];
         match self.queue.first_index(|_| true) {
             Some(next) => next == batch.index,
-            // A search for each of many streams would cost far more than the hub's one pass.
+            // Search only if the hub is not done yet: a search for each of many streams costs far more than the hub's
+            // one pass.
             None => !rest.is_empty() && !self.has_passed(batch.index) && self.wants_any(rest),
         }
     }
 
-    /// Whether the scan, or else the hub, is done with this entry.
+    /// Whether this entry was fully read by the catch-up scan or, without a scan, dispatched by the hub.
     fn has_passed(&self, index: u64) -> bool {
         match self.catching_up.values().next() {
             Some(catch_up) => catch_up.read_through() >= index,

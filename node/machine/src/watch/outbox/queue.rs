@@ -17,7 +17,7 @@ pub(super) struct Queued {
 pub(super) struct Queue {
     events: VecDeque<Queued>,
     bytes: u64,
-    /// Counts the entries of all queues of the node. Known from the first event on.
+    /// The node-wide accounting of queued entries. Set by the first push.
     node: Option<Arc<NodeHistory>>,
 }
 

@@ -33,7 +33,7 @@ fn step() -> impl Strategy<Value = Step> {
 struct Reader {
     stream: Stream,
     only_puts: bool,
-    /// The index of each event.
+    /// The index of each received event.
     got: Vec<u64>,
 }
 
@@ -56,7 +56,7 @@ impl Reader {
         }
     }
 
-    /// If the next response has events: whether more of the last one's entry follow.
+    /// Polls once. If the response has events, returns whether more events of the last entry follow.
     fn poll(&mut self) -> Option<bool> {
         self.stream.poll();
         self.stream.outbox.acknowledge(u64::MAX);

@@ -1,4 +1,4 @@
-//! A cursor lasts as long with a split as without one.
+//! Tests that a watch can resume from a cursor for as long after a split as without one.
 
 use super::*;
 use dtkv_node_base::clock;

@@ -1,11 +1,12 @@
-//! Chooses the connection for each forwarded write.
+//! Chooses the connection for each forwarded write, to avoid head-of-line blocking.
 //!
-//! A fair queue cannot reorder the megabytes in the buffers of HTTP/2 and TCP, which take seconds on a narrow link. So while
-//! the lane has a backlog of writes, small ones take the bypass. Each keyspace may have only a few bytes there, which keeps
-//! the buffers of the bypass short.
+//! A fair queue cannot reorder the megabytes in the buffers of HTTP/2 and TCP, which take seconds on a slow link. So
+//! while the lane has a backlog of writes, small writes take the bypass. Each keyspace may have only a few bytes there,
+//! which keeps the buffers of the bypass short.
 //!
-//! A write is *abandoned* if it was sent and nobody waits for its answer any more. It may still arrive, so the later writes
-//! of its group follow it on its connection. Small renewals do not, or the uploads of a neighbour would cost locks.
+//! A write is *abandoned* if it was sent and its caller no longer waits for the answer. It may still arrive, so the
+//! later writes of its group follow it on the same connection. Small renewals do not, or the uploads of another
+//! keyspace could make locks expire.
 
 use super::LARGE_BYTES_MIN;
 use dtkv_node_base::clock;
@@ -25,19 +26,18 @@ const SMALL_BYTES_MAX: usize = 16 << 10;
 /// A client's write that is about to be forwarded.
 #[derive(Clone, Copy, Debug)]
 pub struct ForwardedWrite {
-    /// The group that it writes to.
     pub group: GroupId,
-    /// Its encoded size.
+    /// The encoded size.
     pub bytes: usize,
-    /// Whether it may renew a TTL or a lock. Only such a write overtakes the backlog of its own group.
+    /// Whether the write may renew a TTL or a lock. Only such a write overtakes the backlog of its own group.
     pub may_renew: bool,
-    /// Whether it may read values. Its answer can be large then, so it never takes the bypass.
+    /// Whether the write may read values. Its answer can be large then, so it never takes the bypass.
     pub may_read: bool,
-    /// Decides which abandoned writes it follows.
+    /// Decides which abandoned writes this one must follow.
     pub kind: WriteKind,
 }
 
-/// What matters about a write for its order.
+/// The kinds of writes that have different ordering rules.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum WriteKind {
     /// A frame of a stream, whose writes keep their order.
@@ -55,7 +55,8 @@ impl ForwardedWrite {
         self.may_renew && self.bytes < LARGE_BYTES_MIN
     }
 
-    /// On the bypass, the other writes of a keyspace cannot crowd out its small renewals.
+    /// The key of the byte budget on the bypass. Small renewals have their own, so that other writes of the keyspace
+    /// cannot crowd them out.
     fn allowance(&self) -> (FlowId, bool) {
         (FlowId::of(self.group.0), self.is_small_renewal())
     }
@@ -66,15 +67,15 @@ impl ForwardedWrite {
 pub(super) enum Bypass {
     Unusable,
     Usable,
-    /// Also without a backlog of writes.
+    /// Use the bypass even without a backlog of writes.
     Preferred,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq)]
 enum Path {
-    /// The lane, without holding back its group.
+    /// The lane. Later writes of the group may still take the bypass.
     Lane,
-    /// The lane, as part of a backlog, because it did not fit on the bypass.
+    /// The lane, as part of a backlog, because the write did not fit on the bypass.
     Backlog,
     Bypass,
 }
@@ -89,7 +90,7 @@ struct Unanswered {
     in_backlog: FxHashMap<GroupId, usize>,
     on_bypass: FxHashMap<(FlowId, bool), usize>,
     abandoned_on_lane: Abandoned,
-    /// The releases among them.
+    /// The releases among the writes in `abandoned_on_lane`.
     releases_on_lane: Abandoned,
     abandoned_on_bypass: Abandoned,
 }
@@ -140,7 +141,7 @@ impl Unanswered {
         if is_wanted && !must_follow && !write.may_read { Path::Bypass } else { Path::Lane }
     }
 
-    /// Whether it has to stay behind a write that was abandoned on the lane.
+    /// Whether a write has to stay behind one that was abandoned on the lane.
     fn follows_abandoned(&self, write: ForwardedWrite) -> bool {
         match write.kind {
             // A late release would end the lock while its owner believes that it holds it.
@@ -178,7 +179,7 @@ impl Reservation {
         self.path == Path::Bypass
     }
 
-    /// A write that is on its way when this is dropped is abandoned.
+    /// Sets whether the write is in flight. If it is when the reservation is dropped, it counts as abandoned.
     pub fn set_on_its_way(&self, is_on_its_way: bool) {
         self.is_on_its_way.store(is_on_its_way, Ordering::Relaxed);
     }

@@ -1,4 +1,5 @@
-//! Moves a link to a new connection when the certificate has changed, or out of a tunnel, without losing an answer.
+//! Replaces the connection of a link, make-before-break, so that no call loses its answer. This happens when the
+//! certificate has changed, or to leave a tunnel.
 
 use super::{Basis, Link, Opened};
 use crate::tls::Loaded;
@@ -18,7 +19,7 @@ const RETRY_DELAY: Duration = Duration::from_secs(5);
 /// How often an old connection checks whether any call still waits on it.
 const DRAIN_INTERVAL: Duration = Duration::from_millis(200);
 
-/// Ends the stream of an attempt that has failed or was given up.
+/// A guard that closes the stream of an attempt that has failed or was cancelled.
 struct Attempt(Option<Arc<Outbound>>);
 
 impl Drop for Attempt {
@@ -79,7 +80,8 @@ impl Link {
         });
     }
 
-    /// Receives the answers to earlier calls. This ends by their timeouts, or by the keep-alive of a silent connection.
+    /// Receives the answers to earlier calls on the old connection. Their timeouts, or the keep-alive of a silent
+    /// connection, bound the wait.
     async fn drain(&self, old: &mut Opened, first_new: u64) {
         loop {
             match timeout(DRAIN_INTERVAL, old.answers.message()).await {

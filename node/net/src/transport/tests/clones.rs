@@ -3,7 +3,7 @@
 use super::*;
 use dtkv_node_base::storage_v1::{DiskHistory, PeerDisks};
 
-/// What a data directory has of the transport.
+/// The transport's state in a data directory.
 #[derive(Clone, Default)]
 struct Directory {
     history: DiskHistory,

@@ -139,7 +139,7 @@ async fn stalled() -> (Node, Node, Received) {
     let (a, b, mut received) = forwarding().await;
     let stall = async {
         received.recv().await.unwrap();
-        // The transport looks as well, so the number of looks varies.
+        // The transport's own task also checks the lane, so the number of checks varies.
         while a.transport.can_forward(NodeId(2)) {
             look(&a);
         }
@@ -164,7 +164,7 @@ fn is_large(message: &pb::Message) -> bool {
     message.encoded_len() >= 1_400
 }
 
-/// Looks at the lane once. Returns whether that has sent the large probe.
+/// Checks the lane once. Returns whether that has sent the large probe.
 async fn sends_large_probe(from: &Node, received: &mut Received) -> bool {
     from.transport.0.look_at_forwarding(&from.transport.0.watch(NodeId(2)), 10_000);
     // The probe has a task of its own.

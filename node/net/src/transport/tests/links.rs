@@ -1,4 +1,4 @@
-//! The report of links.
+//! Tests the health report of links.
 
 use super::*;
 use dtkv_node_base::planted::Mistake;

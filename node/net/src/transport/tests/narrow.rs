@@ -1,4 +1,4 @@
-//! Messages that take longer than a lane may be silent.
+//! Tests slow links, on which one message takes longer than a lane may be silent.
 
 use super::*;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};

@@ -96,7 +96,7 @@ impl Lone {
         self.set_clock(error_ms);
     }
 
-    /// A leader that stops in order records its clock first.
+    /// A clean restart, in which the leader records its clock first.
     fn restart(&mut self, error_ms: i64) {
         let at = self.next_entry();
         take_step(&mut self.machine, at, None);

@@ -1,5 +1,5 @@
-//! Random operations on a keyspace that splits, trims and forgets, against a copy of its tree after each entry. A read may
-//! be refused only for a reason that the test has given, and is never wrong.
+//! A model test: random operations on a keyspace that splits, trims and forgets, compared with a copy of its tree after
+//! each entry. A read may be refused only for a reason that the test has caused, and must never be wrong.
 
 use super::*;
 use crate::journal::Paged;
@@ -57,7 +57,7 @@ fn is_valid(key: &str) -> bool {
 struct World {
     case: Case,
     keyspace: Growing,
-    /// After each entry.
+    /// The keys after each entry.
     copies: Vec<(Point, Keys)>,
 }
 
@@ -137,7 +137,7 @@ impl World {
         self.case.forgotten.is_some() || self.case.size_bytes < 1 << 20
     }
 
-    /// None after a refusal that has a cause.
+    /// Unwraps the result of a read, or returns `None` for a justified refusal.
     fn answer<T>(&self, moment: Point, result: Result<T, Unreadable>) -> Option<T> {
         let is_within_age = moment.time_ms.saturating_add(self.case.age_ms) >= self.last().0.time_ms;
         match result {
