@@ -1,6 +1,6 @@
-//! Joins the modules of the console into one script and its styles into one sheet, which the crate embeds. A browser
-//! would otherwise need dozens of round trips. This understands only the syntax that the console uses, and refuses the
-//! rest.
+//! A minimal bundler for the web console: joins its modules into one script and its styles into one sheet, which the
+//! crate embeds. A browser would otherwise need dozens of round trips. It understands only the syntax that the console
+//! uses, and refuses the rest.
 
 use std::collections::BTreeMap;
 use std::fmt::Write;
@@ -48,7 +48,7 @@ fn styles(path: &str) -> Result<String> {
     code_lines(path)?.into_iter().map(expand).collect()
 }
 
-/// The path that the end of an import, like `"../a.js";`, means in the file `from`.
+/// Resolves the target of an import, like `"../a.js";`, relative to the file `from`.
 fn resolve(from: &str, target: &str) -> String {
     let mut path = Vec::new();
     for step in from.split('/').chain([".."]).chain(target.trim_matches(['"', ';']).split('/')) {
@@ -63,7 +63,7 @@ fn resolve(from: &str, target: &str) -> String {
 
 struct Script {
     text: String,
-    /// Where each module is in the array `$` of exports. `None` while it waits for its imports.
+    /// The index of each module in the array `$` of exports. `None` while its imports are being added.
     indexes: BTreeMap<String, Option<usize>>,
     added: usize,
 }

@@ -13,7 +13,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::{env, fs, io};
 
-/// In milliseconds.
+/// The variable for how long mimalloc keeps freed memory, in ms.
 const PURGE_DELAY: &str = "MIMALLOC_PURGE_DELAY";
 
 /// Replaces this process by the same program with the settings that the environment lacks, if there are any. Without
@@ -28,7 +28,7 @@ pub(crate) fn tune(limit: Option<u64>) {
     }
 }
 
-/// Repeats the call that has started this process. Unlike its arguments, that includes a loader like `ld.so`.
+/// Executes the original command line again. Unlike the program's arguments, that includes a loader like `ld.so`.
 fn start_again(settings: Vec<(&str, &str)>) -> io::Result<()> {
     let line = fs::read("/proc/self/cmdline")?;
     let mut words = line.strip_suffix(b"\0").unwrap_or(&line).split(|byte| *byte == 0).map(OsStr::from_bytes);
@@ -37,7 +37,7 @@ fn start_again(settings: Vec<(&str, &str)>) -> io::Result<()> {
     Err(command.arg0(words.next().unwrap_or_default()).args(words).envs(settings).exec())
 }
 
-/// If the program was started through a link, the process keeps the name of that.
+/// The path to execute. A program that was started through a link keeps that link, and so its process name.
 fn program() -> io::Result<PathBuf> {
     let file = env::current_exe()?;
     let called = Path::new(".").join(OsStr::from_bytes(rustix::param::linux_execfn().to_bytes()));

@@ -14,7 +14,8 @@ pub(crate) fn is_access_file(path: &Path) -> bool {
     matches!(name, Some("mode" | "allow" | "tokens" | "issuer"))
 }
 
-/// Missing files are only warnings, because they may exist where the node runs. Invalid rules are an error.
+/// Checks the files that a configuration names. Missing files are only warnings, because they may exist where the node
+/// runs. Invalid rules are an error.
 pub(crate) fn warnings(config: &Config) -> Result<Vec<String>, String> {
     let mut all = crate::wiring::notices(config);
     match &config.access.file {

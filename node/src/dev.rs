@@ -38,7 +38,7 @@ const SHAPE_FILE: &str = "dev.json";
 /// Where `e2e/up` writes the output of this program.
 const LOG_FILE: &str = "dev.log";
 const DEFAULT_KEYSPACE: &str = "config";
-/// That keyspace gets it, unless its history was ever set.
+/// The history limits of the default keyspace, unless they were ever set.
 const DEFAULT_HISTORY: HistoryLimits = HistoryLimits { age_ms: 30 * 86_400_000, size_bytes: 0 };
 
 /// Options of `dtkv-node dev`.
@@ -274,7 +274,7 @@ async fn form(
     spread_leaders(&client.admin(), &report.layout).await;
     let admin = client.admin().with_change_timeout(READY_TIMEOUT);
     for name in keyspaces {
-        // It may have other settings by now.
+        // Do not create an existing keyspace again, because its settings may have changed.
         let known = admin.keyspaces(false).await?.keyspaces;
         let entry = match known.into_iter().find(|it| it.name == *name && it.state() == State::Ready) {
             Some(found) => {
@@ -291,7 +291,8 @@ async fn form(
     Ok(())
 }
 
-/// Asks the catalog itself, because a copy may lack limits that somebody has set, and lower ones would erase changes.
+/// Sets the default history limits, unless there are any. Reads the catalog itself: a stale copy may lack limits that
+/// somebody has set, and lower ones would erase changes.
 async fn give_history(admin: &Admin, name: &str) -> Result<()> {
     admin.wait_ready(&[keyspace::CATALOG_GROUP], READY_TIMEOUT, |_, _| {}).await?;
     if admin.keyspaces(true).await?.keyspaces.iter().any(|it| it.name == name && it.history.is_none()) {

@@ -81,7 +81,6 @@ pub enum NodeError {
     Bind {
         /// The setting that contains the address.
         setting: &'static str,
-        /// The address.
         address: SocketAddr,
         /// The error of the operating system.
         cause: std::io::Error,
@@ -100,7 +99,6 @@ pub enum NodeError {
     Port {
         /// peer, client, external or http.
         port: &'static str,
-        /// Why.
         cause: String,
     },
 }
@@ -313,7 +311,8 @@ impl Node {
             shut_down.await;
             return Ok(());
         };
-        // Nobody kills a node that stops by itself, and the cause may make the shutdown hang or panic.
+        // Bound the shutdown: nobody kills a node that stops by itself, and the cause may make the shutdown hang or
+        // panic.
         match tokio::time::timeout(handover_timeout + FAILED_SHUTDOWN_TIMEOUT, catch_panic(shut_down)).await {
             Ok(Ok(())) => Err(failure),
             _ => Err(stuck(failure, &engine)),

@@ -1,10 +1,11 @@
-//! Access control. Rules are never applied from the log, so they cannot make replicas diverge.
+//! Authentication, authorization and audit. Rules are never applied from the Raft log, so they cannot make replicas
+//! diverge.
 //!
-//! A `policy` is one version of the access file. It turns a caller's token (`jwt`) or certificate into a `pass`, which
-//! has the `grants` of that identity. A `check` compares the `needs` of a call or `frame` with these grants. Once the
-//! answer is known, `writes` audits the `effects`. Some callers meet a `bar`, whatever the rules say.
+//! A `policy` is one version of the access file. It turns a caller's token (`jwt`) or certificate into an auth context
+//! (`pass`), which has the `grants` of that identity. A `check` compares the `needs` of a call or `frame` with these
+//! grants. Once the answer is known, `writes` audits the `effects`. A `bar` refuses a caller whatever the rules say.
 //!
-//! The tokens of `people` are verified with keys from `discovery`.
+//! OpenID Connect tokens of users (`people`) are verified with keys from `discovery`.
 
 mod bar;
 mod check;
@@ -49,13 +50,13 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 use tokio::sync::watch;
 
-/// The rules of one node.
+/// The access rules of one node, and the settings and metrics that belong to them.
 pub struct AccessControl {
-    /// Certificate, connections and audit.
+    /// The node's certificate, its open connections and its audit log.
     pub entrance: Arc<Entrance>,
     file: Option<PathBuf>,
     is_operate_open: bool,
-    /// Whether that was set explicitly.
+    /// Whether `access.open_operate` is explicitly true, and not just by default.
     is_operate_open_by_choice: bool,
     loopback_operates: bool,
     loopback_overrides_rules: bool,
@@ -120,7 +121,8 @@ impl AccessControl {
         }
     }
 
-    /// Reads the file; blocks. If it is missing or invalid, the previous rules stay in effect.
+    /// Reloads the access file, with blocking I/O. If the file is missing or invalid, the previous rules stay in
+    /// effect.
     pub fn reload(&self) {
         let Some(path) = &self.file else { return };
         let known = self.policy.borrow().clone();
@@ -141,7 +143,7 @@ impl AccessControl {
         self.reading.note(loaded);
     }
 
-    /// Keeps the keys of the providers in the current file up to date. Never returns.
+    /// Keeps the signing keys of the configured OpenID Connect providers up to date. Never returns.
     pub async fn refresh_keys(self: Arc<Self>, interval: Duration) {
         let mut policies = self.policy.subscribe();
         loop {
@@ -158,7 +160,8 @@ impl AccessControl {
         }
     }
 
-    /// After a change of keys, all tokens are verified again, including those of open streams.
+    /// Records the result of a key refresh. If the keys have changed, all tokens are verified again, including those of
+    /// open streams.
     fn apply(&self, refresh: Refresh) {
         if refresh == Refresh::Changed {
             self.policy.send_modify(|policy| policy.forget_logins());
@@ -166,7 +169,7 @@ impl AccessControl {
         self.key_refreshes.with_label_values(&[refresh.label()]).inc();
     }
 
-    /// To be called whenever [`Entrance::peers`] has changed. The callers of open streams are judged again.
+    /// Updates the gauges and makes open streams authenticate again. Call it whenever [`Entrance::peers`] has changed.
     pub fn follow_peers(&self) {
         let own = self.policy.borrow().mode;
         for mode in [Mode::Off, Mode::Log, Mode::Enforce] {
@@ -176,23 +179,24 @@ impl AccessControl {
         self.policy.send_modify(|_| {});
     }
 
-    /// Whether the rules are known.
+    /// Whether the access file, if one is configured, has been loaded.
     pub fn is_ready(&self) -> bool {
         self.file.is_none() || !self.policy.borrow().hash.is_empty()
     }
 
-    /// Why the current file is not in use.
+    /// Why the last reload of the access file failed, if it did.
     pub fn problem(&self) -> Option<String> {
         self.reading.problem()
     }
 
-    /// The part of the loaded file that cannot be used.
+    /// A warning about the first issuer whose keys cannot be fetched or used.
     pub fn warning(&self) -> Option<String> {
         let policy = self.policy.borrow();
-        policy.unusable_issuers().next().filter(|_| policy.mode != Mode::Off)
+        let warning = policy.unusable_issuers().next();
+        if policy.mode == Mode::Off { None } else { warning }
     }
 
-    /// What is loaded.
+    /// The mode and file hash of the rules in effect, for status reports.
     pub fn state(&self) -> v1::AccessState {
         let policy = self.policy.borrow();
         v1::AccessState {
@@ -208,7 +212,7 @@ impl AccessControl {
 /// Checks an access file, and returns warnings.
 ///
 /// # Errors
-/// What is wrong with it.
+/// If the file cannot be read or is invalid.
 pub fn check_file(path: &Path) -> Result<Vec<String>, String> {
     Ok(load(path, &Policy::without_rules(Mode::Off))?.iter().flat_map(Policy::warnings).collect())
 }
@@ -217,7 +221,7 @@ fn rules_line(detail: String) -> Line {
     Line { verb: "rules", count: 1, outcome: "ok", detail: Some(detail), ..Line::default() }
 }
 
-/// None if the file is still the known one.
+/// Reads and parses the access file. Returns `None` if its hash is still that of `known`.
 fn load(path: &Path, known: &Policy) -> Result<Option<Policy>, String> {
     let read = || -> anyhow::Result<Option<Policy>> {
         let mut bytes = Vec::new();

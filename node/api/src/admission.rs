@@ -1,5 +1,5 @@
-//! Early refusals, before a request costs anything: operations that break a rule, and requests that exceed
-//! the node's byte budget or the share of their connection.
+//! Admission control: refuses a request before it costs a log entry, if its operations are invalid or it exceeds the
+//! node's byte budget or the share of its connection.
 
 pub(crate) mod account;
 pub(crate) mod annotate;
@@ -46,7 +46,7 @@ enum Disposition {
     Accepted(Kind),
     /// The packed result.
     Answered(Vec<u8>),
-    /// The caller has no right to it. True if a placeholder proceeds instead.
+    /// The caller has no right to the operation. The flag says whether a placeholder proceeds instead.
     Forbidden(Kind, bool),
 }
 
@@ -139,7 +139,7 @@ pub fn check(ops: &[u8], count: u32, access: Access) -> Result<Checked, Failure>
 /// always split in the same way, so its scope covers the same operations each time.
 ///
 /// Rights may change between two attempts, so in a scope a placeholder stands in for each operation at a `forbidden`
-/// position. The results that the group remembers then fit a retry as well.
+/// position. The results in the group's deduplication cache then fit a retry as well.
 pub fn split(ops: &[u8], scope: Option<Scope>, access: Access, forbidden: &[usize]) -> Partly {
     let mut going_on = Vec::with_capacity(ops.len() + Scope::PACKED_BYTES);
     if let Some(scope) = scope {
@@ -182,7 +182,7 @@ pub fn split(ops: &[u8], scope: Option<Scope>, access: Access, forbidden: &[usiz
     Partly { ops: going_on.into(), count: count.into(), verdicts }
 }
 
-/// An operation without a key that the tree refuses, because no lock has its guard.
+/// A no-op: an operation without a key that the tree refuses, because its guard matches no lock.
 fn placeholder(kind: Kind) -> Op<'static> {
     Op { guard: Some((0, b"")), ..Op::new(kind, b"", b"") }
 }
@@ -209,7 +209,7 @@ pub fn grows(ops: &[u8]) -> bool {
     packed::ops(ops).flatten().any(|op| dtkv_contract::cost::grows(&op))
 }
 
-/// Retry delay for refused requests, in ms. A node works off its budget within a few syncs.
+/// The retry delay for refused requests. A node drains its in-flight requests within a few fsyncs.
 pub const RETRY_AFTER_MS: u32 = 50;
 
 #[cfg(test)]

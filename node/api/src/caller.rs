@@ -24,12 +24,12 @@ const ANSWER_MARGIN: Duration = Duration::from_millis(20);
 /// What a node does with a call that only another node can answer.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) enum Forwarding {
-    /// It forwards the call.
+    /// Forward the call.
     #[default]
     On,
-    /// It names the leader, even if it has to ask its peers.
+    /// Refuse the call and name the leader, asking peers for it if necessary.
     Refer,
-    /// It reports what it knows. The Rust client asks all nodes itself.
+    /// Refuse the call with the leader that is known locally. The Rust client asks all nodes itself.
     Off,
 }
 
@@ -50,21 +50,21 @@ pub(crate) struct Author<'a> {
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Caller {
     pub forwarding: Forwarding,
-    /// It has asked for forwarding, which then applies to the frames of a pipe too.
+    /// Whether the caller has explicitly asked for forwarding, which then applies to the frames of a pipe too.
     pub forwards_frames: bool,
-    /// Its watch across partitions goes on without the shards that fail.
+    /// Whether a watch across partitions continues without the shards that fail.
     pub allows_missing: bool,
     pub details: DetailsFormat,
     /// When the work must end, if the caller has set a deadline.
     pub deadline: Option<Instant>,
-    /// A little later: when the caller gets a timeout, even if the work has not ended.
+    /// Slightly after `deadline`: when the caller gets a timeout, even if the work has not ended.
     pub cutoff: Option<Instant>,
-    /// When it stops waiting for a group to get a leader, if that is before the deadline.
+    /// When the call stops waiting for a group to get a leader, if that is before the deadline.
     pub waits_until: Option<Instant>,
     /// Whether this is a step of a transfer, a watch or a renewal that has passed the rate limits as a whole.
     pub is_admitted: bool,
     pub once: Once,
-    /// What it takes the shard for; 0 if it does not say.
+    /// The shard stamp: the name, depth and level that the caller assumes of the shard. 0 if it has sent none.
     pub stamp: u64,
 }
 
@@ -116,7 +116,7 @@ impl Caller {
 }
 
 impl Service {
-    /// The failure as this caller can read it.
+    /// Encodes a failure in the format that this caller can read.
     pub(crate) fn status(&self, caller: Caller, failure: Failure) -> Status {
         errors::to_status(self.failure(failure), caller.details)
     }

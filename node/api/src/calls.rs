@@ -45,10 +45,10 @@ use std::time::Instant;
 /// The method of the calls that carry the copy of a split. No client waits for them.
 pub(crate) const SPLIT_COPY: &str = "SplitCopy";
 
-/// What a call needs from a replica.
+/// Which replica must answer a call.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Needs {
-    /// The leader, and at most once.
+    /// The leader, and the call must be applied at most once.
     Write,
     /// The leader.
     FreshRead,
@@ -62,7 +62,7 @@ impl Needs {
     }
 }
 
-/// Whether the call with this name does so little work that a task of its own would cost more.
+/// Whether the call with this name does so little work that spawning a task would cost more.
 pub(crate) fn is_light(method: &str) -> bool {
     matches!(
         method,
@@ -86,7 +86,7 @@ fn renews(method: &str) -> bool {
 
 /// Whether a forwarded call must not wait behind large ones.
 fn is_urgent(call: &ForwardedCall) -> bool {
-    /// More than this would hold up the other urgent calls.
+    /// Larger requests would cause head-of-line blocking for the other urgent calls.
     const BYTES_MAX: usize = 16 << 10;
     match call.method.as_str() {
         _ if call.request.len() > BYTES_MAX => false,
@@ -96,8 +96,9 @@ fn is_urgent(call: &ForwardedCall) -> bool {
     }
 }
 
-/// To be awaited by a call that shares its task, once it has passed on an answer of this size. After a large one, the
-/// task lets the connection send before it makes many more: `FuturesUnordered` pauses when futures wake themselves.
+/// Cooperative yield for a call that shares its task with others; await it after passing on an answer. After a large
+/// answer it yields once, so that the connection can send before many more are buffered: `FuturesUnordered` pauses when
+/// futures wake themselves.
 pub(crate) fn make_way(answer_bytes: usize) -> impl Future<Output = ()> {
     const LARGE_BYTES_MIN: usize = 16 << 10;
     let mut is_due = answer_bytes >= LARGE_BYTES_MIN;
@@ -120,19 +121,20 @@ pub(crate) trait Call {
     /// The group of a request, and which of its replicas can answer.
     fn destination(request: &Self::Request) -> (GroupId, Needs);
 
-    /// For a linearizable read: the same read, of whatever the replica has.
+    /// Converts a linearizable read into a stale one, for follower reads. `None` for other requests.
     fn as_stale(_request: &Self::Request) -> Option<Self::Request> {
         None
     }
 
-    /// Makes the response to such a read that of a linearizable one, and returns the index that it has seen.
+    /// Removes the lag from the response to a follower read, so that it looks linearizable. Returns the index at which
+    /// it was read.
     fn hide_lag(_response: &mut Self::Response) -> u64 {
         0
     }
 
     /// Checks the rights of the caller.
     fn check(pass: &Pass, request: &Self::Request) -> Result<(), Failure> {
-        // That right may rest on the caller's connection, so the node where the call enters decides.
+        // The right to operate may depend on the caller's connection, so the node where the call enters decides.
         if Self::Request::OPERATES && pass.origin().is_some() {
             pass.require(0, Need::Operate)?;
         }
@@ -170,8 +172,10 @@ macro_rules! kind {
         }
 
         fn as_stale(request: &Self::Request) -> Option<Self::Request> {
-            let mut stale =
-                (request.consistency == i32::from(Consistency::Linearizable)).then(|| request.clone())?;
+            if request.consistency != i32::from(Consistency::Linearizable) {
+                return None;
+            }
+            let mut stale = request.clone();
             stale.set_consistency(Consistency::Stale);
             Some(stale)
         }
@@ -208,7 +212,8 @@ macro_rules! calls {
             }
         )*
 
-        /// A pattern for the names of these calls. In a match, the compiler reports one that another arm has taken.
+        /// A pattern for the names of these calls. If another arm of a match has one of these names, the compiler
+        /// warns.
         macro_rules! any_method {
             () => { $(<$crate::calls::$method as $crate::calls::Call>::METHOD)|* };
         }

@@ -111,7 +111,7 @@ impl Service {
         browser::check(&head, |host| self.has_name(host))?;
         let route = routes::find(&head.method, head.uri.path())?;
         let answer = async { (route.answer)(Exchange::begin(self.clone(), route, head, body).await?).await };
-        // Programs take a 404 for a missing key.
+        // Programs treat a 404 as a missing key, so do not return one while a restore may still create the group.
         answer.await.map_err(|problem| match problem.lacks_group_or_keyspace() {
             true => self.not_restored_yet().map_or(problem, Into::into),
             false => problem,

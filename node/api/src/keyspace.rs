@@ -1,4 +1,4 @@
-//! Calls that name a keyspace. They become calls for its shards, which take the same way as those for any group.
+//! Routes calls that name a keyspace to its shards, where they take the same path as the calls for any group.
 //!
 //! `lookup` finds the name in this node's copy of the catalog. Then `routes` says for each call where it goes: to the
 //! shard of its partition, or to many shards, whose answers `batch`, `list`, `history` and `watch` merge.
@@ -47,7 +47,7 @@ impl Address {
         Ok(Address { name, partition })
     }
 
-    /// None if the call is for a group.
+    /// Reads the keyspace from the metadata of a call. `None` if the call is for a numbered group.
     pub fn of(metadata: &MetadataMap, group: GroupId) -> Result<Option<Address>, Failure> {
         let Some(name) = metadata.get(KEYSPACE) else { return Ok(None) };
         if group.0 != 0 {
@@ -82,7 +82,7 @@ impl Service {
             let deadline = self.deadline_of(caller);
             let caller = Caller { deadline: Some(deadline), ..caller };
             let keyspace = self.resolve(&address.name, false, deadline).await?;
-            // Before any shard gets its part, so that a refusal is definite.
+            // Apply the rate limit before any shard gets its part, so that a refusal is a definite failure.
             let ticket = self.limit_call::<C>(caller, pass, account, Some(&*keyspace), request).await?;
             let response =
                 self.route_from(keyspace, address, caller, pass, |router| C::route(router, request)).await?;

@@ -88,7 +88,7 @@ pub struct CallTimer<'a> {
 }
 
 impl CallTimer<'_> {
-    /// Notes the outcome.
+    /// Records the outcome.
     pub fn ended<T>(&mut self, result: &Result<T, Failure>) {
         self.outcome = outcome(result);
     }
@@ -108,7 +108,6 @@ impl Drop for CallTimer<'_> {
 }
 
 impl ServiceMetrics {
-    /// Creates the metrics and registers them.
     pub fn register(registry: &Registry) -> ServiceMetrics {
         let frames = counters("dtkv_service_frames_total", "Frames answered, by access.", &["access"]);
         let operations = counters(
@@ -216,7 +215,6 @@ impl ServiceMetrics {
         }
     }
 
-    /// Starts to measure a unary call.
     pub fn call(&self, method: &'static str) -> CallTimer<'_> {
         CallTimer { metrics: self, method, started: clock::now(), outcome: "cancelled", access: None }
     }

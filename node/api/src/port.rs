@@ -1,5 +1,5 @@
-//! Where requests arrive. This file serves the client ports: HTTP/1 itself, and HTTP/2 by `http2`, where every call passes
-//! the `gate`. Calls that other nodes forward arrive in `peers`.
+//! The client ports: accepts connections, and serves HTTP/1 here and HTTP/2 in `http2`, where every call passes the
+//! `gate`. Calls that other nodes forward arrive in `peers`.
 
 mod cork;
 mod gate;
@@ -31,19 +31,19 @@ use tonic::service::Routes;
 use tonic::transport::server::Connected;
 use tonic_health::pb::health_server::HealthServer;
 
-/// Room for two of the longest keys in a URL, with every byte escaped.
+/// Enough for two of the longest keys in a URL, with every byte escaped.
 const HTTP1_HEAD_BYTES_MAX: usize = 64 << 10;
-/// Time until the head of the next request. Proxies usually close idle connections sooner, after 60 s.
+/// The idle timeout, until the head of the next request. Proxies usually close idle connections sooner, after 60 s.
 const HTTP1_IDLE_MAX: Duration = Duration::from_secs(75);
 /// Health checks are the only requests that are read before the caller is known.
 const HEALTH_BYTES_MAX: usize = 1 << 10;
 
-/// Connections beyond the limit, through which administrators reach a node whose connections are all in use.
-/// They are closed soon, so that others get a turn. They serve nothing else, unless the node lacks only the memory for
-/// more connections: then keys must be removed.
+/// The number of *late* connections: a reserve beyond the limit, through which administrators reach a node whose
+/// connections are all in use. They are closed soon, so that others can use the reserve. They serve keys only if the
+/// node merely lacks the memory for more connections, because keys must then be removed.
 const LATE_MAX: u32 = 8;
 const LATE_AGE_MAX: Duration = Duration::from_secs(10);
-/// Extra time for calls that are still running then.
+/// Extra time for calls that are still running at `LATE_AGE_MAX`.
 const LATE_GRACE: Duration = Duration::from_secs(60);
 const LATE_RETRY_AFTER_MS: u32 = 1_000;
 
@@ -52,7 +52,7 @@ impl Service {
     /// the limit of connections.
     ///
     /// # Errors
-    /// None: a failure to accept concerns only that connection.
+    /// Never: a failure to accept concerns only that connection.
     pub async fn serve(self, listener: impl Into<Listener>) -> Result<(), tonic::transport::Error> {
         let (stop, options) = (&self.0.stop, &self.0.options);
         let limits = AcceptLimits {
@@ -84,7 +84,7 @@ impl Service {
 
     async fn serve_connection(self, connection: Connection, routes: Routes) {
         let is_late = connection.is_late();
-        // A child, because each poll locks the token.
+        // A child token avoids contention, because each poll locks the token.
         let stop = self.0.stop.child_token();
         let closing = async {
             match is_late {
@@ -101,7 +101,7 @@ impl Service {
             }
         };
         match is_late {
-            // A stream must not keep one of the few places.
+            // A long-lived stream must not occupy one of the few late connections.
             true => drop(tokio::time::timeout(LATE_AGE_MAX + LATE_GRACE, served).await),
             false => served.await,
         }

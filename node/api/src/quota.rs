@@ -1,9 +1,10 @@
-//! Refuses writes that add data to a keyspace which has reached its quota. Like a full node, it keeps a `reserve` for
-//! the writes that keep applications alive, and a step gets `credit` for what it removes. Remembered `answers` have a limit
-//! of their own.
+//! Storage quotas: refuses writes that add data to a keyspace that has reached its quota. Like a full node, a full
+//! keyspace keeps a `reserve` for the writes that keep applications alive, and a transaction or batch gets `credit` for
+//! the bytes that it removes. The deduplication cache (`answers`) has a limit of its own.
 //!
-//! The leader of a shard decides, by the last known sizes of the other shards. The machine cannot: it knows only its own
-//! shard, and replicas free removed directories at their own pace. `control` fetches sizes only for keyspaces in use.
+//! The leader of a shard decides, by the last known sizes of the other shards. The state machine cannot: it knows only
+//! its own shard, and replicas free removed directories at different times. `control` fetches sizes only for keyspaces
+//! in use.
 
 mod answers;
 mod credit;
@@ -48,15 +49,16 @@ pub(crate) struct Quotas {
 #[derive(Default)]
 struct Usage {
     sizes: Sizes,
-    /// When a write last made the node look at its own replicas.
+    /// When a write last refreshed the sizes of the local replicas.
     looked: Option<Instant>,
-    /// While the keyspace is full.
+    /// The state of the reserve, while the keyspace is full.
     reserve: Option<Reserve>,
-    /// For writes that cannot grow the data, and for the others, which must not crowd them out.
+    /// Rate limiters for new sessions: one for writes that cannot grow the data, and one for the others, which must not
+    /// crowd them out.
     new_sessions: [answers::Ration; 2],
 }
 
-/// By the group of the shard. In a question, all sizes are 0.
+/// The sizes of shards, by group id. In a request, all sizes are 0.
 #[derive(Message)]
 pub(crate) struct Sizes {
     #[prost(btree_map = "uint32, uint64", tag = "1")]
@@ -85,7 +87,7 @@ impl Sizes {
         })
     }
 
-    /// Whether the size of an ancestor is from before the split, and so has the keys of this shard too.
+    /// Whether the known size of an ancestor predates its split, and so includes this shard's keys.
     fn is_in_ancestor(&self, first_id: u32, shard: u32) -> bool {
         let has_it = |level: u32| self.levels.get(&(first_id + shard % (1 << level))) == Some(&level);
         shard.checked_ilog2().is_some_and(|highest| (0..=highest).any(has_it))
@@ -97,13 +99,13 @@ impl Sizes {
 struct Used {
     keys: u64,
     answers: u64,
-    /// Of a shard. Nodes up to 0.24.0 report none.
+    /// The split level of a shard. Nodes up to 0.24.0 report none.
     level: Option<u32>,
 }
 
 impl Used {
     fn by(group: &Group) -> Used {
-        // First, because a size from before a split must not get the level after it.
+        // Read the level first, because a size from before a split must not be paired with the level after it.
         let level = group.shard().map(|defined| defined.shard.level);
         Used { keys: group.used_bytes(), answers: group.answers_bytes(), level }
     }
@@ -133,14 +135,17 @@ impl Usage {
 /// The transaction or batch of a frame in which nothing else can grow the data.
 fn only_step(ops: &[u8]) -> Option<Op<'_>> {
     let mut growing = packed::ops(ops).flatten().filter(grows);
-    growing.next().filter(|op| matches!(op.kind, Kind::Txn | Kind::Batch) && growing.next().is_none())
+    let step = growing.next()?;
+    let is_only_step = matches!(step.kind, Kind::Txn | Kind::Batch) && growing.next().is_none();
+    is_only_step.then_some(step)
 }
 
-/// Whether a frame of several writes has one that a full keyspace takes, although its kind does not show that.
+/// Whether a frame has several writes that may grow the data, of which a full keyspace might accept one if it came
+/// alone.
 fn has_acceptable_part(tree: &Tree, ops: &[u8]) -> bool {
     let growing = || packed::ops(ops).flatten().filter(grows);
     let may_pass = |op: Op<'_>| match op.kind {
-        // The forecast of each would cost too much.
+        // Assume so, because forecasting each would cost too much.
         Kind::Txn | Kind::Batch => true,
         _ => op.ttl_ms.is_none() && tree.is_no_larger(&op),
     };
@@ -165,11 +170,11 @@ impl Quotas {
         };
         let keyspace = &*self.store.current_map(keyspace);
         let used = self.usage(keyspace, group);
-        // Other nodes only refer to the leader.
+        // A follower redirects the write to the leader, which checks it.
         if used.is_within_limits(keyspace) || !group.is_leader() {
             return Ok(None);
         }
-        // The write that has filled the keyspace must get its first answer, and not hear that it did not happen.
+        // A retry of the write that filled the keyspace must get its cached answer, not a definite failure.
         if scope::first(ops).is_some_and(|scope| group.remembers(&scope)) {
             return Ok(None);
         }
@@ -188,7 +193,8 @@ impl Quotas {
         if used < *quota_bytes || !admission::grows(ops) || planted::has(Mistake::QuotaIgnored) {
             return Ok(None);
         }
-        // A writer that keeps being refused reserves nothing, so it cannot hold up the step that removes its keys.
+        // Check the demand before reserving, so that a writer that keeps being refused cannot block the step that
+        // removes its keys.
         if group.demand_of(ops)? != Demand::Growth
             && let Some(reservation) = self.take_modest(keyspace, group, ops)?
         {
@@ -204,7 +210,7 @@ impl Quotas {
         let message = format!(
             "keyspace {name} uses {used} bytes, and its quota is {quota_bytes}; remove keys or raise the quota. {until_then}"
         );
-        // A delay asks the client to send the calls of its frame apart.
+        // A retry delay asks the client to send the calls of this frame separately.
         let retry_after_ms = group.look(|tree| has_acceptable_part(tree, ops))?.0.then_some(1);
         Err(Failure { retry_after_ms, ..self.exceeded(keyspace, group, message) })
     }
@@ -216,7 +222,7 @@ impl Quotas {
         group: &Group,
         ops: &[u8],
     ) -> Result<Option<Reservation>, Failure> {
-        // First, so that no step can remove the keys between the forecast and the reservation.
+        // Reserve first, so that no step can remove the keys between the forecast and the reservation.
         let reservation = self.reservations.reserve(group, ops, Use::Overwrite)?;
         let is_admitted = group.demand_of(ops)? != Demand::Growth
             && self.take_reserve(keyspace, group.bytes_added_by(ops)?, ops);
@@ -231,7 +237,7 @@ impl Quotas {
         ops: &[u8],
     ) -> Result<Option<Reservation>, Failure> {
         let Some(step) = only_step(ops) else { return Ok(None) };
-        // First, so that no other step can be applied between the forecast and the reservation.
+        // Reserve first, so that no other step can be applied between the forecast and the reservation.
         let reservation = self.reservations.reserve(group, ops, Use::Credit)?;
         // A write in flight can make a transaction take its other branch, so the reserve must cover that one.
         let is_admitted = match group.look(|tree| tree.net_growth(&step))?.0 {
@@ -263,7 +269,7 @@ impl Quotas {
         if let Some(usage) = all.get_mut(&keyspace.name) {
             usage.sizes.set(own.id().0, own_bytes);
             let used = usage.of(keyspace);
-            // A refusal looks again, because the caller may just have made room.
+            // Refresh the sizes before any refusal, because the caller may just have freed space.
             if usage.looked.is_some_and(|at| now < at + LOCAL_INTERVAL) && used.is_within_limits(keyspace) {
                 return used;
             }
@@ -285,13 +291,13 @@ impl Quotas {
         sizes
     }
 
-    /// The sizes of those shards in a question that this node leads.
+    /// Answers a peer's request: the sizes of those shards in it that this node leads.
     pub fn led_sizes(&self, question: Sizes) -> Sizes {
         self.sizes(question.keys.into_keys(), |group| group.is_leader() && group.is_ready())
     }
 
-    /// The shards whose sizes only other nodes know. Also forgets the keyspaces that are gone. A full one stays in use, so
-    /// that old sizes refuse no write.
+    /// The shards whose sizes must be fetched from other nodes. Also forgets destroyed keyspaces. A full keyspace
+    /// always counts as in use, so that stale sizes refuse no write.
     pub fn wanted_sizes(&self) -> Sizes {
         self.reservations.trim(|id| self.store.group(id).ok());
         let (catalog, mut wanted) = (self.store.catalog(), Sizes::default());

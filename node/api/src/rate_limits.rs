@@ -26,32 +26,33 @@ use std::time::{Duration, Instant};
 use usage::{Delay, Usage};
 
 const WAIT_MAX: Duration = Duration::from_secs(10);
-/// A call keeps this fraction of its timeout for its work, so that waiting does not lead to an unknown outcome.
+/// A call keeps its timeout divided by this for its work, so that waiting does not lead to an unknown outcome.
 const WORK_TIME_DIVISOR: u32 = 4;
 const WORK_TIME_MIN: Duration = Duration::from_millis(100);
-/// The Rust library pauses all writes to a shard for the time to retry, renewals too, so it stays well below a second.
+/// Bounds of the retry delay. The Rust library pauses all writes to a shard for that time, renewals too, so it stays
+/// well below a second.
 const RETRY_AFTER_MIN: Duration = Duration::from_millis(10);
 const RETRY_AFTER_MAX: Duration = Duration::from_millis(500);
-/// Waiting calls leave this fraction of a connection's streams, and of a pipe's frames, to renewals and other keyspaces.
-/// The streams of watches count as taken.
+/// Waiting calls leave one in this many of a connection's streams, and of a pipe's frames, to renewals and other
+/// keyspaces. The streams of watches count as taken.
 pub(crate) const HEADROOM_DIVISOR: usize = 4;
-/// Waiting calls take at most this fraction of the memory for calls, for the same reason.
+/// Waiting calls take at most the memory for calls divided by this, to leave the rest to renewals and other keyspaces.
 const WAITING_MEMORY_DIVISOR: usize = 4;
-/// What a waiting call holds besides its request.
+/// The memory overhead of a waiting call.
 const WAITING_BYTES: usize = 2 << 10;
 
-/// The keyspaces that clients have used through this node.
+/// The rates and token buckets of the keyspaces that clients have used through this node.
 pub(crate) struct Meters {
     by_number: RwLock<BTreeMap<u32, Arc<Mutex<Usage>>>>,
     waiting: Arc<Budget>,
 }
 
-/// One call or frame of a keyspace.
+/// The cost of one call or frame, and the buckets that it is charged to.
 pub(crate) struct Ticket {
     usage: Arc<Mutex<Usage>>,
     group: GroupId,
     cost: Cost,
-    /// The bytes that it has taken for its answer.
+    /// The tokens that were taken in advance for the bytes of the answer.
     prepaid: AtomicUsize,
 }
 
@@ -108,7 +109,7 @@ pub(crate) fn wait_max(deadline: Instant) -> Duration {
     left.saturating_sub(for_work).min(WAIT_MAX)
 }
 
-/// Shortens the time to retry of a refusal.
+/// Caps the retry delay of a refusal.
 pub(crate) fn retry_within(failure: Failure, time: Duration) -> Failure {
     let ms_max = time.clamp(RETRY_AFTER_MIN, RETRY_AFTER_MAX).as_millis() as u32;
     Failure { retry_after_ms: failure.retry_after_ms.map(|ms| ms.min(ms_max)), ..failure }
@@ -122,7 +123,8 @@ pub(crate) fn hung_up() -> Failure {
 }
 
 impl Service {
-    /// None for a numbered group. The caller must have rights in the keyspace, or it could use up another team's tokens.
+    /// A ticket for a call to a shard; `None` for a numbered group. The caller must have rights in the keyspace, or it
+    /// could use up another team's tokens.
     pub(crate) fn ticket(&self, group: GroupId, cost: impl FnOnce() -> Option<Cost>) -> Option<Ticket> {
         let (number, _) = numbers_of(group.0)?;
         let cost = cost()?;
@@ -146,7 +148,7 @@ impl Service {
         usage.map(|usage| usage.lock().activity(clock::now())).unwrap_or_default()
     }
 
-    /// Counts work that cannot wait. Later calls wait for it.
+    /// Charges the buckets for work that cannot wait. Later calls wait instead.
     pub(crate) fn add_debt(&self, group: GroupId, cost: Cost) {
         if let Some(ticket) = self.ticket(group, || Some(cost)) {
             ticket.begin_in_debt();
@@ -170,7 +172,8 @@ impl Service {
     /// Takes the tokens for a call that could not begin at once.
     ///
     /// # Errors
-    /// `OVERLOADED`, if it would wait for longer than `wait_max`, or too many bytes are waiting. It has no tokens then.
+    /// `OVERLOADED`, if the call would wait for longer than `wait_max`, or too many bytes are waiting. No tokens are
+    /// taken then.
     pub(crate) fn reserve_tokens(&self, ticket: &Ticket, wait_max: Duration) -> Result<Reservation, Failure> {
         let (group, bytes) = (ticket.group, ticket.cost.bytes);
         let _holds =
@@ -211,7 +214,7 @@ impl Service {
 }
 
 impl Ticket {
-    /// Takes its tokens, unless it would have to wait for them.
+    /// Takes the call's tokens, unless it would have to wait for them.
     pub fn try_begin(&self) -> bool {
         self.reserve(Duration::ZERO, clock::now()).is_ok()
     }
@@ -223,12 +226,12 @@ impl Ticket {
         Ok(delay)
     }
 
-    /// Takes its tokens even if there are none.
+    /// Takes the call's tokens without waiting, as debt if necessary.
     pub fn begin_in_debt(&self) {
         self.usage.lock().owe(self.cost, clock::now());
     }
 
-    /// To be called after a success.
+    /// Charges for the answer of a call that has succeeded.
     pub fn end(self, answer_bytes: usize) {
         let prepaid = self.prepaid.swap(0, Ordering::Relaxed);
         self.usage.lock().charge_answer(self.cost, prepaid, answer_bytes, clock::now());
@@ -236,7 +239,7 @@ impl Ticket {
 }
 
 impl Drop for Ticket {
-    /// A call that fails has no answer to pay for.
+    /// Refunds the prepayment of a call that has failed, and so has no answer.
     fn drop(&mut self) {
         let prepaid = *self.prepaid.get_mut();
         if prepaid > 0 {

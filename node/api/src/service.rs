@@ -43,7 +43,7 @@ pub struct ServiceOptions {
     pub backups_max: usize,
     /// Whether clients of other clusters are asked to retry until a backup has been restored.
     pub awaits_restore: bool,
-    /// Only reported.
+    /// The node's zone, which the service only reports.
     pub zone: String,
     /// Maximum bytes of writes that wait for the disk.
     pub queue_bytes_max: usize,
@@ -85,9 +85,9 @@ pub(crate) struct Inner {
     pub watch_turns: Arc<Turns>,
     pub ledger: Arc<Ledger>,
     pub backups: Semaphore,
-    /// Searches of journals take turns.
+    /// Limits the concurrent searches of journals.
     pub searches: Arc<Semaphore>,
-    /// Imports and exports over HTTP take turns.
+    /// Lets one import, export, rollback, copy or move over HTTP run at a time.
     pub transfers: Slot,
     pub metrics: ServiceMetrics,
     pub memory: MemoryShare,
@@ -167,7 +167,7 @@ impl Service {
     }
 
     /// Starts the loops of the service, which run until the result is dropped. They keep the copy of the catalog and the
-    /// usage of keyspaces up to date, trim remembered answers and journals, carry out splits, and sample the load.
+    /// usage of keyspaces up to date, trim deduplication caches and journals, carry out splits, and sample the load.
     pub fn spawn_loops(&self) -> JoinSet<()> {
         let store = &self.0.store;
         let mut loops = self.0.control.spawn_loops(store);

@@ -1,4 +1,4 @@
-//! The control groups in which this process is.
+//! Finds and reads the cgroups (v1 and v2) of this process.
 
 use std::io;
 use std::io::ErrorKind::{NotADirectory, NotFound, PermissionDenied};
@@ -21,8 +21,8 @@ pub(crate) fn directories(root: &Path, controller: &str) -> io::Result<Vec<PathB
     Ok(directories)
 }
 
-/// The text of a file; None if this system does not have or show it. Other errors pass, and must not be taken for the
-/// absence of a limit.
+/// The text of a file, or `None` if it is missing or not permitted. Other errors are returned, because they must not be
+/// mistaken for the absence of a limit.
 pub(crate) fn read(file: &Path) -> io::Result<Option<String>> {
     match std::fs::read_to_string(file) {
         Ok(text) => Ok(Some(text)),

@@ -27,7 +27,7 @@ pub const FORMAT_SEPARATE_OWNER: u32 = 3;
 /// reach another state.
 pub const FORMAT_RULES_IN_ENTRY: u32 = 4;
 
-/// Since this format, a session in which a retry was applied is pinned. Earlier releases would drop it to make room.
+/// Since this format, a session in which a retry was applied is pinned. Earlier releases would evict it.
 pub const FORMAT_PINNED_SESSIONS: u32 = 5;
 
 /// Since this format, an entry says by how much expiries are delayed. Earlier releases would store it without that,
@@ -38,8 +38,8 @@ pub const FORMAT_DELAY_IN_ENTRY: u32 = 5;
 /// a repeated try-lock leaves the index of its entry alone. Earlier releases would reach another state.
 pub const FORMAT_ANNOTATIONS: u32 = 6;
 
-/// Since this format, a group can be a shard of a keyspace. Earlier releases would take it for a numbered group, and open
-/// it to the rules for those.
+/// Since this format, a group can be a shard of a keyspace. Earlier releases would treat it as a numbered group, and
+/// apply the access rules for those.
 pub const FORMAT_KEYSPACES: u32 = dtkv_contract::keyspace::DATA_FORMAT;
 
 /// Since this format, a write can allow an empty value. Earlier releases would refuse it when they apply the entry, and
@@ -53,8 +53,9 @@ pub const FORMAT_INHERITED_TTLS: u32 = 9;
 /// Since this format, an expiry can trim the sessions. Earlier releases would keep them.
 pub const FORMAT_TRIMMED_SESSIONS: u32 = 9;
 
-/// Since this format, a lock in a partition can lie in a temporary directory, and go with the directory that it guards.
-/// Earlier releases would refuse both. They would also refuse the retry of a numbered batch that spans partitions.
+/// Since this format, a lock in a partition can be in a temporary directory, and be removed with the directory that it
+/// guards. Earlier releases would refuse both. They would also refuse the retry of a batch with a sequence that spans
+/// partitions.
 pub const FORMAT_PARTITION_RULES: u32 = 9;
 
 /// Since this format, a shard can split. Earlier releases would skip the steps.
@@ -94,7 +95,6 @@ pub enum Family {
 }
 
 impl Family {
-    /// Every family.
     pub const ALL: [Family; 4] = [Family::Log, Family::State1, Family::Meta, Family::State];
     /// The families that share the database of the log, with its write-ahead log.
     pub const LOGGED: [Family; 3] = [Family::Log, Family::State1, Family::Meta];
@@ -133,7 +133,6 @@ pub enum GroupKind {
 }
 
 impl GroupKind {
-    /// Every kind.
     pub const ALL: [GroupKind; 7] = [
         GroupKind::Vote,
         GroupKind::LogMeta,
@@ -175,7 +174,6 @@ pub enum MetaKey {
 }
 
 impl MetaKey {
-    /// The key's bytes.
     pub fn encode(self) -> Vec<u8> {
         let node = |kind: u8, id: &[u8]| [&[NODE_SCOPE, kind], id].concat();
         match self {
@@ -190,7 +188,6 @@ impl MetaKey {
         }
     }
 
-    /// Decodes a key.
     pub fn decode(bytes: &[u8]) -> Option<MetaKey> {
         match bytes.split_first()? {
             (&GROUP_SCOPE, rest) => {

@@ -11,7 +11,6 @@ use std::fmt;
 /// A request that the store did not answer. `dtkv_node_api::errors` converts it to a gRPC status.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Failure {
-    /// The kind of failure.
     pub reason: Reason,
     /// What was wrong, with the limit or the ids, and what to do next.
     pub message: String,

@@ -19,15 +19,15 @@ pub struct NodeId(pub u64);
 #[serde(transparent)]
 pub struct GroupId(pub u32);
 
-/// What takes turns in a fair queue: a keyspace, the catalog or a numbered group.
+/// A flow in a fair queue: a keyspace, the catalog or a numbered group.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct FlowId(Option<u32>);
 
 impl FlowId {
-    /// What a node writes for itself.
+    /// The flow of the node's own writes.
     pub const NODE: FlowId = FlowId(None);
 
-    /// The flow of a group. All shards of a keyspace have the same.
+    /// The flow of a group. All shards of a keyspace share one.
     pub fn of(group_id: u32) -> FlowId {
         FlowId(Some(numbers_of(group_id).map_or(group_id, |(_, shard)| group_id - shard)))
     }

@@ -1,7 +1,7 @@
-//! Measures the memory of this node against its limit, and says what still fits.
+//! Tracks the memory of this node against its limit, for admission control and load shedding.
 //!
-//! The system kills a process that exceeds the limit of its container. So the node keeps a reserve, and gives up more as
-//! less of it is left:
+//! The OOM killer ends a process that exceeds the limit of its container. So the node keeps a reserve, and degrades in
+//! stages as less of it is left:
 //!
 //! | left | the node |
 //! |---|---|
@@ -13,8 +13,8 @@
 //! The limit can change while the node runs. Only the first row follows a lowered limit or `memory.high`. The others follow
 //! the *ceiling*, the highest hard limit since the start, so that no change of a limit unloads data.
 //!
-//! The allocator keeps the pages of removed keys as long as other keys share them, and uses them for new ones. So that
-//! memory counts as left, up to a point: new values of another size may not fit into it.
+//! The allocator keeps the pages of removed keys as long as other keys share them, and reuses them for new ones. So
+//! that memory counts as free, but only up to a point: new values of another size may not fit into it.
 //!
 //! The rules for the reserve are in [`dtkv_contract::capacity`], because planners need them too.
 
@@ -37,20 +37,21 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use std::time::{Duration, Instant};
 use tokio::sync::{Notify, Semaphore, SemaphorePermit};
 
-/// The memory is measured whenever the data has grown by this fraction of the reserve.
+/// The memory is measured again whenever the data has grown by the reserve divided by this.
 const STEP_PART: u64 = 64;
-/// With half of the reserve gone, the data may still grow by this fraction of it before a replica is unloaded.
+/// With half of the reserve used, the data may still grow by the reserve divided by this before a replica is unloaded.
 const GRACE_PART: u64 = 16;
-/// The changes that checkpoints write at the same time take at most this fraction of the limit.
+/// Concurrent checkpoints take at most the limit divided by this.
 const CHECKPOINTS_PART: u64 = 32;
-/// The unsaved changes of a replica take at most this fraction of the free memory, but always this many bytes.
+/// The unsaved changes of a replica may take the free memory divided by this, and always `UNSAVED_BYTES_MIN`.
 const UNSAVED_PART: u64 = 8;
 const UNSAVED_BYTES_MIN: u64 = 256 << 10;
-/// The entries that other leaders have sent, and that are not on disk yet, take at most this fraction of the free memory.
+/// Entries from other leaders that are not on disk yet take at most the free memory divided by this.
 const ENTRIES_PART: u64 = 8;
-/// When the memory is critical, RocksDB and the allocator get this long to return what entries took ...
+/// While the memory is critical, entries are throttled: after each `CRITICAL_BYTES`, RocksDB and the allocator get this
+/// long to free their memory.
 const CRITICAL_PAUSE: Duration = Duration::from_millis(250);
-/// ... after each request of this size. Smaller ones share a pause, so that many groups can renew and remove.
+/// Smaller requests get a proportional share of the pause, so that many groups can still renew and remove.
 const CRITICAL_BYTES: u64 = 1 << 20;
 /// However full a node is, it accepts a client connection for each of this many bytes of its limit.
 const CONNECTION_BYTES: u64 = 512 << 10;
@@ -76,14 +77,14 @@ impl MemoryState {
     }
 }
 
-/// Watches the memory of one of the nodes in this process.
+/// Measures the memory of one node in this process, and decides what may still use it.
 #[derive(Debug)]
 pub struct MemoryWatch {
     /// The present soft limit, below which the data may grow.
     limit: AtomicU64,
     /// The highest hard limit since the start.
     ceiling: AtomicU64,
-    /// Number of nodes in the process; None if only the data counts.
+    /// The number of nodes in the process. `None` in tests and simulations, where only the data counts as used.
     nodes: Option<u64>,
     used: AtomicU64,
     /// The sum of all [`DataAccount`]s.
@@ -97,7 +98,7 @@ pub struct MemoryWatch {
     headroom: AtomicU64,
     /// See [`MemoryWatch::set_reclaimable`].
     reclaimable: AtomicU64,
-    /// None while the memory is low, and if only the data counts.
+    /// The lasting usage. `None` while the memory is low, and if only the data counts.
     baseline: Mutex<Option<Baseline>>,
     has_reserve: AtomicBool,
     /// The sum of all [`EntryRoom`]s.
@@ -117,7 +118,7 @@ pub struct MemoryWatch {
     low: IntGauge,
 }
 
-/// The most data that the node has had, and what it used besides at that time.
+/// The high-water mark of the data, and the other memory that was in use at that time.
 #[derive(Debug, Default)]
 struct Peak {
     data: u64,
@@ -125,7 +126,7 @@ struct Peak {
 }
 
 impl Peak {
-    /// How much of the used memory only held data that has been removed since.
+    /// Updates the mark, and returns how much of the used memory is only left over from removed data.
     fn reusable(&mut self, used: u64, data: u64) -> u64 {
         if data >= self.data || planted::has(Mistake::FreedMemoryIgnored) {
             *self = Peak { data, overhead: used.saturating_sub(data) };
@@ -142,7 +143,6 @@ pub struct DataAccount {
 }
 
 impl DataAccount {
-    /// An empty account.
     pub fn new(watch: Arc<MemoryWatch>) -> DataAccount {
         DataAccount { watch, bytes: AtomicU64::new(0) }
     }
@@ -152,7 +152,6 @@ impl DataAccount {
         &self.watch
     }
 
-    /// The size of the data.
     pub fn bytes(&self) -> u64 {
         self.bytes.load(Relaxed)
     }
@@ -163,7 +162,7 @@ impl DataAccount {
         let (watch, before) = (&self.watch, self.bytes.swap(bytes, Relaxed));
         if bytes < before {
             if before - bytes > watch.reserve() / STEP_PART {
-                // Notes the peak, which may lie between two measurements.
+                // Record the peak before it is gone, because it may lie between two measurements.
                 watch.look();
             }
             // Not `subtract`: this may overtake the addition of another call for the same account.
@@ -182,7 +181,7 @@ impl Drop for DataAccount {
     }
 }
 
-/// Memory for entries on their way to the disk, until it is dropped.
+/// A reservation of memory for entries on their way to the disk, released on drop.
 #[derive(Debug)]
 pub struct EntryRoom(Arc<MemoryWatch>, u64);
 
@@ -198,7 +197,7 @@ impl MemoryWatch {
     /// # Errors
     /// When the registry already has these metrics.
     pub fn new(limits: MemoryLimits, nodes: usize, registry: &Registry) -> prometheus::Result<MemoryWatch> {
-        let nodes = Some(nodes.max(1) as u64).filter(|_| !dtkv_host::is_simulated());
+        let nodes = if dtkv_host::is_simulated() { None } else { Some(nodes.max(1) as u64) };
         MemoryWatch::register(limits, nodes, registry)
     }
 
@@ -259,7 +258,7 @@ impl MemoryWatch {
         Ok(watch)
     }
 
-    /// Follows limits that were read again. A node that has had a limit never goes back to none.
+    /// Applies reloaded limits. A node that has had a limit never goes back to none.
     pub fn set_limits(&self, limits: MemoryLimits) {
         let before = self.limit();
         if limits.soft == 0 || limits.soft == before && limits.hard <= self.ceiling() {
@@ -383,7 +382,7 @@ impl MemoryWatch {
         self.short.notified().await;
     }
 
-    /// Notes that a replica is unloaded.
+    /// Records that a replica was unloaded.
     pub fn note_unloaded(&self) {
         self.has_unloaded.store(true, Relaxed);
     }
@@ -405,8 +404,8 @@ impl MemoryWatch {
         self.room.load(Relaxed)
     }
 
-    /// How many bytes of data the node may load. This includes half of the reserve, so that whatever has filled a node
-    /// fits into it again.
+    /// How many bytes of data the node may load. This includes half of the reserve, so that data that has filled a node
+    /// fits again after a restart or an unload.
     #[inline]
     pub fn room_to_load(&self) -> u64 {
         self.room_to_load.load(Relaxed)
@@ -460,13 +459,14 @@ impl MemoryWatch {
         (self.free() / UNSAVED_PART).min(self.checkpoints_bytes).max(UNSAVED_BYTES_MIN)
     }
 
-    /// Takes memory for entries that another leader has sent. Some always get through, because the removal that frees the
-    /// node may lie behind them.
+    /// Reserves memory for entries that another leader has sent, or returns `None` to refuse them. Some always get
+    /// through, because a removal that frees memory may follow them in the log.
     pub fn room_for_entries(self: &Arc<Self>, bytes: u64) -> Option<EntryRoom> {
         if self.is_low() {
             self.look();
         }
-        let (others, room) = (self.entries.fetch_add(bytes, Relaxed), EntryRoom(self.clone(), bytes));
+        let others = self.entries.fetch_add(bytes, Relaxed);
+        let room = EntryRoom(self.clone(), bytes);
         let fits = match self.is_critical() {
             true => (others == 0 || others + bytes <= CRITICAL_BYTES) && self.is_turn_of_entries(bytes),
             false => others == 0 || others + bytes <= self.free() / ENTRIES_PART,
@@ -478,6 +478,7 @@ impl MemoryWatch {
         self.free() < self.reserve() / 8 * 3
     }
 
+    /// The rate limiter for entries while the memory is critical. Returns whether these bytes may pass now.
     fn is_turn_of_entries(&self, bytes: u64) -> bool {
         let (mut next, now) = (self.next_entries_at.lock(), clock::now());
         let is_due = *next <= now + CRITICAL_PAUSE / 2;
@@ -495,9 +496,9 @@ impl MemoryWatch {
         }
     }
 
-    /// Waits until the checkpoints of other replicas leave room for one of this many bytes.
+    /// Waits for a permit to write a checkpoint of this many bytes, alongside those of other replicas.
     pub async fn room_for_checkpoint(&self, bytes: u64) -> Option<SemaphorePermit<'_>> {
-        // The less is free, the more each byte counts.
+        // The less memory is free, the more permits each byte takes.
         let all = self.checkpoints_bytes;
         let counted = bytes.saturating_mul(all.div_ceil(self.unsaved_bytes_max()));
         self.checkpoints.acquire_many(kib(counted.min(all))).await.ok()

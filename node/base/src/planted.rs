@@ -1,6 +1,6 @@
-//! Mistakes that tests plant in the product, to prove that they would find them. They exist only in builds with debug
-//! assertions: elsewhere every question here is the constant `false`, and the compiler drops what depends on it. A
-//! cargo feature would not do, because one test that needs it would switch it on in the programs, too.
+//! Mutation testing at run time: bugs that tests plant in the product, to prove that they would find them. The hooks
+//! exist only in builds with debug assertions: elsewhere each is the constant `false`, and the compiler drops the code
+//! behind it. A cargo feature would not do, because one test that needs it would switch it on in the programs too.
 
 use parking_lot::Mutex;
 use std::cell::RefCell;
@@ -49,7 +49,7 @@ mistakes! {
     StalledLeaderStays,
     /// A leader stays although its disk hangs.
     HangingDiskIgnored,
-    /// A leader takes a node that it has lost for one that nobody reaches.
+    /// A leader assumes that nobody reaches a node that it cannot reach itself.
     OwnLossTakenForAll,
     /// A leader stays although no majority can open connections to it.
     UnreachableLeaderStays,
@@ -61,7 +61,7 @@ mistakes! {
     SlowLeaderStays,
     /// A new leader searches the committed part of a follower's log, one round trip for each step.
     CommittedLogSearched,
-    /// A follower that has rested is offered the leadership without a heartbeat that confirms its log.
+    /// A follower that was parked is offered the leadership without a heartbeat that confirms its log.
     OfferWithoutHeartbeat,
     /// A leader that commits nothing stays for the sake of a snapshot that keeps breaking off.
     FailingSnapshotAwaited,
@@ -101,11 +101,11 @@ mistakes! {
     VoteNotPersisted,
     /// A node starts on a disk that has lost acknowledged writes.
     LossIgnored,
-    /// A replica votes and counts although its disk has gone back in time.
+    /// A replica votes and counts for quorums although its disk was rolled back.
     GoneBackCounts,
     /// The stamp of an idle disk never changes, so its peers cannot recognize an older copy.
     IdleDiskStandsStill,
-    /// A node does not store that its disk has gone back in time.
+    /// A node does not persist that its disk was rolled back.
     GoingBackForgotten,
     /// A replica that was removed and created again helps the members of a configuration from before its removal.
     RemovalForgotten,
@@ -115,7 +115,7 @@ mistakes! {
     ProgressSkipped,
     /// A checkpoint is written in pieces, each of which can reach the disk alone.
     CheckpointInPieces,
-    /// Like that, and a snapshot is read from between the pieces.
+    /// Like `CheckpointInPieces`, and a snapshot is read between the pieces.
     SnapshotBetweenPieces,
     /// The log is purged when a checkpoint is written, not when it is durable.
     LogPurgedEarly,
@@ -135,7 +135,7 @@ mistakes! {
     StateAheadOfLog,
     /// Records that are read back are not compared with those that were written.
     RecordsTrusted,
-    /// A replica whose state differs from that of a majority takes itself for sound.
+    /// A replica whose state differs from that of a majority considers itself sound.
     DifferenceIgnored,
     /// A damaged replica answers reads, takes leadership and sends snapshots.
     DamagedReplicaServes,
@@ -143,7 +143,7 @@ mistakes! {
     RepairSkipsLog,
     /// A leader whose state is disputed sends it as a snapshot.
     DisputedStateSent,
-    /// A state in doubt is replaced without being set aside.
+    /// A disputed state is replaced without being quarantined.
     NothingSetAside,
     /// Leadership is offered to a replica that is not up to date.
     LaggardOffered,
@@ -203,13 +203,13 @@ mistakes! {
     DoubtfulWriteApplied,
     /// A session that began under suspicion applies retries above its first sequence.
     DoubtEndsEarly,
-    /// A session makes room although the first attempt of one of its writes may still arrive.
+    /// A session is evicted although the first attempt of one of its writes may still arrive.
     SessionNotPinned,
     /// A request that its client has given up is applied, although the client has taken a lock since.
     DisplacedOwnerForgotten,
-    /// A replica that gets its first TTL late takes the time before for time with a quorum.
+    /// A replica that gets its first TTL late counts the time before as time with a quorum.
     LateTtlTrusted,
-    /// Whole sessions are dropped to make room for large answers.
+    /// Whole sessions are evicted to fit large answers.
     SessionDroppedForBytes,
     /// Frames share an entry whatever they write and cost.
     FramesMergedBlindly,
@@ -285,7 +285,7 @@ mistakes! {
     SlowReaderClosed,
     /// A keyspace grows beyond its quota.
     QuotaIgnored,
-    /// A refusal for the level of a shard is remembered as the answer.
+    /// A refusal for the level of a shard enters the deduplication cache.
     WrongShardRemembered,
     /// The child of a split serves before its parent has switched.
     ChildOpensEarly,
@@ -303,7 +303,7 @@ mistakes! {
     LevelCheckedEarly,
     /// A destroy does not find the shards that splits have created.
     DestroyMissesChild,
-    /// The answers that a keyspace remembers have no limit.
+    /// The deduplication cache of a keyspace has no limit.
     AnswersUnbounded,
     /// A keyspace may take a whole limit of a node.
     ShareIgnored,
@@ -321,7 +321,7 @@ mistakes! {
     DetachedNodeSaved,
     /// openraft is started again while the one before still applies entries.
     StartedTooEarly,
-    /// openraft rests before its entries are on disk, and takes them for durable when it is woken.
+    /// openraft is parked before its entries are on disk, and treats them as durable when it is woken.
     RestsBeforeSync,
     /// A replica is parked in the middle of a checkpoint, and cannot be woken until that ends.
     ParkedInCheckpoint,
@@ -353,7 +353,7 @@ mistakes! {
     ShorterLogRevived,
 }
 
-/// A place where a thread may lose the processor for long.
+/// A failpoint at which a test can pause a thread, as if it were descheduled for long.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Spot {
     /// In a lease read.
@@ -372,7 +372,7 @@ thread_local! {
     static HERE: RefCell<Plot> = RefCell::default();
 }
 
-/// What is planted in one simulation. All of its threads enter it, and other threads are not affected.
+/// The planted mistakes and hooks of one simulation. All of its threads enter it, and other threads are not affected.
 #[derive(Clone, Default)]
 pub struct Plot(Arc<Parts>);
 
@@ -444,7 +444,7 @@ impl Plot {
         *self.0.mistakes.lock() = mistakes.to_vec();
     }
 
-    /// Whether the product has come to a place of this mistake. If not, planting it would have changed nothing.
+    /// Whether the product has reached a hook of this mistake. If not, planting it would have changed nothing.
     pub fn was_asked(&self, mistake: Mistake) -> bool {
         let (word, bit) = self.0.bit(mistake);
         word.load(Relaxed) & bit != 0

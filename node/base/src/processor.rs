@@ -1,19 +1,22 @@
-//! How much processor time this process uses, and how much it may use.
+//! The CPU time that this process uses, and its CPU quota.
 
 use std::fs::read_to_string;
 use std::path::Path;
 use std::time::Duration;
 
-/// The time of all threads since the start; None if the system does not report it.
+/// The CPU time of all threads since the start. `None` if the system does not report it, and in a simulation.
 pub fn used_time() -> Option<Duration> {
-    let stat = read_to_string("/proc/self/stat").ok().filter(|_| !dtkv_host::is_simulated())?;
+    let stat = read_to_string("/proc/self/stat").ok()?;
+    if dtkv_host::is_simulated() {
+        return None;
+    }
     // User and system time are the 14th and 15th field. The second one is the name, which may contain anything.
     let times = stat.rsplit_once(')')?.1.split_whitespace().skip(11).take(2);
     let ticks: u64 = times.map(|ticks| ticks.parse::<u64>().ok()).sum::<Option<_>>()?;
     Some(Duration::from_millis(ticks * 1_000 / rustix::param::clock_ticks_per_second()))
 }
 
-/// The cores that it can keep busy. Its control group may allow a fraction of one.
+/// The number of cores that this process can keep busy. Its cgroup may allow a fraction of one.
 pub fn cores() -> f64 {
     let usable = rustix::thread::sched_getaffinity(None).map_or(1, |cores| cores.count());
     quota(Path::new("/")).min(usable.into())
@@ -25,7 +28,7 @@ fn quota(root: &Path) -> f64 {
         let read = |file| read_to_string(group.join(file)).ok();
         let text =
             read("cpu.max").or_else(|| Some(read("cpu.cfs_quota_us")? + &read("cpu.cfs_period_us")?))?;
-        // Without a quota, the first one is `max` or -1.
+        // Without a quota, the first number is `max` or -1, which does not parse.
         let mut numbers = text.split_whitespace().map(|number| number.parse::<u32>().ok().map(f64::from));
         Some(numbers.next()?? / numbers.next()??)
     };

@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 
 const WARNING_INTERVAL: Duration = Duration::from_secs(60);
 
-/// The result of the last reading.
+/// The result of the last reload of a file.
 #[derive(Debug)]
 pub struct LastReading {
     failures: IntCounter,
@@ -16,12 +16,12 @@ pub struct LastReading {
 }
 
 impl LastReading {
-    /// No problem so far. Each failed reading is counted in `failures`.
+    /// Starts without a problem. Each failed reload is counted in `failures`.
     pub fn new(failures: IntCounter) -> LastReading {
         LastReading { failures, problem: Mutex::default() }
     }
 
-    /// Counts a failure, and warns of it once a minute.
+    /// Records the result of a reload. A failure is counted, and logged once a minute.
     pub fn note(&self, result: Result<(), String>) {
         let mut known = self.problem.lock();
         let Err(problem) = result else { return *known = None };

@@ -15,7 +15,7 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 use tokio::sync::watch;
 
-/// The supervisor of one node. The default one has no reader, for parts that run alone in tests.
+/// The supervisor of one node. Nobody watches the default one, which is for parts that run alone in tests.
 #[derive(Clone)]
 pub struct Supervisor(Arc<Shared>);
 
@@ -25,7 +25,7 @@ struct Shared {
     failures: IntCounterVec,
 }
 
-/// What a failure takes down.
+/// The blast radius of a failure that the node survives.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Scope {
     /// One replica stops.

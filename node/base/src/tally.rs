@@ -1,4 +1,4 @@
-//! The number and the checksum of a set of records.
+//! An incremental, order-independent checksum of a set of records, by which replicas compare their states.
 //!
 //! The checksum is a sum, so it does not depend on the order of the records, and a checkpoint updates it from the
 //! records that changed alone. It is stored and compared between releases: its definition must never change.

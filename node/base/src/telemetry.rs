@@ -16,10 +16,11 @@ use tracing_subscriber::util::SubscriberInitExt;
 const OPENRAFT_LEVELS: &str =
     "openraft=error,openraft::raft::raft_inner=off,openraft::core::heartbeat::worker=off";
 
-/// Starts the log output of the process; later calls have no effect. openraft has a level of its own, because
-/// it logs every step of every group at `info` and every message that a lost peer did not get at `warn`:
-/// `openraft=info` in `filter` raises it. Some of its modules report every message that comes while a replica stops as
-/// an error, and nothing else.
+/// Starts the log output of the process; later calls have no effect.
+///
+/// openraft has a level of its own, because it logs every step of every group at `info`, and every message to a lost
+/// peer at `warn`; `openraft=info` in `filter` raises it. Two of its modules are off: they log nothing but an error for
+/// each message that arrives while a replica stops.
 ///
 /// # Errors
 /// When `filter` is not a log filter.
@@ -155,7 +156,8 @@ fn process_status() -> String {
     std::fs::read_to_string("/proc/self/status").unwrap_or_default()
 }
 
-/// Without pages of files: a small node maps its tables, and the system can drop those pages.
+/// Anonymous resident memory. Pages of files are left out: a small node maps its tables, and the system can drop those
+/// pages.
 fn resident_bytes(status: &str) -> i64 {
     status_number(status, "RssAnon:") * 1024
 }

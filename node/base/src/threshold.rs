@@ -24,8 +24,8 @@ impl DynamicThreshold {
         amount <= self.free.saturating_mul(self.factor)
     }
 
-    /// The most that a user could hold after releasing `released`. Whatever it takes is no longer free and lowers the
-    /// threshold, so this is the amount at which the two meet.
+    /// The most that a user could hold after releasing `released`. Each byte that it takes is no longer free and lowers
+    /// the threshold, so this is the amount at which the two meet.
     #[inline]
     pub fn share_after_release(self, released: u64) -> u64 {
         let free = self.free.saturating_add(released);

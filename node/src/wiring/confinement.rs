@@ -1,5 +1,6 @@
-//! A seeded test on a whole node: while the rules change at random, a caller learns and changes nothing outside its
-//! prefixes, and is refused nothing inside them. Every value names its key, so any byte that leaks gives itself away.
+//! A randomized test of access control on a whole node: while the rules change at random, a caller learns and changes
+//! nothing outside its prefixes, and is refused nothing inside them. Every value names its key, so any leak is
+//! detected.
 
 mod cases;
 
@@ -82,7 +83,7 @@ impl Stage {
         }
     }
 
-    /// A frame of several operations.
+    /// Sends a frame of several random operations, and checks which are refused.
     async fn send_frame(&mut self, read: bool) {
         let cases: Vec<Case> = (0..3).map(|_| Case::random(&mut self.random, read)).collect();
         let (client_id, mut ops) = (owner::bind("token:caller", [1; 16]), Vec::new());

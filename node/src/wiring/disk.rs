@@ -6,7 +6,7 @@ use dtkv_node_base::config::{ByteSize, Config};
 /// No limit falls below this.
 const BYTES_MIN: u64 = 1 << 20;
 
-/// Lowers the limits of the configuration and of the plan for a disk of this size; 0: it is not known.
+/// Lowers the limits of the configuration and of the plan for a disk of this size. 0 means that the size is unknown.
 pub(super) fn fit(config: &mut Config, plan: MemoryPlan, total_bytes: u64) -> MemoryPlan {
     let part = |part: u64| if total_bytes == 0 { u64::MAX } else { BYTES_MIN.max(total_bytes / part) };
     let raft = &mut config.raft;

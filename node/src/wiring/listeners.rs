@@ -69,7 +69,7 @@ impl Listeners<Reserved> {
 pub(super) struct Reserved {
     setting: &'static str,
     address: SocketAddr,
-    /// None in a simulation.
+    /// The bound socket. `None` in a simulation.
     socket: Option<TcpSocket>,
 }
 

@@ -1,4 +1,4 @@
-//! Divides the memory of the node. Buffers, caches and histories shrink with it, so that there is room for the
+//! Sizes the buffers, caches and histories of the node in proportion to its memory, so that enough is left for the
 //! data.
 
 use super::Reloads;
@@ -16,7 +16,8 @@ const LOG_BYTES_MIN: u64 = 8 << 20;
 const LOG_BYTES_MAX: u64 = 128 << 20;
 /// A checkpoint begins after this many bytes of changes if the node has much memory.
 const CHECKPOINT_BYTES_MAX: u64 = 32 << 20;
-/// A node sends an extra snapshot for this much memory, but at least one, so that small ones can pass a large one.
+/// A node may send one extra snapshot at a time for each this many bytes of memory, and at least one, so that small
+/// snapshots can overtake a large one.
 const BYTES_PER_SNAPSHOT: u64 = 128 << 20;
 /// How often the limits of the container are read again.
 const LIMITS_INTERVAL: Duration = Duration::from_secs(5);
@@ -70,11 +71,15 @@ impl MemoryPlan {
         plan
     }
 
-    /// Lowers how much each stream of a peer may send ahead, which waits in memory while the disk is busy, and how many
-    /// snapshots are read at once.
+    /// Lowers the flow-control window of each stream from a peer, whose data waits in memory while the disk is busy,
+    /// and the number of snapshots that are read at once.
     pub(super) fn fit(&self, options: TransportOptions) -> TransportOptions {
-        let part =
-            |part| u32::try_from(self.limit / part).ok().filter(|_| self.limit > 0).unwrap_or(u32::MAX);
+        let part = |divisor: u64| {
+            if self.limit == 0 {
+                return u32::MAX;
+            }
+            u32::try_from(self.limit / divisor).unwrap_or(u32::MAX)
+        };
         TransportOptions {
             stream_window_bytes: options.stream_window_bytes.min(part(128).max(1 << 20)),
             extra_snapshots_max: options.extra_snapshots_max.min(part(BYTES_PER_SNAPSHOT).max(1) as usize),
@@ -94,8 +99,9 @@ impl MemoryPlan {
         }
         let mib = |count: usize| ByteSize::mib(count);
         let largest = config.limits.request_bytes_max;
+        // Each setting, the divisor of the limit that caps it, and the least that it keeps.
         let parts = [
-            // The engine may have four of them, and others in proportion.
+            // The engine may have four write buffers, and other buffers in proportion.
             (&mut config.engine.write_buffer_bytes, 32, mib(4)),
             // A checkpoint must fit into the queue, or client writes would be refused while it is written.
             (&mut config.engine.queue_bytes_max, 8, mib(16)),

@@ -1,5 +1,5 @@
-//! Divides the open files of the process between tables and connections. RocksDB treats a file that it cannot
-//! open as a damaged disk, so connections never use the files that it needs.
+//! Divides the file descriptors of the process between tables and connections. RocksDB treats a file that it cannot
+//! open as a damaged disk, so connections must never use up the descriptors that it needs.
 
 use super::NodeError;
 use dtkv_node_base::config::Config;

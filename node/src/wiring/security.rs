@@ -14,7 +14,8 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::task::JoinSet;
 
-/// Lets loopback keep the right that it had under an earlier release, unless a setting decides. Returns a warning then.
+/// Keeps the right of loopback callers to operate under enforced rules, if the data directory is from an earlier
+/// release and no setting decides. Returns a warning if that right matters.
 pub(super) fn settle_loopback(config: &mut Config, identity: &NodeIdentity) -> Option<String> {
     let access = &mut config.access;
     if identity.guards_loopback || !access.loopback_operates || access.loopback_overrides_rules.is_some() {
@@ -42,7 +43,8 @@ pub(super) fn open(
     Arc::new(access)
 }
 
-/// Starts the loops that reload them, refresh the keys of issuers, and follow the rules of the peers.
+/// Starts the loops that reload the certificate and the rules, refresh the keys of issuers, and follow the rules of the
+/// peers.
 pub(super) fn spawn_loops(
     config: &Config,
     access: &Arc<AccessControl>,

@@ -47,7 +47,7 @@ async fn restart_with_a_full_disk(node: Running) -> Running {
     node
 }
 
-/// A transaction that reads a key, and whose answer is remembered.
+/// A transaction that reads a key, and whose answer enters the deduplication cache.
 fn read(key: &'static str) -> v1::TxnRequest {
     let get = v1::GetRequest { key: key.into(), ..Default::default() };
     let then_ops = vec![v1::TxnOp { op: Some(v1::txn_op::Op::Get(get)) }];

@@ -138,7 +138,7 @@ impl Running {
         get(self.config.listen.http, path).await
     }
 
-    /// Likewise, to the client port.
+    /// Like [`Running::get`], to the client port.
     pub async fn get_as_client(&self, path: &str) -> (u16, String) {
         get(self.config.listen.client, path).await
     }

@@ -31,7 +31,7 @@ macro_rules! call {
     }};
 }
 
-/// What does not depend on the shard.
+/// Describes the parts of a node that do not depend on its shard.
 fn shown(node: &Node) -> String {
     format!("{:?}", (&node.key, node.value.as_ref().filter(|_| !node.lock), node.dir, node.temp, node.lock))
 }
@@ -169,7 +169,7 @@ async fn a_slow_watch_keeps_no_large_response_for_each_shard_and_misses_nothing(
     let request = WatchKeyspaceRequest { keys: vec!["a".into()], cursor, ..Default::default() };
     let mut watch =
         place.kv.clone().watch_keyspace(place.request(request)).await.expect("a watch").into_inner();
-    // A shard whose response was dropped has no watch until its turn comes.
+    // A shard whose response was dropped has no watch until the client reads again.
     assert!(node.metric("dtkv_watch_watches").await < 8.0);
     let mut seen = Vec::new();
     while seen.len() < keys.len() {
@@ -258,7 +258,7 @@ async fn each_item_of_a_numbered_batch_across_partitions_happens_once() -> Resul
     let stored = call!(place, get, GetRequest { key: "a.7".into() })?.node.expect("a node");
     assert_eq!(stored.update_index, first.indexes[7]);
 
-    // Only one shard refuses the number, so the client must not send the batch under another one.
+    // Only one shard refuses the sequence, so the client must not resend the batch under another one.
     call!(place, remove, RemoveRequest { key: "a.7".into(), session: numbered(1, 9, 9) })?;
     assert!(failure(&batch(numbered(1, 2, 0)).await.expect_err("a part")).outcome_unknown);
     batch(numbered(1, 10, 10)).await?;

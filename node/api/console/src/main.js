@@ -99,5 +99,5 @@ takeTokenFromAddress();
 document.body.append(header.element, connection.element, outcomes, main);
 render();
 followCaller();
-// Every page needs it, and asking now saves a round trip.
+// Every page needs the status, and requesting it now saves a round trip.
 refreshStatus();

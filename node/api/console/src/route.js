@@ -16,10 +16,10 @@ import { uniqueName } from "./lib/space.js";
  * @property {Key} [with] The other directory of a comparison, as SPACE/KEY.
  * @property {string} [show] "history" or "removed", instead of the present of the key.
  * @property {string} [view] The format of the value.
- * @property {string} [groups] The range in the picture of the cluster, like "201-400".
- * @property {string} [shards] The same for the picture of shards, by the group ids of the first and the last one.
+ * @property {string} [groups] The range in the placement matrix of groups, like "201-400".
+ * @property {string} [shards] The range in the matrix of shards, by the group ids of the first and the last one.
  * @property {string} [node] The node in the charts.
- * @property {{ part: string, text: Key }} [fault] What is wrong with the address. Guessing could open the wrong keys.
+ * @property {{ part: string, text: Key }} [fault] The invalid part of the address. Guessing could open the wrong keys.
  *
  * @typedef {{ element: HTMLElement, show: (route: Route) => void }} Page
  */

@@ -10,7 +10,7 @@ import { join, resolve } from "node:path";
 export const FOREIGN_HOST = "foreign.test";
 
 const tools = join(process.env.XDG_CACHE_HOME || join(homedir(), ".cache"), "dtkv/console/package.json");
-// The headless shell takes less than half the processor time, because its pages have no window.
+// The headless shell takes less than half the CPU time, because its pages have no window.
 const programs = process.env.DTKV_CHROMIUM ? [process.env.DTKV_CHROMIUM] : ["chromium-headless-shell", "chromium"];
 const directories = (process.env.PATH ?? "").split(":");
 const executablePath = programs

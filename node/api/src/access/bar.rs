@@ -1,4 +1,4 @@
-//! Reasons to refuse a caller that the rules of this node would let in.
+//! Vetoes: reasons to refuse a caller whom the rules of this node would admit.
 
 use super::{AccessControl, Need, Pass};
 use dtkv_contract::v1::failure::Reason;
@@ -8,14 +8,14 @@ use dtkv_node_base::ids::NodeId;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Bar {
-    /// The caller has the certificate of this node, which was removed. Its disk may be anywhere.
+    /// The caller has the certificate of a node that was removed from the cluster. That node's disk may be anywhere.
     Removed(NodeId),
-    /// This node has no rules, but that one enforces some.
+    /// This node has no rules, but the given peer enforces some.
     RulesMissing(NodeId),
 }
 
 impl Bar {
-    /// For the identity of a node or of the operator.
+    /// The veto, if any, against the identity of a node or of the operator.
     pub fn of_insider(control: &AccessControl, identity: &str) -> Option<Bar> {
         let Role::Node(id) = control.entrance.tls.loaded()?.role(identity.strip_prefix("cert:")?)? else {
             return None;
@@ -23,7 +23,8 @@ impl Bar {
         control.entrance.peers.is_removed(NodeId(id)).then_some(Bar::Removed(NodeId(id)))
     }
 
-    /// A node without rules cannot check tokens. It still reports its state, so that people can find the cause.
+    /// Whether `need` is met despite the veto. A node without rules cannot check tokens, but it still reports its
+    /// state, so that people can find the cause.
     pub fn lets_pass(self, pass: &Pass, need: Need<'_>) -> bool {
         match (self, need) {
             (Bar::RulesMissing(_), Need::AnyRule) => true,

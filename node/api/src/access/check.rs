@@ -1,4 +1,4 @@
-//! Checks a call against the caller's rights.
+//! Authorization: checks the needs of a call against the caller's grants.
 
 use super::bar::Bar;
 use super::{Need, Pass, Realm};
@@ -16,9 +16,9 @@ pub(super) struct Check<'p> {
     realm: Realm,
     /// The first need that no rule meets.
     denial: Option<Denial>,
-    /// Operations with such a need.
+    /// The number of operations with an unmet need.
     denied: u64,
-    /// Whether the current operation has one.
+    /// Whether the current operation has an unmet need.
     is_denied: bool,
 }
 
@@ -29,7 +29,7 @@ struct Denial {
 }
 
 impl Pass {
-    /// Checks a call that needs one thing. The group matters only for needs of keys.
+    /// Checks a call that has a single need. `group` matters only if the need concerns keys.
     ///
     /// # Errors
     /// `FORBIDDEN`.
@@ -57,8 +57,8 @@ impl Pass {
         }
     }
 
-    /// Refuses a call before its keyspace is looked up, so that the caller does not learn whether that exists, and no
-    /// shard gets a part of it. What is only to be logged is left to the checks for the shards.
+    /// Authorizes a call before its keyspace is looked up, so that a refused caller does not learn whether the keyspace
+    /// exists, and no shard gets a part of the call. In the mode `log`, denials are left to the checks for each shard.
     pub(crate) fn check_keyspace(
         &self,
         name: &str,
@@ -107,7 +107,7 @@ impl<'p> Check<'p> {
         Check { pass, realm, denial: None, denied: 0, is_denied: false }
     }
 
-    /// Notes a need of the current operation.
+    /// Checks one need of the current operation, and remembers the first denial.
     #[inline]
     pub fn need(&mut self, need: Need<'_>) {
         let (pass, realm, grants) = (self.pass, &self.realm, &self.pass.holder.grants);
@@ -137,10 +137,11 @@ impl<'p> Check<'p> {
         std::mem::take(&mut self.is_denied) && self.pass.mode == Mode::Enforce
     }
 
-    /// Records a denial. Returns the failure for the first refused operation.
+    /// Audits the denial, if there is one. Returns the failure for the first refused operation.
     pub fn finish(self) -> Result<(), Failure> {
         let Some(Denial { line, message, is_refused }) = self.denial else { return Ok(()) };
-        // The caller may well have the right, and another node may know that.
+        // This node may just not know the shard's keyspace yet. The caller may have the right, so let it try another
+        // node.
         if is_refused && let Some(id) = self.realm.unknown_shard(|| self.pass.holder.grants.has_keyspaces()) {
             return Err(Failure::new(
                 Reason::GroupNotFound,

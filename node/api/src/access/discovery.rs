@@ -12,7 +12,7 @@ use std::time::Duration;
 use tokio::sync::{Notify, watch};
 use tokio::time::{sleep, timeout};
 
-/// The pause after a refresh that has failed, or that a token has caused.
+/// The delay after a refresh that failed, or that a token with an unknown key id requested.
 const PAUSE: Duration = Duration::from_secs(5);
 /// How long a call waits for a refresh.
 const WAIT_MAX: Duration = Duration::from_secs(2);
@@ -25,7 +25,7 @@ pub(super) struct Discovery {
 
 #[derive(Default)]
 struct State {
-    /// None until a refresh has succeeded.
+    /// The cached keys. `None` until a refresh has succeeded.
     keys: Option<Arc<KeySet>>,
     /// Why the last refresh has failed.
     problem: Option<String>,
@@ -109,7 +109,7 @@ impl Discovery {
         let (refresh, keys, problem) = match fetched {
             Ok(keys) if Some(&keys) == cached.as_deref() => (Refresh::Unchanged, cached, None),
             Ok(keys) => (Refresh::Changed, Some(Arc::new(keys)), None),
-            // It may quote the provider, and `dtkv status` prints it.
+            // The text may quote the provider, and `dtkv status` prints it, so remove control characters.
             Err(problem) => (Refresh::Failed, cached, Some(problem.replace(char::is_control, "?"))),
         };
         match (&problem, self.problem()) {
@@ -126,7 +126,7 @@ impl Discovery {
     }
 
     fn lift_rate_limit(&self) {
-        // Callers wait only for the end of a refresh.
+        // Do not notify: callers wait only for the end of a refresh.
         self.state.send_if_modified(|state| {
             state.is_rate_limited = false;
             false

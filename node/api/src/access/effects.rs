@@ -1,23 +1,24 @@
-//! What a request has done, operation by operation.
+//! Pairs the operations of a request with their result codes, for the audit log.
 
 use dtkv_contract::packed::Op;
 use dtkv_contract::v1::Code;
 
-/// Takes a single operation, its code if that is known, and the number of nodes that it concerns.
+/// A callback for each operation: gets the operation, its result code if known, and the number of tree nodes that it
+/// affects.
 pub(crate) trait Report: FnMut(&Op<'_>, Option<Code>, u32) {}
 
 impl<F: FnMut(&Op<'_>, Option<Code>, u32)> Report for F {}
 
-/// A request. The defaults are for reads.
+/// A request whose operations can be audited. The default methods suit reads, which have no effects.
 pub(crate) trait Effects {
     type Answer;
 
-    /// The index at which it was applied; 0 if it never reached the log.
+    /// The log index at which the request was applied; 0 if it never reached the log.
     fn index(_answer: &Self::Answer) -> u64 {
         0
     }
 
-    /// Reports its operations. Without an answer, these are all that may have happened.
+    /// Reports the request's operations. Without an answer, reports all that may have happened.
     fn effects(&self, _answer: Option<&Self::Answer>, _report: &mut impl Report) {}
 }
 
@@ -33,32 +34,34 @@ impl<E: Effects> Effects for &E {
     }
 }
 
-/// `end` has the code of the batch, and those of its items unless it was refused as a whole.
+/// Reports the items of a batch. `end` has the code of the batch, and those of its items unless it was refused as a
+/// whole.
 pub(crate) fn of_batch<'a>(
     items: impl Iterator<Item = Op<'a>>,
     mut end: Option<(Code, impl Iterator<Item = Code>)>,
     report: &mut impl Report,
 ) {
     for item in items {
-        report(
-            &item,
-            end.as_mut()
-                .and_then(|(code, codes)| if *code == Code::Success { codes.next() } else { Some(*code) }),
-            1,
-        );
+        let code = match &mut end {
+            Some((Code::Success, item_codes)) => item_codes.next(),
+            Some((batch_code, _)) => Some(*batch_code),
+            None => None,
+        };
+        report(&item, code, 1);
     }
 }
 
-/// How a transaction has ended.
+/// The outcome of a transaction.
 pub(crate) struct TxnEnd {
     pub code: Code,
     pub succeeded: bool,
     pub failed_op: Option<usize>,
-    /// Of the operations that were applied.
+    /// The codes of the operations that were applied.
     pub codes: Vec<Code>,
 }
 
-/// Leaves out the branch that was not taken, and the operations that were undone because another one failed.
+/// Reports the operations of a transaction, except the branch that was not taken and operations that were rolled back
+/// because another one failed.
 pub(crate) fn of_txn<'a>(
     [then, otherwise]: [impl Iterator<Item = Op<'a>>; 2],
     end: Option<TxnEnd>,

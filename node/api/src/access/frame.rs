@@ -66,7 +66,9 @@ impl Pass {
         let mut check = Check::new(self, self.realm(frame.group_id));
         let mut ops = packed::ops(&frame.ops).flatten().peekable();
         let session = ops.next_if(|op| op.kind == Kind::Scope).and_then(|scope| scope.session);
-        if let Some((client, _)) = session.filter(|_| !frame.read) {
+        if !frame.read
+            && let Some((client, _)) = session
+        {
             check.need(Need::Owner(&client));
             if check.end_operation() {
                 return false;
@@ -82,7 +84,7 @@ impl Pass {
 /// The well-formed operations of a frame, with their scope.
 pub(crate) struct FrameOps {
     pub ops: Bytes,
-    /// The positions of those that were refused, which the audit has recorded already.
+    /// The positions of the refused operations, which are already in the audit log.
     pub forbidden: Vec<usize>,
 }
 

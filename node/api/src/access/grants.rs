@@ -12,14 +12,14 @@ const SHOWN_MAX: usize = 8;
 #[derive(Debug)]
 pub(super) struct Grant {
     prefix: Box<[u8]>,
-    /// Sorted; `None`: all.
+    /// The numbered groups that the rule covers, sorted. `None` means all.
     groups: Option<Vec<u32>>,
-    /// Sorted. With these, the rule is for no numbered group.
+    /// The keyspaces that the rule covers, sorted. If set, the rule covers no numbered group.
     keyspaces: Option<Vec<String>>,
-    /// By [`Verb`].
+    /// Whether each verb is allowed, indexed by [`Verb`].
     verbs: [bool; 3],
     pub audits_each: bool,
-    /// Like "read, write order in g1".
+    /// The rule as shown to users, like "read, write order in g1".
     pub text: String,
 }
 
@@ -71,7 +71,7 @@ impl Grant {
         }
     }
 
-    /// None for a rule that is not about keys.
+    /// The rule as a right to keys. `None` if it allows neither reads nor writes.
     pub fn right(&self) -> Option<Right> {
         let [read, write, _] = self.verbs;
         let prefix = String::from_utf8_lossy(&self.prefix).into_owned();
@@ -105,7 +105,8 @@ impl Grant {
         self.has(Verb::Write, realm) && (is_above || self.covers(key))
     }
 
-    /// Compares single bytes first, because this runs for every rule and operation.
+    /// Whether `key` is at or below the prefix. Compares single bytes first, because this runs for every rule and
+    /// operation.
     #[inline]
     fn covers(&self, key: &[u8]) -> bool {
         let (length, Some(last)) = (self.prefix.len(), self.prefix.last()) else { return true };
@@ -129,7 +130,7 @@ impl Grants {
         &self.0
     }
 
-    /// The first rule that allows this for a key and all below it.
+    /// The first rule that allows `verb` for `key` and all keys below it.
     #[inline]
     pub fn find(&self, verb: Verb, realm: &Realm, key: &[u8]) -> Option<&Arc<Grant>> {
         self.0.iter().find(|grant| grant.covers(key) && grant.has(verb, realm))
@@ -145,7 +146,7 @@ impl Grants {
         self.0.iter().filter(move |grant| grant.has(Verb::Write, realm))
     }
 
-    /// Their prefixes, separated by blanks; None if one covers every key.
+    /// The prefixes of the rules for writes, separated by spaces. `None` if one rule covers every key.
     pub fn writable_prefixes(&self, realm: &Realm) -> Option<Vec<u8>> {
         let prefixes =
             self.writing(realm).map(|grant| (!grant.prefix.is_empty()).then_some(&grant.prefix[..]));

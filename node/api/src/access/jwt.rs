@@ -1,4 +1,5 @@
-//! Verifies the tokens of ServiceAccounts and of people, without a request. The key decides the algorithm, never the token.
+//! Offline verification of JWTs, for ServiceAccounts and OpenID Connect users. The key decides the algorithm, never the
+//! token, which rules out algorithm confusion.
 
 use super::discovery::Discovery;
 use super::people::User;
@@ -25,7 +26,7 @@ pub(super) struct Issuer {
     url: String,
     audiences: Vec<String>,
     keys: Keys,
-    /// None for an issuer of ServiceAccounts.
+    /// The OpenID Connect settings. `None` for an issuer of ServiceAccount tokens.
     provider: Option<Provider>,
 }
 
@@ -94,7 +95,8 @@ impl Issuer {
         Ok(Issuer { url: issuer.url.clone(), audiences: vec![issuer.audience.clone()], keys, provider: None })
     }
 
-    /// Takes over the cached keys from `before`, so that a change of rules does not depend on the provider.
+    /// Creates the issuer for an OpenID Connect provider. Reuses the cached keys from `before`, so that a change of
+    /// rules works while the provider is down.
     pub fn of_people(provider: &Provider, before: &[Issuer]) -> Result<Issuer, Problem> {
         let cached = before.iter().filter_map(Issuer::discovery).find(|it| it.serves(provider));
         let keys = match (&provider.keys, cached) {
@@ -165,7 +167,7 @@ impl KeySet {
     /// Skips unsupported kinds of keys, so that the others are still used.
     pub fn parse(json: &[u8]) -> serde_json::Result<KeySet> {
         let mut keys: Vec<Key> = listed_keys(json)?.iter().filter_map(Key::new).collect();
-        // Another order is no rotation.
+        // Sort, so that a change of order does not look like a key rotation.
         keys.sort_by(|a, b| a.id.cmp(&b.id));
         Ok(KeySet(keys))
     }
@@ -229,7 +231,8 @@ impl Token<'_> {
         }
     }
 
-    /// Only for messages.
+    /// The algorithm in the header, if it is not supported. The header is untrusted, so it never selects the
+    /// verification.
     fn unsupported_algorithm(&self) -> Option<String> {
         let name = self.header["alg"].as_str().filter(|name| !["RS256", "ES256", "ES384"].contains(name))?;
         Some(shortened(name.as_bytes()))
@@ -259,7 +262,8 @@ pub(super) fn stale_discovery<'i>(issuers: &'i [Issuer], text: &str) -> Option<&
     issuers.iter().find(|issuer| issuer.may_have_new_key(&token) && !issuer.has_signed(&token))?.discovery()
 }
 
-/// Only the holder of a real token learns what the file says.
+/// Explains why no key of its issuer verifies a token. Only a token with a valid signature learns what the access file
+/// says.
 fn why_unsigned(issuers: &[Issuer], token: &Token<'_>) -> String {
     let claimed = shortened(token.claims.iss.as_bytes());
     let mut others = issuers.iter().filter(|issuer| issuer.url != token.claims.iss);

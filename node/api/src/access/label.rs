@@ -12,7 +12,7 @@ use prost::Message;
 use std::sync::Arc;
 
 impl Pass {
-    /// Takes what a request says about its caller.
+    /// Reads the owner name, the host and the reason for writes from the headers of a request.
     pub fn introduced(mut self, headers: &HeaderMap) -> Pass {
         let text =
             |name: &str| headers.get(name).map(|value| percent_decode(value.as_bytes()).decode_utf8_lossy());
@@ -25,19 +25,19 @@ impl Pass {
         Pass { claims: Some(Arc::new(OwnerLabel::new(&name.unwrap_or_default(), "", first_host))), ..self }
     }
 
-    /// The same caller, as the owner of this name.
+    /// Sets the owner name of the caller.
     pub fn named(self, name: &[u8]) -> Pass {
         let host = self.claims.as_ref().map_or("", |claims| &claims.host);
         Pass { claims: Some(Arc::new(OwnerLabel::new(&String::from_utf8_lossy(name), "", host))), ..self }
     }
 
-    /// Takes the label that a peer has forwarded.
+    /// Sets the encoded label that a peer has forwarded.
     pub fn labelled(self, label: &[u8]) -> Pass {
         let claims = if label.is_empty() { None } else { OwnerLabel::decode(label).ok() };
         Pass { claims: claims.map(Arc::new), ..self }
     }
 
-    /// The same caller with this reason for its writes, unless that is empty.
+    /// Sets the reason for the caller's writes, unless `reason` is empty.
     pub fn because(self, reason: &str) -> Pass {
         if reason.is_empty() { self } else { Pass { reason: Some(reason.into()), ..self } }
     }
@@ -55,8 +55,10 @@ impl Pass {
     /// The encoded label.
     pub fn label(&self) -> Bytes {
         let (name, host) = self.claims.as_ref().map_or(("", ""), |claims| (&claims.name, &claims.host));
-        let address =
-            self.origin.as_ref().filter(|_| host.is_empty()).map(|origin| origin.address.to_string());
+        let address = match &self.origin {
+            Some(origin) if host.is_empty() => Some(origin.address.to_string()),
+            _ => None,
+        };
         let identity = if self.holder.owner_prefix.is_some() { self.identity() } else { "" };
         OwnerLabel::new(name, identity, address.as_deref().unwrap_or(host)).encode_to_vec().into()
     }

@@ -1,17 +1,17 @@
-//! What calls and operations need.
+//! The permissions that calls and operations require.
 
 use dtkv_contract::operation::Right;
 use dtkv_contract::packed::txn::Txn;
 use dtkv_contract::packed::{self, Kind, Op};
 
-/// Something that a caller must be allowed.
+/// A permission that a caller must have.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Need<'a> {
     /// Any rule.
     AnyRule,
     /// Any rule for keys of the group, because even an operation without a key costs a log entry.
     Group,
-    /// Any rule for writes in the group, to renew or drop what it covers.
+    /// Any rule for writes in the group, to renew or drop the temporary nodes that the rule covers.
     AnyWrite,
     /// To read this key and all below it.
     Read(&'a [u8]),
@@ -25,7 +25,7 @@ pub enum Need<'a> {
     Operate,
 }
 
-/// Reports everything that an operation needs, with the operations in it.
+/// Reports every permission that an operation needs, including those of nested operations.
 #[inline]
 pub fn needs(op: &Op<'_>, need: &mut impl FnMut(Need<'_>)) {
     match op.kind.operation().right {

@@ -1,4 +1,4 @@
-//! Identifies a caller when its call begins, and again during a stream when the rules change.
+//! Authentication: identifies a caller when its call begins, and again during a stream when the rules change.
 
 use super::bar::Bar;
 use super::policy::{Holder, Login, Policy, Principal};
@@ -19,23 +19,23 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::watch;
 
-/// The wall clock may jump, so a stream checks it at least this often.
+/// The wall clock may jump, so a stream checks the expiry of its token at least this often.
 const EXPIRY_INTERVAL_SECONDS: u64 = 60;
 const CONNECTIONS_RETRY_AFTER_MS: u32 = 1_000;
 
-/// The caller of one call, under one version of the rules.
+/// The identity and grants of the caller of one call, under one version of the rules.
 #[derive(Clone)]
 pub struct Pass {
     pub(super) control: Arc<AccessControl>,
     pub(super) call: &'static str,
     pub(super) mode: Mode,
     pub(super) holder: Arc<Holder>,
-    /// None for a call that a peer has forwarded.
+    /// The caller's connection. `None` for a call that a peer has forwarded.
     pub(super) origin: Option<Arc<Origin>>,
     pub(super) bar: Option<Bar>,
     /// The name and the host that the caller has given.
     pub(super) claims: Option<Arc<v1::OwnerLabel>>,
-    /// Why it writes, as it has given that.
+    /// The reason that the caller has given for its writes.
     pub(super) reason: Option<Arc<str>>,
     /// Whether the call has entered through the HTTP API.
     pub(super) is_http: bool,
@@ -46,10 +46,10 @@ pub struct Pass {
 }
 
 impl AccessControl {
-    /// Identifies the caller of a call.
+    /// Authenticates a call, and counts its connection against the limit of its identity.
     ///
     /// # Errors
-    /// If access is enforced, and its token is not accepted or its identity has too many connections.
+    /// If access is enforced, and the token is not accepted or the identity has too many connections.
     pub fn pass(
         self: &Arc<Self>,
         call: &'static str,
@@ -61,7 +61,7 @@ impl AccessControl {
         Ok(pass)
     }
 
-    /// The caller for whom a peer vouches. It gets the rights of this identity, not those of the peer.
+    /// The context for a caller whom a peer has authenticated. It has the rights of `identity`, not those of the peer.
     pub fn vouched(self: &Arc<Self>, call: &'static str, identity: &str) -> Pass {
         self.unchecked(call, if identity.is_empty() { ANYONE } else { identity }).0
     }
@@ -78,7 +78,8 @@ impl AccessControl {
         }
     }
 
-    /// A bounded wait for the issuer's keys, if the token names an unknown one. It belongs before [`AccessControl::pass`].
+    /// If the token names an unknown key id, returns a bounded wait for a refresh of the issuer's keys. Await it before
+    /// [`AccessControl::pass`].
     #[inline]
     pub(crate) fn key_refresh(&self, headers: &HeaderMap) -> Option<impl Future<Output = ()> + use<>> {
         let text = bearer(headers.get(AUTHORIZATION)?)?;
@@ -121,13 +122,15 @@ impl AccessControl {
     ) -> Result<Pass, Failure> {
         let certified = origin.certificate.as_ref().and_then(|shown| shown.identity.as_deref());
         let (pass, policy) = self.unchecked(call, certified.unwrap_or(ANYONE));
-        // Not for forwarded calls: the node where they entered has judged them.
+        // Forwarded calls skip this veto: the node where they entered has checked them.
         let is_unjudged = self.file.is_none() && !pass.holder.is_insider && pass.bar.is_none();
-        let pass = pass.barred(
-            is_unjudged.then(|| self.entrance.peers.stricter_peer()).flatten().map(Bar::RulesMissing),
-        );
-        let token = authorization.as_ref().filter(|_| policy.mode != Mode::Off && pass.bar.is_none());
-        let login = token.map(|token| log_in(&policy, &origin, token, grace_seconds));
+        let stricter_peer = if is_unjudged { self.entrance.peers.stricter_peer() } else { None };
+        let pass = pass.barred(stricter_peer.map(Bar::RulesMissing));
+        let checks_token = policy.mode != Mode::Off && pass.bar.is_none();
+        let login = match &authorization {
+            Some(token) if checks_token => Some(log_in(&policy, &origin, token, grace_seconds)),
+            _ => None,
+        };
         let pass = Pass { origin: Some(origin), authorization, ..pass };
         match login {
             None => Ok(pass),
@@ -168,12 +171,12 @@ fn seconds_left(not_after: Option<u64>, grace_seconds: u64) -> Option<u64> {
 }
 
 impl Pass {
-    /// The pass that the gate has attached to a request.
+    /// The context that the gate has attached to a request.
     pub fn of<T>(request: &tonic::Request<T>) -> Pass {
         request.extensions().get().cloned().expect("the gate lets no call of the contract in without a pass")
     }
 
-    /// The same caller, of the HTTP API or not.
+    /// Sets whether the call has entered through the HTTP API.
     pub fn over_http(self, is_http: bool) -> Pass {
         Pass { is_http, ..self }
     }
@@ -183,7 +186,7 @@ impl Pass {
         self.is_http
     }
 
-    /// Like `token:legacy`.
+    /// The caller's identity, like `token:legacy`.
     pub fn identity(&self) -> &str {
         &self.holder.identity
     }
@@ -228,7 +231,8 @@ impl Pass {
         self.mode != Mode::Enforce || self.holder.grants.may_operate()
     }
 
-    /// The prefixes within which the caller may renew and drop what an owner has, separated by blanks. None for all keys.
+    /// The prefixes within which the caller may renew and drop an owner's temporary nodes, separated by spaces. `None`
+    /// means all keys.
     pub fn writable_prefixes(&self, group: u32) -> Option<Vec<u8>> {
         if self.may_act_for_owners() {
             None
@@ -242,7 +246,7 @@ impl Pass {
         self.origin.as_deref()
     }
 
-    /// With a bar, no rule applies, in any mode.
+    /// Applies a veto, if there is one: the caller loses all grants, and that is enforced in every mode.
     fn barred(self, bar: Option<Bar>) -> Pass {
         match bar {
             None => self,
@@ -260,7 +264,7 @@ impl Pass {
             || seconds_left(self.not_after, EXPIRY_GRACE_SECONDS) == Some(0)
     }
 
-    /// Waits until [`Pass::renew`] has something to do.
+    /// Waits until the rules change or the token expires, so that [`Pass::renew`] is due.
     pub async fn outdated(&self) {
         while !self.is_outdated() {
             let left = seconds_left(self.not_after, EXPIRY_GRACE_SECONDS).unwrap_or(u64::MAX);
@@ -320,12 +324,12 @@ impl Pass {
         if identity == ANYONE { id } else { owner::bind(&identity, id) }
     }
 
-    /// The same caller in another call.
+    /// A copy of the context for a call with another name.
     pub fn for_call(&self, call: &'static str) -> Pass {
         Pass { call, ..self.clone() }
     }
 
-    /// A line of the audit about this caller.
+    /// Starts a line of the audit log about this caller.
     pub fn line(&self, verb: &'static str) -> Line {
         let from = self.origin.as_ref().map(|origin| origin.address);
         Line { who: self.identity().to_owned(), from, verb, call: self.call, count: 1, ..Line::default() }
@@ -356,11 +360,10 @@ impl Pass {
     }
 
     fn count_connection(&self) -> Result<(), Failure> {
-        let Some(origin) =
-            self.origin.as_ref().filter(|_| self.mode == Mode::Enforce && !self.holder.is_insider)
-        else {
+        let Some(origin) = &self.origin else { return Ok(()) };
+        if self.mode != Mode::Enforce || self.holder.is_insider {
             return Ok(());
-        };
+        }
         let by_address = self.holder.owner_prefix.is_none().then(|| origin.address.to_string());
         let (who, limit) = (by_address.as_deref().unwrap_or(self.identity()), self.control.connections_max);
         if self.control.entrance.census.count_for(origin, who, limit) {

@@ -8,7 +8,7 @@ use serde_json::Value;
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct User {
     pub identity: String,
-    /// As the claim lists them.
+    /// The user's groups, as the token lists them.
     pub groups: Vec<String>,
     pub owner_prefix: [u8; 8],
 }

@@ -13,24 +13,25 @@ use prost::Message;
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::sync::Arc;
 
+/// The cache of verified tokens is cleared when it has this many entries.
 const VERIFIED_MAX: usize = 10_000;
-/// A person may be in hundreds of groups.
+/// The cache is also limited in bytes, because a user may be in hundreds of groups.
 const VERIFIED_PERSON_BYTES_MAX: usize = 4 << 20;
 
 /// An identity and what it may do.
 #[derive(Debug)]
 pub(super) struct Holder {
     pub identity: String,
-    /// None without credentials.
+    /// The prefix of the identity's client ids. `None` for a caller without credentials.
     pub owner_prefix: Option<[u8; 8]>,
     pub grants: Grants,
-    /// A node or the operator.
+    /// Whether the identity is a node or the operator.
     pub is_insider: bool,
     /// The encoded [`Person`] of a user; empty for others.
     pub person: Bytes,
 }
 
-/// A caller as one node vouches for it to another. The default is anyone.
+/// An authenticated caller, in the form in which one node forwards it to another. The default is the anonymous caller.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Principal {
     pub identity: String,
@@ -38,7 +39,7 @@ pub(crate) struct Principal {
     pub person: Bytes,
 }
 
-/// The holder of a token, and when the token expires, in seconds since the Unix epoch.
+/// The identity of a verified token, and when the token expires, in seconds since the Unix epoch.
 pub(super) type Login = (Arc<Holder>, Option<u64>);
 
 pub(super) struct Policy {
@@ -58,7 +59,7 @@ pub(super) struct Policy {
 
 #[derive(Default)]
 struct Verified {
-    /// By the hash of the token.
+    /// Verified tokens, by their SHA-256.
     logins: HashMap<[u8; 32], Login>,
     person_bytes: usize,
     /// Counts changes of keys, so that a verification that overlaps one is not cached.
@@ -172,7 +173,8 @@ impl Policy {
         })
     }
 
-    /// Anyone with a node's private key can read its data, so rules for nodes would protect nothing.
+    /// Grants everything to a node or the operator. Anyone with a node's private key can read its data, so rules for
+    /// nodes would protect nothing.
     pub fn insider(&self, identity: &str) -> Arc<Holder> {
         let verbs = vec![Verb::Operate, Verb::Read, Verb::Write];
         let of_groups = Rule { verbs, prefix: Some(String::new()), ..Rule::default() };
@@ -249,7 +251,7 @@ impl Policy {
     }
 }
 
-/// An item of `who`, spelled as tokens produce it.
+/// Normalizes an item of a rule's `who` to the spelling of the identities that tokens produce.
 fn normalized(file: &AccessFile, who: &str) -> String {
     let user = who.strip_prefix("user:").and_then(|rest| rest.split_once('/'));
     let known =

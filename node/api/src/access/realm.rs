@@ -1,4 +1,4 @@
-//! What a group id means for the rules.
+//! Maps a group id to the resource that rules name: a numbered group, a keyspace or the catalog.
 
 use super::{AccessControl, Pass};
 use dtkv_contract::keyspace::CATALOG_GROUP;
@@ -12,7 +12,7 @@ use std::sync::Arc;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Realm {
     Group(u32),
-    /// With the group of a shard, if the call has got that far.
+    /// A keyspace, with the group of the shard once the call has been routed to one.
     Keyspace(Arc<str>, Option<u32>),
     /// Only for callers that may operate.
     Catalog,
@@ -20,12 +20,12 @@ pub(crate) enum Realm {
     Nameless(u32),
 }
 
-/// Finds the realm of a high group id; None once the node has stopped.
+/// Finds the realm of a group id from `CATALOG_GROUP` up. Returns `None` once the node has stopped.
 pub(super) type FindRealm = Box<dyn Fn(u32) -> Option<Realm> + Send + Sync>;
 
 impl Realm {
-    /// A replica knows best. A node with neither a replica nor a catalog takes a shard for a numbered group, and
-    /// the node to which it forwards checks again.
+    /// Finds the realm of a group, preferably from the local replica, else from the catalog. A node with neither treats
+    /// a shard as a numbered group, and the node to which it forwards checks again.
     pub fn find(store: &Store, id: u32) -> Realm {
         let replica = store.group(GroupId(id)).ok();
         if let Some(defined) = replica.as_ref().and_then(|replica| replica.shard()) {
@@ -50,7 +50,7 @@ impl Realm {
         }
     }
 
-    /// Names it in a line of the audit.
+    /// Adds the keyspace and the group to a line of the audit log.
     pub fn add_to(&self, line: Line) -> Line {
         match self {
             Realm::Group(id) | Realm::Nameless(id) => Line { group: Some(*id), ..line },
@@ -77,7 +77,7 @@ impl AccessControl {
 }
 
 impl Pass {
-    /// The realm of a high id can change, so a call that has waited must look again.
+    /// The realm of a group. From `CATALOG_GROUP` up it can change, so a call that has waited must ask again.
     #[inline]
     pub(crate) fn realm(&self, group: u32) -> Realm {
         if group < CATALOG_GROUP {

@@ -12,7 +12,7 @@ use dtkv_node_base::failure::Failure;
 use dtkv_node_net::audit::{Line, shortened};
 use std::sync::Arc;
 
-/// A request that the rules have allowed, with its caller and group. None if there is nothing to record.
+/// A guard that audits an authorized request, with its caller and realm. Holds `None` if there is nothing to record.
 pub(crate) struct Writes<E: Effects>(Option<Box<(Pass, Realm, E)>>);
 
 #[derive(Clone, Copy, PartialEq)]
@@ -30,9 +30,9 @@ impl Outcome {
         match (op.kind, code) {
             (_, Some(Code::Success | Code::SuccessOverwrite | Code::LockBySelf)) => Outcome::Ok,
             (_, None | Some(Code::SessionExpired)) => Outcome::Unknown,
-            // Its count has only the nodes that were renewed.
+            // The count of a partly forbidden keep-alive has only the nodes that were renewed.
             (Kind::KeepAlive, Some(Code::Forbidden)) => Outcome::Ok,
-            // That renews a temporary directory.
+            // A mkdir with a TTL renews an existing temporary directory.
             (Kind::Mkdir, Some(Code::DirExists)) if op.ttl_ms.is_some() => Outcome::Ok,
             (Kind::TryLock, Some(Code::LockByOther)) if op.value.iter().any(|byte| *byte != 0) => {
                 Outcome::Queued
@@ -52,7 +52,7 @@ impl Outcome {
 }
 
 impl<E: Effects> Writes<E> {
-    /// Without a pass, nothing is recorded: the request only reads, or another node audits it.
+    /// Pass `None` to record nothing: for a request that only reads, or that another node audits.
     pub fn new(pass: Option<&Pass>, group: u32, request: impl FnOnce() -> E) -> Writes<E> {
         Writes(
             pass.filter(|pass| pass.mode != Mode::Off || pass.is_catalog(group))
@@ -83,7 +83,7 @@ impl<E: Effects> Writes<E> {
 }
 
 impl<E: Effects> Drop for Writes<E> {
-    /// A caller cannot hide a write by hanging up.
+    /// Records an unknown outcome, so that a caller cannot hide a write by disconnecting.
     fn drop(&mut self) {
         self.write(None);
     }
@@ -103,7 +103,7 @@ impl Pass {
     }
 }
 
-/// The lines of one request.
+/// Builds the audit lines of one request.
 struct Lines<'p> {
     pass: &'p Pass,
     policy: Arc<Policy>,
@@ -140,16 +140,17 @@ impl Lines<'_> {
         }
     }
 
-    /// These operations name no key. Their `count` is the number of nodes.
+    /// Audits a keep-alive or the drop of an owner. These name no key, and `count` is the number of tree nodes.
     fn add_owner(&self, op: &Op<'_>, code: Option<Code>, count: u32) {
         let Some((owner, _)) = op.session else { return };
-        let (audit, line) =
-            (&self.pass.control.entrance.audit, Line { count: count.into(), ..self.single(op, code) });
+        let audit = &self.pass.control.entrance.audit;
+        let line = Line { count: count.into(), ..self.single(op, code) };
         let with_owner = |line| Line { owner: Some(format!("{:032x}", u128::from_be_bytes(owner))), ..line };
         match op.kind {
             Kind::KeepAlive if count == 0 => {}
             Kind::KeepAlive => audit.summarize(Line { call: "", detail: None, reason: None, ..line }),
-            // An act of administration, which no flood of single writes may crowd out.
+            // Dropping another identity's owner is an administrative act, which a flood of single writes must not crowd
+            // out.
             _ if !self.pass.is_own(&owner) && self.pass.holder.grants.may_operate() => {
                 audit.write(with_owner(line))
             }

@@ -1,8 +1,9 @@
-//! Counts what each client connection holds: requests that are still arriving, and responses that it has not taken.
+//! Memory accounting for each client connection: requests that are still arriving, and responses that are not yet sent.
 //!
-//! In each direction, a connection may hold as much as the node still has free. So one alone gets half of the limit, busy
-//! ones get equal shares, and some is left for the next. Beyond its share, its calls are refused and its watches wait. It is
-//! closed only if memory is short and it has stopped reading.
+//! One connection must not take all buffer memory, so each has a dynamic threshold: in each direction, it may hold as
+//! much as the node still has free. One alone gets half of the limit, busy ones get equal shares, and some is left for
+//! the next. Beyond its share, its calls are refused and its watches get backpressure. A connection is closed only if
+//! memory is short and it has stopped reading.
 
 use crate::admission::{Access, RETRY_AFTER_MS};
 use dtkv_node_base::counter::Subtract;
@@ -19,21 +20,23 @@ use std::time::Duration;
 use tokio::runtime::Handle;
 use tokio::time::Instant;
 
-/// Smaller messages get twice the share, so that large ones cannot cost an application its locks.
+/// Messages below this size get twice the share, so that large ones cannot starve the renewals of an application's
+/// locks.
 pub(crate) const LARGE_BYTES_MIN: usize = 16 << 10;
 /// Every connection may hold this much in each direction, however full the node is.
 const SHARE_BYTES_MIN: usize = 64 << 10;
-/// The totals of the node follow each account in these steps, so that small calls touch nothing that is shared.
+/// An account updates the node's totals only in steps of this size, so that small calls touch no shared counter.
 const STEP_BYTES: usize = 16 << 10;
-/// What a call takes besides its message, while it waits for the rest of it.
+/// The memory overhead of a call while the rest of its message arrives.
 const CALL_BYTES: usize = 4 << 10;
 /// A refusal would take as much memory as an answer of this size.
 const REFUSAL_BYTES: usize = 1 << 10;
 /// However little memory there is, the largest answer fits into the share of one connection.
 const UNSENT_BYTES_MIN: usize = 32 << 20;
-/// The room for small requests beyond that for large ones.
+/// Headroom for small requests, on top of the limit for large ones.
 const SMALL_ARRIVING_BYTES: usize = 8 << 20;
-/// A connection that has taken no byte at so many checks in a row has stopped reading. A pause of the node is one check.
+/// A connection that has sent no byte at this many consecutive checks has stalled. Checks are counted instead of time,
+/// so that a pause of the node counts only once.
 const STALLED_CHECKS: u32 = 5;
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
@@ -43,9 +46,9 @@ enum Direction {
     Unsent,
 }
 
-/// What all connections of this node hold.
+/// The bytes that all connections of this node hold, and their limits.
 pub(crate) struct Ledger {
-    /// By direction. Signed, because a release can overtake the step that it undoes.
+    /// Indexed by direction. Signed, because a release can be counted before the reservation that it undoes.
     totals: [AtomicIsize; 2],
     inflight_bytes_max: usize,
     pub message_bytes_max: usize,
@@ -83,7 +86,8 @@ impl Ledger {
         self.totals[direction as usize].load(Relaxed).try_into().unwrap_or(0)
     }
 
-    /// One message of the largest size fits however full the node is, because it may be a removal.
+    /// The limit for large requests that are arriving. One message of the largest size always fits, because it may be a
+    /// removal that frees memory.
     fn large_arriving_max(&self) -> usize {
         let room = usize::try_from(self.memory.room() / 4).unwrap_or(usize::MAX);
         room.min(self.inflight_bytes_max).max(self.message_bytes_max)
@@ -100,42 +104,43 @@ impl Ledger {
         self.limit(direction).saturating_sub(self.total(direction))
     }
 
-    /// Whether one connection may hold this many bytes, if its share is `factor` times what is free.
+    /// Whether one connection may hold this many bytes, if its share is `factor` times the free bytes.
     fn allows(&self, direction: Direction, factor: u64, bytes: usize) -> bool {
         let threshold =
             DynamicThreshold::new(factor, self.limit(direction) as u64, self.total(direction) as u64);
         threshold.allows(bytes as u64)
     }
 
-    /// Connections that read may keep everything for long. Small events must still pass, but the size of an event is known
-    /// only once it is taken. So one large event a second may exceed the limit, by up to half.
+    /// Whether a watch may take events although nothing is free. Slow readers can hold the whole limit for long, and
+    /// small events must still flow, but the size of an event is known only once it is taken. So one large event a
+    /// second may exceed the limit, by up to half.
     fn may_overdraw(&self) -> bool {
         self.total(Direction::Unsent) < self.limit(Direction::Unsent) / 2 * 3
             && self.overdrawn_at.lock().is_none_or(|at| at.elapsed() >= CHECK_INTERVAL)
     }
 }
 
-/// What one connection holds.
+/// The bytes that one connection holds.
 pub(crate) struct Account {
     pub ledger: Arc<Ledger>,
     pub origin: Arc<Origin>,
-    /// By direction.
+    /// Indexed by direction.
     held: [AtomicUsize; 2],
-    /// Whether a task checks that the connection reads.
+    /// Whether a task is running [`Account::close_if_stalled`].
     is_watched: AtomicBool,
     has_called: AtomicBool,
-    /// Each open watch, and each call that waits for a rate limit, has a reference.
+    /// Its reference count is the number of long-lived streams: open watches, and calls that wait for a rate limit.
     pub lasting_streams: Arc<()>,
-    /// Groups answer on other threads too.
+    /// For spawning the stall check, because groups also answer on threads outside the runtime.
     runtime: Handle,
 }
 
 impl Account {
-    /// Takes room for a request of this size, while the rest of it arrives.
+    /// Reserves memory for a request of this size while the rest of it arrives.
     pub fn claim(self: &Arc<Self>, bytes: usize) -> Result<Charge, Failure> {
         let has_share = bytes >= LARGE_BYTES_MIN || self.has_share(Direction::Arriving, bytes);
         let charge = self.charge(Direction::Arriving, bytes + CALL_BYTES);
-        // Measured afterwards, so that two large requests cannot both take the last room.
+        // Measured after our own reservation, so that two large requests cannot both take the last free bytes.
         let others = || self.ledger.total(Direction::Arriving).saturating_sub(charge.bytes);
         let fits = || bytes < LARGE_BYTES_MIN || others() + bytes <= self.ledger.large_arriving_max();
         if (has_share && fits()) || planted::has(Mistake::ArrivalsNotCounted) {
@@ -150,7 +155,7 @@ impl Account {
         Err(Failure::overloaded(Limit::ArrivingBytes, message, RETRY_AFTER_MS))
     }
 
-    /// Counts bytes that are held until the client reads. They exist already, so this never fails.
+    /// Counts the bytes of a response until they are sent. They exist already, so this never fails.
     pub fn owe(self: &Arc<Self>, bytes: usize) -> Charge {
         let bytes = if planted::has(Mistake::UnsentNotCounted) { 0 } else { bytes };
         let charge = self.charge(Direction::Unsent, bytes);
@@ -160,7 +165,8 @@ impl Account {
         charge
     }
 
-    /// True once, for the call whose keyspace pays for accepting the connection.
+    /// Returns true only for the connection's first call, whose keyspace is charged for the cost of accepting the
+    /// connection.
     pub fn take_first_call(&self) -> bool {
         !self.has_called.load(Relaxed) && !self.has_called.swap(true, Relaxed)
     }
@@ -201,7 +207,7 @@ impl Account {
             || (held < SHARE_BYTES_MIN && self.ledger.may_overdraw())
     }
 
-    /// To be called once the events that a watch has taken are counted.
+    /// Records an overdraft, if large events have used up the limit. Call it after their bytes are counted.
     pub fn note_events(&self, bytes: usize) {
         if bytes >= LARGE_BYTES_MIN && self.ledger.free(Direction::Unsent) == 0 {
             *self.ledger.overdrawn_at.lock() = Some(Instant::now());
@@ -251,7 +257,7 @@ impl Account {
         self.held(Direction::Unsent) >= STEP_BYTES
     }
 
-    /// Runs while the connection is behind.
+    /// Closes the connection if it stops reading while memory is short. Runs as long as the connection is behind.
     async fn close_if_stalled(self: Arc<Self>) {
         let mut stalled_checks = 0;
         loop {
@@ -259,7 +265,7 @@ impl Account {
             tokio::time::sleep(CHECK_INTERVAL).await;
             if !self.is_behind() {
                 self.is_watched.store(false, SeqCst);
-                // A response may have come just before that.
+                // A response may have been queued just before the flag was cleared.
                 if !self.is_behind() || self.is_watched.swap(true, SeqCst) {
                     return;
                 }
@@ -275,7 +281,7 @@ impl Account {
     }
 }
 
-/// Bytes in an account, until this is dropped.
+/// A reservation of bytes in an account, released on drop.
 pub(crate) struct Charge {
     account: Arc<Account>,
     direction: Direction,
@@ -297,7 +303,7 @@ pub(crate) mod tests {
 
     const MIB: usize = 1 << 20;
 
-    /// A node without memory to spare, so that one request of this size fits.
+    /// A node without free memory, on which just one request of this size fits.
     pub(crate) fn full_node(message_bytes_max: usize) -> Arc<Ledger> {
         Ledger::new(8 * MIB, message_bytes_max, Arc::new(MemoryWatch::of_data_alone(1)))
     }
@@ -312,7 +318,7 @@ pub(crate) mod tests {
         Ok(account.owe(bytes))
     }
 
-    /// The answers that a connection gets of 3,000 reads.
+    /// Returns the reservations for those answers of 3,000 reads that the connection may keep.
     fn burst(account: &Arc<Account>, bytes: usize) -> Vec<Charge> {
         (0..3_000).map_while(|_| read(account, bytes).ok()).collect()
     }

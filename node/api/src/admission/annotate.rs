@@ -1,4 +1,4 @@
-//! Adds to operations what the tree must know about their caller; see [`Annotation`].
+//! Annotates operations with the caller's label or writable prefixes, which the tree needs; see [`Annotation`].
 
 use crate::access::Pass;
 use bytes::Bytes;
@@ -6,13 +6,13 @@ use dtkv_contract::packed::{self, Kind, Op};
 use dtkv_node_base::failure::Failure;
 use dtkv_node_machine::tree::Annotation;
 
-/// The length before an annotation.
+/// The size of the length prefix of an annotation.
 const LENGTH_BYTES: usize = 4;
 
 /// Annotates well-formed writes, within `bytes_max` for all of them. Labels that do not fit are left out.
 ///
-/// The keep-alive of a plain gRPC call does not count inherited temporary nodes. The libraries for Go and Python up to 0.24.0
-/// use owners again, and take the right number of nodes for proof that they still hold a lock.
+/// The keep-alive of a plain gRPC call does not count inherited temporary nodes. The libraries for Go and Python up to
+/// 0.24.0 reuse owners, and treat the expected number of nodes as proof that they still hold a lock.
 pub(crate) fn annotate(
     ops: &mut Bytes,
     pass: &Pass,
@@ -33,7 +33,7 @@ pub(crate) fn annotate(
     Ok(())
 }
 
-/// For the data formats before annotations, in which a drop would cover all keys.
+/// Refuses a `DropOwner` with a key. Older data formats have no annotations, so the drop would cover all keys.
 pub(crate) fn check_without_annotations(ops: &[u8]) -> Result<(), Failure> {
     if packed::ops(ops).flatten().any(|op| op.kind == Kind::DropOwner && !op.key.is_empty()) {
         return Err(Failure::precondition(
@@ -50,8 +50,8 @@ fn annotated(
     is_grpc_call: bool,
     bytes_max: usize,
 ) -> Option<Bytes> {
-    let (mut all, mut room) =
-        (Vec::with_capacity(ops.len() + LENGTH_BYTES + label.len()), bytes_max.saturating_sub(ops.len()));
+    let mut all = Vec::with_capacity(ops.len() + LENGTH_BYTES + label.len());
+    let mut room = bytes_max.saturating_sub(ops.len());
     let mut renewed = None;
     for op in packed::ops(ops).flatten() {
         let Some(kind) = Annotation::taken_by(&op) else {
@@ -59,12 +59,12 @@ fn annotated(
             continue;
         };
         let is_renewal = op.kind == Kind::KeepAlive && op.guard.is_none();
-        // The tree knows only the prefixes.
+        // The tree reads only prefixes, so express the key of a drop as prefixes.
         let within_key = (op.kind == Kind::DropOwner && !op.key.is_empty()).then(|| within(op.key, prefixes));
         let op = if within_key.is_some() { Op { key: b"", ..op } } else { op };
         let annotation = match kind {
             Annotation::Label => (!label.is_empty() && LENGTH_BYTES + label.len() <= room).then_some(label),
-            // The tree renews an owner only once in an entry.
+            // The tree renews an owner only once in an entry, so a repeated renewal needs no copy of the prefixes.
             Annotation::Prefixes if is_renewal && renewed.replace(op.session) == Some(op.session) => {
                 prefixes.and(Some(&[][..]))
             }
@@ -77,7 +77,7 @@ fn annotated(
     Some(all.into())
 }
 
-/// The prefixes of what is both at or below the key, and within `prefixes`.
+/// Intersects the subtree of `key` with `prefixes`, and returns the result as prefixes.
 fn within(key: &[u8], prefixes: Option<&[u8]>) -> Vec<u8> {
     let covers = |dir: &[u8], key: &[u8]| matches!(key.strip_prefix(dir), Some([] | [b'.', ..]));
     let prefixes = prefixes.unwrap_or(key).split(|byte| *byte == b' ');

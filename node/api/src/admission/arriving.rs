@@ -1,8 +1,9 @@
-//! Collects the messages of a gRPC request, and counts them in the account of their connection while they arrive.
+//! Reassembles the messages of a gRPC request, and counts them in the account of their connection while they arrive.
 //!
-//! tonic would collect a message of the largest size on every stream at once. Here, a large message needs room as soon as
-//! its length is known, and a small one when the node has to wait for the rest. Without room a message is refused, and the
-//! rest of it is dropped as it arrives.
+//! tonic would buffer a message of the largest size on every stream at once. Here, a large message needs a reservation
+//! as soon as its length is known, and a small one when the node has to wait for the rest. Without a reservation a
+//! message is refused, and the rest of it is discarded as it arrives. A minimum transfer rate keeps slow senders
+//! (slowloris) from holding reservations.
 
 use crate::admission::account::{Account, Charge, LARGE_BYTES_MIN};
 use bytes::{Buf, Bytes};
@@ -18,26 +19,26 @@ use tokio::time::{Instant, Sleep};
 use tonic::Status;
 use tonic::body::Body;
 
-/// Before each message: a flag for compression, and the length.
+/// The gRPC message prefix: a compression flag and the length.
 pub(crate) const PREFIX_BYTES: usize = 5;
 /// So much of a message is read before it is refused: the prefix and a first field, which is the id of a frame.
 const HEAD_BYTES: usize = PREFIX_BYTES + 11;
-/// A request keeps its room while it grows by so many bytes, or ends, ...
+/// A request keeps its reservation only if it ends, or grows by this many bytes, within each `STEP_TIME`.
 const STEP_BYTES: usize = 256 << 10;
-/// ... within this time. That is 70 kbit/s, so that a dozen requests can share the narrowest supported link.
+/// With `STEP_BYTES` this requires 70 kbit/s, so that a dozen requests can share the narrowest supported link.
 const STEP_TIME: Duration = Duration::from_secs(30);
-/// A client may send this fraction of `limits.inflight_bytes_max` ahead on each stream, within these bounds. A connection
-/// also keeps a buffer for its largest frame.
+/// The flow-control window of a stream is `limits.inflight_bytes_max` divided by this, within the bounds below. A
+/// connection also keeps a buffer for its largest frame.
 const WINDOW_PART: usize = 64;
 const WINDOW_BYTES_MIN: usize = 256 << 10;
 const WINDOW_BYTES_MAX: usize = 4 << 20;
 
-/// What HTTP/2 may collect for a stream that the node does not read.
+/// The HTTP/2 flow-control window: the bytes that may be buffered for a stream that the node does not read.
 pub(crate) fn window_bytes(inflight_bytes_max: usize) -> usize {
     (inflight_bytes_max / WINDOW_PART).clamp(WINDOW_BYTES_MIN, WINDOW_BYTES_MAX)
 }
 
-/// How long the node waits for the rest of a request.
+/// A read deadline that moves as the request makes progress.
 pub(crate) struct Patience {
     /// Only whole steps count, so a client that trickles gains no time.
     steps: usize,
@@ -57,7 +58,7 @@ impl Patience {
         self.deadline
     }
 
-    /// What the client reads then.
+    /// The error message for a request that has missed the deadline.
     pub fn message() -> String {
         format!(
             "the request arrived too slowly: the node waits {} s for each {} KiB; send it again",
@@ -67,7 +68,7 @@ impl Patience {
     }
 }
 
-/// The room for a request that is arriving.
+/// The reservation and the read deadline of a request that is arriving.
 struct Claim {
     bytes: usize,
     patience: Patience,
@@ -87,7 +88,7 @@ pub(crate) enum Arrival {
 pub(crate) struct Arriving {
     pub account: Arc<Account>,
     body: Body,
-    /// What has arrived and has not been looked at.
+    /// Received bytes that have not been parsed yet.
     chunk: Bytes,
     /// The beginning of a message that spans chunks.
     begun: Vec<u8>,
@@ -111,7 +112,7 @@ impl Arriving {
         }
     }
 
-    /// For a call that begins only at the end of its body: counts the call and this many bytes until then.
+    /// Counts the call and this many bytes until the body ends. For calls that begin only then.
     pub fn keep(&mut self, bytes: usize) {
         self.kept = Some(bytes);
     }
@@ -121,7 +122,7 @@ impl Arriving {
         self.skipped >= LARGE_BYTES_MIN
     }
 
-    /// Makes sure of room for what is kept, and for a message of this size.
+    /// Ensures a reservation for the kept bytes and a message of this size.
     fn claim(&mut self, bytes: usize) -> Result<(), Failure> {
         let bytes = bytes + self.kept.unwrap_or(0);
         if self.claim.as_ref().is_none_or(|claim| claim.bytes < bytes) {
@@ -166,13 +167,16 @@ impl Arriving {
                 return self.refuse(failure).map(Some);
             }
         }
-        Ok(self.collect(length).then(|| {
-            self.claim.take_if(|_| self.kept.is_none());
-            Arrival::Whole(std::mem::take(&mut self.begun).into())
-        }))
+        if !self.collect(length) {
+            return Ok(None);
+        }
+        if self.kept.is_none() {
+            self.claim = None;
+        }
+        Ok(Some(Arrival::Whole(std::mem::take(&mut self.begun).into())))
     }
 
-    /// Moves bytes from the chunk until so many of the message are there. False if the chunk ends first.
+    /// Moves bytes from the chunk until `bytes` of the message are buffered. Returns false if the chunk ends first.
     fn collect(&mut self, bytes: usize) -> bool {
         let missing = bytes.saturating_sub(self.begun.len());
         if !self.chunk.is_empty() {
@@ -189,7 +193,8 @@ impl Arriving {
         Ok(Arrival::Refused(Bytes::copy_from_slice(&begun[..HEAD_BYTES.min(begun.len())]), failure))
     }
 
-    /// Waiting takes room, except between the messages of a stream. Ready only with a refusal.
+    /// Holds a reservation while the body is pending, except between the messages of a stream. Becomes ready only with
+    /// a refusal: no memory, or a timeout.
     fn poll_room(&mut self, context: &mut Context<'_>) -> Poll<Result<Arrival, Status>> {
         if self.begun.len() < HEAD_BYTES && self.kept.is_none() {
             return Poll::Pending;
@@ -216,7 +221,7 @@ impl Stream for Arriving {
             if let Some(arrival) = self.take()? {
                 return Poll::Ready(Some(Ok(arrival)));
             }
-            // Even an empty chunk keeps the buffer of the connection.
+            // Even an empty chunk would keep the connection's read buffer alive.
             self.chunk = Bytes::new();
             match Pin::new(&mut self.body).poll_frame(context)? {
                 Poll::Ready(Some(frame)) => self.chunk = frame.into_data().unwrap_or_default(),

@@ -1,7 +1,7 @@
-//! Limits what clients hold on this node for a while, and shares it among keyspaces.
+//! Node-wide limits on resources that clients hold temporarily, such as bytes in flight, shared fairly among keyspaces.
 //!
-//! A keyspace may hold three times as much as is still free. So one alone gets three quarters, busy ones get equal
-//! shares, and some is always left for the next.
+//! Each keyspace has a dynamic threshold: it may hold three times as much as is still free. So one alone gets three
+//! quarters, busy ones get equal shares, and some is always left for the next.
 
 use super::{Access, RETRY_AFTER_MS};
 use dtkv_contract::keyspace::numbers_of;
@@ -16,11 +16,12 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicUsize;
 use std::sync::atomic::Ordering::Relaxed;
 
-/// For what is on the account of no keyspace.
+/// The group id for reservations that count against no keyspace.
 pub const NO_GROUP: GroupId = GroupId(0);
 
 const SHARE_FACTOR: u64 = 3;
-/// A request is also counted at its earlier steps, where it takes up to this multiple of its size.
+/// Earlier stages of the same request have reserved up to this multiple of its size. That alone must not exceed the
+/// share.
 const EARLIER_COPIES: usize = 2;
 /// Accounts that hold nothing are dropped when there are more than this.
 const ACCOUNTS_MAX: usize = 4_096;
@@ -31,26 +32,23 @@ const ANSWER_SLACK_BYTES: usize = 4 << 10;
 #[derive(Debug)]
 pub struct Budget {
     name: Limit,
-    /// What it counts, for messages.
+    /// The unit of the amounts, for messages.
     unit: &'static str,
     limit: usize,
     used: AtomicUsize,
-    /// What each keyspace holds, by its number.
+    /// The amount that each keyspace holds, by keyspace number.
     accounts: RwLock<BTreeMap<u32, Arc<AtomicUsize>>>,
 }
 
 impl Budget {
-    /// Creates an empty budget.
     pub fn new(name: Limit, limit: usize, unit: &'static str) -> Arc<Budget> {
         Arc::new(Budget { name, unit, limit, used: AtomicUsize::new(0), accounts: RwLock::default() })
     }
 
-    /// What is held now.
     pub fn used(&self) -> usize {
         self.used.load(Relaxed)
     }
 
-    /// What the keyspace with this number holds.
     pub fn used_by(&self, keyspace: u32) -> usize {
         self.accounts.read().get(&keyspace).map_or(0, |account| account.load(Relaxed))
     }
@@ -127,8 +125,7 @@ impl Budget {
     }
 }
 
-/// An amount that is reserved in a budget. Dropping the hold releases it: with the answer, or when the client no longer
-/// waits for it.
+/// A reservation in a budget. Dropping it releases the amount: with the answer, or when the client stops waiting.
 #[derive(Debug)]
 pub struct Hold {
     budget: Arc<Budget>,
@@ -146,7 +143,7 @@ impl Hold {
         used.saturating_sub(self.amount)
     }
 
-    /// What its keyspace holds; None for a numbered group.
+    /// The total that the request's keyspace holds. `None` for a numbered group.
     pub fn of_keyspace(&self) -> Option<usize> {
         self.account.as_ref().map(|account| account.load(Relaxed))
     }

@@ -35,7 +35,8 @@ pub(crate) fn check_memory(created_bytes: usize, hold: &Hold, memory: &MemoryWat
     if created_bytes <= CREATED_BYTES_SMALL {
         return Ok(());
     }
-    // Read in this order, so that nodes that another request creates meanwhile are counted at least once.
+    // Read the budget before the memory, so that tree nodes that another request creates meanwhile are counted at least
+    // once.
     let in_flight = hold.of_others() as u64;
     memory.look();
     let state = memory.state();

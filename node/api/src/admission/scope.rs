@@ -1,5 +1,5 @@
-//! Scopes of requests: the scope at the start of a frame's operations, and the scope of a unary call that
-//! has a sequence.
+//! Parses and validates scopes: the client id and sequence number by which a session deduplicates writes. A frame has
+//! its scope before its operations, and a unary call has one if it has a sequence.
 
 use crate::service::Service;
 use dtkv_contract::packed::scope::Scope;
@@ -8,22 +8,28 @@ use dtkv_contract::v1::{self, Code};
 use dtkv_node_base::failure::Failure;
 use dtkv_node_base::ids::GroupId;
 
-/// A write that reads at most this much is remembered even where memory is short.
+/// The answer of a write that reads at most this much enters the deduplication cache even when memory is short.
 pub(crate) const SMALL_ANSWER_BYTES_MAX: usize = 4 << 10;
 
 impl Service {
     /// If these results refuse the scope, the lowest sequence that its session accepts. It is read after the entry was
     /// applied, so it may have risen since; the client needs the latest one anyway.
     pub(crate) fn lowest_sequence(&self, group_id: u32, scope: Option<Scope>, results: &[u8]) -> Option<u64> {
-        let scope = scope.filter(|_| results.first() == Some(&(Code::SessionExpired as u8)))?;
+        let scope = scope?;
+        if results.first() != Some(&(Code::SessionExpired as u8)) {
+            return None;
+        }
         self.0.store.group(GroupId(group_id)).ok()?.lowest_sequence(&scope.client_id)
     }
 }
 
 /// The scope of a frame that has been checked.
 pub fn first(ops: &[u8]) -> Option<Scope> {
-    let is_scope = ops.first() == Some(&(Kind::Scope as u8));
-    Scope::read(&is_scope.then(|| packed::ops(ops).next())??.ok()?)
+    if ops.first() != Some(&(Kind::Scope as u8)) {
+        return None;
+    }
+    let op = packed::ops(ops).next()?.ok()?;
+    Scope::read(&op)
 }
 
 /// Splits the scope, if there is one, from the operations of a frame.
@@ -31,7 +37,10 @@ pub fn first(ops: &[u8]) -> Option<Scope> {
 /// # Errors
 /// If the scope is malformed or does not cover exactly the operations of the frame.
 pub fn take(ops: &[u8], count: u32) -> Result<(Option<Scope>, &[u8]), Failure> {
-    let Some(Ok(op)) = packed::ops(ops).next().filter(|_| ops.first() == Some(&(Kind::Scope as u8))) else {
+    if ops.first() != Some(&(Kind::Scope as u8)) {
+        return Ok((None, ops));
+    }
+    let Some(Ok(op)) = packed::ops(ops).next() else {
         return Ok((None, ops));
     };
     let malformed = || {

@@ -1,16 +1,17 @@
-//! For work that a node does one at a time. Keyspaces take turns, however many of their callers wait.
+//! Fair queuing for work that a node does one at a time: keyspaces are served round-robin, however many of their
+//! callers wait.
 
 use dtkv_node_base::failure::Failure;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use tokio::sync::{Mutex, OwnedMutexGuard};
 
-/// It is fair.
+/// Tokio's mutex, which serves its waiters in FIFO order.
 type Lock = Arc<Mutex<()>>;
 
 #[derive(Default)]
 pub(crate) struct Slot {
-    /// By the number of the keyspace. Only the caller at the head of each waits for the slot itself.
+    /// One queue for each keyspace number. Only the caller at the head of a queue waits for the slot itself.
     queues: parking_lot::Mutex<BTreeMap<Option<u32>, Lock>>,
     slot: Lock,
 }
@@ -21,7 +22,8 @@ pub(crate) struct TakenSlot {
 }
 
 impl Slot {
-    /// None stands for all numbered groups. `admission` is awaited while it holds up only its own keyspace.
+    /// Waits for the slot. `admission` is awaited at the head of the keyspace's queue, so it delays no other keyspace.
+    /// All numbered groups share the queue `None`.
     pub async fn take(
         &self,
         keyspace: Option<u32>,

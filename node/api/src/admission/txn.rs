@@ -4,7 +4,7 @@ use dtkv_contract::check::txn::check;
 use dtkv_contract::packed::txn::Txn;
 use dtkv_contract::packed::{self, Op};
 
-/// Checks a packed transaction. `None`: it proceeds. `Some`: its packed result is already known.
+/// Checks a packed transaction. Returns its packed result if that is already known, and `None` if it proceeds.
 ///
 /// # Errors
 /// The reason why the whole request is invalid.

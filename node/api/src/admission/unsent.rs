@@ -9,9 +9,9 @@ use std::task::{Context, Poll, ready};
 use std::time::Duration;
 use tokio::time::Sleep;
 
-/// What a part takes besides its data: its frames, and the state of its stream.
+/// The memory overhead of a part: its HTTP/2 frames, and the state of its stream.
 const PART_BYTES: usize = 1 << 10;
-/// How often a waiting watch checks for room.
+/// How often a blocked watch polls for headroom.
 const WAIT: Duration = Duration::from_millis(10);
 
 /// The body of a response.
@@ -25,7 +25,7 @@ pub(crate) struct Unsent<B> {
 }
 
 impl<B> Unsent<B> {
-    /// The body of a watch waits while its connection has no room.
+    /// Wraps a body. If it is a watch, it gets backpressure while its connection is beyond its share.
     pub fn new(body: B, account: Arc<Account>, is_watch: bool) -> Unsent<B> {
         let _stream = is_watch.then(|| account.lasting_streams.clone());
         Unsent { body, account, is_watch, pause: None, _stream }

@@ -8,7 +8,7 @@ use dtkv_contract::packed::scope::Scope;
 use dtkv_contract::packed::{self, Kind, Op, pack_refusal};
 use dtkv_contract::v1::Code;
 
-/// Checks one operation. `None`: it proceeds. `Some`: its packed result is already known.
+/// Checks one operation. Returns its packed result if that is already known, and `None` if it proceeds.
 ///
 /// # Errors
 /// The reason why the whole request is invalid.

@@ -8,14 +8,14 @@ use std::sync::Arc;
 /// The clients of one port.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Audience {
-    /// They reach the addresses that the nodes advertise.
+    /// Clients that reach the addresses that the nodes advertise.
     Inner,
-    /// They reach only the external addresses.
+    /// Clients that reach only the external addresses.
     External,
 }
 
 impl Service {
-    /// The same service, for a port whose clients reach only external addresses.
+    /// A handle to this service for a port whose clients reach only external addresses.
     pub fn for_clients_outside(&self) -> Service {
         Service(Arc::clone(&self.0), Audience::External)
     }

@@ -70,7 +70,7 @@ impl Service {
             && !store.groups().iter().any(began_empty)
     }
 
-    /// What to answer in place of "there is no such group or keyspace", if a restore may yet bring it.
+    /// The failure that replaces "there is no such group or keyspace" while a restore may still create it.
     pub(crate) fn not_restored_yet(&self) -> Option<Failure> {
         let store = &self.0.store;
         // The setting may stay on a cluster that has begun empty after all.
@@ -90,7 +90,7 @@ impl Service {
         if let Some(id) = to_metadata(&self.0.store.cluster_id()) {
             response.headers_mut().insert(METADATA, id);
         }
-        // A client moves on if it finds its own id here, and it may have missed several restores.
+        // A client follows a restore only if it finds its own cluster id here, and it may have missed several restores.
         let former = wanted.filter(|id| id.to_str().is_ok_and(|id| self.0.store.has_replaced(id)));
         if let Some(id) = former.or_else(|| to_metadata(&self.0.store.restored_from())) {
             response.headers_mut().insert(RESTORED_FROM, id);

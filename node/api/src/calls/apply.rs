@@ -36,10 +36,10 @@ impl Service {
         }
         let look = |tree: &Tree, _| first_below_temporary(tree, &request.edits);
         let (misplaced, ..) = group.read_tree(Consistency::Linearizable, deadline, look).await?;
-        // The write is sent even then, so that a retry gets the answer of its first attempt.
+        // Send a write even if a key is misplaced, so that a retry gets the answer of its first attempt.
         let value = misplaced.as_deref().map_or_else(|| step.pack(), pack_failing);
         write.op.value = &value;
-        // It may have more items than the transaction of a client.
+        // Skip validation, because this transaction may have more items than that of a client.
         write.is_checked = true;
         let (answer, _hold) = self.write(request.group_id, deadline, &write).await?;
         let Ok(PackedResult::Txn(result)) = packed::results(&answer.results).next(Kind::Txn) else {
@@ -64,7 +64,8 @@ impl Service {
     }
 }
 
-/// What is written below a temporary directory would vanish with it, and is not in the history.
+/// The first key that an edit writes below a temporary directory. Such a key would expire with the directory, and is
+/// not in the history.
 fn first_below_temporary<'a>(tree: &Tree, edits: &'a [Edit]) -> Option<Bytes> {
     if tree.ttl_count() == 0 {
         return None;
@@ -87,7 +88,8 @@ fn pack_failing(key: &[u8]) -> Vec<u8> {
     value
 }
 
-/// A transaction does not report which of its compares has failed.
+/// The first key that differs from what its edit expects. Needed because a transaction does not report which compare
+/// has failed.
 fn first_changed(tree: &Tree, edits: &[Edit]) -> Option<Bytes> {
     let has_changed = |edit: &&Edit| {
         let found = tree.get(&edit.key).ok();

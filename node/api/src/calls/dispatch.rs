@@ -41,8 +41,8 @@ impl Service {
         result
     }
 
-    /// Rights are checked, rates limited and writes audited where the call enters. A part of a call for a keyspace has no
-    /// `account`, because the call has passed the rate limits as a whole.
+    /// Authorizes, rate-limits, answers and audits a call, on the node where it enters. Pass no `account` for one
+    /// shard's part of a keyspace call, which has passed the rate limits as a whole.
     pub(crate) async fn answer_allowed<C: Call>(
         &self,
         caller: Caller,
@@ -129,19 +129,22 @@ impl Service {
         by: Author<'_>,
     ) -> Result<C::Response, Failure> {
         let (group, needs) = C::destination(request);
-        let shard = (group.0 > CATALOG_GROUP).then(|| self.0.store.group(group)).transpose()?;
+        let shard = if group.0 > CATALOG_GROUP { Some(self.0.store.group(group)?) } else { None };
         if let Some(shard) = &shard {
             shard.check_stamp(by.stamp, needs == Needs::Write)?;
         }
         // Groups check deadlines only at their ticks, and reads wait for the latest deadline of their round.
         let answer = tokio::time::timeout_at(deadline.into(), C::run(self, request, deadline, by)).await;
-        if let Some(shard) = shard.filter(|_| needs != Needs::Write) {
+        if needs != Needs::Write
+            && let Some(shard) = shard
+        {
             shard.check_after_read(by.stamp)?;
         }
         answer.unwrap_or_else(|_| Err(late((group, needs))))
     }
 }
 
+/// The failure for a call that has missed its deadline.
 pub(super) fn late((group, needs): (GroupId, Needs)) -> Failure {
     let (what, advice) = match needs {
         Needs::Write => {

@@ -1,4 +1,4 @@
-//! What each unary call has done, for the audit. No such call compiles without a row here.
+//! The effects of each unary call, for the audit log. A unary call does not compile without a row here.
 
 use crate::access::effects::{self, Effects, Report, TxnEnd};
 use crate::calls::owner::DropPartitionRequest;
@@ -28,7 +28,7 @@ reads! {
     v1::GetAtRequest => v1::GetResponse;
     v1::ListAtRequest => v1::ListResponse;
     v1::DiffRequest => v1::DiffResponse;
-    // It changes no key, and has a line of its own.
+    // `ForgetHistory` changes no key, and writes its own audit line.
     v1::ForgetHistoryRequest => v1::ForgetHistoryResponse;
 }
 
@@ -108,7 +108,7 @@ fn of_batch<'a>(
     effects::of_batch(items, answer.map(|answer| (answer.code(), answer.codes())), report);
 }
 
-/// Of a refused request, it reports only the key that was the cause.
+/// Reports the edits of an `Apply`. If it was refused, reports only the key that was the cause.
 fn of_edits(edits: &[v1::Edit], answer: Option<&v1::ApplyResponse>, report: &mut impl Report) {
     let code = answer.map(v1::ApplyResponse::code);
     let refused = answer.filter(|answer| !matches!(answer.code(), Code::Success | Code::SessionExpired));

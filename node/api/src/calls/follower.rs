@@ -1,7 +1,7 @@
-//! Answers linearizable reads on a follower, so that plain calls need not be forwarded.
+//! Follower reads with ReadIndex: a follower answers linearizable reads, so that plain calls need not be forwarded.
 //!
-//! The replica first catches up with the leader (`Group::catch_up_for_read`). Whatever it has from then on is fresh enough,
-//! so the call runs as a stale read. If anything stands in the way, the call is forwarded after all.
+//! The replica first applies everything that the leader has committed (`Group::catch_up_for_read`). Its state is then
+//! fresh enough, so the call runs as a stale read. If any step fails, the call is forwarded after all.
 
 use super::Call;
 use crate::caller::Author;
@@ -11,7 +11,7 @@ use prost::Message;
 use std::time::Instant;
 
 impl Service {
-    /// None if the call is no linearizable read, or the leader has to answer it.
+    /// Tries a follower read. Returns `None` if the call is no linearizable read, or the leader has to answer it.
     pub(super) async fn answer_as_follower<C: Call>(
         &self,
         request: &C::Request,
@@ -25,11 +25,17 @@ impl Service {
             let _hold = self.0.budget.take(id, request.encoded_len() + REQUEST_OVERHEAD_BYTES).ok()?;
             group.catch_up_for_read(deadline.saturating_duration_since(clock::now())).await?
         };
-        check().then_some(())?;
+        if !check() {
+            return None;
+        }
         let mut response = self.answer_here::<C>(&request, deadline, by).await.ok()?;
         // The replica may have been replaced in between.
         let is_same = self.0.store.group(id).is_ok_and(|now| now.generation() == group.generation());
         let is_fresh = is_same && group.is_caught_up(caught_up, C::hide_lag(&mut response));
-        is_fresh.then(|| self.0.metrics.follower_reads.inc()).map(|()| response)
+        if !is_fresh {
+            return None;
+        }
+        self.0.metrics.follower_reads.inc();
+        Some(response)
     }
 }

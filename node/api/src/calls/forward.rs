@@ -1,6 +1,6 @@
-//! Takes a call to the node that can answer it. `route` chooses the node and decides about retries, `directory` finds
-//! groups on other nodes, `relay` leads around broken links, and `port::peers` answers at the end. Only the node that the
-//! client has called chooses a way and retries, so a call never travels in circles.
+//! Forwards a call to the node that can answer it. `route` chooses the node and decides about retries, `directory`
+//! locates groups on other nodes, `relay` routes around broken links, and `port::peers` answers at the destination.
+//! Only the node that the client has called chooses a path and retries, so there are no forwarding loops.
 
 mod directory;
 pub(crate) mod relay;
@@ -52,15 +52,15 @@ pub(crate) struct Hop<'a> {
     pub method: &'static str,
     /// The caller.
     pub principal: Principal,
-    /// For a write: its encoded label.
+    /// The caller's encoded label, for a write.
     pub label: Bytes,
-    /// For a write: why the caller makes it.
+    /// The caller's reason, for a write.
     pub reason: &'a str,
     pub is_http: bool,
     pub group: GroupId,
     pub once: Once,
     pub stamp: u64,
-    /// A write cannot be sent twice, so the lane is checked first.
+    /// A write cannot be resent after an unknown outcome, so the lane to the peer is checked before it is sent.
     pub is_write: bool,
     /// How long the peer may take.
     pub timeout: Duration,
@@ -69,7 +69,7 @@ pub(crate) struct Hop<'a> {
 }
 
 impl Hop<'_> {
-    /// A question of this node, rather than of a client.
+    /// A hop for a request of this node itself, rather than of a client.
     pub fn own(to: NodeId, method: &'static str, group: GroupId, timeout: Duration) -> Hop<'static> {
         let deadline = clock::now() + timeout;
         Hop {
@@ -99,7 +99,7 @@ impl PeerClient {
         // A split limits its own bytes in flight. In the budget, they would count against the writes of clients.
         let bytes = request.encoded_len() + REQUEST_OVERHEAD_BYTES;
         let _hold =
-            (hop.method != super::SPLIT_COPY).then(|| self.budget.take(hop.group, bytes)).transpose()?;
+            if hop.method == super::SPLIT_COPY { None } else { Some(self.budget.take(hop.group, bytes)?) };
         let relays = self.relays_to(hop.to);
         self.send(hop, &relays, request).await
     }
@@ -135,7 +135,7 @@ impl PeerClient {
         }
     }
 
-    /// Chooses the connection to the next node on the way of a call.
+    /// Chooses the lane to the next node on the path of a call.
     fn forwarder_for(
         &self,
         next: NodeId,
@@ -178,20 +178,20 @@ impl PeerClient {
         self.nodes().into_iter().map(|node| NodeId(node.node_id)).filter(move |node| *node != me)
     }
 
-    /// If a call has failed because this node has no replica, says where to go instead.
+    /// Turns the failure of a node without a replica into a redirect to the leader. Returns other failures unchanged.
     pub(crate) async fn refer(&self, caller: Caller, group: GroupId, failure: Failure) -> Failure {
         if caller.forwarding == Forwarding::Off || failure.reason != Reason::GroupNotFound {
             return failure;
         }
         let deadline =
             caller.deadline.unwrap_or_else(|| clock::now() + self.request_timeout.min(TIMEOUT_MAX));
-        // This node never learns whether a hint was right, so it must not repeat an old one.
+        // Bypass the cache: this node never learns whether a redirect was right, so it must not repeat an old one.
         let location = self.locate(group, Some(clock::now()), deadline).await;
         location.map_or_else(|failure| failure, |location| Failure::not_leader(group, location.leader))
     }
 }
 
-/// Sends a call to the next node on its way.
+/// Sends a call to the next node on its path.
 async fn pass_on(
     forwarder: Forwarder<'_>,
     group: GroupId,
@@ -218,7 +218,7 @@ async fn ask_peer(
     match forwarder.send(message, deadline).await?.body.ok_or_else(|| garbled(peer))? {
         Body::ForwardedFailure(failure) => {
             let failure = errors::from_v1(v1::Failure::decode(failure).map_err(|_| garbled(peer))?);
-            // Its message may speak of "this node".
+            // Name the peer, because its message may speak of "this node".
             Err(Failure { message: format!("forwarded to {peer}: {}", failure.message), ..failure })
         }
         answer => Ok(answer),

@@ -60,12 +60,12 @@ pub(crate) fn check_at_entry(pass: &Pass, frame: &Frame) -> Result<Vec<usize>, F
     pass.check_frame(frame.group_id, scope, ops, frame.count, frame.read)
 }
 
-/// What the reply to a frame needs besides its results.
+/// The fields of a frame that its reply needs.
 #[derive(Clone, Copy)]
 pub(crate) struct FrameHead {
     pub id: u64,
     group_id: u32,
-    /// That of this node's replica when the frame arrived.
+    /// The generation of this node's replica when the frame arrived.
     pub generation: u64,
     scope: Option<Scope>,
 }
@@ -167,14 +167,14 @@ impl Service {
                         group,
                         is_http: false,
                         once: None,
-                        // The frame has its own.
+                        // The frame carries its own stamp.
                         stamp: 0,
                         is_write,
                         timeout,
                         deadline,
                     };
                     match self.0.peers.forward(hop, request).await {
-                        // The peer's release takes frames only from clients.
+                        // The peer runs an older release, which accepts frames only from clients.
                         Err(failure)
                             if failure.reason == Reason::Precondition && !failure.outcome_unknown =>
                         {

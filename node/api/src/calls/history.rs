@@ -1,5 +1,5 @@
-//! The calls on the history of one shard. Each takes what it needs while the machine is locked, and then searches the
-//! journal on another thread.
+//! The calls on the history of one shard. Each takes a view of the journal and the current keys while the state machine
+//! is locked, and then searches the journal on a blocking thread.
 
 mod refusals;
 
@@ -23,7 +23,7 @@ use std::time::Instant;
 
 /// How many searches run on a node at the same time.
 pub(crate) const SEARCHES_MAX: usize = 2;
-/// Searching so much of a journal costs about as much as a listing that examines a node.
+/// For rate limits: searching this many bytes of a journal costs about as much as listing one tree node.
 const BYTES_PER_SCANNED_NODE: u64 = 1 << 10;
 /// One entry erases values in this many blocks, which takes about a millisecond.
 const FORGOTTEN_BLOCKS_AT_ONCE: usize = 16;
@@ -34,7 +34,7 @@ struct Reading<'a> {
     group: Group,
     consistency: Consistency,
     deadline: Instant,
-    /// The applied index and the lag of the first look at the tree.
+    /// The applied index and the lag at which the tree was read.
     index: u64,
     lag_ms: Option<u64>,
 }
@@ -55,14 +55,16 @@ impl Reading<'_> {
         let now_ms = self.service.now_ms();
         for moment in moments {
             refusals::check_reached(*moment, self.index, now_ms)?;
-            if let Some(latest) = latest.filter(|_| self.consistency == Consistency::Stale) {
+            if self.consistency == Consistency::Stale
+                && let Some(latest) = latest
+            {
                 refusals::check_caught_up(*moment, latest, self.lag_ms, now_ms)?;
             }
         }
         Ok(taken)
     }
 
-    /// The journal and some keys as they are by now.
+    /// Reads the journal and the current state of `keys` again, without another check of freshness.
     fn take_again<'k>(
         &mut self,
         keys: impl Iterator<Item = &'k Bytes>,
@@ -85,7 +87,7 @@ impl Reading<'_> {
         let id = self.group.id();
         let turn =
             self.service.0.searches.clone().acquire_owned().await.map_err(|_| Failure::stopping(id))?;
-        // The thread keeps the turn, even if the caller gives up.
+        // The thread keeps the permit, even if the caller gives up.
         let found = dtkv_host::thread::spawn_blocking(move || (search(&past), past.bytes(), drop(turn)));
         let (found, bytes, ()) = found.await.map_err(|_| Failure::stopping(id))?;
         self.service.add_debt(id, Cost::of_scan(bytes / BYTES_PER_SCANNED_NODE));
@@ -99,7 +101,8 @@ impl Reading<'_> {
         self.search(past, move |past| past.list(&query, past.index_at(moment, now)?, present)).await
     }
 
-    /// Lists a directory whose children are implicit. They have no history, and existed while something was below them.
+    /// Lists a directory whose children are implicit directories. These have no history of their own: one existed while
+    /// some key was below it.
     async fn list_implicit(&mut self, query: &Query, moment: Moment) -> Result<Page<v1::Node>, Failure> {
         // Sorts after everything below the last child, and before the next one.
         let after = if query.after.is_empty() { Vec::new() } else { [&query.after[..], &[1]].concat() };
@@ -113,7 +116,8 @@ impl Reading<'_> {
                 below.after = next;
                 continue;
             }
-            let next = children.last().filter(|_| !next.is_empty()).map(|last| Query::position_of(last));
+            let next =
+                if next.is_empty() { None } else { children.last().map(|last| Query::position_of(last)) };
             let items = children.into_iter().map(|key| v1::Node { key, dir: true, ..Default::default() });
             return Ok(Page { items: items.collect(), next: next.unwrap_or_default() });
         }
@@ -125,7 +129,7 @@ impl Reading<'_> {
     }
 }
 
-/// The child of a directory that has a key at or below it.
+/// The child of `dir` on the path to `key`.
 fn child_towards(dir: &[u8], key: &Bytes) -> Option<Bytes> {
     let depth = if dir.is_empty() { 0 } else { dir.split(|byte| *byte == b'.').count() };
     partition::of(key, depth as u32 + 1).map(|child| key.slice_ref(child))
@@ -271,7 +275,7 @@ impl Service {
             Ok((past.pick_edits(&picking, indexes), indexes))
         };
         let (picked, indexes) = reading.search(past, pick).await?;
-        // The keys were picked at this index, so a write after it may be there only in part.
+        // The keys were picked at this index, so the diff may have only part of a later write.
         let index = reading.index;
         let (past, present) = reading.take_again(picked.items.iter().map(|edit| &edit.key))?;
         let page = reading
@@ -300,7 +304,7 @@ impl Service {
             let committed = reading.group.commit_journal_step(Some(step), deadline).await;
             committed.map_err(|failure| if done > 0 { failure.unknown() } else { failure })?;
         }
-        // A child may have taken the values along.
+        // A concurrent split may have copied the values to a child shard.
         reading.group.check_after_read(by.stamp)?;
         Ok(v1::ForgetHistoryResponse { count })
     }

@@ -21,11 +21,13 @@ use prost::Message;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-/// The slack of an owner's frames of writes. While a few are unanswered, the Rust library sends no renewal.
+/// The longest delay for a frame of writes from an owner of temporary nodes. While a few frames are unanswered, the
+/// Rust library sends no renewal.
 const OWNER_SLACK: Duration = Duration::from_millis(100);
 
 impl Service {
-    /// Returns when a call whose rights have been checked may begin. Without a keyspace, it is for the group in its request.
+    /// Waits until the rate limits let an authorized call begin. The limits are those of `keyspace`, or else of the
+    /// group in the request.
     ///
     /// # Errors
     /// `OVERLOADED`, or `FORBIDDEN` if the rules have changed while it waited.
@@ -80,7 +82,7 @@ impl Service {
         waited.map_err(|failure| retry_within(failure, slack))
     }
 
-    /// Whether the keyspace has a rate limit, and this call would pass it as a renewal.
+    /// Whether the keyspace has a rate limit from which this call is exempt as a renewal.
     pub(crate) async fn is_exempt<C: Call>(
         &self,
         pass: &Pass,
@@ -100,13 +102,13 @@ impl Service {
         self.slack(group, &renewals).await
     }
 
-    /// None for a numbered group, and for a frame that the rules forbid.
+    /// The rate-limit ticket of a frame. `None` for a numbered group, and for a frame that the rules forbid.
     pub(crate) fn frame_ticket(&self, pass: &Pass, account: &Account, frame: &Frame) -> Option<Ticket> {
         let cost = || cost_of_frame(frame).with_connection(account.take_first_call());
         self.ticket(GroupId(frame.group_id), || pass.allows_any(frame).then(cost))
     }
 
-    /// Takes the tokens of a frame. None if it may begin at once.
+    /// Takes the tokens of a frame. Returns a reservation to wait for, or `None` if the frame may begin at once.
     ///
     /// # Errors
     /// `OVERLOADED`.
@@ -130,14 +132,16 @@ impl Service {
         self.reserve_tokens(ticket, time).map(Some).map_err(|failure| retry_within(failure, slack))
     }
 
-    /// The stream cannot wait for the answer of a peer, so without a replica every candidate counts as a renewal.
+    /// How long a frame may be delayed. The stream cannot wait to ask a peer, so without a replica every possible
+    /// renewal counts as one.
     fn slack_of_frame(&self, caller: Caller, frame: &Frame) -> Duration {
         let group = GroupId(frame.group_id);
         if frame.read {
             return self.slack_here(group, &Renewals::of_read_frame(&frame.ops)).unwrap_or_default();
         }
         let replica = self.0.store.group(group).ok();
-        // A client that has yet to find the leader must not wait to hear that, because its renewals would too.
+        // Do not delay the redirect of a client that has yet to find the leader, because its renewals would be delayed
+        // too.
         if !caller.forwards_frames && !replica.as_ref().is_some_and(|replica| replica.is_leader()) {
             return Duration::ZERO;
         }
@@ -148,7 +152,8 @@ impl Service {
     }
 }
 
-/// None for a caller without rights in the keyspace. A request without keys passes the check of rights all the same.
+/// The cost of a call in tokens. `None` for a caller without rights in the keyspace, who must not spend its tokens: a
+/// request without keys passes authorization even then.
 fn cost_of_call<C: Call>(pass: &Pass, group: GroupId, request: &C::Request) -> Option<Cost> {
     let (mut needs, mut reads, mut writes) = (0_usize, 0_usize, 0_usize);
     request.needs(&mut |need| {
@@ -169,6 +174,7 @@ fn cost_of_frame(frame: &Frame) -> Cost {
     Cost::of_request(Access::of(frame.read), operations, frame.ops.len())
 }
 
+/// Authorizes a delayed call again, if the rules have changed or its token has expired meanwhile.
 fn check_again<C: Call>(
     pass: &Pass,
     keyspace: Option<&Keyspace>,

@@ -1,4 +1,4 @@
-//! What differs for the calls of an owner.
+//! Special cases for owners of temporary nodes: dropping an owner in one partition, and keep-alives that renew nothing.
 
 use crate::admission::scope;
 use bytes::Bytes;
@@ -23,12 +23,12 @@ pub(crate) struct DropPartitionRequest {
     pub partition: Bytes,
 }
 
-/// The keep-alives of owners that seem to have nothing in this group. A read answers them, so they cost no log entry. That
+/// Keep-alives of owners that seem to own nothing in this group. A read answers them, so they cost no log entry. That
 /// matters because a keep-alive goes to all shards, and no rate limit refuses it.
 pub(super) struct EmptyHeartbeat(Vec<ClientId>);
 
 impl EmptyHeartbeat {
-    /// For the well-formed operations of a request.
+    /// Returns `Some` if this replica leads, and the well-formed operations are all such keep-alives.
     pub fn find(group: &Group, ops: &[u8]) -> Option<EmptyHeartbeat> {
         let scope = scope::first(ops);
         let idle_owner = |op: Op<'_>| {
@@ -37,7 +37,7 @@ impl EmptyHeartbeat {
         };
         let others = packed::ops(ops).flatten().filter(|op| op.kind != Kind::Scope);
         let owners: Vec<ClientId> = others.map(idle_owner).collect::<Option<_>>()?;
-        // The session has the answer to a repeated or outdated sequence.
+        // A repeated or outdated sequence must get its answer from the session.
         let is_new = |scope: Scope| {
             let lowest = group.lowest_sequence(&scope.client_id);
             !group.remembers(&scope) && lowest.is_none_or(|lowest| lowest <= scope.sequence)
@@ -46,7 +46,7 @@ impl EmptyHeartbeat {
             .then_some(EmptyHeartbeat(owners))
     }
 
-    /// None if an owner has something after all.
+    /// Answers by a linearizable read. Returns `None` if an owner has a temporary node after all.
     pub async fn answer(&self, group: &Group, deadline: Instant) -> Result<Option<FrameResult>, Failure> {
         let read = |tree: &Tree, _| self.0.iter().any(|owner| tree.is_owner(owner));
         let (is_owner, index, _) = group.read_tree(Consistency::Linearizable, deadline, read).await?;

@@ -25,12 +25,13 @@ use std::time::Duration;
 /// The method with which a node without a replica asks a peer for the slack of operations.
 pub(crate) const METHOD: &str = "Renews";
 const ANSWER_TIME_MAX: Duration = Duration::from_millis(100);
-/// A client counts a hold or a TTL from its request, so only this fraction of it may be spent on waiting.
+/// A client counts the duration of a lock or a TTL from its request, so a delay may take only the duration divided by
+/// this.
 const TTL_DIVISOR: u64 = 3;
 /// A read of more keys has to wait even if one is a lock entry.
 const SMALL_READ_KEYS_MAX: usize = 16;
 
-/// What the operations of one request say about that.
+/// The renewals, releases and possible renewals among the operations of one request.
 #[derive(Default)]
 pub(super) struct Renewals {
     has_renewal: bool,
@@ -89,7 +90,7 @@ impl Renewals {
         renewals
     }
 
-    /// `keys` counts this key and those before it.
+    /// Records a read of `key`. `keys` is the number of keys so far, including this one.
     fn add_read(&mut self, key: &[u8], keys: usize) {
         if keys > SMALL_READ_KEYS_MAX {
             self.candidates.clear();
@@ -116,8 +117,9 @@ impl Renewals {
         packed::ops(&self.candidates).flatten().next().map(|op| op.key)
     }
 
-    /// None if that depends on the tree. Releases pass too, so that the next holder need not wait. They take no other
-    /// writes along, because nearly every frame of a client that uses many locks has one.
+    /// The slack, if the operations alone decide it; `None` if it depends on the tree. Releases are not delayed either,
+    /// so that the next holder need not wait. But they exempt no other writes, because nearly every frame of a client
+    /// that uses many locks has a release.
     fn without_tree(&self) -> Option<Duration> {
         if self.has_renewal || (self.has_release && !self.has_other) {
             return Some(Duration::ZERO);
@@ -125,14 +127,15 @@ impl Renewals {
         self.candidates.is_empty().then_some(Duration::MAX)
     }
 
-    /// Shortens a slack to a part of the shortest hold or TTL. That never turns the request into a renewal.
+    /// Caps a slack at a fraction of the shortest lock duration or TTL. The cap is never zero, which would mean a
+    /// renewal.
     fn within_ttl(&self, slack: Duration) -> Duration {
         let of_ttl = |ttl_ms: u64| Duration::from_millis((ttl_ms / TTL_DIVISOR).max(1));
         slack.min(self.shortest_ttl_ms.map_or(Duration::MAX, of_ttl))
     }
 }
 
-/// Judged by its form, so that other reads need no question to a peer.
+/// Whether a key has the form of a lock entry. Reads of other keys need no request to a peer.
 fn may_be_lock_entry(key: &[u8]) -> bool {
     let name = key.rsplit(|byte| *byte == b'.').next().unwrap_or_default();
     key.len() <= KEY_BYTES_MAX
@@ -141,7 +144,7 @@ fn may_be_lock_entry(key: &[u8]) -> bool {
 }
 
 impl Service {
-    /// Asks a peer if this node has no replica that can tell.
+    /// How long the request may be delayed. Asks a peer if no local replica can decide that.
     pub(super) async fn slack(&self, group: GroupId, renewals: &Renewals) -> Duration {
         if let Some(slack) = self.slack_here(group, renewals) {
             return slack;
@@ -153,7 +156,7 @@ impl Service {
         }
     }
 
-    /// Like [`Service::slack`]; None if this node has no replica that can tell.
+    /// Like [`Service::slack`], but returns `None` instead of asking a peer.
     pub(super) fn slack_here(&self, group: GroupId, renewals: &Renewals) -> Option<Duration> {
         let slack = renewals.without_tree().or_else(|| self.slack_in_tree(group, &renewals.candidates))?;
         Some(renewals.within_ttl(slack))
@@ -161,7 +164,7 @@ impl Service {
 
     fn slack_in_tree(&self, group: GroupId, candidates: &[u8]) -> Option<Duration> {
         let replica = self.0.store.group(group).ok().filter(|replica| replica.is_ready())?;
-        // After a split, the other half may have the node.
+        // After a split, the other shard may have the temporary node.
         let has_moved = |op: Op<'_>| replica.shard().is_some_and(|defined| defined.shard.excludes(op.key));
         if packed::ops(candidates).flatten().any(has_moved) {
             return Some(Duration::ZERO);

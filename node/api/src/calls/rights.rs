@@ -1,4 +1,4 @@
-//! What each call needs. The gate refuses a call that has no row here.
+//! The permissions that each gRPC method requires. The gate refuses a method that has no row here.
 
 use crate::access::{Need, needs};
 use crate::calls::owner::DropPartitionRequest;
@@ -9,7 +9,8 @@ use crate::calls::usage::UsageRequest;
 use dtkv_contract::packed::{Kind, Op};
 use dtkv_contract::v1;
 
-/// What the gate checks before it reads a request. Calls on keys are checked again once their keys are known.
+/// The permission that the gate checks before it reads a request. Calls on keys are checked again once their keys are
+/// known.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Row {
     Public,
@@ -48,7 +49,7 @@ pub(crate) fn row(path: &str) -> Option<(&'static str, Row)> {
     rows.find_map(|(_, row, calls)| Some((*calls.iter().find(|name| **name == call)?, *row)))
 }
 
-/// The request of a unary call on keys. No such call compiles without it.
+/// A request that reports the permissions it needs. Every unary call on keys must implement this.
 pub(crate) trait Guarded {
     /// Whether it needs the right to operate.
     const OPERATES: bool = false;

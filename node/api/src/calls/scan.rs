@@ -63,7 +63,7 @@ pub struct ScanResponse {
     pub is_full: bool,
     #[prost(fixed64, tag = "12")]
     pub generation: u64,
-    /// Only for a directory above partitions, whose shards were merged: where a watch continues.
+    /// The cursor at which a watch continues. Set only for a directory above partitions, whose shards were merged.
     #[prost(bytes = "bytes", tag = "13")]
     pub cursor: Bytes,
 }
@@ -84,8 +84,8 @@ impl Service {
     ) -> Result<ScanResponse, Failure> {
         let group = self.0.store.group(GroupId(request.group_id))?;
         let room = LIST_BYTES_MAX.saturating_sub(request.bytes_before as usize);
-        let (_hold, generation) =
-            (self.0.budget.take(group.id(), room + REQUEST_OVERHEAD_BYTES)?, group.client_generation());
+        let _hold = self.0.budget.take(group.id(), room + REQUEST_OVERHEAD_BYTES)?;
+        let generation = group.client_generation();
         let step = |tree: &Tree, clock_ms| {
             Ok::<_, Code>((
                 tree.get(&request.key)?.to_listed(request.keys_only),

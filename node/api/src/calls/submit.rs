@@ -23,7 +23,7 @@ use dtkv_node_raft::group::read::ReadFrame;
 use dtkv_node_raft::group::reply::{FrameResult, Reply};
 use std::time::Instant;
 
-/// A keyspace with at most this much in flight is not refused room for what others have in flight.
+/// A keyspace with at most this many bytes in flight is not refused because of the bytes that others have in flight.
 const MODEST_BYTES_MAX: usize = 64 << 10;
 /// Enough for the largest entry of a keyspace, before and after.
 const CATALOG_CHANGE_BYTES_MAX: usize = 8 << 10;
@@ -38,26 +38,27 @@ pub(crate) struct Submission {
     pub deadline: Instant,
     /// Generation of the group for which the scope's sequence was issued; 0: not known.
     pub generation: u64,
-    /// What the caller takes the shard for; 0 if it does not say.
+    /// The shard stamp that the caller assumes; 0 if it has sent none.
     pub stamp: u64,
     /// The only operation names another client than its scope, which frames must not do; see `caller::Once`.
     pub has_other_owner: bool,
     /// An earlier frame of writes from the same stream to this group was unanswered when it arrived.
     pub follows_write: bool,
-    /// This node has made the operations, and they keep the rules.
+    /// Whether validation is skipped, because this node has built the operations itself.
     pub is_checked: bool,
-    /// That of a frame. It replaces the one of the caller, unless it is empty.
+    /// The reason in a frame. Unless it is empty, it replaces the one in the caller's metadata.
     pub reason: String,
     pub judged: Judged,
 }
 
 /// Where the rights of the caller are checked, and its writes audited.
 pub(crate) enum Judged {
-    /// Both here.
+    /// `submit` checks and audits: for a frame from a client.
     Here,
-    /// Both in `dispatch`.
+    /// `dispatch` checks and audits: for a unary call.
     AsCall,
-    /// For a forwarded frame. The node where it entered audits it, and forbids these operations; the rules here apply too.
+    /// The node where a forwarded frame entered audits it, and has forbidden the operations at these positions. The
+    /// rules here apply too.
     AtEntry(Vec<usize>),
 }
 
@@ -134,7 +135,9 @@ impl Service {
         }
         if access == Access::Write {
             check_reason(pass.reason()).map_err(|limit| Failure::invalid(limit).in_field(REASON))?;
-            if let Some(note) = note.as_mut().filter(|_| group.needs_authors()) {
+            if group.needs_authors()
+                && let Some(note) = note.as_mut()
+            {
                 note.authors = vec![Authorship { offset: 0, author: pass.author() }];
             }
         }
@@ -142,7 +145,8 @@ impl Service {
         Ok(Admitted { checked, group, note, hold, reservation, forbidden })
     }
 
-    /// What a transaction with a sequence reads stays in memory and on the disks of all members.
+    /// Checks that there is capacity to cache an answer. The values that a transaction with a sequence reads stay in
+    /// the deduplication cache, in memory and on the disks of all replicas.
     fn check_room_for_answer(&self, group: &Group, ops: &[u8], read_bytes: usize) -> Result<(), Failure> {
         if read_bytes > scope::SMALL_ANSWER_BYTES_MAX {
             self.0.store.check_own_memory().map_err(|failure| group.refuse_write(failure))?;
@@ -171,7 +175,7 @@ impl Service {
             Checked::Partly(partly) => &partly.ops,
         };
         self.0.store.check_format(proceeding).map_err(|failure| group.refuse_write(failure))?;
-        // Neither a heartbeat that becomes a read nor a frame from before a split leaves an answer to remember.
+        // Neither a keep-alive that becomes a read nor a frame from before a split adds to the deduplication cache.
         let becomes_read = !submission.follows_write && EmptyHeartbeat::find(group, proceeding).is_some();
         let reservation =
             if becomes_read || is_outdated { None } else { self.0.quotas.check(group, proceeding)? };
@@ -184,7 +188,7 @@ impl Service {
         cost::check_memory(expected.created_bytes, &hold, self.0.store.memory())?;
         let of_modest_keyspace = hold.of_keyspace().filter(|bytes| *bytes <= MODEST_BYTES_MAX);
         let in_flight = of_modest_keyspace.unwrap_or(hold.of_others() + expected.created_bytes) as u64;
-        // Destroying a keyspace to make room begins with a change of its entry in the catalog.
+        // Small changes of the catalog skip the check, because destroying a keyspace to free space begins with one.
         let is_catalog = group.id().0 == CATALOG_GROUP && group.is_of_keyspaces();
         if !is_catalog || proceeding.len() > CATALOG_CHANGE_BYTES_MAX {
             self.0.store.check_room(group, proceeding, in_flight)?;
@@ -274,14 +278,15 @@ fn pass_to_group<F>(
 
 fn write(group: &Group, frame: WriteFrame, note: Option<ShardNote>, follows_write: bool) {
     let heartbeat = EmptyHeartbeat::find(group, &frame.ops);
-    // A frame must not overtake the earlier ones of its stream.
-    let Some(heartbeat) = heartbeat.filter(|_| !follows_write || !group.has_open_writes()) else {
+    let Some(heartbeat) = heartbeat else { return group.propose_noted(frame, note) };
+    // As a read, the frame could overtake the earlier writes of its stream.
+    if follows_write && group.has_open_writes() {
         return group.propose_noted(frame, note);
-    };
+    }
     let group = group.clone();
     tokio::spawn(async move {
         match heartbeat.answer(&group, frame.deadline).await.transpose() {
-            // After a split, the child may have what the owner seems to lack.
+            // After a split, the child shard may have the owner's temporary nodes.
             Some(answer) if !group.is_past(note.as_ref()) => (frame.reply)(answer),
             _ => group.propose_noted(frame, note),
         }

@@ -44,7 +44,8 @@ impl Write<'_> {
             return ops;
         };
         scope.pack(&mut ops);
-        Op { session: self.op.session.filter(|_| self.has_other_owner()), ..self.op }.pack(&mut ops);
+        let session = if self.has_other_owner() { self.op.session } else { None };
+        Op { session, ..self.op }.pack(&mut ops);
         ops
     }
 }
@@ -247,14 +248,14 @@ impl Service {
         Ok(v1::BatchGetResponse { index: answer.index, items, lag_ms: answer.lag_ms, remaining })
     }
 
-    /// Packed results have no labels, because released clients could not skip them.
+    /// Adds owner labels to temporary nodes. Packed results have none, because released clients could not skip them.
     pub(crate) fn add_labels<'n>(&self, group_id: u32, nodes: impl Iterator<Item = &'n mut v1::Node>) {
         for node in nodes.filter(|node| node.owner.is_some()) {
             self.0.store.group(GroupId(group_id)).iter().for_each(|group| group.add_label(node));
         }
     }
 
-    /// The hold of the caller's grant, or that of its last renewal if that is longer.
+    /// The duration for which the caller was granted the lock, or that of its last renewal if that is longer.
     pub(crate) async fn current_hold_ms(
         &self,
         deadline: Instant,
@@ -328,8 +329,8 @@ pub(crate) fn put_item<'a>(item: &'a v1::KeyValue, batch: &v1::BatchPutRequest) 
 
 /// The codes of all items: those refused here, and the results of the others.
 ///
-/// A shard may remember the answer to a larger part of the batch, from before a split. For a caller that `is_routing`,
-/// all of those results follow the codes; see `keyspace::batch`.
+/// A shard's deduplication cache may have the answer to a larger part of the batch, from before a split. If the caller
+/// `is_routing`, all of those results follow the codes; see `keyspace::batch`.
 fn batch_response(
     answer: &FrameResult,
     refused: &[Option<Code>],

@@ -18,7 +18,7 @@ pub struct UsageRequest {
 pub struct UsageResponse {
     #[prost(uint64, tag = "1")]
     pub index: u64,
-    /// What counts against the quota.
+    /// The bytes that count against the quota.
     #[prost(uint64, tag = "2")]
     pub used_bytes: u64,
     #[prost(uint64, optional, tag = "3")]

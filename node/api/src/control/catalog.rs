@@ -1,4 +1,5 @@
-//! Keeps this node's copy of the catalog up to date.
+//! Keeps this node's cached copy of the catalog up to date, by polling its replicas and by anti-entropy with other
+//! nodes.
 //!
 //! A cluster without keyspaces sends no message for this: nodes follow the catalog only once they have heard of it.
 
@@ -26,16 +27,17 @@ use std::time::{Duration, Instant};
 use tokio::sync::Mutex;
 use tokio::time::{sleep, timeout_at};
 
-/// The methods with which a node reads the catalog from another one, and learns that there is one.
+/// The method with which a node reads the catalog from a replica.
 pub(crate) const READ: &str = "Catalog";
+/// The method with which a replica announces that the catalog exists.
 pub(crate) const FOLLOW: &str = "FollowCatalog";
-/// The method with which it asks for the copy of another node.
+/// The method with which a node asks for the cached copy of another node.
 pub(crate) const COPY: &str = "CatalogCopy";
 
 const CATALOG: GroupId = GroupId(CATALOG_GROUP);
 const FOLLOW_INTERVAL: Duration = Duration::from_secs(1);
 const ANNOUNCE_INTERVAL: Duration = Duration::from_secs(4);
-/// Enough for an election.
+/// The timeout of a read, which is long enough for an election.
 const READ_TIME_MAX: Duration = Duration::from_secs(4);
 
 /// Reads the catalog from its replicas, and serves it to other nodes.
@@ -44,13 +46,14 @@ pub(crate) struct CatalogFollower {
     peers: Arc<PeerClient>,
     meters: Arc<Meters>,
     is_announced: AtomicBool,
-    /// A caller has waited for the catalog in vain since the copies were last compared.
+    /// Whether a refresh has failed since the copies were last compared.
     was_missed: AtomicBool,
-    /// When the last fresh read began, and its result. Locked while the copy changes, so that it never goes back.
+    /// When the last linearizable read began, and its result. Locked while the copy changes, so that the copy is never
+    /// rolled back.
     last_read: Mutex<Option<(Instant, Result<(), Failure>)>>,
 }
 
-/// Names the copy that the node has. If that is current, the answer has no entries.
+/// A conditional read: names the version that the node has. If that is current, the answer has no entries.
 #[derive(Message)]
 struct Question {
     #[prost(uint64, tag = "1")]
@@ -59,13 +62,14 @@ struct Question {
     index: u64,
     #[prost(bool, tag = "3")]
     is_fresh: bool,
-    /// The copy was made by 0.25.0 or earlier, so one of the same index is news if it has the rate limits.
+    /// Whether the copy was made by 0.25.0 or earlier. Then a copy with the same index is newer if it has the rate
+    /// limits.
     #[prost(bool, tag = "4")]
     lacks_rate_limits: bool,
 }
 
 impl Question {
-    /// Only the leader of the catalog can say which of two generations is the newer one.
+    /// Whether the given version is known to be newer. Only the leader of the catalog can order two generations.
     fn is_older_than(&self, generation: u64, index: u64, has_rate_limits: bool) -> bool {
         [0, generation].contains(&self.generation)
             && (self.index, !self.lacks_rate_limits) < (index, has_rate_limits)
@@ -90,7 +94,7 @@ impl CatalogFollower {
         }
     }
 
-    /// Makes the copy as new as the catalog is now. Callers that wait share one read.
+    /// Updates the copy by a linearizable read. Concurrent callers share one read.
     pub(crate) async fn refresh(&self, deadline: Instant) -> Result<(), Failure> {
         let asked = clock::now();
         let refresh = async {
@@ -113,7 +117,7 @@ impl CatalogFollower {
 
     async fn update_copy(&self) -> Result<(), Failure> {
         match self.read_catalog(true).await {
-            // The copies may be all that is left to rebuild it from.
+            // Keep the copy: the copies may be all that is left to rebuild the catalog from.
             Ok(Some(copy)) if copy.last_number == 0 && self.store.catalog().last_number > 0 => {
                 Err(Failure::precondition("it was replaced by an empty one; run dtkv keyspace repair"))
             }
@@ -133,7 +137,7 @@ impl CatalogFollower {
         self.is_announced.load(Relaxed) || self.store.knows_catalog()
     }
 
-    /// Any replica will do, so a node can get its first copy while the catalog has no quorum.
+    /// Polls the catalog with stale reads, so that a node can get its first copy while the catalog has no quorum.
     pub(super) async fn follow(&self, task: Task) -> Infallible {
         loop {
             sleep(FOLLOW_INTERVAL).await;
@@ -155,8 +159,9 @@ impl CatalogFollower {
         }
     }
 
-    /// While the catalog has no leader, the replicas that are left may know less than the copy of some other node.
-    /// During an upgrade, the replica that this node reads may also leave out rate limits that another node knows.
+    /// Anti-entropy: fetches newer copies from other nodes. While the catalog has no leader, its remaining replicas may
+    /// be behind some node's copy. During an upgrade, the replica that this node reads may also omit rate limits that
+    /// another node knows.
     pub(super) async fn compare_copies(&self, task: Task) -> Infallible {
         loop {
             sleep(FOLLOW_INTERVAL).await;
@@ -197,7 +202,8 @@ impl CatalogFollower {
         Question { generation: known.generation, index: known.index, is_fresh, lacks_rate_limits }
     }
 
-    /// For the nodes that have no shard. Every replica does it, because the catalog may have no leader.
+    /// Tells the other nodes that the catalog exists, which nodes without a shard would not learn otherwise. Every
+    /// replica does it, because the catalog may have no leader.
     pub(super) async fn announce(&self, task: Task) -> Infallible {
         loop {
             sleep(ANNOUNCE_INTERVAL).await;
@@ -217,7 +223,7 @@ impl CatalogFollower {
         Vec::new()
     }
 
-    /// None if it equals the copy.
+    /// Reads the catalog, linearizably if `is_fresh`. Returns `None` if it equals the copy.
     async fn read_catalog(&self, is_fresh: bool) -> Result<Option<CatalogCopy>, Failure> {
         let (question, deadline) = (self.question(is_fresh), clock::now() + READ_TIME_MAX);
         let needs = if is_fresh { Needs::FreshRead } else { Needs::AnyReplica };

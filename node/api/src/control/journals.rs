@@ -1,4 +1,5 @@
-//! Leaders bring the journals of their shards in line with the catalog, and give idle ones the entries by which they age.
+//! Leaders apply the catalog's history limits to the journals of their shards. A journal expires changes only when an
+//! entry is applied, so they also commit empty entries to idle shards.
 
 use super::catalog::CatalogFollower;
 use dtkv_contract::v1::HistoryLimits;
@@ -47,14 +48,15 @@ impl JournalUpkeep {
         }
     }
 
-    /// By this node's copy of the catalog; None if the shard is to stay as it is.
+    /// The history limits in this node's copy of the catalog. `None` if the shard should keep its own.
     fn wanted_limits(&self, group: &Group) -> Option<HistoryLimits> {
         let (name, catalog) = (&group.shard()?.shard.keyspace, self.store.catalog());
         catalog.of_group(group.id().0).filter(|entry| entry.name == *name)?.history_in_effect()
     }
 
-    /// Lower limits drop changes for good, so they must not come from an outdated copy of the catalog. The step names the
-    /// limits that the shard had before the catalog was read, and fails if another leader has set newer ones since.
+    /// Commits new limits, if they differ. Lower limits drop changes for good, so they must not come from a stale copy
+    /// of the catalog. The step is a compare-and-set: it names the limits that the shard had before the catalog was
+    /// read, and fails if another leader has set newer ones since.
     async fn set_journal_limits(&self, group: &Group) -> Result<(), Failure> {
         let ((present, replaces), _) = group.look(|tree| tree.journal().limits())?;
         let other_limits = || self.wanted_limits(group).filter(|wanted| *wanted != present);

@@ -39,7 +39,7 @@ impl SessionUpkeep {
         }
     }
 
-    /// For all groups, with or without a quota.
+    /// Drops idle sessions in all groups, with or without a quota.
     pub async fn drop_idle_sessions(&self, task: Task) -> Infallible {
         loop {
             tokio::time::sleep(IDLE_INTERVAL).await;
@@ -51,7 +51,8 @@ impl SessionUpkeep {
         }
     }
 
-    /// Goes on while that is needed and frees something. After a failure, the next round tries again.
+    /// Trims sessions as long as `is_needed` holds and each step frees bytes. After a failure, the next round tries
+    /// again.
     async fn trim(&self, group: &Group, bytes_max: u64, is_needed: impl Fn() -> bool) {
         let all_bytes = || group.answers_bytes() + group.copied_answers_bytes();
         while self.engine.format() >= FORMAT_TRIMMED_SESSIONS && group.is_leader() && is_needed() {

@@ -1,7 +1,8 @@
-//! Carries out the splits that the catalog asks for. `node/docs/design/splits.md` describes them.
+//! Carries out the shard splits that the catalog asks for; see `node/docs/design/splits.md`.
 //!
-//! Each node looks at its shards regularly, and takes the step that their state and the catalog call for. So a split needs
-//! nothing more from the program that has asked for it, and the next leader continues whatever the last one has left.
+//! This is a level-triggered reconcile loop: each node polls its shards, and takes the step that their state and the
+//! catalog call for. So a split needs nothing more from the program that requested it, and a new leader resumes where
+//! the last one stopped.
 
 mod attempt;
 mod calls;
@@ -45,7 +46,7 @@ use tokio::task::JoinSet;
 pub(crate) use calls::METHOD;
 
 const INTERVAL: Duration = Duration::from_millis(250);
-/// Shards that the catalog does not name in a split are looked at in one of so many rounds.
+/// Most rounds check only the shards that the catalog names in a split. One round in this many checks all.
 const ROUNDS_FOR_ALL: u32 = 8;
 
 pub(crate) struct SplitDriver {
@@ -78,7 +79,7 @@ impl SplitDriver {
         self.client.handler.answer(group, call).await
     }
 
-    /// A bit for each shard whose half a group must drop when it is revived from before that split.
+    /// A bitmap of the child shards whose keys a group must drop if it is revived from a state before their split.
     pub async fn open_children(&self, group: GroupId, lost: &[u64]) -> Result<u64, Failure> {
         if numbers_of(group.0).is_none() {
             return Ok(0);
@@ -110,7 +111,8 @@ impl SplitDriver {
         }
     }
 
-    /// A node that restarts has forgotten the announcements.
+    /// Raises the known number of shards if this replica has switched but the catalog lags. A node that restarts has
+    /// forgotten the announcements of new shards.
     fn record_switch_of(&self, group: &Group) {
         if let Some((own, entry)) = group.shard().zip(self.store.catalog().of_group(group.id().0))
             && own.shard.keyspace == entry.name
@@ -129,10 +131,15 @@ impl SplitDriver {
     }
 
     fn duty_of(self: &Arc<Self>, group: &Group) -> Option<(Leader, Duty)> {
-        let shard = &group.shard().filter(|_| group.is_leader())?.shard;
+        let shard = &group.shard()?.shard;
+        if !group.is_leader() {
+            return None;
+        }
         let entry = self.store.catalog().of_group(group.id().0)?.clone();
-        let duty = Duty::of(group, shard, &entry)
-            .filter(|_| entry.state() == State::Ready && entry.name == shard.keyspace)?;
+        let duty = Duty::of(group, shard, &entry)?;
+        if entry.state() != State::Ready || entry.name != shard.keyspace {
+            return None;
+        }
         Some((Leader { driver: self.clone(), group: group.clone(), shard: shard.clone(), entry }, duty))
     }
 
@@ -151,7 +158,8 @@ impl SplitDriver {
         group.id()
     }
 
-    /// Only the parent knows whether its child will ever serve.
+    /// Discards or opens a child shard that does not serve yet. Only its parent knows whether the attempt was
+    /// abandoned.
     async fn resolve_child(&self, child: &Group, attempt: u64) -> Result<(), Failure> {
         let id = child.id();
         let Some((number, shard @ 1..)) = numbers_of(id.0) else { return Ok(()) };
@@ -168,7 +176,8 @@ impl SplitDriver {
         if is_abandoned {
             return self.store.discard_child(id, |found| found == attempt).await;
         }
-        // It was open before, and has lost that entry in a revival or with older disks.
+        // The catalog lists the child, so it was open before, and has lost that log entry in a revival or to stale
+        // disks.
         if child.is_leader() && shard < self.fresh_entry(id).await?.shards {
             child.commit_step(Step::Open(attempt)).await?;
         }
@@ -185,7 +194,7 @@ impl SplitDriver {
         })
     }
 
-    /// Changes that entry, unless another change comes first.
+    /// Changes the catalog entry for the keyspace of a shard, by compare-and-set.
     async fn change_entry(&self, shard: GroupId, change: impl FnOnce(&mut Keyspace)) -> Result<(), Failure> {
         let before = self.fresh_entry(shard).await?;
         let mut after = Keyspace::clone(&before);

@@ -1,4 +1,4 @@
-//! The Admin service. The store does the work.
+//! The Admin service. Most calls are authorized, audited and passed to the store.
 
 use super::{CallResult, unbuffered};
 use crate::access::{Need, Pass};
@@ -375,7 +375,7 @@ impl Admin for Service {
     ) -> CallResult<v1::BackupHistory> {
         let (pass, mut groups) = (Pass::of(&request), self.0.store.groups());
         groups.retain(|group| !group.is_of_keyspaces());
-        // No group has the id 0, so a node without replicas asks for a rule that covers all groups.
+        // No group has the id 0, so on a node without replicas this requires a rule that covers all groups.
         let mut ids = groups.iter().map(|group| group.id().0).chain(groups.is_empty().then_some(0));
         // Programs before 0.22.0 leave keyspaces out, and their backups must not count as complete.
         let sees_shards = request.metadata().get(SHARDS).is_some_and(|value| value == SHARDS_ON);
@@ -399,7 +399,7 @@ impl Admin for Service {
         let (service, caller, pass) = (self.clone(), Caller::of(&request), Pass::of(&request));
         self.ask_store("GetKeyspace", request, |_, request| async move {
             let map = service.show_keyspace(caller, &pass, &request.name, request.fresh).await?;
-            // Clients keep every map that differs from the one before.
+            // Omit the progress of splits, because clients keep every shard map that differs from the one before.
             Ok(v1::Keyspace { growth: None, ..Arc::unwrap_or_clone(map) })
         })
         .await
@@ -501,7 +501,7 @@ impl Service {
         .await
     }
 
-    /// A node that joined a cluster other than the one in its certificate could not reach any peer.
+    /// Checks that the node's certificate is for this cluster. With that of another one, it could not reach any peer.
     fn check_certified(&self, cluster_id: &str) -> Result<(), Failure> {
         match self.0.access.entrance.tls.loaded() {
             Some(loaded) if !cluster_id.is_empty() && loaded.cluster != cluster_label(cluster_id) => {

@@ -19,9 +19,9 @@ use tokio::time::timeout;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Status, Streaming};
 
-/// RocksDB keeps all that a scan sees, so a backup of a group must end.
+/// RocksDB retains all data that an open scan can see, so the backup of a group has a time limit.
 const SCAN_TIME_MAX: Duration = Duration::from_secs(3_600);
-/// How long the other end may take or send nothing. It may be waiting for an object store.
+/// The idle timeout of a stream. It is long because the other end may be waiting for an object store.
 const SILENCE_MAX: Duration = Duration::from_secs(300);
 const BUSY_RETRY_AFTER_MS: u32 = 200;
 
@@ -30,7 +30,8 @@ fn silent() -> Failure {
 }
 
 impl Service {
-    /// The work is a task of its own, so that its limits hold even if the caller stops reading.
+    /// Streams the backup of a group. The work runs in its own task, so that its timeouts apply even if the caller
+    /// stops reading.
     pub(super) fn stream_backup(
         &self,
         request: Request<v1::BackupGroupRequest>,

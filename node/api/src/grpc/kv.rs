@@ -122,7 +122,7 @@ impl KvCall {
         message.as_ref().map(decode).transpose()
     }
 
-    /// The first request, once the client has sent all that it has.
+    /// The request of a call that takes one message. Waits until the client has closed its side of the stream.
     async fn only_request<Q: Message + Default>(&mut self) -> Result<Q, Status> {
         self.requests.keep(0);
         let message = self.service.receive_message(self.caller, &mut self.requests).await?;

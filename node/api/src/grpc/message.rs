@@ -12,15 +12,16 @@ use std::io::Read;
 use std::time::Duration;
 use tonic::{Code, Status};
 
-/// An item of a list may take two bytes in a message, and hundreds once it is decoded. Each call has a lower limit of its
-/// own, with a better explanation.
+/// Guards against decoding bombs: an item of a list may take two bytes in a message, and hundreds once it is decoded.
+/// Each call also has a lower limit, with a better error message.
 const FIELDS_MAX: usize = 1 << 16;
 
 /// How long the rest of a refused request is read before the refusal is sent.
 const DISCARD_TIME_MAX: Duration = Duration::from_secs(2);
 
 impl Service {
-    /// The next message of a request, checked and with its prefix. None at the end, and if the client has cancelled it.
+    /// The next message of a request, checked and with its prefix. Returns `None` at the end of the stream, or if the
+    /// client has cancelled it.
     pub(crate) async fn receive_message(
         &self,
         caller: Caller,
@@ -29,7 +30,7 @@ impl Service {
         match messages.next().await {
             Some(Ok(Arrival::Whole(message))) => check(message, self.0.options.request_bytes_max).map(Some),
             Some(Ok(Arrival::Refused(_, failure))) => {
-                // h2 would reset the stream once more for each frame that is on its way.
+                // Drain the message first. Otherwise h2 would reset the stream again for each frame in flight.
                 if messages.skips_much() {
                     let _ = Box::pin(tokio::time::timeout(DISCARD_TIME_MAX, messages.next())).await;
                 }

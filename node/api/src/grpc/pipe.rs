@@ -1,7 +1,8 @@
-//! The fast path: a stream of frames in, a stream of replies out, in any order. One task reads each stream. A
-//! reply goes directly from the place where the answer becomes known into the stream's queue. This queue
-//! needs no limit of its own: until the connection takes a reply, the reply keeps its frame's place among the
-//! frames in flight, and its bytes in the account of the connection.
+//! The `Pipe` call, the fast path: a stream of frames in, a stream of replies out, in any order.
+//!
+//! One task reads each stream. The thread that learns an answer puts the reply directly into the stream's queue. This
+//! queue needs no limit of its own: until the connection takes a reply, the reply holds its frame's in-flight permit,
+//! and its bytes count in the account of the connection.
 //!
 //! Frames that are forwarded or wait for a rate limit are `deferred`.
 
@@ -35,10 +36,10 @@ use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot};
 use tonic::{Code, Status};
 
-/// A stream that is only busy has a place again within this time.
+/// A stream that is busy but still reads its replies gets a permit within this time.
 const PLACE_PATIENCE: Duration = Duration::from_secs(1);
 
-/// A reply on its way to the connection, and what it occupies until then.
+/// A reply on its way to the connection, with the memory and the permit that it holds until then.
 struct QueuedReply {
     reply: FrameReply,
     charge: Charge,
@@ -60,7 +61,7 @@ impl Replies {
     }
 }
 
-/// A frame that has been read.
+/// A frame that has been read from the stream, with everything that is needed to answer it.
 struct Taken {
     frame: Frame,
     arrived: Instant,
@@ -77,7 +78,8 @@ pub struct FrameReplies {
     /// The error for a frame that could not be read, or for a token that is no longer accepted. It follows the replies
     /// to all earlier frames.
     error: oneshot::Receiver<Status>,
-    /// Of the last reply, if the encoder keeps its results until the connection has room. It polls again only after that.
+    /// The reservation of the last reply, if its results are sent without a copy. The encoder holds them until the
+    /// connection accepts them, and polls again only after that.
     uncopied: Option<Charge>,
     _open: Gauged,
 }
@@ -130,7 +132,11 @@ impl Service {
             let next = async {
                 let place = self.await_place(&places, &replies.account).await?;
                 let is_cancelled = |status: &Status| status.code() == Code::Cancelled;
-                Some((place, frames.next().await.filter(|next| !next.as_ref().is_err_and(is_cancelled))?))
+                let arrival = frames.next().await?;
+                if arrival.as_ref().is_err_and(is_cancelled) {
+                    return None;
+                }
+                Some((place, arrival))
             };
             let next = tokio::select! {
                 biased;
@@ -151,10 +157,12 @@ impl Service {
                 Frame::decode(message.slice(PREFIX_BYTES..))
                     .map_err(|error| Status::internal(error.to_string()))
             });
-            let (frame, renewed) = (frame.map_err(|status| self.unreadable(&status))?, pass.renew());
-            let (arrived, deadline) = (clock::now(), self.frame_deadline(&frame));
+            let frame = frame.map_err(|status| self.unreadable(&status))?;
+            let renewed = pass.renew();
+            let arrived = clock::now();
+            let deadline = self.frame_deadline(&frame);
             let ticket =
-                renewed.as_ref().ok().and_then(|_| self.frame_ticket(&pass, &replies.account, &frame));
+                if renewed.is_ok() { self.frame_ticket(&pass, &replies.account, &frame) } else { None };
             let may_wait = places.available_permits() > frames_max / HEADROOM_DIVISOR;
             let reservation = match &ticket {
                 Some(ticket) => self.limit_frame(caller, &frame, ticket, deadline, may_wait),
@@ -174,7 +182,8 @@ impl Service {
         }
     }
 
-    /// While unread replies keep all places, HTTP/2 collects what the client sends. That counts like the replies.
+    /// Waits for an in-flight permit. While unread replies hold all permits, HTTP/2 buffers up to a window of the
+    /// client's frames, so that window is counted in the account too.
     async fn await_place(
         &self,
         places: &Arc<Semaphore>,

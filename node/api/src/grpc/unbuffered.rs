@@ -1,7 +1,7 @@
-//! Encodes responses.
+//! Encodes gRPC responses without a buffer for each stream.
 //!
-//! tonic's encoder keeps its buffer as long as the stream, so one large value would stay in memory once for each watch and
-//! each client. Here the messages have memory of their own.
+//! tonic's encoder keeps its buffer as long as the stream, so one large value would stay in memory once for each watch
+//! and each client. Here each batch of messages has its own allocation.
 
 use crate::admission::arriving::PREFIX_BYTES;
 use crate::calls;
@@ -115,7 +115,8 @@ fn append_reply(mut reply: FrameReply, to: &mut Vec<u8>) -> Option<Bytes> {
     Some(results)
 }
 
-/// For a service of tonic: a response that lacks its messages until it has passed [`complete`].
+/// A streamed response for a service that tonic generates. Its messages bypass tonic's encoder in an extension, and
+/// [`complete`] moves them into the body.
 pub(super) fn respond<M: Message + 'static>(
     messages: impl Stream<Item = Result<M, Status>> + Send + 'static,
 ) -> Response<BoxStream<'static, Result<M, Status>>> {

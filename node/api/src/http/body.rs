@@ -81,7 +81,7 @@ impl Incoming {
     }
 }
 
-/// What follows the bytes that have `arrived`.
+/// Reads the next chunk before the read deadline. `arrived` is the number of bytes so far.
 async fn next_chunk(
     chunks: &mut BodyDataStream,
     patience: &mut Patience,

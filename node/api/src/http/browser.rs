@@ -1,4 +1,5 @@
-//! Keeps foreign pages from using a node through the browser of a visitor who can reach it.
+//! Protection against CSRF and DNS rebinding: keeps foreign pages from using a node through the browser of a visitor
+//! who can reach it.
 //!
 //! A browser sends the `Origin` of the page with every write, and it must be this port. That is not enough: a page can make
 //! its own name resolve to a node (DNS rebinding). So a browser must also use a name that is known to be this node's.
@@ -21,7 +22,7 @@ pub fn check(head: &Parts, is_own: impl Fn(&str) -> bool) -> Result<(), ProblemD
     let refuse = |detail: String| Err(ProblemDetails::new(StatusCode::FORBIDDEN, "FOREIGN_ORIGIN", detail));
     let authority =
         header("host").or(head.uri.authority().map(|authority| authority.as_str())).unwrap_or_default();
-    // Any scheme, because a proxy may have ended TLS.
+    // Accept any scheme, because a proxy may have terminated TLS.
     let page = origin.map(|origin| origin.split_once("://").unwrap_or(("", origin)));
     let is_same_page = match (site, page) {
         // Only the browser sets this, and unlike `Host`, proxies leave it alone.
@@ -49,7 +50,7 @@ pub fn check(head: &Parts, is_own: impl Fn(&str) -> bool) -> Result<(), ProblemD
     }
 }
 
-/// Without port and brackets.
+/// The host of an authority, without its port and the brackets of an IPv6 address.
 fn host(authority: &str) -> &str {
     match authority.strip_prefix('[') {
         Some(rest) => rest.split_once(']').map_or(authority, |(address, _)| address),

@@ -20,9 +20,9 @@ enum Tags {
 #[derive(Clone, Copy, PartialEq)]
 enum Tag {
     Index(u64),
-    /// In `If-Match`, which compares only strong ones.
+    /// A weak ETag in `If-Match`, which never matches there.
     Weak,
-    /// No node has it.
+    /// An ETag that is no index, and so matches no node.
     Foreign,
 }
 
@@ -79,12 +79,12 @@ impl Conditions {
         Ok(self.none_of.as_ref().is_some_and(|tags| tags.contain(node.update_index)))
     }
 
-    /// The same for a node without an ETag.
+    /// Like [`Conditions::is_unchanged`], for a node without an ETag.
     pub fn is_unchanged_without_tag(&self, node: &v1::Node) -> Result<bool, ProblemDetails> {
         self.is_unchanged(&v1::Node { update_index: u64::MAX, ..node.clone() })
     }
 
-    /// For a write: how the update index, which is 0 without a node, must compare.
+    /// The comparisons that a write must make with the key's update index, which is 0 if the key does not exist.
     pub fn comparisons(&self) -> Result<Vec<(Relation, u64)>, ProblemDetails> {
         let mut all = match &self.one_of {
             None => Vec::new(),
@@ -98,7 +98,7 @@ impl Conditions {
         match &self.none_of {
             None => {}
             Some(Tags::Any) => all.push((Relation::Equal, 0)),
-            // Ignoring it would make the write unconditional.
+            // Ignoring an invalid list would make the write unconditional.
             Some(Tags::List(tags)) if tags.is_empty() || indexes(tags).len() < tags.len() => {
                 return Err(ProblemDetails::invalid(
                     "If-None-Match must be * without quotes, or ETags of nodes like \"15\"",

@@ -9,7 +9,7 @@ use flate2::{Compression, read::GzEncoder};
 use std::io::Read;
 use std::sync::LazyLock;
 
-/// `build.rs` joins the script and the styles.
+/// The embedded files of the console. `build.rs` bundles the script and the styles.
 static FILES: LazyLock<[File; 4]> = LazyLock::new(|| {
     [
         File::new("index.html", "text/html; charset=utf-8", include_bytes!("../../console/src/index.html")),
@@ -27,7 +27,8 @@ static FILES: LazyLock<[File; 4]> = LazyLock::new(|| {
     ]
 });
 
-/// With trusted types and no policy for them, the browser never turns text into markup.
+/// The Content Security Policy. It requires Trusted Types and allows no policy for them, so the browser never turns
+/// text into markup.
 const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; connect-src 'self'; \
                       base-uri 'none'; form-action 'none'; frame-ancestors 'none'; \
                       require-trusted-types-for 'script'; trusted-types 'none'";
@@ -57,9 +58,7 @@ struct File {
 impl File {
     fn new(name: &'static str, content_type: &'static str, plain: &'static [u8]) -> File {
         let mut compressed = Vec::new();
-        GzEncoder::new(plain, Compression::best())
-            .read_to_end(&mut compressed)
-            .expect("memory is readable");
+        GzEncoder::new(plain, Compression::best()).read_to_end(&mut compressed).expect("memory is readable");
         let tag = format!("\"{}\"", super::tree_node::hex(&dtkv_credentials::sha256(plain)[..16]));
         File { name, content_type, plain, compressed, tag }
     }

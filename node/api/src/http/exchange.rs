@@ -38,7 +38,7 @@ pub struct Exchange {
     pub service: Service,
     pub pass: Pass,
     pub head: Parts,
-    /// 0 in a keyspace.
+    /// The numbered group in the path; 0 if the path names a keyspace.
     pub group_id: u32,
     pub keyspace: Option<Address>,
     /// The end of the path: a key or an owner.
@@ -50,7 +50,7 @@ pub struct Exchange {
 }
 
 impl Exchange {
-    /// Reads the body only for a caller that some rule names.
+    /// Authenticates and parses a request. The body is read only if some rule names the caller.
     pub async fn begin(
         service: Service,
         route: &Route,
@@ -122,13 +122,13 @@ impl Exchange {
         matches!(ranges.max(), Some((1.., true)))
     }
 
-    /// For a call that begins now.
+    /// The caller, with the deadline for a call that begins now.
     pub fn caller(&self) -> Caller {
         let timeout = self.query.number(TIMEOUT).map(Duration::from_millis);
         Caller { deadline: Some(self.service.deadline(timeout)), ..Caller::default() }
     }
 
-    /// None for a group.
+    /// The keyspace in the path. `None` if the path names a numbered group.
     pub async fn find_keyspace(&self) -> Result<Option<Arc<v1::Keyspace>>, Failure> {
         let Some(address) = &self.keyspace else { return Ok(None) };
         self.service.show_keyspace(self.caller(), &self.pass, &address.name, false).await.map(Some)
@@ -138,7 +138,7 @@ impl Exchange {
     pub async fn above_partitions(&self) -> Result<Option<&Address>, Failure> {
         let is_above =
             self.find_keyspace().await?.is_some_and(|keyspace| keyspace.shard_of(&self.key).is_none());
-        Ok(self.keyspace.as_ref().filter(|_| is_above && check_key_or_root(&self.key).is_ok()))
+        if is_above && check_key_or_root(&self.key).is_ok() { Ok(self.keyspace.as_ref()) } else { Ok(None) }
     }
 
     pub async fn call<C: Routed>(&self, request: &C::Request) -> Result<C::Response, Failure> {
@@ -172,7 +172,8 @@ impl Exchange {
             .await
     }
 
-    /// Like [`Exchange::watch`], but a rate limit only counts it. The caller must have rights in the keyspace.
+    /// Like [`Exchange::watch`], but the rate limit is charged without delaying the watch. The caller must have rights
+    /// in the keyspace.
     pub async fn watch_in_debt<W: Plain>(&self, request: W) -> Result<Responses<W::Response>, Failure> {
         let keyspace = self.find_keyspace().await?;
         let group = keyspace.as_ref().map_or(self.group_id, |keyspace| keyspace.group_id(0));
@@ -182,7 +183,7 @@ impl Exchange {
     }
 }
 
-/// Checks the reason at once, so that a dry run fails where the write would.
+/// Adds the reason from the query. It is validated here, so that a dry run fails where the write would.
 fn with_reason(pass: Pass, query: &Query) -> Result<Pass, ProblemDetails> {
     if !pass.reason().is_empty() {
         query.refuse(&[REASON], &format!("with {}", REASON_HEADER.name))?;

@@ -1,5 +1,5 @@
-//! Callers of HTTP/1 that close their side of the connection. Some, like `nc`, still read the answer. Most have given up,
-//! and their request must not go on waiting for a leader.
+//! Handles HTTP/1 callers that half-close their connection. Some, like `nc`, still read the answer. Most have given up,
+//! and their request must not keep waiting for a leader.
 
 use super::handlers::events;
 use super::problem::ProblemDetails;
@@ -11,15 +11,16 @@ use dtkv_node_base::failure::Failure;
 use dtkv_node_net::accept::Origin;
 use std::time::Duration;
 
-/// How long such a request may still take.
+/// How long a request may still take after the half-close.
 const GRACE: Duration = Duration::from_millis(500);
 
-/// Completes when a request should be given up. Watches and acquires get no grace: nobody might learn of the grant.
+/// Completes when a request should be abandoned. Watches and requests for a lock get no grace period, because the
+/// caller might never learn of the grant.
 pub fn notice<'o>(
     head: &Parts,
     origin: Option<&'o Origin>,
 ) -> impl Future<Output = ProblemDetails> + use<'o> {
-    let presence = origin.filter(|_| head.version < Version::HTTP_2).map(|origin| &origin.presence);
+    let presence = if head.version < Version::HTTP_2 { origin.map(|origin| &origin.presence) } else { None };
     let acquires = || {
         head.method == Method::POST
             && routes::find(&head.method, head.uri.path()).is_ok_and(|route| route.name == "Lock")

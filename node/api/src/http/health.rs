@@ -17,7 +17,7 @@ pub struct Serving {
     serving: bool,
 }
 
-/// `is_late`: the node has all the connections that it may have.
+/// Answers a health check. `is_late` means that the connection is beyond the node's limit.
 pub fn check(service: &Service, method: &Method, is_late: bool) -> HttpResult {
     // HAProxy sends OPTIONS by default.
     if ![Method::GET, Method::HEAD, Method::OPTIONS].contains(method) {

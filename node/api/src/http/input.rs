@@ -1,4 +1,4 @@
-//! The JSON in a request.
+//! Parses the JSON in the body of a request.
 
 use super::problem::ProblemDetails;
 use base64::Engine;
@@ -59,7 +59,7 @@ pub fn each<T, U>(
     items.into_iter().enumerate().map(convert).collect()
 }
 
-/// Reads a list up to its limit. Short items take far more memory than their JSON.
+/// Deserializes a list, and fails as soon as it is too long. Short items take far more memory than their JSON.
 pub fn bounded<'de, D: Deserializer<'de>, T: Deserialize<'de>>(from: D) -> Result<Vec<T>, D::Error> {
     from.deserialize_seq(Bounded(Vec::new()))
 }

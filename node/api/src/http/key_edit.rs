@@ -72,7 +72,7 @@ impl KeyState {
             Gap::TooLarge => Some("too_large"),
         };
         let has_value = state.kind() == Kind::Value && gap.is_none();
-        let value = values.of(&state.value).filter(|_| has_value);
+        let value = if has_value { values.of(&state.value) } else { None };
         KeyState { kind, value: ValueText::new(value), gap }
     }
 }

@@ -35,7 +35,7 @@ impl<'a> PastRead<'a> {
         Ok(PastRead { exchange, began_ms: u64::from_be_bytes(*began), continuation: token.slice_ref(rest) })
     }
 
-    /// None if the request lacks the parameter.
+    /// The moment in a parameter, if the request has it.
     pub fn moment(&self, parameter: Parameter) -> Result<Option<Moment>, ProblemDetails> {
         let Some(text) = self.exchange.query.text(parameter) else { return Ok(None) };
         let at = read(&String::from_utf8_lossy(&text), self.began_ms).ok_or_else(|| {
@@ -52,7 +52,7 @@ impl<'a> PastRead<'a> {
     }
 }
 
-/// A time without a zone is refused, because the node cannot know that of its caller.
+/// Parses an index, an age or a time. A time without a zone is refused, because the node cannot know its caller's zone.
 fn read(text: &str, now_ms: u64) -> Option<At> {
     if text.bytes().all(|byte| byte.is_ascii_digit()) {
         return text.parse().ok().map(At::Index);
@@ -64,7 +64,8 @@ fn read(text: &str, now_ms: u64) -> Option<At> {
     Some(At::TimeMs(time.as_millisecond().try_into().unwrap_or(0)))
 }
 
-/// An index, or a time in UTC. As a parameter, it means the same moment at any time. None for the present.
+/// Formats a moment as an index or a time in UTC, which unlike an age means the same in a later request. `None` for the
+/// present.
 pub fn exact(moment: Option<Moment>) -> Option<String> {
     match moment?.at? {
         At::Index(index) => Some(index.to_string()),

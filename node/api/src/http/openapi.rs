@@ -13,7 +13,7 @@ use std::sync::LazyLock;
 
 pub static DOCUMENT: LazyLock<String> = LazyLock::new(|| format!("{:#}\n", document()));
 
-/// The calls on a group return those that apply.
+/// The response headers, with their descriptions. Calls on keys return those that apply.
 const HEADERS: [(&str, &str); 10] = [
     (
         "Dtkv-Cursor",

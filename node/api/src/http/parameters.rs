@@ -9,14 +9,14 @@ pub struct Parameter {
     pub about: &'static str,
 }
 
-/// All kinds but `Header` are in the query.
+/// The type of a parameter. All kinds but `Header` are in the query.
 #[derive(Clone, Copy, PartialEq)]
 pub enum Kind {
     /// `?name`, or with `true` or `false`.
     Flag,
-    /// From, and up to.
+    /// A number between these inclusive bounds.
     Number(u64, u64),
-    /// Like `30s`.
+    /// A duration like `30s`.
     Time,
     Text,
     /// Text that can be given several times.

@@ -78,7 +78,7 @@ impl ProblemDetails {
         }
     }
 
-    /// The same with a more exact detail.
+    /// Replaces the detail with a more exact one.
     pub fn because(self, detail: impl Into<Box<str>>) -> ProblemDetails {
         ProblemDetails { detail: detail.into(), ..self }
     }

@@ -11,12 +11,12 @@ use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_decode_str, percent_e
 pub struct Query(Vec<(&'static str, Value)>);
 
 enum Value {
-    /// Also flags, and times in ms.
+    /// A number, a flag as 0 or 1, or a duration in ms.
     Number(u64),
     Text(Bytes),
 }
 
-/// Keys contain no spaces, so a plus sign is not decoded as one.
+/// Percent-decodes text. Keys contain no spaces, so a plus sign is not decoded as one.
 pub fn decode(text: &str) -> Bytes {
     percent_decode_str(text).collect()
 }
@@ -31,7 +31,7 @@ pub fn milliseconds(text: &str) -> Result<u64, String> {
 }
 
 impl Value {
-    /// The error says what to use instead.
+    /// Parses a value of this kind. The error says what to use instead.
     fn read(kind: Kind, bytes: Bytes) -> Result<Value, String> {
         let text = String::from_utf8_lossy(&bytes).to_ascii_lowercase();
         match kind {

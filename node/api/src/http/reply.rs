@@ -15,7 +15,7 @@ pub const BYTES: &str = "application/octet-stream";
 pub const EVENTS: &str = "text/event-stream";
 pub const PROBLEM: &str = "application/problem+json";
 
-/// The length is explicit, so that the answer to HEAD has it too.
+/// A response with a content type. Its length is explicit, so that the answer to HEAD has it too.
 pub fn typed(content_type: &'static str, body: impl Into<Bytes>) -> Response {
     let body = body.into();
     let length = body.len();

@@ -20,7 +20,7 @@ pub struct Route {
     pub path: &'static str,
     own_parameters: &'static [Parameter],
     pub takes: Takes,
-    /// Its answer in JSON.
+    /// The JSON schema of the response.
     pub returns: Describe,
     pub answer: fn(Exchange) -> BoxFuture<'static, HttpResult>,
 }
@@ -194,12 +194,12 @@ impl Route {
     }
 }
 
-/// What a path names.
+/// The variable parts of a path.
 #[derive(Default)]
 pub struct Named<'p> {
     pub group: Option<&'p str>,
     pub keyspace: Option<&'p str>,
-    /// All the rest, which may be empty or contain slashes.
+    /// The rest of the path, which may be empty or contain slashes.
     pub key: &'p str,
 }
 

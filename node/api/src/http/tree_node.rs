@@ -129,7 +129,11 @@ impl ValueText {
         let text = value.and_then(as_text);
         ValueText {
             value: text.map(str::to_owned),
-            value_base64: value.filter(|_| text.is_none()).map(|value| BASE64_STANDARD.encode(value)),
+            value_base64: if text.is_none() {
+                value.map(|value| BASE64_STANDARD.encode(value))
+            } else {
+                None
+            },
         }
     }
 }
@@ -137,7 +141,7 @@ impl ValueText {
 impl From<&v1::Node> for Node {
     fn from(node: &v1::Node) -> Node {
         Node {
-            content: Content::new(&node.key, node.value.as_deref().filter(|_| !node.lock)),
+            content: Content::new(&node.key, if node.lock { None } else { node.value.as_deref() }),
             kind: kind(node.lock, node.dir),
             create_index: node.create_index,
             create_time_ms: node.create_time_ms,
@@ -154,9 +158,9 @@ impl From<&v1::Node> for Node {
 }
 
 impl Place {
-    /// Empty unless the value is that of a lock entry.
+    /// The queue position and grant in a lock entry. All fields are `None` for other nodes.
     pub fn of(is_lock: bool, value: &[u8]) -> Place {
-        let entry = LockEntry::read(value).filter(|_| is_lock);
+        let entry = if is_lock { LockEntry::read(value) } else { None };
         Place {
             ticket: entry.map(|entry| entry.ticket),
             hold_ms: entry.map(|entry| entry.hold_ms),
@@ -190,7 +194,9 @@ pub fn lines(nodes: &[v1::Node]) -> String {
     let mut text = String::new();
     for node in nodes {
         escape(&node.key, &mut text);
-        if let Some(value) = node.value.as_ref().filter(|_| !node.lock) {
+        if !node.lock
+            && let Some(value) = &node.value
+        {
             text.push('\t');
             escape(value, &mut text);
         }
@@ -199,7 +205,7 @@ pub fn lines(nodes: &[v1::Node]) -> String {
     text
 }
 
-/// Bash's `printf %b` undoes it.
+/// Appends bytes with control characters, backslashes and invalid UTF-8 escaped, as Bash's `printf %b` reads them.
 fn escape(bytes: &[u8], text: &mut String) {
     for chunk in bytes.utf8_chunks() {
         for character in chunk.valid().chars() {

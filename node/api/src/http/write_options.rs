@@ -37,7 +37,7 @@ impl Exchange {
         self.pass.bind(owner::derive(parts))
     }
 
-    /// Like `dtkv --owner`, this ties an id to the caller.
+    /// The owner with this name or id, bound to the caller's identity as `dtkv --owner` does.
     pub fn owner_named(&self, name: &[u8]) -> Result<Owner, ProblemDetails> {
         match Uuid::try_parse_ascii(name) {
             Ok(id) => Ok(Owner(self.pass.bind(id.into_bytes()))),
@@ -48,7 +48,8 @@ impl Exchange {
         }
     }
 
-    /// All requests of an identity that name no owner share one, so that each can renew what another has created.
+    /// The owner that the request names. By default all requests of an identity share one, so that each can renew the
+    /// nodes that another has created.
     pub fn owner(&self) -> Result<Owner, ProblemDetails> {
         if let Some(id) = self.query.text(AS_OWNER) {
             self.query.refuse(&[OWNER], "with as_owner")?;
@@ -80,19 +81,19 @@ impl Exchange {
         Ok(Some(key.to_owned()))
     }
 
-    /// Makes a call that an idempotency key applies to. The request is part of the id that the group remembers, so a key
-    /// that is used again for something else never returns the wrong answer.
+    /// Makes a write that an idempotency key deduplicates. The request is part of the id in the deduplication cache, so
+    /// a key that is reused for another request never returns the wrong answer.
     pub async fn write<C: Routed>(&self, request: &C::Request) -> Result<C::Response, ProblemDetails> {
         Ok(self.write_or_fail::<C>(request).await?)
     }
 
-    /// The same, for a handler that examines the failure.
+    /// Like [`Exchange::write`], for a handler that examines the failure.
     pub async fn write_or_fail<C: Routed>(&self, request: &C::Request) -> Result<C::Response, Failure> {
         let caller = self.once::<C>(|| request.encode_to_vec()).await?;
         self.call_as::<C>(caller, request).await
     }
 
-    /// The caller for a write. With an idempotency key, the writes for which `what` is the same happen only once.
+    /// The caller for a write. Writes with the same idempotency key and the same result of `what` happen only once.
     pub async fn once<C: Routed>(&self, what: impl FnOnce() -> Vec<u8>) -> Result<Caller, Failure> {
         let partition =
             self.keyspace.as_ref().and_then(|address| address.partition.as_deref()).unwrap_or_default();

@@ -1,7 +1,8 @@
-//! Splits batches by shard, and puts the results back into the order of the request.
+//! Scatter-gather for batches: splits them by shard, and puts the results back into the order of the request.
 //!
-//! All parts of a numbered batch have its number, so each shard applies its part once. That survives a split: both halves
-//! remember the number, with the codes for their parent's part, which the keys and the parent's level determine.
+//! All parts of a batch carry its sequence number, so each shard applies its part only once. That survives a split:
+//! both halves inherit the cached answer, with the codes for their parent's part, whose items follow from the keys and
+//! the parent's level.
 
 use super::Routed;
 use super::list::{implicit, worst_lag};
@@ -23,17 +24,18 @@ use dtkv_node_base::failure::Failure;
 use futures::{StreamExt, stream};
 use prost::Message;
 
-/// Each shard may return as much as the whole answer may have.
+/// Limits the memory of concurrent reads, because each shard may return an answer of the maximum size.
 const READS_AT_ONCE: usize = 4;
 
-/// What an item adds to a response besides itself.
+/// The overhead of an item in a response.
 const ITEM_OVERHEAD_BYTES: usize = 8;
 
 /// The positions of the items of a batch.
 #[derive(Default)]
 struct Parts {
-    /// For each shard, in the order of their first items.
+    /// The positions for each shard. Shards are in the order of their first items.
     of_shards: Vec<(u32, Vec<usize>)>,
+    /// The positions of keys above the partitions, which belong to no single shard.
     above: Vec<usize>,
 }
 
@@ -106,7 +108,8 @@ impl Router<'_> {
             return Ok(answer);
         }
         let request = |shard: &v1::Shard| {
-            Some(positions_in(shard, keys)).filter(|at| !at.is_empty()).map(|at| part(&at))
+            let positions = positions_in(shard, keys);
+            if positions.is_empty() { None } else { Some(part(&positions)) }
         };
         let (mut answers, mut positions) = (Vec::new(), Vec::new());
         for (shard, mut answer) in self.write_each::<C>(request).await? {
@@ -146,8 +149,9 @@ impl Router<'_> {
             return self.ask::<C>(shard, request.clone()).await;
         }
         let part = |at: &[usize]| BatchGetRequest { keys: pick(keys, at), ..*request };
-        let (Parts { of_shards, above }, mut items, mut lags) =
-            (self.split(keys), vec![None; keys.len()], Vec::new());
+        let Parts { of_shards, above } = self.split(keys);
+        let mut items = vec![None; keys.len()];
+        let mut lags = Vec::new();
         let mut hold = self.hold(key_bytes)?;
         if !above.is_empty() {
             let asked =
@@ -184,7 +188,8 @@ impl Router<'_> {
     }
 }
 
-/// The items of a shard. Like `Router::shard_of`, it gives the first one the invalid keys that have no partition.
+/// The positions of the keys that belong to a shard. As in `Router::shard_of`, invalid keys without a partition go to
+/// shard 0.
 fn positions_in(shard: &v1::Shard, keys: &[Bytes]) -> Vec<usize> {
     let has = |key: &[u8]| match partition::of(key, shard.partition_depth) {
         Some(partition) => shard.has(partition),
@@ -193,8 +198,9 @@ fn positions_in(shard: &v1::Shard, keys: &[Bytes]) -> Vec<usize> {
     (0..keys.len()).filter(|at| has(&keys[*at])).collect()
 }
 
-/// The codes for the `own` items are followed by those that an ancestor has given to its part. The parts of the ancestors
-/// contain each other, so the number of codes shows which items they are for.
+/// Extracts a shard's codes from an answer that was cached before a split. In `codes`, those for the `own` items are
+/// followed by those that an ancestor gave to its part. The ancestors' `parts` contain each other, so the number of
+/// codes shows which part it was.
 fn pick_remembered(codes: &mut Vec<i32>, own: &[usize], mut parts: impl Iterator<Item = Vec<usize>>) {
     let remembered = codes.split_off(own.len());
     let Some(part) = parts.find(|part| part.len() == remembered.len()) else { return };
@@ -210,7 +216,8 @@ fn join_writes(
 ) -> Result<BatchWriteResponse, Failure> {
     let is_expired = |answer: &BatchWriteResponse| answer.code() == Code::SessionExpired;
     if answers.iter().any(is_expired) {
-        // After that code, a client sends the whole batch under another number. Parts without an index have only invalid items.
+        // After `SESSION_EXPIRED`, a client would resend the whole batch under another sequence, and so apply some
+        // parts twice. Parts without an index have only invalid items.
         if answers.iter().any(|answer| !is_expired(answer) && answer.index > 0) {
             let message = "some shards have applied their part of the batch, and others no longer accept its sequence \
                            (SESSION_EXPIRED); read the keys, and write the rest with another client id";
@@ -234,7 +241,7 @@ fn join_writes(
     Ok(BatchWriteResponse { codes, indexes, ..Default::default() })
 }
 
-/// The items up to the first one that is missing or does not fit. A page has room for the largest item.
+/// The items up to the first one that is missing or does not fit. The largest item always fits into an empty page.
 fn first_items(items: Vec<Option<BatchGetItem>>, mut room: usize) -> Vec<BatchGetItem> {
     let take = |item: Option<BatchGetItem>| {
         room = room.checked_sub(item.as_ref()?.encoded_len() + ITEM_OVERHEAD_BYTES)?;

@@ -1,4 +1,5 @@
-//! The history of a keyspace. A key in a partition has it in one shard; above the partitions, the pages of all are merged.
+//! Reads of a keyspace's history. A key in a partition has its history in one shard; above the partitions, the pages of
+//! all shards are merged.
 
 use super::Routed;
 use super::list::worst_lag;
@@ -13,7 +14,7 @@ use dtkv_node_base::failure::Failure;
 use dtkv_node_machine::journal::{Page, Paged};
 use futures::{StreamExt, stream};
 
-/// Each shard reserves memory for a whole page.
+/// Limits concurrent requests, because each shard reserves memory for a whole page.
 const SHARDS_AT_ONCE: usize = 4;
 /// A shard is asked for twice its share of a page, but for no less than this.
 const SHARE_MIN: u32 = 16;
@@ -41,7 +42,7 @@ impl Router<'_> {
         Ok(page)
     }
 
-    /// Indexes of different shards cannot be compared.
+    /// Refuses a moment that is an index, because the indexes of different shards cannot be compared.
     fn check_time(&self, key: &[u8], moment: Option<Moment>) -> Result<(), Failure> {
         let Some(Moment { at: Some(At::Index(_)) }) = moment else { return Ok(()) };
         let (key, name) = (shown(key), &self.keyspace.name);
@@ -55,7 +56,7 @@ impl Router<'_> {
             return self.ask::<calls::GetAt>(shard, request.clone()).await;
         }
         self.check_time(&request.key, request.moment)?;
-        // Every shard has such a directory.
+        // A directory above the partitions exists in every shard, so ask the first.
         Ok(v1::GetResponse { index: 0, ..self.ask::<calls::GetAt>(0, request.clone()).await? })
     }
 
@@ -89,7 +90,7 @@ impl Router<'_> {
             all.horizon_ms = all.horizon_ms.max(part.horizon_ms);
             Page { items: part.changes, next: part.continuation }
         };
-        // Such a directory is never removed as a whole.
+        // A directory above the partitions is never removed in one step, so there is no removal to check.
         let part = v1::ListChangesRequest {
             limit: self.share_of(request.limit),
             check_removal: false,

@@ -19,17 +19,18 @@ use dtkv_node_machine::tree::PageToken;
 use futures::{StreamExt, TryFutureExt, stream};
 use std::collections::BTreeMap;
 
-/// Each shard returns at least one node, which may be as large as a page.
+/// Limits concurrent scans, because each shard returns at least one node, which may be as large as a page.
 const SCANS_AT_ONCE: usize = 16;
-/// Here each shard reserves memory for a whole page.
+/// Limits concurrent listings of an owner, for which each shard reserves memory for a whole page.
 const OWNED_AT_ONCE: usize = 4;
 
-/// A directory above the partitions. What one shard knows about it is not true of the keyspace.
+/// A directory above the partitions, without metadata: the indexes and counts in one shard do not hold for the
+/// keyspace.
 pub(super) fn implicit(key: &Bytes) -> v1::Node {
     v1::Node { key: key.clone(), dir: true, ..Default::default() }
 }
 
-/// Unknown if that of any shard is.
+/// The largest lag, or `None` if that of any shard is unknown.
 pub(super) fn worst_lag(lags: impl IntoIterator<Item = Option<u64>>) -> Option<u64> {
     lags.into_iter().try_fold(0, |worst, lag| Some(lag?.max(worst)))
 }
@@ -61,7 +62,8 @@ impl Router<'_> {
         question: impl Fn(Bytes, Room) -> C::Request,
         mut read: impl FnMut(u32, C::Response) -> Page,
     ) -> Result<Page, Failure> {
-        // Reserved as pages arrive, so that listings which wait for a stopped shard take no more than they have.
+        // Reserve memory as pages arrive, so that listings that wait for a stopped shard hold only what they have
+        // received.
         let (mut holds, mut unreserved) = (Vec::new(), LIST_BYTES_MAX);
         loop {
             let ask = |(shard, after, room)| {
@@ -139,8 +141,11 @@ impl Router<'_> {
         // The shards have also examined nodes beyond the end. Only without a filter is their number known.
         if request.search.is_empty() && !request.temporary {
             all.scanned = all.matched.into();
-            all.discovered =
-                nodes.iter().filter(|_| request.recursive).map(|node| u64::from(node.child_count)).sum();
+            all.discovered = if request.recursive {
+                nodes.iter().map(|node| u64::from(node.child_count)).sum()
+            } else {
+                0
+            };
         }
         if request.count_only {
             return ScanResponse { is_full: is_full && all.matched >= request.limit, ..all };
@@ -168,7 +173,9 @@ impl Router<'_> {
         let scan = ScanRequest { consistency, key, after, recursive, limit, keys_only, ..Default::default() };
         let ScanResponse { code, lag_ms, mut nodes, next, cursor, .. } = self.scan(&scan).await?;
         // A scan keeps the values of lock entries.
-        nodes.iter_mut().filter(|_| keys_only).for_each(|node| node.value = None);
+        if keys_only {
+            nodes.iter_mut().for_each(|node| node.value = None);
+        }
         let watch_cursor = if continuation.is_empty() { cursor } else { Bytes::new() };
         let continuation = write_after(&token, scan.query().path(&next).unwrap_or_default());
         Ok(ListResponse { code, index: 0, nodes, continuation, lag_ms, watch_cursor })

@@ -27,7 +27,8 @@ impl Service {
         if !is_fresh && let Ok(keyspace) = look() {
             return Ok(keyspace);
         }
-        // Its clients would believe that the keyspace is gone, and not ask another node.
+        // Do not answer `KEYSPACE_NOT_FOUND`: clients would believe that the keyspace is gone, and not ask another
+        // node.
         if self.0.store.cluster_id().is_empty() {
             let message =
                 "this node has not joined a cluster yet; ask another node, or see dtkv cluster init --help";
@@ -43,7 +44,8 @@ impl Service {
         Box::pin(refresh).await.and_then(|()| look())
     }
 
-    /// Waits until this node knows of a split that its copy lacks. The catalog may have no quorum, and has no newer map.
+    /// Waits until this node knows of a split that its copy of the catalog lacks. A refresh is then pointless: the
+    /// catalog has no newer map, and may have no quorum.
     async fn ahead_of_catalog(&self, name: &str) {
         let store = &self.0.store;
         while store.catalog().named(name).is_none_or(|entry| store.current_map(entry).shards == entry.shards)
@@ -52,7 +54,7 @@ impl Service {
         }
     }
 
-    /// The same for a caller.
+    /// Like [`Service::resolve`], but first checks that the caller may see the keyspace.
     pub(crate) async fn show_keyspace(
         &self,
         caller: Caller,
@@ -67,7 +69,7 @@ impl Service {
         self.resolve(name, is_fresh, self.deadline_of(caller)).await
     }
 
-    /// What a caller may see of the copy.
+    /// The keyspaces in this node's copy of the catalog that the caller may see.
     pub(crate) fn visible_keyspaces(&self, pass: &Pass) -> v1::ListKeyspacesResponse {
         let catalog = self.0.store.catalog();
         let (seen, hidden): (Vec<&Arc<Keyspace>>, Vec<_>) =

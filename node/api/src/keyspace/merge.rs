@@ -1,7 +1,7 @@
-//! Merges the pages of shards into one page. It does no I/O.
+//! A k-way merge of the sorted pages of shards into one page. It does no I/O.
 //!
-//! A node is certain of its place once every shard has been read up to its key. Each shard is first asked for little
-//! more than its share of the page, and again only if it has ended too early.
+//! A node's position is certain once every shard has been read up to its key. Each shard is first asked for little more
+//! than its share of the page, and again only if its page has ended too early.
 
 use bytes::Bytes;
 use dtkv_contract::limits::LIST_BYTES_MAX;
@@ -27,11 +27,12 @@ pub(super) struct Page {
     pub nodes: Vec<Node>,
     /// The last key that was examined; empty if there are no more.
     pub next: Bytes,
-    /// If there are more: it has ended for lack of room, and not because a search has done enough work.
+    /// Whether the page has ended because it is full, rather than because a search has reached its limit of work.
+    /// Matters only if there are more nodes.
     pub is_full: bool,
 }
 
-/// A shard that has more.
+/// A shard that has more nodes, and where to continue in it.
 struct Rest {
     shard: u32,
     after: Bytes,
@@ -42,7 +43,7 @@ pub(super) struct Merge {
     order: Order,
     room: Room,
     nodes: Vec<Node>,
-    /// Of the nodes that were added since they were last sorted.
+    /// The size of the nodes that were added since the last sort.
     unsorted_bytes: usize,
     rests: Vec<Rest>,
 }
@@ -53,7 +54,7 @@ pub(super) fn bytes_of(node: &Node) -> usize {
 }
 
 impl Merge {
-    /// For the page after this key, which is empty at the start.
+    /// Starts the page after the key `after`, which is empty for the first page.
     pub fn new(order: Order, room: Room, shards: u32, after: &Bytes) -> Merge {
         let rests =
             (0..shards).map(|shard| Rest { shard, after: after.clone(), may_continue: true }).collect();
@@ -75,7 +76,8 @@ impl Merge {
         short.into_iter().map(|rest| (rest.shard, rest.after, room)).collect()
     }
 
-    /// Hashing gives a shard about its share of the partitions, give or take the root of that.
+    /// How much to request from each shard: its share plus a margin, because hashing makes the count vary by about its
+    /// square root.
     fn share(&self, shards: usize) -> Room {
         let (nodes, bytes) =
             (self.room.nodes.div_ceil(shards.max(1) as u32), self.room.bytes / shards.max(1));
@@ -85,7 +87,7 @@ impl Merge {
         }
     }
 
-    /// Takes the answer to a question.
+    /// Adds the page that a shard has returned.
     pub fn add(&mut self, shard: u32, page: Page) {
         self.unsorted_bytes += page.nodes.iter().map(bytes_of).sum::<usize>();
         self.nodes.extend(page.nodes);
@@ -97,7 +99,7 @@ impl Merge {
         }
     }
 
-    /// Returns how many nodes fit. One more is kept, to show that the page is not the last.
+    /// Sorts the nodes, and returns how many fit. One more is kept, to show that the page is not the last.
     fn sort(&mut self) -> usize {
         let order = self.order;
         if std::mem::take(&mut self.unsorted_bytes) > 0 {
@@ -119,14 +121,14 @@ impl Merge {
         fitting < self.nodes.len() || fitting >= self.room.nodes.max(1) as usize
     }
 
-    /// The page, once there are no more questions.
+    /// Returns the page. Call it once [`Merge::questions`] is empty.
     pub fn finish(mut self) -> Page {
         let (fitting, order) = (self.sort(), self.order);
-        let (is_full, has_more) =
-            (self.is_full(fitting), fitting < self.nodes.len() || !self.rests.is_empty());
+        let is_full = self.is_full(fitting);
+        let has_more = fitting < self.nodes.len() || !self.rests.is_empty();
         let mut nodes = self.nodes;
         nodes.truncate(fitting);
-        let last = nodes.last().filter(|_| is_full && has_more).map(|node| node.key.clone());
+        let last = if is_full && has_more { nodes.last().map(|node| node.key.clone()) } else { None };
         let stops = self.rests.into_iter().filter(|rest| !rest.may_continue).map(|rest| rest.after);
         let next = stops.chain(last.clone()).min_by(|a, b| order(a, b));
         nodes.truncate(

@@ -22,7 +22,7 @@ use std::sync::atomic::AtomicBool;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::{Duration, Instant};
 
-/// How often a call asks for the map that has a new shard.
+/// How often a call polls for a shard map that has a new shard.
 const MAP_INTERVAL: Duration = Duration::from_millis(20);
 
 /// One attempt of a call, with one map of its keyspace.
@@ -32,12 +32,13 @@ pub(crate) struct Router<'a> {
     pub keyspace: Arc<Keyspace>,
     pub caller: Caller,
     pub pass: &'a Pass,
-    /// The cost of a call covers its first part. Further ones add to the estimated load.
+    /// Whether a shard has been asked. The cost of a call covers only its first part, so further ones add to the
+    /// estimated load.
     has_asked: AtomicBool,
 }
 
 impl Service {
-    /// Makes an attempt with the known map. If its shards are gone, the name may have other ones by now.
+    /// Runs `attempt` with the known shard map, and again with a newer one if a shard has split or is gone.
     pub(super) async fn route<'a, T, F: Future<Output = Result<T, Failure>>>(
         &'a self,
         address: &'a Address,
@@ -73,7 +74,7 @@ impl Service {
         }
     }
 
-    /// The map for another attempt. A shard splits before the nodes hear of it.
+    /// Waits for a shard map that is newer than `tried`. A shard splits before the nodes learn of it.
     async fn next_map(
         &self,
         tried: &Keyspace,
@@ -109,7 +110,8 @@ fn is_map_in_doubt(failure: &Failure) -> bool {
 }
 
 impl Router<'_> {
-    /// None for a key above the partitions. Any shard can refuse an invalid key.
+    /// The shard of a key, or `None` for a key above the partitions. An invalid key goes to shard 0, since any shard
+    /// can refuse it.
     pub fn shard_of(&self, key: &[u8]) -> Option<u32> {
         self.keyspace.shard_of(key).or_else(|| check_key_or_root(key).is_err().then_some(0))
     }
@@ -143,7 +145,7 @@ impl Router<'_> {
         self.only_shard("", [&key[..]]).map(Some)
     }
 
-    /// Reserves bytes on the account of the keyspace.
+    /// Reserves bytes in the node's budget, against the share of the keyspace.
     pub fn hold(&self, bytes: usize) -> Result<Hold, Failure> {
         self.service.0.budget.take(GroupId(self.keyspace.group_id(0)), bytes)
     }

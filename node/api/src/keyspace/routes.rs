@@ -1,4 +1,4 @@
-//! Where each unary call goes in a keyspace. No such call compiles without a row here.
+//! How each unary call is routed to the shards of a keyspace. A unary call does not compile without a row here.
 
 use super::router::Router;
 use crate::calls::owner::DropPartitionRequest;
@@ -15,7 +15,7 @@ use dtkv_node_base::planted::{self, Mistake};
 use futures::future::BoxFuture;
 use std::time::Duration;
 
-/// How long a heartbeat for several shards waits for one without a leader. Enough for a fail-over on a local network.
+/// How long a keep-alive for several shards waits for one that has no leader. Enough for a failover on a local network.
 const HEARTBEAT_WAIT: Duration = Duration::from_secs(1);
 
 /// A unary call that can name a keyspace.
@@ -143,7 +143,8 @@ impl Router<'_> {
         self.ask::<calls::Mkdir>(shard, request.clone()).await
     }
 
-    /// A stopped shard must not delay the next heartbeat, or the keys on the sound ones would expire.
+    /// Renews an owner in its shards. A stopped shard must not delay the next keep-alive, or the keys in the healthy
+    /// ones would expire.
     async fn keep_alive(
         mut self,
         request: &<calls::KeepAlive as Call>::Request,
@@ -180,7 +181,7 @@ impl Router<'_> {
         }
         let done = self.write_each::<C>(|_| Some(request.clone())).await?;
         let done = Vec::from_iter(done.into_iter().map(|(_, answer)| answer));
-        // A shard whose outcome is unknown must not hide behind another one.
+        // Report the worst code, so that one shard's unknown outcome is not hidden by another shard's result.
         let codes = done.iter().map(v1::OwnedResponse::code);
         let code = codes.max_by_key(|code| (*code == Code::SessionExpired, *code != Code::Success));
         Ok(v1::OwnedResponse {

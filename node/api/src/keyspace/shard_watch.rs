@@ -1,9 +1,10 @@
 //! One shard's part of a watch across partitions.
 //!
-//! A client takes one response at a time, so those of the other shards wait. A large one is soon dropped, and read
-//! again from the history when its turn comes. Otherwise a slow client would hold a whole response for each shard.
+//! A client takes one response at a time, so those of the other shards wait. A large one is dropped after a timeout,
+//! and read again from the event history once the channel has capacity. Otherwise a slow client would hold a whole
+//! response for each shard.
 //!
-//! If the client allows it, a shard that fails is *missing*, and is read again in the same way until it answers.
+//! If the client allows it, a shard that fails is reported as *missing*, and retried from its cursor until it answers.
 
 use super::router::{Router, has_split};
 use crate::access::Pass;
@@ -26,21 +27,22 @@ use tokio::time::{sleep, timeout};
 
 /// Maximum size of the waiting responses of all shards. Each shard has an equal share.
 const WAITING_BYTES_MAX: usize = 4 << 20;
-/// A larger response waits this long for its turn. The history may lack its values, and the watch then ends.
+/// A response beyond its shard's share is dropped after waiting this long. If the event history lacks its values later,
+/// the watch ends.
 const SLOW_AFTER: Duration = Duration::from_secs(1);
 /// A shard that may be missing delays the first response by at most this. Enough for a fail-over.
 const OPENING_TIME_MAX: Duration = Duration::from_secs(2);
 const RETRY_INTERVAL: Duration = Duration::from_millis(500);
 
-/// News from one shard.
+/// A message from the task of one shard to the merged stream.
 pub(super) enum Arrival {
-    /// With the number of the shard.
+    /// The number of the shard, and its response.
     Response(u32, Result<WatchEventsResponse, Failure>),
     /// The shard has split, and all its events up to then have been sent. These halves have keys of the watch.
     Split(u32, Vec<ShardWatch>),
 }
 
-/// Whether the other shards go on after one has failed in this way.
+/// Whether the watch continues on the other shards after this failure of one.
 pub(super) fn is_tolerated(caller: Caller, failure: &Failure) -> bool {
     caller.allows_missing && (failure.reason == Reason::Timeout || may_retry(Needs::AnyReplica, failure))
 }
@@ -64,9 +66,9 @@ pub(super) struct ShardWatch {
     service: Service,
     caller: Caller,
     pass: Pass,
-    /// Its cursor follows the last response that was delivered.
+    /// The request, whose cursor follows the last response that was delivered.
     request: WatchEventsRequest,
-    /// None after a failure, or after a response was dropped.
+    /// The open stream. `None` after a failure, or after a response was dropped.
     responses: Option<Responses<WatchEventsResponse>>,
     is_missing: bool,
     waiting_bytes_max: usize,
@@ -88,7 +90,7 @@ impl ShardWatch {
             is_missing: true,
             waiting_bytes_max: WAITING_BYTES_MAX / router.keyspace.shards as usize,
         };
-        // Without a position, it could not catch up.
+        // A shard without a cursor must not be missing, because it could not catch up later.
         let may_be_missing = watch.caller.allows_missing && watch.request.cursor.is_some();
         let first = match may_be_missing {
             true => timeout(OPENING_TIME_MAX, watch.connect()).await.ok(),
@@ -101,7 +103,7 @@ impl ShardWatch {
             Some(Err(failure)) if may_be_missing && is_tolerated(watch.caller, &failure) => {
                 Opening::Failed(failure)
             }
-            // `deliver` finds that again.
+            // `deliver` meets the split again, and handles it.
             Some(Err(failure)) if watch.request.cursor.is_some() && has_split(&watch.shard, &failure) => {
                 Opening::Answered(None)
             }
@@ -116,8 +118,13 @@ impl ShardWatch {
         let before_events =
             first.events.first().map(|event| WatchCursor { index: event.index, skip: 0, ..next });
         self.request.cursor.get_or_insert(before_events.unwrap_or(next));
-        let rest = self.responses.take().filter(|_| first.encoded_len() <= self.waiting_bytes_max);
-        self.responses = rest.map(|rest| stream::iter([Ok(first)]).chain(rest).boxed());
+        let rest = self.responses.take();
+        self.responses = match rest {
+            Some(rest) if first.encoded_len() <= self.waiting_bytes_max => {
+                Some(stream::iter([Ok(first)]).chain(rest).boxed())
+            }
+            _ => None,
+        };
         self.is_missing = false;
         end
     }
@@ -126,7 +133,7 @@ impl ShardWatch {
         Position::new(self.shard.number, self.shard.level, self.request.cursor.unwrap_or_default())
     }
 
-    /// The same watch from here on, on one half; None if that has none of its keys.
+    /// Continues this watch on one half of a split shard. Returns `None` if that half has none of its keys.
     fn on_half(&self, shard: Shard) -> Option<ShardWatch> {
         let group_id = self.request.group_id - self.shard.number + shard.number;
         Some(ShardWatch {
@@ -146,7 +153,8 @@ impl ShardWatch {
         loop {
             let mut waiting = match &mut self.responses {
                 Some(responses) => Some(responses.next().await?),
-                // Before its turn, so that the other shards do not wait for it.
+                // Reconnect before reserving capacity in the channel, so that the other shards do not wait for this
+                // one.
                 None if self.is_missing => Some(Box::pin(self.connect()).await),
                 None => None,
             };

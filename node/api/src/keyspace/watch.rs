@@ -25,22 +25,24 @@ use tokio::task::JoinSet;
 /// The name of the call in the contract.
 pub(crate) const METHOD: &str = "WatchKeyspace";
 
-/// The stream of one client.
+/// The merged stream of all shards, for one client.
 struct Merged {
     service: Service,
     caller: Caller,
     cursor: Cursor,
     /// The missing shards, and whether each has failed or is only late.
     missing: BTreeMap<u32, bool>,
-    /// The shards whose first response is still to be passed on. None once a progress mark has followed the last one.
+    /// The shards whose first response has not been passed on yet. `None` once a progress mark has followed the last
+    /// one.
     unheard: Option<BTreeSet<u32>>,
     /// The map when the stream began. A cursor may be from before some of its splits.
     keyspace: v1::Keyspace,
     arrivals: mpsc::Receiver<Arrival>,
-    /// For the halves of shards that split.
+    /// Kept for the tasks of new shards after a split.
     sender: mpsc::Sender<Arrival>,
     sent: Instant,
-    /// A watch that a slow client leaves unpolled could hold a lookup that other calls share, so each has a task.
+    /// One task for each shard. Otherwise a watch that a slow client leaves unpolled could block a lookup that other
+    /// calls share.
     tasks: JoinSet<Option<Infallible>>,
 }
 
@@ -75,7 +77,7 @@ impl Service {
         check(address, &pass, &mut request)?;
         let invalid =
             || Failure::invalid("the cursor is damaged; send that of a listing or watch").in_field("cursor");
-        let from = (!cursor.is_empty()).then(|| Cursor::read(&cursor).ok_or_else(invalid)).transpose()?;
+        let from = if cursor.is_empty() { None } else { Some(Cursor::read(&cursor).ok_or_else(invalid)?) };
         self.route(address, caller, &pass, |router| router.watch_shards(&request, from.clone())).await
     }
 }
@@ -99,8 +101,8 @@ impl Router<'_> {
         self.watch(shard, request.clone()).await
     }
 
-    /// The shards at the levels that a cursor has for them, which may be older than the map. The error is a shard for which
-    /// it has no position: it is for other keys, or for an earlier keyspace of this name.
+    /// The shards at the levels that a cursor has for them, which may be older than the map. The inner error is a shard
+    /// for which the cursor has no position: the cursor is for other keys, or for an earlier keyspace of this name.
     async fn shards_in(
         &self,
         cursor: &Cursor,
@@ -201,7 +203,7 @@ impl Merged {
 
     async fn next(&mut self) -> Result<WatchKeyspaceResponse, Failure> {
         loop {
-            // A cache waits for this mark before it calls itself loaded or current.
+            // A client's cache waits for this mark before it counts as loaded or current.
             if self.unheard.take_if(|shards| shards.is_empty()).is_some() {
                 return Ok(self.progress_mark());
             }
@@ -225,7 +227,8 @@ impl Merged {
             if let (Some(at), Some(cursor)) = (self.cursor.position(shard), cursor) {
                 *at = Position::new(shard, at.level, cursor);
             }
-            // Every shard sends progress marks, and the client needs few of them. The first ones become one.
+            // Every shard sends progress marks, and the client needs few of them. Those of the first responses are
+            // coalesced into one.
             let is_first = self.record_heard(shard);
             let is_due = !is_first && self.sent.elapsed() >= self.progress_interval() / 4;
             if is_due || !events.is_empty() || end.is_some() || self.missing.len() != missing_before {
@@ -234,7 +237,8 @@ impl Merged {
         }
     }
 
-    /// Returns whether the stream still waited for this shard. One that has split since counts only through its halves.
+    /// Records a response of a shard, and returns whether the stream was still waiting for its first. A shard that has
+    /// split since counts only through its halves.
     fn record_heard(&mut self, shard: u32) -> bool {
         let Some(unheard) = &mut self.unheard else { return false };
         let level = self.cursor.position(shard).map(|at| at.level);
@@ -255,7 +259,7 @@ impl Merged {
         self.cursor.positions.sort_by_key(|at| at.shard);
     }
 
-    /// Returns the failure if no shard is left, or if the client should try another node.
+    /// Marks a shard as failed. Returns the failure if no shard is left, or if the client should try another node.
     fn note_failure(&mut self, shard: u32, failure: Failure) -> Result<(), Failure> {
         self.missing.insert(shard, true);
         let failed = self.missing.values().filter(|has_failed| **has_failed).count();

@@ -1,4 +1,4 @@
-//! Counts operations by their duration. Counts of several nodes can be added up, which percentiles cannot.
+//! Latency histograms with logarithmic buckets. Histograms of several nodes can be added up, which percentiles cannot.
 
 use std::sync::atomic::{AtomicU32, Ordering};
 
@@ -22,7 +22,7 @@ impl LatencyCounts {
         self.0[bucket.min(BUCKETS - 1)].fetch_add(operations, Ordering::Relaxed);
     }
 
-    /// The count in each bucket.
+    /// Returns the count in each bucket, and resets it.
     pub fn take(&self) -> Vec<u32> {
         self.0.iter().map(|count| count.swap(0, Ordering::Relaxed)).collect()
     }
@@ -40,7 +40,7 @@ impl LatencySum {
         LatencySum(sums)
     }
 
-    /// None without operations.
+    /// The percentile, or `None` if there were no operations.
     pub fn percentile_ms(&self, percent: u64) -> Option<f64> {
         let (rank, mut seen) = ((self.0.iter().sum::<u64>() * percent).div_ceil(100).max(1), 0);
         let bucket = self.0.iter().position(|count| {

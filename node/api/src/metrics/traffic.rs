@@ -7,7 +7,7 @@ use parking_lot::Mutex;
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
-/// Threads that answer for different groups rarely meet at a lock.
+/// The number of lock stripes, so that threads that answer for different groups rarely contend.
 const SHARDS: usize = 32;
 /// Bounds the size of a sample, however many groups there are.
 const GROUPS_MAX: usize = 32;
@@ -15,7 +15,7 @@ const GROUPS_MAX: usize = 32;
 /// The operations since the last sample. A frame costs one update, whatever it contains.
 #[derive(Default)]
 pub struct Traffic {
-    /// Only answered operations, so clients cannot add groups that do not exist.
+    /// Operations by group. Only answered ones count, so clients cannot add groups that do not exist.
     groups: [Mutex<BTreeMap<u32, u64>>; SHARDS],
     failures: Mutex<BTreeMap<&'static str, u64>>,
 }
@@ -46,7 +46,7 @@ impl Traffic {
     }
 }
 
-/// Neither a wrong request nor a referral to the leader is one.
+/// Whether a failure counts against the cluster. Invalid requests and redirects to a known leader do not.
 fn is_fault_of_cluster(failure: &Failure) -> bool {
     match failure.reason {
         Reason::GroupNotReady

@@ -130,7 +130,7 @@ pub struct GroupGauges {
     history: [IntGaugeVec; 3],
     history_limit_bytes: IntGaugeVec,
     columns: Vec<IntGaugeVec>,
-    /// Two concurrent scrapes would see each other's half-filled columns.
+    /// Serializes scrapes, which would otherwise see each other's half-filled gauges.
     scraping: Mutex<()>,
 }
 
@@ -248,7 +248,7 @@ impl GroupGauges {
         render()
     }
 
-    /// To be called during a scrape.
+    /// Sets the gauges for the activity and rate limits of keyspaces. Call it during a scrape.
     pub(super) fn set_activities(&self, catalog: &Catalog, activities: &[KeyspaceActivity]) {
         self.activity.iter().chain(&self.rate_limits).for_each(IntGaugeVec::reset);
         for keyspace in catalog.all() {

@@ -24,7 +24,7 @@ const BUSIEST_GROUPS: usize = 8;
 /// One interval on one node.
 #[derive(Clone, prost::Message)]
 pub struct Sample {
-    /// Time since its end. Unlike a time of day, it means the same on every node.
+    /// The time since the interval ended. Unlike a timestamp, it does not depend on the clocks of the nodes.
     #[prost(uint64, tag = "1")]
     pub age_ms: u64,
     #[prost(uint64, tag = "2")]
@@ -177,7 +177,7 @@ fn nearest_end(time_ms: u64) -> u64 {
     (time_ms + INTERVAL_MS / 2) / INTERVAL_MS * INTERVAL_MS
 }
 
-/// Each history comes with the time at which it arrived.
+/// Adds up the histories of several nodes. Each comes with the time at which it arrived.
 fn merge(histories: Vec<(Samples, u64)>) -> Vec<Interval> {
     let (mut intervals, mut complete_ms) = (BTreeMap::<u64, Vec<Sample>>::new(), u64::MAX);
     for (Samples { samples }, arrived_ms) in histories {
@@ -212,8 +212,8 @@ impl Interval {
             let per_ms = |sample| {
                 latency(sample).iter().copied().map(f64::from).sum::<f64>() / sample.length_ms.max(1) as f64
             };
-            let (per_ms, sum) =
-                (samples.iter().map(per_ms).sum::<f64>(), LatencySum::of(samples.iter().map(latency)));
+            let per_ms = samples.iter().map(per_ms).sum::<f64>();
+            let sum = LatencySum::of(samples.iter().map(latency));
             (rounded(per_ms * 1e3), sum.percentile_ms(50), sum.percentile_ms(99))
         };
         let (writes_per_second, write_p50_ms, write_p99_ms) = measure(|sample| &sample.writes);

@@ -1,4 +1,5 @@
-//! The whole cluster as one node sees it. It collects a report from every node, and has `dtkv_health` judge them.
+//! The status of the whole cluster, for `/v1/status`. One node collects a report from every node, and `dtkv_health`
+//! evaluates them.
 
 mod groups;
 mod keyspaces;
@@ -202,7 +203,7 @@ impl Service {
         let (reports, temporary) = self.collect_reports(&nodes).await;
         let mut reports = reports.at(UNIX_EPOCH + Duration::from_millis(time_ms));
         let catalog = self.0.store.catalog();
-        // Before its first copy, a node would take all shards for leftovers.
+        // Without a copy of the catalog, all shards would look like leftovers of destroyed keyspaces.
         if catalog.exists() {
             let keyspaces = catalog.all().map(|entry| entry.without_keys()).collect();
             reports = reports.with_keyspaces(v1::ListKeyspacesResponse {

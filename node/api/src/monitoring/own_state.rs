@@ -1,4 +1,4 @@
-//! What this node measures about itself, for others to judge.
+//! This node's report on its own identity and health, which others evaluate.
 
 use crate::admission::NO_GROUP;
 use crate::service::{REQUEST_OVERHEAD_BYTES, Service};

@@ -63,7 +63,7 @@ struct GroupRow {
     lag_entries: u64,
     /// On the leader: entries that the slowest member is missing.
     slowest_member_lag_entries: Option<u64>,
-    /// None if there never was any contact.
+    /// The time since the last contact; `None` if there never was any.
     last_contact_ms: Option<u64>,
     log_bytes: u64,
     tree_bytes: u64,

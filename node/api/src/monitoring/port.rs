@@ -72,7 +72,8 @@ impl MonitoringPort {
         axum::serve(port, self.router()).with_graceful_shutdown(stop.cancelled_owned()).await
     }
 
-    /// Whether the node serves and counts for the quorums of its groups, so that Kubernetes may count it too.
+    /// Whether the node serves and votes in all its groups, so that it only waits for others and Kubernetes may count
+    /// it as ready.
     fn only_awaits_others(&self) -> bool {
         let has_found_leaders =
             self.was_ready.load(Relaxed) || self.started.elapsed() >= LEADERS_FOUND_WITHIN;
@@ -123,15 +124,18 @@ async fn metrics(State(port): Shared) -> impl IntoResponse {
     (typed("text/plain; version=0.0.4; charset=utf-8"), text)
 }
 
-/// With `?joined`, a node without a cluster is not ready: it may have lost its disk. With `?serving`, a group that has
-/// stopped on all nodes does not count.
+/// The readiness probe. With `?joined`, a node without a cluster is not ready: it may have lost its disk. With
+/// `?serving`, a group that has stopped on all nodes does not count.
 async fn ready(State(port): Shared, uri: Uri) -> impl IntoResponse {
     let has = |option| uri.query().is_some_and(|query| query.split('&').any(|part| part == option));
     let is_outside = has("joined") && port.service.0.store.cluster_id().is_empty();
     let outside = is_outside.then(|| "it has not joined a cluster".to_owned());
     let obstacle = port.service.obstacle();
     port.was_ready.fetch_or(obstacle.is_none(), Relaxed);
-    let obstacle = obstacle.filter(|_| !(has("serving") && port.only_awaits_others()));
+    let obstacle = match obstacle {
+        Some(_) if has("serving") && port.only_awaits_others() => None,
+        obstacle => obstacle,
+    };
     if let Some(why) = obstacle.or(outside) {
         return (StatusCode::SERVICE_UNAVAILABLE, format!("not ready: {why}\n"));
     }

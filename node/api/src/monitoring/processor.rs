@@ -1,4 +1,4 @@
-//! Whether this node is short of processor time, and which groups keep it busy. Shards split by this.
+//! Measures whether this node is short of CPU time, and which groups keep it busy. Automatic splits of shards use this.
 
 use dtkv_contract::v1::{GroupLoad, NodeLoad};
 use dtkv_node_base::processor;
@@ -7,18 +7,21 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 const BUSY_PERCENT: u32 = 80;
-/// An interval below that takes back so many busy ones. A short lull thus does not begin the count again.
+/// An interval below `BUSY_PERCENT` cancels this many busy ones, so that a short lull does not reset the count.
 const LULL_WEIGHT: u64 = 10;
 const BUSY_MS_MAX: u64 = 3_600_000;
 
-/// The processor time at the end of the last interval, and the load in it.
+/// The process's CPU time at the end of the last interval, and the load in that interval.
 #[derive(Default)]
 pub(crate) struct ProcessorWatch(Mutex<(Duration, Option<NodeLoad>)>);
 
 impl ProcessorWatch {
-    /// To be called at the end of each interval, with the operations of the busiest groups.
+    /// Records an interval that has just ended. `groups` has the operations of the busiest groups.
     pub fn note(&self, length_ms: u64, groups: &BTreeMap<u32, u64>) {
-        let Some(used) = processor::used_time().filter(|_| length_ms > 0) else { return };
+        let Some(used) = processor::used_time() else { return };
+        if length_ms == 0 {
+            return;
+        }
         let allowed = Duration::from_millis(length_ms).mul_f64(processor::cores());
         let (before, load) = &mut *self.0.lock();
         let processor_percent = (100.0 * used.saturating_sub(*before).div_duration_f64(allowed)) as u32;

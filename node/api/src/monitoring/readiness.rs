@@ -15,8 +15,8 @@ impl Service {
         self.obstacle().is_none()
     }
 
-    /// Whether this node serves as well as any other would. A group without a quorum does not count, unless that is probably
-    /// among the nodes that this one cannot reach.
+    /// Whether this node serves as well as any other would. A group without a quorum does not count against it, unless
+    /// this node is probably the one that is partitioned from that quorum.
     pub(crate) fn is_serving(&self) -> bool {
         let may_be_apart = self.is_in_minority() || !self.0.store.groups().iter().any(Group::is_ready);
         self.own_obstacle().is_none()

@@ -1,5 +1,5 @@
-//! Collects what a connection writes during one turn of its task, so that answers that are ready together leave in one
-//! write. h2 would make a system call for each answer of 256 bytes or more.
+//! Write coalescing, like `TCP_CORK`: buffers the writes of a connection during one poll of its task, so that answers
+//! that are ready together leave in one system call. h2 would make one for each answer of 256 bytes or more.
 
 use super::intake::Intake;
 use parking_lot::Mutex;
@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
-/// More than this is not collected. A write that does not fit is not copied.
+/// The limit of the buffer. A write that does not fit goes to the stream without a copy.
 const COLLECTED_BYTES_MAX: usize = 32 << 10;
 
 /// A stream that ignores flushes. Its owner keeps a clone, and calls [`Corked::poll_send`] before its task sleeps.
@@ -32,7 +32,7 @@ impl<S: AsyncWrite + Unpin> Corked<S> {
         Corked(Arc::new(Mutex::new(Inner { stream, collected: Vec::new(), intake })))
     }
 
-    /// Writes and flushes what has been collected.
+    /// Writes and flushes the buffer.
     pub fn poll_send(&self, context: &mut Context<'_>) -> Poll<io::Result<()>> {
         let inner = &mut *self.0.lock();
         inner.intake.end_turn(context);
@@ -54,7 +54,8 @@ impl<S: AsyncWrite + Unpin> Inner<S> {
         Poll::Ready(Ok(()))
     }
 
-    /// Writes what has been collected and some of the slices, in one call if possible. Returns the bytes of the slices.
+    /// Writes the buffer and then the slices, in one call if possible. Returns how many bytes of the slices were
+    /// written.
     fn poll_write_behind(
         &mut self,
         context: &mut Context<'_>,

@@ -1,6 +1,6 @@
-//! Every call passes the gate. It attaches the [`Caller`] and its pass, refuses what the call's row in `calls::rights`
-//! does not allow, and replaces tonic's own errors, so that all statuses come from `errors`. Requests other than gRPC
-//! go to `http`.
+//! The middleware that every HTTP/2 call passes. It attaches the [`Caller`] and its auth context, enforces the call's
+//! requirement in `calls::rights`, and replaces tonic's own errors, so that all statuses come from `errors`. Requests
+//! other than gRPC go to `http`.
 
 use crate::access::{Need, Pass};
 use crate::admission::account::Account;
@@ -41,7 +41,7 @@ pub(super) struct Gate {
     /// All services but Kv.
     pub routes: Routes,
     pub account: Arc<Account>,
-    /// The connection is beyond the limit.
+    /// Whether the connection is beyond the node's limit.
     pub is_late: bool,
 }
 
@@ -57,7 +57,7 @@ impl Gate {
                 service.answer_http(request, self.account.clone(), self.is_late).boxed().left_future(),
             );
         }
-        // First, so that a wait for keys counts against the deadline.
+        // Compute the deadline first, so that a wait for signing keys counts against it.
         let caller = Caller::read(request.headers());
         let refresh = catch_panic_in(|| service.0.access.key_refresh(request.headers())).unwrap_or_default();
         let Some(refresh) = refresh else { return self.answer_grpc(request, service, caller) };
@@ -84,7 +84,7 @@ impl Gate {
         let admitted =
             catch_panic_in(|| invalid.map_or_else(|| self.let_in(name, row, request.headers_mut()), Err));
         let admitted = admitted.unwrap_or_else(|_| Err(supervisor.fail_request()));
-        // With details, Rust clients before 0.8.0 would take this for a node without groups.
+        // Omit the details: with them, Rust clients before 0.8.0 would conclude that this node has no groups.
         if let (Err(failure), "ListNodes" | "ListGroups", DetailsFormat::FailureAlone) =
             (&admitted, name, caller.details)
         {
@@ -95,8 +95,8 @@ impl Gate {
         let call = admitted.map_err(|failure| service.status(caller, failure));
         let call = catch_panic_in(|| call.and_then(|pass| self.begin(name, row, caller, pass, request)));
         let call = call.unwrap_or_else(|_| Err(service.status(caller, supervisor.fail_request())));
-        let (call, account) =
-            (call.unwrap_or_else(|status| ready(Err(status)).boxed()), self.account.clone());
+        let call = call.unwrap_or_else(|status| ready(Err(status)).boxed());
+        let account = self.account.clone();
         let response = until(caller.cutoff, catch_panic(call)).map(move |answer| {
             let answer = answer.ok_or_else(late);
             let answer =
@@ -112,7 +112,7 @@ impl Gate {
         (calls::is_light(name), response.right_future())
     }
 
-    /// None for a call that anybody may make.
+    /// Authenticates the caller, and checks the requirement of the call. Returns `None` for a public call.
     fn let_in(&self, call: &'static str, row: Row, headers: &mut HeaderMap) -> Result<Option<Pass>, Failure> {
         let need = match row {
             Row::Public => return Ok(None),
@@ -122,7 +122,8 @@ impl Gate {
         let pass =
             self.service.0.access.pass(call, self.account.origin.clone(), headers.remove(AUTHORIZATION))?;
         pass.require(0, need)?;
-        // A clone would lead its clients to the nodes of the original cluster. Its identity says that it is fenced.
+        // A fenced clone of a node would lead its clients to the original cluster. Only `Identity` stays allowed, which
+        // reports the fence.
         if call != "Identity" {
             self.service.0.transport.check_fence()?;
         }
@@ -168,14 +169,15 @@ impl Gate {
     }
 }
 
-/// A call of the contract needs no content type, unless it comes from a browser: any page can send one without.
+/// Whether a request is gRPC. A known gRPC path needs no content type, except from a browser, where any page could send
+/// such a request.
 fn is_grpc(request: &Request<Body>) -> bool {
     let headers = request.headers();
     headers.get(CONTENT_TYPE).is_some_and(|kind| kind.as_bytes().starts_with(b"application/grpc"))
         || !headers.contains_key(ORIGIN) && rights::row(request.uri().path()).is_some()
 }
 
-/// Runs a call until the cutoff. The clock decides, because on a busy node the timer may fire late.
+/// Runs a call until the cutoff. Also checks the clock, because on a busy node the timer may fire late.
 async fn until<T>(cutoff: Option<Instant>, call: impl Future<Output = T>) -> Option<T> {
     let Some(cutoff) = cutoff else { return Some(call.await) };
     let mut call = pin!(tokio::time::timeout_at(cutoff.into(), call));
@@ -191,7 +193,8 @@ fn late() -> Failure {
 }
 
 impl Service {
-    /// Our own errors have details. One without says that the request cannot be read, so the call has not begun.
+    /// Replaces tonic's errors. Ours have details, so a status without them means that the request could not be decoded
+    /// and the call has not begun.
     fn check_response(&self, response: Response<Body>) -> Result<Response<Body>, Failure> {
         match response.extensions().get::<Status>() {
             Some(status) if status.details().is_empty() && status.code() != Code::Unimplemented => {

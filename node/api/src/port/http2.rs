@@ -1,8 +1,8 @@
 //! Serves one HTTP/2 connection.
 //!
-//! Light calls run in the task of the connection, because waking another task costs more than their work. A turn of that
-//! task reads the requests that have arrived, advances the calls, and sends their answers together. All other calls have
-//! a task of their own, so that they use all cores and do not delay the light ones.
+//! Light calls run inline in the task of the connection, because waking another task costs more than their work. One
+//! poll of that task reads the requests that have arrived, advances the calls, and sends their answers together. All
+//! other calls have a task of their own, so that they use all cores and do not delay the light ones.
 
 use super::cork::Corked;
 use super::gate::Gate;
@@ -27,22 +27,23 @@ use std::time::Duration;
 use tokio::io::AsyncWrite;
 use tokio::task::unconstrained;
 
-/// Not less on a small node: h2 derives from it how many small frames may wait, and closes the connection beyond that.
+/// The flow-control window of a connection. It must not shrink on a small node: h2 derives from it how many small
+/// frames may wait, and closes the connection beyond that.
 const CONNECTION_WINDOW_BYTES: u32 = 16 << 20;
 const HEADER_LIST_BYTES_MAX: u32 = 16 << 10;
 const KEEP_ALIVE: KeepAlive =
     KeepAlive { interval: Duration::from_secs(20), timeout: Duration::from_secs(10) };
-/// A client may cancel all its calls at once, and at least this many. If it resets more streams than that before the node
-/// has looked at them, it is treated as an attacker: its connection is closed.
+/// The lowest limit against rapid-reset attacks. A client may cancel all its calls at once, and at least this many. If
+/// it resets more streams before the node has accepted them, its connection is closed.
 const RESET_STREAMS_MIN: usize = 256;
 
-/// Where hyper starts the calls of a connection.
+/// The executor on which hyper starts the calls of a connection.
 #[derive(Clone, Default)]
 struct Calls(Arc<Mutex<Started>>);
 
 #[derive(Default)]
 struct Started {
-    /// About the last request. hyper starts each call before it takes the next request.
+    /// Whether the last request is light. hyper starts each call before it takes the next request.
     is_light: bool,
     light: Vec<BoxFuture<'static, ()>>,
 }
@@ -99,11 +100,11 @@ pub(super) async fn serve(gate: Gate, connection: Connection, closing: impl Futu
         }
     })
     .await;
-    // A call that was never started refers to the list that it is in.
+    // Break a reference cycle: a call that was never started refers to the list that it is in.
     let _unstarted = std::mem::take(&mut *calls.0.lock());
 }
 
-/// Polls the calls that were woken. They must not use up the budget that tokio gives the task for its socket.
+/// Polls the calls that were woken, outside tokio's cooperative budget, which the task needs for its socket.
 fn advance(running: &mut FuturesUnordered<BoxFuture<'static, ()>>, context: &mut Context<'_>) {
     while unconstrained(running.next()).poll_unpin(context) == Poll::Ready(Some(())) {}
 }
@@ -112,7 +113,7 @@ fn resets_max(streams_max: u32) -> usize {
     RESET_STREAMS_MIN.max(streams_max as usize)
 }
 
-/// A client that is behind with reading may still begin and cancel all its calls.
+/// Wraps a stream, with a limit that lets a client that is behind with reading still begin and cancel all its calls.
 fn cork<S: AsyncWrite + Unpin>(stream: S, streams_max: u32) -> Corked<S> {
     Corked::new(stream, Intake::new(2 * resets_max(streams_max)))
 }

@@ -1,8 +1,9 @@
-//! Stops reading an HTTP/2 connection whose client sends frames faster than it takes the replies to them.
+//! Backpressure against reset floods: stops reading an HTTP/2 connection whose client sends frames faster than it reads
+//! the replies.
 //!
-//! h2 answers a frame for a stream that it has forgotten with a reset, and queues these without a bound. Its own limit counts
-//! them over the whole life of a connection, and so closes an honest one in the end: data is often on its way when the node
-//! ends a call. This limits the resets that can wait at one time instead.
+//! h2 answers a frame for a stream that it has forgotten with a reset, and queues these without a bound. Its own limit
+//! counts them over the whole life of a connection, and so eventually closes an honest one: data is often in flight
+//! when the node ends a call. This module limits the resets that can wait at one time instead.
 
 use bytes::Bytes;
 use std::io;
@@ -12,20 +13,22 @@ use tokio::io::{AsyncRead, ReadBuf};
 
 const PREFACE_BYTES: usize = 24;
 const HEAD_BYTES: usize = 9;
-/// A client that is behind may send one more frame for so many bytes that it takes. A waiting reset takes less memory.
+/// A client that is behind may send one more frame each time it has read this many bytes. A queued reset takes less
+/// memory than that.
 const SENT_BYTES_PER_FRAME: usize = 1 << 10;
 
-/// Follows the frames that h2 reads.
+/// Tracks the frame boundaries in the bytes that h2 reads.
 pub(super) struct Intake {
-    /// What the client has sent since h2 last had nothing to write, in bytes that it must take for that.
+    /// The bytes that the client must read to pay for the frames that it has sent since h2 last had nothing to write.
     debt: usize,
     debt_max: usize,
-    /// The beginning of the next frame.
+    /// The header of the next frame, as far as it has arrived.
     head: [u8; HEAD_BYTES],
     head_bytes: usize,
-    /// The bytes before the next head.
+    /// The bytes to skip before the next header.
     skipped: usize,
-    /// That of the last frame. Frames in a row for one stream count once, because only one reset waits for it.
+    /// The stream id of the last frame. Consecutive frames of one stream count once, because only one reset is queued
+    /// for it.
     stream: [u8; 4],
     /// Bytes that were read beyond the limit.
     deferred: Bytes,
@@ -74,7 +77,7 @@ impl Intake {
         Poll::Ready(Ok(()))
     }
 
-    /// Notes the result of a write of h2.
+    /// Records the result of a write by h2.
     pub fn note_write(&mut self, written: &Poll<io::Result<usize>>) {
         self.is_behind = written.is_pending();
         if let Poll::Ready(Ok(bytes)) = written {
@@ -82,7 +85,8 @@ impl Intake {
         }
     }
 
-    /// To be called after h2 was polled. By then it has written all that it may, unless a write had to wait.
+    /// Clears the debt unless a write is blocked, and resumes reading. Call it after polling h2, which has then written
+    /// all that it can.
     pub fn end_turn(&mut self, context: &Context<'_>) {
         if !self.is_behind {
             self.debt = 0;
@@ -93,7 +97,7 @@ impl Intake {
         }
     }
 
-    /// How many of these bytes h2 may read.
+    /// Counts the frames in `bytes`, and returns how many bytes h2 may read.
     fn take(&mut self, bytes: &[u8]) -> usize {
         let mut rest = bytes;
         while !rest.is_empty() && self.debt < self.debt_max {

@@ -25,7 +25,7 @@ use tokio::task::unconstrained;
 
 impl Service {
     pub(crate) fn answer_peers(&self) {
-        // The service owns the transport.
+        // A weak reference avoids a cycle, because the service owns the transport.
         let service = Arc::downgrade(&self.0);
         self.0.transport.set_forward_handler(Arc::new(move |messages, reply| {
             if let Some(inner) = service.upgrade() {
@@ -34,7 +34,8 @@ impl Service {
         }));
     }
 
-    /// Light calls share a task. So they reach their groups together, and their answers return together.
+    /// Answers a batch of messages. Light calls share a task, so they reach their groups together, and their answers
+    /// return together.
     fn answer_batch(&self, messages: Vec<pb::Message>, reply: &ReplySender) {
         let light = FuturesUnordered::new();
         for message in messages {

@@ -1,8 +1,8 @@
-//! Bounds the answers that groups remember for retries.
+//! Bounds the deduplication cache of a keyspace: the answers that its shards keep for retries.
 //!
-//! At its limit, a keyspace refuses the writes that would add much to them. The others still fit, so at a higher limit
-//! large answers are dropped, as they are in a full group. No session may be dropped early, so beyond twice the limit new ones
-//! are rationed.
+//! At the limit, the keyspace refuses writes that would add much to the cache. Other writes still grow it, so at 1.5
+//! times the limit large answers are evicted, as they are in a full group. No session may be evicted early, so beyond
+//! twice the limit new sessions are rate-limited.
 
 use super::{Quotas, Usage};
 use crate::admission::{self, scope};
@@ -18,13 +18,13 @@ use std::time::{Duration, Instant};
 
 /// Enough for about 20,000 clients or idempotency keys.
 const LIMIT_BYTES_MIN: u64 = 16 << 20;
-/// A session with one small answer.
+/// The size of a session with one small answer.
 const SESSION_BYTES: f64 = 800.0;
-/// An unused ration is saved for this time.
+/// The burst of the rate limiter, as the time for which unused rate accumulates.
 const RATION_SAVED_FOR: Duration = Duration::from_secs(180);
 const RATION_RETRY_AFTER_MS: u32 = 200;
 
-/// Admits new sessions so slowly that they expire before they fill another limit.
+/// A rate limiter (GCRA) that admits new sessions so slowly that they expire before they fill the limit once more.
 #[derive(Default)]
 pub(super) struct Ration {
     spent_until: Option<Instant>,
@@ -46,7 +46,8 @@ pub(super) fn limit(keyspace: &Keyspace) -> u64 {
     if planted::has(Mistake::AnswersUnbounded) { u64::MAX } else { keyspace.quota_bytes.max(LIMIT_BYTES_MIN) }
 }
 
-/// The size to which the largest shards must shrink, so that all fit into `room`; None if they fit.
+/// Max-min fairness: the size to which the largest shards must shrink, so that all fit into `room`. `None` if they fit
+/// already.
 fn shard_bytes_max(mut sizes: Vec<u64>, mut room: u64) -> Option<u64> {
     sizes.sort_unstable();
     for (at, bytes) in sizes.iter().enumerate() {
@@ -68,11 +69,14 @@ impl Quotas {
         ops: &[u8],
     ) -> Result<(), Failure> {
         let (name, limit) = (&keyspace.name, limit(keyspace));
-        let Some(scope) = scope::first(ops).filter(|_| used >= limit) else { return Ok(()) };
+        let Some(scope) = scope::first(ops) else { return Ok(()) };
+        if used < limit {
+            return Ok(());
+        }
         // A client that has a session acknowledges its earlier answers.
         let is_known = group.lowest_sequence(&scope.client_id).is_some();
         let is_vital = !admission::grows(ops) || single_ops(ops).any(|op| op.ttl_ms.is_some());
-        // A step that keeps the size must not use up the sessions of those that make headroom.
+        // Only steps that shrink the data count, so that steps of constant size cannot use up the new sessions.
         let makes_headroom = || {
             let growth =
                 super::only_step(ops).and_then(|step| group.look(|tree| tree.net_growth(&step)).ok()?.0);
@@ -107,7 +111,7 @@ impl Quotas {
         Err(group.refuse_write(Failure::overloaded(Limit::NewSessions, message, RATION_RETRY_AFTER_MS)))
     }
 
-    /// The shards of the keyspaces that remember too much, each with the size that it may keep.
+    /// The shards of the keyspaces whose deduplication cache is too large, each with the size that it may keep.
     pub fn excessive_shards(&self) -> Vec<(GroupId, u64)> {
         let catalog = self.store.catalog();
         let shards_of = |(name, usage): (&String, &Usage)| {

@@ -1,6 +1,9 @@
-//! A full keyspace takes a step that removes as much as it writes. The leader checks that against the applied tree, so
-//! several writes in flight could count on the same bytes: ten steps that each remove one key and write another, or an
-//! overwrite of a key that a step is about to remove. Such a step therefore reserves its keys until it is applied.
+//! Key reservations, against spending the same freed bytes twice.
+//!
+//! A full keyspace accepts a step (a transaction or batch) that removes as much as it writes. The leader checks that
+//! against the applied tree, so several writes in flight could count on the same bytes: ten steps that each remove one
+//! key and write another, or an overwrite of a key that a step is about to remove. Such a step therefore reserves its
+//! keys until it is applied.
 //!
 //! An overwrite reserves its keys too, but only until it is queued. Otherwise a step could be checked later and queued
 //! earlier, and the overwrite would create again what the step has removed.
@@ -16,16 +19,16 @@ use std::sync::{Arc, OnceLock};
 
 const RETRY_AFTER_MS: u32 = 20;
 
-/// The writes in flight that a full keyspace has taken because of the bytes that they replace.
+/// The writes in flight that a full keyspace has accepted because of the bytes that they replace.
 #[derive(Default)]
 pub(super) struct Reservations(Mutex<Vec<Arc<Reserved>>>);
 
 /// What a write does with the bytes of its keys.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Use {
-    /// They stay with these keys, so any number of such writes can be in flight.
+    /// The bytes stay with the same keys, so any number of such writes can be in flight.
     Overwrite,
-    /// They pay for other keys.
+    /// The freed bytes pay for other keys.
     Credit,
 }
 
@@ -33,24 +36,25 @@ struct Reserved {
     group: GroupId,
     keys: BTreeSet<Vec<u8>>,
     used_for: Use,
-    /// It ends when this index is applied. For a credit, that is the end of the log when the step was answered: after a
-    /// timeout, the step may still be in there.
+    /// The reservation ends when this index is applied. For a credit, it is the end of the log when the step was
+    /// answered, because after a timeout the step may still be in the log.
     last_index: OnceLock<u64>,
 }
 
-/// To be kept until the write is answered, unless it [ends when that is queued](Reservation::ends_when_queued).
+/// A guard for reserved keys. Keep it until the write is answered, unless it [ends when that is
+/// queued](Reservation::ends_when_queued).
 pub(crate) struct Reservation {
     group: Group,
     reserved: Arc<Reserved>,
 }
 
 impl Reservation {
-    /// The group keeps the order of its queue, so no later step can overtake an overwrite in there.
+    /// Whether this is an overwrite. The group's queue is FIFO, so no later step can overtake a queued one.
     pub fn ends_when_queued(&self) -> bool {
         self.reserved.used_for == Use::Overwrite
     }
 
-    /// For a step that is not proposed.
+    /// Ends the reservation at once, for a step that is not proposed.
     pub(super) fn cancel(self) {
         let _ = self.reserved.last_index.set(0);
     }
@@ -86,7 +90,7 @@ impl Reserved {
 }
 
 impl Reservations {
-    /// Reserves the keys of these writes, or refuses them for a moment.
+    /// Reserves the keys of these writes. On a conflict, refuses them with a short retry delay.
     pub fn reserve(&self, group: &Group, ops: &[u8], used_for: Use) -> Result<Reservation, Failure> {
         let reserved = Reserved::new(group.id(), ops, used_for);
         let applied = group.look(|_| ())?.1;
@@ -105,7 +109,7 @@ impl Reservations {
         Ok(())
     }
 
-    /// Frees the memory of those that have ended. `find` returns the replica of a group.
+    /// Removes the reservations that have ended. `find` returns the replica of a group.
     pub fn trim(&self, find: impl Fn(GroupId) -> Option<Group>) {
         let groups = BTreeSet::from_iter(self.0.lock().iter().map(|reserved| reserved.group));
         for id in groups {

@@ -1,12 +1,13 @@
-//! The room that a full keyspace has for locks and registrations. Pure.
+//! The headroom that a full keyspace keeps for locks and registrations. No I/O.
 //!
-//! The last writes can take a keyspace far beyond its quota, and a quota can be lowered. So the reserve cannot begin at the
-//! quota. The first writes pass until they add up to a margin, and the rest of the reserve begins at the usage of that time.
+//! The last writes can take a keyspace far beyond its quota, and a quota can be lowered, so the reserve cannot begin at
+//! the quota. The first writes pass until they add up to a margin, and the rest of the reserve begins at the usage of
+//! that time.
 
 const MARGIN_PART: u64 = 64;
 const MARGIN_BYTES_MIN: u64 = 128 << 10;
 
-/// What this node has allowed since it found the keyspace full.
+/// The use of the reserve since this node found the keyspace full.
 pub(super) struct Reserve {
     quota_bytes: u64,
     asked_bytes: u64,
@@ -24,7 +25,8 @@ impl Reserve {
         quota_bytes == self.quota_bytes && used >= quota_bytes
     }
 
-    /// Locks have one margin more, so that registrations cannot prevent an election.
+    /// Whether a write that adds `added` bytes fits. Locks get one more margin, so that registrations cannot prevent a
+    /// leader election.
     pub fn admit(&mut self, used: u64, added: u64, has_lock: bool) -> bool {
         let margin = (self.quota_bytes / MARGIN_PART).max(MARGIN_BYTES_MIN);
         self.asked_bytes = self.asked_bytes.saturating_add(added);

@@ -1,11 +1,12 @@
-//! A token bucket with reservations and a burst of one second. Pure: times are in seconds, and its user passes them in.
+//! A token bucket with reservations and a burst of one second. It reads no clock: the caller passes times in, in
+//! seconds.
 //!
 //! The balance goes below zero for calls that wait, and for debt. An amount above the burst would never find enough tokens,
 //! and as debt it would block all other calls. Such amounts go to an overdraft instead, for which only other large ones wait.
 
 /// Debt beyond this many seconds of the rate is forgiven, so that a keyspace recovers soon after a flood.
 const DEBT_SECONDS_MAX: f64 = 20.0;
-/// The overdraft has room for at least so many debts of one size: a large put, its event, and reading it back.
+/// The overdraft holds at least this many debts of one size: a large put, its event, and reading it back.
 const LARGE_DEBTS: f64 = 3.0;
 /// The overdraft gets this fraction of new tokens, and all that overflow. Otherwise small calls could starve large ones.
 const REPAID_FRACTION: f64 = 0.25;
@@ -47,8 +48,8 @@ impl Bucket {
         if self.is_large(amount, is_bulk) { self.overdraw(amount) } else { self.withdraw(amount) }
     }
 
-    /// Takes an amount for which nothing has waited. Small requests can have large answers, so what does not fit into the
-    /// overdraft is taken from the balance: a flood of them has to delay small calls.
+    /// Takes an amount as debt, without a wait. Small requests can have large answers, so the part that does not fit
+    /// into the overdraft is taken from the balance: a flood of them has to delay small calls.
     pub fn owe(&mut self, amount: f64, is_bulk: bool) {
         if is_bulk || amount <= self.rate {
             return self.take(amount, is_bulk);

@@ -15,32 +15,32 @@ pub(crate) struct Cost {
     pub operations: usize,
     pub bytes: usize,
     pub(super) cpu_us: f64,
-    /// Whether it is part of work that counts as one request above the burst.
+    /// Whether to treat the cost as larger than the burst, because it is part of a bulk operation.
     pub(super) is_bulk: bool,
     is_first_call: bool,
     access: Access,
 }
 
 impl Cost {
-    /// A request without operations counts as one.
+    /// The cost of a request. One without operations counts as one operation.
     pub fn of_request(access: Access, operations: usize, bytes: usize) -> Cost {
         let [request_us, key_us, byte_us] = if access == Access::Write { WRITE_US } else { READ_US };
         let cpu_us = request_us + key_us * operations as f64 + byte_us * bytes as f64;
         Cost { operations: operations.max(1), bytes, cpu_us, is_bulk: false, is_first_call: false, access }
     }
 
-    /// For sending a call to one more shard. The call as a whole has taken the tokens.
+    /// The cost of sending a call to one more shard. It takes no tokens, because the call as a whole has paid.
     pub fn of_part(access: Access) -> Cost {
         Cost { operations: 0, ..Cost::of_request(access, 0, 0) }
     }
 
-    /// For opening a watch on so many shards.
+    /// The cost of opening a watch on this many shards.
     pub fn of_watch(shards: usize, bytes: usize) -> Cost {
         let one = Cost::of_request(Access::Read, 1, bytes);
         Cost { operations: shards, cpu_us: one.cpu_us * shards as f64, ..one }
     }
 
-    /// For one response of a watch.
+    /// The cost of one response of a watch.
     pub fn of_events(bytes: usize) -> Cost {
         Cost { operations: 0, ..Cost::of_request(Access::Read, 0, bytes) }
     }

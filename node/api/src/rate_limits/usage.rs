@@ -17,7 +17,7 @@ const PEAK_DECAY: f64 = 0.97;
 pub(super) struct Usage {
     operations: Resource,
     bytes: Resource,
-    /// In µs a second.
+    /// The estimated CPU time, in µs a second.
     cpu_rate: f64,
     /// The average size of recent answers to reads. Each counts as at most the earlier peak, so one outlier has no effect.
     answer_bytes: f64,
@@ -27,11 +27,11 @@ pub(super) struct Usage {
     at_limit_until: Instant,
 }
 
-/// Operations or bytes.
+/// The rate and limit of either operations or bytes.
 #[derive(Default)]
 struct Resource {
     rate: f64,
-    /// 0 for none.
+    /// The limit a second; 0 for none.
     limit: u64,
     bucket: Option<Bucket>,
 }
@@ -91,7 +91,7 @@ impl Usage {
         if cost.prepays_answer() { room.min(self.answer_bytes as usize) } else { 0 }
     }
 
-    /// Counts the answer to a request of this cost, in place of what was prepaid.
+    /// Charges for the answer to a request of this cost, and refunds the prepayment.
     pub fn charge_answer(&mut self, cost: Cost, prepaid: usize, answer_bytes: usize, now: Instant) {
         self.advance(now);
         self.refund(prepaid);
@@ -124,7 +124,7 @@ impl Usage {
         }
     }
 
-    /// Counts a cost for which nothing has waited.
+    /// Charges a cost as debt, without a wait.
     pub fn owe(&mut self, cost: Cost, now: Instant) {
         self.advance(now);
         self.add(cost, Bucket::owe);

@@ -6,13 +6,13 @@ use dtkv_node_base::failure::{Failure, Limit};
 use dtkv_node_base::ids::GroupId;
 use std::sync::Arc;
 
-/// They may take one in this many bytes of the node's memory.
+/// Watches may take the node's memory divided by this.
 const MEMORY_PART: u64 = 4;
-/// A watch at its replica, without its key.
+/// The memory of a watch at its replica, without its key.
 const WATCH_BYTES: usize = 512;
-/// The stream of a plain watch on one group, without its request.
+/// The memory of the stream of a plain watch on one group, without its request.
 const STREAM_BYTES: usize = 8 << 10;
-/// So many parts of a stream keep its request.
+/// The number of copies that a stream keeps of its request.
 const REQUEST_COPIES: usize = 3;
 
 pub(crate) struct WatchBudgets {
@@ -21,7 +21,7 @@ pub(crate) struct WatchBudgets {
 }
 
 impl WatchBudgets {
-    /// A memory limit of 0 is none.
+    /// A `memory_limit_bytes` of 0 means no limit.
     pub fn new(watches_max: usize, memory_limit_bytes: u64) -> WatchBudgets {
         let bytes_max = usize::try_from(memory_limit_bytes / MEMORY_PART).ok().filter(|bytes| *bytes > 0);
         WatchBudgets {
@@ -30,12 +30,12 @@ impl WatchBudgets {
         }
     }
 
-    /// For the node that has the replica.
+    /// Reserves a watch and its memory, on the node that has the replica.
     pub fn take_watch(&self, group: GroupId, key: &[u8]) -> Result<[Hold; 2], Failure> {
         Ok([self.count.take(group, 1)?, self.take_memory(group, WATCH_BYTES + key.len())?])
     }
 
-    /// For the node that the client calls, and for one to which it forwards the watch.
+    /// Reserves the memory of a stream, on the node that the client calls and on one to which it forwards the watch.
     pub fn take_stream(&self, group: GroupId, request_bytes: usize) -> Result<Hold, Failure> {
         self.take_memory(group, STREAM_BYTES + REQUEST_COPIES * request_bytes)
     }

@@ -1,5 +1,5 @@
-//! Watch streams: requests in, changes out. One task reads the requests of a stream. Deliveries are packed
-//! when the connection asks for them.
+//! The `Watch` call of the Rust client: many watches multiplexed on one stream, with window-based flow control. One
+//! task reads the requests of a stream. Deliveries are packed when the connection asks for them.
 
 use crate::access::{Need, Pass};
 use crate::admission;
@@ -51,7 +51,7 @@ const QUEUED_WINDOWS: u64 = 1;
 pub struct Deliveries {
     service: Service,
     caller: Caller,
-    /// Locked while a watch is judged and added, so that none escapes a change of the rules.
+    /// Locked while a watch is authorized and added, so that none escapes a change of the rules.
     pass: Arc<Mutex<Pass>>,
     outbox: Arc<Outbox>,
     progress: Interval,
@@ -200,7 +200,7 @@ impl Service {
         }
     }
 
-    /// Refuses forbidden watches before it waits for anything.
+    /// Creates watches, and refuses the forbidden ones before waiting for anything.
     async fn create_watches(
         &self,
         pass: &Mutex<Pass>,
@@ -219,13 +219,13 @@ impl Service {
         self.fetch_held_commits(&creates).await;
         for create in &creates {
             let pass = pass.lock();
-            // Only after a change of the rules, or the audit would have each line twice.
+            // Check again only if the rules have changed, or the audit log would have each line twice.
             if before.is_outdated() && !is_allowed(&pass, create) {
                 continue;
             }
             let group = self.0.store.group(GroupId(create.group_id));
             if group.is_ok() {
-                // Waiting would hold up the acknowledgements of the stream, and so its events.
+                // Charge as debt: waiting would block the acknowledgements of the stream, and so its events.
                 self.add_debt(GroupId(create.group_id), Cost::of_watch(1, create.key.len()));
             }
             if let Err(failure) = group.and_then(|group| self.create_watch(&group, create, outbox)) {
@@ -250,11 +250,11 @@ impl Service {
         check_ready(group)?;
         check_shard(group, create)?;
         self.add_watch(group, create, outbox)?;
-        // A split in between has ended all watches but this one.
+        // Check again: a concurrent split would have ended all watches but this one.
         check_shard(group, create).inspect_err(|_| outbox.cancel(create.watch_id))
     }
 
-    /// The same, whichever shard has the key.
+    /// Like [`Service::create_watch`], without checking that the replica is ready and that its shard has the key.
     pub(crate) fn add_watch(
         &self,
         group: &Group,
@@ -271,7 +271,7 @@ impl Service {
     }
 }
 
-/// A replica without a leader may miss changes.
+/// Refuses a replica that has no leader or is catching up, because it may miss changes.
 pub(crate) fn check_ready(group: &Group) -> Result<(), Failure> {
     if group.is_ready() {
         return Ok(());

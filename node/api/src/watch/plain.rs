@@ -1,9 +1,9 @@
 //! `WatchState` and `WatchEvents`: watches in ordinary messages, through any node.
 //!
 //! The request of a stream advances with every response, so it always says where to continue. A replica on this node
-//! serves it through a `feed`. Otherwise the node forwards the request for one response at a time: the peer keeps nothing
+//! serves it through a `feed`. Otherwise the node long-polls a peer for one response at a time: the peer keeps no state
 //! in between, and any other replica can take over. The next response is made only when the connection asks for it, so
-//! HTTP/2's flow control is all that a slow client needs.
+//! HTTP/2's flow control gives a slow client backpressure.
 
 mod events;
 mod feed;
@@ -48,9 +48,9 @@ pub(crate) trait Plain: Message + Clone + Default + 'static {
     fn keys(&self) -> Vec<Bytes>;
     /// Checks the keys, and arranges them as the other methods expect.
     fn prepare(&mut self) -> Result<(), Failure>;
-    /// The packed watches that serve it.
+    /// The packed watches that serve this request.
     fn watches(&self) -> Vec<v1::WatchCreate>;
-    /// Where its events continue. None if it needs no earlier ones.
+    /// The cursor at which events continue. `None` if the watch needs no earlier ones.
     fn resumes_at(&self) -> Option<v1::WatchCursor>;
     fn response(&self, changes: Changes<'_>) -> Self::Response;
     /// Advances the request past a response, and completes the response for the client.
@@ -62,7 +62,7 @@ pub(crate) trait Plain: Message + Clone + Default + 'static {
     fn end(response: &Self::Response) -> Option<v1::WatchEnd>;
 }
 
-/// What serves a stream.
+/// The source of a stream's responses: a local replica, or a peer.
 enum Supplier {
     Here(Feed),
     Peer(NodeId),
@@ -76,7 +76,7 @@ struct Watcher<W> {
     request: W,
     /// For a watch on one partition of a keyspace: its shard, which changes with each split.
     home: Option<Box<v1::Shard>>,
-    /// None before the first response.
+    /// The source of the last response. `None` before the first.
     source: Option<Supplier>,
     is_over: bool,
     _hold: Hold,
@@ -117,7 +117,8 @@ impl Service {
         Ok(stream::iter([Ok(first)]).chain(rest).boxed())
     }
 
-    /// Returns when a watch may open. One that resumes from a cursor does so at once, because its events must not wait.
+    /// Waits until the rate limit lets a watch open. One that resumes from a cursor opens at once, because its events
+    /// must not wait.
     pub(crate) async fn limit_watch(
         &self,
         caller: Caller,
@@ -167,7 +168,7 @@ impl<W: Plain> Watcher<W> {
         let service = self.service.clone();
         self.principal = permit.principal();
         let result = {
-            // Each future that wraps another by value would hold it twice.
+            // Pin each future here: wrapping one in another by value would store it twice.
             let next = pin!(self.find_next());
             let permitted = pin!(permit.during(next));
             service.unless_stopping(permitted).await
@@ -176,7 +177,8 @@ impl<W: Plain> Watcher<W> {
         result.map_err(|failure| Failure { outcome_unknown: false, ..failure })
     }
 
-    /// Its rare steps are boxed, or every idle watch would carry their state.
+    /// Reads the next response, and fails over to another source if necessary. Rare steps are boxed, or every idle
+    /// watch would carry their state.
     async fn find_next(&mut self) -> Result<W::Response, Failure> {
         let interval = self.service.0.options.watch.progress_interval;
         let forwards = self.caller.forwarding == Forwarding::On;

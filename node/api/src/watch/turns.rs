@@ -1,10 +1,11 @@
-//! Cooperative scheduling for plain watches.
+//! Fair scheduling of wakeups for plain watches, against a thundering herd.
 //!
-//! Each has a task, and one write can wake thousands. The runtime serves tasks in order of arrival, so every step of another
-//! keyspace's call would wait behind them all. Instead, such a task is woken only in its *turn*, and each keyspace gets a few
-//! turns in each pass of the runtime. The next response of a watch has all events that came while it waited.
+//! Each watch has a task, and one write can wake thousands. The runtime serves tasks in order of arrival, so every step
+//! of another keyspace's call would wait behind them all. Instead, wakeups are queued, and each keyspace gets a few in
+//! each round of the runtime. The next response of a watch has all events that came while it waited.
 //!
-//! A turn is no permit, and is not given back: a stream whose client does not read is not polled, and would keep it.
+//! A wakeup is not a permit that must be returned: a stream whose client does not read is not polled, and would keep
+//! it.
 
 use dtkv_node_base::ids::{FlowId, GroupId};
 use futures::task::AtomicWaker;
@@ -16,11 +17,12 @@ use std::sync::{Arc, Weak};
 use std::task::{Poll, Wake, Waker};
 use tokio::runtime::Handle;
 
-/// For each thread of the runtime. Enough for their responses to share the writes to a socket.
+/// Wakeups for each keyspace, round and thread of the runtime. Enough for their responses to share the writes to a
+/// socket.
 const TURNS_PER_THREAD: usize = 4;
 
 pub(crate) struct Turns {
-    /// Events are also delivered on other threads.
+    /// For spawning the dispatcher, because events are also delivered on threads outside the runtime.
     runtime: Handle,
     per_pass: usize,
     state: Mutex<State>,
@@ -28,13 +30,13 @@ pub(crate) struct Turns {
 
 #[derive(Default)]
 struct State {
-    /// The turns that were taken without waiting since the last pass.
+    /// The wakeups that were granted without queuing since the queues were last empty.
     taken: usize,
-    /// Only flows with waiters. [`Turns::hand_out`] runs while there are any.
+    /// The queue of each flow that has waiters. [`Turns::hand_out`] runs while there are any.
     waiting: BTreeMap<FlowId, VecDeque<Arc<Waiter>>>,
 }
 
-/// One watch. As a waker, it wakes the task of that watch in its turn.
+/// The scheduling state of one watch. As a waker, it wakes the watch's task once the scheduler allows it.
 pub(crate) struct Waiter {
     /// Weak, because its queue may hold this waiter.
     turns: Weak<Turns>,
@@ -45,7 +47,7 @@ pub(crate) struct Waiter {
 }
 
 impl Waiter {
-    /// Waits only for tasks that are ready to run, never for time.
+    /// Waits until the scheduler lets this watch run. That depends only on other runnable tasks, never on a timer.
     pub async fn take_turn(self: &Arc<Self>) {
         self.take_or_enqueue();
         poll_fn(|context| {
@@ -55,7 +57,7 @@ impl Waiter {
         .await;
     }
 
-    /// A waker that wakes this task in its turn.
+    /// A waker that wakes `task` through the scheduler.
     pub fn waker(self: &Arc<Self>, task: &Waker) -> Waker {
         self.task.register(task);
         self.clone().into()
@@ -85,7 +87,7 @@ impl Turns {
         Arc::new(Waiter { turns, flow, task: AtomicWaker::new(), is_queued: AtomicBool::new(false) })
     }
 
-    /// Whether the waiter has its turn now. Otherwise its task is woken later.
+    /// Returns true if the waiter may run now. Otherwise it is queued, and its task is woken later.
     fn take_or_enqueue(self: &Arc<Self>, waiter: &Arc<Waiter>) -> bool {
         let mut state = self.state.lock();
         if state.taken < self.per_pass {
@@ -115,7 +117,7 @@ impl Turns {
         }
     }
 
-    /// The waiters whose turn it is, and whether no others wait.
+    /// Dequeues the waiters of the next round. Also returns whether the queues are now empty.
     fn next_pass(&self) -> (Vec<Arc<Waiter>>, bool) {
         let (mut state, mut chosen) = (self.state.lock(), Vec::new());
         for waiters in state.waiting.values_mut() {
@@ -157,7 +159,7 @@ mod tests {
             waker.wake_by_ref();
             waker.wake();
         }
-        // Each of these has taken two turns.
+        // Each of these has used two wakeups.
         let at_once = TURNS_PER_THREAD / 2;
         assert_eq!(woken.lock().len(), at_once);
         turns.waiter(GroupId(1)).take_turn().await;

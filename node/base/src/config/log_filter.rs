@@ -18,7 +18,7 @@ const SYNONYMS: [(&str, LevelFilter); 8] = [
 ];
 /// Log targets that may be given alone, without a level.
 const TARGETS: [&str; 3] = ["dtkv_node", "dtkv_client", "openraft"];
-/// The modules that were part of `dtkv_node` until 0.9.0, and where they are now. Filters may still name them so.
+/// The modules that were part of `dtkv_node` until 0.9.0, and where they are now. Filters may still use the old names.
 const MOVED: [(&str, &[&str]); 6] = [
     ("dtkv_node_api::", &["access"]),
     ("dtkv_node_base::", &["config", "memory", "reload", "telemetry"]),
@@ -103,7 +103,7 @@ fn current_name(target: &str) -> String {
     let module = path.split([':', '[']).next().unwrap_or(path);
     match MOVED.iter().find(|(_, modules)| modules.contains(&module)) {
         Some((prefix, _)) => format!("{prefix}{path}"),
-        // Its modules have other names now, so a filter for any of them applies to all.
+        // The modules of `service` were renamed, so a filter for any of them applies to the whole API crate.
         None if module == "service" => {
             format!("dtkv_node_api{}", path.find('[').map_or("", |span| &path[span..]))
         }
@@ -142,7 +142,8 @@ mod tests {
         }
     }
 
-    /// Earlier releases did so silently, and an upgrade must not keep a node down for it.
+    /// Earlier releases accepted such levels silently, and an upgrade must not keep a node from starting because of
+    /// them.
     #[test]
     fn levels_that_this_build_does_not_have_log_as_the_lowest_one_and_say_so() {
         for (given, directives) in

@@ -176,7 +176,7 @@ fn closest<'a>(name: &str, known: impl Iterator<Item = &'a str>) -> Option<Strin
     near.filter(|(distance, _)| *distance <= name.len() / 3).map(|(_, candidate)| candidate.to_owned())
 }
 
-/// Edit distance.
+/// The Levenshtein distance.
 fn distance(a: &str, b: &str) -> usize {
     let mut row: Vec<usize> = (0..=b.len()).collect();
     for (i, x) in a.bytes().enumerate() {

@@ -1,4 +1,4 @@
-//! Rules for single settings and between settings.
+//! Validates the configuration: the range of each setting, and the rules between settings.
 
 use super::address::{HOST_AND_PORT, is_host_and_port, parse_node};
 use super::{ByteSize, Config, TlsMode};

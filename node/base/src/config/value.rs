@@ -27,7 +27,7 @@ pub enum Durability {
 }
 
 impl Durability {
-    /// The name in a file.
+    /// The name in a configuration file.
     pub fn name(self) -> &'static str {
         match self {
             Durability::Fsync => "fsync",
@@ -50,7 +50,7 @@ pub enum TlsMode {
 }
 
 impl TlsMode {
-    /// The name in a file.
+    /// The name in a configuration file.
     pub fn name(self) -> &'static str {
         match self {
             TlsMode::Off => "off",

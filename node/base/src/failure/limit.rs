@@ -44,7 +44,7 @@ limits! {
     PeerQueue = "peer_queue",
     /// The rate of new clients and idempotency keys, while the deduplication cache of a keyspace is far too large.
     NewSessions = "new_sessions",
-    /// The keys of a step that a full keyspace has taken for its net effect.
+    /// The keys that a step in flight has reserved, because a full keyspace has accepted it for its net effect.
     ReservedKeys = "reserved_keys",
     /// The bytes of admitted requests and their answers.
     InflightBytes = "inflight_bytes",

@@ -1,13 +1,13 @@
 //! Separates the lasting memory usage of a node from the peaks of writes and checkpoints, with a minimum filter.
 //!
-//! Plans follow the headroom, so a peak must not make a node give replicas away. The baseline falls at once, and rises at
-//! once by the growth of the data. Any other rise takes time.
+//! Placement follows the reported headroom, so a peak must not make replicas move off a node. The baseline falls at
+//! once, and rises at once by the growth of the data. Any other rise takes time.
 
 use std::time::{Duration, Instant};
 
 /// The baseline takes this long to rise by the size of the reserve.
 const RISE_TIME: Duration = Duration::from_secs(60);
-/// Writes in flight take at most this fraction of the reserve, so the baseline is never further below a measurement.
+/// Writes in flight take at most the reserve divided by this, so the baseline is never further below a measurement.
 const LAG_DIVISOR: u64 = 2;
 
 #[derive(Clone, Copy, Debug)]

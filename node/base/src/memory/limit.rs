@@ -1,10 +1,10 @@
-//! How much memory this process may take.
+//! Reads the memory limits of this process from its cgroups and from the machine.
 
 use crate::cgroup;
 use std::io;
 use std::path::Path;
 
-/// Whether a node with this limit has so little memory that saving some is worth time.
+/// Whether a node with this limit has so little memory that it should trade speed for it.
 pub fn is_small(limit: u64) -> bool {
     (1..=2 << 30).contains(&limit)
 }
@@ -19,7 +19,7 @@ pub fn is_tiny(limit: u64) -> bool {
 pub struct MemoryLimits {
     /// The system kills the process above this: the limit of the container, or else the memory of the machine.
     pub hard: u64,
-    /// The lower of that and `memory.high`, above which the system throttles the process.
+    /// The lower of the hard limit and `memory.high`, above which the system throttles the process.
     pub soft: u64,
 }
 

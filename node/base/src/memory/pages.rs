@@ -13,10 +13,12 @@ const ALLOCATIONS: usize = 10_000;
 const RECLAIM_ALLOCATIONS: usize = 100;
 /// Too large for the fast path.
 const BYTES: usize = 2 << 10;
-/// Blocking threads take turns, so a few at a time reach all of them soon. They own the pages of the states that they loaded.
+/// Blocking threads are used in rotation, so a few at a time soon reach all. They own the pages of the states that they
+/// loaded.
 const BLOCKING_THREADS: usize = 4;
 
-/// Takes a fraction of a millisecond on each thread of the runtime. It may miss some threads, so call it regularly.
+/// Makes the threads of the runtime return their free pages, in a fraction of a millisecond each. It may miss some
+/// threads, so call it regularly.
 pub async fn release_pages() {
     if dtkv_host::is_simulated() {
         return;

@@ -6,7 +6,7 @@ use rand::RngExt;
 use rand::rngs::StdRng;
 use std::fmt;
 
-/// The keys with values. Some begin with others without being below them.
+/// The keys with values. Some have others as a string prefix without being below them.
 pub const LEAVES: [&str; 5] = ["a.b.c", "a.b.cd", "a.bc", "ab.c", "ab.d"];
 const DIRECTORIES: [&str; 4] = ["", "a", "a.b", "ab"];
 
@@ -24,7 +24,7 @@ fn random_node(random: &mut StdRng) -> &'static str {
     std::iter::repeat_with(|| random_key(random)).find(|key| !key.is_empty()).unwrap()
 }
 
-/// For whom, in which group, which verb, which prefix.
+/// Each rule is an identity, a group, a verb and a prefix.
 #[derive(Default)]
 pub struct Rules(Vec<(&'static str, u32, &'static str, &'static str)>);
 

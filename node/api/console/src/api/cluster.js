@@ -4,14 +4,14 @@
 import { request } from "./http.js";
 import { storedToken } from "./token.js";
 
-/** Shorter than the pause of every poll. */
+/** How long views share one status. This is shorter than the interval of every poll. */
 const SHARED_FOR_MS = 1500;
 
 let clockOffsetMs = 0;
 /** @type {{ status: Promise<Status>, token: string | null, until: number } | undefined} */
 let shared;
 
-/** @type {Set<(status: Status) => void>} Each gets every status that a view reads. */
+/** @type {Set<(status: Status) => void>} Each listener gets every status that any view reads. */
 export const statusListeners = new Set();
 
 /** The time on the node. Ages would be wrong if they used the clock of the browser. */
@@ -29,7 +29,7 @@ export function readStatus(signal) {
   return shared.status.finally(() => signal?.throwIfAborted());
 }
 
-/** Only for the listeners and the clock, so a failure does no harm. */
+/** Reads the status only for the listeners and the clock, so a failure is ignored. */
 export const refreshStatus = () => void readStatus().catch(() => {});
 
 async function fetchStatus() {
@@ -48,6 +48,6 @@ export async function readHistory(node, signal) {
 /** @param {AbortSignal} signal */
 export async function readCaller(signal) {
   const caller = /** @type {Caller} */ (await request("whoami", { signal }));
-  // A proxy renews the token, and that must not replace the page.
+  // Drop the expiry: a proxy may renew the token, and a changed caller would rebuild the page.
   return { ...caller, expires_ms: undefined };
 }

@@ -37,7 +37,7 @@ const SIGNED_OUT = {
   outcome: "did_not_happen",
 };
 
-/** @type {string | null} The first cluster that has answered. A tunnel may lead to another one later. */
+/** @type {string | null} The page is pinned to the first cluster that answers. A tunnel may lead to another later. */
 let clusterId = null;
 let isOtherCluster = false;
 
@@ -67,7 +67,7 @@ export const hasCode = (error, code) => error instanceof ApiError && error.code 
  * @param {Options} options
  */
 export async function send(path, options) {
-  // A cluster that was restored from ours would accept the write.
+  // Refuse writes here, because a cluster that was restored from ours would accept them.
   if (isOtherCluster && options.method) throw new ApiError(OTHER_CLUSTER);
   const token = storedToken();
   const headers = {
@@ -118,7 +118,7 @@ async function failureOf(response) {
 }
 
 /**
- * Repeats a write until the store decides it. The idempotency key makes the store apply it at most once.
+ * Retries a write until its outcome is definite, or the time is up. An idempotency key makes it apply at most once.
  * @param {string} path
  * @param {Options} options
  * @param {number} [timeoutMs] For each attempt.

@@ -15,7 +15,7 @@ import { watch } from "./watch.js";
 
 /**
  * A node of the tree, with its exact key. `expiresAt` is a time of `Date.now()`.
- * A directory above the partitions `isImplicit`: it has children, but neither a count of them nor indexes.
+ * A directory above the partitions has `isImplicit` set: it has children, but neither a count of them nor indexes.
  * @typedef {KeyNode & { key: Key, expiresAt?: number, isImplicit: boolean }} Entry
  * @typedef {Entry & KeyPage & { children: Entry[], isStale: boolean }} Listing
  * @typedef {Record<string, Key | Key[] | number | boolean | undefined>} Query
@@ -25,9 +25,9 @@ import { watch } from "./watch.js";
  *   When the data was last known to be current, on the clock of the cluster.
  */
 
-/** After this time, old data is more useful than none. */
+/** After this timeout, a read falls back to a stale one, because old data is more useful than none. */
 const FRESH_TIMEOUT = "2s";
-/** For a whole directory, the node makes many calls. */
+/** This timeout is long, because the node makes many calls for a whole directory. */
 const TRANSFER_TIMEOUT_MS = 120_000;
 
 /** @type {Set<Space>} The spaces that cannot confirm every read, according to the last status or a failure since. */
@@ -53,7 +53,7 @@ export class Store {
     this.writable = prefixes(rights, "write", space);
   }
 
-  /** As the last status describes it. Nothing for a group. */
+  /** The keyspace as the last status describes it; undefined for a numbered group. */
   get keyspace() {
     return keyspaces.get(this.space);
   }
@@ -70,7 +70,7 @@ export class Store {
     return (this.keyspace?.shards.length ?? 1) > 1;
   }
 
-  /** That of the oldest data, if the last read of any part was a stale one. */
+  /** The staleness of the oldest data, if the last read of any part was a stale one. */
   get staleness() {
     return [...this.#stale.values()].sort((a, b) => (a.since ?? 0) - (b.since ?? 0))[0];
   }
@@ -103,8 +103,8 @@ export class Store {
   }
 
   /**
-   * Returns null if the key does not exist, and `known` itself if nothing has changed since it was read.
-   * Without a quorum, any replica answers.
+   * Reads a key. Returns null if it does not exist, and `known` itself if nothing has changed since that was read.
+   * Without a quorum, this falls back to a stale read from any replica.
    * @param {Key} key
    * @param {Query} query
    * @param {AbortSignal} [signal]
@@ -137,7 +137,7 @@ export class Store {
         unavailable.add(this.space);
       }
     }
-    // The status shows when the space is back.
+    // The status shows when the space is available again.
     refreshStatus();
     const listing = await this.#get(key, { ...query, consistency: "stale" }, signal);
     if (listing || !this.#stale.has(scope)) {
@@ -158,7 +158,7 @@ export class Store {
     }
   }
 
-  /** All that an owner has, without values. @param {string} owner @param {AbortSignal} signal */
+  /** Yields all nodes of an owner, without values. @param {string} owner @param {AbortSignal} signal */
   async *owned(owner, signal) {
     /** @type {KeyPage} */
     let page = {};
@@ -190,7 +190,7 @@ export class Store {
   }
 
   /**
-   * Stores a value if the key still has this update index; 0 means that it must not exist. Returns the new one.
+   * Stores a value if the key still has this update index; 0 means that it must not exist. Returns the new index.
    * Callers ask the user before they store an empty value.
    * @param {Key} key
    * @param {Bytes} body
@@ -212,7 +212,7 @@ export class Store {
    * Removes an entry and everything below it, unless any of that has changed.
    * @param {Entry} entry
    * @param {Query} query
-   * @param {string} [owner] Of the temporary nodes among them.
+   * @param {string} [owner] The owner of the temporary nodes among the removed ones.
    */
   remove({ key, kind, update_index }, query, owner) {
     const path = this.#path(key, { ...query, recursive: kind === "dir", ...(owner && actingFor(this.caller, owner)) });

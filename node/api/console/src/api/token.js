@@ -1,4 +1,4 @@
-// The token of this tab. The browser never sends it by itself, as it would a cookie.
+// The token of this tab, in sessionStorage. Unlike a cookie, the browser never sends it by itself.
 
 const ITEM = "dtkv-token";
 

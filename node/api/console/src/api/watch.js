@@ -15,8 +15,8 @@ export async function watch(path, onChange, signal) {
   while (await untilVisible(signal)) {
     const stream = new AbortController();
     const open = AbortSignal.any([signal, stream.signal]);
-    // All tabs share six HTTP/1.1 connections, so a hidden one releases its own. Failures need no report here,
-    // because the caller also polls.
+    // All tabs share six HTTP/1.1 connections, so a hidden tab closes its stream. Failures need no report here, because
+    // the caller also polls.
     await Promise.race([
       readEvents(path, onChange, open).catch(() => {}),
       nextEvent(document, "visibilitychange", open),

@@ -7,7 +7,7 @@ import { h, svg } from "../ui/dom.js";
 import { segments, xOf } from "./series.js";
 
 /**
- * Each `style` is a class.
+ * Each `style` is a CSS class.
  * @typedef {{ read: (sample: Sample) => number | undefined, name?: string, style?: string }} Line
  * @typedef {{ title: string, format: (value: number) => string, lines: Line[], note?: string, style?: string }} Chart
  */
@@ -15,12 +15,12 @@ import { segments, xOf } from "./series.js";
 /**
  * @param {Chart} chart
  * @param {History} history
- * @param {Sample} [sample] Its values are shown.
+ * @param {Sample} [sample] The sample whose values are shown.
  * @param {number} [cursor]
  */
 export function drawChart({ title, format, lines, note, style }, history, sample, cursor) {
   const peak = Math.max(0, ...lines.flatMap(({ read }) => history.samples.map((sample) => read(sample) ?? 0)));
-  // Sizes get room above them, so that the top of the axis does not look like a limit that is almost reached.
+  // Sizes get headroom, so that the top of the axis does not look like a limit that is almost reached.
   const top = format === size ? 2 ** Math.ceil(Math.log2(1.3 * peak || 1)) : roundUp(peak);
   const readings = lines.map(({ read, name, style = "" }) =>
     h(

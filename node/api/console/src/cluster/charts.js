@@ -15,7 +15,7 @@ import { drawChart } from "./chart.js";
 import { shardName } from "./columns.js";
 import { busiestGroups, rateOfGroup, SPAN_MS, sampleAt } from "./series.js";
 
-/** The style sheet has as many colours. */
+/** The style sheet has this many colours for series. */
 const GROUPS_SHOWN = 5;
 
 /** @type {History} */

@@ -5,14 +5,14 @@ import { range, roundUp } from "../lib/numbers.js";
 
 /**
  * @typedef {typeof MARKS[number]} Mark
- * @typedef {Group & { keyspace: string, number?: number }} Shard The catalog counts as one, without a number.
+ * @typedef {Group & { keyspace: string, number?: number }} Shard The catalog counts as a shard without a number.
  * @typedef {object} Column
  * @property {string} name
  * @property {string | number} label
- * @property {string} [keyspace] Set if its label is the number of a shard.
+ * @property {string} [keyspace] Set if the label is the number of a shard.
  * @property {number} first
  * @property {number} last
- * @property {Group["state"]} state That of its worst group.
+ * @property {Group["state"]} state The state of the column's worst group.
  * @property {Map<number, Replica[]>} replicas By node.
  */
 
@@ -33,7 +33,7 @@ export const URGENCY = { ok: 0, degraded: 1, unavailable: 2 };
 /** @template {Group} G @param {G[]} groups */
 export const worstFirst = (groups) => groups.toSorted((a, b) => URGENCY[b.state] - URGENCY[a.state]);
 
-/** Returns all groups if the range, like "201-400", contains none. @param {Group[]} groups */
+/** The groups in a range like "201-400", or all if it contains none. @param {Group[]} groups */
 export function groupsInRange(groups, text = "") {
   const [first = 0, last = first] = text.split("-").map(Number);
   const chosen = groups.filter(({ id }) => id >= first && id <= last);
@@ -51,7 +51,7 @@ export function shardsOf({ keyspaces = [], catalog }) {
 /** @param {Shard} shard */
 export const shardName = ({ keyspace, number }) => (number === undefined ? keyspace : `${keyspace}/${number}`);
 
-/** Shards are not in the order of their ids. Returns all if an end of the range is gone. @param {Shard[]} shards */
+/** The shards between two ids, which are not in order; all if an end is gone. @param {Shard[]} shards */
 export function shardsInRange(shards, text = "") {
   const [first, last] = ends(text.split("-").map((end) => shards.findIndex(({ id }) => id === Number(end))));
   return first >= 0 && last >= first ? shards.slice(first, last + 1) : shards;
@@ -73,7 +73,7 @@ export function toColumns(groups, columnsMax) {
 }
 
 /**
- * A column has shards of one keyspace, or whole keyspaces.
+ * Folds shards into columns. A column has either shards of one keyspace, or whole keyspaces.
  * @param {Shard[]} shards
  * @param {number} columnsMax
  * @returns {Column[]}

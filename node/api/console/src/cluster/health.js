@@ -1,4 +1,4 @@
-// What is wrong and what to do about it. The node words both, so that scripts get the same answer.
+// Shows the cluster's problems with advice. The node supplies both texts, so that scripts get the same answer.
 
 /** @import { ClusterNode, Group, Status } from "../api/types.js" */
 import { plural, size } from "../lib/format.js";

@@ -1,7 +1,7 @@
-// What people call a cluster.
+// The display name of a cluster.
 
 /**
- * NAMESPACE/NAME on Kubernetes, where the addresses of nodes contain both. Elsewhere the id, or the start of a random one.
+ * NAMESPACE/NAME on Kubernetes, where node addresses contain both. Elsewhere the id, shortened if it is random.
  * @param {{ cluster_id?: string, nodes: { address: string }[] }} status
  */
 export function clusterName({ cluster_id = "", nodes }) {

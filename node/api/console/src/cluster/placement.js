@@ -1,4 +1,4 @@
-// The pictures of the cluster: a row for each node, and a column for each shard or group, or for a range of them.
+// The placement matrix: a row for each node, and a column for each shard or group, or for a range of them.
 
 /** @import { ClusterNode, Group } from "../api/types.js" */
 /** @import { Route } from "../route.js" */
@@ -13,7 +13,7 @@ import { severityOf } from "./health.js";
 
 const NAMES_WIDTH = 100;
 const COLUMN_WIDTH_MIN = 42;
-/** So few groups need no ranges, even on a phone. */
+/** Up to this many groups are never folded into ranges, even on a phone. */
 const FEW_GROUPS = 10;
 const FOLDED =
   "Each column is a range; select its head to zoom in. " +

@@ -9,7 +9,7 @@ function describe({ operations_per_second: operations, bytes_per_second: bytes }
   return parts.filter(Boolean).join(", ");
 }
 
-/** On all nodes together. @param {Rates} keyspace */
+/** The rate on all nodes together. @param {Rates} keyspace */
 export const rateOf = (keyspace) => describe(keyspace) || "–";
 
 /** @param {Pick<Keyspace, "rate_limits" | "is_paced">} keyspace */

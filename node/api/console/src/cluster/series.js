@@ -3,7 +3,7 @@
 /** @import { History, Sample } from "../api/types.js" */
 
 export const SPAN_MS = 15 * 60_000;
-/** A sample lists at most so many groups. */
+/** A sample lists at most this many groups. */
 const GROUPS_LISTED = 8;
 
 /** @param {History} history @param {number} time */
@@ -60,7 +60,11 @@ export function busiestGroups({ samples }, count) {
   return [...new Set([...now, ...overall])].slice(0, count).sort((a, b) => a - b);
 }
 
-/** Unknown if busier groups have filled the sample. @param {Sample} sample @param {number} id */
+/**
+ * A group's rate, which is unknown if busier groups have filled the sample.
+ * @param {Sample} sample
+ * @param {number} id
+ */
 export function rateOfGroup({ busiest_groups: groups }, id) {
   return (
     groups?.find(({ group }) => group === id)?.per_second ?? (groups && groups.length < GROUPS_LISTED ? 0 : undefined)

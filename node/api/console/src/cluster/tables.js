@@ -18,7 +18,7 @@ import { busiest, rateLimitOf, rateOf } from "./rates.js";
 
 const GROUPS_MAX = 25;
 const KEYSPACES_MAX = 10;
-/** As in the findings of the nodes. */
+/** The threshold that the findings of the nodes use too. */
 const NEARLY_FULL = 0.8;
 const ZOOM = "Zoom into the picture for the others.";
 

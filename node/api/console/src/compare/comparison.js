@@ -1,4 +1,4 @@
-// Walks two directories side by side, so that it holds one page of each and can pause anywhere.
+// Compares two directories with a merge join of their listings. It holds one page of each, and can pause anywhere.
 
 /** @import { Entry, Store } from "../api/store.js" */
 /** @import { Key } from "../lib/key.js" */
@@ -13,10 +13,10 @@ import { placeOf } from "../lib/space.js";
 
 /** The permanent keys below a directory, in the order of a listing. */
 class Walk {
-  /** @type {Entry[]} The next one is the last. */
+  /** @type {Entry[]} The rest of the page in reverse order, so that the next entry is the last. */
   ahead = [];
   isRead = false;
-  /** Temporary nodes and locks. What is below them does not count. */
+  /** The number of skipped temporary nodes and locks, not counting the keys below them. */
   leftOut = 0;
   /** @type {string | undefined} */
   #after;
@@ -104,10 +104,10 @@ export class Comparison {
   }
 }
 
-/** A listing has the content of "a" before "a-b". @param {Key} name */
+/** The sort key of a listing, which has the content of "a" before "a-b". @param {Key} name */
 const inOrder = (name) => name.replaceAll(".", "\0");
 
-/** Nothing for a directory whose content speaks for it. @param {Difference} pair */
+/** Classifies a pair. A directory gets no verdict if its content gets one. @param {Difference} pair */
 function verdictOf({ left, right }) {
   if (left && right) {
     if (left.kind !== right.kind) return "different";

@@ -71,7 +71,7 @@ function createSide(title) {
     set(all, chosen, directory) {
       const option = (/** @type {Space} */ id) =>
         h("option", { value: uniqueName(id), selected: id === chosen }, titleOf(id));
-      // One that does not exist stays chosen, so that no other takes its place.
+      // A space that does not exist stays selected, so that the page does not silently switch to another.
       fill(space, (chosen && !all.includes(chosen) ? [chosen, ...all] : all).map(option));
       key.value = showKey(directory);
     },

@@ -19,7 +19,7 @@ import { Comparison } from "./comparison.js";
 
 /** @typedef {{ store: Store, key: Key }} Directory */
 
-/** A comparison stops by itself after so many further differences. */
+/** A comparison pauses by itself after this many further differences. */
 const DIFFERENCES_PER_RUN = 200;
 
 /** @param {Directory} left @param {Directory} right @param {AbortSignal} view */

@@ -20,7 +20,7 @@ import { diffCard } from "./diff-view.js";
  * @typedef {object} Change
  * @property {string} label Like "created".
  * @property {Key} key The whole key, which decides whether the values are secret.
- * @property {Key} name What is shown of it.
+ * @property {Key} name The part of the key that is shown.
  * @property {Side} before
  * @property {Side} after
  * @property {Content} [aside] Appears below the changed lines.
@@ -28,15 +28,15 @@ import { diffCard } from "./diff-view.js";
  * @property {HTMLElement | false} [button] For a table with a last column.
  */
 
-/** Masking the secrets in many larger values would stall the page. */
+/** Larger values get no excerpt, because masking the secrets in many of them would stall the page. */
 const EXCERPTED_BYTES_MAX = 100_000;
 
 /**
- * Takes the titles of the columns.
+ * Creates the table. The arguments are the titles of its columns.
  * @param {string} action
  * @param {string} before
  * @param {string} after
- * @param {string[]} last Of a column for buttons, if there is one.
+ * @param {string[]} last The title of a column for buttons, if there is one.
  */
 export function changeList(action, before, after, ...last) {
   const head = [action, "Key", before, after, ...last].map((title) => h("th", { scope: "col" }, title));
@@ -108,7 +108,7 @@ function excerpts({ key, before, after }, isRevealed) {
   });
 }
 
-/** Keeps the lines. @param {Key} key @param {string} text */
+/** Masks the secrets in a text, and keeps its line breaks. @param {Key} key @param {string} text */
 const masked = (key, text) => (isSecretKey(key) ? text.replace(/.+/g, MASK) : mask(text));
 
 /** The line to show of two texts, and a note on the others. @param {string} [before] @param {string} [after] */
@@ -124,7 +124,7 @@ function firstDifference(before, after) {
 /** @param {string} text @param {string | undefined} other @returns {[string, string, string]} */
 function partsOf(text, other) {
   if (other === undefined) return ["", "", text];
-  // Then a secret differs.
+  // If the masked lines are equal, the difference is in a secret.
   const start = text === other ? Math.max(0, text.indexOf(MASK)) : undefined;
   return start === undefined ? differingPart(text, other) : [text.slice(0, start), "", text.slice(start)];
 }

@@ -32,7 +32,7 @@ export class CodeArea {
     this.#insert(text);
   }
 
-  /** Only execCommand keeps the history for Ctrl+Z. @param {string} text */
+  /** Inserts with execCommand if it can, because only that keeps the undo history. @param {string} text */
   #insert(text) {
     const { input } = this;
     if (input.readOnly || (text.length <= UNDOABLE_LENGTH_MAX && document.execCommand("insertText", false, text)))

@@ -77,7 +77,7 @@ export function askToCreate(store, directory, signal) {
     isWriting = false;
   }
 
-  // Text that is being written must not come back as if it were unsaved.
+  // Keep the fields of a dialog that closes with its page, unless they are being written and so are not unsaved.
   const keepText = () => signal.aborted && hasText() && !isWriting && interrupted.set(inputs, space);
   name.addEventListener("input", check, { signal: dialog.signal });
   dialog.signal.addEventListener("abort", keepText);

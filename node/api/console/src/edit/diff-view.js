@@ -18,7 +18,7 @@ const COARSE = "Too many lines differ to match them. This shows all from the fir
 const LAYOUT = "The blanks of the JSON, the line endings or the byte order mark differ too.";
 
 /**
- * Depends on no view, and masks secrets until one is clicked.
+ * A card with the diff of two values. It depends on no view, and masks secrets until one is clicked.
  * @param {string} title
  * @param {Key} key Decides whether the whole value is secret.
  * @param {Bytes} before Empty for a key that does not exist, as is `after`.
@@ -77,7 +77,7 @@ export function diffCard(title, key, before, after) {
 }
 
 /**
- * Both values as one edits them, or exactly as they are stored if that would show no difference.
+ * Both values as the editor shows them, or exactly as they are stored if that would hide the difference.
  * @param {Bytes} before
  * @param {Bytes} after
  * @returns {{ texts: [string, string], isHex: boolean, hidesLayout?: boolean }}
@@ -90,7 +90,7 @@ function comparable(before, after) {
   return { texts: [old.text, now.text], isHex: false, hidesLayout };
 }
 
-/** For each line that replaces exactly one other, or is replaced by one: that line. @param {Line[]} lines */
+/** Pairs each line with the one line that replaces it, in both directions. @param {Line[]} lines */
 function partnersOf(lines) {
   /** @type {Map<Line, Line>} */
   const partners = new Map();

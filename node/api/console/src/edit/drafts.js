@@ -1,4 +1,4 @@
-// Edits, and the saves that they wait for. They outlive their view, so that neither a look at another key nor an expired
+// Unsaved edits, and their pending saves. They outlive their view, so that neither opening another key nor an expired
 // token loses the text or the result.
 
 /** @import { Entry, Query, Store } from "../api/store.js" */
@@ -21,9 +21,9 @@ import { rememberSave } from "./undo.js";
  * @property {Version} basis
  * @property {Editable} original
  * @property {string} text
- * @property {string} [reason] As it was last typed, for another try.
+ * @property {string} [reason] The reason as it was last typed, for another try.
  * @property {boolean} [isSaving] After a success, this stays until the draft is dropped.
- * @property {unknown} [failure] Of the last save.
+ * @property {unknown} [failure] The error of the last save.
  * @property {{ text: string, bytes: Bytes }} [doubtful] The last save whose outcome is unknown.
  * @property {() => void} [onSaveEnd] Set by the latest editor of the draft.
  */

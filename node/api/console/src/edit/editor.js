@@ -1,4 +1,5 @@
-// Edits a value. Each write names the version that the user has seen, so it cannot overwrite another one.
+// Edits a value with optimistic concurrency: each write names the version that the user has seen, so it cannot
+// overwrite a newer one.
 
 /** @import { Entry, Store } from "../api/store.js" */
 /** @import { Bytes } from "../lib/bytes.js" */
@@ -30,7 +31,7 @@ export class Editor {
   #notice = new Notice();
   #conflict = h("div", { tabindex: -1 });
   #isWritable = true;
-  /** The version that saving replaces. It moves on only when a conflict has shown a newer one. */
+  /** The version that saving replaces. It advances only when a conflict has shown the user a newer one. */
   #seen;
   #area;
   #wasJson;
@@ -82,7 +83,7 @@ export class Editor {
       draft.doubtful?.text === draft.text &&
       isSame(versionOf(entry).bytes, draft.doubtful.bytes)
     ) {
-      // The save has happened after all.
+      // The save with the unknown outcome has happened after all.
       draft.isSaving = true;
       this.#onClose(true);
     }
@@ -169,7 +170,7 @@ export class Editor {
     );
   }
 
-  /** The store reports a conflict with many codes, for example if the directory is gone. The key itself shows it. */
+  /** A conflict can have many codes, for example if the directory is gone. So this reads the key to confirm one. */
   async #showFailure() {
     const { key, failure } = this.#draft;
     const isConflict = failure instanceof ApiError && failure.isConflict;

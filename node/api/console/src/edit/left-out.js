@@ -15,7 +15,7 @@ const ADVICE =
   "Restore the other keys and directories one by one, or leave out a whole directory with `dtkv rollback --except`.";
 const TOO_MANY = `The history lacks the earlier values of more than ${number(KEYS_MAX)} keys. ${ADVICE}`;
 const TOO_LONG = `The names of the keys to leave out do not fit into one request. ${ADVICE}`;
-/** The keys are in the URL. A proxy may have a far lower limit for it than a node. */
+/** The HTTP statuses for a long URL. The keys are in the URL, and a proxy's limit may be far below a node's. */
 const URL_TOO_LONG = [414, 431];
 
 export class LeftOut {
@@ -34,12 +34,12 @@ export class LeftOut {
     this.#onChange = onChange;
   }
 
-  /** Each one stands for everything below it too. */
+  /** The keys to leave out. Each stands for everything below it too. */
   get keys() {
     return [...this.#missing, ...this.#unchecked];
   }
 
-  /** Takes the keys that a refusal names. Returns whether another preview can get further. @param {unknown} error */
+  /** Adds the keys that a refusal names. Returns whether another preview can get further. @param {unknown} error */
   addMissing(error) {
     if (!(error instanceof ApiError)) return false;
     if (URL_TOO_LONG.includes(error.status) && this.keys.length > 0) throw new Error(TOO_LONG);
@@ -60,7 +60,7 @@ export class LeftOut {
     return [...this.#missing].map((key) => ({ label: "stays", key, name: key, before: "as it is", after }));
   }
 
-  /** A preview lacks what is left out, so this adds those changes from the previous one. @param {KeyEdit[]} changes */
+  /** A preview omits the keys that are left out, so this adds them from the previous one. @param {KeyEdit[]} changes */
   complete(changes) {
     const unchecked = [...this.#unchecked];
     const kept = this.#shown.filter((edit) => unchecked.some((key) => covers(key, keyOf(edit))));
@@ -68,7 +68,7 @@ export class LeftOut {
     return this.#shown;
   }
 
-  /** The root has none, because it would leave out everything. @param {Key} key */
+  /** A row's check box. The root has none, because it would leave out everything. @param {Key} key */
   checkbox(key) {
     if (key === this.#root) return false;
     const above = this.keys.filter((other) => covers(other, key));

@@ -24,7 +24,7 @@ import { reasonField } from "./reason.js";
  * @property {Key} key
  * @property {[string, string, string]} verbs Like "Move", "Moving" and "Moved".
  * @property {Content} fields
- * @property {() => Query | undefined} read What the fields ask for; nothing while they are incomplete.
+ * @property {() => Query | undefined} read The query from the fields; undefined while they are incomplete.
  * @property {(key: Key, query: Query) => Key} [secretName] The key that decides whether the values of a row are secret.
  * @property {boolean} [canLeaveOut] Whether the rows have check boxes.
  * @property {(query: Query) => void} onDone Called when the user closes the dialog after the change.
@@ -32,7 +32,7 @@ import { reasonField } from "./reason.js";
 
 const TYPING_PAUSE_MS = 250;
 const KEPT_NAMED = 3;
-/** What loses data comes first. */
+/** The order of rows: actions that lose data come first. */
 const ORDER = ["removed", "changed", "created"];
 const UNKNOWN = "The outcome is unknown: all of it has happened, or nothing. Check the keys before you try again.";
 
@@ -48,7 +48,7 @@ export function askToApply(store, action, signal) {
   const confirm = h("button", { class: "primary" }, verb);
   const nextPreview = latestOnly(dialog.signal);
   const leftOut = action.canLeaveOut ? new LeftOut(key, onEdit) : undefined;
-  /** @type {Query | undefined} With the digest of the plan. */
+  /** @type {Query | undefined} The query of the shown preview, with the digest of its plan. */
   let shown;
   let isInDoubt = false;
 
@@ -129,7 +129,7 @@ export function askToApply(store, action, signal) {
   }
 
   fields.addEventListener("input", onEdit);
-  // The preview may have appeared only a moment before this key.
+  // Enter must not submit, because the preview may have appeared only a moment before the key press.
   fields.addEventListener("keydown", (event) => event.key === "Enter" && event.preventDefault());
   refresh();
   dialog.open(form(apply, fields, notice.element, status, changes, reason.element, dialog.buttons(confirm)));

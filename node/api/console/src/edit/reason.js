@@ -4,7 +4,7 @@
 import { keyOfText } from "../lib/key.js";
 import { field, textInput } from "../ui/dom.js";
 
-/** The node counts bytes, and refuses more. */
+/** The node's limit for a reason, which it counts in bytes. */
 const LENGTH_MAX = 512;
 
 /** @typedef {ReturnType<typeof reasonField>} ReasonField */

@@ -35,7 +35,7 @@ export function askToRemove(store, key, signal) {
     counted = undefined;
     let below = 0;
     for await (const page of store.pages(key, { recursive: true, count: true }, dialog.signal)) {
-      // With the index of the first page, a change during the count also stops the removal.
+      // The removal expects the index of the first page, so a change during the count also stops it.
       counted ??= page;
       below += page.matched ?? 0;
       patch(summary, `Counting keys… ${number(below)}`);
@@ -71,7 +71,7 @@ export function askToRemove(store, key, signal) {
 }
 
 /**
- * The store removes no locks, and the temporary nodes of only one owner at a time.
+ * Finds the temporary nodes below a key. The store removes no locks, and the nodes of only one owner at a time.
  * @param {Store} store
  * @param {Key} key
  * @param {AbortSignal} signal
@@ -92,7 +92,12 @@ async function findOwned(store, key, signal) {
   return { owned };
 }
 
-/** Asks the node, because the last status may be too old for a promise. @param {Store} store @param {Key} key @param {AbortSignal} signal */
+/**
+ * Whether the history would keep the removed keys. This asks the node, because the last status may be outdated.
+ * @param {Store} store
+ * @param {Key} key
+ * @param {AbortSignal} signal
+ */
 async function fateInHistory(store, key, signal) {
   if (typeof store.space === "number") return "not kept";
   try {

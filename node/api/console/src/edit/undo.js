@@ -1,4 +1,4 @@
-// Takes back a save of this tab, as long as no other write has followed it.
+// Undoes a save of this tab, as long as no other write has followed it.
 
 /** @import { Entry, Store } from "../api/store.js" */
 /** @import { Bytes } from "../lib/bytes.js" */

@@ -14,7 +14,7 @@ import { keysOf } from "./search.js";
 /**
  * @param {KeyChange} write
  * @param {FoldedWrite} counts
- * @param {HistorySearch} search For its changes.
+ * @param {HistorySearch} search The search for this write's changes.
  * @param {{ element: HTMLElement, add: (change: KeyChange) => void }} list
  * @param {AbortSignal} signal
  */

@@ -1,4 +1,4 @@
-// The dialog that makes a key or a directory what it was before one of its changes.
+// The dialog that restores a key or a directory to its state before one of its changes.
 
 /** @import { Store } from "../api/store.js" */
 /** @import { KeyChange } from "../api/types.js" */

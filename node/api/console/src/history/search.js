@@ -12,7 +12,7 @@ import { labelText } from "../lib/label.js";
 const ROWS_PER_RUN = 100;
 const PAGES_PER_RUN = 16;
 const FILTERED_PAGE_LENGTH = 2000;
-/** A write with more changes would push the others off the screen. */
+/** A write with more changes is folded into one row, because it would push the others off the screen. */
 const FOLD_ABOVE = 20;
 
 /**
@@ -20,7 +20,7 @@ const FOLD_ABOVE = 20;
  * @typedef {{ write?: Write, page?: ChangePage, unread: KeyChange[] }} Source
  */
 
-/** The writes of several callers can share an index. @param {Write} write */
+/** Identifies a write. The index is not enough, because several callers can share one. @param {Write} write */
 export const idOf = ({ index, author, reason }) => JSON.stringify([index, author, reason]);
 
 /** The number of keys that a row stands for. @param {KeyChange} change */
@@ -31,7 +31,7 @@ export class HistorySearch {
   #examined = 0;
   /** @type {KeyChange[]} Found, but not yet returned. */
   #waiting = [];
-  /** @type {Source[]} The last one is being read. */
+  /** @type {Source[]} A stack, whose last source is being read. */
   #sources;
   /** @type {number | undefined} */
   #horizonMs;

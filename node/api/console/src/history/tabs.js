@@ -12,7 +12,7 @@ const TABS = { "": "Now", history: "History", removed: "Removed keys" };
 export class HistoryTabs {
   #tabs = Object.entries(TABS).map(([show, name]) => button(name, () => adjust({ show }), { value: show }));
   element = h("div", { class: "segments tabs", role: "group", "aria-label": "Time", hidden: true }, this.#tabs);
-  /** @type {string | undefined} As the address has it. */
+  /** @type {string | undefined} The tab that the address names. */
   chosen;
   /** @type {{ tab: string, element?: HTMLElement }} */
   #shown = { tab: "" };

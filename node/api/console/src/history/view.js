@@ -77,7 +77,7 @@ export function historyView(store, key, scope, view) {
   return element;
 }
 
-/** A caller that may not write gets the list itself. @param {Element} place Contains a history. */
+/** Focuses the first restore button, or else the list. @param {Element} place Contains a history. */
 export function focusFirstRestore(place) {
   const buttons = [...place.querySelectorAll("button.restore"), place.querySelector(".writes")];
   const first = buttons.find((element) => element?.checkVisibility());

@@ -21,7 +21,7 @@ import { idOf } from "./search.js";
 
 /**
  * @param {Store} store
- * @param {Key} key The one whose history this is.
+ * @param {Key} key The key whose history this is.
  * @param {object} options
  * @param {boolean} options.isWhole Whether each write offers to restore the whole directory.
  * @param {HistorySearch} options.search Unfolds writes.

@@ -8,8 +8,8 @@ import { clamp, sum } from "../lib/numbers.js";
 /**
  * @typedef {Pick<Listing, "key" | "kind" | "child_count" | "owner"> & { isImplicit?: boolean }} Item
  * @typedef {{ start: number, items: Item[], count: number, basis?: Listing | null, after?: Key }} Window
- *   `basis` is the read that the positions rest on. In an implicit directory, `count` covers only the children that
- *   are known so far, and the window stays behind the child `after`.
+ *   `basis` is the read from which the positions are derived. In an implicit directory, `count` covers only the
+ *   children that are known so far, and the window is anchored after the child `after`.
  * @typedef {{ branch: Branch, position: number, item: Item | undefined }} Row
  */
 
@@ -88,7 +88,7 @@ export class Branch {
     this.branches = this.branches.filter((branch) => branch.key !== key);
   }
 
-  /** Takes a new window, in which open children may have moved or disappeared. @param {Window} window */
+  /** Replaces the window, in which open children may have moved or disappeared. @param {Window} window */
   update(window) {
     this.window = window;
     for (const branch of this.branches) {
@@ -105,7 +105,8 @@ export class Branch {
   }
 
   /**
-   * An estimate is enough, because the row is not visible. Returns nothing if the child is gone.
+   * Estimates the position of an open child outside the window, where its row is not visible. Returns undefined if the
+   * child is gone.
    * @param {Branch} branch
    */
   #positionOutside({ key, position }) {

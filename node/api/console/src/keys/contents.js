@@ -1,4 +1,4 @@
-// What a key shows in place of a value: the first children of a directory, or the queue of a lock.
+// The contents of a key that is no value: the first children of a directory, or the queue of a lock.
 
 /** @import { Entry, Listing } from "../api/store.js" */
 /** @import { Key } from "../lib/key.js" */
@@ -18,7 +18,7 @@ import { visibleText } from "../ui/text.js";
 import { slashHint } from "./slashes.js";
 
 const PREVIEW_LENGTH = 120;
-/** Enough to recognize a secret that begins in the preview. */
+/** This many characters are searched for secrets, enough to recognize one that begins in the preview. */
 const EXAMINED_LENGTH = 8000;
 
 /** @param {Space} space @param {Key} key @param {Listing | null} entry @param {Set<Key>} revealed */

@@ -1,4 +1,4 @@
-// The chosen key: it is shown first, and edited only on request.
+// The pane of the chosen key. It shows the key, and opens an editor only on request.
 
 import { statusListeners } from "../api/cluster.js";
 import { askToCopy } from "../edit/copy.js";
@@ -106,7 +106,7 @@ export class Detail {
       notice.report(error);
       this.#contents.hidden = Boolean(error) && !this.#entry;
     };
-    // What the user has typed is there even if no node answers.
+    // Show the user's draft even if no node answers.
     if (findDraft(store.space, key)) this.#render();
     this.#readSoon = follow(store, key, update, { signal, report });
     // The depth, the usage and the history of a keyspace come with the status, which may arrive after the key.
@@ -204,7 +204,7 @@ export class Detail {
 
   /** @param {Draft} draft @param {boolean} isSaved */
   async #stopEditing(draft, isSaved) {
-    // Otherwise the old value would show for a moment, and the next edit could begin with it.
+    // Read the key again. Otherwise the old value would show for a moment, and the next edit could begin with it.
     if (isSaved) this.#entry = await this.#store.read(this.key, { limit: 1 }, this.#signal).catch(() => this.#entry);
     dropDraft(draft);
     patch(this.#saved, isSaved && "Saved");

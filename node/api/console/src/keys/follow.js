@@ -5,12 +5,11 @@
 import { poll } from "../lib/tasks.js";
 
 const CHILDREN_SHOWN = 50;
-/** The holder can be any child of a lock, because entries are ordered by owner. */
+/** A lock is read as a whole, because its entries are ordered by owner, and any of them can be the holder. */
 const LOCK_ENTRIES_MAX = 10_000;
 
 /**
- * Reads a key regularly, and a value also whenever a watch reports a change.
- * Busy directories change too often for that.
+ * Polls a key. A value is also read whenever a watch reports a change; busy directories change too often for that.
  * @param {Store} store
  * @param {Key} key
  * @param {(entry: Listing | null) => void} onRead

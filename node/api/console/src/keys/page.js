@@ -26,7 +26,7 @@ let lastSpace;
 export function keysPage(route, caller, signal) {
   if (!route.space) return openDefaultSpace(caller, signal);
   lastSpace = route.space;
-  // For the clock, the usage, and the name of the cluster, which changes if a tunnel is pointed at another one.
+  // Poll the status for the clock, the usage, and the cluster's name, which changes if a tunnel is redirected.
   poll(async () => refreshStatus(), { everyMs: 15_000, signal, report() {} });
   return new KeysPage(new Store(route.space, caller), spaceChooser(route, caller, signal), signal);
 }
@@ -50,7 +50,7 @@ class KeysPage {
   #pane = h("section", { class: "pane", "aria-label": "Chosen key" });
   /** @type {Detail | undefined} */
   #detail;
-  /** Where searches begin and new keys go. */
+  /** The directory in which searches begin and new keys are created. */
   #directory = "";
   #store;
   #tree;

@@ -17,7 +17,7 @@ import { Search } from "./search.js";
 import { slashHint } from "./slashes.js";
 import { ValueSearch } from "./value-search.js";
 
-/** A search stops by itself after so many further matches. */
+/** A search pauses by itself after this many further matches. */
 const MATCHES_PER_RUN = 200;
 
 export class SearchView {

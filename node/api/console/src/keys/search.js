@@ -6,7 +6,7 @@ import { covers, indexOfPart, partBelow, relativeTo } from "../lib/key.js";
 
 export class Search {
   scanned = 0;
-  /** The keys that are known to exist. This grows as the search finds directories. */
+  /** The number of keys that are known to exist. This grows as the search finds directories. */
   known = 0;
   found = 0;
   /** @type {string | undefined} */

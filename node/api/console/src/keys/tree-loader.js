@@ -88,7 +88,8 @@ export class TreeLoader {
   /** @param {Branch} branch */
   async #refresh(branch) {
     const { start, after } = branch.window;
-    // Without an index, every refresh is a full read. The window gives up its first child to continue after it.
+    // An implicit directory has no index, so every refresh is a full read. To avoid skipping from the first child, the
+    // window drops its own first child and continues after that.
     const wouldSkip = branch.isImplicit && start > 0 && !after;
     branch.update(await this.#read(branch, wouldSkip ? start + 1 : start));
   }

@@ -1,4 +1,4 @@
-// The tree of keys as an ARIA tree. Rows come and go while it scrolls, so the focus stays on the tree itself.
+// The tree of keys as an ARIA tree. Rows are virtualized, so the focus stays on the tree itself.
 
 /** @import { Store } from "../api/store.js" */
 /** @import { Key } from "../lib/key.js" */

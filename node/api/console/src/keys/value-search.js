@@ -1,4 +1,4 @@
-// A search in values. The nodes send them all, page by page, and the browser looks for the text.
+// A client-side search in values: the nodes send all values, page by page, and the browser matches the text.
 
 /** @import { Entry } from "../api/store.js" */
 import { bytesOf } from "../api/store.js";

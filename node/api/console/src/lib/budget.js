@@ -1,4 +1,5 @@
-// Bounds what one click makes the nodes send. A search in values and a comparison read every value below a directory.
+// Limits the data that one click makes the nodes send, because a value search or a comparison reads every value below a
+// directory.
 
 /** @import { Entry } from "../api/store.js" */
 
@@ -7,7 +8,7 @@ const BYTES_MAX = 16 << 20;
 
 export class Budget {
   #keys = 0;
-  /** Of the keys and values. A character of text counts as one. */
+  /** The size of the keys and values so far. A character of text counts as one byte. */
   bytes = 0;
   #renewedAt = 0;
 

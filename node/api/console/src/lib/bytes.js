@@ -10,7 +10,7 @@ const HEX = Array.from({ length: 256 }, (_, byte) => byte.toString(16).padStart(
 /** @param {string} text @returns {Bytes} */
 export const fromText = (text) => encoder.encode(text);
 
-/** Returns nothing unless the bytes are UTF-8. @param {Bytes} bytes */
+/** Decodes UTF-8, or returns undefined if the bytes are invalid. @param {Bytes} bytes */
 export function toText(bytes) {
   try {
     return decoder.decode(bytes);
@@ -19,7 +19,7 @@ export function toText(bytes) {
   }
 }
 
-/** Replaces what is not UTF-8. @param {Bytes} bytes */
+/** Decodes UTF-8, and replaces invalid bytes. @param {Bytes} bytes */
 export const toLossyText = (bytes) => new TextDecoder().decode(bytes);
 
 /** @param {string} binary One character for each byte. */

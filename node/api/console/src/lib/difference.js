@@ -1,4 +1,4 @@
-// Compares two texts line by line, with a bounded amount of work.
+// A line diff with Myers' algorithm, and a bound on its work.
 
 import { range } from "./numbers.js";
 
@@ -7,7 +7,7 @@ import { range } from "./numbers.js";
  * @typedef {{ kind: "same" | "removed" | "added", before: number, after: number }} Line
  */
 
-/** The search needs memory in the square of the edits. */
+/** The algorithm's memory is quadratic in the number of edits. */
 const EDITS_MAX = 2000;
 const COMPARISONS_MAX = 10_000_000;
 const CONTEXT_LINES = 3;
@@ -36,7 +36,7 @@ export function difference(old, now) {
   return { lines, isCoarse: !edits };
 }
 
-/** The changed lines and their neighbours. A number stands for so many lines in between. @param {Line[]} lines */
+/** The changed lines with context. A number stands for that many skipped lines. @param {Line[]} lines */
 export function withContext(lines) {
   /** @type {(Line | number)[]} */
   const rows = [];
@@ -77,7 +77,7 @@ function fewestEdits(old, now) {
   return undefined;
 }
 
-/** The better way on from the previous round. @param {Int32Array | undefined} previous @param {number} removals */
+/** Picks the edit that gets further. @param {Int32Array | undefined} previous @param {number} removals */
 function lastEdit(previous, removals) {
   const [byAdding, byRemoving] = [previous?.[removals] ?? -1, (previous?.[removals - 1] ?? -1) + 1];
   return { isRemoval: byRemoving > byAdding, at: Math.max(byAdding, byRemoving) };
@@ -107,7 +107,7 @@ export function differingPart(text, other) {
   while (head < shorter && text[head] === other[head]) head++;
   let tail = 0;
   while (head + tail < shorter && text.at(-1 - tail) === other.at(-1 - tail)) tail++;
-  // A word stays whole unless it is very long, and so do a character and CRLF.
+  // Do not split a word unless it is very long, nor a surrogate pair or CRLF.
   if (text !== other) {
     head -= /\b\w{1,16}$/.exec(text.slice(Math.max(0, head - 17), head))?.[0].length ?? 0;
     tail -= /^\w{1,16}\b/.exec(text.slice(text.length - tail, text.length - tail + 17))?.[0].length ?? 0;

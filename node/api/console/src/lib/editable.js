@@ -1,4 +1,4 @@
-// Carries a value through a text area, which turns every line ending into LF, without changing a byte.
+// Round-trips a value through a text area without changing a byte, although a text area turns line endings into LF.
 
 /** @import { Bytes } from "./bytes.js" */
 import { fromHex, fromText, toHex, toText } from "./bytes.js";
@@ -36,7 +36,7 @@ export function editable(bytes) {
   };
 }
 
-/** People edit JSON formatted, while programs keep getting the single line that they wrote. @param {string} stored */
+/** Formats one-line JSON for editing, and folds it back to one line for saving. @param {string} stored */
 function unfolded(stored) {
   const line = stored.trimEnd();
   if (line.includes("\n") || !isJsonDocument(line)) return undefined;

@@ -18,7 +18,7 @@ export function jsonFault(text) {
   }
 }
 
-/** A bare number or word is more likely meant as text. @param {string} text */
+/** Whether a text is a JSON object or array. A bare number or word is more likely text. @param {string} text */
 export const isJsonDocument = (text) => /^\s*[[{]/.test(text) && !jsonFault(text);
 
 /** @param {string} json Must be valid. @returns {Token[]} */
@@ -42,7 +42,8 @@ export const indented = (json) =>
     .join("");
 
 /**
- * Puts JSON on one line, with the blanks of an earlier version. A new token gets those of the last one in such a place.
+ * Puts JSON on one line, with the spacing of an earlier version. A new token is spaced like the last one in such a
+ * place.
  * @param {string} json Must be valid.
  * @param {string} model Valid JSON on one line.
  */
@@ -63,7 +64,7 @@ export function onOneLine(json, model) {
   return line;
 }
 
-/** Each token with the blank before it. Its `place` is the mark that this blank belongs to. @param {string} json */
+/** Each token with the blank before it. Its `place` is the punctuation that owns this blank. @param {string} json */
 function spacedTokens(json) {
   let [previous, end] = ["", 0];
   return Array.from(json.matchAll(TOKEN), ({ 0: exact, index }) => {

@@ -83,7 +83,7 @@ export const covers = (prefix, key) => prefix === "" || key === prefix || key.st
 export const pathTo = (key) => Array.from(key.matchAll(/[^.]+/g), (name) => key.slice(0, name.index + name[0].length));
 
 /**
- * Finds a part as the store does, which ignores the case of ASCII letters only.
+ * Finds a substring as the store does, which ignores the case of ASCII letters only.
  * @param {string} key
  * @param {string} part
  */
@@ -93,8 +93,8 @@ export function indexOfPart(key, part) {
 }
 
 /**
- * A node searches only the path below a directory. This is the end of a text that such a path must contain if the whole
- * key contains the text.
+ * A node searches only the path below a directory, but the user's text may begin within the directory's name. Returns
+ * the suffix of the text that such a path must contain if the whole key contains the text.
  * @param {Key} directory
  * @param {Key} text
  */

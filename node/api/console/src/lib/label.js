@@ -1,4 +1,4 @@
-// Names a caller as the command line does. Only the identity is verified, so what the caller has typed is in quotes.
+// Names a caller as the command line does. Only the identity is verified, so the self-reported parts are quoted.
 
 /** @import { Label } from "../api/types.js" */
 import { escapeCharacter } from "./key.js";

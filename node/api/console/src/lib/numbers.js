@@ -1,7 +1,7 @@
 // Arithmetic for lists and axes.
 
 /**
- * `min` wins if the range is empty.
+ * Limits a value to a range. `min` wins if the range is empty.
  * @param {number} value
  * @param {number} min
  * @param {number} max

@@ -1,4 +1,4 @@
-// Decides what to offer a caller. The node enforces the rights.
+// Decides which actions to offer a caller. The node enforces the rights.
 
 /** @import { Caller, Right, Status } from "../api/types.js" */
 /** @import { Key } from "./key.js" */
@@ -36,12 +36,12 @@ export const readableSpaces = (rights, status) =>
   spacesOf(status).filter(({ id }) => prefixes(rights, "read", id).length > 0);
 
 /**
- * The parameter with which a caller acts for an owner, or nothing if it may not.
+ * The parameter with which a caller acts for an owner, or undefined if the caller may not.
  * @param {Caller} caller
  * @param {string} owner
  */
 export function actingFor({ owner_prefix, mode, may_act_for_owners }, owner) {
-  // Identities have UUIDs of version 8, which enforced rules deny to callers without credentials.
+  // The owner ids of identities are UUIDs of version 8, which enforced rules deny to callers without credentials.
   const isOwn = owner_prefix ? owner.startsWith(owner_prefix) : mode !== "enforce" || owner[12] !== "8";
   if (isOwn) return { owner };
   return may_act_for_owners ? { as_owner: owner } : undefined;

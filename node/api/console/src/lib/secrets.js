@@ -4,7 +4,7 @@
 /** @import { Key } from "./key.js" */
 import { toBinary, toText } from "./bytes.js";
 
-/** Shows nothing of the length. The word joiner distinguishes it from stored dots. */
+/** The mask has a fixed length. Its word joiner distinguishes it from stored dots. */
 export const MASK = "\u2060••••••••";
 
 const SECRET_WORD = /(password|passwd|passphrase|secret|credential)s? |token | (pass|pwd|authorization) |^ tokens $/;
@@ -83,7 +83,7 @@ function pairedSecrets(text) {
   return positions;
 }
 
-/** Everything below a secret name is secret. @param {string} json */
+/** Masks JSON, in which everything below a secret name is secret. @param {string} json */
 function maskJson(json) {
   /** @type {boolean[]} For each open bracket. */
   const inSecret = [];
@@ -105,7 +105,7 @@ function maskJson(json) {
 
 /** Masks the rest of a line after a secret name, and the lines that continue it. @param {string} text */
 function maskText(text) {
-  // Most strings of JSON end here.
+  // Fast path, which most strings in JSON take.
   if (!/[:=>]|\S{8}/.test(text)) return text;
   const withoutKeys = text.replace(PRIVATE_KEY, (key) => key.replace(/\S.*/g, MASK));
   const shaped = SHAPES.reduce((masked, [shape, replacement]) => masked.replace(shape, replacement), withoutKeys);
@@ -137,9 +137,9 @@ function maskText(text) {
 }
 
 /**
- * How a value ends that does not end on its first line, as in TOML, .env, .properties and XML.
+ * The pattern for the last line of a value that spans lines, as in TOML, .env, .properties and XML.
  * @param {string} assignment
- * @param {string} rest Of that line.
+ * @param {string} rest The rest of the first line.
  */
 function lastLineOf(assignment, rest) {
   const quote = /^("{3}|'{3}|["'])/.exec(rest)?.[0];

@@ -26,7 +26,7 @@ export const placeOf = (space, key) => `${key && `${showKey(key)} in `}${kindOf(
 /** For a download, like "config-app.db". @param {Space} space @param {Key} key */
 export const fileNameOf = (space, key) => shortName(space) + (key && `-${showKey(key)}`);
 
-/** Differs for the keyspace "7" and the group 7. @param {Space} space */
+/** A name that differs for the keyspace "7" and the group 7. @param {Space} space */
 export const uniqueName = (space) => (typeof space === "string" ? `@${space}` : `${space}`);
 
 /** The keyspaces that are ready, and then the groups. @param {Status} status @returns {SpaceStatus[]} */
@@ -63,7 +63,7 @@ export function countSpaces(items) {
     .join(" and ");
 }
 
-/** Nothing if the key is above the partitions. @param {Key} key @param {number} depth */
+/** The partition of a key, or undefined if the key is above the partitions. @param {Key} key @param {number} depth */
 export const partitionOf = (key, depth) => ["", ...pathTo(key)][depth];
 
 /** @param {number} depth */

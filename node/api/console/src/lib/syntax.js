@@ -14,8 +14,8 @@ function looksLikeYaml(text) {
 }
 
 /**
- * Returns a check for new versions of a text. One that was broken before, like a template, gets no warnings, unless its
- * key names the format.
+ * Returns a syntax check for new versions of a text. A text that was already invalid, like a template, gets no
+ * warnings, unless its key names the format.
  * @param {Key} key
  * @param {string} original Empty for a new key.
  * @returns {(text: string) => { format: string, text: string } | undefined}

@@ -55,7 +55,7 @@ export function poll(task, { everyMs, signal, report }) {
       const error = await task().catch((error) => error);
       if (signal.aborted) return;
       report(error);
-      // Slow answers stretch the pause, so that an open console adds little to a busy node.
+      // Back off after slow answers, so that an open console adds little load to a busy node.
       const stretchedMs = error ? 0 : Math.min(5 * (performance.now() - began), PAUSE_MS_MAX);
       await sleep(error ? everyMs / 2 : PAUSE_MS_MIN);
       await Promise.race([woken, sleep(Math.max(everyMs, stretchedMs))]);

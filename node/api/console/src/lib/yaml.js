@@ -1,4 +1,4 @@
-// Finds the first mistake in the syntax of YAML. It builds no values, which keeps it far smaller than a parser.
+// A YAML syntax checker, which finds the first error. It builds no values, so it is far smaller than a parser.
 
 const GAP = /(?:\s+|(?<!\S)#.*)*/y;
 const MARKER = /(?<![^\n])(?:---|\.\.\.)(?!\S)/y;
@@ -15,7 +15,7 @@ const PLAIN_START = /[^\s\-?:,[\]{}#&*!|>'"%@\x60]|[-?:]\S/y;
 const PLAIN = /(?:[^\s:#]+|:(?=\S)|#|[ \t]+(?=[^\s#:]|:\S))+/y;
 const PLAIN_IN_BRACKETS = /(?:[^\s:#,[\]{}]+|:(?=[^\s,[\]{}])|#|\s+(?=[^\s#]))+/y;
 const BLOCK_HEADER = /[|>](?:[-+]?([1-9])?[-+]?)(?:[ \t]+#.*|[ \t]*)(?![^\n])/y;
-/** Up to the text of the next line that has some. */
+/** Matches up to the text of the next line that is not blank. */
 const NEXT_LINE = /[ \t\n]*\n( *)(?! )(?=[ \t]*\S)/y;
 
 /** Why a text is not YAML. @param {string} text With LF line endings. */
@@ -23,7 +23,7 @@ export function yamlFault(text) {
   try {
     new Scanner(text).documents();
   } catch (error) {
-    // Other errors come from nesting that is too deep for the stack, which is no mistake.
+    // Other errors are stack overflows from deep nesting, which is valid YAML.
     if (error instanceof SyntaxError) return error.message;
   }
   return undefined;

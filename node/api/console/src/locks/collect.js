@@ -20,7 +20,7 @@ const SPACES_AT_ONCE = 4;
 const ENTRIES_MAX = 10_000;
 
 /**
- * `gaps` has a sentence for each reason why entries may be missing.
+ * Collects the entries. In the result, `gaps` has a sentence for each reason why some may be missing.
  * @param {Caller} caller
  * @param {Space | undefined} space
  * @param {Key} search
@@ -31,7 +31,7 @@ export async function collect(caller, space, search, signal) {
   const likelyFirst = readable.filter(mayHaveEntries).sort((a, b) => Number(!a.temporary) - Number(!b.temporary));
   const ids = space ? [space] : likelyFirst.map(({ id }) => id);
   const stores = ids.slice(0, SPACES_MAX).map((id) => new Store(id, caller));
-  // Nodes cannot search labels. They search keys and ids, which finds those beyond the limit too.
+  // Nodes cannot search labels, so those are filtered here. If the list is cut, nodes also search keys and ids.
   const first = await gather(stores, (store) => entriesIn(store, "", signal));
   const more = first.isCut && search ? await gather(stores, (store) => searchIn(store, search, signal)) : first;
   const limit = `${number(ENTRIES_MAX)} keys`;
@@ -90,7 +90,7 @@ async function* searchIn(store, search, signal) {
   yield* entriesIn(store, search, signal);
   if (!/^[0-9a-f]{32}$/.test(search) || !store.may("read", "")) return;
   for await (const entry of store.owned(search, signal)) {
-    // The place of a waiter follows from the whole queue.
+    // A waiter's position can be computed only from the whole queue.
     const waits = entry.kind === "lock_entry" && entry.fencing_token === undefined;
     yield* waits ? entriesIn(store, "", signal, [parentOf(entry.key)]) : [entry];
   }

@@ -1,4 +1,4 @@
-// Names owners, and finds them. A label is a client's own text.
+// Names owners, and filters entries by them. A label is text that a client has chosen.
 
 /** @import { KeyNode } from "../api/types.js" */
 /** @import { Key } from "../lib/key.js" */
@@ -12,7 +12,7 @@ import { uniqueName } from "../lib/space.js";
 /** @param {Labelled} entry */
 export const ownerName = ({ owner = "", owner_label }) => labelText(owner_label) || owner;
 
-/** Shorter texts, like "db", would match ids by chance. */
+/** A text needs this many digits to match ids. Shorter ones, like "db", would match by chance. */
 const ID_DIGITS_MIN = 6;
 
 /**

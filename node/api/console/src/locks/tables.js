@@ -1,4 +1,4 @@
-// Who holds what, who waits, and for how long.
+// The tables of locks and temporary nodes: their holders, their waiters, and the times.
 
 /** @import { Entry } from "../api/store.js" */
 /** @import { Key } from "../lib/key.js" */
@@ -23,7 +23,7 @@ const ROWS_MAX = 200;
 
 /** @type {Column<Owned>} */
 const OWNER = { title: "Owner", cell: (entry) => ownerLink(entry, currentRoute().space) };
-/** @type {Column<Owned & { place?: number }>} A waiter keeps renewing its place, so its TTL means little. */
+/** @type {Column<Owned & { place?: number }>} A waiter keeps renewing its entry, so its TTL means little. */
 const TIME_LEFT = { title: "Time left", style: "number", cell: (entry) => !entry.place && timeUntil(entry.expiresAt) };
 
 /** @type {Column<Queued>[]} */
@@ -37,7 +37,7 @@ const QUEUE = [
   {
     title: "For",
     style: "number",
-    // A change of the hold updates an entry too, so its creation is the better time for a grant without a wait.
+    // Changing the hold time also updates an entry, so for a grant without a wait its creation time is more accurate.
     cell: ({ place, fencing_token, create_index, create_time_ms, update_time_ms }) =>
       timeSince(place || fencing_token === create_index ? create_time_ms : update_time_ms),
   },
@@ -99,11 +99,11 @@ function keyLink(space, key) {
   ];
 }
 
-/** Leads to all that the owner has. @param {Entry} entry @param {Space} [space] */
+/** A link to all nodes of the owner. @param {Entry} entry @param {Space} [space] */
 export function ownerLink(entry, space) {
   const { owner = "" } = entry;
   const [name, ...details] = labelParts(entry.owner_label);
-  // Owners of one identity begin alike, so narrow screens keep the end.
+  // The ids of one identity share a prefix, so narrow screens keep the end.
   const id = h("code", {}, h("span", { class: "wide" }, owner.slice(0, -6)), owner.slice(-6));
   const target = href({ page: "locks", space, search: owner });
   const link = h("a", { href: target, title: owner }, name ? showLabel([name]) : id);

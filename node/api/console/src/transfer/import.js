@@ -34,7 +34,7 @@ export function askToImport(store, key, signal) {
   /** @type {{ body: ArrayBuffer, query: Query } | undefined} */
   let shown;
   let isPartial = false;
-  /** Until the user decides, an import takes one step if it can. */
+  /** Until the user chooses, an import is atomic if it can be. */
   let isStepChosen = false;
   let comparing = new AbortController();
 
@@ -55,7 +55,12 @@ export function askToImport(store, key, signal) {
     });
   }
 
-  /** Also returns why the import cannot take one step. @param {ArrayBuffer} body @param {Query} query @param {AbortSignal} current */
+  /**
+   * Previews the import. If it cannot be atomic, this previews it in several steps, and returns the obstacle too.
+   * @param {ArrayBuffer} body
+   * @param {Query} query
+   * @param {AbortSignal} current
+   */
   async function dryRun(body, query, current) {
     const run = (/** @type {Query} */ query) =>
       store.importFile(key, body, { ...query, dry_run: true, whole_values: true }, current);
@@ -73,7 +78,7 @@ export function askToImport(store, key, signal) {
     await sleep(TYPING_PAUSE_MS);
     const body = await file.arrayBuffer().catch(() => Promise.reject("It has changed or moved; choose it again."));
     const { result, obstacle } = await dryRun(body, query, current);
-    // For the usage. Without an answer, the last known one has to do.
+    // Refresh the keyspace's usage. If that fails, the last known usage has to do.
     if (store.keyspace) await readStatus().catch(() => {});
     current.throwIfAborted();
     const warning = quotaWarning(store.keyspace, result);
@@ -135,7 +140,7 @@ export function askToImport(store, key, signal) {
   dialog.open([fields, notice.element, status, changes, reason.element, dialog.buttons(confirm)]);
 }
 
-/** Browsers report no change if the same file is chosen again. So the field keeps a file without a path. */
+/** A file input. Browsers report no change if the same file is chosen again, so it keeps a copy without a path. */
 function fileField() {
   const chooser = h("input", { type: "file" });
   chooser.addEventListener("input", () => {

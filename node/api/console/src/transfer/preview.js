@@ -11,7 +11,7 @@ import { prose } from "../ui/dom.js";
 import { card, muted } from "../ui/layout.js";
 import { banner, sentence } from "../ui/notice.js";
 
-/** What loses data comes first. */
+/** The order of rows: actions that lose data come first. */
 const ORDER = ["removed", "changed", "moved", "collapsed", "created"];
 
 /** @param {ImportResult} result */
@@ -31,7 +31,7 @@ export function preview(directory, { changes, notes, created, changed, moved, re
   return [...notes.map((note) => banner("warning", sentence(note))), total > 0 && card("Changes", cut, list.element)];
 }
 
-/** Nothing if the import fits. @param {Keyspace | undefined} keyspace @param {ImportResult} result */
+/** Warns if the import exceeds the quota. @param {Keyspace | undefined} keyspace @param {ImportResult} result */
 export function quotaWarning(keyspace, { growth_bytes, freed_bytes }) {
   if (!keyspace?.quota_bytes) return undefined;
   const free = Math.max(0, keyspace.quota_bytes - keyspace.used_bytes);

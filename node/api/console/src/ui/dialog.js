@@ -8,9 +8,9 @@ import { button, h } from "./dom.js";
 
 /**
  * @typedef {object} Options
- * @property {Space} [space] The one that the dialog acts on.
+ * @property {Space} [space] The space that the dialog acts on.
  * @property {string} [cancelLabel]
- * @property {() => boolean} [hasText] Cancelling then asks first.
+ * @property {() => boolean} [hasText] Whether there is unsaved text, in which case cancelling asks first.
  * @property {() => boolean} [mayBeStored] Whether a write of that text has had an unknown outcome.
  */
 
@@ -31,7 +31,7 @@ export function createDialog(title, view, { space, cancelLabel = "Cancel", hasTe
     event.preventDefault();
     cancel.click();
   }
-  // A field for files has an event of the same name.
+  // A file input fires a "cancel" event too, which must not close the dialog.
   element.addEventListener("cancel", (event) => event.target === element && onCancel(event));
   // A page can prevent only the first of two cancel events in a row.
   element.addEventListener("keydown", (event) => event.key === "Escape" && onCancel(event));
@@ -79,7 +79,7 @@ export function createDialog(title, view, { space, cancelLabel = "Cancel", hasTe
  * @property {ReasonField} [reason]
  * @property {string} yes
  * @property {string} [no]
- * @property {boolean} [isRisky] Enter then declines.
+ * @property {boolean} [isRisky] If set, Enter declines.
  */
 
 /**
@@ -96,7 +96,7 @@ export function ask({ title, space, content, reason, yes, no, isRisky }, view) {
       resolve(true);
     }
     const confirm = button(yes, agree, { class: isRisky ? "danger" : "primary" });
-    // A key that is still down from opening the dialog is no answer.
+    // Ignore the auto-repeat of a key that is still down from opening the dialog.
     confirm.addEventListener("keydown", (event) => event.repeat && event.preventDefault());
     /** @param {KeyboardEvent} event */
     function onReasonKey(event) {

@@ -8,9 +8,9 @@ import { icon } from "./icons.js";
 /** @typedef {"ok" | "busy" | "warning" | "error"} Severity */
 
 export const UNKNOWN_OUTCOME = "The outcome is unknown: check the key before you try again.";
-/** The node explains these to programs. */
+/** The codes of a write that has lost a race. The node's messages for them are meant for programs. */
 const LATE = ["CAS_MISMATCH", "FENCED", "NOT_FOUND", "PARENT_DIR_NOT_EXISTS"];
-/** A poll follows this advice of the node by itself. */
+/** The node's advice to retry, which is removed because a poll retries by itself. */
 const RETRY_ADVICE = /[;,:.] (try again|retry)\b[^;]*$/i;
 
 export class Notice {
@@ -53,7 +53,7 @@ export class Notice {
 export const banner = (severity, ...content) =>
   h("div", { class: `notice ${severity}` }, icon(severity), h("p", {}, ...content));
 
-/** Messages of the node begin in lower case and have no period. @param {unknown} error */
+/** Turns a node's message, which is in lower case and has no period, into a sentence. @param {unknown} error */
 export function sentence(error) {
   const text = error instanceof Error ? error.message : String(error);
   return text.replace(/^[a-z](?=[a-z]* )/, (letter) => letter.toUpperCase()).replace(/\.?$/, ".");

@@ -14,14 +14,14 @@ import { banner, UNKNOWN_OUTCOME, writeFailure } from "./notice.js";
  * @property {Space} space
  * @property {Key} key
  * @property {string} doing The words before the key, like "Saving".
- * @property {string} done The same afterwards, like "Saved".
- * @property {string} [ifCut] What it means if a reload interrupts the task.
+ * @property {string} done The words before the key after a success, like "Saved".
+ * @property {string} [ifCut] The message to show if a reload interrupts the task.
  * @property {(error: unknown) => string} [explain] Why it has failed, and what has happened.
  *
  * @typedef {{ text: string, isWarning?: boolean }} Remark
  */
 
-/** Holds the running tasks for the next page of this tab. They have keys, but no values. */
+/** The sessionStorage item that passes running tasks to the tab's next page. They have keys, but no values. */
 const ITEM = "dtkv-unfinished";
 
 export const outcomes = h("div", { role: "alert", class: "outcomes" });
@@ -58,7 +58,7 @@ export async function track(task, work, view, describe) {
   } finally {
     view.removeEventListener("abort", onLeave);
     running.delete(task);
-    // A reload may be what has ended the request.
+    // Without an answer, keep the task stored, because a reload may have ended the request.
     if (isAnswered) remember();
   }
 }

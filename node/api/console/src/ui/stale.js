@@ -6,7 +6,7 @@ import { timeSince } from "./clocks.js";
 import { h } from "./dom.js";
 import { banner } from "./notice.js";
 
-/** Nothing if all are current. @param {Store[]} stores */
+/** A warning about stale data, or undefined if all stores are current. @param {Store[]} stores */
 export function staleBanner(stores) {
   const stale = stores.filter(({ staleness }) => staleness);
   if (!stale[0]) return undefined;
@@ -19,7 +19,7 @@ export function staleBanner(stores) {
     "warning",
     h("strong", {}, `No quorum answers for ${spaces}.`),
     " You see the data of one replica, ",
-    // Screen readers would announce every second.
+    // With aria-live on, screen readers would announce the age every second.
     h("strong", { "aria-live": "off" }, since ? ["up to ", timeSince(since), " old"] : "of unknown age"),
     isSharded && stale.length === 1 ? ", and can change only partitions on other shards." : ", and cannot change it.",
     since && undated && ` The age is unknown for ${undated}.`,

@@ -6,7 +6,7 @@ import { h } from "./dom.js";
 
 /** Controls other than tabs and line endings, and characters that hide in text or reorder it. */
 const INVISIBLE = /((?:(?![\t\n]|\r\n)[\p{Cc}\p{Bidi_Control}\u200b\ufeff])+)/u;
-/** Ends with a line where it can. */
+/** A block of text, which ends at a line break if it can. */
 const BLOCK = /.{1,8000}(?:\n|$)|.{1,8000}/gsu;
 /** More marks than this in one block would slow the page down. */
 const MARKS_MAX = 100;

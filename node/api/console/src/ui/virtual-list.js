@@ -1,4 +1,4 @@
-// Scrolls through any number of rows, of which only the visible ones exist.
+// A virtual list: scrolls through any number of rows, of which only the visible ones are in the DOM.
 
 /** @import { Attributes } from "./dom.js" */
 import { clamp, range } from "../lib/numbers.js";
@@ -14,7 +14,7 @@ export class VirtualList {
   #count = 0;
   /** The scroll position if the list had its full height. */
   #offset = 0;
-  /** The scrollTop that belongs to the offset. Any other one comes from the user. */
+  /** The scrollTop that corresponds to the offset. Any other value means that the user has scrolled. */
   #scrollTop = 0;
   #rowHeight;
   #renderRow;
@@ -44,7 +44,7 @@ export class VirtualList {
     return range(Math.max(0, first - SPARE_ROWS), Math.min(this.#count, first + this.rowsPerPage + SPARE_ROWS));
   }
 
-  /** Also draws the rows again. @param {number} count */
+  /** Sets the number of rows, and redraws them. @param {number} count */
   setCount(count) {
     const { scrollTop, clientHeight } = this.element;
     if (clientHeight > 0 && scrollTop !== this.#scrollTop) this.#offset = scrollTop * this.#scale;

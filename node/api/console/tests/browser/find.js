@@ -36,7 +36,7 @@ test("a search in values shows each match in its surroundings, but no secret", a
 
 test("a comparison shows what differs, across pages, and leaves out what is temporary", async (page) => {
   const differences = region(page, "Differences");
-  // Its pages end at other keys than those of the right side.
+  // The pages of the left side end at other keys than those of the right side.
   const same = range(0, 1010).map((at) => `same.${at}`);
   await putAll([...same, "a.x", "a-b", "kind", "only.deep"].map((key) => `old.${key}`));
   await putAll([...same, "a-b", "kind.below", ...range(0, 5).map((at) => `more${at}`)].map((key) => `new.${key}`));

@@ -1,4 +1,4 @@
-// Whatever the console begins ends in a result that is shown, wherever the user has gone meanwhile.
+// Every action that the console begins shows its result, wherever the user has navigated meanwhile.
 
 /** @import { Page, Route } from "playwright-core" */
 import assert from "node:assert/strict";

@@ -11,10 +11,10 @@ use std::error::Error;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// For each of the two documents.
+/// The timeout for each of the two documents.
 const TIMEOUT: Duration = Duration::from_secs(10);
 const DOCUMENT_BYTES_MAX: usize = 256 << 10;
-/// A token that no key has signed is tried against each.
+/// Bounds the CPU time of a forged token, which is tried against every key.
 const KEYS_MAX: usize = 100;
 
 #[derive(Deserialize)]

@@ -30,7 +30,7 @@ fn code_of(op: Op<'_>) -> Option<Code> {
     }
 }
 
-/// What the request as a whole is refused with.
+/// The message with which the whole request is refused.
 fn refusal(bytes: &[u8], count: u32, access: Access) -> String {
     let failure = check(bytes, count, access).expect_err("must be refused");
     assert_eq!(failure.reason, Reason::InvalidArgument);
@@ -163,8 +163,8 @@ fn a_batch_goes_on_if_any_item_can() {
     assert_eq!(results.as_ref(), [0, 2, 0, Code::InvalidKey as u8, Code::InvalidValue as u8]);
 }
 
-/// Every flag of the layout, alone, with every kind: either it is the kind's own, or the whole
-/// request is refused and the message names kind and flag.
+/// Tries each flag with each kind of operation. Either the kind supports the flag, or the whole request is refused with
+/// a message that names both.
 #[test]
 fn no_flag_is_passed_over_in_silence() {
     let kinds = [
@@ -202,8 +202,8 @@ fn no_flag_is_passed_over_in_silence() {
             let value: &[u8] = if kind == Kind::Put { b"v" } else { b"" };
             let mut bytes = pack(&[Op::new(kind, key, value)]);
             bytes[1] = 1 << bit;
-            // What the flag announces, all of it zero: client and sequence, ttl, index, an empty
-            // expectation, a token and an empty lock.
+            // The fields that each flag announces, all zero: client and sequence, TTL, index, an empty expectation, a
+            // token and an empty lock.
             bytes.extend(vec![0; [24, 8, 8, 4, 0, 0, 0, 10][bit]]);
             let refused = check(&bytes, 1, Access::of(kind == Kind::Get)).err();
             let names_it = refused.as_ref().is_some_and(|failure| {

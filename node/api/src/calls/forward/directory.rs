@@ -16,7 +16,7 @@ use std::time::Instant;
 
 /// Clients choose the group ids, so the cache is bounded: it is cleared when it reaches this size.
 const GROUPS_MAX: usize = 16_384;
-/// If no replica can be reached, this many other nodes are asked for a way. Each of them asks all its peers.
+/// If no replica is reachable, this many other nodes are asked for a path. Each of them asks all its peers.
 const OTHERS_ASKED_MAX: usize = 3;
 
 /// Where a group is.
@@ -25,7 +25,7 @@ pub struct GroupLocation {
     pub leader: Option<NodeId>,
     /// A replica that has answered; a ready one if there is any.
     pub replica: NodeId,
-    /// Relays, and then the leader, if it has answered through them; only the leader if it has answered directly.
+    /// The path on which the leader has answered: the relays, if any, and then the leader.
     pub way: Option<Vec<NodeId>>,
 }
 
@@ -41,10 +41,10 @@ struct Lookup {
     location: Result<GroupLocation, Failure>,
 }
 
-/// Locked during a lookup, so that the calls that wait for a group share it.
+/// Locked during a lookup, so that concurrent calls for a group share one (single flight).
 type SharedLookup = Arc<tokio::sync::Mutex<Option<Lookup>>>;
 
-/// What lookups have found.
+/// A cache of the locations of groups, and of the relays to unreachable nodes.
 #[derive(Default)]
 pub struct Directory {
     /// The last lookup of each group.
@@ -79,7 +79,7 @@ impl Directory {
 }
 
 impl PeerClient {
-    /// Finds a group. With `since`, lookups that began earlier do not count.
+    /// Finds a group, from the cache if possible. With `since`, cached lookups that began before it are ignored.
     pub(super) async fn locate(
         &self,
         group: GroupId,
@@ -108,7 +108,8 @@ impl PeerClient {
         })
     }
 
-    /// Asks the peers for a group and, if some cannot be reached, for a way around. `askers` have asked this node for one.
+    /// Asks the peers for a group and, if some are unreachable, for a path through relays. `askers` are the nodes whose
+    /// search has led here, which are not asked again.
     pub(super) async fn look_up(&self, group: GroupId, askers: &[NodeId]) -> Result<GroupLocation, Failure> {
         let mut answers = self.survey_without(group, askers);
         let (mut replicas, mut others, mut obstacle, mut last_resort) = (Vec::new(), Vec::new(), None, None);

@@ -1,10 +1,12 @@
-//! Leads forwarded calls around broken links.
+//! Routes forwarded calls around broken links, by route discovery and source routing.
 //!
-//! A node that cannot reach the leader asks others for a way there, and they may ask once more. Two relays are enough:
-//! a client's node reaches one voter of a majority that works, and one voter of that majority is in the leader's quorum.
+//! A node that cannot reach the leader asks others for a path there, and they may ask once more. Two relays are enough:
+//! a client's node reaches one voter of a majority that works, and one voter of that majority is in the leader's
+//! quorum.
 //!
-//! Only the question searches. A call names all nodes of a way that has just worked, and each relay removes itself and
-//! sends it on once. So it cannot circle or multiply, and a relay's failure is as definite as that of a direct call.
+//! Only discovery searches. A call names all nodes of a path that has just worked, and each relay removes itself and
+//! sends the call on once. So a call cannot loop or multiply, and a relay's failure is as definite as that of a direct
+//! call.
 
 use super::{Hop, PeerClient, pass_on, renewal};
 use crate::caller::margin;
@@ -24,7 +26,7 @@ use futures::stream::FuturesUnordered;
 use prost::Message;
 use std::time::Duration;
 
-/// The method of the question for a way.
+/// The method that asks a peer for a path to the leader.
 pub(crate) const LOCATE: &str = "Locate";
 
 const RELAYS_MAX: usize = 2;
@@ -43,18 +45,18 @@ impl Nodes {
 }
 
 impl PeerClient {
-    /// The relays through which calls go to this node; none while its own link works.
+    /// The relays through which calls go to `node`. Empty while the direct link works.
     pub(super) fn relays_to(&self, node: NodeId) -> Vec<NodeId> {
         if self.transport.can_forward(node) { Vec::new() } else { self.directory.relays(node) }
     }
 
-    /// Whether this node knows a promising way to that one.
+    /// Whether `node` is reachable directly or through known relays.
     pub(super) fn has_way_to(&self, node: NodeId) -> bool {
         self.transport.can_forward(node) || !self.directory.relays(node).is_empty()
     }
 
-    /// Asks the `candidates` for a way to the leader. Returns the first one: its relays, and then the leader.
-    /// `askers` have asked this node.
+    /// Asks the `candidates` for a path to the leader. Returns the first answer: its relays, and then the leader.
+    /// `askers` are the nodes whose search has led here.
     pub(super) async fn ask_for_way(
         &self,
         group: GroupId,
@@ -75,7 +77,7 @@ impl PeerClient {
         answers.filter_map(std::future::ready).next().await
     }
 
-    /// Answers the question of a peer for a way to the leader.
+    /// Answers [`LOCATE`] with this node's path to the leader.
     pub(crate) async fn offer_way(&self, group: GroupId, question: Bytes) -> Result<Vec<u8>, Failure> {
         let _hold = self.budget.take(group, question.len() + REQUEST_OVERHEAD_BYTES)?;
         let askers: Vec<NodeId> = decode::<Nodes>(question)?.ids.into_iter().map(NodeId).collect();
@@ -86,8 +88,8 @@ impl PeerClient {
         Ok(Nodes::of(&way).encode_to_vec())
     }
 
-    /// A replica knows whom to ask, which spares all nodes a survey. It cannot share the lookups of this node's own calls:
-    /// two nodes that ask each other would wait for each other.
+    /// Finds a path to the leader. A local replica knows whom to ask, which avoids asking all nodes. This bypasses the
+    /// shared lookups of the node's own calls, because two nodes that ask each other would deadlock.
     async fn way_from_here(&self, group: GroupId, askers: &[NodeId]) -> Option<Vec<NodeId>> {
         let Some(replica) = self.store.group(group).ok().filter(|replica| !replica.is_orphaned()) else {
             return self.look_up(group, askers).await.ok()?.way;
@@ -107,12 +109,12 @@ impl PeerClient {
         self.ask_for_way(group, replica.voter_nodes(), askers).await.or(direct)
     }
 
-    /// Sends a peer's call to the next node on its way. The node where it entered checks, audits and retries it.
+    /// Sends a peer's call to the next node on its path. The node where it entered checks, audits and retries it.
     pub(crate) async fn relay(&self, group: GroupId, call: pb::ForwardedCall) -> Result<Body, Failure> {
         let _hold = self.budget.take(group, call.request.len() + REQUEST_OVERHEAD_BYTES)?;
         let (next, mut call) = next_step(call)?;
         let deadline = clock::now() + share_time(&mut call, self.request_timeout);
-        // A call does not say whether it writes, and the large answers of reads must stay off the bypass.
+        // A call does not say whether it writes, and the large answers of reads must stay off the bypass lane.
         let write = renewal::describe(group, &call);
         let write = ForwardedWrite { may_read: write.may_read || !write.may_renew, ..write };
         let forwarder = self.forwarder_for(next, &call, (!is_watch(&call)).then_some(write));
@@ -124,11 +126,12 @@ fn is_watch(call: &pb::ForwardedCall) -> bool {
     call.method.starts_with("Watch")
 }
 
-/// Returns how long a relay waits for a call, and leaves the next node less, so that its answer is in time.
+/// Deadline propagation: returns how long a relay waits for a call, and gives the next node less, so that its answer is
+/// in time.
 fn share_time(call: &mut pb::ForwardedCall, request_timeout: Duration) -> Duration {
     let timeout = Duration::from_micros(call.timeout_us).min(TIMEOUT_MAX);
     if is_watch(call) {
-        // Its timeout only says how long it waits for changes.
+        // The timeout of a watch only says how long it polls for changes.
         return timeout + request_timeout;
     }
     call.timeout_us = (timeout - margin(timeout)).as_micros() as u64;

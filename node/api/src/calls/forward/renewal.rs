@@ -1,5 +1,5 @@
-//! Recognizes the forwarded writes that may renew a TTL or a lock. Only the leader knows whether they do. Also
-//! recognizes those that read.
+//! Classifies forwarded writes, so that the transport can choose their lane: whether they may renew a TTL or a lock
+//! (only the leader knows for sure), and whether they read.
 
 use crate::calls::{Call, DropOwner, DropPartition, Put, TryLock, Txn, Unlock, decode, frame};
 use dtkv_contract::packed::{self, Kind};
@@ -10,7 +10,7 @@ use dtkv_node_base::peer_v1::ForwardedCall;
 use dtkv_node_net::transport::{ForwardedWrite, WriteKind};
 use prost::Message;
 
-/// Larger requests wait with the uploads anyway, and are not worth decoding.
+/// Larger requests queue with other large ones anyway, and are not worth decoding.
 const BYTES_MAX: usize = 16 << 10;
 
 pub(super) fn describe(group: GroupId, call: &ForwardedCall) -> ForwardedWrite {

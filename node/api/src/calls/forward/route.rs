@@ -10,7 +10,7 @@ use dtkv_node_base::failure::Failure;
 use dtkv_node_base::ids::{GroupId, NodeId};
 use std::time::{Duration, Instant};
 
-/// The first retry follows at once. The pauses before later ones double within these bounds.
+/// Exponential backoff: the first retry follows at once, and later delays double within these bounds.
 const PAUSE_MIN: Duration = Duration::from_millis(5);
 const PAUSE_MAX: Duration = Duration::from_millis(100);
 /// No retry begins with less time than this: it would only turn a definite failure into an unknown outcome.
@@ -86,7 +86,7 @@ impl<'a> Route<'a> {
         failure.outcome_unknown &= self.needs == Needs::Write;
         if !may_retry(self.needs, &failure) {
             if failure.reason == Reason::Timeout {
-                // It may be a former leader that is cut off from its group.
+                // The target may be a former leader that is partitioned from its group.
                 self.peers.directory.forget(self.group);
             }
             return Err(for_caller(failure));
@@ -120,7 +120,7 @@ impl<'a> Route<'a> {
         }
     }
 
-    /// Pauses before a retry. Returns the failure if there is no time for one.
+    /// Backs off before a retry. Returns the failure if there is no time for one.
     async fn wait(&mut self, failure: Failure) -> Result<(), Failure> {
         if self.peers.stop.is_cancelled() {
             return Err(Failure::stopping("this node"));
@@ -142,7 +142,7 @@ impl PeerClient {
     }
 }
 
-/// A caller that relies on forwarding cannot go to another node. It can only try again.
+/// Turns a redirect into a retryable failure, because a caller that relies on forwarding cannot go to another node.
 fn for_caller(failure: Failure) -> Failure {
     match failure.reason {
         Reason::NotLeader | Reason::GroupNotFound => Failure { reason: Reason::GroupNotReady, ..failure },

@@ -10,7 +10,7 @@ use dtkv_node_machine::journal::Unreadable;
 use dtkv_node_raft::group::Group;
 use jiff::Timestamp;
 
-/// A time that is so little ahead is taken for the present, as a client with a fast clock sees it.
+/// A time up to this far in the future counts as the present, to tolerate clients with fast clocks.
 const CLIENT_AHEAD_MS_MAX: u64 = 60_000;
 
 /// Checks that a moment is not in the future of a replica that has applied this index.

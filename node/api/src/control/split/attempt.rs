@@ -1,5 +1,5 @@
-//! One attempt of a parent's leader: it creates the child, copies the keys while writes continue, and switches in a short
-//! freeze.
+//! One attempt at a split, by the leader of the parent. It is a pre-copy migration: create the child, copy the keys
+//! while writes continue, send rounds of changes, and switch over in a short write freeze.
 
 use super::leader::Leader;
 use super::pipeline::Pipeline;
@@ -16,7 +16,7 @@ use std::pin::pin;
 use std::time::{Duration, Instant};
 use tokio::time::{sleep, timeout_at};
 
-/// Writes wait for at most this long at a time, unless a few pieces take longer.
+/// A freeze blocks writes for at most this long, unless `FREEZE_PIECES` pieces take longer.
 const FREEZE_TIME: Duration = Duration::from_millis(600);
 const FREEZE_PIECES: u32 = 4;
 const FREEZE_TIME_MAX: Duration = Duration::from_secs(4);
@@ -24,7 +24,7 @@ const FREEZE_TIME_MAX: Duration = Duration::from_secs(4);
 const CATCH_UP_TIME: Duration = Duration::from_secs(5);
 /// Writes have at least this long between two freezes.
 const THAW_TIME: Duration = Duration::from_millis(300);
-/// The pause between two rounds of changes in that time.
+/// The delay between two rounds of changes while writes are not frozen.
 const THAW_PAUSE: Duration = Duration::from_millis(50);
 const FREEZES_MAX: u32 = 60;
 /// A throttled copy does not converge if it has sent this multiple of the parent's size, or of a minimum size.
@@ -34,7 +34,7 @@ const RESENT_BYTES_MIN: u64 = 16 << 20;
 struct Attempt<'a> {
     leader: &'a Leader,
     child: u32,
-    /// The index of the entry that has begun it.
+    /// The index of the log entry that began the attempt, which also identifies it.
     index: u64,
     /// Where the indexes of the child begin.
     first_index: u64,
@@ -44,7 +44,7 @@ struct Attempt<'a> {
     is_frozen: bool,
 }
 
-/// Returns once the parent has switched.
+/// Runs one attempt, and returns once the parent has switched.
 pub(super) async fn run(leader: &Leader, split: &Split) -> Result<(), Failure> {
     let Leader { driver, group, shard, .. } = leader;
     let first_index = with_retries(group, || driver.store.prepare_child(group)).await?;
@@ -84,7 +84,7 @@ impl Attempt<'_> {
         let until = clock::now() + CATCH_UP_TIME;
         self.catch_up(until).await?;
         self.catch_up_while_throttled().await?;
-        // Then every voter has all earlier keys, so a revival from any of them loses only recent writes.
+        // After these rounds every voter has all earlier keys, so a revival from any of them loses only recent writes.
         for _ in 0..=LAG_MAX {
             self.catch_up(until).await?;
         }
@@ -105,7 +105,8 @@ impl Attempt<'_> {
         Err(Failure::precondition("the copy cannot keep up with the writes; try again under less load"))
     }
 
-    /// Sends rounds of changes until one passes without backpressure. In a freeze, clients would wait for the throttle.
+    /// Sends rounds of changes until one passes without backpressure. During a freeze, clients would wait for the
+    /// throttle.
     async fn catch_up_while_throttled(&mut self) -> Result<(), Failure> {
         while self.pipeline.take_throttled() {
             let parent_bytes = self.leader.group.status_now().tree_bytes.max(RESENT_BYTES_MIN);
@@ -120,7 +121,7 @@ impl Attempt<'_> {
         Ok(())
     }
 
-    /// Returns the index of the parent's state if the child has all of it then.
+    /// Sends the next piece. If that completes a state of the parent, returns the index of that state.
     async fn send_piece(&mut self) -> Result<Option<u64>, Failure> {
         let (piece, complete_at) = self.copier.next_piece(self.pipeline.piece_bytes()).await?;
         self.pipeline.send(piece, self.is_frozen).await?;
@@ -138,7 +139,8 @@ impl Attempt<'_> {
         }
     }
 
-    /// The freeze ends in time, whatever the child does. The pieces on their way must still arrive.
+    /// Freezes writes and tries to switch. The freeze ends at its deadline whatever the child does, but the pieces in
+    /// flight are still awaited.
     async fn freeze_and_switch(&mut self) -> Result<bool, Failure> {
         let until =
             clock::now() + (self.pipeline.piece_time() * FREEZE_PIECES).clamp(FREEZE_TIME, FREEZE_TIME_MAX);
@@ -179,7 +181,8 @@ impl Attempt<'_> {
             "a switch must directly follow the state that was copied"
         );
         tracing::info!(group = %group.id(), shard = self.child, index, frozen_for = ?began.elapsed(), "switched to a new shard");
-        // The writes that wait would not find the child yet. If this fails, `finish` tries again.
+        // Open the child before the freeze ends, or the blocked writes would not find it. If this fails, `finish` tries
+        // again.
         let _ = timeout_at(until.into(), self.leader.open(self.child, self.index)).await;
         Ok(true)
     }

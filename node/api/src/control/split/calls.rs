@@ -66,7 +66,7 @@ impl SplitClient {
         self.call_leader(GroupId(CATALOG_GROUP), Call::ChangeEntry(change)).await
     }
 
-    /// Gives all nodes the number of shards that the keyspace of a group has.
+    /// Announces the new number of shards of the group's keyspace to all nodes.
     pub async fn announce(&self, group: GroupId, shards: u32) {
         let nodes = self.peers.nodes().into_iter().map(|node| NodeId(node.node_id));
         let calls = nodes.map(|node| self.call_node::<()>(node, group, Call::Announce(shards)));
@@ -90,7 +90,7 @@ impl SplitClient {
                 // These two are the failures of a call that did not arrive.
                 Err(Failure { reason: Reason::GroupNotReady | Reason::Timeout, .. })
                     if !self.peers.transport.is_connected(peer) => {}
-                // It is of a release without splits.
+                // The peer runs a release without splits.
                 Err(failure) if failure.reason == Reason::Precondition => {}
                 Err(failure) => return Err(failure),
             }

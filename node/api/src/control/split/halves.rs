@@ -1,4 +1,4 @@
-//! When a parent that has lost a switch may drop the half of its child. Pure.
+//! Decides when a parent that has lost the log entry of a switch may drop the keys of its child. No I/O.
 //!
 //! The parent may have the last copy of those keys. The child may have split again, so every shard that comes from it must
 //! be open, and none may be an empty replacement.
@@ -6,19 +6,19 @@
 use dtkv_contract::keyspace::SHARDS_MAX;
 use dtkv_node_base::peer_v1::OpenShards;
 
-/// A child, and the shards that have split from it in a keyspace with so many.
+/// A child and the shards that have split from it, in a keyspace with `shards` shards.
 pub(super) fn with_descendants(child: u32, shards: u32) -> impl Iterator<Item = u32> {
     (child..shards.max(child + 1)).step_by(2_usize << child.ilog2())
 }
 
-/// A bit for each child whose half a revived parent drops. `shards` is the number in its node's copy of the catalog.
+/// A bitmap of the children whose keys a revived parent drops. `shards` is the count in its node's copy of the catalog.
 pub(super) fn droppable(found: OpenShards, shards: u32) -> u64 {
     let has = |bits: u64, shard: u32| bits & (1 << shard) != 0;
     let is_droppable = |child: &u32| {
         if *child < shards {
             return with_descendants(*child, shards).all(|shard| has(found.open, shard));
         }
-        // Only the catalog would keep the parent from serving the same keys as this child.
+        // The catalog lacks this child, so nothing else would keep the parent from serving the same keys.
         has(found.open | found.given_up, *child)
     };
     (1..SHARDS_MAX).filter(is_droppable).map(|child| 1_u64 << child).sum()

@@ -42,7 +42,8 @@ impl Handler {
         Ok(Vec::new())
     }
 
-    /// The caller drops its keys of this shard after a success, so an empty replacement must not count.
+    /// Checks that a shard serves its keys. The caller then drops its own copy of them, so an empty replacement must
+    /// not count.
     fn check_open(&self, id: GroupId) -> Result<(), Failure> {
         let shard = self.store.group(id)?;
         shard.check_stamp(0, false)?;
@@ -80,7 +81,7 @@ impl Handler {
         }
         let progress = if step.is_copy { self.admit(&child, &step).await? } else { ChildProgress::default() };
         if let Some(deferral) = &progress.deferral {
-            // A parent of 0.25.0 would take any answer for an acknowledgement.
+            // A parent that runs 0.25.0 would mistake any answer for an acknowledgement, so it gets a failure.
             if step.stored_bytes == 0 {
                 return Err(Failure::new(Reason::GroupNotReady, deferral.reason.clone()));
             }

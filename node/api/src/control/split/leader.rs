@@ -12,14 +12,15 @@ use dtkv_node_raft::group::Group;
 use futures::future::{join, join3};
 use std::sync::Arc;
 
-/// What a replica has to do.
+/// The next step for the leader of a shard.
 pub(super) enum Duty {
     /// The catalog asks this shard to split.
     Split,
     /// The split that has created the shard with this number has switched, but is not complete.
     Finish(u32),
-    /// The shard has lost a switch, as in a revival.
+    /// The shard has lost a switch, as in a revival, and must give up the child's key range again.
     Narrow,
+    /// The shard still stores keys that have moved to its child, and must delete them.
     Shed,
     /// The catalog no longer asks for the attempt that an earlier leader has begun.
     Abort,
@@ -43,7 +44,7 @@ fn is_parent(shard: &Shard, entry: &Keyspace, child: u32) -> bool {
     entry.parent_of(child).is_some_and(|parent| parent.number == shard.number)
 }
 
-/// The leader of a shard, with what it knew when it took up a duty.
+/// The leader of a shard, with its shard definition and catalog entry as of the start of a step.
 pub(super) struct Leader {
     pub driver: Arc<SplitDriver>,
     pub group: Group,
@@ -101,7 +102,7 @@ impl Leader {
         (outcome, result)
     }
 
-    /// Lets the child serve, and makes it known. Neither waits for the other, nor for the catalog.
+    /// Opens the child for clients and announces it to all nodes, concurrently and without waiting for the catalog.
     pub async fn open(&self, child: u32, attempt: u64) -> Result<(), Failure> {
         let client = &self.driver.client;
         let open = client.commit_in_child(self.id_of(child), calls::child_step(attempt, Step::Open(attempt)));
@@ -143,7 +144,8 @@ impl Leader {
         self.driver.change_entry(self.group.id(), change).await
     }
 
-    /// Drops the half of a child. The catalog alone is no proof that other shards have its keys.
+    /// Drops the key range of a child, after checking that other shards serve it. The catalog alone is no proof of
+    /// that.
     async fn narrow(&self) -> Result<(), Failure> {
         let [_, child] = self.shard.halves();
         for shard in halves::with_descendants(child.number, self.entry.shards) {

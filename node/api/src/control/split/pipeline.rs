@@ -1,7 +1,7 @@
-//! Sends the pieces of a copy to the child, two at a time.
+//! Pipelines the pieces of a copy to the child, two at a time.
 //!
-//! A child refuses a piece that overtakes an earlier one, or follows one that has failed. So a failure counts only when the
-//! piece has been repeated after all earlier ones.
+//! A child refuses a piece that arrives out of order, or after one that has failed. So a failure counts only when the
+//! piece has been retransmitted after all earlier ones.
 
 use super::calls::child_step;
 use super::leader::Leader;
@@ -18,12 +18,12 @@ use std::collections::VecDeque;
 use std::time::{Duration, Instant};
 use tokio::task::JoinHandle;
 
-/// So many pieces share the window. While the child applies one, the next is on its way. With more, they often overtake
-/// each other.
+/// The number of pieces that share the window. While the child applies one, the next is on its way. More would often
+/// arrive out of order.
 const PIECES_IN_FLIGHT: usize = 2;
-/// About what a record takes in a machine besides its content.
+/// The approximate overhead of a record in a state machine.
 const RECORD_OVERHEAD_BYTES: u64 = 128;
-/// About what the parent keeps for a changed key that it has yet to send.
+/// The approximate memory that the parent needs for a changed key that it has yet to send.
 const UNSENT_CHANGE_BYTES: u64 = 64;
 
 pub(super) struct Pipeline<'a> {
@@ -44,7 +44,7 @@ pub(super) struct Pipeline<'a> {
 struct Flight {
     step: ChildStep,
     bytes: usize,
-    /// With the earlier pieces that were in flight when it was sent.
+    /// The size of this piece plus the earlier ones that were in flight when it was sent.
     queued_bytes: usize,
     sent_at: Instant,
     answer: JoinHandle<Result<Answer, Failure>>,
@@ -82,12 +82,12 @@ impl<'a> Pipeline<'a> {
         self.window.bytes() / PIECES_IN_FLIGHT
     }
 
-    /// How long the last piece took, with its repetitions.
+    /// How long the last piece took, including retransmissions.
     pub fn piece_time(&self) -> Duration {
         self.piece_time
     }
 
-    /// The size of the child's tree after that piece.
+    /// The size of the child's tree after the last acknowledged piece.
     pub fn child_bytes(&self) -> u64 {
         self.child_bytes
     }
@@ -102,7 +102,7 @@ impl<'a> Pipeline<'a> {
         std::mem::take(&mut self.was_throttled)
     }
 
-    /// Sends a piece, and waits until there is room for the next one. The child does not throttle an urgent piece.
+    /// Sends a piece, and waits until the window allows the next one. The child does not throttle an urgent piece.
     pub async fn send(&mut self, piece: Piece, is_urgent: bool) -> Result<(), Failure> {
         debug_assert!(
             self.in_flight.len() < PIECES_IN_FLIGHT,
@@ -111,8 +111,9 @@ impl<'a> Pipeline<'a> {
             self.in_flight.len()
         );
         self.check_backlog()?;
-        let (bytes, stored_bytes, sent_at) =
-            (piece.encoded_len(), stored_bytes(&piece, self.piece_bytes()), clock::now());
+        let bytes = piece.encoded_len();
+        let stored_bytes = stored_bytes(&piece, self.piece_bytes());
+        let sent_at = clock::now();
         let step = ChildStep { stored_bytes, is_urgent, ..child_step(self.attempt, Step::Copy(piece)) };
         let answer = tokio::spawn(self.ask(step.clone()));
         let queued_bytes = self.in_flight_bytes() + bytes;
@@ -152,7 +153,8 @@ impl<'a> Pipeline<'a> {
         }
     }
 
-    /// Returns whether the piece had to be repeated. The later ones then have probably failed too.
+    /// Waits until the oldest piece is applied. Returns whether it was retransmitted, in which case later ones have
+    /// probably failed too.
     async fn await_oldest(&mut self) -> Result<bool, Failure> {
         let Some(mut flight) = self.in_flight.pop_front() else { return Ok(false) };
         let first = (&mut flight.answer).await.ok().and_then(Result::ok);
@@ -189,7 +191,7 @@ impl<'a> Pipeline<'a> {
         if progress.throttled_us == 0 && !is_short {
             return;
         }
-        // Pieces in flight wait at the same time.
+        // The waits of pieces in flight overlap, so count each moment only once.
         let waited =
             Duration::from_micros(progress.throttled_us).min(at.saturating_duration_since(self.throttled_at));
         self.leader.driver.metrics.throttled_seconds.inc_by(waited.as_secs_f64());
@@ -197,7 +199,8 @@ impl<'a> Pipeline<'a> {
         self.was_throttled = true;
     }
 
-    /// The parent keeps the key of each change until it is sent, so a slow copy of a busy shard could fill its node.
+    /// Fails if the unsent changes take too much memory. The parent keeps the key of each change until it is sent, so a
+    /// slow copy of a busy shard could fill its node.
     fn check_backlog(&self) -> Result<(), Failure> {
         let (store, keys) = (&self.leader.driver.store, self.leader.group.unsent_changes() as u64);
         let limit = store.memory().room().max(memory_margin(store.memory().state().limit_bytes));
@@ -212,7 +215,7 @@ impl<'a> Pipeline<'a> {
     }
 }
 
-/// About how much the child stores for a piece. Keys travel without their common prefixes. New keys count whole
+/// Estimates the bytes that the child stores for a piece, whose keys are prefix-compressed. New keys count in full
 /// against `piece_bytes`, so any further prefixes are of keys that the child has already.
 fn stored_bytes(piece: &Piece, piece_bytes: usize) -> u64 {
     let records = piece.nodes.iter().chain(&piece.sessions);

@@ -15,7 +15,7 @@ use tokio::time::sleep;
 const STALL_TIMEOUT: Duration = Duration::from_secs(15);
 /// Enough for the checkpoint, the flush, the purge and the compaction that give space back.
 const SHORTAGE_TIMEOUT: Duration = Duration::from_secs(30);
-/// A shortage that shrinks by this fraction is progress. Smaller changes are noise.
+/// A shortage must shrink by more than its size divided by this to count as progress. Smaller changes are noise.
 const PROGRESS_DIVISOR: u64 = 8;
 pub(super) const RETRY_PAUSE: Duration = Duration::from_millis(50);
 const RETRY_PAUSE_MAX: Duration = Duration::from_secs(1);

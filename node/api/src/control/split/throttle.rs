@@ -17,19 +17,19 @@ use parking_lot::Mutex;
 use std::collections::VecDeque;
 use std::time::{Duration, Instant};
 
-/// The margins are these fractions of a node's reserves. A compaction takes much of the disk's reserve a second time
-/// while it runs.
+/// A margin is a node's reserve divided by this. A compaction takes much of the disk's reserve a second time while it
+/// runs.
 const MEMORY_MARGIN_DIVISOR: u64 = 4;
 const DISK_MARGIN_DIVISOR: u64 = 2;
 /// Well below the headroom at which nodes begin to report it.
 const MARGIN_BYTES_MAX: u64 = 256 << 20;
-/// Clients of the parent wait for an urgent piece, so it has to leave only this fraction of a margin.
+/// Clients of the parent wait for an urgent piece, so its margin is divided by this.
 const URGENT_MARGIN_DIVISOR: u64 = 4;
 /// A piece may be missing from the reports for this long: it has to reach the voter, which reports four times a second.
 const REPORT_LAG: Duration = Duration::from_millis(500);
 /// A voter with much headroom sends no report. Until that can be known, the copy takes at most this much.
 const UNREPORTED_BYTES_MAX: u64 = 1 << 20;
-/// The pieces in flight take up to this fraction of the disk queue, so they wait while less is free.
+/// The pieces in flight take up to the disk queue's limit divided by this, so they wait while less is free.
 pub(super) const DISK_QUEUE_DIVISOR: usize = 4;
 /// About the largest piece.
 const PIECE_BYTES: u64 = 4 << 20;
@@ -60,7 +60,7 @@ impl Throttle {
     /// Waits a while until the voters of a child have headroom for a piece of this size. An urgent piece never waits.
     pub async fn admit(&self, child: &Group, bytes: u64, is_urgent: bool) -> ChildProgress {
         let arrived = clock::now();
-        // The piece that has the turn may be of another split, and keep it for longer than a freeze lasts.
+        // An urgent piece skips the queue: a piece of another split may hold the lock for longer than a freeze lasts.
         let _turn = if is_urgent { None } else { Some(self.turn.lock().await) };
         let mut throttled_us = 0;
         loop {
@@ -74,8 +74,8 @@ impl Throttle {
         }
     }
 
-    /// To be called regularly on each node of a child. The engine compacts purged entries away only once its disk is low,
-    /// which the throttle prevents.
+    /// Compacts purged log entries if the disk nears the margin. Call it regularly on each node of a child: the engine
+    /// does this by itself only once its disk is low, which the throttle prevents.
     pub fn reclaim_log_if_short(&self) {
         let margin = disk_margin(self.engine.disk_space().reserve_bytes);
         if self.engine.disk_room() < 2 * margin + DISK_COPIES * PIECE_BYTES {
@@ -196,7 +196,7 @@ fn disk_margin(reserve_bytes: u64) -> u64 {
     (reserve_bytes / DISK_MARGIN_DIVISOR).min(MARGIN_BYTES_MAX)
 }
 
-/// None if enough bytes are available. `reason` gets the number of those that are missing.
+/// A deferral, if fewer bytes are available than needed. `reason` gets the number of missing bytes.
 fn deferral(needed: u64, available: u64, reason: impl FnOnce(u64) -> String) -> Option<Deferral> {
     let missing_bytes = needed.saturating_sub(available);
     (missing_bytes > 0).then(|| Deferral {
@@ -213,7 +213,7 @@ mod tests {
     const MIB: u64 = 1 << 20;
     const CHILD: GroupId = GroupId(7);
 
-    /// Of a node with a limit of 256 MiB, and a reserve of 40 MiB on its disk.
+    /// The report of a node with a memory limit of 256 MiB, and a reserve of 40 MiB on its disk.
     fn report(memory_bytes: u64, disk_bytes: u64) -> MemoryReport {
         let disk = DiskReport {
             room_bytes: disk_bytes,

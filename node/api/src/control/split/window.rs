@@ -1,12 +1,13 @@
-//! Limits the bytes of a copy that are in flight, so that they fit the link and the disks.
+//! A congestion window for the copy of a split: limits the bytes in flight to what the link and the disks can take.
 //!
-//! The window begins small, and doubles while pieces are quick. So it also fits a narrow link.
+//! As in TCP's slow start, the window begins small and doubles while pieces are fast, so it also fits a narrow link. A
+//! slow piece halves it.
 
 use super::throttle::DISK_QUEUE_DIVISOR;
 use std::time::Duration;
 
 const BYTES_MIN: usize = 1 << 10;
-/// Pieces may be nearly empty, so beyond this the window grows only as far as the link has shown its rate.
+/// Nearly empty pieces are fast on any link, so beyond this size the window grows only with the measured rate.
 const UNTRIED_BYTES_MAX: usize = 128 << 10;
 const BYTES_MAX: usize = 4 << 20;
 /// A piece that takes longer halves the window.
@@ -18,7 +19,8 @@ pub(super) struct Window {
 }
 
 impl Window {
-    /// A node with a full disk queue refuses the writes of clients. The limit of this node's queue stands for those of the child's nodes.
+    /// Caps the window at a fraction of the disk queue, because a node with a full queue refuses the writes of clients.
+    /// This node's limit stands in for those of the child's nodes.
     pub fn new(disk_queue_bytes: usize) -> Window {
         Window {
             bytes: BYTES_MIN,
@@ -30,7 +32,7 @@ impl Window {
         self.bytes
     }
 
-    /// Notes that so many bytes have arrived in the time that a piece took.
+    /// Adjusts the window to a sample: `carried_bytes` have arrived in the time `took`.
     pub fn note(&mut self, carried_bytes: usize, took: Duration) {
         let bytes = if took < PIECE_TIME { 2 * self.bytes } else { self.bytes / 2 };
         let by_rate = (carried_bytes as f64 * PIECE_TIME.div_duration_f64(took)) as usize;
@@ -42,7 +44,7 @@ impl Window {
 mod tests {
     use super::*;
 
-    /// After many full windows on a link with so many bytes a second.
+    /// The size at which the window converges on a link with `rate` bytes a second.
     fn settled_bytes(disk_queue_bytes: usize, rate: f64) -> usize {
         let mut window = Window::new(disk_queue_bytes);
         for _ in 0..30 {

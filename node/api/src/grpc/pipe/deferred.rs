@@ -27,7 +27,8 @@ pub(super) struct LastWrites(HashMap<u32, Deferred>);
 
 struct Deferred {
     task: JoinHandle<()>,
-    /// Ends its wait for tokens, because the next frame may begin. That one may renew a lock, or have less time.
+    /// Cuts the frame's wait for tokens short once the next frame may begin, which may renew a lock or have an earlier
+    /// deadline.
     hurry: CancellationToken,
 }
 
@@ -64,7 +65,7 @@ impl Service {
             return self.submit_frame(taken, Err(failure));
         }
         let has_room = taken.replies.account.check_call();
-        // A reservation holds the memory itself.
+        // A reservation of tokens includes the memory for waiting.
         let take_hold = || self.hold_waiting(GroupId(group), taken.frame.ops.len());
         let hold = match has_room.and_then(|()| reservation.is_none().then(take_hold).transpose()) {
             Ok(hold) => hold,

@@ -1,13 +1,14 @@
-//! To which groups a stream has unanswered writes. A heartbeat may only be answered by a read where it has none.
+//! Tracks the groups to which a stream has unanswered writes. For these, a keep-alive must not be answered by a read,
+//! which could overtake the writes.
 
 use std::collections::HashMap;
 use std::sync::Arc;
 
-/// Counts the frames of each group by their references.
+/// For each group, an `Arc` whose reference count tracks the unanswered frames of writes.
 #[derive(Default)]
 pub(super) struct OpenWrites(HashMap<u32, Arc<()>>);
 
-/// Counts until it is dropped.
+/// One unanswered frame of writes, counted until this is dropped.
 pub(super) struct OpenWrite {
     pub follows_another: bool,
     _counted: Arc<()>,
@@ -15,7 +16,7 @@ pub(super) struct OpenWrite {
 
 impl OpenWrites {
     pub fn add(&mut self, group: u32) -> OpenWrite {
-        // The client chooses the ids, so answered ones go before the map grows.
+        // The client chooses the group ids, so evict idle entries before the map grows.
         if self.0.len() == self.0.capacity() && !self.0.contains_key(&group) {
             self.0.retain(|_, frames| Arc::strong_count(frames) > 1);
         }

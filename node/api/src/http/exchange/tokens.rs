@@ -1,4 +1,4 @@
-//! The tokens that a caller gets and sends back: the next page, and the guard of a lock.
+//! Opaque tokens that a caller gets and sends back: for pagination, and the guard of a lock.
 
 use crate::http::exchange::Exchange;
 use crate::http::parameters::{AFTER, GUARD, SKIP};
@@ -41,7 +41,7 @@ impl Exchange {
             && self.service.0.peers.nodes().iter().any(|other| is_earlier(NodeId(other.node_id)))
     }
 
-    /// Empty for the first page.
+    /// The position in the parameter `after`. Empty for the first page.
     pub fn after(&self) -> Result<Bytes, ProblemDetails> {
         let after = url_token::read(&self.query.text(AFTER).unwrap_or_default());
         after.map(Bytes::from).ok_or_else(|| {
@@ -61,7 +61,7 @@ impl Exchange {
         Ok(Some(v1::Guard { lock: lock.into(), fencing_token }))
     }
 
-    /// The header that points to the next page, unless it would be too long beside that with a cursor.
+    /// The `Link` header for the next page, unless it is too long together with the header of a cursor.
     pub fn link(&self, next: &str, cursor_bytes: usize) -> Option<String> {
         let is_kept =
             |pair: &&str| !["", AFTER.name, SKIP.name].contains(&pair.split('=').next().unwrap_or_default());

@@ -94,9 +94,13 @@ impl Source {
     }
 }
 
-/// An `EventSource` gives up at any status but 200. So it gets a problem that may pass as a stream of one event.
+/// Makes an `EventSource` reconnect after a transient problem. It gives up at any status but 200, so it gets the
+/// problem as a stream of one event.
 pub fn keep_trying(source: Option<Source>, problem: ProblemDetails) -> HttpResult {
-    let Some(Source(id)) = source.filter(|_| problem.may_pass()) else { return Err(problem) };
+    let Some(Source(id)) = source else { return Err(problem) };
+    if !problem.may_pass() {
+        return Err(problem);
+    }
     let same_id = id.map(|id| block(&id, None)).unwrap_or_default();
     Ok(reply::typed(reply::EVENTS, format!("{same_id}retry: {RETRY_MS}\n{}", error_block(&problem))))
 }
@@ -181,8 +185,9 @@ fn one_by_one(
     mut response: v1::WatchKeyspaceResponse,
 ) -> impl Iterator<Item = v1::WatchKeyspaceResponse> + use<> {
     let mut cursor = Cursor::read(&std::mem::replace(last, response.cursor.clone())).unwrap_or_default();
-    let (shard, earlier) =
-        (response.shard, Vec::from_iter(response.events.drain(..response.events.len().saturating_sub(1))));
+    let shard = response.shard;
+    let all_but_last = response.events.len().saturating_sub(1);
+    let earlier = Vec::from_iter(response.events.drain(..all_but_last));
     let missing = response.missing_shards.clone();
     let alone = move |event: v1::WatchedEvent| {
         cursor.pass(shard, event.index);
@@ -208,7 +213,7 @@ async fn send<R: 'static>(
     let rest = blocks.inspect_err(move |problem| transport.count_refusal(problem.limit));
     let rest = rest.map(|block| block.unwrap_or_else(|problem| error_block(&problem)));
     let body = Body::from_stream(stream::iter(first).chain(rest).map(Ok::<_, Infallible>));
-    // Otherwise nginx holds events back.
+    // Turn off nginx's buffering, which would delay events.
     Ok(Response::new(body).with("content-type", reply::EVENTS).with("x-accel-buffering", "no"))
 }
 
@@ -224,7 +229,7 @@ fn changes(
         *cursor = WatchCursor { index: change.index, skip, ..next };
         text += &block(&write_id(*cursor), Some(&Event::of(change, keys_only)));
     }
-    // The id of a quiet watch must keep up with the event history.
+    // Without events, send only a new id, so that the cursor of an idle watch does not fall out of the event history.
     Ok(if text.is_empty() { block(&write_id(next), None) } else { text })
 }
 

@@ -24,8 +24,8 @@ use serde::Serialize;
 use std::time::{Duration, Instant};
 
 const HOLD_MS: u64 = 30_000;
-/// How long a queue entry lasts, and how long a grant lasts until its request confirms it. It is short, so that a
-/// caller that disconnects, or whose node fails, blocks the others only briefly.
+/// The TTL of a queue entry, and of a grant until its request confirms it. It is short, so that a caller that
+/// disconnects, or whose node fails, blocks the others only briefly.
 const PLACE: Duration = Duration::from_secs(6);
 
 /// A lock that the caller holds.
@@ -65,13 +65,14 @@ pub async fn acquire(exchange: Exchange) -> HttpResult {
         wait_ms: 0,
         session: owner.session(),
     };
-    // Before the first attempt, whose refusal an idempotency key would remember.
+    // Create the parents first: with an idempotency key, the refusal of the first attempt would be cached.
     if exchange.query.flag(PARENTS) {
         make_parents(&exchange, &take).await?;
     }
     let mut answer = exchange.write::<calls::TryLock>(&take).await?;
     if answer.code() == Code::LockByOther && !wait.is_zero() {
-        // A caller whose machine has vanished would get the lock for its whole hold.
+        // Probe the connection. Otherwise a caller whose machine has vanished would get the lock for its whole
+        // duration.
         let _probing = exchange.pass.origin().map(|origin| origin.presence.probe());
         wait_in_queue(&exchange, owner, &take, until).await?;
         answer = exchange.call::<calls::TryLock>(&take).await?;
@@ -82,7 +83,8 @@ pub async fn acquire(exchange: Exchange) -> HttpResult {
     granted(&exchange, owner, answer)
 }
 
-/// If a node is in the way, the request for the lock says so.
+/// Creates the parent directories of a lock. The result code is ignored, because the request for the lock reports any
+/// obstacle.
 async fn make_parents(exchange: &Exchange, take: &v1::TryLockRequest) -> Result<(), Failure> {
     let Some(dot) = exchange.key.iter().rposition(|byte| *byte == b'.') else { return Ok(()) };
     let (group_id, key) = (exchange.group_id, exchange.key.slice(..dot));
@@ -91,7 +93,7 @@ async fn make_parents(exchange: &Exchange, take: &v1::TryLockRequest) -> Result<
     exchange.call_as::<calls::Mkdir>(caller, &request).await.map(drop)
 }
 
-/// Returns when the owner holds the lock, or the time is over.
+/// Renews the owner's queue entry until it holds the lock or `until` has passed.
 async fn wait_in_queue(
     exchange: &Exchange,
     owner: Owner,
@@ -107,7 +109,7 @@ async fn wait_in_queue(
         match exchange.call::<calls::TryLock>(&v1::TryLockRequest { hold_ms, wait_ms, ..take.clone() }).await
         {
             Ok(answer) if answer.code() != Code::LockByOther => return Ok(()),
-            // Like a read, it can be repeated after a change of leader.
+            // A try-lock is idempotent, so like a read it can be retried after a change of leader.
             Err(failure) if failure.reason != Reason::Timeout && !may_retry(Needs::FreshRead, &failure) => {
                 return Err(failure);
             }
@@ -143,7 +145,7 @@ pub async fn renew(exchange: Exchange) -> HttpResult {
     };
     if exchange.query.number(HOLD).is_none() {
         match exchange.write_or_fail::<calls::RenewLock>(&request).await {
-            // The release of the leader does not know this call.
+            // The leader runs an older release that lacks this call.
             Err(failure) if failure.reason == Reason::Precondition && !failure.outcome_unknown => {
                 request.hold_ms = read_hold_ms(&exchange, owner).await?.unwrap_or(HOLD_MS);
             }
@@ -153,7 +155,7 @@ pub async fn renew(exchange: Exchange) -> HttpResult {
     granted(&exchange, owner, exchange.write::<calls::UpdateLease>(&request).await?)
 }
 
-/// The hold of the owner's grant, unless the caller may not read it.
+/// The duration of the owner's grant. `None` if there is none, or the caller may not read it.
 async fn read_hold_ms(exchange: &Exchange, owner: Owner) -> Result<Option<u64>, Failure> {
     let key = entry_key(&exchange.key, &owner.0).into();
     match exchange

@@ -1,4 +1,4 @@
-//! Everything that one owner has in a group.
+//! Lists, renews or drops all temporary nodes and locks of one owner.
 
 use super::read::limit;
 use crate::calls;
@@ -29,7 +29,8 @@ pub struct Counted {
     count: u32,
 }
 
-/// Here an id is taken as it is, so that an administrator can name the owners of others.
+/// The owner in the path. An id is not bound to the caller here, so that an administrator can name the owners of
+/// others.
 fn owner(exchange: &Exchange) -> Result<Owner, ProblemDetails> {
     match uuid::Uuid::try_parse_ascii(&exchange.key) {
         Ok(id) => Ok(Owner(id.into_bytes())),

@@ -94,14 +94,16 @@ pub async fn get(exchange: Exchange) -> HttpResult {
 }
 
 fn value(exchange: &Exchange, node: &mut v1::Node, index: u64, lag_ms: Option<u64>) -> HttpResult {
-    // The caller would take the value for a number, or for a match.
+    // Refuse these parameters, or the caller would mistake the value for a count or a match.
     if exchange.query.flag(COUNT) || exchange.query.text(SEARCH).is_some_and(|text| !text.is_empty()) {
         return Err(
             ProblemDetails::invalid("this is a value; count and search need a directory").at(&node.key)
         );
     }
     if exchange.wants_json() {
-        node.value.take_if(|_| exchange.query.flag(KEYS_ONLY) && !node.lock);
+        if exchange.query.flag(KEYS_ONLY) && !node.lock {
+            node.value = None;
+        }
         return Ok(reply::json(&Found { node: Node::from(&*node), index, lag_ms, at: None, page: None }));
     }
     Ok(value_as_body(node))
@@ -159,7 +161,9 @@ async fn list(exchange: &Exchange) -> HttpResult {
             cursor: cursor.clone(),
         };
         let mut node = Node::from(&directory);
-        node.child_count.take_if(|_| is_merged);
+        if is_merged {
+            node.child_count = None;
+        }
         reply::json(&Found { node, index, lag_ms, at: None, page: Some(page) })
     } else if exchange.query.flag(COUNT) {
         reply::typed(reply::TEXT, format!("{matched}\n"))
@@ -209,7 +213,8 @@ async fn scan(exchange: &Exchange) -> Result<ScanResponse, ProblemDetails> {
     steps(exchange, request, exchange.wants_json().then_some(PROGRESS_INTERVAL)).await
 }
 
-/// Scans until the page is full. It has the index of its first step, so a watch from there misses nothing.
+/// Scans in steps until the page is full. The page has the index of its first step, so a watch from there misses
+/// nothing.
 async fn steps(
     exchange: &Exchange,
     mut request: ScanRequest,
@@ -219,7 +224,7 @@ async fn steps(
     let mut page = exchange.call::<calls::Scan>(&request).await?;
     accepted(page.code(), &request.key)?;
     while !page.next.is_empty() && !page.is_full && time_max.is_none_or(|time| began.elapsed() < time) {
-        // A stale read never waits.
+        // Yield, because a stale read never waits and this loop would starve other tasks.
         tokio::task::yield_now().await;
         (request.after, request.limit, request.bytes_before) =
             (page.next, limit.saturating_sub(page.matched), page.bytes);

@@ -35,31 +35,32 @@ use dtkv_text::text::size;
 use dtkv_transfer::Format;
 use std::sync::Arc;
 
-/// For the keys of a file.
+/// The limit on the keys of a file.
 const KEYS_MAX: usize = 50_000;
-/// For the nodes that are read, which include the parents that a file does not name.
+/// The limit on the nodes that are read, which include the parents that a file does not name.
 const NODES_MAX: usize = 2 * KEYS_MAX;
-/// For the full keys and values of either.
+/// The limit on the full keys and values of a file, or of the nodes that are read.
 const BYTES_MAX: usize = 8 << 20;
-/// Separators and prefixes are repeated for every key.
+/// The limit on separators and prefixes, which are repeated for every key.
 const OPTION_BYTES_MAX: usize = 255;
-/// What is read is also in the comparison or the file, and in the response.
+/// How often each byte that is read is in memory: it is also in the comparison or the file, and in the response.
 const COPIES: usize = 4;
 const RETRY_AFTER_MS: u32 = 1_000;
-/// A response lists so many changes of each action, so that many writes cannot hide the removals.
+/// A response lists this many changes of each action, so that many writes cannot hide the removals.
 const SHOWN_MAX: usize = 100;
 
-/// A call that has its turn.
+/// A call that holds the node's only permit for transfers.
 struct Transfer<'a> {
     exchange: &'a Exchange,
     turn: Arc<TakenSlot>,
-    /// What has been read, in order.
+    /// The nodes that have been read, in order.
     nodes: Vec<Node>,
     bytes: usize,
 }
 
 impl<'a> Transfer<'a> {
-    /// Checks the rights first, so that a caller without them costs nothing. Every call checks them again.
+    /// Waits for the permit. Checks the rights first, so that a caller without them costs nothing; each later step
+    /// checks them again.
     async fn begin(exchange: &'a Exchange, is_write: bool) -> Result<Transfer<'a>, ProblemDetails> {
         check_rights(exchange, &exchange.key, is_write)?;
         Transfer::wait_for_turn(exchange, is_write).await
@@ -85,7 +86,7 @@ impl<'a> Transfer<'a> {
         Ok(Transfer { exchange, turn: Arc::new(turn?), nodes: Vec::new(), bytes: 0 })
     }
 
-    /// Runs work on another thread. It keeps the turn until it ends, even if the caller goes away.
+    /// Runs work on a blocking thread, which keeps the permit until it ends, even if the caller disconnects.
     async fn compute<T: Send + 'static>(
         &self,
         work: impl FnOnce() -> Result<T, ProblemDetails> + Send + 'static,
@@ -108,7 +109,7 @@ impl<'a> Transfer<'a> {
         Ok(self.exchange.find_keyspace().await?.map_or(0, |keyspace| keyspace.partition_depth))
     }
 
-    /// Without a moment, it reads the present.
+    /// Reads a node at a moment of the history or, with `None`, in the present.
     async fn get(&self, key: Bytes, moment: Option<v1::Moment>) -> Result<Option<v1::Node>, Failure> {
         let (exchange, group_id) = (self.exchange, self.exchange.group_id);
         let found = if moment.is_some() {
@@ -159,7 +160,7 @@ impl<'a> Transfer<'a> {
         self.check_size("the directory", &self.nodes, self.bytes)
     }
 
-    /// Ends one reading.
+    /// Returns the nodes that have been read, and resets the size for the next read.
     fn take_nodes(&mut self) -> Vec<Node> {
         self.bytes = 0;
         std::mem::take(&mut self.nodes)
@@ -204,7 +205,8 @@ fn shown_values(exchange: &Exchange) -> Values {
     if exchange.query.flag(WHOLE_VALUES) { Values::Whole } else { Values::Beginnings }
 }
 
-/// A transfer passes the rate limits as one large request. Later waiting would hold up the transfers of other keyspaces.
+/// The caller for one step of a transfer, which the rate limits do not delay. A transfer passes them once, as a large
+/// request; waiting later would block the transfers of other keyspaces.
 fn admitted(exchange: &Exchange) -> Caller {
     Caller { is_admitted: true, ..exchange.caller() }
 }

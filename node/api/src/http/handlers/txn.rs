@@ -1,4 +1,4 @@
-//! Transactions.
+//! Transactions over HTTP: converts their JSON into the call `Txn`, and its answer back.
 
 use crate::calls;
 use crate::http::exchange::Exchange;

@@ -65,7 +65,7 @@ pub async fn put(exchange: Exchange) -> HttpResult {
         accepted(done.code(), &exchange.key)?;
     }
     let status = if done.code() == Code::Success { StatusCode::CREATED } else { StatusCode::OK };
-    let hint = slash_hint(&exchange.key).filter(|_| status == StatusCode::CREATED);
+    let hint = if status == StatusCode::CREATED { slash_hint(&exchange.key) } else { None };
     Ok((status, hinted(done, owner, hint)).into_response())
 }
 
@@ -101,7 +101,7 @@ pub async fn renew(exchange: Exchange) -> HttpResult {
     accepted(done.code(), &exchange.key).map(|()| written(done, owner))
 }
 
-/// Conditions that the call itself cannot check make it a transaction.
+/// Applies one write with the conditions of the request. If the plain call cannot check them, it becomes a transaction.
 async fn apply(
     exchange: &Exchange,
     op: Op,

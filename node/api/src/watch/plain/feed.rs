@@ -30,11 +30,11 @@ pub struct Changes<'a> {
     pub deliveries: Vec<(usize, Delivery<'a>, Marks)>,
     /// Whether further events with the index of the last one follow.
     pub has_more: bool,
-    /// The bytes that they borrow from.
+    /// The buffer that the deliveries borrow from.
     pub packed: &'a Bytes,
     /// Where the events of the feed began.
     pub start: v1::WatchCursor,
-    /// With these, every event up to this index has been delivered.
+    /// Including these deliveries, every event up to this index has been delivered.
     pub progress: Option<u64>,
     pub generation: u64,
     pub end: Option<v1::WatchEnd>,
@@ -58,7 +58,8 @@ impl Feed {
         let waiter = service.0.watch_turns.waiter(group.id());
         let start = request.resumes_at().unwrap_or_default();
         let _open = Gauged::new(&service.0.options.watch_metrics.streams);
-        let until = group.switch_index(shard_stamp).filter(|_| request.resumes_at().is_some());
+        let until = group.switch_index(shard_stamp);
+        let until = if request.resumes_at().is_some() { until } else { None };
         let mut feed = Feed { group, outbox: service.new_outbox(), waiter, start, until, _open };
         feed.check_level(request)?;
         feed.outbox.keep_order();

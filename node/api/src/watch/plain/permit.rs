@@ -1,4 +1,4 @@
-//! The right of a plain watch to its keys, for as long as it runs.
+//! Authorizes a plain watch for its keys, and again whenever the rules change while it runs.
 
 use super::Plain;
 use crate::access::{Need, Pass, Principal, Realm};

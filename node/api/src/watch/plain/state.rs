@@ -98,8 +98,9 @@ impl Plain for StateWatch {
         response.progress_interval_ms = progress_interval_ms;
     }
 
-    /// A key that does not exist has the index of its directory, so in a busy group every new feed reports it again.
-    /// That state is not dropped, because the key may have come and gone.
+    /// Whether the response only repeats that keys are absent. An absent key has the index of its directory, so in a
+    /// busy group every new feed reports it again. That state is delayed and not dropped, because the key may have come
+    /// and gone.
     fn can_wait(&self, response: &WatchStateResponse) -> bool {
         let was_absent = |key| self.position(key).is_some_and(|at| self.absent[at]);
         response.states.iter().all(|state| !state.exists && was_absent(&state.key))

@@ -30,7 +30,9 @@ pub async fn get(exchange: &Exchange) -> HttpResult {
     let next = past.next_token(&listed.continuation);
 
     let response = if exchange.wants_json() {
-        node.value.take_if(|_| query.flag(KEYS_ONLY));
+        if query.flag(KEYS_ONLY) {
+            node.value = None;
+        }
         let page = node.dir.then(|| page_of(&listed.nodes, next.clone()));
         let mut shown = Node::from(&node);
         shown.child_count = None;
@@ -40,7 +42,7 @@ pub async fn get(exchange: &Exchange) -> HttpResult {
     } else {
         value_as_body(&mut node)
     };
-    // The past has no ETag, so that nobody writes on the condition of one.
+    // A past state has no ETag, so that nobody bases a conditional write on it.
     let response = response
         .with("vary", "accept")
         .with("dtkv-index", index)

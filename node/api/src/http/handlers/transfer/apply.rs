@@ -1,4 +1,5 @@
-//! Applies the plan of an import. A write names the version that was compared, so it cannot replace a later one.
+//! Applies the plan of an import with optimistic concurrency: each write names the version that was compared, so it
+//! cannot overwrite a later one.
 
 use crate::calls;
 use crate::http::exchange::Exchange;
@@ -22,7 +23,7 @@ use std::time::Duration;
 
 /// Leaders put concurrent writes into few log entries.
 const STEPS_AT_ONCE: usize = 256;
-/// A leader hears of the headroom that was made in other shards about a second later.
+/// Retries after `QUOTA_EXCEEDED`. A leader learns only about a second later that other shards have freed bytes.
 const QUOTA_RETRIES: u32 = 12;
 const QUOTA_RETRY_INTERVAL: Duration = Duration::from_millis(250);
 
@@ -136,7 +137,7 @@ impl Step {
     }
 }
 
-/// An unknown outcome goes before a definite failure.
+/// Returns the first failure of these steps, preferring an unknown outcome to a definite failure.
 fn check(steps: &[&Step], results: Vec<Result<Code, Failure>>) -> Result<(), ProblemDetails> {
     let failed = steps.iter().zip(results).filter(|(_, result)| !matches!(result, Ok(Code::Success)));
     match failed.min_by_key(|(_, result)| !result.as_ref().is_err_and(|failure| failure.outcome_unknown)) {
@@ -147,7 +148,7 @@ fn check(steps: &[&Step], results: Vec<Result<Code, Failure>>) -> Result<(), Pro
     }
 }
 
-/// Without a value, it creates a directory.
+/// A put or, without a value, a mkdir.
 fn put(key: &[u8], value: Option<Vec<u8>>, expect_index: Option<u64>) -> Op {
     let (key, create_parents, allow_empty) = (Bytes::copy_from_slice(key), true, true);
     let Some(value) = value.map(Bytes::from) else {

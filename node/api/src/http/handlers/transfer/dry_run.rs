@@ -31,7 +31,7 @@ impl Transfer<'_> {
         Ok(())
     }
 
-    /// The keyspace and what counts against its quota. None without a quota, or if that is not known.
+    /// The keyspace and the bytes that count against its quota. `None` if it has no quota, or its usage is unknown.
     pub(super) async fn usage(&self) -> Result<Option<(Arc<Keyspace>, u64)>, Failure> {
         let exchange = self.exchange;
         let Some(keyspace) = exchange.find_keyspace().await?.filter(|keyspace| keyspace.quota_bytes > 0)

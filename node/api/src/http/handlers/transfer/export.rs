@@ -1,4 +1,4 @@
-//! A directory as a file.
+//! Exports a directory as a file.
 
 use super::{BYTES_MAX, Transfer, admitted, exceptions, file_format, text, too_large};
 use crate::calls;
@@ -18,9 +18,9 @@ use schemars::JsonSchema;
 use serde::Serialize;
 use std::io;
 
-/// Leaves room for quoting and base64.
+/// Larger than the limit on the data, to allow for quoting and base64.
 const FILE_BYTES_MAX: usize = 2 * BYTES_MAX;
-/// To find lists, the exporter keeps a tree of its own.
+/// Memory for each node in the tree that the exporter builds to recognize lists.
 const LISTED_NODE_BYTES: usize = 256;
 
 #[derive(Serialize, JsonSchema)]
@@ -76,7 +76,8 @@ async fn check_known(
     Ok(())
 }
 
-/// A listing of the past fails at a value that the history lacks, so the directories above an exception are read key by key.
+/// Reads the directory without the excepted keys. A listing of the past fails at a value that the history lacks, so the
+/// directories above an exception are read key by key.
 async fn read_except(
     transfer: &mut Transfer<'_>,
     exceptions: &Exceptions,

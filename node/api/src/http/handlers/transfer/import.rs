@@ -23,7 +23,7 @@ use schemars::JsonSchema;
 use serde::Serialize;
 use std::collections::HashMap;
 
-/// Memory of a parser for a byte of the worst file, and for any file within the limits.
+/// A parser's worst-case memory for each byte of a file, and in total for any file within the limits.
 const PARSER_BYTES_PER_BYTE: usize = 512;
 const PARSER_BYTES_MAX: usize = 8 * BYTES_MAX;
 

@@ -4,7 +4,7 @@ use dtkv_contract::Node;
 use dtkv_transfer::Change;
 use std::collections::HashMap;
 
-/// What the file was compared with, by key. A directory has an empty value.
+/// The values that the file was compared with, by key. A directory has an empty value.
 pub struct OldValues<'a>(HashMap<&'a [u8], &'a [u8]>);
 
 impl<'a> OldValues<'a> {

@@ -189,7 +189,8 @@ async fn plan_copy(transfer: &mut Transfer<'_>, options: CopyOptions) -> Result<
     transfer.compute(plan).await
 }
 
-/// The keys of the source are listed apart, so that those of a move cannot hide what it removes from its target.
+/// Summarizes a plan. Changes in the source are limited separately, so that those of a move cannot hide the removals
+/// from its target.
 fn report(plan: &Plan, source: &[u8], values: Values) -> PlanResult {
     let mut result = PlanResult {
         kept: plan.left_alone().len(),

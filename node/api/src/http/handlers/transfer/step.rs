@@ -28,14 +28,15 @@ impl From<Refusal> for ProblemDetails {
     }
 }
 
-/// Pages are read one after the other, so a plan could have a part of another change. Two equal plans in a row have not.
+/// Detects a torn read by reading twice. Pages are read one after the other, so a plan could include only part of a
+/// concurrent change; two equal plans in a row do not.
 #[derive(Default)]
 pub struct Readings {
     digests: Vec<String>,
 }
 
 impl Readings {
-    /// Takes the digest of one more plan.
+    /// Records the digest of a plan, and returns whether it equals the previous one.
     pub fn are_steady(&mut self, digest: String) -> Result<bool, ProblemDetails> {
         if self.digests.last() == Some(&digest) {
             return Ok(true);
@@ -49,7 +50,8 @@ impl Readings {
     }
 }
 
-/// Whether the request writes. A retry makes its plan anew, so only `plan` shows which write an idempotency key means.
+/// Whether the request writes. With an idempotency key it must name its `plan`: a retry computes its plan anew, so
+/// nothing else identifies the write.
 pub fn is_write(exchange: &Exchange) -> Result<bool, ProblemDetails> {
     let is_write = !exchange.query.flag(DRY_RUN);
     if is_write && exchange.header(IDEMPOTENCY_KEY).is_some() && exchange.query.text(PLAN).is_none() {
@@ -60,7 +62,7 @@ pub fn is_write(exchange: &Exchange) -> Result<bool, ProblemDetails> {
     Ok(is_write)
 }
 
-/// What [`write`] takes. A dry run calls this too, so that it fails where the write would.
+/// The edits to pass to [`write`]. A dry run calls this too, so that it fails where the write would.
 pub fn edits_of(plan: &Plan) -> Result<Vec<v1::Edit>, ProblemDetails> {
     if plan.is_empty() {
         return Ok(Vec::new());
@@ -95,14 +97,18 @@ pub async fn write(exchange: &Exchange, edits: Vec<v1::Edit>) -> Result<Option<u
 
 /// Fails if the guard of the request would refuse a write. The probes change nothing.
 pub async fn check_guard(exchange: &Exchange, probes: Vec<v1::Edit>) -> Result<(), ProblemDetails> {
-    let Some(guard) = exchange.guard()?.filter(|_| !probes.is_empty()) else { return Ok(()) };
+    let Some(guard) = exchange.guard()? else { return Ok(()) };
+    if probes.is_empty() {
+        return Ok(());
+    }
     let request =
         v1::ApplyRequest { group_id: exchange.group_id, edits: probes, session: None, guard: Some(guard) };
     accepted(exchange.call_as::<calls::Apply>(admitted(exchange), &request).await?.code(), "")
 }
 
-/// Once a plan is written, the keys no longer give that plan. So before a request with an idempotency key is refused, this
-/// sends a step that cannot succeed under the same key: the shard answers with the first attempt if it knows one.
+/// Checks whether a refused request is the retry of one that has succeeded. Once a plan is written, the keys no longer
+/// yield that plan. So this sends a step that cannot succeed under the same idempotency key, and the shard answers from
+/// its deduplication cache if it knows the first attempt.
 ///
 /// Returns the index of that attempt. `written` is at or above the keys that it has changed.
 pub async fn find_earlier(
