@@ -18,7 +18,8 @@ const (
 	batchItemsMax    = 1024
 	batchBytesMax    = 4 << 20
 	partitionsAtOnce = 32
-	// The parts under way have so many shares of batchBytesMax. More would slow each other until all time out.
+	// A batch has at most batchBytesMax in flight, counted in this many permits. With more in flight, its requests
+	// would slow each other until all time out.
 	shares = 64
 )
 
@@ -60,7 +61,8 @@ func (s *Store) BatchGet(ctx context.Context, keys []string) ([]*Node, error) {
 // There is no rollback, so it always returns a result for each item. It also returns an error if any item has
 // failed, which matches [ErrDidNotHappen] only if no item was written.
 func (s *Store) BatchPut(ctx context.Context, items []Item, options ...BatchPutOption) ([]ItemResult, error) {
-	o, entries := op{name: "batch put"}, make([]entry, len(items))
+	o := op{name: "batch put"}
+	entries := make([]entry, len(items))
 	for i, item := range items {
 		entries[i] = entry{item, i}
 	}
@@ -92,7 +94,7 @@ type entry struct {
 // sender writes one part of a batch.
 type sender func([]entry, writeAnswer) error
 
-// batch writes the entries of each partition in order.
+// batch sends the entries in as many requests as needed, and keeps their order within each partition.
 func (s *Store) batch(ctx context.Context, o op, entries []entry, send sender) ([]ItemResult, error) {
 	depth, err := s.depth(ctx, o, entries)
 	lanes := byPartition(entries, depth)
@@ -117,7 +119,8 @@ func (s *Store) batch(ctx context.Context, o op, entries []entry, send sender) (
 	return results, summarize(results, writeLanes(o, lanes, send, results))
 }
 
-// writeLanes writes lanes concurrently, and the parts of each in order. It starts no part after one has failed.
+// writeLanes writes the lanes concurrently. A lane is a list of entries that is sent in order, one part (request) at a
+// time. No part is started after one has failed.
 func writeLanes(o op, lanes [][]entry, send sender, results []ItemResult) error {
 	fail := func(part []entry, err error) {
 		for _, e := range part {
@@ -126,15 +129,16 @@ func writeLanes(o op, lanes [][]entry, send sender, results []ItemResult) error 
 	}
 	var workers sync.WaitGroup
 	var failure atomic.Pointer[error]
-	slots, skipped := make(chan struct{}, partitionsAtOnce), o.error("", "not sent, because another part has failed")
-	room := newRoom()
+	slots := make(chan struct{}, partitionsAtOnce)
+	skipped := o.error("", "not sent, because another part has failed")
+	inFlight := newRoom()
 	for _, rest := range lanes {
 		slots <- struct{}{}
 		workers.Go(func() {
 			defer func() { <-slots }()
 			for len(rest) > 0 {
 				part, response := firstPart(rest), &pb.BatchWriteResponse{}
-				release := room.take(part)
+				release := inFlight.take(part)
 				if failure.Load() != nil {
 					release()
 					break
@@ -170,15 +174,15 @@ func writeLanes(o op, lanes [][]entry, send sender, results []ItemResult) error 
 	return nil
 }
 
-// room limits the bytes that the parts of a batch have under way.
+// byteSemaphore is a weighted semaphore that limits the bytes that one batch has in flight.
 type room struct {
-	turn  sync.Mutex // Parts that took their shares at the same time could each get too few.
+turn  sync.Mutex // Serializes acquisitions. Otherwise several parts could each hold too few permits, and deadlock.
 	taken chan struct{}
 }
 
 func newRoom() *room { return &room{taken: make(chan struct{}, shares)} }
 
-// take waits until a part fits, and returns the function that frees its room.
+// take waits for the permits of a part, and returns the function that releases them.
 func (r *room) take(part []entry) (release func()) {
 	bytes := 0
 	for _, e := range part {
@@ -197,7 +201,8 @@ func (r *room) take(part []entry) (release func()) {
 	}
 }
 
-// summarize returns the error of a whole batch: that of the part that has stopped it, or else that of an item.
+// summarize returns the error of a whole batch: that of the request that stopped the batch, or else that of the first
+// failed item.
 func summarize(results []ItemResult, first error) error {
 	failed, touched := 0, false
 	for _, r := range results {
@@ -211,11 +216,13 @@ func summarize(results []ItemResult, first error) error {
 		return first
 	}
 	summary := *e
-	summary.Op, summary.Unknown = fmt.Sprintf("%d of %d items failed, see their results: %s", failed, len(results), e.Op), touched
+	summary.Op = fmt.Sprintf("%d of %d items failed, see their results: %s", failed, len(results), e.Op)
+	summary.Unknown = touched
 	return &summary
 }
 
-// depth is not cached, because a keyspace can be created again with another one.
+// depth fetches the keyspace's partition depth. It is not cached, because a keyspace can be created again with another
+// depth.
 func (s *Store) depth(ctx context.Context, o op, entries []entry) (int, error) {
 	if !s.named || len(entries) <= 1 {
 		return 0, nil

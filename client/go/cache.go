@@ -12,7 +12,7 @@ import (
 )
 
 const (
-	// A refused cache tries again after this time, and warns once for so many refusals.
+	// When the store refuses a cache, the cache retries after this pause, and logs one warning per this many refusals.
 	refusalPause, refusalsPerWarning = time.Second, 60
 	// A watch that has no events may report its progress only after a while.
 	progressWait = 10 * time.Second
@@ -30,7 +30,7 @@ type Cache struct {
 
 	mu      sync.RWMutex
 	copy    wholeCopy
-	reached position      // Of the copy.
+	reached position      // How far the watch has advanced the copy.
 	catchUp *catchUp      // Nil unless an interruption has left the cache behind.
 	changed chan struct{} // Closed and replaced by each change.
 }
@@ -93,7 +93,7 @@ func (c *Cache) run() {
 		if refusals%refusalsPerWarning == 0 {
 			c.watcher.store.client.config.Logger.Warn("dtkv: a cache is behind, still trying", "error", err)
 		}
-		// The keyspace may come back with other indexes.
+		// Start again from a listing, because the keyspace may be created again with other indexes.
 		c.watcher.position = position{}
 		sleep(c.ctx, refusalPause)
 	}
@@ -128,7 +128,7 @@ func (c *Cache) apply(u update) {
 		c.changed = make(chan struct{})
 	}
 	if u.listing != nil {
-		c.endCatchUp() // A listing has a goal of its own.
+		c.endCatchUp() // A listing brings its own goal, which replaces that of the catch-up.
 	}
 	if shards := c.MissingShards(); len(shards) > 0 {
 		c.interrupt(fmt.Errorf("dtkv: cache %q: the changes of the shards %v are held up", c.watcher.key, shards))

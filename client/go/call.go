@@ -24,9 +24,10 @@ const (
 	firstResponseTimeout   = 5 * time.Second
 	doublingsMax           = 3
 	requestBytesMax        = 5 << 20
-	// After a timeout, attempts get a second for so many bytes. That leaves room at 1 Mbit/s.
+	// After a timeout, an attempt gets one second per this many bytes of its request. That is enough at 1 Mbit/s.
 	requestBytesPerSecond = 80_000
-	// Encoded, a longer key might exceed the limit of metadata. The calls of its owner go to all shards.
+	// A longer key might exceed the size limit of gRPC metadata once it is escaped. The calls of its owner then carry
+	// no partition header, and go to all shards.
 	partitionBytesMax = 2048
 )
 
@@ -42,7 +43,7 @@ type route struct {
 	target
 	client    *Client
 	partition string // If set, the calls of an owner go only to the shard of this key.
-	// A watch goes on without the shards that fail.
+	// If set, a watch continues without the shards that fail.
 	allowsMissing bool
 	writeReason   string
 }
@@ -65,14 +66,16 @@ func (r route) headers() metadata.MD {
 	return headers
 }
 
-// call sends a request until the store answers. numbered is its session, or nil if it is harmless to repeat.
+// call retries a request until the store answers. numbered is the session that deduplicates a write, or nil if the
+// request is idempotent.
 func (r route) call(ctx context.Context, o op, method string, request, response proto.Message, numbered *pb.Session) error {
 	return r.retry(ctx, o, request, numbered, func(ctx context.Context, timeout time.Duration) *Error {
 		return r.attempt(ctx, timeout, o, method, request, response)
 	})
 }
 
-// retry makes attempts until one succeeds or fails for good, or the call's time is over. It gives each its timeout.
+// retry repeats attempt with backoff until it succeeds, fails permanently, or the call's deadline passes. It chooses
+// the timeout of each attempt.
 func (r route) retry(ctx context.Context, o op, request proto.Message, numbered *pb.Session, attempt func(context.Context, time.Duration) *Error) error {
 	size := proto.Size(request)
 	if size > requestBytesMax {
@@ -84,11 +87,11 @@ func (r route) retry(ctx context.Context, o op, request proto.Message, numbered 
 	ctx, cancel := context.WithTimeout(ctx, r.client.config.Timeout)
 	defer cancel()
 	deadline, _ := ctx.Deadline()
-	patience := min(max(time.Until(deadline)/3, attemptMin), attemptMax)
+	attemptTimeout := min(max(time.Until(deadline)/3, attemptMin), attemptMax)
 	var last *Error
 	for failures, misses := 0, 0; ; failures++ {
 		began := time.Now()
-		e := attempt(ctx, patience)
+		e := attempt(ctx, attemptTimeout)
 		if e == nil {
 			return nil
 		}
@@ -101,7 +104,7 @@ func (r route) retry(ctx context.Context, o op, request proto.Message, numbered 
 			misses++
 			continue
 		}
-		// An attempt that the deadline has cut short says less than the one before it.
+		// Keep the previous error if the deadline cut this attempt short, because the previous one is more informative.
 		if last == nil || !e.transient || time.Now().Before(deadline) {
 			last = e
 		}
@@ -110,9 +113,9 @@ func (r route) retry(ctx context.Context, o op, request proto.Message, numbered 
 		if !e.transient {
 			return last
 		}
-		if time.Since(began) >= patience {
-			// A large message on a slow network must get through in the end.
-			patience = max(patience+patience/2, attemptMin+time.Duration(size/requestBytesPerSecond)*time.Second)
+		if time.Since(began) >= attemptTimeout {
+			// Grow the timeout, so that a large request on a slow network eventually gets through.
+			attemptTimeout = max(attemptTimeout+attemptTimeout/2, attemptMin+time.Duration(size/requestBytesPerSecond)*time.Second)
 		}
 		if !sleep(ctx, e.retryAfter+backoff(failures)) {
 			last.cause = whyDone(ctx)
@@ -123,7 +126,7 @@ func (r route) retry(ctx context.Context, o op, request proto.Message, numbered 
 	}
 }
 
-func (r route) attempt(ctx context.Context, patience time.Duration, o op, method string, request, response any) *Error {
+func (r route) attempt(ctx context.Context, timeout time.Duration, o op, method string, request, response any) *Error {
 	ls := r.client.links
 	l, ctx, err := ls.acquire(ctx, 0, r.headers())
 	if err != nil {
@@ -131,8 +134,8 @@ func (r route) attempt(ctx context.Context, patience time.Duration, o op, method
 	}
 	defer ls.release(l, 0)
 	deadline, _ := ctx.Deadline()
-	isLast := time.Until(deadline) <= patience
-	ctx, cancel := context.WithTimeout(ctx, patience)
+	isLast := time.Until(deadline) <= timeout
+	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	var header metadata.MD
 	var reached peer.Peer // Stays empty if the request has never got a stream.
@@ -150,7 +153,7 @@ func (r route) attempt(ctx context.Context, patience time.Duration, o op, method
 		ls.missed(l)
 	case !e.transient:
 	case e.Code == errOverloaded || errors.Is(ctx.Err(), context.Canceled) || isLate && isLast:
-		// Neither load nor impatient callers may cause a storm of new connections.
+		// Neither overload nor short deadlines of callers may cause a storm of new connections.
 		ls.failed(l, attemptMax)
 	case isLate:
 		ls.timedOut(l)
@@ -160,8 +163,8 @@ func (r route) attempt(ctx context.Context, patience time.Duration, o op, method
 	return e
 }
 
-// patience counts the streams in a row that have fallen silent. On a narrow link, a large response looks like silence,
-// so each of them doubles the time that the next one gets.
+// silentStreams counts the consecutive streams that have timed out. On a slow link, a large response looks like
+// silence, so each timeout doubles that of the next stream.
 type patience int
 
 func (p patience) stretch(limit time.Duration) time.Duration { return limit << min(p, doublingsMax) }
@@ -205,7 +208,7 @@ func stream[R any, P interface {
 	}
 	if ctx.Err() != nil {
 		if !opened {
-			ls.failed(l, attemptMax) // The waiters of a lock give up before a stream counts as silent.
+			ls.failed(l, attemptMax) // A lock's waiter cancels its stream before the stream's own timeout.
 		}
 		return o.wrap(whyDone(ctx))
 	}
@@ -214,8 +217,10 @@ func stream[R any, P interface {
 		*p++
 		e.Message = "no answer from " + l.name + " in time"
 	}
-	// Whatever ends a stream that has worked may concern only its node. If not, the next one fails at once.
-	e.Unknown, e.transient = false, e.Code != "" && opened || e.transient
+	// If a stream has worked, the error that ends it may concern only its node, so retry. If the error is permanent,
+	// the next stream fails at once.
+	e.Unknown = false
+	e.transient = e.Code != "" && opened || e.transient
 	if e.transient || e.Code == errInternal || e.Code == errGroupNotFound {
 		ls.failed(l, 0)
 	}
@@ -247,7 +252,7 @@ func until(ctx, other context.Context) (context.Context, context.CancelFunc) {
 // whyDone returns an error that matches both the error and the cause of a context that has ended.
 func whyDone(ctx context.Context) error {
 	cause := context.Cause(ctx)
-	// The cause may be the error of another call, whose code and outcome must not pass for those of this one.
+	// The cause may be the error of another call. Its code and outcome must not be mistaken for those of this call.
 	_, hasCode := errors.AsType[Code](cause)
 	if hasCode || errors.Is(cause, ErrDidNotHappen) || errors.Is(cause, ErrOutcomeUnknown) || errors.Is(cause, ctx.Err()) {
 		return ctx.Err()

@@ -9,15 +9,17 @@ import (
 
 var errNoCursor = errors.New("the listing has no cursor")
 
-// catchUp is the state of a cache from an interruption until it is current again. A resumed stream does not say where
-// its backlog ends, so a linearizable read gives a goal, and the cache is behind until it has applied that much.
+// catchUp is the state of a cache from an interruption until the cache is current again. A resumed stream does not say
+// where its backlog ends. So a linearizable read fetches the store's indexes as a goal, and the cache is behind until
+// it has applied all events up to them.
 type catchUp struct {
 	cause    error
 	stopRead context.CancelFunc // Nil until the stream runs again.
 	goal     []progress         // Nil until the read has succeeded.
 }
 
-// interrupt discards the goal, which lacks the writes of this interruption. The caller holds the mutex.
+// interrupt starts a new catch-up. An earlier goal is discarded, because it lacks the writes made during this
+// interruption. The caller holds the mutex.
 func (c *Cache) interrupt(cause error) {
 	c.endCatchUp()
 	c.catchUp = &catchUp{cause: cause}
@@ -30,7 +32,8 @@ func (c *Cache) endCatchUp() {
 	c.catchUp = nil
 }
 
-// advanceCatchUp runs while the stream has all shards. The caller holds the mutex.
+// advanceCatchUp starts reading the goal, or ends the catch-up if the goal is reached. Call it only while the stream
+// has all shards, and with the mutex held.
 func (c *Cache) advanceCatchUp() {
 	switch current := c.catchUp; {
 	case current == nil:
@@ -43,7 +46,8 @@ func (c *Cache) advanceCatchUp() {
 	}
 }
 
-// provideGoal has a goroutine of its own, so that a read that fails or hangs holds up no events.
+// provideGoal retries the read of the goal. It runs in its own goroutine, so that a failing or hanging read delays no
+// events.
 func (c *Cache) provideGoal(ctx context.Context, own *catchUp, isAbove bool) {
 	for failures := 0; ; failures++ {
 		goal, err := c.watcher.readGoal(ctx, isAbove)
@@ -85,7 +89,8 @@ func (w *watcher) readGoal(ctx context.Context, isAbove bool) ([]progress, error
 	if err := s.read(ctx, o, pb.Kv_Get_FullMethodName, request, response); exceptGone(err) != nil {
 		return nil, err
 	}
-	// An event reports the last change below the key at once, whereas later indexes come only with a progress mark.
+	// Aim at the last change below the key, because an event reports that index at once. Later indexes arrive only with
+	// the next progress report.
 	lastChange := response.Index
 	if response.Node != nil {
 		lastChange = response.Node.UpdateIndex

@@ -23,7 +23,7 @@ import (
 // Version is the release of DtKV that this library belongs to.
 const Version = "0.25.0"
 
-// A group forgets an idle client after an hour, and would then apply a retry again.
+// A group forgets an idle client's session after an hour, and would then apply a retried write twice.
 const timeoutMax = 30 * time.Minute
 
 // Config holds the options of a client. All fields are optional.
@@ -101,7 +101,8 @@ func (c Config) withDefaults() Config {
 			c.Credentials = defaultCredentials
 		}
 	}
-	c.Timeout, c.Logger = cmp.Or(c.Timeout, 10*time.Second), cmp.Or(c.Logger, slog.Default())
+	c.Timeout = cmp.Or(c.Timeout, 10*time.Second)
+	c.Logger = cmp.Or(c.Logger, slog.Default())
 	return c
 }
 

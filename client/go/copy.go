@@ -30,9 +30,9 @@ func (v values) apply(events []Event) {
 // wholeCopy is a copy that never shows a part of a write.
 type wholeCopy struct {
 	shown  values
-	staged values             // A listing that its events have not yet made a snapshot; nil if there is none.
-	goal   []progress         // Of that listing.
-	held   map[uint32][]Event // By shard: the events of a write whose last one has not arrived.
+	staged values             // A listing that is not yet a consistent snapshot, or nil.
+	goal   []progress         // The progress at which the events have made the staged listing a snapshot.
+	held   map[uint32][]Event // By shard: the events of a write whose last event has not arrived.
 }
 
 // apply takes an update and the position after it. It reports whether the shown values may have changed.
@@ -54,7 +54,8 @@ func (c *wholeCopy) apply(u update, reached position) bool {
 	return true
 }
 
-// applied returns the progress of the whole writes. Under load, some shard may always have an unfinished one.
+// applied returns each shard's progress without the events that are held back. Waiting until none are held would not
+// work: under load, some shard may always have an incomplete write.
 func (c *wholeCopy) applied(reached position) []progress {
 	shards := reached.shards()
 	for i, own := range shards {

@@ -59,7 +59,7 @@ func (s secrets) renew(c Config) (next secrets, config *tls.Config, err error) {
 	return next, config, nil
 }
 
-// reread returns the current files. One that was there before must still exist, so TLS is never turned off.
+// reread reads the credentials again. A file that existed before must still exist, so that TLS is never turned off.
 func (s secrets) reread(read func(name string) ([]byte, error)) (secrets, *tls.Config, error) {
 	for name, content := range map[string]*string{"ca.crt": &s.ca, "tls.crt": &s.cert, "tls.key": &s.key, "token": &s.token} {
 		data, err := read(name)
@@ -80,7 +80,7 @@ func (s secrets) reread(read func(name string) ([]byte, error)) (secrets, *tls.C
 	return s, config, err
 }
 
-// tls returns nil if there is only a token.
+// tls builds the TLS configuration, which is nil if the credentials are only a token.
 func (s secrets) tls() (*tls.Config, error) {
 	hasCert := s.cert != "" || s.key != ""
 	if s.ca == "" && s.token != "" && !hasCert {

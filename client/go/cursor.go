@@ -20,7 +20,7 @@ func CursorAt(index uint64) Cursor { return position{events: &pb.WatchCursor{Ind
 
 var cursorSyntax = regexp.MustCompile(`^(\d+\.\d+\.\d+|k([0-9a-f]{2})+)$`)
 
-// position is where a watch continues. It has at most one of its fields.
+// position is where a watch continues. At most one of its fields is set.
 type position struct {
 	events   *pb.WatchCursor // Within a partition.
 	keyspace []byte          // Above the partitions.
@@ -52,7 +52,7 @@ func (p position) isAbove() bool { return len(p.keyspace) > 0 }
 
 func (p position) isNone() bool { return p.events == nil && !p.isAbove() }
 
-// setCursors gives cursors to the events between two positions.
+// setCursors sets the cursor of each event of one response, from the positions before and after that response.
 func setCursors(events []Event, before, after position) {
 	if len(events) == 0 {
 		return
@@ -60,7 +60,7 @@ func setCursors(events []Event, before, after position) {
 	cursor := before.cursor()
 	index, skip := before.events.GetIndex(), before.events.GetSkip()
 	for i := range events {
-		// Above the partitions, only nodes make cursors.
+		// Above the partitions only nodes can make cursors, so all events but the last get the earlier cursor.
 		if !before.isAbove() {
 			if events[i].Index != index {
 				index, skip = events[i].Index, 0
@@ -79,7 +79,7 @@ type progress struct {
 	next         uint64 // The first index of which no event has arrived.
 }
 
-// shards returns the progress in each shard. Above the partitions, it reads the message in the nodes' cursor.
+// shards returns the progress in each shard. Above the partitions, it decodes the nodes' cursor, a protobuf message.
 func (p position) shards() (all []progress) {
 	if !p.isAbove() {
 		return []progress{{next: p.events.GetIndex() + uint64(min(p.events.GetSkip(), 1))}}
@@ -98,7 +98,7 @@ func (p position) shards() (all []progress) {
 	return all
 }
 
-// hasReached reports whether no index before the goal is still to come.
+// hasReached reports whether every shard has delivered all indexes before its goal.
 func hasReached(shards, goal []progress) bool {
 	for _, own := range shards {
 		for _, wanted := range goal {

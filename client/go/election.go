@@ -26,7 +26,7 @@ func (s *Store) Elect(ctx context.Context, key string, value []byte, ttl time.Du
 	return s.lock(ctx, key+lockSuffix, ttl, true, func(ctx context.Context, l *Lock) error {
 		node := key + leaderInfix + strconv.FormatUint(l.token, 10)
 		if l.announced != "" && l.announced != node {
-			// The node of an expired grant must not show a leader.
+			// Remove the node of an earlier, expired grant, so that it does not show a leader.
 			if _, err := l.owner.store.Remove(ctx, l.announced); err != nil {
 				return err
 			}
@@ -95,7 +95,7 @@ func (s *Store) Observe(ctx context.Context, key string) iter.Seq2[Leader, error
 	}
 }
 
-// leader takes the highest token, because the node of a crashed leader can outlast its lock by a moment.
+// leader returns the entry with the highest token, because the node of a crashed leader can briefly outlive its lock.
 func (v values) leader(election string) (leader Leader) {
 	for key, value := range v {
 		digits, found := strings.CutPrefix(key, election+leaderInfix)

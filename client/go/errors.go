@@ -47,7 +47,7 @@ const (
 	ErrNoHistory        Code = "NO_HISTORY"
 )
 
-// These end a call, but may concern only one node, for example its disk.
+// These codes end a call, but may concern only one node, for example its disk.
 const (
 	errInternal      Code = "INTERNAL"
 	errGroupNotFound Code = "GROUP_NOT_FOUND"
@@ -71,7 +71,7 @@ type Error struct {
 	nodeIsFull bool // The node is at its limit of connections, so another one may serve the call at once.
 }
 
-// connectionLimit is in the message of such a node, in every release.
+// connectionLimit is part of the message of a node that is at its connection limit, in every release.
 const connectionLimit = "client connections, which is its limit"
 
 func (e *Error) Error() string {

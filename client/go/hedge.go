@@ -46,7 +46,7 @@ func (h *hedger) call(ctx context.Context, r route, o op, method string, request
 		return e
 	}
 	err := r.retry(ctx, o, request, nil, func(attemptCtx context.Context, timeout time.Duration) *Error {
-		// A hedge outlives the attempt beside which it began.
+		// A hedge uses the call's context, so it outlives the attempt that started it.
 		stop := h.start(func() { send(ctx, timeout) })
 		defer stop()
 		return send(attemptCtx, timeout)

@@ -103,7 +103,7 @@ type State struct {
 	Value []byte // Nil unless the kind is [StateValue], with [KeysOnly], and if one of the next two is set.
 
 	Forgotten bool // An operator has erased the value from the history.
-	TooLarge  bool // The history had no room for the value, or for the contents of the directory.
+	TooLarge  bool // The value, or the contents of the directory, did not fit into the history.
 }
 
 // StateKind says what a key was.

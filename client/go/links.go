@@ -28,7 +28,7 @@ const (
 	watchesPerLink = 64
 )
 
-// link is one connection. The mutex of links guards the fields that change.
+// link is one gRPC connection. Its mutable fields are guarded by the mutex of links.
 type link struct {
 	conn           *grpc.ClientConn
 	endpoint       endpoint
@@ -38,18 +38,18 @@ type link struct {
 	hasAnswered    bool
 }
 
-// links provides the connection for each attempt. A load balancer chooses a node for each connection, so only a new
-// one gets away from a broken node. The old one stays open until its last call has ended.
+// links is the connection pool. A load balancer chooses a node per connection, so only a new connection gets away from
+// a broken node. The old connection stays open until its last call has ended.
 type links struct {
 	config Config
 
 	mu        sync.Mutex
 	endpoints []endpoint // The first one is dialed next.
 	current   *link
-	overflow  []*link         // To the address of the current link, for the watches that it has no room for.
+	overflow  []*link         // Further links to the current address, for watches beyond watchesPerLink.
 	open      map[*link]bool  // Nil once the client is closed.
-	silent    int             // The links in a row that have timed out without any answer.
-	gaveUpAt  time.Time       // When a call has last found its group on none of the nodes that it asked.
+	silent    int             // The number of consecutive links that timed out without any answer.
+	gaveUpAt  time.Time       // When a call last found its group on none of the nodes that it asked.
 	served    map[string]bool // The gRPC methods that the nodes are known to have.
 	headers   metadata.MD
 	secrets   secrets
@@ -63,7 +63,8 @@ func newLinks(config Config) (*links, error) {
 		return nil, err
 	}
 	ls := &links{config: config, endpoints: endpoints, open: map[*link]bool{}}
-	// Every node has the renewals, and the first one may already meet a proxy's 404.
+	// Every release has the renewal methods. Mark them now, so that even the first renewal is retried after a proxy's
+	// 404.
 	ls.served = map[string]bool{pb.Kv_UpdateTtl_FullMethodName: true, pb.Kv_UpdateLease_FullMethodName: true}
 	host, _ := os.Hostname()                    // Without it, the node shows the IP address.
 	label := fmt.Sprintf("%.80s", config.Label) // Nodes keep no more, and limit the metadata.
@@ -168,8 +169,8 @@ func (ls *links) release(l *link, watches int) {
 	ls.closeIfUnused(l)
 }
 
-// succeeded notes an answer. The client stays with the first cluster that answers, and moves on only to one that was
-// restored from it. Nodes of other clusters refuse it.
+// succeeded records an answer. It also pins the client to the first cluster that answers, so that nodes of other
+// clusters refuse the client. The pin moves only to a cluster that was restored from the pinned one.
 func (ls *links) succeeded(l *link, method string, header metadata.MD) {
 	ls.mu.Lock()
 	defer ls.mu.Unlock()
@@ -193,8 +194,8 @@ func (ls *links) failed(l *link, grace time.Duration) {
 	ls.leave(l, grace)
 }
 
-// timedOut is like failed. Each link in a row that has never answered gets more time, because on a long way a
-// handshake takes longer than an attempt.
+// timedOut is like failed, but each consecutive link that has never answered gets a longer grace period. With a long
+// RTT, a handshake takes longer than one attempt.
 func (ls *links) timedOut(l *link) {
 	ls.mu.Lock()
 	defer ls.mu.Unlock()
@@ -205,8 +206,8 @@ func (ls *links) timedOut(l *link) {
 	}
 }
 
-// missed leaves a node that does not know a group. If others have just said the same, the id is probably wrong, which
-// must not cause a storm of new connections.
+// missed leaves a node that does not know a group. It stays if other nodes have just said so too: the group id is then
+// probably wrong, and must not cause a storm of new connections.
 func (ls *links) missed(l *link) {
 	ls.mu.Lock()
 	defer ls.mu.Unlock()
@@ -215,7 +216,7 @@ func (ls *links) missed(l *link) {
 	}
 }
 
-// asksAnother reports whether a call looks further for its group after so many misses.
+// asksAnother reports whether a call should try another node, after this many nodes did not know its group.
 func (ls *links) asksAnother(misses int) bool {
 	ls.mu.Lock()
 	defer ls.mu.Unlock()
@@ -228,7 +229,8 @@ func (ls *links) asksAnother(misses int) bool {
 // missesMax is more than the number of addresses, because each may lead to several nodes.
 func (ls *links) missesMax() int { return len(ls.config.Addresses) + 3 }
 
-// leave stops giving out a link, and reports whether it was the current one.
+// leave stops handing out a link, unless the link has worked within the grace period. It reports whether it retired the
+// current link.
 func (ls *links) leave(l *link, grace time.Duration) bool {
 	if time.Since(l.worked) < grace {
 		return false

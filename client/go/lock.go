@@ -39,7 +39,7 @@ func (s *Store) TryLock(ctx context.Context, key string, ttl time.Duration) (*Lo
 	return s.lock(ctx, key, ttl, false, nil)
 }
 
-// announcer writes the announced node of a lock.
+// announcer writes the temporary node that accompanies a lock, such as the value of an election's leader.
 type announcer func(context.Context, *Lock) error
 
 func (s *Store) lock(ctx context.Context, key string, ttl time.Duration, queue bool, announce announcer) (*Lock, error) {
@@ -107,12 +107,13 @@ func (l *Lock) extend(ctx context.Context) (time.Time, error) {
 		return sent, renewal.error(ErrFenced, "the store has another grant")
 	}
 	if l.announced != "" {
-		_, err = o.extendNode(ctx, l.announced) // The lock expires first.
+		_, err = o.extendNode(ctx, l.announced) // Renewed second, so the lock expires before this node.
 	}
 	return sent, err
 }
 
-// awaitGrant returns when it is time to ask again: the owner's entry has got a token or is gone, or its place needs renewing.
+// awaitGrant watches the owner's entry in the lock's queue. It returns when the entry has got a token, is gone, or
+// needs renewing. The caller then asks for the lock again.
 func (l *Lock) awaitGrant(ctx context.Context, queued uint64, renewal time.Time) {
 	ctx, cancel := context.WithDeadline(ctx, renewal)
 	defer cancel()
@@ -146,7 +147,8 @@ func (l *Lock) Err() error { return l.term.err() }
 
 // Close releases the lock; if that fails, it expires. The error matches [ErrLost] if the lock was lost before.
 func (l *Lock) Close() error {
-	before, err := l.Err(), l.owner.close()
+	before := l.Err()
+	err := l.owner.close()
 	if errors.Is(before, ErrLost) {
 		return before
 	}

@@ -13,7 +13,7 @@ import (
 
 const (
 	ttlMin = 100 * time.Millisecond
-	// Owners reuse their ids, because a group remembers each id for an hour.
+	// The pool of spare client ids has this size. Owners reuse ids, because a group remembers each id for an hour.
 	sparesMax = 1024
 	// An id is used for this many registrations at most.
 	registrationsMax = 64
@@ -21,8 +21,8 @@ const (
 	cleanupWait = time.Second
 )
 
-// owner is the client id behind one lock or registration. Each has its own, so goroutines exclude each other as
-// processes do, and dropping all that the id owns affects nothing else.
+// owner is the client id behind one lock or registration. Each has its own id, so that goroutines exclude each other as
+// processes do, and dropping the id's nodes affects nothing else.
 type owner struct {
 	op
 	store    *Store
@@ -31,7 +31,7 @@ type owner struct {
 	end      context.CancelCauseFunc
 	dropped  chan struct{}
 	dropErr  error
-	writing  chan struct{} // Holds an element while a value is written, and for good once the drop has begun.
+	writing  chan struct{} // A cancelable mutex for writes of the value. The drop takes it and never releases it.
 	mayOwn   bool          // A write of the acquisition may have created a node.
 	hedger   hedger
 	rewriter rewriter
@@ -44,8 +44,10 @@ func (o *owner) start(ctx context.Context, s *Store, acquire func(context.Contex
 	if o.ttl < ttlMin {
 		return o.error("INVALID_TTL", fmt.Sprintf("the TTL is %v, it must be at least %v; 10s outlasts an election", o.ttl, ttlMin))
 	}
-	o.store, o.dropped = &Store{route: s.route, allowEmpty: s.allowEmpty}, make(chan struct{})
-	o.store.session, o.writing = o.takeSession(s), make(chan struct{}, 1)
+	o.store = &Store{route: s.route, allowEmpty: s.allowEmpty}
+	o.dropped = make(chan struct{})
+	o.store.session = o.takeSession(s)
+	o.writing = make(chan struct{}, 1)
 	o.ctx, o.end = context.WithCancelCause(s.client.life)
 	ctx, cancel := until(ctx, o.ctx)
 	defer cancel()
@@ -78,7 +80,7 @@ func (o *owner) start(ctx context.Context, s *Store, acquire func(context.Contex
 	return nil
 }
 
-// takeSession returns a spare id if the next one fits, and otherwise a new one.
+// takeSession returns the next spare client id if it is safe to reuse, and otherwise a new one.
 func (o *owner) takeSession(s *Store) (taken *session) {
 	select {
 	case taken = <-s.spares:
@@ -97,11 +99,13 @@ func (o *owner) fits(spare *session) bool {
 	if spare.renewedTTL != 0 && spare.renewedTTL < o.ttl {
 		return false // A late renewal of an earlier hold could shorten this one.
 	}
-	// After a restore, an earlier value of the same id at this key would pass for this one.
+	// A restore could bring back an earlier value of the same id at this key, which would be mistaken for this
+	// registration.
 	return !o.isRegistration || len(spare.registered) < registrationsMax && !slices.Contains(spare.registered, o.key)
 }
 
-// awaitCleanup returns the error of a failed acquisition. Its outcome is unknown while a node of it may be left.
+// awaitCleanup returns the error of a failed acquisition. The outcome is unknown if the acquisition may have left a
+// node that is not yet dropped.
 func (o *owner) awaitCleanup(err error) error {
 	select {
 	case <-o.dropped:
@@ -118,7 +122,8 @@ func (o *owner) awaitCleanup(err error) error {
 	return err
 }
 
-// shard returns the store for calls that would otherwise go to all shards.
+// shard returns a view of the store that routes to the shard of the owner's key, for calls that would otherwise go to
+// all shards.
 func (o *owner) shard() *Store {
 	view := *o.store
 	view.partition = o.key
@@ -139,7 +144,8 @@ func (o *owner) extendNode(ctx context.Context, key string) (time.Time, error) {
 	return sent, err
 }
 
-// exclusively runs one write of a value at a time, and none after the drop, because the id may then have another owner.
+// exclusively serializes the writes of the owner's value. It allows none after the drop, because another owner may then
+// reuse the id.
 func (o *owner) exclusively(ctx context.Context, write func(context.Context) error) error {
 	ctx, cancel := context.WithTimeout(ctx, o.store.client.config.Timeout)
 	defer cancel()
@@ -156,7 +162,8 @@ func (o *owner) exclusively(ctx context.Context, write func(context.Context) err
 	}
 }
 
-// drop is a numbered write, so the store also refuses earlier requests that are still under way.
+// drop removes all nodes of the owner. It is a numbered write, so the store also refuses earlier requests that are
+// still in flight.
 func (o *owner) drop() error {
 	o.writing <- struct{}{}
 	ctx, cancel := context.WithTimeout(context.Background(), o.ttl)
@@ -176,10 +183,10 @@ type term struct {
 	owner *owner
 	ctx   context.Context
 	end   context.CancelCauseFunc
-	sent  atomic.Pointer[time.Time] // Of the last request that has started the TTL.
+	sent  atomic.Pointer[time.Time] // When the last successful acquisition or renewal was sent. The TTL counts from then.
 }
 
-// begin returns nil if the request was sent so long ago that too little of the TTL is certain.
+// begin starts a term. It returns nil if more than half of the TTL has passed since the request was sent.
 func (o *owner) begin(sent time.Time) *term {
 	if time.Since(sent) > o.ttl/2 {
 		return nil
@@ -197,7 +204,8 @@ func (t *term) lose(why string) {
 	t.end(fmt.Errorf("dtkv: %s %q: %w: %s", t.owner.name, t.owner.key, ErrLost, why))
 }
 
-// err reads the clock itself, because after a pause of the process the caller may run before any timer does.
+// err returns why the term has ended, or nil. It checks the clock itself, because after a process pause the caller may
+// run before any timer fires.
 func (t *term) err() error {
 	if !time.Now().Before(t.deadline()) {
 		t.lose("it could not be renewed in time")
@@ -205,8 +213,8 @@ func (t *term) err() error {
 	return context.Cause(t.ctx)
 }
 
-// renew calls extend at intervals, and returns when the term has ended. Extend names what it renews, because a restore
-// can bring back what the same id had before. It returns the time from which the new TTL counts.
+// renew calls extend after each third of the TTL, until the term ends. extend returns the time from which the new TTL
+// counts. It must name the key that it renews, because a restore can bring back earlier nodes of the same id.
 func (t *term) renew(extend func(context.Context) (time.Time, error)) {
 	for t.err() == nil && sleep(t.ctx, t.owner.ttl/3-time.Since(*t.sent.Load())) {
 		ctx, cancel := context.WithDeadline(t.ctx, t.deadline())

@@ -45,7 +45,8 @@ func (s *Store) Register(ctx context.Context, key string, value []byte, ttl time
 func (r *Registration) acquire(ctx context.Context) error {
 	o, began := &r.owner, time.Now()
 	for failures := 0; ; failures++ {
-		err, patience := r.put(ctx), o.store.client.config.Timeout
+		err := r.put(ctx)
+		patience := o.store.client.config.Timeout
 		if errors.Is(err, ErrNotOwner) {
 			patience += o.ttl
 		} else if !isTransient(err) {
@@ -65,7 +66,8 @@ func (r *Registration) acquire(ctx context.Context) error {
 // Set replaces the value, for example with "draining". After a loss, the client registers with the new value, also if
 // Set has failed because of an outage, or with [ErrNotOwner]. It keeps the previous one after other refusals.
 func (r *Registration) Set(ctx context.Context, value []byte) error {
-	// Without an answer of the store, an invalid value would be kept, and then block every later registration.
+	// Validate here, because during an outage no node would. An invalid value would then be kept, and block every later
+	// registration.
 	if len(value) > valueBytesMax {
 		return r.owner.check(pb.Code_VALUE_TOO_LONG)
 	}
@@ -106,7 +108,8 @@ func (r *Registration) write(ctx context.Context, value []byte) error {
 	return err
 }
 
-// writeLatest also writes the value of a Set that has given up while it waited for the retries of this write.
+// writeLatest writes until the stored value is the latest. A Set that times out while it waits for this write still
+// replaces the value.
 func (r *Registration) writeLatest(ctx context.Context) error {
 	for {
 		value := r.value.Load()

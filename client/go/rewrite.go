@@ -5,12 +5,13 @@ import (
 	"sync"
 )
 
-// A restore continues the indexes at the time in µs, so they leap by this much for each second since the previous one.
-// If ordinary writes advance them that far between two renewals, that costs only one more.
+// After a restore, indexes continue at the time in µs, so they leap by this much for each second since the previous
+// restore. If ordinary writes advance them this far between two renewals, the false alarm costs only one more write.
 const indexLeap = 1_000_000
 
-// rewriter repairs a replaced value after a restore. The backup may have an earlier value of the same owner, which
-// renewals would keep for ever. The signs of a restore are a failed renewal attempt, and an index that leaps or goes back.
+// rewriter writes a replaced value again after a restore. The backup may hold an earlier value of the same owner, which
+// renewals would keep alive forever. The signs of a restore are a failed renewal attempt, and an index that leaps or
+// decreases.
 type rewriter struct {
 	mu        sync.Mutex
 	write     func(context.Context) error // Writes the current value. Nil if that was never replaced.
@@ -58,7 +59,8 @@ func (r *rewriter) recordRenewal(index, highestBefore uint64, followsFailure boo
 	}
 }
 
-// begin reports whether the caller is to write the value, and then call finish.
+// begin reports whether a rewrite is due and none is running. If so, the caller must write the value, and then call
+// finish.
 func (r *rewriter) begin() bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -76,8 +78,8 @@ func (r *rewriter) finish(err error) {
 	r.isRunning = false
 }
 
-// rewrite runs beside the renewals, because a store that throttles writes still accepts those. After a failure, the next
-// renewal starts it again.
+// rewrite writes the current value again. It runs concurrently with the renewals, because a store that throttles writes
+// still accepts renewals. After a failure, the next renewal starts it again.
 func (t *term) rewrite() {
 	o := t.owner
 	err := o.exclusively(t.ctx, o.rewriter.writeCurrent)

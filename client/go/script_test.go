@@ -18,7 +18,8 @@ import (
 	pb "dtkv.dev/dtkv.git/client/go/dtkvv1"
 )
 
-// script is a server for orders of answers that real nodes cannot be made to give. The tests in e2e use real nodes.
+// script is a fake server, for sequences of answers that real nodes cannot be made to give. The tests in e2e use real
+// nodes.
 type script struct {
 	*Store
 	t      *testing.T

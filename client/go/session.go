@@ -13,17 +13,18 @@ import (
 	pb "dtkv.dev/dtkv.git/client/go/dtkvv1"
 )
 
-// A group remembers this many answers of a client. Writes wait rather than displace one that a retry may need.
+// A group's deduplication cache keeps this many answers per client. Further writes wait, so that they evict no answer
+// that a retry may need.
 const window = 1024
 
-// session is a client id with the numbers of its writes.
+// session is a client id with the sequence numbers of its writes, by which the store deduplicates retries.
 type session struct {
 	id    [16]byte
 	slots chan struct{} // Holds one element for each unacknowledged write.
 
-	// Only the owner that has the id uses these.
-	registered []string      // The keys at which it has had a registration.
-	renewedTTL time.Duration // The TTL of its last renewal, which is the shortest; 0 before the first.
+	// Only the current owner of the id uses these two fields.
+	registered []string      // The keys at which the id has had a registration.
+	renewedTTL time.Duration // The TTL of the id's last renewal, which is also the shortest; 0 before the first.
 
 	mu             sync.Mutex
 	next           uint64
@@ -53,7 +54,7 @@ func (s *session) begin(ctx context.Context) *pb.Session {
 	return &pb.Session{ClientId: s.id[:], Sequence: s.next - 1, AcknowledgedBelow: s.unacknowledged[0]}
 }
 
-// finish notes that a write will not be sent again.
+// finish records that a write will not be sent again.
 func (s *session) finish(sequence uint64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -65,8 +66,8 @@ func (s *session) finish(sequence uint64) {
 	}
 }
 
-// skip continues well above the lowest sequence that the store accepts. Another user of the id, such as
-// `dtkv drop-owner`, has raised that, and may have taken the next few.
+// skip jumps well above the lowest sequence number that the store accepts. Another user of the id, such as `dtkv
+// drop-owner`, has raised that number, and may have used the next few.
 func (s *session) skip(lowest uint64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -111,7 +112,7 @@ func (s *Store) write(ctx context.Context, o op, method string, request proto.Me
 			return o.check(code)
 		}
 		s.session.skip(response.GetLowestSequence())
-		// Unless an attempt is in doubt, nothing has happened, and the write can take a new number.
+		// If no attempt had an unknown outcome, the write has not happened, and can be sent under a new number.
 		if numbered.Retry || !sleep(ctx, backoff(failures)) {
 			e := o.error(Code(code.String()), advice[code])
 			e.Unknown, e.transient = numbered.Retry, true

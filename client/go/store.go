@@ -52,7 +52,7 @@ type Consistency int32
 // The levels of consistency.
 const (
 	Linearizable Consistency = iota // Sees every write that was acknowledged before. The default.
-	Lease                           // The same, if the clocks of the nodes run at nearly the same rate.
+	Lease                           // Like Linearizable, if the clocks of the nodes run at nearly the same rate.
 	Stale                           // Any replica answers, possibly with older data.
 )
 

@@ -71,7 +71,8 @@ func (s *Store) WatchFrom(ctx context.Context, key string, cursor Cursor) iter.S
 func (s *Store) watch(ctx context.Context, key string, from position, deliver func([]Event) bool) error {
 	w := s.watcher(key)
 	w.position = from
-	// The indexes of listed nodes that may be newer than the position. Older events would take those back in time.
+	// The indexes of listed nodes that may be newer than the watch's position. Their older events are dropped, because
+	// they would roll those nodes back.
 	var ahead map[string]uint64
 	isListed := func(event Event) bool {
 		if event.Index <= ahead[event.Key] {

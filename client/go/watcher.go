@@ -13,13 +13,13 @@ import (
 
 const (
 	pageBytes = 1 << 20
-	// More than a node counts for each entry of a page, besides its key and value.
+	// An upper bound of the bytes that a node counts for each entry of a page, besides its key and value.
 	entryBytesMax = 512
 )
 
 var errReloading = errors.New("the state has to be read again")
 
-// watcher follows a key through failures. Without a position, it begins with a listing.
+// watcher implements list-then-watch for one key, and resumes after failures. It lists only when it has no position.
 type watcher struct {
 	store    *Store
 	key      string
@@ -43,15 +43,16 @@ type update struct {
 // listing is the state of a key. It is no snapshot: its later pages may include changes that the first one lacks.
 type listing struct {
 	nodes []Node
-	index uint64     // Of the first page.
-	goal  []progress // With all events up to here, it is a snapshot.
+	index uint64     // The index of the first page.
+	goal  []progress // Once all events up to here are applied, the listing is a snapshot.
 }
 
 func (s *Store) watcher(key string) *watcher {
 	return &watcher{store: s.WithConsistency(Linearizable), key: key, interrupted: func(error) {}}
 }
 
-// run returns nil when deliver returns false, and otherwise a refusal or the end of the context.
+// run delivers updates until deliver returns false, and then returns nil. It returns an error if the store refuses the
+// watch or the context ends.
 func (w *watcher) run(ctx context.Context, deliver func(update) bool) error {
 	o, client := op{"watch", w.key}, w.store.client
 	ctx, cancel := until(ctx, client.life)
@@ -77,7 +78,7 @@ func (w *watcher) run(ctx context.Context, deliver func(update) bool) error {
 				return wanted
 			})
 		}
-		// A listing has asked other nodes for the group, but a stream has not.
+		// A listing tries other nodes by itself if one does not know the group. For a stream, this loop has to.
 		if !w.position.isNone() && errors.Is(err, errGroupNotFound) && misses < client.links.missesMax() {
 			misses++
 		} else if !wanted || err != nil && !isTransient(err) && !errors.Is(err, errInternal) {
@@ -100,7 +101,7 @@ func (w *watcher) run(ctx context.Context, deliver func(update) bool) error {
 	}
 }
 
-// list returns the state, and moves to the moment of its first page.
+// list reads the state, and sets the position to the index of the first page.
 func (w *watcher) list(ctx context.Context) (*listing, error) {
 	first, err := w.store.ListPage(ctx, w.key, Recursive)
 	state, last := &listing{nodes: first.Nodes, index: first.index}, first
@@ -118,7 +119,7 @@ func (w *watcher) list(ctx context.Context) (*listing, error) {
 		return nil, err
 	}
 	if w.needsGoal && first.position().isAbove() && !isSingleScan(first) {
-		// Only first pages have a cursor.
+		// The goal needs a cursor from after the last page. Only first pages have one, so begin another listing.
 		if last, err = w.store.ListPage(ctx, w.key, KeysOnly, PageSize(1)); exceptGone(err) != nil {
 			return nil, err
 		}
@@ -127,7 +128,8 @@ func (w *watcher) list(ctx context.Context) (*listing, error) {
 	return state, nil
 }
 
-// exceptGone accepts that the key is missing or no directory. If that is new, the events will show it.
+// exceptGone ignores the errors for a key that is missing or is no directory. If the key has only just changed, the
+// events will show that.
 func exceptGone(err error) error { return except(except(err, ErrNotFound), ErrNotDir) }
 
 // isSingleScan reports whether a page is a whole listing for which each shard was read once. A node reads a shard
@@ -170,7 +172,8 @@ func (w *watcher) follow(ctx context.Context, o op, handle func(update, *pb.Watc
 	if w.position.isAbove() {
 		r.allowsMissing = true
 		request := &pb.WatchKeyspaceRequest{Keys: keys, Cursor: w.position.keyspace}
-		// This stream begins with an empty response, which does not show that the link carries more.
+		// This stream begins with an empty response. After a timeout, skip it: it does not show that the link can carry
+		// large responses, and must not reset the timeout.
 		skipsFirst := w.patience > 0
 		return stream(ctx, r, o, pb.Kv_WatchKeyspace_FullMethodName, request, &w.patience, func(response *pb.WatchKeyspaceResponse) bool {
 			isSkipped := skipsFirst && len(response.Events) == 0 && response.End == nil

@@ -40,7 +40,7 @@ async def until(condition: Callable[[], object]) -> None:
 class FakeNodeTest(unittest.IsolatedAsyncioTestCase):
     options: tuple[tuple[str, int], ...] = ()
     keeps_streams_open = False
-    """Otherwise a stream within a partition ends after its first response."""
+    """If unset, a stream within a partition ends after its first response."""
 
     async def asyncSetUp(self) -> None:
         asyncio.get_running_loop().set_debug(False)

@@ -1,4 +1,4 @@
-"""Orders of answers that real nodes cannot be made to give. The scenario in e2e tests the rest."""
+"""Sequences of answers that real nodes cannot be made to give. The scenario in e2e tests the rest."""
 
 import asyncio
 import gc
@@ -390,7 +390,7 @@ class ScheduleTest(FakeNodeTest):
 
 
 class GrpcioScheduleTest(ScheduleTest):
-    """The same through grpcio."""
+    """Repeats the inherited tests through grpcio."""
 
     options = (("grpc.enable_retries", 0),)
 

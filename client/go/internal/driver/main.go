@@ -48,7 +48,7 @@ type request struct {
 	WaitMs      *int    `json:"wait_ms"`
 }
 
-// handle is what a request has made.
+// handle is an object that an earlier request created, such as a client, a cache or a lock.
 type handle struct {
 	close func() error
 	store *dtkv.Store

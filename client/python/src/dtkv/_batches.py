@@ -15,7 +15,7 @@ ITEMS_MAX = 1024
 BYTES_MAX = 4 << 20
 CREATED_BYTES_MAX, CREATED_NODE_BYTES = 20 << 20, 256
 PARTS_AT_ONCE = 16
-# More would share a slow link until all parts time out.
+# With more in flight, the parts would share a slow link, and all time out.
 BYTES_AT_ONCE = 4 << 20
 
 ABOVE = "ABOVE_PARTITION"
@@ -24,7 +24,7 @@ Items = Sequence[tuple[bytes, bytes]]
 
 
 class Budget:
-    """Limits the bytes in flight. One part may always go."""
+    """A weighted semaphore for the bytes in flight. A part always gets through if it is the only one."""
 
     def __init__(self) -> None:
         self._used = 0
@@ -131,7 +131,7 @@ async def write(target: Target, method: str, items: Items, request: Callable[[It
 
 
 async def _depth(target: Target) -> int:
-    """Not cached: a keyspace can be created again with another depth."""
+    """Fetches the partition depth. Not cached, because a keyspace can be created again with another."""
     if not target.keyspace:
         return 0
     return (await target.describe_keyspace()).partition_depth

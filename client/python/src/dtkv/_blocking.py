@@ -1,4 +1,4 @@
-"""The blocking client. It runs the one for asyncio on a thread, and takes its signatures and docstrings."""
+"""The blocking client. It runs the asyncio client on a thread, and reuses its signatures and docstrings."""
 
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Iterator, Mapping, Sequence
 from functools import wraps
@@ -45,9 +45,9 @@ def _opening(
 
 
 def _open(start: Callable[[], Awaitable[T]], wrap: Callable[[T], Opened]) -> Opened:
-    """Closes what an interrupted caller does not receive."""
+    """Opens a resource, and closes it again if the caller is interrupted before receiving it."""
 
-    # On the library's thread, because no signal handler runs there.
+    # This runs on the library's thread, where no signal handler can interrupt it.
     async def opened() -> Opened:
         return wrap(await start())
 
@@ -88,7 +88,7 @@ class _Closing(Generic[Closable]):
         return self._opened
 
     def close(self) -> None:
-        """Stops it, and releases what it has in the store. If that fails, it expires with its TTL."""
+        """Stops the background work, and releases any nodes in the store. If that fails, they expire."""
         try:
             run(self._inner.close)
         except BaseException:
@@ -286,7 +286,7 @@ class Store:
         return Store(lambda: self._inner.with_timeout(seconds))
 
     def with_consistency(self, consistency: Consistency) -> "Store":
-        """The same store with other reads."""
+        """The same store, whose reads have this consistency."""
         return Store(lambda: self._inner.with_consistency(consistency))
 
     def with_reason(self, reason: str) -> "Store":

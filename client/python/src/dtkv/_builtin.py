@@ -1,4 +1,4 @@
-"""gRPC on the sockets of asyncio. Unlike grpcio, it has no threads, so `fork` and gevent do it no harm."""
+"""gRPC over asyncio's sockets. Unlike grpcio, it has no threads, so it is safe under `fork` and gevent."""
 
 import asyncio
 import gzip
@@ -20,7 +20,7 @@ PREFIX = struct.Struct("!?I")
 
 
 class BuiltinChannel:
-    """A `Channel`."""
+    """A `Channel` on the library's own HTTP/2 client."""
 
     def __init__(self, http: Http2, headers: Metadata, compresses: bool) -> None:
         self._http, self._headers, self._compresses = http, headers, compresses
@@ -37,7 +37,7 @@ class BuiltinChannel:
         http = Http2()
         name = endpoint.server_name if tls else None
         try:
-            # A client certificate needs a file descriptor, so this can fail like the socket.
+            # Loading a client certificate needs a file descriptor, so it can fail just like the socket.
             context = tls.context() if tls else None
             await asyncio.get_running_loop().create_connection(
                 lambda: http, endpoint.ip, endpoint.port, ssl=context, server_hostname=name

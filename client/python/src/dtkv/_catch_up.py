@@ -1,7 +1,7 @@
 """Decides when a watch is current again after an interruption.
 
-A resumed stream does not say where its backlog ends. So a linearizable read gives a goal, and the watch is
-behind until it has applied that much.
+A resumed stream does not say where its backlog ends. So a linearizable read fetches the store's indexes as a
+goal, and the watch is behind until it has applied all events up to them.
 """
 
 import asyncio
@@ -18,7 +18,7 @@ class CatchUp:
         self._reader: asyncio.Task[None] | None = None
 
     def interrupt(self) -> None:
-        """Discards the goal, which lacks the writes of this interruption."""
+        """Starts over. An earlier goal is discarded, because it lacks the writes of this interruption."""
         self.end()
         self._is_behind = True
 
@@ -30,7 +30,7 @@ class CatchUp:
         self._reader = None
 
     def resume(self, provide_goal: Callable[[], Coroutine[Any, Any, None]]) -> None:
-        """Starts a task that sets the goal, so that a read that fails or hangs holds up no events."""
+        """Starts a task that reads the goal, so that a failing or hanging read delays no events."""
         if self._is_behind and not self._reader:
             self._reader = asyncio.create_task(provide_goal())
 

@@ -1,4 +1,4 @@
-"""What the library needs of a gRPC connection. `_http2` provides it, or on request `_grpcio`."""
+"""The interface of a gRPC connection. `_builtin` implements it, and `_grpcio` does on request."""
 
 from collections.abc import AsyncGenerator, Mapping
 from dataclasses import dataclass
@@ -63,7 +63,7 @@ class RpcError(Exception):
         """A `google.rpc.Status`, if the node has sent one."""
         self.was_sent = was_sent
         self.was_reset = was_reset
-        """The status stands for the error code of an RST_STREAM, and says nothing about the request."""
+        """The status was derived from an RST_STREAM's error code, and says nothing about the request."""
 
 
 class Channel(Protocol):
@@ -75,7 +75,7 @@ class Channel(Protocol):
 
     @property
     def calls_max(self) -> int:
-        """Further calls wait until one of these has ended."""
+        """The limit of concurrent calls. Further ones wait."""
 
     async def call(
         self, path: str, request: Message, kind: type[Response], metadata: Metadata, timeout: float

@@ -1,4 +1,4 @@
-"""Single attempts on one node at a time. After a failure, the next attempt gets a new connection."""
+"""The connection pool, which uses one node at a time. A retry after a failure gets a new connection."""
 
 import asyncio
 import math
@@ -22,18 +22,18 @@ from dtkv.v1.admin_pb2 import WhoAmIRequest, WhoAmIResponse
 
 CLUSTER_ID, RESTORED_FROM = "dtkv-cluster-id", "dtkv-restored-from"
 WHO_AM_I = "Admin/WhoAmI"
-# Every node has these, so the first renewal need not prove it.
+# Every release has these methods, so even the first renewal is retried after a proxy's 404.
 RENEWALS = ("Kv/UpdateTtl", "Kv/UpdateLease")
 LABEL_CHARACTERS_MAX = 80
-# Impatient callers leave a connection only once it has been silent for so long.
+# A caller's own deadline or cancellation fails a connection only if that has been silent for this long.
 SILENCE_SECONDS = 3.0
-# A new connection gets this time, whatever its callers have.
+# The timeout for opening a connection, independent of the deadlines of its callers.
 DIAL_SECONDS = 8.0
-# Meanwhile, the next address is tried too: after this time for each connection that is being opened.
+# Dials are staggered, as in Happy Eyeballs: the next one starts after this delay times the pending dials.
 STAGGER_SECONDS = 0.25
 # nginx allows 128 streams on a connection, and grpcio does not report that limit.
 WATCHES_PER_LINK_MAX = 64
-# A missing group is looked for on every address, and this often more: one address may lead to many nodes.
+# A call looks for a missing group on every address plus this many, because an address may lead to many nodes.
 EXTRA_SEARCHES = 3
 SEARCH_PAUSE_SECONDS = 3.0
 
@@ -72,12 +72,12 @@ class Connection:
         self._current: Link | None = None
         self._links: set[Link] = set()
         self._dials: dict[asyncio.Task[None], float] = {}
-        """With the times at which they began."""
+        """The pending dials, with their start times."""
         self._last_dialed: Address | None = None
         self._adding_link = asyncio.Lock()
         self._searches_from = -math.inf
         self._known_methods = set(RENEWALS)
-        """If one of these is `UNIMPLEMENTED`, a proxy lacks its routes for a moment."""
+        """Methods that the nodes have. For these, `UNIMPLEMENTED` means that a proxy briefly lacks routes."""
         self._pid = 0
         self._loop: asyncio.AbstractEventLoop | None = None
         self._is_closed = False
@@ -105,7 +105,7 @@ class Connection:
         return tuple(self._metadata.items())
 
     def keeps_searching(self, misses: int) -> bool:
-        """Whether a call tries another node, after so many have lacked its group."""
+        """Whether a call should try another node, after `misses` nodes did not know its group."""
         if misses > self.searches_max:
             # A wrong id must not cause a storm of connections.
             self._searches_from = time.monotonic() + SEARCH_PAUSE_SECONDS
@@ -158,7 +158,7 @@ class Connection:
         self._follow_cluster(headers)
 
     def _follow_cluster(self, headers: Headers) -> None:
-        """Stays with the first cluster that answers, and moves on only to one that was restored from it."""
+        """Pins the client to the first cluster that answers, or to one that was restored from that."""
         own, theirs = self._metadata.get(CLUSTER_ID), headers.get(CLUSTER_ID)
         # The id is sent back as metadata, which must be ASCII.
         if theirs and theirs.isascii() and own in (None, headers.get(RESTORED_FROM)):
@@ -175,7 +175,7 @@ class Connection:
         await self._drained.wait()
 
     async def _choose(self, timeout: float, is_watch: bool) -> Link:
-        """Nothing has been sent if this fails."""
+        """Returns the link for an attempt. If this fails, nothing has been sent."""
         self._check_usable()
         self._credentials.refresh()
         if self._current and self._is_good(self._current) and not is_watch:
@@ -208,7 +208,7 @@ class Connection:
         while not (self._current and self._is_good(self._current)):
             self._check_usable()
             if failure:
-                # Other callers raise the same one.
+                # Concurrent callers raise this same exception object, so reset its traceback.
                 raise failure.with_traceback(None)
             stagger = STAGGER_SECONDS * len(self._dials)
             if not self._dials or time.monotonic() >= max(self._dials.values()) + stagger:
@@ -228,7 +228,7 @@ class Connection:
     def _begin_dial(self) -> None:
         def forget(dial: asyncio.Task[None]) -> None:
             del self._dials[dial]
-            # All its callers may have left.
+            # Retrieve the exception, or asyncio would log it if all callers have left.
             if not dial.cancelled():
                 dial.exception()
 
@@ -238,7 +238,7 @@ class Connection:
         self._dials[dial] = time.monotonic()
 
     async def _dial(self, address: Address) -> None:
-        """The first one that succeeds provides the current link."""
+        """Opens a link. The first dial that succeeds provides the current link, and cancels the others."""
         self._credentials.refresh(at_once=True)
         try:
             async with asyncio.timeout(DIAL_SECONDS):
@@ -263,7 +263,7 @@ class Connection:
         tls, channel = self._credentials.tls, None
         try:
             channel = await self._dialer.open(endpoint, None if address.scheme == "http" else tls)
-            # If this harmless call fails, the caller's write is known not to have happened.
+            # Probe with a read: if the connection fails here, the caller's write has definitely not happened.
             link = Link(address, endpoint, tls, channel)
             caller = await self.call(link, WHO_AM_I, WhoAmIRequest(), WhoAmIResponse, (), DIAL_SECONDS)
         except BaseException as error:
@@ -278,7 +278,7 @@ class Connection:
         return link
 
     async def _with_room_for_watch(self, current: Link) -> Link:
-        """Watches must leave streams for calls, so further ones get further links to the same node."""
+        """Returns a link for a watch. Watches spill over to further links, to leave streams for calls."""
         if current.has_room_for_watch:
             return current
         async with self._adding_link:

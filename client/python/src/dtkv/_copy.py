@@ -42,7 +42,7 @@ class Copy:
             return
         values, goal = self._staged
         _change(values, complete)
-        # Under steady large writes, nearly every response ends within one, so later ones must not count.
+        # Ignore incomplete writes beyond the goal: under steady large writes, most responses end in one.
         if has_reached(cursor, goal, self.incomplete):
             self.values, self._staged = values, None
             self.version += 1

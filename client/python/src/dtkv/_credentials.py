@@ -140,7 +140,7 @@ def _read(given: Path | Credentials | Callable[[], Credentials]) -> dict[str, by
 
 
 def _cleaned(content: bytes) -> bytes:
-    """Without what editors add: UTF-16, byte-order marks, CRLF and empty lines."""
+    """Removes the artifacts of editors: UTF-16, byte-order marks, CRLF and empty lines."""
     if content.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE)):
         content = content.decode("utf-16", errors="replace").encode()
     lines = content.replace(codecs.BOM_UTF8, b"").splitlines()
@@ -149,7 +149,7 @@ def _cleaned(content: bytes) -> bytes:
 
 @contextmanager
 def _private_file(content: bytes) -> Iterator[str]:
-    """`ssl` reads keys only from files. On Linux, this one is on no disk."""
+    """Yields a path to `content`, because `ssl` reads keys only from files. On Linux it stays in memory."""
     if hasattr(os, "memfd_create") and os.path.isdir("/proc/self/fd"):
         with open(os.memfd_create("dtkv"), "wb") as file:
             file.write(content)

@@ -9,7 +9,7 @@ from google.protobuf.unknown_fields import UnknownFieldSet
 
 from dtkv.v1 import kv_pb2 as pb
 
-# Within a partition a position in its log, and above the partitions one for each shard.
+# Within a partition, a position in its log. Above the partitions, an encoded position for each shard.
 Cursor = pb.WatchCursor | bytes
 
 
@@ -39,7 +39,7 @@ def parse(text: str, is_keyspace: bool) -> Cursor:
 def after_each(events: Sequence[pb.WatchedEvent], before: Cursor | None, after: Cursor) -> Iterator[str]:
     """Where to continue after each event of a response."""
     if isinstance(after, bytes):
-        # Only nodes make these, so some events of the response may come again.
+        # Only nodes can make such cursors, so a resumed watch may repeat some events of this response.
         yield from [to_text(before or after)] * (len(events) - 1)
     else:
         index, skip = (before.index, before.skip) if isinstance(before, pb.WatchCursor) else (0, 0)
@@ -57,9 +57,9 @@ def positions(cursor: Cursor) -> list[Position]:
 
 
 def has_reached(cursor: Cursor, goal: Cursor, incomplete: Mapping[int, int]) -> bool:
-    """`incomplete` has the index of each shard's write that has arrived only in part."""
+    """Whether all writes before the goal are complete. `incomplete` has each shard's partial write."""
     targets = positions(goal)
-    # Shards may have split between the two, so it compares all that have keys in common.
+    # Shards may have split between the two cursors, so compare every pair that has keys in common.
     return all(
         incomplete.get(own.shard, own.next_index) >= target.next_index
         for own in positions(cursor)
@@ -75,7 +75,7 @@ def _position(message: bytes) -> Position:
 
 
 def _fields(message: bytes) -> list[Any]:
-    """No public `.proto` file describes a cursor of a keyspace."""
+    """Decodes without a schema, because no public `.proto` file describes the cursor of a keyspace."""
     parsed = Empty.FromString(message)
     fields: Any = UnknownFieldSet(parsed)
     return list(fields)

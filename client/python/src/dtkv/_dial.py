@@ -1,4 +1,4 @@
-"""Finds the IP addresses of the nodes, and opens channels to them in turn."""
+"""Resolves the addresses of the nodes, and opens channels to them round-robin."""
 
 import asyncio
 import contextlib
@@ -29,7 +29,7 @@ class Dialer:
         self._compresses = compresses
         self._grpcio = None
         if interceptors or options:
-            # Other programs do not pay for loading it.
+            # Imported late, so that other programs do not pay for loading grpcio.
             from dtkv._grpcio import Grpcio
 
             self._grpcio = Grpcio(interceptors, options, compresses)
@@ -43,7 +43,7 @@ class Dialer:
         return next(self._addresses)
 
     async def resolve(self, address: Address) -> list[Endpoint]:
-        """Each result begins with another IP address, whatever the order of DNS is."""
+        """Resolves an address. Each call rotates the IP addresses, whatever order DNS returns."""
         try:
             ips = sorted(await _look_up(address.host))
         except (OSError, UnicodeError) as error:
@@ -59,7 +59,7 @@ class Dialer:
 
 
 async def _look_up(host: str) -> set[str]:
-    """Not on the executor of asyncio, which refuses work once the main thread has ended."""
+    """Resolves on a new thread, because asyncio's executor refuses work once the main thread has ended."""
     with contextlib.suppress(OSError):
         return _ips(host, socket.AI_NUMERICHOST)
     loop = asyncio.get_running_loop()

@@ -1,4 +1,4 @@
-"""Errors, by what the caller knows about the outcome."""
+"""Errors, classified by outcome: a definite failure, or an unknown outcome."""
 
 from collections.abc import Sequence
 from typing import Self
@@ -96,7 +96,7 @@ _ADVICE = {
     "VALUE_EXISTS": "the key is a value; remove it first",
     "VALUE_TOO_LONG": "a value has at most 1 MiB, and a transaction reads at most 4 MiB",
 }
-# Every release has this in its message at the limit. Another node may then serve the call at once.
+# The message of a node at its connection limit, in every release. Another node may serve the call at once.
 _CONNECTION_LIMIT = "client connections, which is its limit"
 _TRANSIENT = {
     pb.Failure.NOT_LEADER,
@@ -133,7 +133,7 @@ def inherited(what: str) -> RuntimeError:
 
 
 class FailedAttempt(Exception):
-    """What one gRPC error means for the next attempt."""
+    """Classifies one gRPC error: whether it is transient, and whether the outcome is unknown."""
 
     def __init__(self, error: RpcError, address: object, was_sent: bool, method_exists: bool = False) -> None:
         was_sent &= error.was_sent
@@ -157,7 +157,7 @@ class FailedAttempt(Exception):
 
     @property
     def blames_node(self) -> bool:
-        """Another node may do better, if only for later calls."""
+        """Whether to leave the node, because another one may do better, if only for later calls."""
         if self.name == "OVERLOADED":
             return self.blames_connection_limit
         return self.transient or self.name in ("INTERNAL", "GROUP_NOT_FOUND")
@@ -168,7 +168,7 @@ class FailedAttempt(Exception):
 
 
 def _may_pass(error: RpcError, method_exists: bool) -> bool:
-    """For an error without the details of a node."""
+    """Whether an error without a node's details is transient."""
     if error.status == "UNIMPLEMENTED":
         # This also stands for the 404 of a proxy that has just started.
         return method_exists
@@ -176,7 +176,7 @@ def _may_pass(error: RpcError, method_exists: bool) -> bool:
 
 
 def _failure(details: bytes) -> pb.Failure | None:
-    """Returns None if the error comes from the connection or a proxy."""
+    """Decodes a node's failure. Errors of the connection or of a proxy have none."""
     failure = pb.Failure()
     try:
         return failure if any(d.Unpack(failure) for d in Status.FromString(details).details) else None

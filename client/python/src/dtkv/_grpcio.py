@@ -54,7 +54,7 @@ class Grpcio:
 
     @classmethod
     def _check_process(cls) -> None:
-        """In both cases, grpcio would hang."""
+        """Refuses to run under gevent or after a fork, where grpcio would hang."""
         if _threads.has_gevent():
             raise RuntimeError(f"{NEEDED_FOR} under gevent; leave them out")
         cls._first_pid = cls._first_pid or os.getpid()
@@ -113,7 +113,7 @@ def _texts(metadata: Any) -> Headers:
 
 
 def _converted(error: grpc.aio.AioRpcError) -> RpcError:
-    # Its frames refer to the call, which keeps the socket open for as long as the error is kept.
+    # The traceback's frames refer to the call, which would keep the socket open as long as the error lives.
     traceback.clear_frames(error.__traceback__)
     trailers = error.trailing_metadata()
     details = trailers.get("grpc-status-details-bin") if trailers else None

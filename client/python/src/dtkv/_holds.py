@@ -1,4 +1,4 @@
-"""What a client holds for as long as it renews it: registrations, locks and leaderships."""
+"""Holds: registrations, locks and leaderships, which a client keeps alive by renewing their TTL."""
 
 import asyncio
 import itertools
@@ -25,7 +25,7 @@ RETRY_SECONDS = 0.5
 SPARE_SESSIONS_MAX = 1024
 KEYS_OF_SESSION_MAX = 64
 VALUE_BYTES_MAX = 1 << 20
-# The rest of the TTL allows for clocks that run at different rates, and gives the holder time to stop.
+# A hold counts as lost after this fraction of its TTL. The rest covers clock drift, and lets the holder stop.
 TRUSTED_SHARE = 0.9
 
 log = logging.getLogger("dtkv")
@@ -45,7 +45,7 @@ class Hold(Resource):
             raise ValueError(f"a TTL that is renewed lasts at least {TTL_SECONDS_MIN} seconds, not {ttl}")
         super().__init__(scope, key)
         self._ttl = ttl
-        # A group has room for 65,536 sessions an hour, so owners that have nothing left are used again.
+        # A group keeps at most 65,536 sessions, each for an hour, so reuse those that own nothing any more.
         spare = target.spare_sessions.pop() if target.spare_sessions else None
         session = spare if spare and self._fits(spare) else Session()
         self._target = replace(target, session=session, guard=None, reason="")
@@ -70,7 +70,7 @@ class Hold(Resource):
 
     @abstractmethod
     async def _take(self) -> None:
-        """Asks for it once."""
+        """Makes one attempt to acquire the hold."""
 
     @abstractmethod
     async def _extend(self, timeout: float) -> float | None:
@@ -107,7 +107,7 @@ class Hold(Resource):
             sent = time.monotonic()
             try:
                 await self._take()
-                # A late answer proves little about the present, and neither does a late renewal.
+                # A late answer says little about the present, so renew until one arrives promptly.
                 confirm_by = time.monotonic() + self._target.timeout
                 while time.monotonic() > sent + self._ttl / 3:
                     sent = await self._renew(confirm_by - time.monotonic())
@@ -123,14 +123,14 @@ class Hold(Resource):
                 if isinstance(error, Taken) and not is_waiting:
                     log.log(logging.WARNING if error.name == "NOT_OWNER" else logging.DEBUG, error.detail)
                     is_waiting = True
-                # Outages do not end the wait, but a store that has never answered does.
+                # Keep waiting through an outage, but only if the store has answered before.
                 may_pass = isinstance(error, Taken) or (is_waiting and error.transient)
                 if not may_pass or time.monotonic() >= deadline:
                     raise
                 await self._wait_for_turn(min(sent + self._ttl / 3, deadline) - time.monotonic())
 
     async def _keep(self) -> Error:
-        """Renews it until it is lost, and returns the cause."""
+        """Renews the hold until it is lost, and returns the cause."""
         try:
             while True:
                 await asyncio.sleep(self._renewed + self._ttl / 3 - time.monotonic())
@@ -150,13 +150,13 @@ class Hold(Resource):
                 self._rewriter.cancel()
 
     def _rewrite_if_due(self) -> None:
-        """The write runs beside the renewals, because a store that throttles writes still accepts those."""
+        """Starts the rewrite as a task, because a store that throttles writes still accepts renewals."""
         is_running = self._rewriter and not self._rewriter.done()
         if self._rewrite_check.is_due and not is_running:
             self._rewriter = asyncio.create_task(self._rewrite())
 
     async def _rewrite(self) -> None:
-        """After a failure, the next renewal starts it again."""
+        """Writes the current value again. After a failure, the next renewal restarts this."""
         async with self._writing:
             self._rewrite_check.is_due = False
             try:
@@ -166,7 +166,7 @@ class Hold(Resource):
                 log.warning("cannot write the value of %r again: %s: %s", self._key, error.name, error.detail)
 
     async def _renew_in_time(self) -> float:
-        """A renewal retries failed calls by itself, but not other exceptions."""
+        """Renews, and retries after unexpected exceptions. `_renew` itself retries only failed calls."""
         backoff = pauses()
         while True:
             try:
@@ -195,7 +195,7 @@ class Hold(Resource):
         return sent if response.code == pb.SUCCESS else None
 
     async def _drop(self) -> None:
-        # Its number also makes the store refuse late copies of this owner's earlier writes.
+        # The drop is numbered, so the store also refuses late retries of this owner's earlier writes.
         target = replace(self._target, partition=self._key, timeout=min(self._ttl, self._target.timeout))
         check((await target.write("DropOwner", pb.DropOwnerRequest(), pb.OwnedResponse)).code, "release it")
 
@@ -232,11 +232,14 @@ class Registration(Hold):
         return self.held
 
     async def set(self, value: str | bytes) -> None:
-        """Replaces the value. A loss brings back this one, unless it was refused other than with `Taken`."""
+        """Replaces the value, also for registering again after a loss, unless the store refuses it.
+
+        The refusal `Taken` does not count as one here.
+        """
         request = pb.PutRequest()
         request.CopyFrom(self._request)
         request.value = encode(value)
-        # During an outage the store cannot refuse it, and the registration would never return.
+        # Validate here, because during an outage no node would, and registering again could never succeed.
         if len(request.value) > VALUE_BYTES_MAX:
             check(pb.VALUE_TOO_LONG, f"set {self._key!r}")
         if not request.value and not request.allow_empty:
@@ -255,7 +258,7 @@ class Registration(Hold):
                 self._rewrite_check.was_replaced |= self._request is request
 
     def _fits(self, spare: Session) -> bool:
-        # After a restore, an earlier value of the same owner at this key would pass for this one.
+        # A restore could bring back this owner's earlier value at this key, to be mistaken for this one.
         is_new = self._key not in spare.registered and len(spare.registered) < KEYS_OF_SESSION_MAX
         return is_new and super()._fits(spare)
 
@@ -303,7 +306,7 @@ class Lock(Hold):
 
     def _enter(self) -> None:
         """Any thread may call this."""
-        # Shared like an `asyncio.Lock`, one grant would let all its users in at once.
+        # If a grant were shared like an `asyncio.Lock`, it would let all its users in at once.
         if next(self._entries):
             raise EnteredTwice("a grant is for one `with` block; call lock() or elect() for each block")
         if self._is_inherited or (self._has_ended and not self._error):
@@ -397,7 +400,7 @@ class Leadership(Lock):
         await super()._take()
         node = f"{self._election}.leader-{self.token}"
         if self._announced not in ("", node):
-            # The node of an expired grant must not show a leader.
+            # Remove the node of an earlier, expired grant, so that it does not show a leader.
             removed = await self._target.write("Remove", txn.remove(self._announced).remove, pb.WriteResponse)
             check(removed.code, f"remove {self._announced!r}", pb.NOT_FOUND)
         self._announced = node

@@ -18,7 +18,7 @@ def _is_foreign(_: logging.LogRecord) -> bool:
     return not _is_decoding.get()
 
 
-# hpack logs a dozen lines for each response. Unlike a level, a filter leaves its other users their lines.
+# hpack logs a dozen lines per response. A filter, unlike a log level, does not silence hpack's other users.
 logging.getLogger("hpack.hpack").addFilter(_is_foreign)
 logging.getLogger("hpack.table").addFilter(_is_foreign)
 
@@ -42,7 +42,7 @@ class Decoder:
 
 
 def encode(headers: Iterable[tuple[str, str]]) -> bytes:
-    """Plain literals, after a table size of 0. The encoder of hpack would write tokens to the debug log."""
+    """Encodes plain literals, with a table size of 0. hpack's encoder would write tokens to the debug log."""
     return b"\x20" + b"".join(b"\x00" + _literal(name) + _literal(value) for name, value in headers)
 
 

@@ -38,7 +38,8 @@ from dtkv._statuses import reset_error
 
 DEFAULT_WINDOW_BYTES = 65_535
 SENT_FRAME_BYTES, RECEIVED_FRAME_BYTES_MAX = 16 << 10, 256 << 10
-# Only the windows of streams limit the sender, so that a slow reader delays no other stream.
+# The connection's window is so large that only those of streams limit the sender. So a slow reader delays no
+# other stream.
 STREAM_WINDOW_BYTES, CONNECTION_WINDOW_BYTES = 2 << 20, 1 << 30
 
 
@@ -52,7 +53,7 @@ class Stream:
         self.unacknowledged = 0
         """The bytes by which the peer's window has shrunk."""
         self.headers: dict[str, str] = {}
-        """With the trailers, once it has ended."""
+        """The response's headers, including the trailers once the stream has ended."""
         self.body = bytearray()
         self.is_sent = self.has_ended = self.is_reset = False
         self.error: RpcError | None = None
@@ -177,7 +178,7 @@ class Http2(asyncio.Protocol):
             self.close(f"the answer is not valid HTTP/2: {error}", error.code)
 
     async def _send(self, stream: Stream, frames: bytes, body: memoryview) -> None:
-        """The first frames never wait for the socket, so that a renewal can pass a large request."""
+        """Sends a request. Its first frames ignore backpressure, so a renewal can overtake a large one."""
         while body and not stream.has_ended:
             size = min(len(body), self._window, stream.window, SENT_FRAME_BYTES)
             if size > 0 and (frames or not self._is_paused):
@@ -275,7 +276,7 @@ class Http2(asyncio.Protocol):
         if not frame.flags & END_HEADERS:
             self._open_headers = first
             return
-        # Also for a cancelled stream, because later headers refer to these.
+        # Decode even for a cancelled stream, because later headers refer to these through HPACK's table.
         headers = self._decoder.decode(bytes(self._header_block))
         self._open_headers = None
         self._header_block.clear()

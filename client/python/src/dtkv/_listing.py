@@ -13,7 +13,7 @@ PAGE_BYTES, NODE_OVERHEAD_BYTES_MAX = 1 << 20, 512
 
 @dataclass(frozen=True)
 class Listing:
-    """No snapshot: its parts may have been read at different moments."""
+    """The state of a key. It is no snapshot: its pages may have been read at different moments."""
 
     nodes: list[Node]
     cursor: Cursor
@@ -49,13 +49,13 @@ async def read_goal(target: Target, key: str, listing: Listing) -> Cursor:
         size = sum(
             len(encode(it.key)) + len(it.value or b"") + NODE_OVERHEAD_BYTES_MAX for it in listing.nodes
         )
-        # Then the node has read each shard only once.
+        # If so, the node has read each shard only once, and the listing is a snapshot already.
         if listing.is_one_page and size * len(positions(listing.cursor)) <= PAGE_BYTES:
             return listing.cursor
         return await read_present(target, key, is_above_partitions=True)
     last = listing.last_index
     if last >= listing.cursor.index:
-        # After writes to other keys, only the next progress mark would bring the watch that far.
+        # Aim at the key's last change. The watch learns of later indexes only from a progress report.
         present = await target.read("Get", pb.GetRequest(key=encode(key)), pb.GetResponse)
         last = min(last, present.node.update_index or last)
     return pb.WatchCursor(index=last + 1)
@@ -71,6 +71,6 @@ async def read_present(target: Target, key: str, is_above_partitions: bool) -> C
         return page.watch_cursor
     read = await target.read("Get", pb.GetRequest(key=encode(key)), pb.GetResponse)
     check(read.code, f"watch {key!r}", pb.NOT_FOUND, pb.PARENT_NOT_DIR)
-    # An event reports the last change below the key at once, but only a progress mark reports later indexes.
+    # An event reports the last change below the key at once, but later indexes need a progress report.
     last_change = read.node.update_index if read.HasField("node") else read.index
     return pb.WatchCursor(index=last_change + 1)

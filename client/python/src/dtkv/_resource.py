@@ -71,7 +71,7 @@ class Resource(ABC):
         await self.close()
 
     async def close(self) -> None:
-        """Stops it, and releases what it has in the store. If that fails, it expires with its TTL."""
+        """Stops the background work, and releases any nodes in the store. If that fails, they expire."""
         self._begin_closing()
         if self._task and not self._is_inherited:
             await asyncio.wait([self._task])
@@ -90,7 +90,7 @@ class Resource(ABC):
 
     @property
     def _is_inherited(self) -> bool:
-        """It runs in the process that has forked this one, and only that may end it."""
+        """Whether the resource runs in the parent of this forked process. Only the parent may end it."""
         return self._pid not in (0, os.getpid())
 
     @abstractmethod
@@ -130,7 +130,7 @@ class Resource(ABC):
             raise self._unexpected(cause) from None
 
     def _unexpected(self, cause: BaseException) -> Unexpected:
-        """Logs the traceback, but not for each of many quick attempts."""
+        """Wraps an exception, and logs its traceback, rate-limited for each type."""
         now = time.monotonic()
         if now >= self._logged_at.get(type(cause), -math.inf) + TRACEBACK_INTERVAL_SECONDS:
             self._logged_at[type(cause)] = now

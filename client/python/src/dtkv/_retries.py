@@ -16,14 +16,14 @@ from dtkv._errors import DidNotHappen, FailedAttempt, OutcomeUnknown
 T = TypeVar("T")
 
 ATTEMPT_SECONDS_MIN, ATTEMPT_SECONDS_MAX = 0.5, 48.0
-# After a timeout, attempts get a second for so many bytes. That leaves headroom at 1 Mbit/s.
+# After a timeout, an attempt gets a second per this many bytes of its request. That is enough at 1 Mbit/s.
 REQUEST_BYTES_PER_SECOND = 80_000
 
 log = logging.getLogger("dtkv")
 
 
 def pauses() -> Iterator[float]:
-    """Growing, random pauses between attempts."""
+    """Exponential backoff with jitter."""
     limit = 0.02
     while True:
         yield random.uniform(limit / 2, limit)
@@ -46,7 +46,7 @@ class Retries:
         self.connect_limit = self.limit = limit
         """The seconds that an attempt has to connect, and then for its answer."""
         self.unknown = False
-        """A later definite failure says nothing about an earlier attempt, so this is never reset."""
+        """Whether the outcome is unknown. Never reset: a later failure says nothing about an earlier one."""
         self.was_overloaded = False
         self._connection, self._deadline, self._is_write = connection, deadline, is_write
         self._cause: FailedAttempt | None = None
@@ -67,7 +67,7 @@ class Retries:
             except DidNotHappen as error:
                 raise (OutcomeUnknown(error.name, error.detail) if self.unknown else error) from None
             await asyncio.sleep(min(self._retry_at, self._deadline) - time.monotonic())
-            # Timers of uvloop fire up to 1 ms early, and so short an attempt has an unknown outcome.
+            # uvloop's timers fire up to 1 ms early. An attempt with only that long would end as unknown.
             if self._retry_at >= self._deadline:
                 break
         if self._cause:

@@ -1,11 +1,11 @@
 """Detects that a replaced value may have been undone by a restore.
 
-The backup may have an earlier value of the same owner, which renewals would keep for ever. The signs of a
-restore are a failed renewal attempt, and an index that leaps or goes back.
+The backup may hold an earlier value of the same owner, which renewals would keep alive forever. The signs of
+a restore are a failed renewal attempt, and an index that leaps or decreases.
 """
 
-# A restore continues the indexes at the time in µs, so they leap by this much for each second since the
-# previous one. If ordinary writes advance them that far between two renewals, that costs only one more.
+# After a restore, indexes continue at the time in µs, so they leap by this much for each second since the
+# previous restore. If ordinary writes advance them this far between two renewals, that costs one more write.
 INDEX_LEAP = 1_000_000
 
 

@@ -11,7 +11,7 @@ from dtkv import _threads
 
 T = TypeVar("T")
 
-# A fork goes ahead after this time, in case the thread waits for something that the forking one holds.
+# A fork waits at most this long for the loop, which may be blocked on a lock that the forking thread holds.
 FORK_WAIT_SECONDS = 2.0
 
 # Not epoll, whose state a child shares with its parent.
@@ -26,7 +26,7 @@ class _Selector(_BaseSelector):
 
     def __init__(self) -> None:
         if hasattr(selectors, "PollSelector"):
-            # That of gevent would work only on the thread that has made it.
+            # gevent's `poll` would work only on the thread that created it.
             self._selector_cls = _threads.original("select", "poll")
         super().__init__()
         self.busy = busy = _threads.original("_thread", "RLock")()
@@ -44,7 +44,7 @@ class _Selector(_BaseSelector):
 
 
 class _Process:
-    """The first call starts its thread."""
+    """The event loop of one process. Its thread starts on first use."""
 
     def __init__(self) -> None:
         self._mutex = _threads.new_lock()
@@ -72,7 +72,7 @@ def _serve(loop: asyncio.AbstractEventLoop, selector: _Selector) -> None:
 
 # By process id, because some servers fork without running Python's hooks.
 _processes: dict[int, _Process] = {}
-# Freeing what a parent has left would run the cleanup of its calls.
+# Keeps a parent's objects alive in a child, because freeing them would run the cleanup of the parent's calls.
 _inherited: list[object] = []
 
 
@@ -81,7 +81,7 @@ def _this_process() -> _Process:
 
 
 def _forget_ancestors() -> None:
-    """A descendant may get the id of one that has exited."""
+    """Runs after a fork, because a descendant may get the process id of an ancestor that has exited."""
     _inherited.extend(_processes.values())
     _processes.clear()
 
@@ -109,9 +109,9 @@ class PerProcess(Generic[T]):
 
 
 class _Call(Generic[T]):
-    """Its methods run on the library's thread.
+    """One blocking call. Its methods run on the library's thread.
 
-    That also frees the task, whose finalizer would swallow an interrupt on the caller's thread.
+    That thread also frees the task, whose finalizer would swallow an interrupt on the caller's thread.
     """
 
     result: T

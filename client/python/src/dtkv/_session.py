@@ -1,11 +1,11 @@
-"""Numbers writes, so that the store applies each one once."""
+"""Assigns sequence numbers to writes, by which the store deduplicates retries."""
 
 import asyncio
 import math
 import uuid
 from collections import OrderedDict
 
-# The store remembers 1,024 answers of a client, so later writes must not get that far ahead of a retry.
+# The store's deduplication cache keeps 1,024 answers per client. Later writes must not evict a retry's.
 WINDOW = 512
 
 
@@ -39,7 +39,7 @@ class Session:
         return sequence
 
     def settle(self, sequence: int) -> None:
-        """This number will not be sent again."""
+        """Records that this sequence number will not be sent again."""
         self._is_settled[sequence] = True
         while self._is_settled.get(self.acknowledged_below):
             self._is_settled.popitem(last=False)

@@ -38,7 +38,7 @@ def is_grpc(headers: Headers) -> bool:
 
 
 def check_status(headers: Headers) -> None:
-    """Takes the headers together with the trailers."""
+    """Raises `RpcError` unless the call has succeeded. `headers` includes the trailers."""
     status = headers.get("grpc-status")
     if status and status != "0":
         raise RpcError(_BY_NUMBER.get(status, "UNKNOWN"), _message(headers), _details(headers))

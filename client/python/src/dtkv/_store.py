@@ -32,7 +32,7 @@ class Store:
         return Store(self._scope, replace(self._target, timeout=checked_timeout(seconds)))
 
     def with_consistency(self, consistency: Consistency) -> "Store":
-        """The same store with other reads."""
+        """The same store, whose reads have this consistency."""
         if consistency not in get_args(Consistency):
             raise ValueError(f"a consistency is linearizable, lease or stale, not {consistency!r}")
         return Store(

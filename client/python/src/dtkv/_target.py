@@ -47,7 +47,7 @@ def checked_timeout(seconds: float) -> float:
 
 @dataclass
 class Patience:
-    """On a narrow link, a large response looks like silence. So the next stream waits twice as long."""
+    """On a slow link, a large response looks like silence. So each timeout doubles the next stream's."""
 
     factor: int = 1
 
@@ -97,16 +97,17 @@ class Target:
                 return response
             if request.session.retry:
                 raise OutcomeUnknown("SESSION_EXPIRED", "the store no longer has the first answer", True)
-            # No copy was applied, so a new number is safe. But `dtkv drop-owner` writes under our id, and
-            # a number that it has used would get its answer.
+            # No attempt was applied, so a new number is safe. Jump far ahead: `dtkv drop-owner` writes under
+            # our id, and reusing one of its numbers would return its cached answer.
             lowest = response.lowest_sequence + random.randrange(1 << 16, 1 << 20)
 
     async def renew(
         self, method: str, request: Any, kind: type[Answer], timeout: float, on_failure: Callable[[], None]
     ) -> tuple[Answer, float]:
-        """Also returns when the answered request was sent. Reports attempts that fail or lose to a hedge.
+        """Sends a renewal, and returns the answer with the time at which its request was sent.
 
-        A renewal creates nothing and is harmless to repeat, so it needs no number, and can be hedged.
+        A renewal creates nothing and is idempotent, so it needs no sequence number, and can be hedged.
+        `on_failure` is called for attempts that fail or lose to a hedge.
         """
         request.group_id, request.session.client_id = self.group, self.session.id
         retries = replace(self, timeout=timeout)._retries(f"Kv/{method}", request)

@@ -34,7 +34,7 @@ def original(module: str, name: str) -> Any:
 
 
 def new_lock() -> threading.Lock:
-    """Blocks the whole thread, so nothing may switch greenlets while it holds this."""
+    """A real lock. It blocks the whole thread, so its holder must not switch greenlets."""
     lock: threading.Lock = original("_thread", "allocate_lock")()
     return lock
 

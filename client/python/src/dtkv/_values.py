@@ -1,4 +1,4 @@
-"""What calls return, and how it is converted from and to messages."""
+"""The result types of calls, and their conversion from and to protobuf messages."""
 
 import math
 from dataclasses import dataclass, field

@@ -1,4 +1,4 @@
-"""Watches that resume, and the cache and the observer that are built on them."""
+"""List-then-watch with resumption, and the cache and the observer that are built on it."""
 
 import asyncio
 import logging
@@ -80,7 +80,7 @@ class Follower(Resource):
     async def _on_events(self, shard: int, events: Sequence[Event], cursor: Cursor) -> None: ...
 
     async def _on_refusal(self, error: Error) -> None:
-        """Returns if the watch goes on."""
+        """Handles a permanent error. An override returns instead of raising to keep the watch going."""
         raise error from None
 
     async def _on_unexpected(self) -> None:
@@ -116,7 +116,7 @@ class Follower(Resource):
         if self._needs_state:
             listing = await read_listing(self._target, self._key, self._keys_only)
             self._cursor, self.missing_shards = listing.cursor, ()
-            # A listing has a goal of its own.
+            # A listing brings its own goal, which replaces that of the catch-up.
             self._catch_up.end()
             await self._on_listing(listing)
             self._needs_state = False
@@ -144,7 +144,8 @@ class Follower(Resource):
         else:
             request = pb.WatchEventsRequest(group_id=self._target.group, **fields)
             responses = self._target.stream("WatchEvents", request, pb.WatchEventsResponse, self._patience)
-        # Above the partitions, the first response is empty, and does not show that the link carries more.
+        # Above the partitions, the first response is empty. It does not show that the link can carry large
+        # ones, so it must not reset the timeout.
         skips_first = self._is_ready and isinstance(self._cursor, bytes) and self._patience.factor > 1
         async with aclosing(responses):
             async for response in responses:
@@ -234,7 +235,7 @@ class Feed(Follower, AsyncIterator[Item]):
         return await self.next()
 
     def _put_back(self, item: Item) -> None:
-        """For an item that an interrupted caller has not received."""
+        """Requeues an item that an interrupted caller has not received."""
         self._items.appendleft(item)
         self._notify()
 
@@ -251,7 +252,7 @@ class Watch(Feed[Event | Resync]):
     async def _deliver(self, changes: Sequence[Event | Resync]) -> None:
         self._items.extend(changes)
         self._publish()
-        # For a slow reader, further events wait in the store.
+        # Backpressure: until the reader has taken these, further events wait in the store.
         await self._until(lambda: not self._items)
 
 
@@ -343,7 +344,7 @@ class Cache(Mirror, LiveMapping):
 
     async def _on_events(self, shard: int, events: Sequence[Event], cursor: Cursor) -> None:
         await super()._on_events(shard, events, cursor)
-        # Only a stream shows that all is well again.
+        # A listing alone does not show that the refusal is over, but a response of a stream does.
         if not self._needs_state:
             self._last_refusal = ""
 
@@ -355,7 +356,7 @@ class Cache(Mirror, LiveMapping):
         return cache
 
     async def _wait_loaded(self) -> None:
-        """Waits until it is current, or has failed once."""
+        """Waits until the cache is current, or has failed once."""
         await self._start()
         await self._until(lambda: not self._problem or self._problem.name != "LOADING", self._target.timeout)
 

@@ -19,22 +19,22 @@ def _relation(sign: Relation) -> str:
 
 
 def value(key: str, relation: Relation, value: str | bytes) -> Condition:
-    """No value equals that of a missing key."""
+    """Compares the value of a key. No value equals that of a missing key."""
     return Condition(key=encode(key), relation=_relation(relation), value=encode(value))
 
 
 def update_index(key: str, relation: Relation, index: int) -> Condition:
-    """A missing key has the index 0."""
+    """Compares the update index of a key, which is 0 if the key is missing."""
     return Condition(key=encode(key), relation=_relation(relation), update_index=index)
 
 
 def create_index(key: str, relation: Relation, index: int) -> Condition:
-    """A missing key has the index 0."""
+    """Compares the create index of a key, which is 0 if the key is missing."""
     return Condition(key=encode(key), relation=_relation(relation), create_index=index)
 
 
 def lock_token(key: str, relation: Relation, token: int) -> Condition:
-    """A free lock has the token 0."""
+    """Compares the fencing token of a lock's holder, which is 0 if the lock is free."""
     return Condition(key=encode(key), relation=_relation(relation), lock_token=token)
 
 

@@ -130,7 +130,7 @@ def time_limits() -> None:
     with dtkv.Client(timeout=60) as client:
         store, seconds = client.store(), 0.01
         for number in range(200):
-            # The limit settles at about the time of one round.
+            # The limit converges to about the time of one round.
             try:
                 signal.setitimer(signal.ITIMER_REAL, random.uniform(1e-5, seconds))
                 lock(number)

@@ -30,12 +30,12 @@ record Address(String scheme, String host, int port) {
     return host.matches("localhost|127(\\.\\d+){3}|\\[::1]");
   }
 
-  /** Compose makes such names. Java resolves them, but refuses them in URIs and in TLS. */
+  /** Docker Compose creates host names with underscores. Java resolves them, but refuses them in URIs and in TLS. */
   boolean hasUnderscore() {
     return host.contains("_");
   }
 
-  /** The name in requests, and for the handshake. */
+  /** The name for HTTP/2's {@code :authority} and the TLS handshake. */
   String authority() {
     return (hasUnderscore() ? host.replace('_', 'x') : host) + ":" + port;
   }

@@ -177,7 +177,7 @@ public final class AsyncStore {
     return run(false, body);
   }
 
-  /** Blocking calls bypass the threads for stages, so that a stage can make them even if all of those are busy. */
+  /** Blocking calls bypass the pool for users' stages, so that a stage can make them even if that pool is exhausted. */
   private <T> CompletableFuture<T> run(boolean isWrite, Function<Call, CompletableFuture<T>> body) {
     var result = settings.run(isWrite, body);
     return isForUser ? Tasks.forUser(result) : result;

@@ -48,13 +48,16 @@ final class Attempt<Q, R> extends ClientCall.Listener<R> {
     return TRANSIENT.contains(reason);
   }
 
-  /** Every release has this text at its limit. Another node may then serve the call at once. */
+  /**
+   * Whether the node is at its connection limit, so that another may serve the call at once. All releases use this
+   * text.
+   */
   static boolean isConnectionLimit(Failure failure) {
     return failure.getReason() == Reason.OVERLOADED
         && failure.getMessage().contains("client connections, which is its limit");
   }
 
-  /** These are not worth waiting for, but another node may do better. */
+  /** Whether the failure is permanent on this node, but another node may succeed. */
   static boolean blamesNode(Reason reason) {
     return reason == Reason.INTERNAL || reason == Reason.GROUP_NOT_FOUND;
   }
@@ -70,7 +73,7 @@ final class Attempt<Q, R> extends ClientCall.Listener<R> {
     if (!link.credentials.token().isEmpty()) {
       metadata.put(header("authorization"), "Bearer " + link.credentials.token());
     }
-    // A watch or a release must outlive the gRPC request that the calling thread may be serving.
+    // Detach from the gRPC request that the calling thread may be serving: a watch or a release must outlive it.
     Context.ROOT.run(() -> {
       var started = link.channel.newCall(
           method, options.withCompression(connection.gzip ? "gzip" : null).withStreamTracerFactory(new Tracer()));
@@ -140,7 +143,7 @@ final class Attempt<Q, R> extends ClientCall.Listener<R> {
         .setOutcomeUnknown(wasSent && status.getCode() != Status.Code.UNIMPLEMENTED).build();
   }
 
-  /** A request that never got a connection did not happen. */
+  /** Records whether the request got a stream. If it did not, its failure is definite. */
   private final class Tracer extends ClientStreamTracer.Factory {
     @Override
     public ClientStreamTracer newClientStreamTracer(ClientStreamTracer.StreamInfo info, Metadata headers) {

@@ -147,12 +147,14 @@ final class Batch {
         .collect(Collectors.groupingBy(at -> Keys.partition(key(at), depth))).values();
   }
 
-  /** The parts of a partition share a lane, so that they are applied in order. */
+  /**
+   * Sends parts concurrently. Those of one partition share a lane, a chain of futures, so they are applied in order.
+   */
   private CompletableFuture<Void> sendInLanes(
       Collection<List<Integer>> partitions, Function<List<Integer>, CompletableFuture<Void>> send) {
     var parts = partitions.stream().map(this::parts).toList();
     long largest = parts.stream().flatMap(List::stream).mapToLong(this::bytes).max().orElse(0);
-    // Parts that share a slow link would all run out of time together.
+    // Limit the bytes in flight. Otherwise the parts would share a slow link, and all time out together.
     int count = (int) Math.max(1, Math.min(PARTS_AT_ONCE, BYTES_MAX / Math.max(1, largest)));
     var lanes = new ArrayDeque<CompletableFuture<Void>>(Collections.nCopies(count, completedFuture(null)));
     for (var partition : parts) {

@@ -152,7 +152,7 @@ public final class Cache implements Subscription {
 
   private void recordProgress(Update update) {
     if (!(update instanceof Update.Events response)) {
-      // A listing has a goal of its own.
+      // A listing brings its own goal, which replaces that of the catch-up.
       catchUp.end();
     } else if (response.cursor().isEmpty()) {
       catchUp.interrupt(RELOADING);
@@ -164,7 +164,7 @@ public final class Cache implements Subscription {
   }
 
   private void recover(Throwable error) {
-    // If a listener has left the flag set, every wait would fail.
+    // Clear the interrupt flag. If a listener has left it set, every wait would fail.
     Thread.interrupted();
     var problem = Optional.of(Tasks.describe(error));
     catchUp.interrupt(problem.get());

@@ -34,7 +34,7 @@ final class Caches {
     return keys.stream().distinct().filter(key -> keys.stream().noneMatch(other -> isBelow(key, other))).toList();
   }
 
-  /** A root above the partitions stays alone, because any key that would join it is below it. */
+  /** Groups the roots by partition. A root above the partitions stays alone: any key in its group would be below it. */
   private static Collection<List<String>> byPartition(Settings settings, List<String> roots) {
     var target = settings.target();
     int depth = roots.size() > 1 ? Tasks.await(settings.run(false, target::depth)) : 0;

@@ -20,7 +20,7 @@ import java.util.function.Function;
 final class Call {
   private static final long ATTEMPT_MS_MIN = 1_000;
   private static final long ATTEMPT_MS_MAX = 3_000;
-  /** After a timeout, attempts get a millisecond for so many bytes. That leaves room at 1 Mbit/s. */
+  /** After a timeout, an attempt gets 1 ms per this many bytes of its request. That is enough at 1 Mbit/s. */
   private static final int REQUEST_BYTES_PER_MS = 80;
 
   private final Connection connection;
@@ -40,12 +40,12 @@ final class Call {
     this.deadline = Tasks.now() + timeout;
   }
 
-  /** Prevents further attempts. Those under way run to their end. */
+  /** Prevents further attempts. Those in flight run to their end. */
   void stop() {
     isStopped = true;
   }
 
-  /** Sends a write that is harmless to repeat. */
+  /** Sends an idempotent write, which needs no sequence number. */
   <Q, R> CompletableFuture<Answer<R>> writeRepeatable(MethodDescriptor<Q, R> method, Q request) {
     return new Retries<>(method, Kind.WRITE, isRetry -> request).start();
   }
@@ -60,7 +60,7 @@ final class Call {
     return new Retries<>(method, Kind.READ, isRetry -> request).start().thenApply(Answer::response);
   }
 
-  /** Sends a write with a number, so that the store applies it once. */
+  /** Sends a write with a sequence number, by which the store deduplicates its retries. */
   <Q, R> CompletableFuture<R> write(Sequences sequences, MethodDescriptor<Q, R> method, Function<Session, Q> request,
       Function<R, Code> code, Function<R, Long> lowest) {
     return sequences.take(timeLeft()).thenCompose(number -> {
@@ -150,7 +150,7 @@ final class Call {
     }
 
     private void recover(Attempt<Q, R> attempt, Failure failure, long limit, boolean hasTimedOut) {
-      // A later definite failure says nothing about this attempt.
+      // An unknown outcome is sticky: a later definite failure says nothing about this attempt.
       isUnknown |= kind == Kind.WRITE && failure.getOutcomeUnknown();
       if (failure.getReason() == Reason.INTERNAL) {
         attempt.leaveNode(failure);
@@ -161,7 +161,7 @@ final class Call {
         return;
       }
       Tasks.LOG.log(Level.DEBUG, "retrying {0}: {1}", method.getBareMethodName(), failure.getMessage());
-      // An attempt that had hardly any time says less than the failure before it.
+      // Keep the previous failure if this attempt had hardly any time, because the previous one is more informative.
       if (!hasTimedOut || limit >= ATTEMPT_MS_MIN || failures == 0) {
         last = failure;
       }
@@ -170,7 +170,7 @@ final class Call {
         attempt.leaveNode(failure);
       }
       if (hasTimedOut) {
-        // A large request on a slow network must get through in the end.
+        // Grow the timeout, so that a large request on a slow network eventually gets through.
         int bytes = request.apply(isUnknown) instanceof MessageLite message ? message.getSerializedSize() : 0;
         patience = Math.max(patience + patience / 2, ATTEMPT_MS_MIN + bytes / REQUEST_BYTES_PER_MS);
       }
@@ -178,7 +178,10 @@ final class Call {
       Tasks.after(Math.min(pause, timeLeft()), this::start);
     }
 
-    /** The caller's deadline is no evidence against a node, and a new connection needs time for its handshakes. */
+    /**
+     * Whether to leave a node after a timeout. The caller's deadline is no evidence, and a new link needs time for
+     * handshakes.
+     */
     private boolean seemsDead(Link link, long limit) {
       return link.silence() >= ATTEMPT_MS_MAX || link.hasAnswered && limit == patience && limit < timeout;
     }

@@ -6,10 +6,11 @@ import java.util.Optional;
 import java.util.Set;
 
 /**
- * Decides when a cache is current again after an interruption. A resumed stream does not say where its backlog ends, so
- * a linearizable read gives a goal, and the cache is behind until it has applied that much.
+ * Decides when a cache is current again after an interruption. A resumed stream does not say where its backlog ends. So
+ * a linearizable read fetches the store's indexes as a goal, and the cache is behind until it has applied all events up
+ * to them.
  *
- * <p>The read runs beside the cache's thread, so that one that fails or hangs holds up no events.
+ * <p>The read runs off the cache's thread, so that a failing or hanging read delays no events.
  */
 final class CatchUp {
   private final Tracker tracker;
@@ -25,7 +26,7 @@ final class CatchUp {
     this.tracker = tracker;
   }
 
-  /** Empty once the cache has caught up. */
+  /** Why the cache is behind; empty once it has caught up. */
   Optional<String> problem() {
     return problem;
   }
@@ -45,7 +46,7 @@ final class CatchUp {
     problem = cause;
   }
 
-  /** Takes the position after a response of a stream that has all shards. */
+  /** Records the position after a response. Call this only while the stream has all shards. */
   synchronized void advance(Cursor cursor, Set<Integer> unfinished) {
     reached = cursor;
     unfinishedShards = unfinished;

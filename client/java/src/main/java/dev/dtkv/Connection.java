@@ -15,7 +15,7 @@ import java.util.concurrent.ThreadLocalRandom;
 import java.util.concurrent.atomic.AtomicReference;
 import java.util.function.Consumer;
 
-/** The links for new calls and watches. They are replaced after a failure, and when the credentials change. */
+/** The pool of links for new calls and watches. They are replaced after a failure, and when the credentials change. */
 final class Connection {
   /** A proxy may allow as few as 100 streams on a connection, and calls need some of them. */
   static final int STREAMS_MAX = 64;
@@ -27,8 +27,8 @@ final class Connection {
   final List<Address> addresses;
   final AtomicReference<String> clusterId = new AtomicReference<>();
   /**
-   * The methods that have succeeded, and the renewals, which every node has. For these, UNIMPLEMENTED is the 404 of a
-   * proxy that has no routes yet, and will pass.
+   * The methods that the nodes are known to have: those that have succeeded, and the renewals, which every release has.
+   * For these, UNIMPLEMENTED is transient: it is the 404 of a proxy that has no routes yet.
    */
   final Set<MethodDescriptor<?, ?>> knownMethods =
       new CopyOnWriteArraySet<>(List.of(KvGrpc.getUpdateTtlMethod(), KvGrpc.getUpdateLeaseMethod()));
@@ -36,7 +36,7 @@ final class Connection {
   private final Consumer<ManagedChannelBuilder<?>> customizer;
   // Spreads clients over the addresses of a name.
   private final int firstRound = ThreadLocalRandom.current().nextInt(1 << 20);
-  // The first is for calls. Watches take further ones when it is full.
+  // Calls use the first link. Watches spill over to further ones when it has STREAMS_MAX streams.
   private final List<Link> links = new ArrayList<>();
   private final List<ManagedChannel> retired = new ArrayList<>();
   private int moves;
@@ -68,7 +68,7 @@ final class Connection {
     return links.get(0);
   }
 
-  /** Counts a stream on a link that has room for it. */
+  /** Reserves a stream on a link below {@link #STREAMS_MAX}, and opens a new link if there is none. */
   synchronized Link linkForStream() {
     var first = link();
     var found = links.stream().filter(link -> isClosed || link.streams.get() < STREAMS_MAX).findFirst();
@@ -95,14 +95,16 @@ final class Connection {
     }
   }
 
-  /** Stays with the first cluster that answers, and moves on only to one that was restored from it. */
+  /**
+   * Pins the client to the first cluster that answers. The pin moves only to a cluster that was restored from that one.
+   */
   void followCluster(String theirs, String restoredFrom) {
     if (theirs != null) {
       clusterId.updateAndGet(own -> own == null || own.equals(restoredFrom) ? theirs : own);
     }
   }
 
-  /** A Service chooses a node for each connection, so a new one helps even if there is only one address. */
+  /** Replaces a failed link. A Service chooses a node per connection, so this helps even with only one address. */
   synchronized void leave(Link failed, String problem) {
     if (isClosed || !links.contains(failed)) {
       return;
@@ -131,7 +133,7 @@ final class Connection {
     links.add(link);
   }
 
-  /** Its calls and watches run to their end. */
+  /** Shuts a link down gracefully: its calls and watches run to their end. */
   private void retire(Link link) {
     links.remove(link);
     retired.removeIf(ManagedChannel::isTerminated);

@@ -14,7 +14,7 @@ import java.util.TreeMap;
 /** The values of a cache, which never show a part of a write. One thread updates them, and any can read. */
 final class Copy {
   private SortedMap<String, ByteString> shown = new TreeMap<>();
-  // The same map, except while a new listing is catching up with its goal.
+  // The same map as shown, except while a new listing catches up with its goal.
   private SortedMap<String, ByteString> latest = new TreeMap<>();
   private Cursor goal;
   // The first events of each shard's unfinished write.

@@ -18,7 +18,7 @@ import java.util.stream.Collectors;
 record Credentials(String ca, String certificate, String key, String token) {
   static final Credentials NONE = new Credentials("", "", "", "");
 
-  /** Where credentials come from, each time that a client looks for new ones. */
+  /** Where a client reads its credentials, each time that it polls for new ones. */
   record Source(String name, Reader reader) {
     static Source directory(Path directory) {
       return directory == null ? new Source("a client without credentials", previous -> NONE)
@@ -34,7 +34,7 @@ record Credentials(String ca, String certificate, String key, String token) {
     }
   }
 
-  /** Returns the credentials that follow the previous ones. */
+  /** Reads the current credentials, given the previous ones. */
   interface Reader {
     Credentials read(Credentials previous) throws IOException;
   }
@@ -46,7 +46,7 @@ record Credentials(String ca, String certificate, String key, String token) {
     token = tidy(token);
   }
 
-  /** Removes what editors add. */
+  /** Removes the byte order marks, blank lines and surrounding whitespace that editors add. */
   private static String tidy(String text) {
     var lines = text.replace("\uFEFF", "").lines().map(String::strip);
     return lines.filter(line -> !line.isEmpty()).collect(Collectors.joining("\n"));
@@ -87,7 +87,9 @@ record Credentials(String ca, String certificate, String key, String token) {
     }
   }
 
-  /** Finds what would otherwise fail only in a handshake, after the working connection is gone. */
+  /**
+   * Validates early. Otherwise bad credentials would fail only in a handshake, after the working connection is gone.
+   */
   void check(List<Address> addresses) throws IOException {
     if (certificate.isEmpty() != key.isEmpty() || !key.isEmpty() && ca.isEmpty()) {
       throw new IOException("a client certificate needs tls.crt, tls.key and ca.crt");

@@ -48,12 +48,12 @@ sealed interface Cursor {
 
   Feed<Update.Events> open(Target target, List<String> keys);
 
-  /** The cursor after the next event, if further events of its response follow. That ends at {@code end}. */
+  /** The cursor after an event that is not the last of its response. {@code end} is the cursor after that response. */
   Cursor past(WatchedEvent event, Cursor end);
 
   List<Position> positions();
 
-  /** Whether every write before the goal has arrived as a whole. The unfinished shards are within a write. */
+  /** Whether every write before the goal has arrived completely. Shards in {@code unfinished} are in mid-write. */
   default boolean hasReached(Cursor goal, Set<Integer> unfinished) {
     var goals = goal.positions();
     return positions().stream().allMatch(own -> {
@@ -70,7 +70,7 @@ sealed interface Cursor {
     }
   }
 
-  /** In a partition or a numbered group. */
+  /** A cursor within one partition or numbered group. */
   record InPartition(long index, int skip, long generation) implements Cursor {
     @Override
     public String text() {
@@ -102,7 +102,7 @@ sealed interface Cursor {
     }
   }
 
-  /** Across shards. Only nodes write such a cursor. */
+  /** A cursor across the shards of a keyspace. Only nodes create such cursors. */
   record AbovePartitions(ByteString bytes) implements Cursor {
     @Override
     public String text() {

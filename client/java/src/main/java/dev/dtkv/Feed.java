@@ -10,7 +10,7 @@ import java.util.concurrent.BlockingQueue;
 import java.util.concurrent.LinkedBlockingQueue;
 import java.util.function.Function;
 
-/** A stream of responses for one reader. It buffers two; the rest waits on the node. */
+/** A stream of responses for one reader, with backpressure: it buffers two, and the rest wait on the node. */
 final class Feed<T> implements AutoCloseable {
   final Attempt<?, ?> attempt;
   private final BlockingQueue<Optional<T>> responses = new LinkedBlockingQueue<>();
@@ -33,7 +33,7 @@ final class Feed<T> implements AutoCloseable {
     attempt = stream;
   }
 
-  /** Empty if the stream has ended, or is silent until then. */
+  /** Returns the next response, or empty if the stream has ended or is silent until the deadline. */
   Optional<T> poll(long until) {
     try {
       var next = Objects.requireNonNullElse(responses.poll(until - Tasks.now(), MILLISECONDS), Optional.<T>empty());

@@ -42,7 +42,7 @@ final class Hedging {
     sendCopy.get().ended.thenAccept(this::observe);
   }
 
-  /** Copies would add to the load of a store that already sheds some. */
+  /** Stops hedging after OVERLOADED, because copies would burden a store that is already shedding load. */
   private void observe(Failure failure) {
     if (failure.getReason() == Reason.OVERLOADED) {
       isOverloaded = true;

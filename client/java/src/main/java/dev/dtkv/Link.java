@@ -8,9 +8,9 @@ final class Link {
   final Address address;
   final ManagedChannel channel;
   final Credentials credentials;
-  /** The number of watches on it. */
+  /** The number of watches on this link. */
   final AtomicInteger streams = new AtomicInteger();
-  /** When it had its latest response, or else was opened. */
+  /** When the latest response arrived or, before the first, when the link was opened. */
   volatile long answeredAt = Tasks.now();
   volatile boolean hasAnswered;
 

@@ -12,7 +12,7 @@ import java.util.function.Function;
 /** Reads the state from which a watch begins, for one key or for several of one partition. */
 final class Lister {
   private static final int PAGE_BYTES = 1 << 20;
-  // More than a node counts for each entry of a page, besides its key and value.
+  // An upper bound of the bytes that a node counts for each entry of a page, besides its key and value.
   private static final int NODE_BYTES = 512;
 
   private final AsyncStore store;
@@ -49,7 +49,7 @@ final class Lister {
     return Cursor.after(page);
   }
 
-  /** An event reports the last change below a key at once, whereas later indexes come only with a progress mark. */
+  /** Aims at the last change below the key, which an event reports at once. Later indexes need a progress report. */
   private static long goalIndex(String key, GetResponse read) {
     RefusedException.check(read.getCode(), key, Code.NOT_FOUND, Code.PARENT_NOT_DIR);
     return read.hasNode() ? read.getNode().getUpdateIndex() : read.getIndex();
@@ -77,7 +77,7 @@ final class Lister {
     return pages;
   }
 
-  /** Treats a value as a listing of itself. */
+  /** Reads the first page. If the key is a value, it returns a page with only that value. */
   private ListResponse firstPage(String key, Listing listing) {
     while (true) {
       var page = waiter.await(store.page(listing, Function.identity()));
@@ -107,7 +107,10 @@ final class Lister {
     return new Cursor.InPartition(goal + 1, 0, 0);
   }
 
-  /** Writes to other keys raise the index of a page too, but a stream reports those only after seconds. */
+  /**
+   * The index of the key's last change. A page's index also counts other keys, which a stream reports only after
+   * seconds.
+   */
   private long lastChange(String key, long listedAt) {
     long changedAt = waiter.await(store.get(key, Function.identity())).getNode().getUpdateIndex();
     return changedAt == 0 ? listedAt : Math.min(changedAt, listedAt);
@@ -116,7 +119,7 @@ final class Lister {
   private Cursor goalAbovePartitions(List<ListResponse> pages) {
     var first = pages.get(0);
     var start = Cursor.after(first);
-    // The shards share the bytes of a page, and a node reads one again if it has used up its share.
+    // Each shard gets a share of a page's bytes, and the node reads a shard a second time if it exceeds that share.
     long bytes = first.getNodesList().stream()
         .mapToLong(node -> node.getKey().size() + node.getValue().size() + NODE_BYTES).sum();
     boolean wasReadOnce = pages.size() == 1 && bytes * start.positions().size() <= PAGE_BYTES;

@@ -17,9 +17,9 @@ import java.util.concurrent.CompletableFuture;
 
 /** One grant of a lock, or the leadership of an election. It renews itself, and is not reentrant. */
 public final class Lock implements AutoCloseable {
-  // How often a waiter asks, in case its watch is dead.
+  // A waiter also polls at this interval, in case its watch is dead.
   private static final long POLL_MS = 3_000;
-  // Even after a short wait, the last request can outlast a change of leader.
+  // Even if the wait is short, its last request gets enough time to outlast a Raft election.
   private static final long REQUEST_MS_MIN = 10_000;
   private static final ByteString NO_TOKEN = ByteString.copyFrom(new byte[Long.BYTES]);
 
@@ -33,7 +33,7 @@ public final class Lock implements AutoCloseable {
     this.owner = owner;
     this.token = token;
     renewal = owner.renewFrom(sentAt, owner.lockRenewal(token));
-    // Not before the TTL is over: the holder may need the rest of it to stop.
+    // Release only when the TTL is over, because the holder may need the rest of it to stop.
     renewal.lost.thenRun(() -> Tasks.after(owner.ttl / 10, () -> owner.release(true)));
   }
 

@@ -30,8 +30,8 @@ import java.util.stream.Stream;
 /**
  * The client id of one registration, or of one request for a lock.
  *
- * <p>An id of its own makes threads exclude each other, and keeps late requests away from later grants. So its requests
- * are harmless to repeat, need no numbers, and take up no session in the store. Only values and their removal
+ * <p>A separate id makes threads exclude each other, and keeps late requests from affecting later grants. So its
+ * requests are idempotent, need no sequence numbers, and take up no session in the store. Only values and their removal
  * are numbered.
  */
 final class Owner {
@@ -62,7 +62,7 @@ final class Owner {
     target.client.adopt(this, () -> release(true));
   }
 
-  /** Sends a request that may create something; one at a time. */
+  /** Sends a request that may create a node. Only one may be in flight, and a release waits for it. */
   <Q, R> CompletableFuture<Answer<R>> claim(MethodDescriptor<Q, R> method, Q request, long timeout) {
     return claim(call -> call.writeRepeatable(method, request), timeout);
   }
@@ -79,7 +79,7 @@ final class Owner {
     return sent.copy();
   }
 
-  /** Begins a step once the earlier ones have ended, whether or not their callers still wait. */
+  /** Queues a step behind the earlier ones. It starts when they have ended, even if their callers no longer wait. */
   synchronized <T> CompletableFuture<T> inTurn(Supplier<CompletableFuture<T>> step) {
     var result = turn.thenCompose(over -> step.get());
     turn = result.exceptionally(error -> null);
@@ -93,7 +93,9 @@ final class Owner {
         Tasks.now() - sentAt <= ttl / 2 ? completedFuture(sentAt) : replace(put, guard).exceptionally(error -> sentAt));
   }
 
-  /** Writes a value once, with a number, so that a late copy cannot undo the next one. Returns when it began. */
+  /**
+   * Writes a value with a sequence number, so that a late retry cannot undo the next value. Returns when it was sent.
+   */
   synchronized CompletableFuture<Long> replace(Op.Put put, Optional<Guard> guard) {
     var request = settings.applyTo(put).getPut().toBuilder()
         .setGroupId(target.group).setTtlMs(ttl).setCreateParents(true);
@@ -123,7 +125,7 @@ final class Owner {
     return renewal;
   }
 
-  /** Compares the token itself, because a guard would need the right to read. */
+  /** Renews a lock, and compares the fencing token in the response, because a guard would need the right to read. */
   Renewal.Step lockRenewal(long token) {
     var request = UpdateLeaseRequest.newBuilder()
         .setGroupId(target.group).setSession(session).setKey(Keys.encode(key)).setHoldMs(ttl).build();
@@ -162,12 +164,12 @@ final class Owner {
         .thenApply(answer -> new Answer<>(isKept.test(answer.response()), answer.sentAt()));
   }
 
-  /** Removes all that this id owns. The future never fails, because what remains will expire. */
+  /** Removes all nodes of this id. The future never fails, because any that remain will expire. */
   synchronized CompletableFuture<?> release(boolean isLoss) {
     if (released == null) {
       Optional.ofNullable(renewal).ifPresent(current -> current.end(isLoss));
       Stream.of(claim, renewing).filter(Objects::nonNull).forEach(Call::stop);
-      // Waits for the claim that is under way, which could otherwise arrive later.
+      // Wait for the request in flight, which could otherwise arrive after the drop and create a node again.
       released = claimed
           .thenCompose(over -> drop())
           .handle((response, error) -> {
@@ -181,7 +183,7 @@ final class Owner {
     return released;
   }
 
-  /** With a number, it also makes the store refuse late copies of the values. */
+  /** Drops the owner. If values were written, the drop is numbered, so that the store refuses their late retries. */
   private CompletableFuture<OwnedResponse> drop() {
     var call = call(Math.min(ttl, settings.timeout()));
     Function<Session, DropOwnerRequest> request =

@@ -26,7 +26,7 @@ final class Pem {
     return new ByteArrayInputStream((text + "\n").getBytes(UTF_8));
   }
 
-  /** At least one. */
+  /** Parses the certificates in a PEM text, and fails if there are none. */
   static List<Certificate> certificates(String name, String text) throws IOException {
     String problem = name + " is cut short, or has no certificates in PEM";
     try {

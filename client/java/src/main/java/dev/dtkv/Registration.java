@@ -71,7 +71,8 @@ public final class Registration implements AutoCloseable {
    */
   public void set(String value) {
     var bytes = ByteString.copyFromUtf8(value);
-    // During an outage no node would refuse these, and the registration could never return.
+    // Validate here, because during an outage no node would. An invalid value would then block every later
+    // registration.
     if (bytes.isEmpty() && !owner.settings.allowEmpty()) {
       throw new RefusedException(Code.INVALID_VALUE, owner.key);
     }

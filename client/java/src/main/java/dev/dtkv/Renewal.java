@@ -7,7 +7,7 @@ import java.util.List;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.Future;
 
-/** Renews the nodes of an owner, and reports their loss before the store can have let them expire. */
+/** The keep-alive of one owner: renews its nodes, and reports their loss before the store can have expired them. */
 final class Renewal {
   final CompletableFuture<Void> lost = new CompletableFuture<>();
   private final long ttl;
@@ -36,7 +36,7 @@ final class Renewal {
     steps.add(step);
   }
 
-  /** Reads the clock, because timers are late after a pause of the process. */
+  /** Checks the clock itself, because timers fire late after a process pause. */
   synchronized boolean isAlive() {
     if (Tasks.now() >= safeUntil) {
       end(true);
@@ -52,7 +52,7 @@ final class Renewal {
     }
   }
 
-  /** A future with a thread of its own, so that a stage that blocks delays no other. */
+  /** A copy of {@link #lost} that completes on a thread of its own, so that a blocking stage delays no other. */
   CompletableFuture<Void> report() {
     return lost.isDone() ? lost.copy() : lost.whenCompleteAsync((over, error) -> {}, Tasks.URGENT);
   }
@@ -63,7 +63,7 @@ final class Renewal {
         Tasks.after(delay, () -> renew(0, Long.MAX_VALUE)), Tasks.after(safeUntil - Tasks.now(), this::isAlive));
   }
 
-  /** The TTL counts from {@code sentAt}, the earliest time of the steps before this one. */
+  /** Runs the steps from {@code position} on. The TTL counts from {@code sentAt}, the earliest send time so far. */
   private void renew(int position, long sentAt) {
     Step step;
     long left;

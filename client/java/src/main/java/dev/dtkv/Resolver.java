@@ -17,7 +17,7 @@ import java.util.Comparator;
 import java.util.List;
 import java.util.stream.Stream;
 
-/** Looks a name up, and begins with another of its addresses in each round. gRPC's own always begins with the first. */
+/** A name resolver that rotates a name's addresses with each round. gRPC's own always begins with the first. */
 final class Resolver extends NameResolver {
   private static final String SCHEME = "dtkv-node";
 
@@ -106,7 +106,7 @@ final class Resolver extends NameResolver {
       return true;
     }
 
-    /** The lowest, so that the other channels of the process keep their default. */
+    /** The lowest priority, so that the other channels of the process keep their default resolver. */
     @Override
     protected int priority() {
       return 0;

@@ -4,14 +4,14 @@ import java.util.concurrent.CompletableFuture;
 import java.util.function.Supplier;
 
 /**
- * Repairs a replaced value after a restore. The backup may have an earlier value of the same owner, which renewals
- * would keep for ever. The signs of a restore are a failed renewal attempt, and an index that leaps or goes back.
+ * Writes a replaced value again after a restore. The backup may hold an earlier value of the same owner, which renewals
+ * would keep alive forever. The signs of a restore are a failed renewal attempt, and an index that leaps or decreases.
  *
- * <p>The write runs beside the renewals, because a store that throttles writes still accepts those.
+ * <p>The write runs concurrently with the renewals, because a store that throttles writes still accepts renewals.
  */
 final class Rewriter {
-  // A restore continues the indexes at the time in microseconds, so they leap by this much for each second since the
-  // previous one. If ordinary writes advance them that far between two renewals, that costs only one more.
+  // After a restore, indexes continue at the time in microseconds, so they leap by this much for each second since the
+  // previous restore. If ordinary writes advance them this far between two renewals, that costs only one more write.
   private static final long INDEX_LEAP = 1_000_000;
 
   private final Owner owner;
@@ -60,7 +60,7 @@ final class Rewriter {
   }
 
   private void rewrite() {
-    // Reads the field only in its turn, so that it cannot undo a later value.
+    // Reads the field only when the queued step runs, so that it cannot undo a later value.
     owner.inTurn(() -> write.get()).whenComplete((sentAt, error) -> {
       finish(error != null);
       if (error != null && !owner.isReleased()) {

@@ -1,6 +1,6 @@
 package dev.dtkv;
 
-/** Decides how long calls look for a group on other nodes. A node that has not joined yet knows none. */
+/** Limits how many nodes a call asks for its group. A node that has not joined yet knows no groups. */
 final class Search {
   // One address may stand for several nodes.
   private static final int EXTRA_TRIES = 3;
@@ -13,7 +13,7 @@ final class Search {
     missesMax = connection.addresses.size() + EXTRA_TRIES;
   }
 
-  /** After a search in vain it rests, so that a wrong id causes no storm of connections. */
+  /** Whether to ask another node. A failed search starts a cooldown, so that a wrong id causes no connection storm. */
   boolean continuesAfter(int misses) {
     if (misses > missesMax) {
       restsUntil = Tasks.now() + REST_MS;

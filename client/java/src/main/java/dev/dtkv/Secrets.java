@@ -4,7 +4,7 @@ package dev.dtkv;
 public final class Secrets {
   final Credentials credentials;
 
-  /** Has none yet. */
+  /** Creates empty credentials, to which the {@code with} methods add. */
   public Secrets() {
     this(Credentials.NONE);
   }

@@ -12,9 +12,9 @@ import java.util.SortedSet;
 import java.util.TreeSet;
 import java.util.concurrent.CompletableFuture;
 
-/** Numbers the writes of a client to one keyspace or group. */
+/** Assigns sequence numbers to a client's writes to one keyspace or group, within a sliding window. */
 final class Sequences {
-  // A group remembers 1,024 answers of a client. Later writes must not displace one that a retry still needs.
+  // A group's deduplication cache keeps 1,024 answers per client. Later writes must not evict one that a retry needs.
   static final int WINDOW = 512;
   private static final int WAITING_MAX = 65_536;
   private static final int GAP = 1 << 20;
@@ -58,7 +58,7 @@ final class Sequences {
     }
   }
 
-  /** {@code dtkv drop-owner} writes under this id with far higher numbers, and may have taken the next few too. */
+  /** Jumps past the numbers of {@code dtkv drop-owner}. It writes under this id, and may have used the next few too. */
   synchronized void skipPast(long lowest) {
     if (lowest > next) {
       next = lowest + GAP;

@@ -23,7 +23,7 @@ record Settings(Target target, long timeout, Consistency consistency, Optional<G
     this(target, timeout, Consistency.LINEARIZABLE, Optional.empty(), false, false, target.headers);
   }
 
-  /** Retries must end well within the hour after which a group forgets an idle client. */
+  /** Validates a timeout. Retries must end well within the hour after which a group forgets an idle client. */
   static long timeout(Duration timeout) {
     return Tasks.millis("the timeout", timeout, 1, TimeUnit.MINUTES.toMillis(30));
   }

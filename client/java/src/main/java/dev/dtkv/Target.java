@@ -10,7 +10,7 @@ import java.util.HexFormat;
 import java.util.Map;
 import java.util.concurrent.CompletableFuture;
 
-/** What all views of one keyspace or group share. */
+/** The state that all views of one keyspace or group share. */
 final class Target {
   final Client client;
   final int group;
@@ -62,7 +62,7 @@ final class Target {
             .thenApply(found -> depth = found.getPartitionDepth());
   }
 
-  /** The keyspace may have been created again with another depth. */
+  /** Discards the cached partition depth, because the keyspace may have been created again with another. */
   void forgetDepth() {
     depth = null;
   }

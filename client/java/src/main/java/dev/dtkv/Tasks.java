@@ -25,14 +25,14 @@ import java.util.function.Supplier;
 final class Tasks {
   static final Logger LOG = System.getLogger("dev.dtkv");
   static final int STAGES_MAX = 64;
-  /** For answers, retries and renewals. Nothing here may wait for a future, or run the user's code. */
+  /** For answers, retries and renewals. Tasks here must not wait for a future, or run the user's code. */
   static final Executor POOL = queued(Math.max(4, Runtime.getRuntime().availableProcessors()));
   private static final int THREADS_MAX = 4_096;
   private static final long HAND_OVER_RETRY_MS = 200;
   private static final Executor STAGES = queued(STAGES_MAX);
-  /** For losses and grants, which must not wait behind stages that block. */
+  /** For reporting losses and grants, which must not wait behind the user's blocking stages. */
   static final Executor URGENT = growing(STAGES);
-  /** For tasks that keep their thread. They might wait in a queue for ever, so it refuses them instead. */
+  /** For long-running tasks. At the limit it refuses them, because they might wait in a queue forever. */
   private static final Executor LASTING = growing(task -> {
     throw new DidNotHappenException(Reason.OVERLOADED,
         THREADS_MAX + " caches, listeners and waiting futures have a thread already; close some", null);
@@ -87,7 +87,9 @@ final class Tasks {
     return TIMER.schedule(() -> handOver(task), delay, MILLISECONDS);
   }
 
-  /** The process may be unable to start a thread for a while, and the timer would swallow that error. */
+  /**
+   * Moves a due task to the pool. It retries if no thread can be started, because the timer would swallow that error.
+   */
   private static void handOver(Runnable task) {
     try {
       POOL.execute(() -> runLogged(task));
@@ -163,7 +165,7 @@ final class Tasks {
       throw interrupted(interrupt, isWrite);
     } catch (ExecutionException failure) {
       if (failure.getCause() instanceof DtkvException error) {
-        // Shows the caller instead of a thread of the pool.
+        // Make the stack trace show the caller instead of a thread of the pool.
         error.fillInStackTrace();
         throw error;
       }

@@ -9,8 +9,8 @@ import java.util.concurrent.CompletableFuture;
 import java.util.function.Function;
 
 /**
- * Lists keys, and streams their changes from there, for a watch or a cache. Several keys must be in one partition, and
- * none below another. One thread reads; any can close it.
+ * List-then-watch for a watch or a cache: lists keys, and streams their changes from there. Several keys must be in one
+ * partition, and none below another. One thread reads; any thread can close it.
  */
 final class Tracker implements AutoCloseable {
   private static final int PATIENCE_MAX = 8;
@@ -24,7 +24,7 @@ final class Tracker implements AutoCloseable {
   // Empty while a listing is needed.
   private Optional<Cursor> cursor = Optional.empty();
   private long silenceMax = 10_000;
-  // On a narrow link, a large response looks like silence. So after that, the next stream waits twice as long.
+  // On a slow link, a large response looks like silence. So each timeout doubles that of the next stream.
   private int patience = 1;
   private boolean skipsFirst;
   private long pause;
@@ -96,7 +96,7 @@ final class Tracker implements AutoCloseable {
       return false;
     }
     if (failure.reason() == Reason.GROUP_NOT_FOUND) {
-      // A listing has searched by itself.
+      // A listing has already tried other nodes by itself.
       return cursor.isPresent() && target.search.continuesAfter(++misses);
     }
     return failure.reason() == Reason.INTERNAL || Attempt.isTransient(failure.reason());
@@ -152,7 +152,8 @@ final class Tracker implements AutoCloseable {
     }
     if (feed == null) {
       feed = cursor.orElseThrow().open(target, keys);
-      // Above the partitions, a stream begins with an empty response, which does not show that the link carries more.
+      // Above the partitions, a stream begins with an empty response. That does not show that the link can carry large
+      // ones, so it must not reset the timeout.
       skipsFirst = patience > 1 && !(cursor.orElseThrow() instanceof Cursor.InPartition);
     }
     return feed;

@@ -5,7 +5,7 @@ import static java.util.concurrent.CompletableFuture.completedFuture;
 import java.util.concurrent.CancellationException;
 import java.util.concurrent.CompletableFuture;
 
-/** Lets one thread wait for futures, and any other end that wait by closing. */
+/** A cancellable wait: one thread waits for futures, and any other can end that wait by closing. */
 final class Waiter {
   private volatile CompletableFuture<?> awaited = completedFuture(null);
   private volatile boolean isClosed;

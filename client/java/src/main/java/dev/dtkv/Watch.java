@@ -117,7 +117,7 @@ public final class Watch implements Iterable<Event>, AutoCloseable {
     return !tracker.isClosed();
   }
 
-  /** Empty after a failed attempt. Only a permanent failure of the store throws. */
+  /** Returns the next update, or empty after a failed attempt. Only a permanent failure of the store throws. */
   private Optional<Update> nextUpdate() {
     try {
       return Optional.of(tracker.next(Long.MAX_VALUE));
@@ -147,7 +147,7 @@ public final class Watch implements Iterable<Event>, AutoCloseable {
     ready.add(new Delivery(new Event.Resync(state.nodes()), state.cursor(), true));
   }
 
-  /** All earlier events have been delivered by now. */
+  /** Queues the events of a response. All earlier events must have been delivered. */
   private void queue(Update.Events response) {
     var cursor = delivered;
     for (var events = response.events().iterator(); events.hasNext(); ) {

@@ -91,7 +91,7 @@ class ConnectionTest {
       var cut = good.withCa(node.certificate.substring(0, 200));
       for (var damaged : List.of(cut, good.withCertificate(stranger.certificate, node.key))) {
         current.set(damaged);
-        // The client looks for new credentials once a second.
+        // The client polls for new credentials once a second.
         Thread.sleep(1_010);
         assertSame(link, client.connection.link());
       }

@@ -52,7 +52,7 @@ import java.util.stream.Stream;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.Timeout;
 
-/** Orders of answers that a real node cannot be made to give. */
+/** Sequences of answers that a real node cannot be made to give. */
 @Timeout(300)
 class RetryTest extends WithFakeNode {
   private final Queue<Object> script = new ConcurrentLinkedQueue<>();

@@ -11,7 +11,7 @@ import org.springframework.context.ApplicationContext;
 
 /** Passes a change on to the application: to its beans once, and then to its listeners for each import. */
 final class Announcer {
-  // The name under which applications know these messages.
+  // Logs as Follower, because applications know these messages under that name.
   private static final Log LOG = LogFactory.getLog(Follower.class);
 
   private final ApplicationContext context;
@@ -24,7 +24,7 @@ final class Announcer {
     this.isRunning = isRunning;
   }
 
-  /** Takes the names of the changed properties of each import. */
+  /** {@code changes} has the names of the changed properties of each import. */
   void announce(Map<DtkvPropertySource, Set<String>> changes) {
     if (changes.isEmpty()) {
       return;
@@ -45,7 +45,9 @@ final class Announcer {
     LOG.info(source.getName() + " has left the fallback file, and follows the store again");
   }
 
-  /** A value that one bean refuses must not keep the change from the others. */
+  /**
+   * Runs a step and logs its failure, so that a value that one bean refuses does not keep the change from the others.
+   */
   private void isolate(String imports, Runnable step) {
     try {
       step.run();
@@ -54,7 +56,7 @@ final class Announcer {
       if (isRunning.getAsBoolean()) {
         LOG.error(message, error);
       } else {
-        // A shutdown has overtaken the change.
+        // The application is shutting down, so the failure is expected.
         LOG.debug(message, error);
       }
     }

@@ -11,12 +11,16 @@ import org.springframework.context.annotation.Lazy;
 import org.springframework.core.Ordered;
 import org.springframework.core.env.Environment;
 
-/** Offers a {@link Client}. It runs last, so that it also yields to the client of another auto-configuration. */
+/**
+ * Provides a {@link Client} bean. It runs last, so that a client from another auto-configuration also takes precedence.
+ */
 @AutoConfiguration
 @AutoConfigureOrder(Ordered.LOWEST_PRECEDENCE)
 @ConditionalOnBooleanProperty(name = "dtkv.enabled", matchIfMissing = true)
 final class ClientConfiguration {
-  /** Lazy, because an application that needs no client must start without the store. The name clashes with none. */
+  /**
+   * Lazy, because an application that needs no client must start without the store. The qualified name avoids clashes.
+   */
   @Bean("dev.dtkv.Client")
   @Lazy
   @ConditionalOnMissingBean

@@ -29,7 +29,7 @@ final class CloudRefresh {
     return ClassUtils.isPresent(EVENT, context.getClassLoader());
   }
 
-  /** Call it once the context has its beans. */
+  /** Finds Spring Cloud's ContextRefresher, to share its monitor. Call this once the context has its beans. */
   void findRefresher() {
     if (isPresent()) {
       beans(REFRESHER).forEach(refresher -> monitor = refresher);

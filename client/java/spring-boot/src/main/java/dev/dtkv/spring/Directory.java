@@ -3,7 +3,9 @@ package dev.dtkv.spring;
 import java.util.Objects;
 import org.springframework.boot.context.config.ConfigDataResource;
 
-/** What one import names: a directory of one store. Spring loads equal ones once. */
+/**
+ * The target of one {@code spring.config.import}: a directory of one store. Spring loads equal directories only once.
+ */
 final class Directory extends ConfigDataResource {
   static final String PREFIX = "dtkv:";
 
@@ -18,7 +20,7 @@ final class Directory extends ConfigDataResource {
     this.mayBeMissing = mayBeMissing;
   }
 
-  /** As the application has written it. */
+  /** The import as the application wrote it. */
   String location() {
     return PREFIX + key;
   }

@@ -63,7 +63,7 @@ public final class DtkvPropertySource extends EnumerablePropertySource<String> {
     return loaded;
   }
 
-  /** Only before the application starts. */
+  /** Replaces the loaded values. Call this only before the application starts. */
   void replace(Loaded other) {
     loaded = other;
   }
@@ -85,7 +85,10 @@ public final class DtkvPropertySource extends EnumerablePropertySource<String> {
     return follower.flatMap(own -> own.values(this));
   }
 
-  /** Returns false if it stays with another follower, as the imports of a parent context do. */
+  /**
+   * Attaches this source to a follower. Returns false if another running follower has it, as with a parent context's
+   * imports.
+   */
   synchronized boolean join(Follower candidate) {
     if (follower.isEmpty() || !follower.get().isRunning()) {
       follower = Optional.of(candidate);

@@ -10,7 +10,9 @@ import java.util.Optional;
 import java.util.stream.Collectors;
 import org.apache.commons.logging.Log;
 
-/** Decides what one start takes from fallback files. The imports of one store use the file together, or not at all. */
+/**
+ * Decides which imports of one application start come from fallback files. Either all imports of a store do, or none.
+ */
 final class Fallback {
   private static final String OTHER_IMPORTS = "it was written for other endpoints, another keyspace or other imports";
 
@@ -31,7 +33,9 @@ final class Fallback {
     return siblings(directory).stream().anyMatch(DtkvPropertySource::isFromFile);
   }
 
-  /** Takes this import from the file, and also those of its store that were read before the outage began. */
+  /**
+   * Loads an import from the file. Imports of the same store that were read before the outage switch to the file too.
+   */
   Loaded restore(Directory directory, String cause) throws IOException {
     var path = directory.options.fallbackFile().orElseThrow();
     if (!snapshots.containsKey(path)) {
@@ -52,7 +56,9 @@ final class Fallback {
         + "; a start that reaches the store writes it anew";
   }
 
-  /** Spring names imports one by one, so only in the end can they be compared with all those of the file. */
+  /**
+   * Rejects a file that was written for other imports. Spring resolves imports one by one, so this check comes last.
+   */
   static void rejectForOtherImports(List<DtkvPropertySource> sources, Log log) {
     for (var source : sources) {
       var directory = source.directory;

@@ -18,8 +18,8 @@ import java.util.LinkedHashMap;
 import java.util.Map;
 
 /**
- * Stores a snapshot. Later confirmations go to a small second file, which names the contents by their digest. The time
- * of modification would not do for that, because a copy has a new one.
+ * Stores a snapshot. Later confirmations that it is still current go to a small second file, which identifies the
+ * contents by their digest. The modification time cannot serve for that, because a copy of the file gets a new one.
  *
  * <p>Both files have a marker, a format number, a time in milliseconds, a payload, and the SHA-256 of all that.
  */
@@ -31,7 +31,7 @@ final class FallbackFile {
 
   private final Path path;
   private final Path confirmation;
-  // What this object has written last.
+  // The last write of this object.
   private Map<String, Map<String, String>> written;
   private byte[] writtenDigest;
   private FileTime modifiedAt;
@@ -68,14 +68,14 @@ final class FallbackFile {
       boolean matches = Arrays.equals(latest.payload, digest(contents.payload, contents.payload.length));
       return matches ? latest.time : contents.time;
     } catch (IOException unusable) {
-      // The contents only seem older than they are.
+      // This is safe: the contents only seem older than they are.
       return contents.time;
     }
   }
 
   private static void writeStamped(Path file, Instant time, byte[] payload) throws IOException {
     if (Files.isRegularFile(file, LinkOption.NOFOLLOW_LINKS)) {
-      // A mistyped path must not cost another file.
+      // A mistyped path must not overwrite an unrelated file.
       try (var input = Files.newInputStream(file)) {
         requireMarker(file, input.readNBytes(MARKER.length));
       }
@@ -99,7 +99,7 @@ final class FallbackFile {
     return new Stamped(Instant.ofEpochMilli(header.getLong()), Arrays.copyOfRange(bytes, HEADER_BYTES, end));
   }
 
-  /** A file that was cut off within the marker passes. */
+  /** Throws unless the bytes begin with the marker. A file that is truncated within the marker passes. */
   private static void requireMarker(Path file, byte[] bytes) throws IOException {
     int length = Math.min(bytes.length, MARKER.length);
     if (!Arrays.equals(bytes, 0, length, MARKER, 0, length)) {

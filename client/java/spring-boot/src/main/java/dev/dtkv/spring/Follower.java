@@ -23,13 +23,13 @@ import org.springframework.context.SmartLifecycle;
 /** Keeps all imports of one context current while it runs. It applies each write once, to all imports together. */
 final class Follower implements SmartLifecycle, ApplicationListener<ApplicationEvent> {
   static final String NOT_FOLLOWED = "the import is not followed now";
-  // A refresh loads the imports into an environment of its own, from which the context cannot be reached.
+  // Static, because a refresh loads the imports into a separate environment, which cannot reach the context.
   private static final Set<Follower> RUNNING = ConcurrentHashMap.newKeySet();
 
   private final ConfigurableApplicationContext context;
   private final CloudRefresh cloud;
   private final Announcer announcer;
-  // Apart from the lock of the lifecycle, so that a listener that hangs cannot hold up the shutdown.
+  // Separate from the lifecycle's lock, so that a hanging listener cannot block the shutdown.
   private final Object updateLock = new Object();
   // Both maps compare by identity, because property sources are equal if their names are.
   private volatile Map<DtkvPropertySource, Mirror> mirrors = Map.of();
@@ -68,7 +68,7 @@ final class Follower implements SmartLifecycle, ApplicationListener<ApplicationE
 
   @Override
   public void stop() {
-    // Without the lock, because the last write waits for a change under way, which may need it.
+    // Not under the lock: the saver's last write waits for a running update, which may need the lock.
     beginStop().ifPresent(Saver::close);
     finishStop();
   }
@@ -136,7 +136,7 @@ final class Follower implements SmartLifecycle, ApplicationListener<ApplicationE
   }
 
   private Map<Path, Snapshot> snapshots(boolean isLast) {
-    // The lock keeps writes whole. It also confirms nothing while a listener hangs, and so holds up changes.
+    // The lock keeps half-applied writes out. It also prevents confirmations while a hanging listener blocks updates.
     synchronized (updateLock) {
       var snapshots = new HashMap<Path, Snapshot>();
       importsByFile().forEach((path, sources) -> Snapshot.of(sources, source -> confirmedAt(source, isLast))

@@ -6,7 +6,7 @@ import org.springframework.boot.context.properties.bind.Binder;
 import org.springframework.context.ApplicationContextInitializer;
 import org.springframework.context.ConfigurableApplicationContext;
 
-/** Gives a context with imports its follower, which starts and stops with it. */
+/** Registers a {@link Follower} in each context that has imports. It starts and stops with the context. */
 final class Initializer implements ApplicationContextInitializer<ConfigurableApplicationContext> {
   private static final Log LOG = LogFactory.getLog(Initializer.class);
 
@@ -30,7 +30,7 @@ final class Initializer implements ApplicationContextInitializer<ConfigurableApp
     }
   }
 
-  /** Spring loads the imports of a file before it reads the files of profiles, whose settings thus come too late. */
+  /** Spring loads a file's imports before it reads the files of profiles, so their settings come too late. */
   private static void warnIfOverruled(Directory directory, Options effective) {
     if (effective.enabled() && effective.origin().equals(directory.options.origin())) {
       return;

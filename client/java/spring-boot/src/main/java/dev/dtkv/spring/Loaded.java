@@ -5,7 +5,7 @@ import java.util.Map;
 import java.util.Optional;
 
 /**
- * What an import has until it follows the store.
+ * The initial values of an import, until it follows the store.
  *
  * @param readAt when the values were read, if they are from the store
  * @param fallback the snapshot, if they are from the fallback file

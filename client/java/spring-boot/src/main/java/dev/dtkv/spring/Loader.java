@@ -13,7 +13,7 @@ import org.springframework.boot.context.config.ConfigDataLoader;
 import org.springframework.boot.context.config.ConfigDataLoaderContext;
 import org.springframework.boot.logging.DeferredLogFactory;
 
-/** Reads a directory once. It keeps no connection, because Spring also loads for contexts that it never starts. */
+/** Reads a directory once. It keeps no connection, because Spring also loads imports for contexts that never start. */
 final class Loader implements ConfigDataLoader<Directory> {
   private final Log log;
   private final Fallback fallback;
@@ -37,7 +37,7 @@ final class Loader implements ConfigDataLoader<Directory> {
   }
 
   private DtkvPropertySource source(Directory directory) {
-    // A source replaces any other of its name.
+    // A property source replaces any other of the same name, so a repeated location gets a longer name.
     String name = locations.add(directory.location()) ? directory.location() : directory.toString();
     var previous = Follower.beforeRefresh(directory);
     // The follower keeps its source current, so a refresh has nothing to read.

@@ -12,7 +12,7 @@ import java.util.concurrent.ConcurrentHashMap;
 import org.apache.commons.logging.Log;
 import org.apache.commons.logging.LogFactory;
 
-/** The caches for the imports from one store. Its thread retries opening them; an open cache retries by itself. */
+/** The caches for the imports from one store. A thread retries opening them; an open cache reconnects by itself. */
 final class Mirror implements AutoCloseable {
   private static final Log LOG = LogFactory.getLog(Mirror.class);
   private static final long RETRY_MS = 1_000;
@@ -41,7 +41,7 @@ final class Mirror implements AutoCloseable {
     thread.start();
   }
 
-  /** The open caches, by their keys. Keys that one write can change together have the same one. */
+  /** The open caches, by key. Keys that one write can change together share a cache. */
   Map<String, Cache> caches() {
     return caches;
   }
@@ -88,7 +88,7 @@ final class Mirror implements AutoCloseable {
       store.watchChanges(key).close();
       return true;
     } catch (DtkvException error) {
-      // If the store returns between two keys, their imports must still leave the fallback file together.
+      // If the store recovers between two keys, their imports must still switch from the fallback file together.
       if (startsFromFile && caches.isEmpty() && Outage.mayExplain(error, options.origin())) {
         throw error;
       }

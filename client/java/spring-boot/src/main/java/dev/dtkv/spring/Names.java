@@ -10,7 +10,7 @@ import java.util.Set;
 import java.util.SortedMap;
 import java.util.TreeSet;
 
-/** Gives keys the names that Spring would have read from the file that {@code dtkv import} has stored. */
+/** Maps keys to property names: those that Spring would have read from the file that {@code dtkv import} stored. */
 final class Names {
   private Names() {}
 
@@ -49,7 +49,7 @@ final class Names {
     return name.toString();
   }
 
-  /** A list has an item 0. Other numbers, like those of {@code messages.404}, are keys of a map. */
+  /** A number is a list index only if item 0 exists. Other numbers, as in {@code messages.404}, are keys of a map. */
   private static boolean isListIndex(String parent, String segment, SortedMap<String, ByteString> values) {
     if (!segment.chars().allMatch(digit -> digit >= '0' && digit <= '9')) {
       return false;

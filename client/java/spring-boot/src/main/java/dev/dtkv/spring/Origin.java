@@ -15,7 +15,7 @@ record Origin(List<String> endpoints, String keyspace, int group) {
     return keyspace.isEmpty() ? client.group(group) : client.keyspace(keyspace);
   }
 
-  /** The same for any order of the endpoints. Without any, it has the variables from which the library takes them. */
+  /** Identifies the store regardless of the endpoints' order. Without endpoints, it uses the environment variables. */
   String identity() {
     var addresses = endpoints.isEmpty() ? List.of(variable("DTKV_ADDRESS"), variable("DTKV_ENDPOINTS"))
         : endpoints.stream().map(String::strip).sorted().toList();

@@ -14,8 +14,8 @@ import java.util.regex.Pattern;
 import javax.net.ssl.SSLException;
 
 /**
- * Tells an outage from a refusal. It sees every attempt of one client, because the exception of a call has only the
- * last failure, and reports a refused certificate as a timeout.
+ * Distinguishes an outage from a refusal. It intercepts every attempt of one client, because a call's exception has
+ * only the last failure, and reports a refused certificate as a timeout.
  */
 final class Outage implements ClientInterceptor {
   // TLS alerts have no types. This matches their names in both BoringSSL and the JDK.

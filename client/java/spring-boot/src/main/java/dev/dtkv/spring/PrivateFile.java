@@ -61,7 +61,7 @@ final class PrivateFile {
     return Files.readAllBytes(path);
   }
 
-  /** The messages of some exceptions are only a path. */
+  /** Explains an error. The messages of some file exceptions are only a path. */
   static String describe(Throwable error) {
     if (error instanceof NoSuchFileException) {
       return "it does not exist";
@@ -72,7 +72,7 @@ final class PrivateFile {
     return error.getClass() == IOException.class ? error.getMessage() : error.toString();
   }
 
-  /** The owner of a new file, because the user of a container often has no name. */
+  /** Finds this process's user as the owner of a new file, because the user of a container often has no name. */
   private static UserPrincipal currentUser(Path directory) throws IOException {
     Path probe;
     try {

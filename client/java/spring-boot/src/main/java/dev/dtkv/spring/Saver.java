@@ -25,7 +25,7 @@ final class Saver implements AutoCloseable {
   private final Map<Path, Snapshot> saved = new HashMap<>();
   private final Set<Path> failing = new HashSet<>();
 
-  /** Gives the snapshots that can be confirmed now, by their files. */
+  /** Supplies the snapshots that are known to be current now, by the paths of their files. */
   interface Source {
     Map<Path, Snapshot> snapshots(boolean isLast);
   }
@@ -64,7 +64,7 @@ final class Saver implements AutoCloseable {
   }
 
   private void save(Path path, Snapshot snapshot) {
-    // Also after a failure, so that a full disk is tried again only at the next change or confirmation.
+    // Recorded even if the write fails, so that a full disk is retried only at the next change or confirmation.
     saved.put(path, snapshot);
     try {
       files.computeIfAbsent(path, FallbackFile::new).write(snapshot);

@@ -16,7 +16,10 @@ record Snapshot(Map<String, Map<String, String>> imports, Instant confirmedAt) {
   // A clock that is corrected may step back a little.
   private static final Duration CLOCK_TOLERANCE = Duration.ofMinutes(1);
 
-  /** Empty if an import is behind. An optional one without values does not count, since it may never be readable. */
+  /**
+   * Takes a snapshot, or returns empty if an import is behind. An optional import without values is exempt, because it
+   * may never be readable.
+   */
   static Optional<Snapshot> of(
       List<DtkvPropertySource> sources, Function<DtkvPropertySource, Optional<Instant>> confirmedAt) {
     var imports = new LinkedHashMap<String, Map<String, String>>();
