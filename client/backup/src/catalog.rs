@@ -1,4 +1,5 @@
-//! The backups in a storage, at `ROOT/CLUSTER_ID/ID`: how they are named, found and pruned.
+//! The catalog of backups in a storage. Each backup is a folder `ROOT/CLUSTER_ID/ID`; this module names, lists and
+//! prunes them.
 
 pub(crate) mod copies;
 mod latest;
@@ -14,7 +15,7 @@ use jiff::Timestamp;
 use jiff::civil::DateTime;
 use jiff::tz::Offset;
 
-/// In place of an id: the newest whole backup.
+/// The alias for the newest whole backup, accepted in place of an id.
 pub const LATEST: &str = "latest";
 
 const TIME_IN_ID: &str = "%Y%m%dT%H%M%SZ";
@@ -26,16 +27,16 @@ pub(crate) fn new_folder(root: &Location, cluster_id: &str, time: Timestamp) -> 
     root.join(&cluster).join(&format!("{}-{:08x}", time.strftime(TIME_IN_ID), rand::random::<u32>()))
 }
 
-/// None unless the folder is named like a backup. No other folder is ever pruned.
+/// Parses the start time from the name of a backup folder. Returns `None` for any other name, so pruning never touches
+/// unrelated folders.
 fn time_of(folder: &Location) -> Option<Timestamp> {
     let is_random = |text: &str| text.len() == 8 && text.bytes().all(|digit| digit.is_ascii_hexdigit());
     let (time, _) = folder.name().split_once('-').filter(|(_, random)| is_random(random))?;
     Offset::UTC.to_timestamp(DateTime::strptime(TIME_IN_ID, time).ok()?).ok()
 }
 
-/// What a listing keeps of a manifest.
+/// The summary of a backup that a listing keeps in memory.
 pub struct Listed {
-    /// The folder.
     pub location: Location,
     /// The manifest, without its groups and shards.
     pub manifest: Manifest,
@@ -43,9 +44,10 @@ pub struct Listed {
     pub groups: Vec<u32>,
     /// The size of all parts.
     pub bytes: u64,
-    /// Of its groups and shards.
+    /// The generation and index of each group and shard in the backup.
     pub(crate) states: Vec<State>,
-    /// The newest backup of the replaced cluster that its groups were restored from, as `CLUSTER_ID/ID`.
+    /// If the cluster replaced another one: the newest backup of that cluster from which a group was restored, as
+    /// `CLUSTER_ID/ID`.
     source: Option<String>,
 }
 
@@ -62,20 +64,20 @@ impl Listed {
         Listed { location, manifest, groups, bytes, states, source }
     }
 
-    /// `CLUSTER_ID/ID`, as the origin of a restored group has it.
+    /// Returns `CLUSTER_ID/ID`, the form in which the origin of a restored group names this backup.
     pub(crate) fn name(&self) -> String {
         format!("{}/{}", self.manifest.cluster_id, self.manifest.id)
     }
 }
 
-/// What a storage contains.
+/// The backups found in a storage.
 #[derive(Default)]
 pub struct Catalog {
     /// The complete backups, oldest first.
     pub backups: Vec<Listed>,
     /// Backups whose manifests are damaged, too new or refused by the storage, and folders that cannot be listed.
     pub unreadable: Vec<(Location, Error)>,
-    /// What runs have left that have not ended, or not yet.
+    /// Folders without the completion marker: backups that were interrupted, or are still running.
     pub incomplete: Vec<Location>,
 }
 

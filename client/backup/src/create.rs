@@ -1,4 +1,5 @@
-//! Takes a backup.
+//! Takes a backup: streams the records of each group from one replica, stores them in parts, and writes the manifest
+//! and the completion marker last.
 
 pub(crate) mod compare;
 mod contents;
@@ -27,33 +28,34 @@ use tokio_stream::wrappers::ReceiverStream;
 
 pub use dtkv_text::ByteSize;
 
-/// At a lower rate, nodes would take the backup for dead.
+/// The lowest rate limit, in bytes per second. At a lower rate, nodes would time out the stream.
 pub const RATE_MIN: u64 = 64 << 10;
 
-/// How often the copying of a group begins, and the pause in between.
+/// The number of attempts to copy a group, and the pause between them.
 const ATTEMPTS: usize = 5;
 const PAUSE: Duration = Duration::from_millis(500);
-/// How long to wait for nodes that are streaming other groups, each of which may take as long.
+/// How long to keep retrying nodes that are busy streaming other groups. One such stream can take this long.
 const BUSY_MAX: Duration = Duration::from_secs(3_600);
 const BUSY_PAUSE: Duration = Duration::from_millis(50);
-/// A follower that lacks more entries, or has been silent for longer, is asked after the leader.
+/// A follower that lags by more entries, or has been silent for longer, is tried only after the leader.
 const LAG_MAX: u64 = 1_000;
 const SILENCE_MS_MAX: u64 = 2_000;
-/// The rate makes up for this much time in which nothing arrived.
+/// The burst allowance of the rate limiter: at most this much idle time is credited.
 const CREDIT_MAX: Duration = Duration::from_millis(100);
 
 /// What to back up, and how.
 #[derive(Clone, Default)]
 pub struct Options {
-    /// Numbered groups. Without any, and without keyspaces: the whole cluster.
+    /// Numbered groups to back up. If this and `keyspaces` are empty, the whole cluster is backed up.
     pub groups: BTreeSet<u32>,
     /// Names of keyspaces.
     pub keyspaces: BTreeSet<String>,
     /// The groups from 1 to this one must exist.
     pub expected_groups: u32,
-    /// Groups like `g7`, keyspaces and ids of backups. What the cluster has lost of them may be pruned.
+    /// Groups (like `g7`), keyspaces and backup ids whose loss the user accepts, so that their last copies may be
+    /// pruned.
     pub accepted_losses: BTreeSet<String>,
-    /// Bytes of records in a second; 0: as many as the nodes send.
+    /// The rate limit in bytes of records per second, or 0 for none.
     pub rate: u64,
     /// The key to encrypt with.
     pub key: Option<Key>,
@@ -73,15 +75,15 @@ struct Run<'a> {
     folder: Location,
     options: &'a Options,
     progress: &'a Progress,
-    /// When all records so far are due at the rate.
+    /// The state of the rate limiter: the time by which all bytes received so far are within the limit.
     due: Mutex<Instant>,
 }
 
-/// Takes a backup that contains every write that was acknowledged before this call. One of the cluster is not whole if
-/// a keyspace cannot be copied, or the cluster has lost something that the previous one has.
+/// Takes a backup that contains every write acknowledged before this call. A backup of the cluster is marked as not
+/// whole if a keyspace cannot be copied, or if the cluster has lost data that the previous backup has.
 ///
 /// # Errors
-/// When a group or the storage fails. No part of a group or keyspace is ever marked complete.
+/// When a group or the storage fails. A partial copy of a group or keyspace is never marked complete.
 pub async fn create(
     admin: &Admin,
     root: &Location,
@@ -104,13 +106,17 @@ pub async fn create(
     let (folder, history) = (catalog::new_folder(root, cluster_id, began_at), backup_history(&nodes));
     let silent = known.iter().filter(|node| !node.tombstone && member(node).is_none());
     let incarnation = |node| member(node).map(|it| it.incarnation.clone()).unwrap_or_default();
-    let restored_at = Timestamp::from_millisecond(history.restored_at_ms as i64).ok();
+    let restored_at = if history.restored_at_ms > 0 {
+        Timestamp::from_millisecond(history.restored_at_ms as i64).ok()
+    } else {
+        None
+    };
     let mut manifest = Manifest {
         id: folder.name().to_owned(),
         cluster_id: cluster_id.to_owned(),
         restored_from: Some(history.restored_from).filter(|id| !id.is_empty()),
         former_clusters: restore_state(&nodes).former_clusters,
-        restored_at: restored_at.filter(|_| history.restored_at_ms > 0),
+        restored_at,
         version: env!("CARGO_PKG_VERSION").to_owned(),
         began_at,
         complete_at: Some(complete_at(began_at, &nodes)),
@@ -123,14 +129,14 @@ pub async fn create(
     let due = Mutex::new(Instant::now());
     let run = Run { admin, cluster_id, nodes: &nodes, folder: folder.clone(), options, progress, due };
     if let Err(error) = run.fill(&mut manifest, history.newest_at_ms).await {
-        // If this fails too, pruning removes it.
+        // If the cleanup fails too, pruning removes the folder later.
         let _ = folder.delete_folder().await;
         return Err(error);
     }
     let backup = complete(&folder, &manifest, options.key.as_ref()).await?;
     if manifest.whole {
         let (id, at_ms) = (folder.name(), began_at.as_millisecond() as u64);
-        // The status asks all nodes, so one of them is enough, and the backup is good without any.
+        // Ignore errors: `dtkv status` asks all nodes, so one record is enough, and the backup is valid without any.
         join_all(
             nodes.iter().map(|node| async move { admin.node(node.node_id).record_backup(id, at_ms).await }),
         )
@@ -139,15 +145,16 @@ pub async fn create(
     Ok(backup)
 }
 
-/// The clock of this machine may be ahead of those of the nodes. Their next first index is their time in µs, unless they
-/// have a higher index.
+/// Caps `began_at` at the clocks of the nodes, because the clock of this machine may be ahead. A node's
+/// `next_first_index` serves as its clock: it is the node's time in µs, unless the node has a higher index.
 pub(crate) fn complete_at(began_at: Timestamp, nodes: &[IdentityResponse]) -> Timestamp {
     let clocks =
         nodes.iter().filter_map(|node| i64::try_from(node.next_first_index).ok()).filter(|us| *us > 0);
     clocks.filter_map(|us| Timestamp::from_microsecond(us).ok()).fold(began_at, Timestamp::min)
 }
 
-/// None for a node that is removed or silent. One without a cluster may have lost its disk, and counts as silent.
+/// The identity of a node that answered and is still a member. A node without a cluster id may have lost its disk, so
+/// it counts as silent.
 fn member(node: &NodeInfo) -> Option<&IdentityResponse> {
     node.identity.as_ref().ok().filter(|it| !node.tombstone && !it.cluster_id.is_empty())
 }
@@ -190,7 +197,8 @@ impl Run<'_> {
     /// Copies the contents, and describes them in the manifest.
     async fn fill(&self, manifest: &mut Manifest, newest_at_ms: u64) -> Result<()> {
         self.folder.make_private().await?;
-        // First, so that no group of these backups can be newer than its copy.
+        // Read the earlier backups before copying, so that none of them can have a newer state of a group than the new
+        // backup.
         let catalog = Catalog::read(&self.folder.parent()).await?;
         let earlier =
             Vec::from_iter(catalog.backups.iter().filter(|it| it.manifest.cluster_id == self.cluster_id));
@@ -225,7 +233,7 @@ impl Run<'_> {
     async fn copy(&self, id: u32, count: ReplicaCount, attempt: usize) -> Result<Group> {
         let leader = self.admin.group_status(id, true).await?;
         let (header, stream) = self.open(&leader, attempt).await?;
-        // A late write of an earlier attempt must not replace a part.
+        // Each attempt uses a random prefix, so that a late write of an earlier attempt cannot overwrite a part.
         let (folder, run) = (self.folder.of_group(id), rand::random::<u32>());
         let write = |(number, chunks): (usize, Vec<Bytes>)| {
             write_part(folder.join(&format!("{run:08x}-{number:06}")), chunks, self.options.key.clone())
@@ -255,7 +263,7 @@ impl Run<'_> {
         })
     }
 
-    /// Begins the stream of the first replica that can deliver all that the leader has committed.
+    /// Opens a backup stream on the first replica that can deliver everything the leader has committed.
     async fn open(&self, leader: &GroupStatus, attempt: usize) -> Result<(v1::BackupHeader, BackupStream)> {
         let mut error = broken("the leader has not been confirmed by a quorum");
         let min_index = leader.commit_index.max(leader.applied_index);
@@ -270,7 +278,7 @@ impl Run<'_> {
             };
             match opened.await {
                 Ok(opened) => return Ok(opened),
-                // A busy node is worth waiting for.
+                // Keep an earlier `Overloaded` error, so that the caller waits for the busy node.
                 Err(_) if error.reason() == Reason::Overloaded => {}
                 Err(failure) => error = failure,
             }
@@ -304,6 +312,7 @@ impl Run<'_> {
             .ok_or_else(|| broken("the records were damaged in transit"))?)
     }
 
+    /// Counts the bytes as progress, and sleeps as long as the rate limit requires.
     async fn pace(&self, bytes: usize) {
         self.progress.add_bytes(bytes);
         if self.options.rate > 0 {
@@ -318,14 +327,16 @@ impl Run<'_> {
     }
 }
 
-/// The number of voters that a restore gives a group that has `voters`. A restored or revived one may not have its
-/// `former` number yet. A mere default adds none, so that a restore needs no more nodes than the group had.
+/// The number of voters that a restore should give a group that now has `voters`. A group that was itself restored or
+/// revived may still be growing back to its `former` number. The default replica count never raises the result, so that
+/// a restore needs no more nodes than the group had.
 pub(crate) fn voters_to_restore(count: ReplicaCount, voters: usize, former: u32) -> u32 {
     let is_default = !count.is_requested && count.count == REPLICAS_DEFAULT;
     (if is_default { former } else { count.count as u32 }).max(voters as u32)
 }
 
-/// The replicas to ask: followers that are up to date, then the leader, then the rest. Each attempt begins with another.
+/// The replicas to stream from, in order of preference: up-to-date followers, the leader, then lagging followers. Each
+/// attempt starts with a different replica.
 pub(crate) fn sources(leader: &GroupStatus, attempt: usize) -> Vec<u64> {
     let is_current = |peer: &&PeerProgress| {
         leader.commit_index.saturating_sub(peer.match_index) < LAG_MAX

@@ -1,15 +1,13 @@
-//! Why work on a backup has failed.
+//! The error type of backups and restores.
 
-/// The result of work on a backup.
 pub type Result<T> = std::result::Result<T, Error>;
 
-/// Why work on a backup has failed.
 #[derive(Clone, Debug, thiserror::Error)]
 pub enum Error {
     /// An option, a URL or a key file is not valid.
     #[error("{0}")]
     Invalid(String),
-    /// The backup or the cluster is not as needed. Trying again does not help.
+    /// The backup or the cluster does not meet a precondition. Retrying does not help.
     #[error("{0}")]
     Refused(String),
     /// The storage or a node has failed. Trying again may help.

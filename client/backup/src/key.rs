@@ -1,4 +1,4 @@
-//! The key that encrypts a backup. Each use derives a key of its own from it.
+//! The encryption key of a backup. HKDF derives a separate subkey from it for each purpose.
 
 use crate::{Error, Result, hex};
 use base64::Engine;
@@ -9,15 +9,14 @@ use std::path::Path;
 const KEY_BYTES: usize = 32;
 const FILE_BYTES_MAX: u64 = 1_024;
 
-/// The key that encrypts a backup.
 #[derive(Clone)]
 pub struct Key([u8; KEY_BYTES]);
 
 impl Key {
-    /// Reads a file with 32 bytes: as they are, as hex digits, or in base64.
+    /// Reads a key file, which holds 32 bytes: raw, in hex, or in base64.
     ///
     /// # Errors
-    /// When it cannot be read, or has something else.
+    /// When the file cannot be read, or has any other content.
     pub fn read(path: &Path) -> Result<Key> {
         let mut bytes = Vec::new();
         let read =
@@ -34,7 +33,7 @@ impl Key {
         })
     }
 
-    /// The key in the content of such a file.
+    /// Parses the content of a key file.
     pub fn parse(bytes: &[u8]) -> Option<Key> {
         if let Ok(raw) = bytes.try_into() {
             return Some(Key(raw));
@@ -49,7 +48,7 @@ impl Key {
         decoded.try_into().ok().map(Key)
     }
 
-    /// Eight hex digits that name the key and reveal nothing of it.
+    /// A fingerprint of eight hex digits, which identifies the key without revealing it.
     pub fn id(&self) -> String {
         self.sign("id", b"")[..8].to_owned()
     }
@@ -58,7 +57,7 @@ impl Key {
         hex(hmac::sign(&self.derive(b"", purpose, hmac::HMAC_SHA256), message).as_ref())
     }
 
-    /// Each salt encrypts one message, so the nonce can be constant.
+    /// Derives the AES-GCM key for a salt. Each salt encrypts only one message, so the nonce can be constant.
     pub(crate) fn cipher(&self, salt: &[u8]) -> (aead::LessSafeKey, aead::Nonce) {
         let key = aead::LessSafeKey::new(self.derive(salt, "part", &aead::AES_256_GCM));
         (key, aead::Nonce::assume_unique_for_key([0; aead::NONCE_LEN]))

@@ -33,11 +33,10 @@ impl fmt::Display for Source {
     }
 }
 
-/// A node of the tree.
+/// A tree node read from a backup.
 pub struct Found {
-    /// Its key.
     pub key: Bytes,
-    /// All else.
+    /// The value and metadata.
     pub node: NodeRecord,
     /// Whether it is a directory above the partitions, which several shards may have.
     pub is_implicit: bool,
@@ -54,7 +53,7 @@ pub(crate) fn check_key(key: &[u8]) -> Result<()> {
 }
 
 impl Backup {
-    /// The group, or the shards that can have this key or any below it.
+    /// The group, or the shards of the keyspace, that can contain `prefix` or a key below it.
     ///
     /// # Errors
     /// When the key is not valid, or the backup has no such source or is too new.
@@ -76,7 +75,7 @@ impl Backup {
     /// The nodes of a group or shard at, below and above a key, in the order of their keys.
     ///
     /// # Errors
-    /// When the key of the backup is missing.
+    /// When the backup is encrypted and no encryption key was given.
     pub fn nodes_along(&self, group: &Group, prefix: &[u8]) -> Result<BoxStream<'static, Result<Found>>> {
         let (folder, prefix) = (self.location.of_group(group.id), prefix.to_vec());
         let depth = group.shard.as_ref().map_or(0, |shard| shard.partition_depth);

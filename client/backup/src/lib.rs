@@ -22,9 +22,9 @@ pub use location::{Access, Location, WAIT_BRIEFLY, WAIT_FOR_OUTAGE};
 pub use progress::Progress;
 pub use read::Backup;
 
-/// Number of groups that are worked on at the same time ...
+/// The number of groups that are processed concurrently.
 const GROUPS_AT_ONCE: usize = 4;
-/// ... and of parts of each. Together with the size of a part, they bound the memory.
+/// The number of parts in flight for each group. With [`GROUPS_AT_ONCE`] and the part size, this bounds the memory.
 const PARTS_AT_ONCE: usize = 2;
 
 fn hex(bytes: &[u8]) -> String {

@@ -1,4 +1,4 @@
-//! A file or folder in a directory or an object store.
+//! One interface to the storage of backups, whether a local directory or an object store.
 
 mod cloud;
 mod retry;
@@ -18,7 +18,7 @@ use std::path::{Component, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Object stores may answer with whole pages.
+/// Error messages are truncated to this length, because object stores may answer with entire web pages.
 const CAUSE_CHARS_MAX: usize = 700;
 
 /// A file or folder in a directory or an object store.
@@ -41,7 +41,7 @@ impl Location {
     /// Parses a path, or a URL with `s3://`, `gs://`, `az://` or `file://`. Sends no request.
     ///
     /// # Errors
-    /// When it is not valid, or there are no credentials for it.
+    /// When the URL is not valid, or there are no credentials for it.
     pub fn open(url: &str, access: &Access) -> Result<Location> {
         let (scheme, rest) = url.split_once("://").unwrap_or(("file", url));
         let scheme = scheme.to_ascii_lowercase();
@@ -70,8 +70,8 @@ impl Location {
         Ok(Location { store, patience: Arc::new(Patience::new(format!("{bucket}{server}"))), bucket, path })
     }
 
-    /// Waits this long, instead of [`WAIT_BRIEFLY`], for an object store that has not answered yet. `progress` shows
-    /// every wait for the store.
+    /// Sets how long requests are retried until the object store has answered once; the default is [`WAIT_BRIEFLY`].
+    /// Outages are reported to `progress`.
     #[must_use]
     pub fn waiting(self, at_first: Duration, progress: &Progress) -> Location {
         Location { patience: Arc::new(self.patience.with(at_first, progress.outages())), ..self }
@@ -87,19 +87,18 @@ impl Location {
         }
     }
 
-    /// The file or folder of this name in it. No name leads out of it.
+    /// The child with this name. The name is escaped, so it cannot lead out of this folder.
     #[must_use]
     pub fn join(&self, name: &str) -> Location {
         self.at(self.path.parts().chain([name.into()]).collect())
     }
 
-    /// The folder that contains it.
     #[must_use]
     pub fn parent(&self) -> Location {
         self.at(self.path.parts().take(self.path.parts().count().saturating_sub(1)).collect())
     }
 
-    /// The last part of its path.
+    /// The last segment of the path.
     pub fn name(&self) -> &str {
         self.path.filename().unwrap_or_default()
     }
@@ -116,11 +115,11 @@ impl Location {
         self.bucket.is_empty().then(|| self.to_string().into())
     }
 
-    /// Keeps other users of the machine out of this folder, because it will have all values.
+    /// Denies other users of the machine access to this folder, because it will hold all values of the cluster.
     pub(crate) async fn make_private(&self) -> Result<()> {
         #[cfg(unix)]
         if let Some(directory) = self.directory() {
-            // The store makes the directories that it creates durable.
+            // Create the directory by writing through the store, which fsyncs the directories that it creates.
             self.join(crate::manifest::FILE).write(Vec::new()).await?;
             // Some file systems have no permissions.
             let _ = std::fs::set_permissions(directory, std::os::unix::fs::PermissionsExt::from_mode(0o700));
@@ -128,14 +127,14 @@ impl Location {
         Ok(())
     }
 
-    /// Writes the whole file or nothing. It is durable on return.
+    /// Writes the file atomically. The file is durable on return.
     pub(crate) async fn write(&self, content: Vec<u8>) -> Result<()> {
         let content = PutPayload::from(content);
         let written = self.patience.retry(|| self.store.put(&self.path, content.clone())).await;
         written.map(drop).map_err(|error| self.failed("write", error))
     }
 
-    /// None if there is no such file.
+    /// Reads the whole file, or returns `None` if it does not exist.
     pub(crate) async fn read(&self, bytes_max: usize) -> Result<Option<Vec<u8>>> {
         let read = || async {
             let file = self.store.get(&self.path).await?;
@@ -159,7 +158,7 @@ impl Location {
         Ok(listed.common_prefixes.into_iter().map(|path| self.at(path)).collect())
     }
 
-    /// All files below it.
+    /// Lists the files below this folder, recursively.
     pub(crate) async fn files(&self) -> Result<Vec<(Location, ObjectMeta)>> {
         let listed = self.patience.retry(|| self.store.list(Some(&self.path)).try_collect()).await;
         let files: Vec<ObjectMeta> = listed.map_err(|error| self.failed("list", error))?;
@@ -184,7 +183,7 @@ impl Location {
             })
             .await;
         }
-        // A repetition lists again, because some stores refuse to delete what is gone.
+        // Each retry lists the files again, because some stores refuse to delete a file that no longer exists.
         let delete = || async {
             let files: Vec<ObjectMeta> = self.store.list(Some(&self.path)).try_collect().await?;
             let paths: Vec<_> = files.into_iter().map(|file| Ok(file.location)).collect();
@@ -208,7 +207,7 @@ impl Location {
     }
 }
 
-/// The path need not exist, but the store accepts no `..`.
+/// Makes a path absolute and resolves `..`, which the store rejects. The path need not exist.
 fn absolute(path: &str) -> std::io::Result<PathBuf> {
     std::path::absolute(path)?.components().try_fold(PathBuf::new(), |path, part| match part {
         Component::ParentDir => path.join(part).canonicalize(),

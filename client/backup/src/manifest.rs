@@ -1,5 +1,5 @@
-//! The description of a backup. Readers ignore fields that they do not know, so a later release can add what is
-//! optional. What a restore must not ignore raises [`FORMAT`].
+//! The manifest, a JSON file that describes a backup. Readers ignore unknown fields, so later releases can add optional
+//! ones. A change that a restore must not ignore raises [`FORMAT`].
 
 use crate::{Key, sha256};
 use dtkv_client::v1;
@@ -7,13 +7,13 @@ use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
-/// The newest format of backups. It has keyspaces, which an earlier release would skip in a restore.
+/// The newest backup format. It adds keyspaces, which earlier releases would silently skip in a restore.
 pub const FORMAT: u32 = 2;
 /// The format of backups without keyspaces, which releases from 0.20.0 read.
 pub(crate) const FORMAT_GROUPS: u32 = 1;
 
 pub(crate) const FILE: &str = "manifest.json";
-/// Written last and deleted first. A folder without it is no backup.
+/// The completion marker, which is written last and deleted first. A folder without it is not a backup.
 pub(crate) const COMPLETE_FILE: &str = "complete";
 /// Enough for 500 GB of records.
 pub(crate) const BYTES_MAX: usize = 64 << 20;
@@ -21,40 +21,41 @@ pub(crate) const BYTES_MAX: usize = 64 << 20;
 /// The description of a backup. It contains no keys and no values, and is never encrypted.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct Manifest {
-    /// The format of the backup.
     pub format: u32,
-    /// The name of its folder.
+    /// The name of the backup's folder.
     pub id: String,
-    /// The cluster that it was taken from.
+    /// The cluster that was backed up.
     pub cluster_id: String,
-    /// The cluster which that one had replaced.
+    /// The cluster that this cluster replaced by a restore.
     pub restored_from: Option<String>,
-    /// All clusters that it had replaced, the newest first. Releases up to 0.24.0 name only that one.
+    /// All predecessors of the cluster, newest first. Releases up to 0.24.0 write only `restored_from`.
     #[serde(default)]
     pub former_clusters: Vec<String>,
-    /// The release that wrote it.
+    /// The release that wrote the backup.
     pub version: String,
-    /// It contains every write that was acknowledged before this time.
+    /// The backup contains every write that was acknowledged before this time.
     pub began_at: Timestamp,
-    /// The same, but no later than the clocks of the nodes, by which a history is kept. Releases up to 0.24.0 write none.
+    /// `began_at`, capped at the clocks of the nodes, which timestamp the history. Releases up to 0.24.0 omit it.
     pub complete_at: Option<Timestamp>,
-    /// When its last part was written.
+    /// When the last part was written.
     pub ended_at: Timestamp,
-    /// [`Key::id`] if it is encrypted.
+    /// [`Key::id`] of the encryption key, if any.
     pub key_id: Option<String>,
-    /// Whether it has all groups and keyspaces of the cluster, and the cluster has lost none of the previous whole backup.
+    /// Whether the backup has all groups and keyspaces of the cluster, and the cluster has lost none since the previous
+    /// whole backup.
     pub whole: bool,
     /// Why a backup of the cluster is not whole.
     #[serde(default)]
     pub missing: Vec<Missing>,
-    /// The groups and keyspaces that were destroyed before it could copy them.
+    /// The groups and keyspaces that were destroyed before they could be copied.
     #[serde(default)]
     pub destroyed: Vec<String>,
-    /// What earlier backups have, and was given up or replaced on purpose.
+    /// Data in earlier backups that was given up or replaced on purpose.
     #[serde(default)]
     pub ended: Vec<Ended>,
-    /// Backups with one cluster id have the same life only if each continues the ones before it. A cluster that was set
-    /// up again, a copy with the id, and disks that went back in time begin another. Empty up to release 0.24.0.
+    /// The lineage. Backups with one cluster id share a lineage only if each continues the ones before it. A new
+    /// lineage begins when a cluster is set up again, is copied with its id, or has its disks rolled back. Empty up to
+    /// release 0.24.0.
     #[serde(default)]
     pub life: String,
     /// The incarnation of each node; empty for one that was silent or removed.
@@ -69,10 +70,10 @@ pub struct Manifest {
     pub silent_nodes: Vec<u64>,
     /// The numbered groups, by id.
     pub groups: Vec<Group>,
-    /// By number. A restore rebuilds the catalog from them.
+    /// The keyspaces, sorted by number. A restore rebuilds the catalog from them.
     #[serde(default)]
     pub keyspaces: Vec<Keyspace>,
-    /// The highest number that a keyspace had had.
+    /// The highest keyspace number assigned so far.
     #[serde(default)]
     pub last_keyspace_number: u32,
 }
@@ -82,11 +83,10 @@ pub struct Manifest {
 pub struct Missing {
     /// Like `g7`, or the name of a keyspace.
     pub name: String,
-    /// Whether it is a keyspace.
     pub is_keyspace: bool,
-    /// Whether the cluster has lost it. Otherwise it could not be copied.
+    /// True if the cluster has lost the data, and false if the data exists but could not be copied.
     pub is_lost: bool,
-    /// For people.
+    /// The reason, as shown to the user.
     pub why: String,
 }
 
@@ -95,66 +95,61 @@ pub struct Missing {
 pub struct Ended {
     /// See [`Manifest::life`].
     pub life: String,
-    /// Id of the group.
     pub group: u32,
     /// See [`Group::generation`].
     pub generation: String,
-    /// It applies to the backups that began up to this time.
+    /// This record applies to the backups that began up to this time.
     pub until: Timestamp,
 }
 
 /// An entry of the catalog, with all its shards.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct Keyspace {
-    /// Its name.
     pub name: String,
-    /// Its number.
     pub number: u32,
-    /// 0: a tree.
+    /// The kind of keyspace; 0 is a tree.
     pub kind: i32,
     /// Number of segments of a partition.
     pub partition_depth: u32,
-    /// 0: no limit.
+    /// The quota, or 0 for none.
     pub quota_bytes: u64,
-    /// 0: its shards do not split by themselves.
+    /// The limit for automatic splits, or 0 if they are off.
     #[serde(default)]
     pub max_shards: u32,
-    /// None if it was never set.
+    /// The retention of the history, if it was ever set.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub history: Option<HistoryLimits>,
-    /// None if it has none. Releases up to 0.25.0 restore the keyspace without them.
+    /// The rate limits, if any. Releases up to 0.25.0 restore the keyspace without them.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub rate_limits: Option<RateLimits>,
-    /// In order.
+    /// The shards, sorted by number.
     pub shards: Vec<Group>,
 }
 
-/// How fast the clients of a keyspace may call each node.
+/// The rate limits of a keyspace on each node. 0 means no limit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RateLimits {
-    /// 0: no limit.
     pub operations_per_second: u64,
-    /// 0: no limit.
     pub bytes_per_second: u64,
 }
 
-/// How much of its past a keyspace keeps.
+/// The retention of a keyspace's history.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct HistoryLimits {
-    /// 0: it keeps no history.
+    /// The maximum age, or 0 if no history is kept.
     pub age_ms: u64,
-    /// 0: the default.
+    /// The maximum size, or 0 for the default.
     pub size_bytes: u64,
 }
 
-/// What a shard says that it is.
+/// The identity of a shard, as the shard itself stores it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Shard {
-    /// The name of its keyspace.
+    /// The name of the keyspace.
     pub keyspace: String,
     /// Number of segments of a partition.
     pub partition_depth: u32,
-    /// From 0.
+    /// The number of the shard within its keyspace, from 0.
     pub number: u32,
     /// Number of bits that the hashes of its partitions have in common.
     pub level: u32,
@@ -163,26 +158,26 @@ pub struct Shard {
 /// The state of one group.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct Group {
-    /// Id of the group.
     pub id: u32,
-    /// None for a numbered group.
+    /// Set if the group is a shard of a keyspace.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub shard: Option<Shard>,
-    /// As hex digits, because many readers of JSON round such numbers.
+    /// The generation in hex, because many JSON parsers round 64-bit numbers.
     pub generation: String,
     /// What this generation was restored from: `CLUSTER_ID/ID/gN`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub restored_from: Option<String>,
-    /// The generation that it was revived from.
+    /// The generation that the group was revived from.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub revived_from: Option<String>,
-    /// The term of the last entry that it contains.
+    /// The term of the last log entry that the copy includes.
     pub term: u64,
-    /// The index of that entry.
+    /// The index of the last log entry that the copy includes.
     pub index: u64,
     /// Number of voters.
     pub voters: u32,
-    /// The replica count of the group or of its keyspace, if one was requested. Releases up to 0.25.0 write and read none.
+    /// The replica count of the group or its keyspace, if one was requested. Releases up to 0.25.0 neither write nor
+    /// read it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub requested_replicas: Option<u32>,
     /// The data format of the records.
@@ -191,47 +186,45 @@ pub struct Group {
     pub memory_bytes: u64,
     /// Number of records: tree nodes, sessions, blocks of the history, and one for the group itself.
     pub records: u64,
-    /// Their size before compression.
+    /// The size of the records before compression.
     pub bytes: u64,
-    /// Their XXH3-128, as the node has computed it.
+    /// The XXH3-128 of the records, as the node computed it.
     pub digest: String,
-    /// In order.
+    /// The files that hold the records, in order.
     pub parts: Vec<Part>,
 }
 
 /// A file with records.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Part {
-    /// Its name in the folder of the group.
+    /// The file name within the folder of the group.
     pub name: String,
-    /// Its size.
     pub bytes: u64,
-    /// Its SHA-256.
     pub sha256: String,
 }
 
 impl Manifest {
-    /// Whether it was meant to have the whole cluster, and not only some groups or keyspaces.
+    /// Whether the backup was meant to cover the whole cluster, as opposed to selected groups or keyspaces.
     pub fn is_of_cluster(&self) -> bool {
         self.whole || !self.missing.is_empty()
     }
 
-    /// Whether it has all numbered groups of the cluster.
+    /// Whether the backup has all numbered groups of the cluster.
     pub fn has_all_groups(&self) -> bool {
         self.is_of_cluster() && self.missing.iter().all(|missing| missing.is_keyspace)
     }
 
-    /// False for releases up to 0.24.0, whose empty `life` says nothing.
+    /// Whether `life` is meaningful. Releases up to 0.24.0 record no lineage.
     pub(crate) fn notes_life(&self) -> bool {
         !self.nodes.is_empty()
     }
 
-    /// A restored history can read the moments up to this one, in ms since the Unix epoch.
+    /// The latest time at which a restored history can be read, in ms since the Unix epoch.
     pub(crate) fn complete_at_ms(&self) -> u64 {
         self.complete_at.unwrap_or(self.began_at).as_millisecond().try_into().unwrap_or(0)
     }
 
-    /// The names of what is missing.
+    /// The names of the missing groups and keyspaces, shortened for a message.
     pub fn missing_names(&self) -> String {
         some_of(self.missing.iter().map(|missing| &missing.name))
     }
@@ -241,14 +234,13 @@ impl Manifest {
         self.groups_and_shards().map(Group::stored_bytes).sum()
     }
 
-    /// Everything that has records.
     pub fn groups_and_shards(&self) -> impl Iterator<Item = &Group> {
         self.groups.iter().chain(self.keyspaces.iter().flat_map(|keyspace| &keyspace.shards))
     }
 }
 
 impl Keyspace {
-    /// Its entry in the catalog, as one that is being created.
+    /// The catalog entry of this keyspace, in the state of being created.
     pub fn entry(&self) -> v1::Keyspace {
         let Keyspace { number, kind, partition_depth, quota_bytes, max_shards, .. } = *self;
         let (name, shards) = (self.name.clone(), self.shards.len() as u32);
@@ -265,13 +257,14 @@ impl Keyspace {
         }
     }
 
-    /// Its replica count, if one was requested.
+    /// The requested replica count, if all shards have the same one.
     pub fn requested_replicas(&self) -> Option<u32> {
         let count = self.shards.first()?.requested_replicas;
-        count.filter(|_| self.shards.iter().all(|shard| shard.requested_replicas == count))
+        let all_agree = self.shards.iter().all(|shard| shard.requested_replicas == count);
+        if all_agree { count } else { None }
     }
 
-    /// Whether the shards, by their own levels, have every partition exactly once.
+    /// Whether the shards, according to their own levels, cover every partition exactly once.
     pub(crate) fn is_whole(&self) -> bool {
         let entry = self.entry();
         entry.is_valid()
@@ -331,12 +324,12 @@ impl Group {
     }
 }
 
-/// A generation as manifests have it.
+/// Formats a generation for the manifest.
 pub(crate) fn generation_text(generation: u64) -> String {
     format!("{generation:016x}")
 }
 
-/// Names for a message: the first ones, and the number of the others.
+/// Joins the first few names for a message, and counts the rest.
 pub fn some_of<'a>(names: impl ExactSizeIterator<Item = &'a String>) -> String {
     const SHOWN_MAX: usize = 8;
     let others = names.len().saturating_sub(SHOWN_MAX);

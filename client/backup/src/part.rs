@@ -12,9 +12,9 @@ const MAGIC: &[u8] = b"DTKVBK1\n";
 const SALT_BYTES: usize = 32;
 const LEVEL: i32 = 1;
 
-/// A part ends once its records have this size ...
+/// The writer ends a part once its records reach this size.
 pub const RECORDS_BYTES: usize = 2 << 20;
-/// ... and no reader accepts more than this, compressed or not.
+/// The largest part that a reader accepts, both before and after decompression.
 pub const BYTES_MAX: usize = 32 << 20;
 
 /// Each chunk of records becomes a block.

@@ -1,4 +1,4 @@
-//! How far long work has come.
+//! Progress reporting for backups and restores.
 
 use dtkv_client::text;
 use parking_lot::Mutex;
@@ -8,7 +8,7 @@ use std::time::Duration;
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
-/// How far long work has come. Display it from time to time.
+/// The shared progress of a long operation. The caller displays it periodically.
 #[derive(Default)]
 pub struct Progress {
     state: Mutex<State>,
@@ -24,7 +24,7 @@ struct State {
     has_changed: bool,
 }
 
-/// A request that is being repeated.
+/// A failed request to the object store that is being retried.
 pub(crate) struct Outage {
     pub store: String,
     pub cause: String,
@@ -32,7 +32,8 @@ pub(crate) struct Outage {
     pub limit: Duration,
 }
 
-/// Where the requests to an object store note that they wait. Of several, the one that has failed last is shown.
+/// The current outage of the object store, for display. If several requests are being retried, the latest failure is
+/// shown.
 #[derive(Clone, Default)]
 pub(crate) struct Outages {
     current: Arc<Mutex<Option<Outage>>>,
@@ -46,7 +47,7 @@ impl Outages {
         }
     }
 
-    /// The request that began at this time has ended.
+    /// Clears the outage if it belongs to the request that began at this time.
     pub fn end(&self, began: Instant) {
         self.current.lock().take_if(|outage| outage.began == began);
     }
@@ -57,7 +58,7 @@ impl Progress {
         self.outages.clone()
     }
 
-    /// Returns when the work begins to wait for an object store, which is worth displaying at once.
+    /// Waits until an outage of the object store begins, so that the caller can display it at once.
     pub async fn outage_begins(&self) {
         self.outages.begins.notified().await;
     }

@@ -12,8 +12,9 @@ use std::collections::HashSet;
 
 /// The client packs the writes that are in flight into few log entries.
 const WRITES_AT_ONCE: usize = 512;
-/// It bounds the memory of the writes in flight.
+/// Bounds the memory of the writes in flight.
 const BYTES_AT_ONCE: usize = 2 << 20;
+/// The number of keys that the outcome lists by name, for each kind of result.
 const NAMED_MAX: u64 = 100;
 
 /// Which keys to put back, and where.
@@ -23,13 +24,13 @@ pub struct Options {
     pub group: u32,
     /// The keyspace in the backup, instead of that group.
     pub keyspace: Option<String>,
-    /// This key and all below it; empty: the root.
+    /// The subtree to put back. Empty means the root.
     pub prefix: Vec<u8>,
-    /// The key that takes its place.
+    /// The key that replaces `prefix` in the target.
     pub to: Vec<u8>,
     /// Whether values that exist are replaced.
     pub overwrite: bool,
-    /// Whether the target is only read, to say what would happen.
+    /// A dry run only reads the target, and predicts the outcome.
     pub is_dry: bool,
 }
 
@@ -42,13 +43,13 @@ pub struct Outcome {
     pub replaced: u64,
     /// Number of directories, whether they existed or not.
     pub directories: u64,
-    /// Number of temporary nodes and locks, which stay out.
+    /// Number of temporary nodes and locks, which are skipped.
     pub temporary: u64,
-    /// Number of values that exist.
+    /// Number of values that were skipped because they already exist.
     pub existing: u64,
     /// Number of keys that the group has refused for other reasons.
     pub refused: u64,
-    /// The first keys of both kinds.
+    /// The first keys that were skipped as existing or refused.
     pub left: Vec<(Vec<u8>, Code)>,
     /// The first values that were written, each with `Success` or `SuccessOverwrite`.
     pub written: Vec<(Vec<u8>, Code)>,
@@ -66,7 +67,9 @@ impl Outcome {
             _ => (&mut self.refused, &mut self.left),
         };
         *count += 1;
-        named.extend((*count <= NAMED_MAX).then_some((key, code)));
+        if *count <= NAMED_MAX {
+            named.push((key, code));
+        }
         self.replaced += u64::from(code == Code::SuccessOverwrite);
     }
 }
@@ -74,11 +77,12 @@ impl Outcome {
 /// Where the keys go.
 struct Target {
     group: Group,
-    /// None for a numbered group.
+    /// The catalog entry, if the target is a keyspace.
     keyspace: Option<Keyspace>,
 }
 
-/// Puts permanent keys back, after it has checked their group or shards. It is not atomic, and can be repeated.
+/// Verifies the relevant groups of the backup, and then writes their permanent keys. This is not atomic, but safe to
+/// repeat.
 ///
 /// # Errors
 /// When the backup is damaged or lacks the prefix, or a write fails.
@@ -117,14 +121,14 @@ async fn copy(
     let (mut writes, mut bytes) = (Vec::new(), 0);
     while let Some(Found { key, node, is_implicit }) = nodes.try_next().await? {
         let is_temporary = node.ttl.is_some() || node.lock || temporary_dirs.contains(parent(&key));
-        // Also above the prefix, because all that is in a temporary directory ends with it.
+        // Track temporary directories above the prefix too, because everything in them expires with them.
         if is_temporary && node.value.is_none() {
             temporary_dirs.insert(Bytes::copy_from_slice(&key));
         }
         let Some(new_key) = moved(&key, options) else { continue };
         is_found = true;
         outcome.temporary += u64::from(is_temporary);
-        // The keys below an implicit directory bring it back.
+        // An implicit directory reappears when the keys below it are written.
         if is_temporary || is_implicit || new_key.is_empty() && node.value.is_none() {
             continue;
         }
@@ -145,9 +149,12 @@ fn parent(key: &[u8]) -> &[u8] {
     &key[..key.iter().rposition(|byte| *byte == b'.').unwrap_or(0)]
 }
 
-/// The key that a node gets; None unless it is at or below the prefix.
+/// Maps a key of the backup to its key in the target. Returns `None` for a key outside the prefix.
 pub(crate) fn moved(key: &[u8], Options { prefix, to, .. }: &Options) -> Option<Vec<u8>> {
-    let rest = key.strip_prefix(&prefix[..]).filter(|_| is_within(key, prefix))?;
+    if !is_within(key, prefix) {
+        return None;
+    }
+    let rest = key.strip_prefix(&prefix[..])?;
     let rest = rest.strip_prefix(b".").unwrap_or(rest);
     Some(if to.is_empty() || rest.is_empty() { [to, rest].concat() } else { [to, rest].join(&b'.') })
 }

@@ -1,4 +1,4 @@
-//! Reads a backup, and checks all that it reads.
+//! Reads a backup, and verifies the checksums of everything that it reads.
 
 use crate::error::damaged;
 use crate::manifest::{self, COMPLETE_FILE, FORMAT, Group, Keyspace, Manifest, Part};
@@ -14,16 +14,14 @@ const SEAL_BYTES_MAX: usize = 1_024;
 /// A complete backup whose manifest is undamaged.
 #[derive(Clone)]
 pub struct Backup {
-    /// Its folder.
     pub location: Location,
-    /// Its description.
     pub manifest: Manifest,
-    /// The SHA-256 of the file of the manifest.
+    /// The SHA-256 of the manifest file.
     pub manifest_sha256: String,
     key: Option<Key>,
 }
 
-/// What the manifests of all formats have.
+/// The manifest fields that every format has, for checking the format before parsing the rest.
 #[derive(Deserialize)]
 struct Head {
     format: u32,
@@ -61,7 +59,8 @@ impl Backup {
         let refuse = |why: String| Err(Error::Refused(format!("{location} {why}")));
         match (&manifest.key_id, key.map(Key::id)) {
             (Some(_), None) => {}
-            // Otherwise, anybody who can write to the storage could replace an encrypted backup.
+            // Prevent a downgrade: anybody who can write to the storage could replace an encrypted backup with a plain
+            // one.
             (None, Some(_)) => {
                 return refuse("is not encrypted; if you expect that, leave out the key file".into());
             }
@@ -92,20 +91,20 @@ impl Backup {
         }))
     }
 
-    /// One of its numbered groups.
+    /// Looks up a numbered group.
     ///
     /// # Errors
-    /// When it has no such group.
+    /// When the backup has no such group.
     pub fn group(&self, id: u32) -> Result<&Group> {
         let missing =
             || Error::Refused(format!("{} has no g{id}; dtkv backup show lists its groups", self.location));
         self.manifest.groups.iter().find(|group| group.id == id).ok_or_else(missing)
     }
 
-    /// One of its keyspaces.
+    /// Looks up a keyspace.
     ///
     /// # Errors
-    /// When it has no such keyspace.
+    /// When the backup has no such keyspace.
     pub fn keyspace(&self, name: &str) -> Result<&Keyspace> {
         let missing = || {
             Error::Refused(format!(
@@ -116,7 +115,7 @@ impl Backup {
         self.manifest.keyspaces.iter().find(|keyspace| keyspace.name == name).ok_or_else(missing)
     }
 
-    /// Reads every byte of these groups.
+    /// Reads all records of these groups, and checks their order and checksums.
     ///
     /// # Errors
     /// When anything is missing or damaged.
@@ -157,7 +156,7 @@ impl Backup {
             return Err(Error::Refused(message));
         }
         let (folder, key) = (self.location.of_group(group.id), self.key.clone());
-        // Tasks, so that the next part is read while the caller works on this one.
+        // Spawn the reads, so that the next part is prefetched while the caller processes this one.
         let read = move |part: Part| tokio::spawn(read_part(folder.join(&part.name), part, key.clone()));
         let parts = stream::iter(group.parts.clone()).map(read).buffered(PARTS_AT_ONCE);
         let parts = parts.map(|read| read.map_err(|error| Error::Failed(error.to_string())).flatten());

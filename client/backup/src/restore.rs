@@ -1,5 +1,8 @@
-//! Restores groups and keyspaces from a backup. Nothing changes before the nodes and every byte of the backup have been
-//! checked, and a run that was interrupted later can be repeated.
+//! Restores groups and keyspaces from a backup. Each group is first *seeded* as a single replica on one node, and then
+//! grown to its number of voters.
+//!
+//! Nothing changes before the nodes and every byte of the backup have been checked. An interrupted restore can be
+//! repeated.
 
 mod keyspaces;
 mod new_id;
@@ -32,14 +35,14 @@ use std::time::Duration;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 
-/// A node may be finding its peers, or cleaning up after an interrupted run.
+/// The attempts to seed a group. Its node may still be discovering its peers, or cleaning up after an interrupted run.
 const ATTEMPTS: u32 = 20;
 const PAUSE: Duration = Duration::from_millis(500);
 
 /// What to restore, and where.
 #[derive(Clone, Default)]
 pub struct Options {
-    /// Groups of the backup, each with the id that it gets. Without any, and without keyspaces: the whole cluster.
+    /// Maps groups of the backup to their new ids. If this and `keyspaces` are empty, the whole cluster is restored.
     pub groups: BTreeMap<u32, u32>,
     /// Names of keyspaces of the backup.
     pub keyspaces: BTreeSet<String>,
@@ -49,18 +52,20 @@ pub struct Options {
     pub nodes: BTreeSet<u64>,
     /// The nodes that need not answer, and are removed for good.
     pub lost: BTreeSet<u64>,
-    /// What may be lost with them, besides the named groups and keyspaces that are restored under their own ids.
+    /// Data that the user accepts losing with the `lost` nodes. Named groups and keyspaces that are restored under
+    /// their own ids need not be listed.
     pub given_up: Vec<GiveUp>,
-    /// Voters of each group. None: its requested count, or else as many as it had, if there are enough nodes.
+    /// The number of voters for each group. By default, the group's requested count, or else as many as it had, as far
+    /// as there are enough nodes.
     pub replicas: Option<usize>,
     /// Whether each group gets only its first voter.
     pub seeds_only: bool,
-    /// Whether the original cluster goes on, and keeps its clients.
+    /// Whether the original cluster keeps running, and keeps its clients.
     pub is_copy: bool,
 }
 
 impl Options {
-    /// Whether it restores all that the backup has.
+    /// Whether the entire backup is restored.
     pub fn is_whole(&self) -> bool {
         self.groups.is_empty() && self.keyspaces.is_empty()
     }
@@ -69,8 +74,9 @@ impl Options {
         self.new_name.as_deref().unwrap_or(keyspace)
     }
 
-    /// Whether a person has asked for the group `from` of the backup in the place of the group `id`. Any other group with
-    /// that id may have nothing to do with the backup: the nodes cannot show that it was not created again since.
+    /// Whether the user explicitly asked to replace the cluster's group `id` with the backup's group `from`. Equal ids
+    /// alone do not prove that the groups are related: the nodes cannot show that the group was not created again since
+    /// the backup.
     fn replaces(&self, from: u32, id: u32) -> bool {
         from == id && !self.is_whole()
     }
@@ -79,17 +85,19 @@ impl Options {
         self.new_name.is_some() || self.groups.iter().any(|(from, id)| from != id)
     }
 
-    /// An operator refuses changes of members by others, and adds the voters itself.
+    /// Whether the restore stops after seeding. The Kubernetes operator refuses membership changes by others, and adds
+    /// the voters itself.
     fn leaves_voters(&self, nodes: &[IdentityResponse]) -> bool {
         self.seeds_only || nodes.iter().any(|node| node.operator_epoch > 0)
     }
 
-    /// The option `replicas`, if it is a request to record.
+    /// The option `replicas`, if it counts as a deliberate replica count that the cluster should record.
     fn requested_replicas(&self, nodes: &[IdentityResponse]) -> Option<usize> {
         let takers = nodes.iter().filter(|node| !node.draining).count();
         self.replicas.filter(|replicas| ReplicaCount::is_deliberate(*replicas, takers))
     }
 
+    /// The nodes that may receive replicas.
     fn takers<'a>(&self, nodes: &'a [IdentityResponse]) -> Vec<&'a IdentityResponse> {
         let is_wanted =
             |node: &&IdentityResponse| self.nodes.is_empty() || self.nodes.contains(&node.node_id);
@@ -104,32 +112,32 @@ pub struct Outcome {
     pub groups: usize,
     /// Number of shards.
     pub shards: usize,
-    /// Number of both that an earlier run had restored from this backup, whose data stays as it is.
+    /// Number of groups and shards that an earlier run had restored from this backup. Their data is left unchanged.
     pub earlier: usize,
-    /// The voters of all of them.
+    /// The voters of all restored groups and shards.
     pub voters: Vec<Voters>,
     /// The nodes that could get replicas.
     pub nodes: Vec<u64>,
-    /// Whether it has left the further voters to an operator.
+    /// Whether adding the remaining voters was left to an operator.
     pub leaves_voters: bool,
     /// What is left to do.
     pub standing: Standing,
 }
 
-/// What becomes of one group or shard.
+/// The plan for restoring one group or shard.
 struct Task<'a> {
     source: &'a Group,
     id: u32,
-    /// The nodes that lack a vote, beginning with the one that gets the records.
+    /// The nodes that still have to become voters. The first one receives the records.
     nodes: Vec<&'a IdentityResponse>,
     /// Whether an earlier run has created the group.
     exists: bool,
-    /// Number of voters that it should have.
+    /// The target number of voters.
     wanted: usize,
-    /// The replica count to record, unless it is a shard.
+    /// The replica count to record for a numbered group.
     requested: Option<usize>,
     rename: Option<Rename>,
-    /// The shard that it becomes, if that may have split since the backup.
+    /// The current identity of the shard, which may have split since the backup.
     heir: Option<v1::Shard>,
 }
 
@@ -144,14 +152,13 @@ impl Task<'_> {
         }
     }
 
-    /// About how much of its source it keeps.
+    /// Estimates how many of the source's bytes the restored shard keeps. Each split since the backup halves them.
     fn share_of(&self, bytes: u64) -> u64 {
-        bytes
-            >> self
-                .heir
-                .as_ref()
-                .zip(self.source.shard.as_ref())
-                .map_or(0, |(heir, source)| heir.level - source.level)
+        let splits = match (&self.heir, &self.source.shard) {
+            (Some(heir), Some(source)) => heir.level - source.level,
+            _ => 0,
+        };
+        bytes >> splits
     }
 }
 
@@ -169,7 +176,8 @@ fn has_origin(group: &GroupInfo, origin: &str) -> bool {
         && group.replicas.iter().filter_map(|replica| replica.origin.as_ref()).any(|its| its.backup == origin)
 }
 
-/// The backup that a restore of this cluster has begun with, even if there is a newer one by now.
+/// Finds the backup that an earlier run of this restore used, so that a repeated run continues with it even if a newer
+/// backup exists by now.
 ///
 /// # Errors
 /// When no node answers.
@@ -177,7 +185,7 @@ pub async fn begun_from(admin: &Admin, catalog: &Catalog, options: &Options) -> 
     let (nodes, report) = (admin.nodes().await?, admin.clone().with_shards().groups().await?);
     let identities = || nodes.iter().flat_map(|node| &node.identity);
     let unfinished = restore_state(identities()).unfinished.map(|restore| restore.backup);
-    // Otherwise a group may be from a restore that ended long ago.
+    // Outside a first or unfinished restore, the origin of a group may name a restore that ended long ago.
     let is_first_restore = options.is_whole() && backup_history(identities()).newest_at_ms == 0;
     if unfinished.is_none() && !is_first_restore && options.keyspaces.is_empty() {
         return Ok(None);
@@ -233,14 +241,14 @@ pub async fn restore(
         admin.cluster_init(ClusterInit::new(0, 1), drop).await?;
         progress.note_change();
     }
-    // The check may have taken long.
+    // Verification may have taken long, so plan again from fresh state.
     let (nodes, existing) = survey(admin, &options.lost).await?;
     let keyspaces =
         keyspaces::Plan::new(&overruling(admin, &nodes), backup, options, &nodes, &existing).await?;
     let tasks = plan(backup, options, &keyspaces, &nodes, &existing)?;
 
     if !options.lost.is_empty() {
-        // Otherwise they could come back, and serve the same groups.
+        // Tombstone the lost nodes, or they could come back and serve the same groups.
         overruling(admin, &nodes).remove_lost(&Vec::from_iter(options.lost.clone())).await?;
         progress.note_change();
     }
@@ -269,7 +277,7 @@ pub async fn restore(
     let standing = record::conclude(admin, options, begun, proof, progress).await?;
     let leaves_voters = options.leaves_voters(&nodes);
     if !leaves_voters && !keyspaces.shards.is_empty() {
-        // An earlier run may have created it when there were fewer nodes.
+        // An earlier run may have created the catalog when there were fewer nodes.
         admin.grow_groups(&[CATALOG_GROUP], None).await?;
     }
     let new = |is_shard| {
@@ -286,13 +294,14 @@ pub async fn restore(
     })
 }
 
-/// With the epoch of the operator, which leaves lost nodes and the records of what is restored to this program.
+/// An `Admin` whose requests carry the operator's epoch, so that nodes accept them. The operator leaves removing lost
+/// nodes and recording restored groups to this program.
 fn overruling(admin: &Admin, nodes: &[IdentityResponse]) -> Admin {
     admin.clone().with_epoch(nodes.iter().map(|node| node.operator_epoch).max().unwrap_or(0))
 }
 
-/// Refuses to remove nodes that may have the last copy of a group, unless it is given up, or has no replica left and is
-/// among those that the command is `about`.
+/// Refuses to remove nodes that may hold the last copy of a group. A group is exempt if the user gave it up, or if it
+/// has no replica left and is in `about`, the groups that this command handles.
 async fn check_losses(admin: &Admin, lost: &BTreeSet<u64>, about: &[u32], given_up: &[GiveUp]) -> Result<()> {
     if lost.is_empty() {
         return Ok(());
@@ -303,7 +312,8 @@ async fn check_losses(admin: &Admin, lost: &BTreeSet<u64>, about: &[u32], given_
     endangered.check(&lost, given_up).map_err(Error::Refused)
 }
 
-/// Every node that is not lost must answer, because it may have one of the groups.
+/// Returns the identities of the nodes and the existing groups. Every node that is not lost must answer, because it may
+/// hold one of the groups.
 async fn survey(admin: &Admin, lost: &BTreeSet<u64>) -> Result<(Vec<IdentityResponse>, Vec<GroupInfo>)> {
     const ADVICE: &str = "if its data is gone for good, name it with --lost";
     let silent = |node: &str, error: &dtkv_client::Error| {
@@ -346,7 +356,8 @@ fn plan<'a>(
     existing: &[GroupInfo],
 ) -> Result<Vec<Task<'a>>> {
     let takers = options.takers(nodes);
-    let needed = options.nodes.len().max(options.replicas.filter(|_| !options.seeds_only).unwrap_or(1));
+    let voters = if options.seeds_only { 1 } else { options.replicas.unwrap_or(1) };
+    let needed = options.nodes.len().max(voters);
     if takers.len() < needed {
         let found = text::nodes(&takers.iter().map(|node| node.node_id).collect::<Vec<_>>());
         return Err(Error::Refused(format!(
@@ -359,7 +370,7 @@ fn plan<'a>(
             options.groups.iter().map(|(from, id)| Ok((backup.group(*from)?, *id))).collect::<Result<_>>()?
         }
     };
-    // Nodes up to 0.24.0 report none.
+    // Nodes up to 0.24.0 report no first index. The clock replaces it then.
     let first_index = nodes.iter().map(|node| node.next_first_index).max().filter(|index| *index > 0);
     let first_index = first_index.unwrap_or_else(|| record::now_ms() * 1_000);
     let records = known_groups::newest(nodes.iter().flat_map(|node| &node.known_groups).copied());
@@ -378,7 +389,11 @@ fn plan<'a>(
             nodes: Vec::new(),
             exists: existing.iter().any(|group| group.group_id == id),
             wanted: options.replicas.or(recorded).unwrap_or(source.voters as usize).max(1),
-            requested: options.requested_replicas(nodes).or(recorded).filter(|_| source.shard.is_none()),
+            requested: if source.shard.is_none() {
+                options.requested_replicas(nodes).or(recorded)
+            } else {
+                None
+            },
             rename: rename.map(|(shard, name)| Rename::new(shard, name, first_index.max(source.index + 1))),
             heir: keyspaces.heirs.get(&id).cloned(),
         };
@@ -389,7 +404,7 @@ fn plan<'a>(
     Ok(tasks)
 }
 
-/// Refuses a group with the id of the task that is not from this backup.
+/// Refuses if the cluster already has a group with the task's id that was not restored from this backup.
 fn check_origin(
     manifest: &Manifest,
     options: &Options,
@@ -412,7 +427,7 @@ fn check_origin(
     Err(Error::Refused(format!("the cluster has another g{id}; {advice}")))
 }
 
-/// Gives each task its nodes. A node checks each group again, but not all of them together.
+/// Assigns nodes to each task. The nodes check their capacity again, but only for one group at a time.
 fn place<'a>(
     tasks: &mut [Task<'a>],
     options: &Options,
@@ -456,17 +471,21 @@ async fn seed(
     task: &Task<'_>,
     progress: &Progress,
 ) -> Result<()> {
-    for attempt in (1..=ATTEMPTS).filter(|_| !task.exists) {
-        match send(admin, backup, task, progress).await {
-            Ok(()) => break,
-            Err(Error::Cluster(error)) if error.reason() == Reason::GroupNotReady && attempt < ATTEMPTS => {}
-            Err(error) => return Err(error),
+    if !task.exists {
+        for attempt in 1..=ATTEMPTS {
+            match send(admin, backup, task, progress).await {
+                Ok(()) => break,
+                Err(Error::Cluster(error))
+                    if error.reason() == Reason::GroupNotReady && attempt < ATTEMPTS => {}
+                Err(error) => return Err(error),
+            }
+            tokio::time::sleep(PAUSE).await;
         }
-        tokio::time::sleep(PAUSE).await;
     }
     progress.note_change();
     admin.group_status(task.id, true).await?;
-    // A shard serves only once its keyspace is ready, and the right to operate is enough for a restore.
+    // Probe with a read. Skip shards, which serve only once their keyspace is ready, and tolerate `Forbidden`, because
+    // a restore needs only the right to operate.
     if task.source.shard.is_none()
         && let Err(error) = client.group(task.id).get("restored").await
         && error.reason() != Reason::Forbidden

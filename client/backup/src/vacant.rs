@@ -1,13 +1,13 @@
-//! Distinguishes a storage without backups from one whose backups cannot be found.
+//! Distinguishes an empty storage from one whose backups merely cannot be found.
 
 use crate::{Location, Result, manifest};
 
 impl Location {
-    /// Whether it has no folder, and is not itself a backup. Any folder may have remains of a backup, or whole ones
-    /// below a URL that is too short.
+    /// Whether this location has no subfolder and is not itself a backup. Any subfolder counts as content: it may hold
+    /// the remains of a backup, or whole backups if the URL is too short.
     ///
     /// # Errors
-    /// When it does not exist, or cannot be read.
+    /// When the location does not exist, or cannot be read.
     pub async fn is_vacant(&self) -> Result<bool> {
         let folders = self.folders().await?;
         if folders.iter().any(|folder| folder.name() != "lost+found") {

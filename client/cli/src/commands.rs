@@ -1,4 +1,4 @@
-//! What each command does. `args` has their grammar, and `run` selects one.
+//! The implementations of the commands. `args` has their grammar, and `run` dispatches to them.
 
 pub mod admin;
 pub mod backup;

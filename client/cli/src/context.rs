@@ -18,15 +18,14 @@ pub struct Context {
 impl Context {
     /// Connects to the cluster. `is_one_write` says whether the connection will send exactly one write.
     pub async fn connect(settings: Settings, is_one_write: bool) -> Result<Context, CommandError> {
-        // The store remembers a client with numbered writes for an hour, in case one of them is sent again.
-        // For a single write under a random id that is too much: a script that calls dtkv often would
-        // displace the clients that write all the time.
+        // For exactly-once writes, the store keeps a deduplication session for an hour. That is too costly for a single
+        // write under a random id: a script that calls dtkv often would evict the sessions of long-running clients.
         let is_numbered = settings.owner.is_some() || !is_one_write;
         let client = connect(client_builder().exactly_once(is_numbered), &settings).await?;
         Ok(Context { client, settings })
     }
 
-    /// The same connection with other settings.
+    /// A context on this connection with other settings.
     pub fn with(&self, settings: Settings) -> Context {
         Context { client: self.client.clone(), settings }
     }
@@ -41,7 +40,7 @@ impl Context {
         Ok(Context { client: connect(builder, &settings).await?, settings })
     }
 
-    /// Another connection as this owner. An id is taken as it is, whatever identity it belongs to.
+    /// Opens another connection as this owner. An id is used as given, without mapping it to the caller's identity.
     pub async fn as_owner(&self, owner: Owner) -> Result<Context, CommandError> {
         let builder = match &owner {
             Owner::Id(id) => client_builder().exact_client_id(*id),
@@ -52,14 +51,14 @@ impl Context {
         Ok(Context { client, settings: Settings { owner: Some(owner), ..settings } })
     }
 
-    /// The nodes for output, with the labels of their owners where the output has room for them.
+    /// Prepares nodes for output. Long and JSON output also get the labels of the owners.
     pub async fn views(&self, nodes: Vec<Node>, is_long: bool) -> Vec<NodeView> {
         let labels = if is_long || !self.is_for_people() {
             self.group().owner_labels(&nodes).await.ok()
         } else {
             None
         };
-        // The nodes are worth showing without them; a caller may list what it owns but may not read.
+        // Show the nodes even without labels: a caller may be allowed to list what it owns, but not to read it.
         let mut labels = labels.into_iter().flatten();
         let view = if self.settings.keyspace.is_some() { NodeView::in_keyspace } else { NodeView::from };
         nodes.into_iter().map(|node| view(node).labelled(labels.next().flatten())).collect()
@@ -70,12 +69,12 @@ impl Context {
         self.group_of(&self.client)
     }
 
-    /// The same for the commands of an owner.
+    /// The selected keyspace or group, narrowed by `--partition`.
     pub fn partition(&self, Partition { partition }: &Partition) -> Group {
         partition.iter().fold(self.group(), |group, key| group.in_partition(key))
     }
 
-    /// The same on another connection.
+    /// The selected keyspace or group on another connection.
     pub fn group_of(&self, client: &Client) -> Group {
         let keyspace = self.settings.keyspace.as_ref().map(|name| client.keyspace(name));
         keyspace
@@ -93,13 +92,14 @@ impl Context {
         }
     }
 
-    /// The same, for a command that writes values.
+    /// Like [`Context::guarded`], and optionally accepting empty values.
     pub fn writing(&self, guarded: &Guarded, allow_empty: bool) -> Group {
         let group = self.guarded(guarded);
         if allow_empty { group.with_empty_values() } else { group }
     }
 
-    /// The owner that the user named, mapped to the identity. Commands that need one are useless with a random id.
+    /// The client id of the owner that the user named. Fails if there is none, because commands for an owner are
+    /// useless with a random id.
     pub fn named_owner(&self) -> Result<[u8; 16], CommandError> {
         let advice = "this command needs an owner; name it with --owner NAME or DTKV_OWNER";
         self.settings
@@ -151,7 +151,7 @@ pub async fn configured(builder: ClientBuilder, settings: &Settings) -> Result<C
     }
 }
 
-/// A failure to connect, with advice.
+/// Converts a failure to connect, and adds advice.
 pub fn advised(e: Error, settings: &Settings) -> CommandError {
     // Other endpoints would not help with these.
     if e.has_unusable_credentials() || matches!(e.reason(), Reason::Unauthenticated | Reason::Forbidden) {

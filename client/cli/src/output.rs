@@ -11,7 +11,8 @@ use serde::{Serialize, Serializer};
 use std::io::{self, IsTerminal};
 use std::sync::atomic::{AtomicBool, Ordering};
 
-/// Whether logs go through bounded queues. Other commands write at once, in order with their questions and results.
+/// Whether log lines go through bounded queues, as they do for long-running commands. Other commands write directly, so
+/// that logs stay in order with prompts and results.
 static IS_LOG_QUEUED: AtomicBool = AtomicBool::new(false);
 
 const CHANGED: &str = "dtkv: note: control characters are shown like \\x1b, and values that are not UTF-8 as hex; \
@@ -27,13 +28,14 @@ pub fn print(report: &impl Report, layout: Layout) -> io::Result<()> {
     Ok(())
 }
 
-/// From now on, [`log`] and [`log_result`] drop lines rather than wait for a reader. Keep the result until the exit.
+/// Makes [`log`] and [`log_result`] drop lines instead of blocking on a slow reader. Keep the returned guard until the
+/// process exits.
 pub fn log_without_blocking() -> FlushOnDrop {
     IS_LOG_QUEUED.store(true, Ordering::Relaxed);
     stderr::capture_panics()
 }
 
-/// Writes a line to standard error. A log that has gone away must not end the process, as `eprintln!` would.
+/// Writes a line to standard error. Unlike `eprintln!`, it does not panic if standard error is closed.
 pub fn log(message: &str) {
     use std::io::Write;
     let line = format!("dtkv: {}", show(message.as_bytes()));
@@ -43,7 +45,7 @@ pub fn log(message: &str) {
     let _ = io::stderr().write_all(format!("{line}\n").as_bytes());
 }
 
-/// Like [`log`], for standard output: reports what the command has done, and never fails it.
+/// Like [`log`], but for standard output. A failure to write never fails the command.
 pub fn log_result(line: &str) {
     if IS_LOG_QUEUED.load(Ordering::Relaxed) {
         return stderr::stdout_line(line);
@@ -100,7 +102,7 @@ fn is_shown_as_it_is(bytes: &[u8]) -> bool {
     std::str::from_utf8(bytes).is_ok_and(|text| visible(text) == text)
 }
 
-/// One word for a shell. An ordinary one gets no quotes, so that it also works between the user's own.
+/// Quotes a text as one shell word. A plain word gets no quotes, so that it also works inside the user's own quotes.
 pub fn shell_word(text: &str) -> String {
     if text.chars().all(|c| c.is_alphanumeric() || "/._-+@:".contains(c)) {
         return text.to_owned();
@@ -139,7 +141,7 @@ pub fn time(ms: u64) -> String {
     format!("{year:04}-{month:02}-{day:02} {hour:02}:{minute:02}:{second:02}.{:03}", ms % 1000)
 }
 
-/// The proleptic Gregorian date of a day since 1970-01-01, by the era method: 400 years repeat.
+/// Converts days since 1970-01-01 to a proleptic Gregorian date, by the `civil_from_days` algorithm with 400-year eras.
 fn civil(day: i64) -> (i64, i64, i64) {
     let shifted = day + 719_468;
     let (era, of_era) = (shifted.div_euclid(146_097), shifted.rem_euclid(146_097));

@@ -50,7 +50,7 @@ fn run(cli: Cli) -> Result<Exit, CommandError> {
     let settings = Settings::resolve(&cli.global, file);
     let mut runtime = tokio::runtime::Builder::new_multi_thread();
     if matches!(cli.command, Command::Backup(_)) {
-        // The allocator keeps freed parts for each thread that has had one.
+        // Use few threads, because the allocator caches freed backup parts per thread.
         runtime.worker_threads(1).max_blocking_threads(3);
     }
     let runtime =
@@ -67,11 +67,11 @@ fn execute(runtime: &Runtime, settings: Settings, command: Command) -> Result<Ex
         Command::Token(args) => token::run(args, settings.layout),
         Command::Console(args) => runtime.block_on(console::run(&settings, &args)),
         Command::Backup(args) => runtime.block_on(backup::run(&settings, *args)),
-        // These connect by themselves, because they can wait for a store that is away.
+        // These commands connect by themselves, because they can wait through an outage.
         Command::Run(args) => runtime.block_on(commands::run::run(settings, &args)),
         Command::Render(args) => runtime.block_on(render::run(settings, &args)),
         Command::Mirror(args) => runtime.block_on(commands::mirror::run(settings, &args)),
-        // It starts the nodes that it needs.
+        // The suite starts its own nodes.
         Command::Bench(BenchArgs { command: Some(BenchCommand::Suite(args)), .. }) => {
             runtime.block_on(bench::suite::run(&settings, &args))
         }
@@ -82,19 +82,19 @@ fn execute(runtime: &Runtime, settings: Settings, command: Command) -> Result<Ex
     }
 }
 
-/// For a command that works in a second process: its result if that process is killed.
+/// If the command runs in a keeper process, returns the error to report when that process is killed.
 #[cfg(target_os = "linux")]
 fn with_keeper(command: &Command) -> Option<CommandError> {
     match command {
         Command::Lock(_) => Some(lock::killed()),
         Command::Run(_) => Some(commands::process::killed()),
-        // Process 1 has to collect the orphans of its container.
+        // PID 1 has to reap the orphans of its container.
         Command::Render(_) if std::process::id() == 1 => Some(commands::process::killed()),
         _ => None,
     }
 }
 
-/// Whether a program depends on the command, so that its work matters more than its log.
+/// Whether another program depends on the command, so that the command must not block on its log.
 fn is_service(command: &Command) -> bool {
     match command {
         Command::Run(_) | Command::Render(_) | Command::Lock(_) => true,
@@ -138,7 +138,7 @@ pub fn dispatch(context: &Context, command: Command) -> CommandFuture<'_> {
     })
 }
 
-/// Whether the command reads page after page. An import fits its timeout by itself.
+/// Whether the command reads page after page. An import does too, but adjusts its timeout itself.
 fn reads_pages(command: &Command) -> bool {
     matches!(
         command,
@@ -152,7 +152,7 @@ fn reads_pages(command: &Command) -> bool {
     )
 }
 
-/// Boxed, because a single future for all commands would be large.
+/// Starts a command. The future is boxed, because a single future for all commands would be large.
 fn start(context: &Context, command: Command) -> CommandFuture<'_> {
     match command {
         Command::Put(args) => Box::pin(keys::put(context, args)),

@@ -33,7 +33,8 @@ impl File {
         let Some(path) = named.map(Path::to_path_buf).or(default) else { return Ok(File::default()) };
         match input::read_file(&path) {
             Ok(text) => Ok(File::parse(&text, &path)?.anchored(&path, home)),
-            // After a change of user, HOME may still be a directory that this one cannot enter.
+            // Ignore an unreachable default file: after a change of user, HOME may still name a directory that this
+            // user cannot enter.
             Err(Unreadable::Io(e))
                 if named.is_none()
                     && (e.kind() == ErrorKind::NotFound || path.symlink_metadata().is_err()) =>
@@ -47,7 +48,8 @@ impl File {
         }
     }
 
-    /// Makes the directory of credentials independent of where a command runs.
+    /// Resolves the credentials directory against `~` or the configuration file, so that it does not depend on the
+    /// working directory.
     fn anchored(self, path: &Path, home: Option<&Path>) -> File {
         let anchor = |directory: PathBuf| match (directory.strip_prefix("~"), home) {
             (Ok(rest), Some(home)) => home.join(rest),
@@ -77,18 +79,20 @@ impl File {
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Credentials {
-    /// Those of a pod, if there are any.
+    /// The credentials mounted in a pod, if there are any.
     Default,
     Named(PathBuf),
-    /// The token of a command, and the rest from a directory or from the default one.
+    /// A token from a command. The other credentials come from this directory, or from the default one.
     Command(TokenCommand, Option<PathBuf>),
     None,
 }
 
 impl Credentials {
-    /// Applies flags or the file. A directory also replaces an earlier command, whose token would win over it.
+    /// Overrides these credentials. A directory also replaces an earlier token command, whose token would otherwise
+    /// take precedence.
     fn with(&self, directory: Option<PathBuf>, command: Option<TokenCommand>) -> Credentials {
-        match (directory, command.filter(|_| !TokenCommand::is_ancestor())) {
+        let command = if TokenCommand::is_ancestor() { None } else { command };
+        match (directory, command) {
             (directory, Some(command)) => {
                 Credentials::Command(command, directory.or_else(|| self.directory().cloned()))
             }
@@ -104,7 +108,8 @@ impl Credentials {
         }
     }
 
-    /// The variables that give them to another process, which may change its working directory.
+    /// The environment variables that pass these credentials to a child process. The path is absolute, because the
+    /// child may change its working directory.
     pub fn variables(&self) -> Vec<(&'static str, OsString)> {
         let mut variables = Vec::new();
         if let Some(directory) = self.directory() {
@@ -130,7 +135,8 @@ impl Credentials {
             Credentials::Command(_, Some(directory)) => {
                 format!("Check the token command, and the ca.crt in {}.", directory.display())
             }
-            // A flag or variable would replace a command of the file.
+            // Advise "the same place", because credentials from a flag or variable would replace a token command from
+            // the file.
             Credentials::Command(_, None) => {
                 "Check the token command. For TLS, set credentials in the same place, to a directory with the cluster's ca.crt."
                     .to_owned()
@@ -190,10 +196,11 @@ impl Settings {
             endpoints: endpoints.clone(),
             address_map: address_map.clone(),
             credentials: self.credentials.with(global.credentials.clone(), global.token_command.clone()),
-            keyspace: global
-                .keyspace
-                .clone()
-                .or_else(|| self.keyspace.clone().filter(|_| global.group.is_none())),
+            keyspace: match (&global.keyspace, global.group) {
+                (Some(name), _) => Some(name.clone()),
+                (None, Some(_)) => None,
+                (None, None) => self.keyspace.clone(),
+            },
             group: global.group.unwrap_or(self.group),
             timeout: global.timeout.unwrap_or(self.timeout),
             change_timeout: global.timeout.unwrap_or(self.change_timeout),

@@ -21,13 +21,13 @@ const NESTED: &str = "DTKV_IN_TOKEN_COMMAND";
 const TIMEOUT: Duration = Duration::from_secs(300);
 const POLL_INTERVAL: Duration = Duration::from_millis(5);
 const OUTPUT_BYTES_MAX: u64 = 64 << 10;
-/// For a token that does not say when it expires.
+/// The lifetime of a token that does not state its expiry.
 const ASSUMED_LIFETIME: Duration = Duration::from_secs(600);
-/// How often clients ask for the token, and the least time between two runs.
+/// How often clients ask for the token, and the minimum time between two runs of the command.
 const INTERVAL: Duration = Duration::from_secs(1);
 const RETRY_AFTER: Duration = Duration::from_secs(10);
 
-/// A command line. Its clones share the token.
+/// A command that prints a token. Clones share the cached token.
 #[derive(Clone, Deserialize)]
 #[serde(try_from = "String")]
 pub struct TokenCommand(Arc<Inner>);
@@ -41,12 +41,13 @@ struct Inner {
 
 struct Cached {
     token: String,
-    /// On the wall clock, which also runs while a laptop sleeps. None during a renewal.
+    /// When to renew, or `None` while a renewal runs. This is wall-clock time, which keeps running while a laptop
+    /// sleeps.
     renew_at: Option<SystemTime>,
 }
 
 impl TokenCommand {
-    /// Whether a token command has started this process.
+    /// Whether this process was started by a token command.
     pub fn is_ancestor() -> bool {
         std::env::var_os(NESTED).is_some()
     }
@@ -62,7 +63,7 @@ impl TokenCommand {
         Ok(builder.token_source(move || later.token()).credentials_interval(INTERVAL))
     }
 
-    /// Only the first call waits for the command.
+    /// Returns the cached token, and starts a renewal if one is due. Only the first call waits for the command.
     fn token(&self) -> Result<String, String> {
         let mut guard = self.0.cached.lock();
         let cached = match &mut *guard {
@@ -84,7 +85,7 @@ impl TokenCommand {
         *self.0.cached.lock() = Some(renewed);
     }
 
-    /// Messages name only the program, because its arguments and its output may be secret.
+    /// Runs the command. Errors name only the program, because its arguments and output may be secret.
     fn run(&self) -> Result<Cached, String> {
         let Inner { program, arguments, .. } = &*self.0;
         let mut command = Command::new(program);
@@ -108,7 +109,8 @@ fn output_of(mut child: Child) -> Result<Vec<u8>, String> {
     output
 }
 
-/// The end of the pipe says nothing: a browser that the command has started may keep it open.
+/// Reads the output until the process exits. It does not wait for EOF, because a browser that the command has started
+/// may keep the pipe open.
 fn read_until_exit(child: &mut Child) -> Result<Vec<u8>, String> {
     let pipe = child.stdout.take().expect("it was started with a pipe");
     ioctl_fionbio(&pipe, true).map_err(|error| format!("cannot be read: {error}"))?;
@@ -127,7 +129,7 @@ fn read_until_exit(child: &mut Child) -> Result<Vec<u8>, String> {
             Ok(None) => std::thread::sleep(POLL_INTERVAL),
             Ok(Some(status)) if status.success() => return Ok(output),
             Ok(Some(status)) => return Err(format!("failed ({status})")),
-            // `dtkv lock` and `dtkv run` reap every child. The output then decides alone.
+            // `dtkv lock` and `dtkv run` reap every child, so the status may be gone. Judge by the output alone then.
             Err(error) if Errno::from_io_error(&error) == Some(Errno::CHILD) => return Ok(output),
             Err(error) => return Err(format!("failed: {error}")),
         }
@@ -135,8 +137,8 @@ fn read_until_exit(child: &mut Child) -> Result<Vec<u8>, String> {
     Err(format!("did not finish within {} s", TIMEOUT.as_secs()))
 }
 
-/// The time until the next run. A command with a cache repeats its token until that expires, so the runs get closer
-/// towards the expiry, and back off after it.
+/// The time until the next run. A command with its own cache returns the same token until it expires, so runs get more
+/// frequent towards the expiry, and back off after it.
 fn pause(expiry: SystemTime, now: SystemTime) -> Duration {
     match expiry.duration_since(now) {
         Ok(left) => (left / 2).max(INTERVAL),
@@ -144,7 +146,7 @@ fn pause(expiry: SystemTime, now: SystemTime) -> Duration {
     }
 }
 
-/// The token, and when it expires.
+/// Parses the output into the token and its expiry, if known.
 fn parse(output: &[u8]) -> Result<(String, Option<SystemTime>), String> {
     let text = String::from_utf8_lossy(output);
     let text = text.trim_start_matches('\u{feff}').trim();

@@ -56,7 +56,8 @@ async fn create(kubernetes: &Kubernetes, args: BackupArgs) -> Result<Confirmatio
     }
 }
 
-/// The place of the schedule, with the changes of the options. Such a backup removes no other.
+/// Builds the spec of a manual backup. It copies the schedule's destination and rate, and the options override the
+/// destination. It does not copy the retention rules, so a manual backup never prunes other backups.
 fn specification(
     cluster: &str,
     mut schedules: Vec<DtKvBackupSchedule>,
@@ -87,7 +88,8 @@ fn message(backup: &DtKvBackup) -> String {
     backup.status.as_ref().and_then(|it| it.message.clone()).unwrap_or("waiting for the operator".to_owned())
 }
 
-/// The last line of its running pod, whose log the operator may not read, or else its message.
+/// The last log line of the backup's running pod, or else the message in its status. The plugin reads the log itself,
+/// because the operator has no permission to.
 async fn progress(kubernetes: &Kubernetes, backup: &DtKvBackup) -> String {
     let last =
         LogParams { container: Some("backup".to_owned()), tail_lines: Some(1), ..LogParams::default() };

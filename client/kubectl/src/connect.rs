@@ -27,7 +27,7 @@ pub async fn run(
     let mut variables = variables(&tunnels).to_vec();
     let directory = credentials::Directory::follow(kubernetes, &objects, secret).await?;
     variables.extend(directory.iter().map(|it| (credentials::VARIABLE, it.path().display().to_string())));
-    // The token of an inherited command would win over the Secret.
+    // Clear an inherited token command, because its token would take precedence over the Secret.
     if secret.is_some() && std::env::var_os(TOKEN_COMMAND).is_some() {
         variables.push((TOKEN_COMMAND, String::new()));
     }
@@ -50,7 +50,7 @@ pub async fn run(
     }
 }
 
-/// The variables with which clients find the forwarded ports by the addresses that the nodes advertise.
+/// The environment variables that map the nodes' advertised addresses to the forwarded local ports.
 fn variables(tunnels: &Tunnels) -> [(&'static str, String); 2] {
     let endpoints: Vec<&str> = tunnels.values().map(|(advertised, _)| advertised.as_str()).collect();
     let map: Vec<String> =

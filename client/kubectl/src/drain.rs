@@ -12,7 +12,7 @@ use tokio::time::Instant;
 
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Sets the annotation, and waits until the node is empty if the user wants that.
+/// Sets the drain annotation. With `--wait`, waits until the node has no replicas.
 pub async fn drain(kubernetes: &Kubernetes, global: &Global, args: DrainArgs) -> Result<Exit, CommandError> {
     let (objects, id) = find(kubernetes, &args.node).await?;
     let name = names::node(objects.name(), id);
@@ -47,7 +47,7 @@ pub async fn drain(kubernetes: &Kubernetes, global: &Global, args: DrainArgs) ->
     Ok(Exit::Done)
 }
 
-/// Removes the annotation.
+/// Removes the drain annotation.
 pub async fn undrain(kubernetes: &Kubernetes, global: &Global, node: &NodeArg) -> Result<Exit, CommandError> {
     let (objects, id) = find(kubernetes, node).await?;
     let name = names::node(objects.name(), id);

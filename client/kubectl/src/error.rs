@@ -17,7 +17,8 @@ pub fn from_api(error: kube::Error) -> CommandError {
     }
 }
 
-/// A later step has failed, so the exit code must not say that nothing has happened. `done` says what has.
+/// Wraps an error that occurred after an earlier step had taken effect, so that the exit code does not claim that
+/// nothing happened. `done` describes the earlier step.
 pub fn after(error: CommandError, done: impl std::fmt::Display) -> CommandError {
     CommandError::unfinished(error.message).at(done)
 }

@@ -9,7 +9,7 @@ use crate::view::{GroupRow, group_rows, label};
 use dtkv_client::text::{count, nodes, size, table};
 use serde::Serialize;
 
-/// Shows the groups of a cluster; if wanted, only unhealthy ones, or those of one node.
+/// Shows the groups of a cluster, optionally only the unhealthy ones or those on one node.
 pub async fn run(
     kubernetes: &Kubernetes,
     global: &Global,

@@ -39,7 +39,7 @@ pub struct Objects {
     /// Sorted by id.
     pub nodes: Vec<DtKvNode>,
     pub pods: Vec<Pod>,
-    /// Empty if they cannot be read: older definitions and roles lack them.
+    /// The cluster's `DtKvAccess` objects. Empty if they cannot be read, as with older CRDs or RBAC roles.
     pub accesses: Vec<DtKvAccess>,
 }
 
@@ -140,7 +140,8 @@ impl Kubernetes {
     }
 
     fn choose(&self, name: Option<&str>, mut known: Vec<DtKvCluster>) -> Result<DtKvCluster, CommandError> {
-        // A command without a name must not fail, or choose a copy, while a restore test runs.
+        // Without a name, ignore the temporary cluster of a restore test. It must neither be chosen nor make the choice
+        // ambiguous.
         known.retain(|cluster| name.is_some() || !cluster.is_restore_test());
         let here = &self.namespace;
         let names: Vec<String> = known.iter().filter_map(|known| known.metadata.name.clone()).collect();
@@ -166,16 +167,14 @@ impl Kubernetes {
         }
     }
 
-    /// As [`Kubernetes::cluster`], with nodes, pods and rules.
+    /// Like [`Kubernetes::cluster`], but also reads the cluster's nodes, pods and `DtKvAccess` objects.
     pub async fn objects(&self, name: Option<&str>) -> Result<Objects, CommandError> {
         let cluster = self.cluster(name).await?;
         let selector =
             format!("{}={}", names::LABEL_CLUSTER, cluster.metadata.name.as_deref().unwrap_or_default());
-        let (ours, pods) = (
-            ListParams::default().labels(&selector),
-            ListParams::default()
-                .labels(&names::node_selector_text(cluster.metadata.name.as_deref().unwrap_or_default())),
-        );
+        let ours = ListParams::default().labels(&selector);
+        let pod_selector = names::node_selector_text(cluster.metadata.name.as_deref().unwrap_or_default());
+        let pods = ListParams::default().labels(&pod_selector);
         let (node_api, pod_api) = (self.api::<DtKvNode>(), self.api::<Pod>());
         let (nodes, pods) = tokio::try_join!(node_api.list(&ours), pod_api.list(&pods)).map_err(from_api)?;
         let mut nodes = nodes.items;
@@ -208,7 +207,7 @@ impl Kubernetes {
         Ok(lists.into_iter().flatten().filter(|object| object.cluster() == ours).collect())
     }
 
-    /// The object with this name.
+    /// Reads an object by name. A missing object is a usage error.
     pub async fn get<K>(&self, name: &str) -> Result<K, CommandError>
     where
         K: Resource<Scope = NamespaceResourceScope, DynamicType = ()> + Clone + DeserializeOwned + Debug,
@@ -235,8 +234,8 @@ impl Kubernetes {
         self.api::<K>().create(&how, object).await.map_err(from_api)
     }
 
-    /// Changes some fields of an object. Unlike an apply, a merge patch also changes and removes the fields of other
-    /// managers, such as `kubectl-dtkv`, the plugin up to 0.25.0.
+    /// Changes some fields of an object with a merge patch. Unlike server-side apply, this also changes and removes
+    /// fields owned by other field managers, such as `kubectl-dtkv`, which the plugin used up to 0.25.0.
     pub async fn patch<K>(&self, name: &str, change: &Value) -> Result<K, CommandError>
     where
         K: Resource<Scope = NamespaceResourceScope> + Clone + DeserializeOwned + Debug,

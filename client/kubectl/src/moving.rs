@@ -121,7 +121,7 @@ async fn pause(kubernetes: &Kubernetes, objects: &Objects, args: &MoveArgs) -> R
     Ok(true)
 }
 
-/// Ends the pause that this command has begun. `outcome` says what has become of the move.
+/// Resumes a cluster that this command has paused. `outcome` describes the result of the move, for the error message.
 async fn end_pause(kubernetes: &Kubernetes, name: &str, outcome: &str) -> Result<(), CommandError> {
     paused::set(kubernetes, name, false).await.map(drop).map_err(|error| {
         after(error, format!("{outcome}, but {name} is still paused"))

@@ -43,8 +43,8 @@ pub async fn set(kubernetes: &Kubernetes, name: &str, paused: bool) -> Result<Dt
     kubernetes.patch(name, &json!({ "spec": { "paused": paused } })).await
 }
 
-/// Waits until the operator has seen the current specification of the cluster. By then it has finished what
-/// it had begun before.
+/// Waits until the cluster's `observedGeneration` has caught up with its generation. By then the operator has finished
+/// the steps that it began under the previous spec.
 pub async fn noticed(kubernetes: &Kubernetes, name: &str) -> Result<(), CommandError> {
     let deadline = Instant::now() + NOTICE_TIMEOUT;
     loop {

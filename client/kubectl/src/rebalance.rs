@@ -20,7 +20,7 @@ use tokio::time::Instant;
 const HASH_CHARS_MIN: usize = 6;
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 const PROPOSAL_TIMEOUT: Duration = Duration::from_secs(120);
-/// How long `approve` waits for the operator to see the approval. The approval is valid without that.
+/// How long `approve` waits for the operator to observe the approval. The approval stays valid after a timeout.
 const NOTICE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Arguments of `create`.
@@ -161,7 +161,8 @@ async fn approve(
     Ok(Exit::Done)
 }
 
-/// The object once the operator has seen its specification, or as last read. The operator plans again at that moment.
+/// Polls until the operator has observed the object's spec, at which point it plans again. After a timeout, returns the
+/// object as last read.
 async fn noticed(kubernetes: &Kubernetes, name: &str, mut object: DtKvRebalance) -> DtKvRebalance {
     let deadline = Instant::now() + NOTICE_TIMEOUT;
     let seen = |object: &DtKvRebalance| object.status.as_ref().and_then(|status| status.observed_generation);

@@ -14,7 +14,7 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
-/// How long a command waits for the operator to see a change. The change is valid without that.
+/// How long a command waits for the operator to observe a change. The change stays valid after a timeout.
 const NOTICE_TIMEOUT: Duration = Duration::from_secs(30);
 
 pub async fn run(
@@ -68,11 +68,11 @@ async fn approve(
     }
     let written = kubernetes.patch(name, &json!({ "spec": { "approvedProposal": hash } })).await?;
     let object = noticed(kubernetes, written).await;
-    // Without any proposal, as while a node restarts, the approval still stands.
+    // The proposal can disappear for a while, for example when a node restarts. That does not void the approval.
     if proposed(&object).is_some_and(|now| now != hash) { Err(refusal()) } else { Ok(object) }
 }
 
-/// The object once the operator has seen its specification, or as last read.
+/// Polls until the operator has observed the object's spec. After a timeout, returns the object as last read.
 async fn noticed(kubernetes: &Kubernetes, mut object: DtKvUnsafeRecovery) -> DtKvUnsafeRecovery {
     let deadline = Instant::now() + NOTICE_TIMEOUT;
     while status(&object).observed_generation < object.metadata.generation && Instant::now() < deadline {
@@ -89,7 +89,8 @@ fn status(object: &DtKvUnsafeRecovery) -> DtKvUnsafeRecoveryStatus {
 fn page(object: &DtKvUnsafeRecovery, shards: &ShardNames) -> String {
     let (name, spec, status) = (object.name_any(), &object.spec, status(object));
     let phase = status.phase.unwrap_or(RecoveryPhase::Pending);
-    let message = status.message.filter(|_| status.observed_generation == object.metadata.generation);
+    let is_current = status.observed_generation == object.metadata.generation;
+    let message = if is_current { status.message } else { None };
     let message =
         message.as_deref().unwrap_or("waiting for the operator; kubectl dtkv status shows what it is doing");
     let mut text = format!(

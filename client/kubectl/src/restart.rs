@@ -15,7 +15,7 @@ use tokio::time::Instant;
 const RESTARTED_AT: &str = "kubectl.kubernetes.io/restartedAt";
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Sets the annotation, and waits until all nodes have restarted if the user wants that.
+/// Sets the restart annotation. With `--wait`, waits until all nodes have restarted.
 pub async fn run(kubernetes: &Kubernetes, global: &Global, args: RestartArgs) -> Result<Exit, CommandError> {
     let cluster = kubernetes.cluster(args.cluster.name.as_deref()).await?;
     let name = cluster.metadata.name.clone().unwrap_or_default();
@@ -116,7 +116,7 @@ fn restarted(cluster: &DtKvCluster, generation: Option<i64>) -> Option<usize> {
     let is_seen = status.observed_generation >= generation;
     let (updated, ready) = (status.updated_nodes.unwrap_or(0), status.ready_nodes.unwrap_or(0));
     let done = match ready < wanted_nodes(cluster) {
-        // The rest are added nodes that wait for a machine.
+        // The cluster is ready, so the unready nodes are new ones that cannot be scheduled yet.
         true if condition::is_true(&status.conditions, condition::READY) => wanted_nodes(cluster),
         // The last pod counts as updated before it serves.
         true => updated.saturating_sub(1),

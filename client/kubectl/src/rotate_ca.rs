@@ -29,7 +29,7 @@ pub async fn run(kubernetes: &Kubernetes, global: &Global, name: Option<&str>) -
     Ok(Exit::Done)
 }
 
-/// What to do if the CA is not the operator's.
+/// Advice for the user if the operator did not create the cluster's CA, and so cannot rotate it.
 fn instead(cluster: &DtKvCluster) -> Option<String> {
     let tls = cluster.spec.tls.clone().unwrap_or_default();
     if cluster.tls_mode() == TlsMode::Disabled {

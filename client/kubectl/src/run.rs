@@ -21,7 +21,7 @@ pub fn main() -> Exit {
     })
 }
 
-/// A command that is not listed may change something.
+/// Whether a command is read-only. Commands that are not listed are assumed to write.
 fn only_reads(command: &Command) -> bool {
     match command {
         Command::Volumes(args) => args.command.is_none(),

@@ -50,7 +50,8 @@ pub async fn read_store(
     Err(CommandError::failed(format!("no node of {} answers: {silence}", objects.name())).then(advice))
 }
 
-/// For proposals, which have only group ids. Empty if the store does not answer, or none of them can be a shard.
+/// Looks up shard names for the group ids in a proposal. Returns an empty map if no id can be a shard, or if the store
+/// does not answer.
 pub async fn shard_names(
     kubernetes: &Kubernetes,
     global: &Global,
@@ -154,7 +155,7 @@ impl Report for StatusPage<'_> {
     }
 }
 
-/// Those with warnings come first, then the busiest.
+/// A table of at most `LINES_MAX` keyspaces: first those with warnings, then the busiest.
 fn first_keyspaces(all: &[KeyspaceView]) -> String {
     let mut sorted: Vec<&KeyspaceView> = all.iter().collect();
     sorted.sort_by_key(|keyspace| (keyspace.warnings.is_empty(), Reverse(keyspace.load_millicores)));

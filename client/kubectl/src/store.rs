@@ -30,7 +30,7 @@ pub struct Store {
     change_timeout: Duration,
 }
 
-/// Like `carts/3` or `catalog`, by group id.
+/// Display names such as `carts/3` or `catalog`, by group id.
 pub type ShardNames = BTreeMap<u32, String>;
 
 /// Nodes, keyspaces and groups as the store reports them.
@@ -38,17 +38,17 @@ pub type ShardNames = BTreeMap<u32, String>;
 pub struct Answers {
     /// All nodes that the store knows, by id.
     pub nodes: BTreeMap<u64, NodeView>,
-    /// Sorted by id, with shards and the catalog.
+    /// All groups, including shards and the catalog, sorted by id.
     pub groups: Vec<GroupView>,
-    /// Those that are not numbered groups.
+    /// The names of all groups other than the numbered ones.
     pub shards: ShardNames,
     /// Sorted by name.
     pub keyspaces: Vec<KeyspaceView>,
-    /// Number of keyspaces in which the user has no right.
+    /// Number of keyspaces that the access rules hide from the user.
     pub keyspaces_hidden: u32,
     /// If the keyspaces cannot be listed, the reason.
     pub keyspaces_unknown: Option<String>,
-    /// What is wrong with them.
+    /// The problems that the health check found.
     pub findings: Vec<Finding>,
     /// What the nodes know about backups; `None` if none answered.
     pub backups: Option<BackupsView>,
@@ -67,7 +67,7 @@ impl Answers {
             Ok(listed) => (reports.with_keyspaces(listed), None),
             Err(error) => (reports, Some(error.message().to_owned())),
         };
-        // Without a time: the operator knows when certificates are due, and reports that in a condition.
+        // Pass no time, which skips the expiry checks: the operator reports expiring certificates in a condition.
         let health = health::assess(&reports);
         let now_ms = jiff::Timestamp::now().as_millisecond().unsigned_abs();
         let identities: Vec<_> = nodes.iter().filter_map(|node| node.identity.as_ref().ok()).collect();
@@ -101,7 +101,7 @@ fn shard_name(group: &GroupInfo) -> String {
     }
 }
 
-/// The group id of a shard. A number beyond the last shard could be that of another keyspace's shard.
+/// The group id of a shard. Rejects a number beyond the last shard, which could map to a shard of another keyspace.
 pub fn shard_id(keyspace: &Keyspace, shard: u32) -> Result<u32, CommandError> {
     keyspace.group_ids().nth(shard as usize).ok_or_else(|| {
         let (name, last) = (&keyspace.name, keyspace.shards - 1);
@@ -188,18 +188,18 @@ impl Store {
         self.client.clone()
     }
 
-    /// For queries, with the timeout of the command line.
+    /// An admin client for queries, with the timeout of the command line.
     pub fn ask(&self) -> Admin {
         self.client.admin().with_timeout(self.timeout)
     }
 
-    /// For changes, which carry this epoch of the operator. Nodes refuse older epochs, so that a change fails
-    /// if another operator has taken over meanwhile.
+    /// An admin client for changes, which uses the operator's `epoch` as a fencing token. Nodes refuse older epochs, so
+    /// a change fails if another operator has taken over meanwhile.
     pub fn change(&self, epoch: u64) -> Admin {
         self.client.admin().with_epoch(epoch).with_timeout(self.change_timeout)
     }
 
-    /// The id of the group or shard that the user means.
+    /// Resolves a command-line argument to a group id.
     pub async fn group_id(&self, group: &GroupArg) -> Result<u32, CommandError> {
         let Some(name) = &group.keyspace else { return Ok(group.group) };
         let all = self.ask().keyspaces(false).await?.keyspaces;

@@ -40,11 +40,11 @@ pub struct ClusterView {
     pub groups: GroupTotals,
     /// Numbered groups with warnings.
     pub unhealthy: Vec<GroupRow>,
-    /// The same for shards and the catalog.
+    /// Shards, and the catalog, with warnings.
     pub unhealthy_shards: Vec<GroupRow>,
     pub moves: Vec<MoveView>,
     pub backups: Option<BackupsView>,
-    /// What is wrong with the store. The warnings also cover Kubernetes.
+    /// Problems of the store alone. `warnings` also covers Kubernetes.
     pub findings: Vec<Finding>,
     /// Empty if nothing needs attention.
     pub warnings: Vec<String>,

@@ -35,7 +35,7 @@ enum State {
     InUse,
     /// Its node was removed or replaced. No node will use it again.
     Retired,
-    /// Its cluster was deleted. A new cluster of the same name would take it over.
+    /// Its cluster was deleted. A new cluster of the same name would adopt it.
     ClusterDeleted,
 }
 
@@ -114,7 +114,7 @@ impl Inventory {
             used_by,
             size: storage(status.capacity).or_else(asked),
             storage_class: spec.storage_class_name,
-            retired_ms: retired_at(claim).filter(|_| state == State::Retired).map(since),
+            retired_ms: if state == State::Retired { retired_at(claim).map(since) } else { None },
             age_ms: claim.creation_timestamp().map(|time| since(time.0)),
             cluster,
         }
@@ -146,7 +146,7 @@ impl Inventory {
     }
 }
 
-/// As the operator reads the annotation: every value but `false` counts.
+/// Whether a claim is retired. As in the operator, every value of the annotation except `false` counts.
 fn is_retired(claim: &PersistentVolumeClaim) -> bool {
     claim
         .annotations()
@@ -154,7 +154,7 @@ fn is_retired(claim: &PersistentVolumeClaim) -> bool {
         .is_some_and(|value| !value.eq_ignore_ascii_case("false"))
 }
 
-/// When the operator retired a claim, from the API server's record of who set which field.
+/// When the operator retired a claim, according to the claim's `managedFields`.
 fn retired_at(claim: &PersistentVolumeClaim) -> Option<Timestamp> {
     let annotation = format!("f:{}", names::ANNOTATION_RETIRED);
     let owner = claim.managed_fields().iter().find(|entry| {

@@ -1,4 +1,4 @@
-//! An import in one step.
+//! Converts an import into a single atomic step.
 
 use crate::error::{Error, Result};
 use crate::key::{self, own_value};
@@ -10,9 +10,9 @@ use dtkv_contract::v1::{Edit, KeyState};
 use std::collections::HashMap;
 
 impl Plan {
-    /// The same import as one step, which fails as a whole if a key that it writes, removes or has found to be the same
-    /// has changed. `seen` has the nodes that were passed to [`Diff::see`](crate::Diff::see); those that
-    /// [`Diff::needs`](crate::Diff::needs) are enough.
+    /// Converts the import into one atomic step. The step fails as a whole if a key has changed that it writes, removes
+    /// or found to be equal. `seen` has the nodes that were passed to [`Diff::see`](crate::Diff::see); those for which
+    /// [`Diff::needs`](crate::Diff::needs) is true are enough.
     ///
     /// # Errors
     /// The import is too large for one step or spans partitions, or keys have changed during the comparison.
@@ -28,7 +28,7 @@ impl Plan {
         }
         let refused = |refusal: plan::Refusal| Error::new(refusal.to_string());
         let plan = plan::Plan::new(edits, partition_depth).map_err(refused)?;
-        // The comparison has dealt with every temporary node that it has seen.
+        // The comparison has handled every temporary node that it saw, so one that is left here is new.
         if let Some(key) = plan.left_alone().first() {
             return Err(Error::new(format!(
                 "{} has changed during the comparison; try again",
@@ -41,7 +41,7 @@ impl Plan {
         Ok(plan)
     }
 
-    /// Refuses a large file before its values are in memory.
+    /// Refuses an import that is too large for one step, before its values are loaded into memory.
     fn check_writes(&self) -> Result<()> {
         let entries = self.document.entries.iter();
         let written = entries.filter(|entry| matches!(entry.action, Action::Created | Action::Changed));
@@ -60,7 +60,7 @@ impl Plan {
         Ok(())
     }
 
-    /// What each key is after all steps; `None` for those that are only checked.
+    /// The final state of each key, or `None` for a key that is only checked.
     fn outcome(&self) -> Result<HashMap<Vec<u8>, Option<KeyState>>> {
         let written = |value: Option<Vec<u8>>| Some(KeyState::new(value.map(Into::into)));
         let removed = || Some(KeyState::default());

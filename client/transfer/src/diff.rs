@@ -1,4 +1,5 @@
-//! Compares a document with the nodes of a store.
+//! Compares an imported document with the store, and builds the plan. The store's nodes are streamed in listing order,
+//! so they are never all in memory.
 
 use crate::difference::Spooled;
 use crate::document::{Document, OWN_VALUES, check_length};
@@ -23,14 +24,14 @@ pub struct DiffOptions {
     pub prune: bool,
     /// Do not overwrite keys.
     pub if_absent: bool,
-    /// That of the keyspace; 0 for a group.
+    /// The partition depth of the keyspace, or 0 for a numbered group.
     pub partition_depth: u32,
 }
 
 /// A node that a [`Diff`] must see, if it exists.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Lookup {
-    /// Its key; empty for the root.
+    /// The key, which is empty for the root.
     pub key: Vec<u8>,
     /// Whether everything below it is needed too.
     pub is_recursive: bool,
@@ -41,24 +42,23 @@ pub struct Diff {
     plan: Plan,
     options: DiffOptions,
     expiring: Expiring,
-    /// The directories above the current node that are to go, from the top down.
+    /// The ancestors of the current node that will be removed or replaced, from the top down.
     doomed: Vec<(Vec<u8>, Fate)>,
     keeps_differences: bool,
-    /// Whether the current node gets its key only by a move.
+    /// Whether the current node exists under its key only after a move.
     is_moved: bool,
-    /// The size of the parents of entries that the store has.
+    /// The size of those parents of entries that already exist in the store.
     parents_bytes: u64,
 }
 
 enum Fate {
-    /// With the place of its key.
+    /// The directory is removed. Holds its key in the spool.
     Removed(Place),
-    /// The entry at this position takes its place.
+    /// The entry at this position replaces the directory.
     Replaced(usize),
 }
 
 impl Diff {
-    /// Begins a comparison.
     ///
     /// # Errors
     /// A value is above the partitions, or the file is empty or incomplete and `prune` is set.
@@ -102,13 +102,13 @@ impl Diff {
         })
     }
 
-    /// Keeps what [`Plan::difference`] returns.
+    /// Also records where changed values differ, for [`Plan::difference`].
     #[must_use]
     pub fn with_differences(self) -> Diff {
         Diff { keeps_differences: true, ..self }
     }
 
-    /// What to read from the store and pass to [`Diff::see`], in this order.
+    /// The nodes to read from the store and pass to [`Diff::see`], in this order.
     pub fn lookups(&self) -> Vec<Lookup> {
         let Document { entries, under, .. } = &self.plan.document;
         let (Some(first), Some(last)) = (entries.first(), entries.last()) else { return Vec::new() };
@@ -127,7 +127,7 @@ impl Diff {
         all.map(|(key, is_recursive)| Lookup { key: key.to_vec(), is_recursive }).collect()
     }
 
-    /// Whether [`Plan::atomic`] needs this node. Ask before [`Diff::see`] gets it.
+    /// Whether [`Plan::atomic`] needs this node. Call this before passing the node to [`Diff::see`].
     pub fn needs(&self, node: &Node) -> bool {
         !self.expiring.covers(&node.key) && (self.options.prune || !self.at_or_below(&node.key).is_empty())
     }
@@ -206,7 +206,7 @@ impl Diff {
         created + parents.saturating_sub(self.parents_bytes)
     }
 
-    /// Replaces a value of the store by that of the entry at this position.
+    /// Marks the entry at this position as replacing the store's value `old`.
     fn change(&mut self, at: usize, old: &[u8]) -> Result<()> {
         let Plan { document: Document { entries, spool, .. }, differences, sizes, .. } = &mut self.plan;
         let entry = &mut entries[at];
@@ -231,7 +231,8 @@ impl Diff {
         start..start + inside.count()
     }
 
-    /// Handles entries that a temporary node or a lock is in the way of.
+    /// Handles entries that a temporary node or a lock blocks: they are skipped with `if_absent`, and an error
+    /// otherwise.
     fn keep(&mut self, wanted: Range<usize>, node: &Node) -> Result<()> {
         for entry in &mut self.plan.document.entries[wanted] {
             if !self.options.if_absent {
@@ -287,7 +288,8 @@ impl Diff {
         Ok(())
     }
 
-    /// Settles the directories that the listing has left without meeting a node that must stay.
+    /// Schedules the removal or replacement of the directories that the listing has left without finding a node that
+    /// must stay.
     fn leave_directories(&mut self, next: &[u8]) {
         while let Some((dir, fate)) = self.doomed.pop_if(|(dir, _)| !key::is_below(next, dir)) {
             match fate {

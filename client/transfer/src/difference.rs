@@ -9,17 +9,18 @@ const SHOWN_MAX: usize = 60;
 const CONTEXT: usize = 20;
 const CUT: &str = "…";
 
-/// The first place where a stored value and its replacement differ.
+/// The first position at which a stored value and its replacement differ.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 #[non_exhaustive]
 pub struct Difference {
-    /// The number of equal bytes before it.
+    /// The number of equal bytes before the difference.
     pub offset: usize,
-    /// Its line in the value, counted from 1.
+    /// The line of the difference, counted from 1.
     pub line: usize,
-    /// The stored value around it, with `…` where it is cut. If either value is not UTF-8, `0x` and hexadecimal digits.
+    /// An excerpt of the stored value around the difference, with `…` where it is cut. It is in hex, after `0x`, if
+    /// either value is not UTF-8.
     pub old: String,
-    /// The same of the new value.
+    /// The corresponding excerpt of the new value.
     pub new: String,
     /// Whether the values also differ after these excerpts.
     pub has_more: bool,
@@ -73,7 +74,7 @@ impl Difference {
     }
 }
 
-/// Also returns the offset at which the excerpt ends.
+/// Returns an excerpt around `offset`, and the offset at which the excerpt ends.
 fn text_excerpt(value: &str, offset: usize) -> (String, usize) {
     let before = |count: usize| value[..value.floor_char_boundary(offset)].char_indices().nth_back(count);
     let start = before(SHOWN_MAX - CONTEXT).and(before(CONTEXT - 1)).map_or(0, |(at, _)| at);

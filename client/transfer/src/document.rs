@@ -1,4 +1,4 @@
-//! The keys of a file, arranged as the store can hold them.
+//! The parsed keys of a file, arranged into a tree that the store can hold.
 
 use crate::error::{Error, Result};
 use crate::notes::Notes;
@@ -13,11 +13,11 @@ pub const OWN_VALUES: &str = "a key that also has children keeps its value in th
 pub struct Document {
     pub(crate) format: Format,
     pub(crate) under: Vec<u8>,
-    /// Once arranged: values and empty directories in [`key::order`], none of them below another.
+    /// After `arrange`: the values and empty directories in [`key::order`], none of them below another.
     pub(crate) entries: Vec<Entry>,
     pub(crate) spool: Spool,
     pub(crate) notes: Notes,
-    /// Why the file seems to lack keys, so that it is no basis for pruning.
+    /// Why the file seems to lack keys. Pruning is refused then.
     pub(crate) incomplete: Option<Error>,
 }
 
@@ -29,7 +29,7 @@ pub struct Entry {
     pub action: Action,
     /// The beginning of the value that this one replaces.
     pub old: Place,
-    /// Whether it is written in [`Stage::MakeRoom`](crate::Stage::MakeRoom).
+    /// Whether the entry is written in [`Stage::MakeRoom`](crate::Stage::MakeRoom).
     pub makes_room: bool,
 }
 
@@ -55,7 +55,7 @@ impl Document {
     }
 
     pub(crate) fn arrange(&mut self) -> Result<()> {
-        // A value that has moved can meet another one in its new place.
+        // Repeat, because a value that was moved can collide with another one at its new key.
         for _ in 0..crate::NESTING_MAX {
             let rank = |entry: &Entry| (entry.is_dir, entry.line, entry.value);
             self.entries.sort_unstable_by(|a, b| key::order(&a.key, &b.key).then(rank(a).cmp(&rank(b))));
@@ -66,7 +66,8 @@ impl Document {
         Err(Error::new("too many keys below one another have the reserved name %value; rename them"))
     }
 
-    /// Compares each entry with the next. Returns whether a key has changed.
+    /// Resolves duplicates, and values that also have children, between neighbouring entries. Returns whether a key has
+    /// changed.
     fn resolve_overlaps(&mut self) -> Result<bool> {
         let (mut kept, mut has_moved) = (0, false);
         for at in 0..self.entries.len() {

@@ -1,4 +1,4 @@
-//! Why a file cannot be imported.
+//! The error type of imports.
 
 use std::{fmt, io};
 

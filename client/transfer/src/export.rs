@@ -1,4 +1,4 @@
-//! Writes a listing as a file, node by node.
+//! Exports a recursive listing to a file, streaming node by node.
 
 mod env;
 mod lists;
@@ -47,7 +47,7 @@ pub struct Exported {
     pub keys: u64,
     /// The permanent keys that the format cannot hold. The notes name them.
     pub omitted: u64,
-    /// What the user should know.
+    /// Remarks for the user.
     pub notes: Vec<String>,
 }
 
@@ -56,7 +56,7 @@ pub struct Exporter<W> {
     to: W,
     options: ExportOptions,
     expiring: Expiring,
-    /// The last directory, until the next node shows whether it is empty.
+    /// The last directory, held back until the next node shows whether it is empty.
     last_dir: Option<Vec<u8>>,
     nested: nested::Nested,
     variables: env::Variables,
@@ -206,7 +206,7 @@ impl<W: Write> Exporter<W> {
         }
     }
 
-    /// Notes where a nested format may not have the shape of the file that was imported.
+    /// Adds notes where the nested output may differ in shape from the file that was imported.
     fn note_shape(&mut self, key: &[u8], is_dir: bool) {
         if key::without_own_value(key) != key {
             self.notes.key("nested formats keep the child %value; --separator puts it back", key);
@@ -220,7 +220,7 @@ impl<W: Write> Exporter<W> {
         }
     }
 
-    /// The names of the segments of a key. Only nested names below the top can have dots.
+    /// Unescapes the segments of a key to names. Only nested names below the top level may contain dots.
     fn names(&mut self, key: &[u8], is_nested: bool) -> Vec<Vec<u8>> {
         let mut names = Vec::new();
         for segment in key::segments(key) {
@@ -241,7 +241,9 @@ impl<W: Write> Exporter<W> {
                 if path_to_key(&path, separator).as_bytes() != owner && key != OWN_VALUE.as_bytes() {
                     self.notes.key("a name with the separator or an unescaped % imports as another key", key);
                 }
-                path.extend(separator.bytes().filter(|_| is_dir));
+                if is_dir {
+                    path.extend(separator.bytes());
+                }
                 path
             }
             None if self.options.format == Format::Jsonl => key.to_vec(),

@@ -14,9 +14,7 @@ pub enum Format {
     Json,
     /// JSON Lines, with a key and a value on each line.
     Jsonl,
-    /// YAML.
     Yaml,
-    /// TOML.
     Toml,
     /// Variables in an `.env` file.
     Env,

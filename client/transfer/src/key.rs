@@ -1,9 +1,9 @@
-//! Dotted keys as places in a tree.
+//! Helpers for dotted keys as paths in a tree, and for escaping names as segments.
 
 use dtkv_text::names::{OWN_VALUE, escape, unescape};
 use std::cmp::Ordering;
 
-/// Those of `%25`, the escape of `%`.
+/// The digits of `%25`, the escape for `%`.
 const PERCENT_DIGITS: &[u8] = b"25";
 
 pub fn segments(key: &[u8]) -> impl Iterator<Item = &[u8]> {
@@ -19,7 +19,7 @@ pub fn order(one: &[u8], other: &[u8]) -> Ordering {
     }
 }
 
-/// The rest of a key that is below the directory.
+/// The rest of a key below a directory, or `None` if the key is not below it.
 pub fn relative<'a>(key: &'a [u8], dir: &[u8]) -> Option<&'a [u8]> {
     if dir.is_empty() { (!key.is_empty()).then_some(key) } else { key.strip_prefix(dir)?.strip_prefix(b".") }
 }
@@ -43,7 +43,7 @@ pub fn own_value(dir: &[u8]) -> Vec<u8> {
     join(dir, OWN_VALUE.as_bytes())
 }
 
-/// Reverses [`own_value`], except for the root. Other keys stay.
+/// Reverses [`own_value`], except for the root. Other keys are returned unchanged.
 pub fn without_own_value(key: &[u8]) -> &[u8] {
     key.strip_suffix(OWN_VALUE.as_bytes()).and_then(|rest| rest.strip_suffix(b".")).unwrap_or(key)
 }
@@ -64,7 +64,7 @@ pub fn to_segment(name: &[u8]) -> Vec<u8> {
     segment
 }
 
-/// Like [`to_segment`], but also escapes a `%` that [`to_name`] would not return, as in `%20`.
+/// Like [`to_segment`], but also escapes a `%` that [`to_name`] would otherwise decode, as in `%20`.
 pub fn from_name(name: &[u8], has_dots: bool) -> Vec<u8> {
     let mut protected = Vec::with_capacity(name.len());
     for (at, byte) in name.iter().enumerate() {
@@ -94,8 +94,9 @@ pub fn to_name(segment: &[u8], has_dots: bool) -> Vec<u8> {
     name
 }
 
-/// Whether the escape of a forbidden byte begins here, or the text is the `%` of the empty name. Either may itself be
-/// escaped any number of times, like `%2520`, so that each name has exactly one segment.
+/// Whether the text at this position looks like the escape of a forbidden byte, or is the `%` that stands for the empty
+/// name. The `%` may itself be escaped any number of times, as in `%2520`, so that each name maps to exactly one
+/// segment.
 fn is_like_an_escape(text: &[u8], at: usize, has_dots: bool) -> bool {
     let Some(mut rest) = text[at..].strip_prefix(b"%") else { return false };
     while let Some(after) = rest.strip_prefix(PERCENT_DIGITS) {
@@ -117,7 +118,7 @@ pub fn show(key: &[u8]) -> String {
     format!("{}{end}", String::from_utf8_lossy(&key[..key.len().min(BYTES_MAX)]))
 }
 
-/// Follows a listing, to find the nodes that expire: temporary ones, locks, and everything below them.
+/// Tracks which nodes of a listing can expire: temporary nodes, locks, and everything below them.
 #[derive(Default)]
 pub struct Expiring(Option<Vec<u8>>);
 
@@ -127,6 +128,7 @@ impl Expiring {
         self.0.as_ref().is_some_and(|top| is_below(key, top))
     }
 
+    /// Whether this node is temporary or a lock. If so, it is remembered for [`Expiring::covers`].
     pub fn begins_at(&mut self, node: &dtkv_contract::Node) -> bool {
         let expires = node.temp || node.lock;
         if expires {

@@ -8,17 +8,18 @@ use serde::Serialize;
 use std::io;
 
 /// The result of a comparison. Apply [`Plan::moves`], [`Plan::writes`], [`Plan::removals`] and [`Plan::collapses`] in
-/// this order, each only after the one before has succeeded. After an interruption, a new plan has what is left.
+/// this order, each only after the previous one has succeeded. After an interruption, a new comparison yields the
+/// remaining work.
 ///
 /// The iterators fail only if the temporary file of a large import cannot be read.
 #[derive(Default)]
 pub struct Plan {
     pub(crate) document: Document,
-    /// With their update indexes.
+    /// The values to move, each with its update index.
     pub(crate) moves: Vec<(Stored, u64)>,
     pub(crate) removals: Vec<Stored>,
     pub(crate) collapses: Vec<(Vec<u8>, Place)>,
-    /// With the positions of their entries, in order.
+    /// The differences of changed values, sorted by the position of their entry.
     pub(crate) differences: Vec<(usize, Spooled)>,
     pub(crate) sizes: Sizes,
 }
@@ -27,20 +28,19 @@ pub struct Plan {
 pub struct Stored {
     pub key: Place,
     pub value: Option<Place>,
-    /// Whether it is removed in [`Stage::MakeRoom`].
+    /// Whether the node is removed in [`Stage::MakeRoom`].
     pub makes_room: bool,
 }
 
-/// A part of the writes and removals. Where a quota leaves no room for the usual order, apply those of
+/// Selects some of the writes and removals. If the quota is too tight for the usual order, apply those of
 /// [`Stage::MakeRoom`] first, and then the plan with those of [`Stage::Rest`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Stage {
-    /// All of them.
     All,
-    /// Those that a full keyspace accepts, and that need no move: removals, and values that do not grow.
+    /// The changes that a full keyspace accepts and that depend on no move: removals, and values that do not grow.
     MakeRoom,
-    /// The others.
+    /// All other changes.
     Rest,
 }
 
@@ -50,13 +50,13 @@ impl Stage {
     }
 }
 
-/// About how a plan changes what counts against a quota, in bytes.
+/// An estimate of a plan's effect on quota usage, in bytes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Sizes {
-    /// By new keys, their new parents, and values that grow.
+    /// Added by new keys, their new parents, and values that grow.
     pub added: u64,
-    /// By [`Stage::MakeRoom`].
+    /// Freed by [`Stage::MakeRoom`].
     pub freed: u64,
 }
 
@@ -64,19 +64,19 @@ pub struct Sizes {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Action {
-    /// Only the file has it.
+    /// The key is only in the file.
     Created,
-    /// It gets another value.
+    /// The key gets another value.
     Changed,
-    /// The store has it as the file does.
+    /// The store and the file agree.
     Same,
-    /// It differs, but is not overwritten.
+    /// The key differs, but is not overwritten.
     Kept,
-    /// It becomes a directory, and its value moves to [`own_value`](crate::own_value).
+    /// A value becomes a directory, and moves to [`own_value`](crate::own_value).
     Moved,
-    /// It is a directory, and the value at [`own_value`](crate::own_value) takes its place.
+    /// A directory is replaced by the value at its [`own_value`](crate::own_value).
     Collapsed,
-    /// Only the store has it.
+    /// The key is only in the store.
     Removed,
 }
 
@@ -96,7 +96,6 @@ pub struct Counts {
 /// A difference between the file and the store.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Change {
-    /// What happens.
     pub action: Action,
     /// The full key.
     pub key: Vec<u8>,
@@ -106,7 +105,8 @@ pub struct Change {
     pub old: Option<Vec<u8>>,
 }
 
-/// A value that makes room for a directory. In one transaction, remove it and put it at [`own_value`](crate::own_value).
+/// A value whose key must become a directory. In one transaction, remove it and put it at
+/// [`own_value`](crate::own_value).
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Move {
     /// The full key.
@@ -118,7 +118,6 @@ pub struct Move {
 }
 
 impl Plan {
-    /// Counts the keys.
     pub fn counts(&self) -> Counts {
         let count = |action| self.document.entries.iter().filter(|entry| entry.action == action).count();
         Counts {
@@ -146,7 +145,7 @@ impl Plan {
         found.ok().map(|at| self.differences[at].1.get(&self.document.spool)).transpose()
     }
 
-    /// What the user should know about the file and the comparison.
+    /// Remarks for the user about the file and the comparison.
     pub fn notes(&self) -> Vec<String> {
         self.document.notes.texts()
     }
@@ -171,7 +170,7 @@ impl Plan {
         self.writes_of(Stage::All)
     }
 
-    /// A part of [`Plan::writes`].
+    /// The [`Plan::writes`] of one stage.
     pub fn writes_of(&self, stage: Stage) -> impl Iterator<Item = io::Result<Change>> {
         let is_written = move |entry: &&Entry| {
             matches!(entry.action, Action::Created | Action::Changed) && stage.has(entry.makes_room)
@@ -183,12 +182,13 @@ impl Plan {
         })
     }
 
-    /// The nodes to remove, each directory after its content. Do not remove recursively: it may have new children.
+    /// The nodes to remove, each directory after its content. Do not remove them recursively, because a directory may
+    /// have new children.
     pub fn removals(&self) -> impl Iterator<Item = io::Result<Change>> {
         self.removals_of(Stage::All)
     }
 
-    /// A part of [`Plan::removals`].
+    /// The [`Plan::removals`] of one stage.
     pub fn removals_of(&self, stage: Stage) -> impl Iterator<Item = io::Result<Change>> {
         self.removals.iter().filter(move |node| stage.has(node.makes_room)).map(
             |Stored { key, value, .. }| {

@@ -1,4 +1,4 @@
-//! Reads a file of any format. All readers but that of TOML take it piece by piece.
+//! Reads a file in any supported format. All readers stream their input, except the one for TOML.
 
 mod comments;
 mod csv;
@@ -25,15 +25,15 @@ use text::Text;
 /// How to read a file.
 #[derive(Clone, Debug)]
 pub struct ReadOptions {
-    /// Helps to recognize the format; may be empty.
+    /// The file name, as a hint for detecting the format. It may be empty.
     pub file_name: String,
-    /// `None` recognizes it.
+    /// The format, or `None` to detect it.
     pub format: Option<Format>,
     /// The directory that gets the keys; empty for the root.
     pub under: Vec<u8>,
     /// What separates levels in the file. By default a slash for Consul and etcd; other files have dotted keys.
     pub separator: Option<String>,
-    /// Every key of the file begins with this, and loses it.
+    /// A prefix that every key of the file must have, and that is removed.
     pub strip_prefix: String,
     /// Import keys that have a lease of etcd or a session of Consul, as permanent ones.
     pub keep_leased: bool,
@@ -65,10 +65,10 @@ impl Default for ReadOptions {
 }
 
 impl ReadOptions {
-    /// Checks the size of a file, which spares reading one that is too large.
+    /// Checks the size of a file up front, to avoid reading one that is too large.
     ///
     /// # Errors
-    /// It exceeds [`ReadOptions::bytes_max`].
+    /// The size exceeds [`ReadOptions::bytes_max`].
     pub fn check_size(&self, bytes: u64) -> Result<()> {
         if bytes > self.bytes_max as u64 {
             let limit = dtkv_text::text::size(self.bytes_max as u64);

@@ -1,11 +1,12 @@
-//! Keeps values until they are needed: the newest in memory, the others in a temporary file without a name.
+//! A buffer for the values of an import that spills to disk: the newest values are in memory, and the others in an
+//! anonymous temporary file.
 
 use std::fs::File;
 use std::io::{self, Write};
 use std::os::unix::fs::FileExt;
 
 const MEMORY_BYTES_MAX: usize = 32 << 20;
-/// Enough for the longest value.
+/// The bits for the length in a [`Place`], enough for the longest value.
 const LENGTH_BITS: u32 = 24;
 
 #[derive(Default)]
@@ -15,7 +16,8 @@ pub struct Spool {
     newest: Vec<u8>,
 }
 
-/// An offset and a length, packed because there are millions. Later bytes have a greater place; the default is empty.
+/// A reference to bytes in the spool: an offset and a length, packed because there are millions. References sort in the
+/// order of their pushes, and the default is empty.
 #[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Place(u64);
 

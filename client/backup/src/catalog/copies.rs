@@ -1,15 +1,16 @@
-//! Finds the last copies: the states of groups and shards that no newer backup continues. Pure.
+//! Retention rules alone could delete the only copy of data that the cluster has since lost. This module finds such
+//! *last copies*: the states of groups and shards that no newer backup supersedes. It does no I/O.
 
 use super::Listed;
 use crate::manifest::{Ended, Group, Manifest, generation_text};
 use jiff::Timestamp;
 use std::collections::BTreeMap;
 
-/// Which state of a group or shard a backup has.
+/// The version of one group or shard in a backup.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct State {
     pub id: u32,
-    /// The number of its keyspace.
+    /// The number of the keyspace, if this is a shard.
     pub keyspace: Option<u32>,
     pub generation: u64,
     pub index: u64,
@@ -28,7 +29,8 @@ impl State {
         states
     }
 
-    /// Indexes can be compared only if this is equal, and the life of the backups.
+    /// The group id and generation. Two indexes are comparable only if their keys are equal and their backups have the
+    /// same lineage ([`Manifest::life`]).
     pub fn key(&self) -> (u32, u64) {
         (self.id, self.generation)
     }
@@ -41,16 +43,16 @@ pub(crate) fn indexes(states: &[State]) -> Indexes {
     states.iter().map(|state| (state.key(), state.index)).collect()
 }
 
-/// A state that no newer backup continues.
+/// A state that no newer backup supersedes.
 pub(crate) struct LastCopy<'a> {
     pub backup: &'a Listed,
     pub state: State,
-    /// Whether a backup records that it was given up or replaced on purpose.
+    /// Whether some backup records that this state was given up or replaced on purpose, so that it may be pruned.
     pub has_ended: bool,
 }
 
 impl LastCopy<'_> {
-    /// `g7`, or the name of its keyspace.
+    /// A name like `g7` for a numbered group, or the name of the keyspace for a shard.
     pub fn name(&self) -> String {
         let keyspaces = &self.backup.manifest.keyspaces;
         match keyspaces.iter().find(|keyspace| Some(keyspace.number) == self.state.keyspace) {
@@ -59,7 +61,7 @@ impl LastCopy<'_> {
         }
     }
 
-    /// The record that lets pruning remove it.
+    /// Builds the record that allows pruning to remove this copy.
     pub fn end(&self) -> Ended {
         let Manifest { life, began_at, .. } = &self.backup.manifest;
         let generation = generation_text(self.state.generation);
@@ -67,7 +69,8 @@ impl LastCopy<'_> {
     }
 }
 
-/// The last copies in the backups of one cluster id. Takes the oldest backup first, and returns the newest first.
+/// Finds the last copies among the backups of one cluster id. `backups` is sorted oldest first, and the result newest
+/// first.
 pub(crate) fn last_copies<'a>(backups: &[&'a Listed]) -> Vec<LastCopy<'a>> {
     let mut ends = BTreeMap::<_, Timestamp>::new();
     for Ended { life, group, generation, until } in backups.iter().flat_map(|it| &it.manifest.ended) {

@@ -1,4 +1,5 @@
-//! What `latest` names. If two backups could be meant, a person must choose. Pure.
+//! Resolves the alias `latest` to a backup. Restoring the wrong backup loses data, so every ambiguous case is an error
+//! that asks the user to choose.
 
 use super::copies::{LastCopy, indexes, last_copies};
 use super::{Catalog, LATEST, Listed, time_of};
@@ -9,11 +10,11 @@ use std::collections::{BTreeMap, BTreeSet};
 const CLOCK_ERROR_MAX: SignedDuration = SignedDuration::from_mins(15);
 
 impl Catalog {
-    /// The newest backup of a cluster, which is whole; None if there is none.
+    /// Returns the newest backup of an entire cluster, or `None` if there is no such backup.
     ///
     /// # Errors
-    /// When a person must choose: the newest one is not whole, a newer one cannot be read, or another cluster has data
-    /// that this one has not taken over.
+    /// When the choice is ambiguous: the newest backup is not whole, a newer one cannot be read, or another cluster has
+    /// data that this cluster has not taken over.
     pub fn latest(&self) -> Result<Option<&Listed>> {
         let newest = self.of_clusters().next_back();
         let time = newest.and_then(|newest| time_of(&newest.location));
@@ -36,7 +37,7 @@ impl Catalog {
         self.backups.iter().filter(|backup| backup.manifest.is_of_cluster())
     }
 
-    /// Each other cluster must have been replaced by the next one.
+    /// Checks that the clusters in this storage form one chain of restores, which ends at the cluster of `newest`.
     fn check_clusters(&self, newest: &Listed) -> Result<()> {
         let mut clusters = BTreeMap::<_, Vec<&Listed>>::new();
         for backup in self.of_clusters() {
@@ -74,7 +75,7 @@ impl Catalog {
         Err(Error::Refused(format!("the newest backup, {url}, lacks {names}; name it{other}")))
     }
 
-    /// Two clusters with one id may both have whole backups.
+    /// Checks that no second cluster with the same id, that is another lineage, also has whole backups.
     fn check_lives(&self, newest: &Listed) -> Result<()> {
         let id = &newest.manifest.cluster_id;
         let own = Vec::from_iter(self.backups.iter().filter(|backup| backup.manifest.cluster_id == *id));
@@ -98,18 +99,19 @@ impl Catalog {
     }
 }
 
-/// The clusters that the one with these backups has replaced, the newest first.
+/// The ids of the clusters that the cluster with these backups has replaced, newest first.
 fn former_ids<'a>(backups: &[&'a Listed]) -> Vec<&'a String> {
     let Some(manifest) = backups.last().copied().map(|backup| &backup.manifest) else { return Vec::new() };
     manifest.restored_from.iter().chain(&manifest.former_clusters).collect()
 }
 
-/// Whether a restored cluster began with the last backup of the former one. After a drill, the original goes on.
+/// Whether a restored cluster started from the last backup of its predecessor. This is false after a restore drill,
+/// because the original cluster keeps running and taking backups.
 fn has_taken_over(heir: &[&Listed], last: &Listed) -> bool {
     let end = last.manifest.began_at.max(last.manifest.ended_at);
     let is_later = |it: &&Listed| it.manifest.restored_at.unwrap_or(it.manifest.began_at) >= end;
     let of_cluster = format!("{}/", last.manifest.cluster_id);
     let sources = heir.iter().filter_map(|it| it.source.as_ref()).filter(|it| it.starts_with(&of_cluster));
-    // Ids begin with their time.
+    // Ids begin with their timestamp, so they sort by time.
     heir.iter().all(is_later) && sources.max().is_none_or(|source| *source >= last.name())
 }

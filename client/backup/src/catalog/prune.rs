@@ -1,4 +1,4 @@
-//! Removes the backups that newer ones replace.
+//! Applies the retention policy: plans which backups to delete, and deletes them.
 
 use super::copies::last_copies;
 use super::{Catalog, Listed, time_of};
@@ -7,38 +7,37 @@ use crate::{Error, Location};
 use jiff::{SignedDuration, Timestamp};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// A backup that is not complete, and has not been written to for this long, has been abandoned.
+/// An incomplete backup counts as abandoned when nothing has been written to it for this long.
 const ABANDONED_AFTER: SignedDuration = SignedDuration::from_hours(24);
 
-/// Which backups stay: those that either rule wants, and always the newest.
+/// The retention policy. A backup is kept if either rule selects it, and the newest one is always kept.
 #[derive(Clone, Copy, Debug)]
 pub struct Keep {
-    /// So many of the newest.
+    /// Keep this many of the newest backups.
     pub last: u32,
-    /// Those of so many days.
+    /// Keep all backups younger than this many days.
     pub days: u32,
 }
 
-/// What pruning does.
+/// The decisions of one pruning run.
 #[derive(Default)]
 pub struct Plan {
     /// The folders to remove.
     pub expired: Vec<Location>,
-    /// Backups that stay against the rules, each with the groups and keyspaces of which it has the last copy.
+    /// Expired backups that are kept anyway, each with the groups and keyspaces of which it has the last copy.
     pub last_copies: Vec<(Location, BTreeSet<String>)>,
 }
 
-/// What [`remove`] has done.
+/// The result of [`remove`].
 #[derive(Default)]
 pub struct Removal {
-    /// The folders that are gone.
     pub removed: Vec<Location>,
-    /// One for each of the others.
+    /// One error for each folder that could not be removed.
     pub errors: Vec<Error>,
 }
 
 impl Catalog {
-    /// Applies the rules to each cluster. What cannot be read stays.
+    /// Applies the retention policy to each cluster separately. Unreadable backups are kept.
     pub async fn plan(&self, keep: Keep, now: Timestamp) -> Plan {
         let (mut clusters, mut plan) = (BTreeMap::<_, Vec<&Listed>>::new(), Plan::default());
         for backup in &self.backups {
@@ -66,12 +65,12 @@ impl Catalog {
     }
 }
 
-/// The backups of one cluster that no rule wants, oldest first. Only whole backups displace whole ones, and those of some
-/// groups and keyspaces displace only those of the same ones.
+/// The backups of one cluster that the retention policy does not keep, oldest first. Only whole backups displace whole
+/// ones, and a backup of selected groups and keyspaces displaces only backups of the same selection.
 fn displaced<'a>(backups: &[&'a Listed], keep: Keep, now: Timestamp) -> Vec<&'a Listed> {
     let (mut whole, mut of_cluster, mut of_parts) = (0, 0, BTreeMap::<_, u32>::new());
     let mut displaced = Vec::new();
-    // One from a clock that was wrong must not displace those that follow.
+    // Skip backups dated in the future: one taken with a wrong clock must not displace the backups taken after it.
     for &backup in backups.iter().rev().filter(|backup| backup.manifest.began_at <= now) {
         let manifest = &backup.manifest;
         let names = BTreeSet::from_iter(manifest.keyspaces.iter().map(|keyspace| &keyspace.name));
@@ -100,7 +99,8 @@ async fn is_abandoned(folder: &Location, now: Timestamp) -> bool {
     now.as_second() - last > ABANDONED_AFTER.as_secs()
 }
 
-/// Removes as many of these backups as it can. One that is only partly removed is no longer complete.
+/// Removes as many of these backups as possible. The completion marker is deleted first, so a partly removed backup
+/// never looks complete.
 pub async fn remove(folders: Vec<Location>) -> Removal {
     let mut removal = Removal::default();
     for folder in folders {

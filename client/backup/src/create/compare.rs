@@ -1,7 +1,8 @@
-//! Compares a new backup with the earlier ones of its cluster id: what has ended on purpose, and what is lost. Pure.
+//! Detects data loss by comparing a new backup with the earlier backups of its cluster id. Data that is absent from the
+//! new backup was either removed on purpose, and its last copy may be pruned, or it is lost. This module does no I/O.
 //!
-//! Generations alone do not tell: they follow from the cluster id and the first members, so a cluster that is set up again
-//! with its old id has the old ones.
+//! Generations alone are not enough. They derive from the cluster id and the first members, so a cluster that is set up
+//! again with its old id repeats them. Each backup therefore also gets a lineage ([`Manifest::life`]).
 
 use crate::catalog::Listed;
 use crate::catalog::copies::{Indexes, LastCopy, State, indexes, last_copies};
@@ -9,25 +10,27 @@ use crate::manifest::{Group, Manifest, Missing, generation_text};
 use dtkv_client::keyspace::GIVEN_UP;
 use std::collections::BTreeSet;
 
-/// What is known besides the backups.
+/// Inputs to the comparison that do not come from the backups.
 #[derive(Default)]
 pub(crate) struct Facts {
     /// The generations that were destroyed on request.
     pub destroyed: BTreeSet<u64>,
-    /// The groups, keyspaces and backups whose loss a person accepts.
+    /// The groups, keyspaces and backups whose loss the user accepts.
     pub accepted: BTreeSet<String>,
-    /// When the newest whole backup began that the nodes remember; 0 if there is none.
+    /// The start time of the newest whole backup that the nodes have recorded, or 0 if there is none.
     pub newest_at_ms: u64,
 }
 
-/// The ids for which [`Facts::destroyed`] matters.
+/// The groups whose generation is in a last copy but not in the new backup. The caller looks them up to fill
+/// [`Facts::destroyed`].
 pub(crate) fn vanished(new: &Manifest, earlier: &[&Listed]) -> BTreeSet<u32> {
     let indexes = indexes(&State::all_of(new));
     let states = last_copies(earlier).into_iter().filter(|copy| !copy.has_ended).map(|copy| copy.state);
     states.filter(|state| !indexes.contains_key(&state.key())).map(|state| state.id).collect()
 }
 
-/// Sets `life` and `ended`, and adds to `missing`. `earlier` were complete before the copying began; the oldest is first.
+/// Sets `life` and `ended` of the new manifest, and adds lost data to `missing`. `earlier` lists the backups that were
+/// complete before the copying began, oldest first.
 pub(crate) fn compare(new: &mut Manifest, earlier: &[&Listed], facts: &Facts) {
     let indexes = indexes(&State::all_of(new));
     new.life = life(new, &indexes, earlier, facts);
@@ -41,7 +44,7 @@ pub(crate) fn compare(new: &mut Manifest, earlier: &[&Listed], facts: &Facts) {
     let (ended, lost): (Vec<_>, Vec<_>) = last_copies(earlier)
         .into_iter()
         .filter(|copy| !is_continued(copy))
-        // Pruning does not see that a backup without a life is continued, so that is recorded as an end.
+        // Pruning cannot see that a backup without a lineage is superseded, so record such a backup as ended.
         .partition(|copy| {
             copy.has_ended
                 || is_own(copy) && indexes.contains_key(&copy.state.key())
@@ -51,7 +54,7 @@ pub(crate) fn compare(new: &mut Manifest, earlier: &[&Listed], facts: &Facts) {
     if !new.is_of_cluster() {
         return;
     }
-    // What was lost before the previous whole backup was reported then. Pruning keeps it all the same.
+    // Data lost before the previous whole backup was already reported then. Pruning still keeps its last copy.
     let whole =
         || earlier.iter().rev().map(|it| &it.manifest).filter(|it| it.whole && it.began_at <= new.began_at);
     let own = whole().find(|it| it.life == new.life);
@@ -78,7 +81,8 @@ pub(crate) fn compare(new: &mut Manifest, earlier: &[&Listed], facts: &Facts) {
     new.whole = new.missing.is_empty();
 }
 
-/// Whether a release up to 0.24.0 took this backup between one of the same life and the new one.
+/// Whether `backup` has no lineage (releases up to 0.24.0 record none), but fits between an earlier backup of the new
+/// one's lineage and the new one.
 fn lies_between(backup: &Listed, new: &Manifest, new_indexes: &Indexes, earlier: &[&Listed]) -> bool {
     if backup.manifest.notes_life() {
         return false;
@@ -97,7 +101,8 @@ fn is_behind(indexes: &Indexes, backup: &Listed) -> bool {
     backup.states.iter().any(|state| indexes.get(&state.key()).is_some_and(|index| *index < state.index))
 }
 
-/// The newest life that the backup continues, or a new one. Backups that note none come last.
+/// Chooses the lineage of the new backup: the newest one that it continues, or else a new one. Backups that record no
+/// lineage are tried last.
 fn life(new: &Manifest, indexes: &Indexes, earlier: &[&Listed], facts: &Facts) -> String {
     let mut lives = BTreeSet::new();
     let (noted, others): (Vec<_>, Vec<_>) =
@@ -110,23 +115,24 @@ fn life(new: &Manifest, indexes: &Indexes, earlier: &[&Listed], facts: &Facts) -
             }
         }
     }
-    // So two first backups that run at the same time choose the same.
+    // Name a new lineage after a node's incarnation, so that two concurrent first backups choose the same name.
     let incarnation = new.nodes.values().find(|it| !it.is_empty()).filter(|it| !lives.contains(it));
     incarnation.unwrap_or(&new.id).clone()
 }
 
-/// Whether it is of the same cluster as the backups of one life, and nowhere behind them.
+/// Whether the new backup is from the same cluster as these backups of one lineage, and has no group at a lower index
+/// than they do.
 fn continues(new: &Manifest, indexes: &Indexes, backups: &[&Listed], facts: &Facts) -> bool {
     let states = || backups.iter().flat_map(|backup| &backup.states);
     if backups.iter().any(|backup| is_behind(indexes, backup)) {
         return false;
     }
     let Some(old) = backups.iter().map(|it| &it.manifest.nodes).rfind(|nodes| !nodes.is_empty()) else {
-        // Releases up to 0.24.0 did not note the nodes, but recorded each whole backup on them.
+        // Releases up to 0.24.0 did not list the nodes in the manifest, but recorded each whole backup on the nodes.
         return facts.newest_at_ms > 0 || backups.iter().all(|backup| !backup.manifest.whole);
     };
     let nodes = || new.nodes.iter().filter(|(_, incarnation)| !incarnation.is_empty());
-    // All nodes may have been replaced since. Then they have new ids, and the groups of the old ones.
+    // All nodes may have been replaced since. Their successors have new ids, but hold the same groups.
     let are_successors = || {
         nodes().all(|(id, _)| !old.contains_key(id))
             && states().any(|state| indexes.contains_key(&state.key()))
@@ -134,7 +140,8 @@ fn continues(new: &Manifest, indexes: &Indexes, backups: &[&Listed], facts: &Fac
     nodes().any(|(id, incarnation)| old.get(id) == Some(incarnation)) || are_successors()
 }
 
-/// Whether the new backup shows that a last copy may go.
+/// Whether the new backup shows that a last copy may be pruned: its loss was accepted, or its group was destroyed or
+/// replaced.
 fn ends(copy: &LastCopy<'_>, is_own: bool, new: &Manifest, earlier: &[&Listed], facts: &Facts) -> bool {
     let (name, old) = (copy.name(), &copy.backup.manifest);
     if new.missing.iter().any(|left_out| left_out.name == name) {
@@ -150,11 +157,11 @@ fn ends(copy: &LastCopy<'_>, is_own: bool, new: &Manifest, earlier: &[&Listed], 
 fn was_destroyed(copy: &LastCopy<'_>, new: &Manifest, facts: &Facts) -> bool {
     let has_tombstone = facts.destroyed.contains(&copy.state.generation);
     let Some(number) = copy.state.keyspace else { return has_tombstone };
-    // A shard of a keyspace that stays is destroyed in order to restore it.
+    // A tombstone proves nothing while the keyspace exists, because a shard is also destroyed in order to restore it.
     let stays = new.keyspaces.iter().any(|keyspace| keyspace.number == number);
     let is_known = new.is_of_cluster() || new.keyspaces.iter().any(|keyspace| keyspace.name == copy.name());
-    // A catalog can have lost an entry only if it was revived or rebuilt, or if the disks went back in time. Then the nodes
-    // have forgotten the backup too.
+    // The catalog can lose an entry only if it was revived or rebuilt, or if the disks were rolled back. After a
+    // rollback, the nodes have forgotten the backup too.
     let is_same_catalog = new.catalog_generation.is_some()
         && new.catalog_generation == copy.backup.manifest.catalog_generation
         && number <= new.last_keyspace_number
@@ -162,7 +169,8 @@ fn was_destroyed(copy: &LastCopy<'_>, new: &Manifest, facts: &Facts) -> bool {
     is_known && !stays && (has_tombstone || is_same_catalog)
 }
 
-/// The group with the same id, or the same shard of the keyspace with the same name.
+/// Finds the counterpart of a last copy in the new backup: the group with the same id, or the same shard of the
+/// keyspace with the same name.
 fn successor<'a>(copy: &LastCopy<'_>, new: &'a Manifest) -> Option<&'a Group> {
     if copy.state.keyspace.is_none() {
         return new.groups.iter().find(|group| group.id == copy.state.id);
@@ -171,7 +179,8 @@ fn successor<'a>(copy: &LastCopy<'_>, new: &'a Manifest) -> Option<&'a Group> {
     new.keyspaces.iter().find(|keyspace| keyspace.name == name)?.shards.get(shard as usize)
 }
 
-/// Whether a group was revived from the copy's generation, restored from all that the copy has, or given up by name.
+/// Whether `group` was revived from the copy's generation, restored from a backup at least as new as the copy, or
+/// explicitly given up.
 fn replaces(group: &Group, copy: &LastCopy<'_>, earlier: &[&Listed]) -> bool {
     let LastCopy { backup, state, .. } = copy;
     let is_source = |source: &&Listed| {

@@ -19,7 +19,7 @@ use std::mem::take;
 type Failures = BTreeMap<u32, dtkv_client::Error>;
 
 impl Run<'_> {
-    /// Adds the contents to the manifest, and what is left out.
+    /// Copies the selection, and lists in the manifest both the copied and the omitted groups and keyspaces.
     pub(super) async fn copy_all(&self, selection: &Selection, manifest: &mut Manifest) -> Result<()> {
         let (mut groups, failures) = self.copy_groups(selection).await?;
         manifest.missing.clone_from(&selection.missing);
@@ -42,7 +42,8 @@ impl Run<'_> {
                 false => manifest.destroyed.push(entry.name.clone()),
             }
         }
-        // These are shards of keyspaces that were left out. If they stay, they go with the backup.
+        // The remaining groups are shards of omitted keyspaces. If deleting them fails, they are pruned with the
+        // backup.
         for id in groups.into_keys() {
             let _ = self.folder.of_group(id).delete_folder().await;
         }
@@ -54,7 +55,7 @@ impl Run<'_> {
         }
         manifest.keyspaces.sort_by_key(|keyspace| keyspace.number);
         manifest.format = if manifest.keyspaces.is_empty() { FORMAT_GROUPS } else { FORMAT };
-        // After the entries, so that it is never older than they are.
+        // Read the generation after the entries, so that it is never older than they are.
         if self.options.is_whole() && manifest.last_keyspace_number > 0 {
             let catalog = self.admin.group_status(CATALOG_GROUP, false).await;
             manifest.catalog_generation = catalog.ok().map(|it| generation_text(it.generation));
@@ -75,7 +76,7 @@ impl Run<'_> {
             None => self.copy_numbered(id, known.replica_count_by_id(id), selection.groups[&id]).await,
         };
         let mut groups = BTreeMap::new();
-        // Each further round is for a split.
+        // Shards may split during the copy. Each further round copies the shards that a split has made outdated.
         for _ in 0..SHARDS_MAX {
             let copies: Vec<_> = stream::iter(take(&mut tasks))
                 .map(&copy)
@@ -96,7 +97,7 @@ impl Run<'_> {
         Ok((groups, failures.into_inner()))
     }
 
-    /// The source of the replica counts.
+    /// The cluster's records of its groups, which give the replica counts.
     fn known_groups(&self, selection: &Selection) -> KnownGroups {
         let answer =
             |node: &v1::IdentityResponse| (node.node_id, NodeReport::Answered(Box::new(node.clone())));
@@ -104,7 +105,7 @@ impl Run<'_> {
         KnownGroups::new(&reports.with_keyspaces(selection.listed.clone()))
     }
 
-    /// None if this generation has been destroyed meanwhile.
+    /// Copies a numbered group. Returns `None` if this generation has been destroyed meanwhile.
     async fn copy_numbered(
         &self,
         id: u32,
@@ -121,7 +122,8 @@ impl Run<'_> {
         }
     }
 
-    /// None if its keyspace is left out. One that was named never is.
+    /// Copies a shard. Returns `None` if its keyspace has failed and is omitted. A keyspace that the user named is
+    /// never omitted: its failure is an error.
     async fn copy_shard(
         &self,
         id: u32,
@@ -142,7 +144,8 @@ impl Run<'_> {
     }
 }
 
-/// The entry with the shards that its copies imply. They may be from after a split that it lacks.
+/// Extends a catalog entry to the number of shards that the copies imply. A copy may be from after a split that the
+/// entry does not show yet.
 fn as_copied(entry: &v1::Keyspace, groups: &BTreeMap<u32, Group>) -> v1::Keyspace {
     let shards = groups
         .range(entry.reserved_group_ids())
@@ -150,7 +153,8 @@ fn as_copied(entry: &v1::Keyspace, groups: &BTreeMap<u32, Group>) -> v1::Keyspac
     entry.grown_to(shards.map(|shard| shard.implied_shards()).max().unwrap_or(0))
 }
 
-/// The shards that have no copy, or one from before a split that another copy follows.
+/// The shards that still need copying: those without a copy, and those copied before a split that another copy already
+/// reflects.
 fn outdated_shards(entry: &v1::Keyspace, groups: &BTreeMap<u32, Group>) -> Vec<u32> {
     let map = as_copied(entry, groups);
     let level = |shard| Some(groups.get(&map.group_id(shard))?.shard.as_ref()?.level);
@@ -160,7 +164,7 @@ fn outdated_shards(entry: &v1::Keyspace, groups: &BTreeMap<u32, Group>) -> Vec<u
         .collect()
 }
 
-/// Takes the shards of an entry out of `groups`.
+/// Builds the manifest entry of a keyspace, and moves its shards out of `groups`.
 fn keyspace(
     entry: &v1::Keyspace,
     limits: v1::RateLimits,

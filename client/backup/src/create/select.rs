@@ -1,4 +1,5 @@
-//! Chooses the groups and keyspaces of a backup. It fails if it cannot know which there are.
+//! Selects the groups and keyspaces to back up. A backup must not silently omit data, so the selection fails if it
+//! cannot determine which groups exist.
 
 use super::Run;
 use super::contents::left_out;
@@ -14,13 +15,13 @@ use dtkv_contract::known_groups;
 use futures::future::join_all;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// What a backup copies.
 pub(super) struct Selection {
-    /// Numbered groups. Those that were not named have their generation, and are left out if it is destroyed.
+    /// Numbered groups. A group that the user did not name has its generation here, and is omitted if that generation
+    /// is destroyed meanwhile.
     pub groups: BTreeMap<u32, Option<u64>>,
     /// Keyspaces that are ready.
     pub listed: ListKeyspacesResponse,
-    /// What is known to exist, but cannot be copied.
+    /// Groups and keyspaces that are known to exist, but cannot be copied.
     pub missing: Vec<Missing>,
 }
 
@@ -54,7 +55,7 @@ impl Run<'_> {
         self.drop_destroyed(&mut report.groups, &listed).await;
         let numbered = report.groups.iter().filter(|group| group.is_numbered());
         let groups: BTreeMap<_, _> = numbered.map(|group| (group.group_id, generation(group))).collect();
-        // Silent nodes can have all replicas of a group.
+        // All replicas of a group may be on the nodes that did not answer.
         if silent > 0 || !report.unreachable.is_empty() {
             let previous = earlier.iter().rfind(|backup| backup.manifest.is_of_cluster());
             let had_more = match previous {
@@ -93,8 +94,8 @@ impl Run<'_> {
         Ok(Selection { groups, listed, missing })
     }
 
-    /// A node that starts from an older disk may still have replicas of what was destroyed since. And a keyspace may have
-    /// been destroyed between the reading of the groups and that of the catalog.
+    /// Removes destroyed groups from the list. A node that starts from a stale disk may still report their replicas,
+    /// and a keyspace may be destroyed between reading the groups and reading the catalog.
     async fn drop_destroyed(&self, groups: &mut Vec<GroupInfo>, listed: &ListKeyspacesResponse) {
         groups.retain(|group| !is_outdated_shard(listed, group));
         let is_minority =
@@ -119,8 +120,8 @@ impl Run<'_> {
             || backup.manifest.last_keyspace_number > listed.last_number
     }
 
-    /// The groups that the nodes have recorded, but that none of those that answer has. The comparison with the earlier
-    /// backups reports those that one of them knows.
+    /// The groups that the nodes have on record, but of which no reachable node has a replica. Groups known to an
+    /// earlier backup are skipped, because `compare` reports them.
     async fn recorded_but_absent(
         &self,
         groups: &BTreeMap<u32, Option<u64>>,
@@ -137,7 +138,7 @@ impl Run<'_> {
         let mut missing = Vec::new();
         for id in absent.into_iter().filter(|id| !is_compared(id)) {
             let name = format!("g{id}");
-            // A node with an older disk may not know of a destroy.
+            // A node with a stale disk may have missed the destroy, so ask all nodes.
             if !self.options.accepted_losses.contains(&name) && self.destroyed([id]).await.is_empty() {
                 let why = format!(
                     "no node that answers has it; see dtkv status, or give it up with dtkv group destroy {id}"
@@ -148,14 +149,14 @@ impl Run<'_> {
         missing
     }
 
-    /// The generations of these groups that any node knows to be destroyed. Silence proves nothing, and adds nothing.
+    /// The generations of these groups that any node knows to be destroyed. Nodes that do not answer are ignored.
     pub(super) async fn destroyed(&self, ids: impl IntoIterator<Item = u32>) -> BTreeSet<u64> {
         let ids = &Vec::from_iter(ids);
         let ask = async |node: &IdentityResponse| self.admin.node(node.node_id).list_destroyed(ids).await;
         join_all(self.nodes.iter().map(ask)).await.into_iter().flatten().flatten().collect()
     }
 
-    /// The catalog may be electing a leader.
+    /// Lists the keyspaces, with retries because the catalog may be electing a leader.
     pub(super) async fn entries(&self) -> Result<ListKeyspacesResponse> {
         for _ in 1..super::ATTEMPTS {
             match self.admin.keyspaces(true).await {
@@ -167,7 +168,7 @@ impl Run<'_> {
     }
 }
 
-/// None if the replicas differ.
+/// The generation that all replicas share, or `None` if they differ.
 fn generation(group: &GroupInfo) -> Option<u64> {
     let first = group.replicas.first()?.generation;
     group.replicas.iter().all(|replica| replica.generation == first).then_some(first)
@@ -177,7 +178,7 @@ fn is_being_restored(entry: &Keyspace) -> bool {
     entry.state() == State::Creating && !entry.backup.is_empty()
 }
 
-/// The shards for which the catalog has no entry, or one that says that they are still empty.
+/// The shards that have no catalog entry, or whose entry says that they are still empty.
 fn unlisted<'a>(
     groups: &'a [GroupInfo],
     listed: &ListKeyspacesResponse,
@@ -187,8 +188,9 @@ fn unlisted<'a>(
     groups.iter().filter(move |group| group.shard().is_some() && !known.contains(&group.group_id))
 }
 
-/// Whether the silent nodes can have all replicas of a numbered group. The catalog lists the shards, so their numbers of
-/// voters do not matter; its own is the measure only if there are no numbered groups.
+/// Whether all replicas of some numbered group could be on the silent nodes. The voter counts of the visible numbered
+/// groups serve as the estimate, or that of the catalog if there are none. Shards do not matter, because the catalog
+/// lists them.
 pub(crate) fn hides_groups(report: &GroupsReport, silent: usize) -> bool {
     let has_numbered = report.groups.iter().any(GroupInfo::is_numbered);
     let counts =

@@ -1,5 +1,5 @@
-//! Connects to object stores. Without credentials, their builders would ask the metadata address of the machine, so none
-//! is made then, unless the user wants just that.
+//! Connects to S3, Google Cloud Storage and Azure. Without credentials, their clients fall back to the instance
+//! metadata service, so this module refuses to build one then, unless the user has opted in.
 
 use crate::{Error, Result};
 use object_store::aws::AmazonS3Builder;
@@ -12,15 +12,15 @@ use std::str::FromStr;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// For one request, with a part on a slow link.
+/// The timeout of one request. It allows for transferring a part over a slow link.
 const TIMEOUT: Duration = Duration::from_secs(120);
-/// Quick retries of a request that has failed quickly. `retry.rs` waits for longer outages.
+/// The store's own retries, for requests that fail quickly. `retry.rs` handles longer outages.
 const RETRIES: usize = 2;
 const RETRY_TIME: Duration = Duration::from_secs(3);
-/// Certificates of CAs, in PEM.
+/// The environment variable with additional CA certificates, in PEM.
 const CA_VARIABLE: &str = "DTKV_BACKUP_CA";
 
-/// The sets of variables that are credentials, by scheme.
+/// The sets of environment variables that make up complete credentials, by URL scheme.
 const CREDENTIALS: &[(&str, &[&str])] = &[
     ("s3", &["AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY"]),
     ("s3", &["AWS_WEB_IDENTITY_TOKEN_FILE", "AWS_ROLE_ARN"]),
@@ -45,31 +45,31 @@ const ENDPOINTS: &[(&str, &str)] = &[
 /// How to reach an object store.
 #[derive(Clone, Default)]
 pub struct Access {
-    /// The URL of its server, unless that is the provider's.
+    /// The URL of the server, if it is not the provider's default.
     pub endpoint: Option<String>,
     /// The region of an S3 bucket.
     pub region: Option<String>,
     /// Whether a server on another machine may be used without TLS.
     pub allow_http: bool,
-    /// Whether the metadata address of the machine may be asked for credentials.
+    /// Whether the instance metadata service may be asked for credentials.
     pub instance_credentials: bool,
     /// The environment, with the credentials.
     pub variables: BTreeMap<String, String>,
 }
 
 impl Access {
-    /// Secrets that were made from files often end with a line end.
+    /// Returns a variable's value, trimmed, because secrets made from files often end with a newline.
     fn variable(&self, name: &str) -> Option<&str> {
         self.variables.get(name).map(|value| value.trim()).filter(|value| !value.is_empty())
     }
 
-    /// None for the server of the provider.
+    /// The configured endpoint, or `None` for the provider's default.
     pub(super) fn endpoint_for(&self, scheme: &str) -> Option<&str> {
         let mut named = ENDPOINTS.iter().filter(|(of, _)| *of == scheme);
         self.endpoint.as_deref().or_else(|| named.find_map(|(_, name)| self.variable(name)))
     }
 
-    /// Passes the variables with this prefix to a builder, except those that options decide.
+    /// Passes the environment variables with this prefix to a builder, except those that our own options control.
     fn configure<B, K: FromStr>(&self, builder: B, prefix: &str, set: impl Fn(B, K, String) -> B) -> B {
         let is_option = |name: &str| {
             ENDPOINTS.iter().any(|(_, endpoint)| *endpoint == name)
@@ -90,7 +90,7 @@ impl Access {
                 "{scheme}:// is not supported; use a directory, s3://, gs:// or az://"
             )));
         }
-        // A token in place of its file would appear in the error.
+        // Check this here: if a token was given in place of a file name, the store's error would print it.
         let is_missing =
             |name: &str| self.variable(name).is_some_and(|path| !std::path::Path::new(path).exists());
         if let Some(name) = sets.concat().into_iter().find(|name| name.ends_with("_FILE") && is_missing(name))
@@ -109,7 +109,7 @@ impl Access {
         )))
     }
 
-    /// Whether the endpoint is without TLS.
+    /// Validates the endpoint, and returns whether it uses plain HTTP.
     fn check_endpoint(&self, endpoint: &str) -> Result<bool> {
         check_no_secret(endpoint)?;
         let url = endpoint.parse::<http::Uri>().unwrap_or_default();
@@ -148,12 +148,12 @@ pub(super) fn open(scheme: &str, bucket: &str, access: &Access) -> Result<Arc<dy
     }
     let endpoint = access.endpoint_for(scheme);
     let is_plain = endpoint.map_or(Ok(false), |endpoint| access.check_endpoint(endpoint))?;
-    // It fails only if there is one already.
+    // This fails only if a provider is already installed.
     let _ = rustls::crypto::ring::default_provider().install_default();
     let options = ClientOptions::new().with_allow_http(is_plain).with_timeout(TIMEOUT);
     build(scheme, bucket, endpoint, options, access).map_err(|error| {
         let cause = match scheme {
-            // Its errors quote what they cannot parse.
+            // The Google client's errors quote the text that it cannot parse, which may be a secret.
             "gs" => "GOOGLE_SERVICE_ACCOUNT_KEY, or the file in GOOGLE_APPLICATION_CREDENTIALS, must be a key in JSON".into(),
             _ => without_secrets(&error.to_string()),
         };
@@ -194,7 +194,8 @@ fn build(
     })
 }
 
-/// URLs appear in lists of processes, logs and statuses. So this error does not repeat it.
+/// Refuses a URL that may contain credentials, because URLs appear in process lists, logs and statuses. The error does
+/// not quote the URL.
 pub(super) fn check_no_secret(url: &str) -> Result<()> {
     match url.contains(['@', '?']) {
         true => Err(Error::Invalid(
@@ -204,7 +205,8 @@ pub(super) fn check_no_secret(url: &str) -> Result<()> {
     }
 }
 
-/// Drops what may contain a token: the queries of URLs, and all but the code and the message in an answer of a server.
+/// Redacts an error message: removes the query strings of URLs, and keeps only the code and message of a server's XML
+/// response.
 pub(super) fn without_secrets(error: &str) -> String {
     let element = |name: &str| error.split_once(&format!("<{name}>"))?.1.split('<').next();
     let error = match element("Code") {

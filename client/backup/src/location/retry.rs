@@ -1,4 +1,5 @@
-//! Repeats requests while an object store is away. Its own retries are counted, not timed, and end within seconds.
+//! Retries requests with exponential backoff during an outage of the object store. The store client's own retries are
+//! limited by count, not time, and end within seconds.
 
 use super::cloud::without_secrets;
 use crate::progress::{Outage, Outages};
@@ -9,20 +10,22 @@ use parking_lot::Mutex;
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// For work that a person waits for: until the server has answered, its address may be wrong.
+/// The retry timeout of interactive commands until the server has answered once. It is short, because the address may
+/// be wrong.
 pub const WAIT_BRIEFLY: Duration = Duration::from_secs(5);
-/// For unattended work, and once the server has answered. A node waits as long for the other end of a stream.
+/// The retry timeout of unattended commands, and of all commands once the server has answered. A node waits equally
+/// long for the other end of a stream.
 pub const WAIT_FOR_OUTAGE: Duration = Duration::from_secs(300);
 const PAUSE_MIN: Duration = Duration::from_millis(200);
 const PAUSE_MAX: Duration = Duration::from_secs(5);
-/// The cause is part of a line of progress.
+/// The cause is truncated to this length, because it is shown in the progress line.
 const CAUSE_CHARS_MAX: usize = 200;
 
-/// For how long the requests to one store are repeated.
+/// Retries the requests to one store, and tracks whether that store has ever answered.
 pub(super) struct Patience {
-    /// The bucket and its server, for people.
+    /// The bucket and its server, for messages.
     store: String,
-    /// The limit until the server has answered.
+    /// The retry timeout until the server has answered once.
     at_first: Duration,
     outages: Outages,
     contact: Mutex<Contact>,
@@ -32,7 +35,7 @@ pub(super) struct Patience {
 enum Contact {
     Never,
     Answered,
-    /// A request has waited in vain. Each of the following ones would wait as long again.
+    /// A request has exhausted its retry timeout. Later requests fail fast, instead of each waiting that long again.
     GivenUp,
 }
 
@@ -46,12 +49,12 @@ impl Patience {
         }
     }
 
-    /// Another one for the same store.
+    /// A new instance for the same store, with another initial timeout.
     pub fn with(&self, at_first: Duration, outages: Outages) -> Patience {
         Patience { at_first, outages, ..Patience::new(self.store.clone()) }
     }
 
-    /// The request must be safe to repeat.
+    /// Runs `request` until it succeeds, fails permanently or times out. The request must be idempotent.
     pub async fn retry<T, F>(&self, request: impl Fn() -> F) -> Result<T, Error>
     where
         F: Future<Output = Result<T, Error>>,
@@ -74,7 +77,7 @@ impl Patience {
         answer
     }
 
-    /// For how long a request with this error is repeated; None if that time is over.
+    /// The retry timeout for a request that failed with this error, or `None` if the timeout has passed.
     fn limit(&self, error: &Error, waited: Duration) -> Option<Duration> {
         let mut contact = self.contact.lock();
         if *contact == Contact::Never && status(error).is_some() {
@@ -93,7 +96,7 @@ impl Patience {
     }
 }
 
-/// It may quote the server, and so contain anything.
+/// The innermost error, redacted and truncated, because it may quote anything that the server sent.
 fn root_cause(error: &Error) -> String {
     let first: &(dyn std::error::Error + 'static) = error;
     let root = std::iter::successors(Some(first), |error| error.source()).last().unwrap_or(first);
@@ -124,7 +127,7 @@ mod tests {
     use crate::Progress;
     use std::io::ErrorKind;
 
-    /// Whether a request that fails in this way for so many seconds succeeds, and the seconds that it takes.
+    /// Simulates an outage of so many seconds. Returns whether the request succeeded, and how many seconds it took.
     async fn during(patience: &Patience, kind: HttpErrorKind, seconds: u64) -> (bool, u64) {
         let began = Instant::now();
         let request = || async move {

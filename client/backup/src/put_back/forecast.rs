@@ -1,4 +1,5 @@
-//! Says what a write would do, by reading its target. It knows nothing of quotas, or of the right to write.
+//! The dry run of a put-back: predicts the result of a write by reading its target. Quotas and write permissions are
+//! not checked.
 
 use super::{Target, parent};
 use dtkv_client::v1::Code;
@@ -40,7 +41,8 @@ fn is_above_partitions(target: &Target, key: &[u8]) -> bool {
     target.keyspace.as_ref().is_some_and(|keyspace| keyspace.shard_of(key).is_none())
 }
 
-/// None if there is only the root, or what the caller may not read.
+/// The nearest existing ancestor of a key. Returns `None` if the search reaches the root, or a key that the caller may
+/// not read.
 async fn nearest_above(target: &Target, key: &[u8]) -> Result<Option<Node>, Error> {
     let mut above = parent(key);
     while !above.is_empty() && !is_above_partitions(target, above) {

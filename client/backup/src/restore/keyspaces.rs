@@ -1,5 +1,5 @@
-//! The catalog's part of a restore. An entry names the backup until all its shards have their records, so nobody creates
-//! them empty, and no client sees a part of a keyspace.
+//! Updates the keyspace catalog during a restore. An entry names its backup until all its shards are restored, so that
+//! nobody creates them empty and no client sees a partial keyspace.
 
 use super::{Options, name, origin};
 use crate::manifest::{self, Group, Manifest};
@@ -9,12 +9,13 @@ use dtkv_client::v1::keyspace::State;
 use dtkv_client::v1::{GroupStatus, IdentityResponse, Keyspace, Shard};
 use std::collections::BTreeMap;
 
-/// What becomes of the keyspaces.
+/// The plan for restoring the keyspaces.
 #[derive(Default)]
 pub(super) struct Plan<'a> {
     /// The shards to restore, each with the id that it gets.
     pub shards: Vec<(&'a Group, u32)>,
-    /// What lost shards are by now, by their ids. Their records may be those of an ancestor.
+    /// The current identities of lost shards, by group id. The backup may have their records in an ancestor from before
+    /// a split.
     pub heirs: BTreeMap<u32, Shard>,
     /// The replica counts that the cluster has recorded for these shards, by their ids.
     pub recorded_counts: BTreeMap<u32, usize>,
@@ -22,9 +23,9 @@ pub(super) struct Plan<'a> {
     new_counts: Vec<(Keyspace, usize)>,
     /// The entries to add, by number.
     new: Vec<Keyspace>,
-    /// Those and the ones that an earlier run has added.
+    /// The entries to mark ready: those in `new`, and those that an earlier run added.
     unfinished: Vec<Keyspace>,
-    /// Of the unfinished keyspaces that have any, by their new numbers.
+    /// The rate limits of the unfinished keyspaces, by their new numbers.
     rate_limits: BTreeMap<u32, manifest::RateLimits>,
     /// No later keyspace gets a number up to this one.
     last_number: u32,
@@ -49,7 +50,7 @@ impl<'a> Plan<'a> {
             return Ok(plan);
         }
         let catalog = match nodes.iter().any(|node| node.knows_catalog) {
-            // An earlier run may have created only a part of it.
+            // An earlier run may have created the catalog only partly.
             true => Catalog::open_or_create(admin).await?,
             false => Catalog::open(admin).await?,
         };
@@ -82,8 +83,11 @@ impl<'a> Plan<'a> {
                     let lost = lost_shards(other, source, manifest, is_same_cluster, existing)?;
                     check_ancestors(other, &lost, existing)?;
                     // A request for some shards does not change the count of their keyspace.
-                    let request = request.filter(|_| lost.len() == other.shards as usize);
-                    plan.new_counts.extend(request.map(|count| (other.clone(), count)));
+                    if let Some(count) = request
+                        && lost.len() == other.shards as usize
+                    {
+                        plan.new_counts.push((other.clone(), count));
+                    }
                     plan.shards.extend(lost);
                     plan.heirs
                         .extend((0..other.shards).map(|shard| (other.group_id(shard), other.shard(shard))));
@@ -101,14 +105,14 @@ impl<'a> Plan<'a> {
         Ok(plan)
     }
 
-    /// Remembers the count of a keyspace that exists for its shards, and returns it, if one was requested.
+    /// Returns the requested replica count of an existing keyspace, if any, and records it for each of its shards.
     fn keep_count(&mut self, catalog: &Catalog, entry: &Keyspace) -> Option<usize> {
         let count = Some(catalog.replica_count(entry)).filter(|count| count.is_requested)?.count;
         self.recorded_counts.extend(entry.group_ids().map(|id| (id, count)));
         Some(count)
     }
 
-    /// Takes the names, and records the replica counts before a rebalance can see any shard.
+    /// Reserves the keyspace names, and records the replica counts before a rebalance can see any shard.
     pub async fn begin(&self, admin: &Admin, progress: &Progress) -> Result<()> {
         if !self.unfinished.is_empty() || !self.new_counts.is_empty() {
             let catalog = Catalog::open_or_create(admin).await?;
@@ -123,7 +127,7 @@ impl<'a> Plan<'a> {
         Ok(())
     }
 
-    /// Lets the keyspaces serve, with their rate limits from the first call.
+    /// Marks the keyspaces ready. Their rate limits are set first, so that they apply from the first call.
     pub async fn finish(&self, admin: &Admin) -> Result<()> {
         if !self.unfinished.is_empty() {
             let catalog = Catalog::open_or_create(admin).await?;
@@ -143,8 +147,8 @@ fn has_same_map(entry: &Keyspace, source: &manifest::Keyspace) -> bool {
     (entry.partition_depth, entry.shards as usize) == (source.partition_depth, source.shards.len())
 }
 
-/// For a keyspace that exists: its shards that have no replica left, or that an earlier run has restored. The others have
-/// newer keys than the backup, and stay.
+/// The shards to restore in a keyspace that still exists: those with no replica left, and those that an earlier run has
+/// restored. The other shards have newer keys than the backup, and are left alone.
 fn lost_shards<'a>(
     entry: &Keyspace,
     source: &'a manifest::Keyspace,
@@ -158,7 +162,7 @@ fn lost_shards<'a>(
             found(*id).into_iter().flat_map(|group| &group.replicas).flat_map(|replica| &replica.origin);
         origins.any(|its| its.backup == origin(manifest, shard.id))
     };
-    // By the name of the entry, because an earlier run may have restored it under another one.
+    // Use the name of the entry, because an earlier run may have restored the keyspace under a new name.
     let earlier = Keyspace { name: entry.name.clone(), ..source.entry() };
     let with_source = |shard| {
         let ancestor =
@@ -179,7 +183,8 @@ fn lost_shards<'a>(
     )))
 }
 
-/// Refuses if an ancestor may have newer keys of a lost shard than the backup. It would drop them once that shard serves.
+/// Refuses if an ancestor of a lost shard may hold newer keys for it than the backup does. The ancestor would drop
+/// those keys once the restored shard serves.
 fn check_ancestors(entry: &Keyspace, lost: &[(&Group, u32)], existing: &[GroupInfo]) -> Result<()> {
     let found = |number: u32| existing.iter().find(|group| group.group_id == entry.group_id(number));
     let source_of = |id: u32| lost.iter().find(|it| it.1 == id).map(|it| it.0);
@@ -189,7 +194,7 @@ fn check_ancestors(entry: &Keyspace, lost: &[(&Group, u32)], existing: &[GroupIn
         let shard = entry.shard(number);
         let newer = std::iter::successors(parent(&number), parent)
             .filter_map(found)
-            // An earlier run may have left it unfinished.
+            // Ignore an ancestor that an earlier run may have left half restored.
             .filter(|group| group.shard().is_some() || source_of(group.group_id).is_none())
             .find(|group| may_be_newer(group, &shard, source));
         if let Some(ancestor) = newer {

@@ -1,5 +1,6 @@
-//! Keeps a restored cluster from getting the id of another one. With TLS, empty nodes take their id from their certificates.
-//! Two clusters with one id would share a folder, prune each other's backups, and accept each other's nodes and clients.
+//! Prevents a restored cluster from reusing the id of another cluster. Two clusters with one id would share a backup
+//! folder, prune each other's backups, and accept each other's nodes and clients. This can happen with TLS, where empty
+//! nodes take the cluster id from their certificates.
 
 use super::Options;
 use super::record::line_of;
@@ -49,9 +50,9 @@ async fn removed(admin: &Admin, options: &Options) -> Result<BTreeSet<u64>> {
     Ok(removed.map(|node| node.address.node_id).filter(|id| options.lost.contains(id)).collect())
 }
 
-/// Whether these nodes are what is left of the original, although none remembers the backup: the lost nodes were removed
-/// before, and one that is left was silent during the backup, or has the same disk. Records of groups prove nothing,
-/// because a new cluster has them too once its first groups are destroyed.
+/// Whether these nodes are survivors of the original cluster, although none of them remembers the backup. They are if
+/// the lost nodes were already removed, and a remaining node was silent during the backup or still has the same disk.
+/// Records of groups prove nothing, because a new cluster has them too once its first groups are destroyed.
 fn are_survivors(
     manifest: &Manifest,
     options: &Options,
@@ -66,7 +67,8 @@ fn are_survivors(
     !options.is_copy && !removed.is_empty() && *removed == options.lost && nodes.iter().any(was_there)
 }
 
-/// Whether a cluster keeps its backups beside those of the one that is restored. The caller may lack the right to list them.
+/// Whether a cluster with this id already has backups under the same root. A failed listing counts as no, because the
+/// caller may lack the right to list.
 async fn has_backups(backup: &Backup, cluster_id: &str) -> bool {
     let folder = backup.location.parent().parent().join(cluster_id);
     folder.folders().await.is_ok_and(|backups| !backups.is_empty())

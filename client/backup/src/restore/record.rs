@@ -1,5 +1,6 @@
-//! Records on the nodes that a restore has begun, and that it has ended. In between, whole backups are refused, and the
-//! clients of the old cluster wait. A restore may take several runs, from several backups.
+//! Tracks an unfinished restore in a replicated record on every node. A restore may take several runs, from several
+//! backups. Until it ends, whole backups are refused and the clients of the old cluster wait, so that neither sees a
+//! partial cluster.
 
 use super::{Options, check_losses, name, overruling, survey};
 use crate::manifest::{Manifest, Missing};
@@ -11,21 +12,18 @@ use jiff::Timestamp;
 use std::collections::BTreeSet;
 use std::fmt;
 
-/// Clients that have missed more restores than this must be restarted.
+/// The number of predecessor clusters to remember. Clients that have missed more restores must be restarted.
 const FORMER_CLUSTERS_MAX: usize = 1_000;
 const NAMED_MAX: usize = 20;
 
-/// Numbered groups and keyspaces.
+/// A set of numbered groups and keyspaces.
 #[derive(Clone, Debug, Default, PartialEq, Eq, serde::Serialize)]
 pub struct Parts {
-    /// Their ids.
     pub groups: BTreeSet<u32>,
-    /// Their names.
     pub keyspaces: BTreeSet<String>,
 }
 
 impl Parts {
-    /// Whether there are none.
     pub fn is_empty(&self) -> bool {
         self.groups.is_empty() && self.keyspaces.is_empty()
     }
@@ -37,7 +35,7 @@ impl Parts {
         }
     }
 
-    /// Also those that the backup could not copy.
+    /// Everything that the backed-up cluster had, including what the backup could not copy.
     fn of_cluster(manifest: &Manifest) -> Parts {
         let mut parts = Parts::of(manifest);
         for Missing { name, is_keyspace, .. } in &manifest.missing {
@@ -49,7 +47,7 @@ impl Parts {
         parts
     }
 
-    /// What a run creates.
+    /// The groups and keyspaces that a run with these options creates.
     fn named(manifest: &Manifest, options: &Options) -> Parts {
         if options.is_whole() {
             return Parts::of(manifest);
@@ -60,7 +58,8 @@ impl Parts {
         }
     }
 
-    /// What somebody has created empty under the same id or name has no origin, and does not count.
+    /// Removes the parts that have been restored. A group that was created empty under the same id or name has no
+    /// origin, and does not count as restored.
     fn remove_restored(&mut self, existing: &[GroupInfo], entries: &[Keyspace]) {
         let restored = existing.iter().filter(|group| group.replicas.iter().any(|it| it.origin.is_some()));
         let restored = BTreeSet::from_iter(restored.map(|group| group.group_id));
@@ -72,7 +71,7 @@ impl Parts {
         }
     }
 
-    /// As values of the flags `PREFIXgroups` and `PREFIXkeyspaces`.
+    /// Formats the parts as the command-line flags `PREFIXgroups` and `PREFIXkeyspaces`.
     fn flags(&self, prefix: &str) -> String {
         let groups = Vec::from_iter(self.groups.iter().map(u32::to_string));
         let lists = [("groups", groups), ("keyspaces", Vec::from_iter(self.keyspaces.clone()))];
@@ -93,16 +92,17 @@ impl fmt::Display for Parts {
     }
 }
 
-/// Where the restore of a cluster stands after a run.
+/// The state of a cluster's restore after a run.
 #[derive(Debug, PartialEq, Eq)]
 pub enum Standing {
-    /// Nothing is left to do. If this run has taken over the clients of another cluster, that is its id.
+    /// The restore is complete. Holds the id of the cluster whose clients this run has taken over, if any.
     Finished(Option<String>),
-    /// The cluster lacks these parts. If there are none, no backup has said what it needs.
+    /// The cluster still lacks these parts. An empty set means that no backup has yet said which parts the cluster
+    /// needs.
     Unfinished(Parts),
 }
 
-/// The cluster of a backup, and all that it has replaced; the newest first.
+/// The cluster of a backup and all its predecessors, newest first.
 pub(super) fn line_of(manifest: &Manifest) -> Vec<String> {
     line([&manifest.cluster_id].into_iter().chain(&manifest.restored_from).chain(&manifest.former_clusters))
 }
@@ -127,12 +127,12 @@ pub(crate) fn check_finished(nodes: &[IdentityResponse]) -> Result<()> {
     }
 }
 
-/// Whether the nodes are there to take the place of another cluster.
+/// Whether these are fresh nodes, meant to replace another cluster.
 pub(super) fn are_new(nodes: &[IdentityResponse], existing: &[GroupInfo]) -> bool {
     existing.is_empty() && nodes.iter().any(|node| node.cluster_id.is_empty() || node.awaits_restore)
 }
 
-/// The state that the nodes must have before a run creates its first group.
+/// Computes the restore state that the nodes must store before a run creates its first group.
 pub(super) fn begun(
     manifest: &Manifest,
     options: &Options,
@@ -146,13 +146,14 @@ pub(super) fn begun(
     let continues = state.unfinished.as_ref().is_some_and(|earlier| earlier.replaces.contains(source));
     let is_of_cluster = options.is_whole() && manifest.is_of_cluster() || are_new || continues;
     let replaces = is_foreign && is_of_cluster && !options.is_copy && !options.renames();
-    // The operator takes nothing from other backups, and its user has named this one.
+    // The operator restores only from the one backup that its user has named, so expect nothing that this backup lacks.
     let is_for_operator = options.is_whole() && options.seeds_only;
     let needed = match replaces && manifest.is_of_cluster() && !is_for_operator {
         true => Parts::of_cluster(manifest),
         false => Parts::named(manifest, options),
     };
-    // One group appears in one step, and the catalog knows which keyspaces are unfinished.
+    // A single group is created atomically, and the catalog already tracks unfinished keyspaces. Neither needs this
+    // record.
     let can_stop_halfway =
         has_work && !needed.groups.is_empty() && needed.groups.len() + needed.keyspaces.len() > 1;
     if !replaces && !can_stop_halfway && state.unfinished.is_none() {
@@ -183,7 +184,7 @@ pub(super) fn begun(
     }
 }
 
-/// Gives every node this state. Nodes up to 0.24.0 cannot keep it.
+/// Stores this state on every node that has an older revision. Nodes up to 0.24.0 cannot store it, and are skipped.
 pub(super) async fn spread(
     admin: &Admin,
     nodes: &[IdentityResponse],
@@ -199,7 +200,7 @@ pub(super) async fn spread(
     Ok(())
 }
 
-/// What the cluster lacks of an unfinished restore.
+/// The parts of an unfinished restore that the cluster does not have yet.
 async fn lacking(admin: &Admin, restore: &UnfinishedRestore, existing: &[GroupInfo]) -> Result<Parts> {
     let mut parts = Parts {
         groups: restore.groups.iter().copied().collect(),
@@ -211,8 +212,8 @@ async fn lacking(admin: &Admin, restore: &UnfinishedRestore, existing: &[GroupIn
     Ok(parts)
 }
 
-/// Ends the restore after a run, if the cluster has all its parts. `proof` is the time of the run, if it counts as a test of
-/// the backups.
+/// Ends the restore after a run, if the cluster has all its parts. `proof` is the time of the run, if the run counts as
+/// a successful test of the backups.
 pub(super) async fn conclude(
     admin: &Admin,
     options: &Options,
@@ -221,8 +222,9 @@ pub(super) async fn conclude(
     progress: &Progress,
 ) -> Result<Standing> {
     let (nodes, existing) = survey(admin, &options.lost).await?;
-    // Another run may have changed it meanwhile.
-    let state = Some(restore_state(&nodes)).filter(|now| now.revision > begun.revision).unwrap_or(begun);
+    // Another run may have changed the state meanwhile.
+    let current = restore_state(&nodes);
+    let state = if current.revision > begun.revision { current } else { begun };
     if let Some(restore) = &state.unfinished {
         let lacking = lacking(admin, restore, &existing).await?;
         if restore.is_open || !lacking.is_empty() {
@@ -232,7 +234,7 @@ pub(super) async fn conclude(
     end(admin, &nodes, state, proof, progress).await.map(Standing::Finished)
 }
 
-/// Returns the cluster whose clients this one takes over now.
+/// Records on the nodes that the restore has ended. Returns the cluster whose clients this cluster now takes over.
 async fn end(
     admin: &Admin,
     nodes: &[IdentityResponse],
@@ -247,7 +249,7 @@ async fn end(
         state.revision += 1;
     }
     spread(admin, nodes, &state, progress).await?;
-    // This comes last, because the operator takes it for the end of the restore.
+    // Record the restore last, because the operator treats this record as the end of the restore.
     let replaced = state.former_clusters.first();
     for node in nodes {
         let known = node.backups.as_ref().map(|backups| &backups.restored_from);
@@ -263,20 +265,21 @@ pub(super) fn now_ms() -> u64 {
     Timestamp::now().as_millisecond() as u64
 }
 
-/// How to end a restore that does not end by itself.
+/// Options for explicitly ending a restore that does not end by itself.
 #[derive(Default)]
 pub struct Finish {
-    /// What the cluster does without. It must name all that is missing.
+    /// The parts to do without. They must include everything that is missing.
     pub without: Parts,
     /// The nodes that need not answer, and are removed for good.
     pub lost: BTreeSet<u64>,
-    /// What may be lost with them, besides the parts that the cluster does without.
+    /// Data that the user accepts losing with the `lost` nodes, besides the parts in `without`.
     pub given_up: Vec<GiveUp>,
-    /// Whether the original cluster goes on, and keeps its clients.
+    /// Whether the original cluster keeps running, and keeps its clients.
     pub is_copy: bool,
 }
 
-/// Removes the lost nodes, and ends a restore unless it has ended. Returns the cluster whose clients this one takes over.
+/// Removes the lost nodes, and ends the restore if it is unfinished. Returns the cluster whose clients this cluster
+/// takes over.
 ///
 /// # Errors
 /// When the cluster lacks parts that are not named, or a node fails.

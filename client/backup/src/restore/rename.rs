@@ -1,7 +1,8 @@
-//! Rewrites the records of a shard for a keyspace with another name.
+//! Rewrites the records of a shard to restore its keyspace under another name.
 //!
 //! That name may have been used before, so all keys and locks get one new index, as if a transaction had written them.
-//! Sessions stay out: their answers are about the original, and would swallow writes to the new keyspace.
+//! Sessions are dropped: their deduplication caches are about the original, and would suppress writes to the new
+//! keyspace.
 
 use crate::error::damaged;
 use crate::manifest::{Group, Shard};
@@ -27,14 +28,15 @@ impl Rename {
         Rename { shard: v1::Shard { keyspace: name.to_owned(), ..old.clone() }, old, index }
     }
 
-    /// Like [`Backup::chunks`].
+    /// Streams the rewritten records, in the format of [`Backup::chunks`].
     pub fn chunks(&self, backup: &Backup, source: &Group) -> Result<BoxStream<'static, Result<Bytes>>> {
         let (rename, folder) = (self.clone(), backup.location.of_group(source.id));
         let rewrite = move |chunk: Result<Bytes>| rename.chunk(chunk?).map_err(|why| damaged(&folder, why));
         Ok(backup.chunks(source)?.map(rewrite).boxed())
     }
 
-    /// The node wants the sum before the records, so this reads them once more.
+    /// Computes the checksum of the rewritten records. This takes an extra pass, because the node needs the checksum
+    /// before the records.
     pub async fn sum(&self, backup: &Backup, source: &Group) -> Result<v1::RecordsSum> {
         let (mut chunks, mut hasher) = (self.chunks(backup, source)?, Hasher::default());
         while let Some(chunk) = chunks.try_next().await? {
@@ -60,19 +62,21 @@ impl Rename {
         Ok(rewritten.into())
     }
 
-    /// The record of the machine ends with the definition of the shard.
+    /// Replaces the shard definition at the end of the state machine's record.
     fn machine(&self, record: &[u8]) -> std::result::Result<Vec<u8>, &'static str> {
         let counters = record.strip_suffix(&self.old.encode_to_vec()[..]);
         Ok([counters.ok_or("its records are those of another shard")?, &self.shard.encode_to_vec()].concat())
     }
 
     fn node(&self, record: &[u8]) -> std::result::Result<Vec<u8>, &'static str> {
-        // 0 means that there is none: the root was never created, and a waiting client has no token.
+        // Keep 0, which means none: the root was never created, and a waiting client has no fencing token.
         let renewed = |index: u64| if index == 0 { 0 } else { self.index };
         let mut node = NodeRecord::decode(record)?;
         node.meta.create_index = renewed(node.meta.create_index);
         node.meta.update_index = renewed(node.meta.update_index);
-        if let Some(entry) = node.value.as_deref().filter(|_| node.lock).and_then(LockEntry::read) {
+        if node.lock
+            && let Some(entry) = node.value.as_deref().and_then(LockEntry::read)
+        {
             node.value = Some(LockEntry { token: renewed(entry.token), ..entry }.pack().into());
         }
         let mut rewritten = Vec::new();

@@ -1,4 +1,5 @@
-//! How many nodes a whole backup needs once its groups have all their voters. The planner decides what fits.
+//! Sizes a cluster for a restore: how many nodes the backup needs once all its groups have their voters. The planner
+//! decides what fits.
 
 use super::{Options, survey};
 use crate::Result;
@@ -16,7 +17,7 @@ use std::collections::BTreeSet;
 /// The largest cluster that an operator runs.
 const NODES_MAX: usize = 256;
 
-/// What an operator makes of a restored cluster.
+/// How the operator will grow the restored cluster.
 #[derive(Clone, Copy, Debug)]
 pub struct Growth {
     /// The number of voters that each group gets.
@@ -25,17 +26,19 @@ pub struct Growth {
     pub nodes_max: usize,
 }
 
-/// The number of nodes for a backup. Neither is below the present number.
+/// The number of nodes that a backup needs. Neither number is below the current one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, serde::Serialize)]
 pub struct NodesNeeded {
-    /// On fewer nodes, some group has no headroom for even one replica. After a disaster, one is better than none.
+    /// The minimum: on fewer nodes, some group does not fit even with one replica. After a disaster, one replica is
+    /// better than none.
     pub least: usize,
-    /// With so many, no node is tight that another would relieve.
+    /// The number at which all voters fit, and no node is so short of headroom that the planner would ask for another.
     pub wanted: usize,
 }
 
-/// The size that the cluster should get before the restore begins. `None` if it has that size, if the restore has begun,
-/// or if no number of such nodes is enough: the restore itself then says what does not fit.
+/// The size that the cluster should have before the restore begins. Returns `None` if the cluster is large enough, if
+/// the restore has begun, or if no number of such nodes is enough. In the last case, the restore itself reports what
+/// does not fit.
 ///
 /// # Errors
 /// When a node does not answer.
@@ -60,7 +63,7 @@ fn seeded(group: &Group, replicas: usize) -> Seeded {
     }
 }
 
-/// The size for these groups, from these empty nodes and more of their like.
+/// The number of nodes that these groups need, given these empty nodes and more like them.
 fn size(nodes: &[IdentityResponse], groups: &[Seeded]) -> Option<NodesNeeded> {
     let placed_on = |count, groups: &[Seeded]| placed(&grown(nodes, count)?, groups);
     let seeds = Vec::from_iter(groups.iter().map(|group| Seeded { replicas: 1, ..*group }));
@@ -69,7 +72,8 @@ fn size(nodes: &[IdentityResponse], groups: &[Seeded]) -> Option<NodesNeeded> {
     Some(NodesNeeded { least, wanted: first_count(least, has_room).unwrap_or(least) })
 }
 
-/// Bisects, because a plan for many shards takes long.
+/// The lowest node count from `from` on that is enough. This is a binary search, because planning for many shards is
+/// slow.
 fn first_count(from: usize, is_enough: impl Fn(usize) -> bool) -> Option<usize> {
     if is_enough(from) {
         return Some(from);
@@ -79,7 +83,8 @@ fn first_count(from: usize, is_enough: impl Fn(usize) -> bool) -> Option<usize> 
     counts.into_iter().skip(too_few).find(|count| is_enough(*count))
 }
 
-/// Each further node is like the newest one of the emptiest zone, where an operator would add it.
+/// Extends the nodes to `count`. Each added node is a copy of the newest node in the emptiest zone, where the operator
+/// would add it.
 fn grown(nodes: &[IdentityResponse], count: usize) -> Option<Vec<IdentityResponse>> {
     let mut all = nodes.to_vec();
     while all.len() < count {
@@ -91,8 +96,8 @@ fn grown(nodes: &[IdentityResponse], count: usize) -> Option<Vec<IdentityRespons
     Some(all)
 }
 
-/// The cluster with all voters; `None` unless each is within the headroom of its node. A restore would go beyond that, and
-/// leave nodes that refuse writes.
+/// Simulates placing all voters. Returns `None` if any voter exceeds the headroom of its node: a real restore would
+/// place it anyway, and leave a node that refuses writes.
 fn placed(nodes: &[IdentityResponse], groups: &[Seeded]) -> Option<Picture> {
     let ids = Vec::from_iter(nodes.iter().map(|node| node.node_id));
     let voters = place_seeded(nodes, &ids, &[], groups).ok()?;
@@ -127,7 +132,11 @@ fn empty_site(node: &IdentityResponse) -> Site {
 fn without_voters(group: &Seeded) -> Placed {
     Placed {
         replicas: group.replicas,
-        keyspace: numbers_of(group.group_id).filter(|_| group.is_shard).map(|(keyspace, _)| keyspace),
+        keyspace: if group.is_shard {
+            numbers_of(group.group_id).map(|(keyspace, _)| keyspace)
+        } else {
+            None
+        },
         memory: group.memory_bytes,
         bytes: group.disk_bytes,
         movable: true,
@@ -142,7 +151,7 @@ mod tests {
 
     const MIB: u64 = 1 << 20;
 
-    /// For twelve groups of this size, from three nodes with 100 MiB of headroom.
+    /// The nodes needed for twelve groups of this size, starting from three nodes with 100 MiB of headroom.
     fn size_for(mebibytes: u64, replicas: usize, zones: u64) -> Option<(usize, usize)> {
         let node = |node_id: u64| IdentityResponse {
             node_id,

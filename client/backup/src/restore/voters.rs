@@ -1,4 +1,4 @@
-//! Gives restored groups their voters.
+//! Grows restored groups from their seed replica to their full number of voters.
 
 use super::Task;
 use crate::{Progress, Result};
@@ -13,7 +13,7 @@ pub struct Voters {
     pub groups: usize,
     /// Number of voters that each has.
     pub voters: usize,
-    /// Number of voters that were asked for, or that it had in the backup.
+    /// The number of voters that was requested, or that each had in the backup.
     pub wanted: usize,
 }
 

@@ -9,7 +9,7 @@ use dtkv_client::v1::failure::Reason;
 use dtkv_fake_node::network::{Port, connect};
 use dtkv_fake_node::{FakeNode, World};
 
-/// Returns a name whose connections lead to these nodes in turn.
+/// Returns a host name whose connections go to these nodes round-robin.
 fn name_of(nodes: [&FakeNode; 2]) -> String {
     let addresses = nodes.map(|node| node.address.clone());
     let mut balancer = Port::bind(0);

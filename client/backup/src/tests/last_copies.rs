@@ -1,4 +1,5 @@
-//! What is whole, what pruning keeps, and what `latest` names, for histories of a cluster.
+//! For various histories of a cluster, tests which backups are whole, which ones pruning keeps, and which one is
+//! `latest`.
 
 use super::refused;
 use crate::catalog::{Catalog, Keep, Listed, new_folder};
@@ -8,7 +9,7 @@ use crate::{Location, Result};
 use dtkv_client::keyspace::CATALOG_GROUP;
 use jiff::{Timestamp, ToSpan};
 
-/// Backups an hour apart, in a cluster that does what a test sets in `next`.
+/// A storage that gets a backup every hour. Tests describe the cluster's next state in `next`.
 struct Storage {
     catalog: Catalog,
     next: Manifest,
@@ -48,7 +49,7 @@ impl Storage {
         storage
     }
 
-    /// Returns what is missing.
+    /// Takes a backup, and returns the names of what is missing.
     fn back_up(&mut self) -> String {
         self.next.began_at += 1.hour();
         let folder = new_folder(&Location::in_memory(), &self.next.cluster_id, self.next.began_at);
@@ -62,7 +63,7 @@ impl Storage {
         missing
     }
 
-    /// As `create --keep-last 1`. Returns what is missing, and the number of backups that are left.
+    /// Acts like `create --keep-last 1`. Returns what is missing, and the number of backups that are left.
     async fn nightly(&mut self) -> (String, usize) {
         let missing = self.back_up();
         let expired = self.catalog.plan(Keep { last: 1, days: 0 }, Timestamp::now()).await.expired;
@@ -103,9 +104,10 @@ async fn what_is_lost_stays_until_a_person_names_it() {
         ("carts", |it| {
             (it.next.keyspaces[0].shards[0].generation, it.facts.destroyed) = ("7".into(), [101].into())
         }),
-        // The disks went back in time.
+        // The disks were rolled back.
         (all, |it| it.next.groups[0].index = 4),
-        // The same, before carts was created. Another keyspace has raised the last number again.
+        // The disks were rolled back to before carts was created. Another keyspace has since raised the last number
+        // again.
         ("carts", |it| (it.next.keyspaces, it.facts.newest_at_ms) = (vec![], 1)),
         // Set up again with the old id, and so with the old generations.
         (all, |it| it.next.nodes = [(1, "second".into())].into()),
@@ -208,7 +210,7 @@ async fn a_backup_of_an_earlier_release_belongs_to_the_life_around_it() {
         let old = &mut storage.catalog.backups[1].manifest;
         (old.life, old.nodes, old.catalog_generation) = Default::default();
         (old.whole, old.missing) = (true, vec![]);
-        // One that is behind may be of another cluster.
+        // A backup with a lower index may be from another cluster.
         assert_eq!(storage.latest().is_ok(), index > 5);
         storage.next.groups[0].index = 7;
         storage.next.groups.truncate(if is_lost { 2 } else { 3 });

@@ -46,7 +46,8 @@ pub struct StorageArgs {
 const SHARED: &str = "Options of all backup commands";
 
 impl BackupArgs {
-    /// Applies a -g or -K on the command line. The defaults of a user must not make a backup partial.
+    /// Applies a -g or -K that was typed on the command line. Defaults from the environment or the configuration file
+    /// must not make a backup partial.
     pub(super) fn select(&mut self, group: Option<u32>, keyspace: Option<String>) {
         if let BackupCommand::Create(CreateArgs { groups, keyspaces, .. })
         | BackupCommand::Restore(RestoreArgs { groups, keyspaces, .. }) = &mut self.command

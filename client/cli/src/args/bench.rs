@@ -111,7 +111,7 @@ pub enum BenchCommand {
 }
 
 impl BenchArgs {
-    /// Reads the words that follow `dtkv bench`, separated by blanks.
+    /// Parses the arguments that follow `dtkv bench`, separated by spaces.
     pub fn read(line: &str) -> Result<BenchArgs, clap::Error> {
         let grammar = BenchArgs::augment_args(clap::Command::new("bench").no_binary_name(true));
         BenchArgs::from_arg_matches(&grammar.try_get_matches_from(line.split_whitespace())?)

@@ -1,9 +1,10 @@
-//! Which commands change nothing. Only those may report a failed output as a definite failure.
+//! Classifies commands as read-only or not. If printing the result fails, only a read-only command may report a
+//! definite failure.
 
 use super::{BackupCommand, Command, GroupCommand, KeyspaceCommand, SetAsideCommand};
 
 impl Command {
-    /// A command that is not listed may change something.
+    /// Whether the command certainly changes nothing. Unlisted commands count as writing.
     pub fn only_reads(&self) -> bool {
         match self {
             Command::History(args) => args.command.is_none(),

@@ -1,4 +1,4 @@
-//! Arguments of the commands for the past of a keyspace, and of those that change many keys in one step.
+//! Arguments of the commands that read the history of a keyspace, or change many keys atomically.
 
 use super::moment::{When, parse_moment};
 use super::owners::Guarded;

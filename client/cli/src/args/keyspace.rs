@@ -185,7 +185,7 @@ fn parse_history_age(text: &str) -> Result<u64, &'static str> {
         |age_ms: u64| age_ms >= AGE_MS_MIN && HistoryLimits { age_ms, size_bytes: 0 }.check().is_ok();
     match age_ms {
         _ if text == "off" || text == "none" => Ok(0),
-        // People may take 0 for no limit.
+        // Refuse 0, which users may mistake for no limit.
         Some(age_ms) if is_valid(age_ms) => Ok(age_ms),
         _ => Err("expected an age from 1s to 36500d, like 90d or 12h, or off"),
     }
@@ -207,7 +207,7 @@ fn parse_maximum(text: &str) -> Result<u32, &'static str> {
 fn parse_operations_limit(text: &str) -> Result<u64, &'static str> {
     match text.parse::<u64>() {
         _ if text == "none" => Ok(0),
-        // People may take 0 for a limit that allows nothing.
+        // Refuse 0, which users may mistake for a limit that allows nothing.
         Ok(operations @ 1..) => Ok(operations),
         _ => Err("expected a number above 0, like 5000, or none"),
     }
@@ -216,7 +216,7 @@ fn parse_operations_limit(text: &str) -> Result<u64, &'static str> {
 fn parse_size_limit(text: &str) -> Result<u64, &'static str> {
     match parse_size(text) {
         _ if text == "none" => Ok(0),
-        // People may take 0 for a limit that allows nothing.
+        // Refuse 0, which users may mistake for a limit that allows nothing.
         Some(bytes @ 1..) => Ok(bytes),
         _ => Err("expected a size above 0, like 512MiB, 8Gi or 1.5G, or none"),
     }

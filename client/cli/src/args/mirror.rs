@@ -7,7 +7,7 @@ use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::time::Duration;
 
-/// A shorter hold would be lost in every election.
+/// A lock with a shorter hold time would be lost in every leader election.
 const HOLD_MIN: Duration = Duration::from_secs(1);
 
 #[derive(Args, Debug)]

@@ -1,4 +1,4 @@
-//! Moments as people type them: an age, a time or an index.
+//! Parses a point in the history, as users type it: an age, a time or an index.
 
 mod age;
 mod civil;
@@ -15,23 +15,24 @@ use std::fmt;
 
 const FORMS: &str = "write an age (2h, '90 minutes ago'), a time (16:59, 'yesterday 16:59', 2026-03-01T09:00Z), \
                      or an index that dtkv history shows";
-/// The indexes of a keyspace have so many digits, unlike any other number that people may mean.
+/// The indexes of a keyspace have this many digits, which distinguishes them from any other number that a user may
+/// mean.
 const INDEX_DIGITS: usize = 16;
 /// A time that was copied from the history can be ahead of this machine's clock.
 const CLOCK_TOLERANCE: SignedDuration = SignedDuration::from_mins(1);
 
-/// A moment that does not move. An age becomes a time when it is read.
+/// A point in the history. An age is converted to an absolute time when it is parsed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum When {
     Now,
     Index(u64),
     /// In ms since the Unix epoch.
     Time(u64),
-    /// A time that was given as an age, so it is only as right as this machine's clock.
+    /// A time that was given as an age, and so depends on this machine's clock being right.
     Ago(u64),
 }
 
-/// Reads a moment by the clock and the time zone of this machine.
+/// Parses a moment, using the clock and time zone of this machine.
 pub fn parse_moment(text: &str) -> Result<When, String> {
     read(text.trim(), Timestamp::now(), local_zone())
 }
@@ -39,7 +40,7 @@ pub fn parse_moment(text: &str) -> Result<When, String> {
 fn local_zone() -> Result<TimeZone, String> {
     match (TimeZone::try_system(), std::env::var_os("TZ")) {
         (Ok(zone), _) => Ok(zone),
-        // As in a container without time zones.
+        // Default to UTC, for example in a container without a time zone database.
         (Err(_), None) => Ok(TimeZone::UTC),
         (Err(_), Some(name)) => Err(format!(
             "TZ is {name:?}, which this machine does not know; correct it, or add an offset like +01:00"
@@ -47,7 +48,7 @@ fn local_zone() -> Result<TimeZone, String> {
     }
 }
 
-/// `local` counts only for a time without a zone.
+/// Parses a moment. The `local` zone, or its error, matters only for a time without a zone.
 fn read(text: &str, now: Timestamp, local: Result<TimeZone, String>) -> Result<When, String> {
     let lower = text.to_ascii_lowercase();
     if lower == "now" {
@@ -74,7 +75,7 @@ fn read(text: &str, now: Timestamp, local: Result<TimeZone, String>) -> Result<W
 }
 
 fn bare_number(digits: &str) -> Result<When, String> {
-    let index = digits.parse().ok().filter(|_| digits.len() == INDEX_DIGITS);
+    let index = if digits.len() == INDEX_DIGITS { digits.parse().ok() } else { None };
     index.map(When::Index).ok_or_else(|| {
         "a number alone could be an age, a time or an index; write it like 2h, '2 hours ago' in quotes, 16:59, \
          2026-03-01, index:4711, or @1772355600 for seconds since 1970"
@@ -93,7 +94,7 @@ fn timestamp(ms: u64) -> Timestamp {
 }
 
 impl When {
-    /// One word of a shell that [`parse_moment`] reads as this moment.
+    /// Formats the moment as one shell word that [`parse_moment`] accepts.
     pub fn word(self) -> String {
         match self {
             When::Now => "now".into(),
@@ -114,7 +115,7 @@ impl From<When> for Moment {
     }
 }
 
-/// A time is local and exact, so that it can be typed again.
+/// Shows a time in the local zone and at full precision, so that it can be typed in again.
 impl fmt::Display for When {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match *self {

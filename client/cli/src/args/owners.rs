@@ -77,7 +77,7 @@ pub struct LockArgs {
 }
 
 impl LockArgs {
-    /// The command line of `dtkv` that has these arguments.
+    /// Turns these arguments back into a `dtkv` command line.
     pub fn words(&self) -> Vec<String> {
         let mut words = vec![
             "lock".to_string(),

@@ -213,13 +213,13 @@ impl RenderArgs {
         [&self.template].into_iter().chain(self.also.iter().step_by(2)).map(PathBuf::as_path).collect()
     }
 
-    /// In the order of their templates; none if the result is printed.
+    /// The output files, in the order of their templates. Empty if the result is printed.
     pub fn files(&self) -> Vec<&Path> {
         self.file.iter().chain(self.also.iter().skip(1).step_by(2)).map(PathBuf::as_path).collect()
     }
 }
 
-/// Adds what depends on the order and the source of options, and checks them against each other.
+/// Fills in the fields that depend on the order and source of options, and checks the options against each other.
 pub fn complete(command: &mut Command, matches: &ArgMatches) -> Result<(), String> {
     let Some((_, matches)) = matches.subcommand() else { return Ok(()) };
     match command {
@@ -248,7 +248,7 @@ fn directories(args: &RunArgs, matches: &ArgMatches) -> Vec<Directory> {
 
 fn parse_key(text: &str) -> Result<Rooted, String> {
     let Ok(key) = text.parse::<Rooted>();
-    // An empty word is usually a variable that was not set, and must not stand for all keys.
+    // An empty argument is usually an unset shell variable, and must not stand for all keys.
     match check_key_or_root(key.0.as_bytes()) {
         Ok(()) if !text.is_empty() => Ok(key),
         _ => Err("use a dotted key like app.env, or . for the root".into()),

@@ -74,10 +74,14 @@ impl FromStr for Rooted {
     }
 }
 
-/// An unset variable in a script must not make a command change or clear the root.
+/// Parses a key, and refuses an empty one: an unset variable in a script must not make a command change or clear the
+/// root.
 pub fn parse_named_key(text: &str) -> Result<Rooted, String> {
-    let key = text.parse::<Rooted>().ok().filter(|_| !text.is_empty());
-    key.ok_or_else(|| "the key is empty; write . for the root".to_owned())
+    if text.is_empty() {
+        return Err("the key is empty; write . for the root".to_owned());
+    }
+    let Ok(key) = text.parse::<Rooted>();
+    Ok(key)
 }
 
 /// Writes a duration so that [`parse_duration`] can read it.

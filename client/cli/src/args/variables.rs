@@ -1,4 +1,4 @@
-//! Values of flags that come from environment variables.
+//! Parses the command line together with the `DTKV_*` environment variables, and resolves conflicts between the two.
 
 use super::Cli;
 use clap::builder::Resettable;
@@ -29,7 +29,8 @@ fn parse_from(words: &[OsString]) -> Result<Cli, Error> {
     Ok(cli)
 }
 
-/// Drops the variables that a flag replaces: the token command for `--credentials`, and one of keyspace and group.
+/// Builds the arguments, and drops variables that a flag overrides: `--credentials` overrides the token command, and
+/// keyspace and group override each other.
 pub fn read(matches: &ArgMatches) -> Result<Cli, Error> {
     let mut cli = Cli::from_arg_matches(matches)?;
     check_reason(cli.global.reason.as_deref().unwrap_or_default(), matches)?;
@@ -54,7 +55,7 @@ pub fn read(matches: &ArgMatches) -> Result<Cli, Error> {
     Ok(cli)
 }
 
-/// A parser of values would repeat the whole text in its error.
+/// Checks the length of `--reason`. This is not a clap value parser, because its error would quote the whole text.
 fn check_reason(reason: &str, matches: &ArgMatches) -> Result<(), Error> {
     if reason.len() <= REASON_BYTES_MAX {
         return Ok(());
@@ -65,23 +66,24 @@ fn check_reason(reason: &str, matches: &ArgMatches) -> Result<(), Error> {
     Err(Error::raw(ErrorKind::ValueValidation, message))
 }
 
-/// Treats empty variables as unset, because compose files and CI systems set such.
+/// The clap grammar, with empty variables treated as unset, because Compose files and CI systems often set empty ones.
 fn grammar() -> Command {
     let is_empty = |arg: &Arg| arg.get_env().and_then(std::env::var_os).is_some_and(|value| value.is_empty());
     Cli::command().mut_args(|arg| if is_empty(&arg) { arg.env(Resettable::Reset) } else { arg })
 }
 
-/// Gives an error the usage line of the help. The parser's own lists every option that has a value, even from a variable,
-/// as if it were required.
+/// Replaces the usage line of an error with the one from `--help`. Clap's own line lists every option that has a value,
+/// even from a variable, as if it were required.
 pub fn with_plain_usage(
     mut error: Error,
     mut grammar: Command,
     words: &[impl Into<OsString> + Clone],
 ) -> Error {
     let lenient = grammar.clone().ignore_errors(true).try_get_matches_from(words.iter().cloned());
-    let Some(matches) = lenient.ok().filter(|_| error.get(ContextKind::Usage).is_some()) else {
+    let Ok(matches) = lenient else { return error };
+    if error.get(ContextKind::Usage).is_none() {
         return error;
-    };
+    }
     grammar.build();
     let names = std::iter::successors(matches.subcommand(), |(_, inner)| inner.subcommand());
     let command = names.into_iter().try_fold(&grammar, |command, (name, _)| command.find_subcommand(name));

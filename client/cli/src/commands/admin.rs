@@ -47,12 +47,14 @@ const CATCH_UP_TIMEOUT_MIN: Duration = Duration::from_secs(60);
 const CLEAN_UP_ATTEMPTS: u32 = 10;
 const CLEAN_UP_PAUSE: Duration = Duration::from_millis(300);
 
-/// An admin client whose changes have a longer timeout, unless the user has set one. It sees shards too.
+/// An admin client for changes to the cluster: it has the longer change timeout, unless the user has set one, and it
+/// also sees shards.
 pub fn patient(context: &Context) -> Admin {
     context.admin().with_shards().with_change_timeout(context.settings.change_timeout)
 }
 
-/// Like [`patient`], with the epoch of the operator, for the repairs that an operator leaves to people.
+/// Like [`patient`], but requests carry the operator's epoch, so that nodes accept them. This is for the repairs that
+/// the operator leaves to an administrator.
 async fn overruling(context: &Context) -> Result<Admin, Error> {
     let nodes = context.admin().nodes().await?.into_iter().flat_map(|node| node.identity);
     Ok(patient(context).with_epoch(nodes.map(|node| node.operator_epoch).max().unwrap_or(0)))
@@ -110,7 +112,7 @@ async fn create(
     Ok(Exit::Done)
 }
 
-/// The option that names these nodes.
+/// Formats the `--lost` option for these nodes.
 fn lost_option(lost: &[u64]) -> String {
     format!("--lost {}", Vec::from_iter(lost.iter().map(u64::to_string)).join(","))
 }
@@ -153,7 +155,8 @@ async fn cluster_id(admin: &Admin) -> Result<String, CommandError> {
         .ok_or_else(|| CommandError::failed("no node belongs to a cluster yet; see dtkv cluster init --help"))
 }
 
-/// Judges the answers to a change that was sent to several nodes. `partly` says what it means if only some have made it.
+/// Combines the answers to a change that was sent to several nodes. `partly` is the message for the case that only some
+/// nodes applied it.
 fn check_all(answers: Vec<Result<(), Error>>, partly: &str) -> Result<(), CommandError> {
     let has_begun = answers.iter().any(Result::is_ok);
     match answers.into_iter().filter_map(Result::err).max_by_key(|error| Exit::from(error)) {
@@ -230,7 +233,7 @@ async fn change(
     if expected == before.config_index {
         learner::check_new_voters(context, &before, &voters).await?;
     }
-    let successor = successor(&before, &voters).filter(|_| expected == before.config_index);
+    let successor = if expected == before.config_index { successor(&before, &voters) } else { None };
     if let Some(successor) = successor {
         // Avoids the election that follows when a leader removes itself.
         let answer = admin.clone().with_pin(Duration::ZERO).transfer_leader(id, Some(successor)).await?;
@@ -268,7 +271,7 @@ async fn change(
     Ok(leftovers.iter().map(|error| error.exit).max().unwrap_or(Exit::Done))
 }
 
-/// If the leader leaves, the voter that should lead instead: of those that stay, the most up to date.
+/// Chooses the next leader if the current one leaves the group: the most up-to-date voter that stays.
 fn successor(leader: &GroupStatus, voters: &[u64]) -> Option<u64> {
     let stays = |node: &u64| voters.contains(node) && leader.voters.contains(node);
     if stays(&leader.node_id) {
@@ -279,8 +282,8 @@ fn successor(leader: &GroupStatus, voters: &[u64]) -> Option<u64> {
     newest.or_else(|| leader.voters.iter().copied().find(|node| stays(node)))
 }
 
-/// The nodes that are no longer members: former members, and nodes that still have a replica from an earlier,
-/// interrupted change. A replica of another generation is not one of this group, and may be the last copy of its own.
+/// The nodes whose replicas should be removed: former members, and nodes with a leftover replica from an interrupted
+/// change. A replica of another generation is spared, because it may be the last copy of that generation.
 async fn left_behind(
     admin: &Admin,
     before: &GroupStatus,
@@ -365,9 +368,10 @@ async fn destroy(
     check_confirmation(&admin, confirm).await?;
     let group = admin.groups().await?.groups.into_iter().find(|group| group.group_id == id);
     group.iter().try_for_each(GroupInfo::check_one_generation).map_err(CommandError::refused)?;
-    // Only a shard that has outlived its keyspace or its majority can be destroyed, and no operator removes that.
+    // A shard can be destroyed only if it has outlived its keyspace or lost its majority, and the operator never
+    // removes such a shard.
     let is_shard = id > CATALOG_GROUP && group.as_ref().is_some_and(|group| !group.is_numbered());
-    // An operator also leaves it to people to give up a group of which no node reports a replica.
+    // The operator also leaves it to an administrator to give up a group of which no node reports a replica.
     let is_missing = id < CATALOG_GROUP
         && group.is_none()
         && admin.endangered_by(&[]).await?.missing.iter().any(|it| it.0 == id);
@@ -377,7 +381,7 @@ async fn destroy(
         admin.group_destroy(id).await?
     } else {
         if !is_missing {
-            // A mistyped id must not cost any node.
+            // Check that the group exists first, so that a mistyped id removes no node.
             find_group(context, id).await?;
         }
         admin.clone().with_lost(lost.iter().copied()).check_group_destroy(id).await?;

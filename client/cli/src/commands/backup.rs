@@ -24,10 +24,10 @@ use std::pin::pin;
 use std::time::Duration;
 
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(3);
-/// Kubernetes keeps 4 KiB of the result of a container.
+/// Limits the error in the result file, because Kubernetes keeps only 4 KiB of a container's termination message.
 const ERROR_CHARS_MAX: usize = 1_000;
-/// How long to wait for an object store that has not answered yet. The operator sets it, and earlier releases would
-/// refuse an option.
+/// The variable that sets how long to wait for an object store that has not answered yet. It is not a flag, because the
+/// operator sets it, and earlier releases would refuse an unknown flag.
 const WAIT_VARIABLE: &str = "DTKV_BACKUP_WAIT";
 
 type Outcome = Result<(Confirmation, Exit), CommandError>;
@@ -64,7 +64,7 @@ pub async fn run(settings: &Settings, args: BackupArgs) -> Result<Exit, CommandE
     }
     let (report, exit) = outcome?;
     if !prints_keys {
-        // Manifests come from a storage, and may contain anything.
+        // Escape the output: manifests come from external storage, and may contain anything.
         output::write(output::for_reader(&output::render(&report, settings.layout)))?;
     }
     Ok(exit)
@@ -128,7 +128,7 @@ impl Run<'_> {
         Context::connect(self.settings.clone(), false).await
     }
 
-    /// `wait` is what suits the command, unless the environment has another time.
+    /// Opens a location. `wait` is the command's default retry timeout, which [`WAIT_VARIABLE`] overrides.
     fn locate(&self, url: &str, wait: Duration) -> Result<Location, CommandError> {
         let named =
             self.access.variables.get(WAIT_VARIABLE).map(|text| text.trim()).filter(|text| !text.is_empty());
@@ -137,7 +137,8 @@ impl Run<'_> {
         Ok(Location::open(url, &self.access)?.waiting(wait, self.progress))
     }
 
-    /// For a cluster that is being restored, `latest` stays the backup that it has begun with.
+    /// Opens a backup, and resolves `latest`. For a cluster that is being restored, `latest` remains the backup that
+    /// the restore began with.
     async fn open(&self, url: &str, restoring: Option<(&Admin, &Options)>) -> Result<Backup, CommandError> {
         let mut location = self.locate(url, WAIT_BRIEFLY)?;
         if location.name() == LATEST {
@@ -194,7 +195,7 @@ impl Run<'_> {
                 "dtkv: note: {silent} did not answer; a new group with all its replicas there would be missing"
             );
         }
-        // The backup is good all the same, and a retry would only add another one.
+        // A failed prune is only a warning: the backup is valid, and retrying the command would just add another one.
         let pruned = prune(&backup.location.parent(), &args.keep, false).await;
         let pruned =
             pruned.unwrap_or_else(|error| Pruned { error: Some(error.to_string()), ..Pruned::default() });
@@ -211,7 +212,7 @@ impl Run<'_> {
     }
 }
 
-/// After a first change, a failure no longer means that nothing has happened.
+/// Converts an error. Once the command has changed the cluster, a failure becomes an unknown outcome.
 fn interrupted(error: dtkv_backup::Error, consequence: &str, progress: &Progress) -> CommandError {
     let error = match error {
         dtkv_backup::Error::Invalid(_) | dtkv_backup::Error::Refused(_) => return error.into(),

@@ -20,7 +20,7 @@ const WITHOUT_PARENT: &str = "PARENT_DIR_NOT_EXISTS";
 struct Item {
     line: usize,
     key: String,
-    /// None = remove.
+    /// The value to put, or `None` to remove the key.
     value: Option<String>,
 }
 
@@ -47,7 +47,7 @@ impl Item {
         self.key.len() + self.value.as_ref().map_or(0, String::len)
     }
 
-    /// Checks the rules that need no node. Items that break one are not sent.
+    /// Validates the item locally. Invalid items are not sent.
     fn check(&self, allow_empty: bool) -> Result<(), Code> {
         check_key(self.key.as_bytes())?;
         self.value.as_ref().map_or(Ok(()), |value| check_value_with(value.as_bytes(), allow_empty))
@@ -97,7 +97,7 @@ impl<L: Iterator<Item = Result<String, Unreadable>>> Entries<L> {
 /// The answer to one log entry.
 #[derive(Serialize)]
 struct EntryReport {
-    /// None if no item was valid, so that nothing was sent.
+    /// The log index, or `None` if no item was valid and nothing was sent.
     index: Option<u64>,
     items: Vec<ItemReport>,
     #[serde(skip)]
@@ -171,7 +171,7 @@ fn summary(totals: &Totals) -> String {
     format!("{} in {entries}, {} refused\n", count(totals.items, "item"), totals.refused)
 }
 
-/// Adds to a failure what was done before it.
+/// Appends the progress so far to an error.
 fn with_progress(error: CommandError, totals: &Totals) -> CommandError {
     let message = format!("{}\nDone before this failure: {}", error.message, summary(totals).trim_end());
     if totals.items == 0 { error } else { CommandError { message, ..error } }

@@ -40,7 +40,7 @@ const DIRECTORY: &str = "bench";
 
 pub async fn run(context: &Context, args: BenchArgs) -> Result<Exit, CommandError> {
     match &args.command {
-        // Only from the shell, which is connected; otherwise it starts without a cluster.
+        // This arm is reached only from `dtkv shell`. Otherwise the suite starts before any cluster is connected.
         Some(BenchCommand::Suite(args)) => return suite::run(&context.settings, args).await,
         Some(BenchCommand::Flood(args)) => return flood::run(context, args).await,
         None => {}
@@ -124,7 +124,8 @@ async fn client_groups(
 /// Creates the directory, and the keys if they will be read.
 async fn prepare(groups: &[Group], work: &Work, args: &BenchArgs) -> Result<(), CommandError> {
     let place = |group: &Group| format!("preparing {group}");
-    stream::iter(groups.iter().filter(|_| work.depth == 0).map(Ok))
+    let with_directory = if work.depth == 0 { groups } else { &[] };
+    stream::iter(with_directory.iter().map(Ok))
         .try_for_each_concurrent(PREFILL_BATCHES, |group| async move {
             group.mkdir(DIRECTORY).await.map(drop).map_err(|e| CommandError::from(e).at(place(group)))
         })

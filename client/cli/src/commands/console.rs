@@ -10,7 +10,7 @@ use dtkv_client::Client;
 use dtkv_client::v1::failure::Reason;
 
 pub async fn run(settings: &Settings, args: &ConsoleArgs) -> Result<Exit, CommandError> {
-    // Lazily, because nodes may refuse a user who has yet to type in a token.
+    // Connect lazily, because the nodes may refuse a user who has not yet entered a token in the browser.
     let client = context::configured(client_builder(), settings).await?.connect_lazily(&settings.endpoints);
     run_with(client.map_err(|e| context::advised(e, settings))?, settings, args).await
 }

@@ -16,7 +16,7 @@ fn in_directory(directory: &Path) -> impl Fn(Problem) -> CommandError {
     move |problem| CommandError::from(problem).at(directory.display())
 }
 
-/// The files of a directory that need not exist yet.
+/// Reads the credential files in a directory, which need not exist yet.
 fn existing(directory: &Path) -> Result<Files, CommandError> {
     if directory.exists() {
         Files::read(directory).map_err(in_directory(directory))
@@ -25,8 +25,8 @@ fn existing(directory: &Path) -> Result<Files, CommandError> {
     }
 }
 
-/// The files and the certificate in the directory of a node or client. Refuses that of a CA, whose key must be
-/// neither lost nor handed out.
+/// Reads the files and the certificate in the directory of a node or client. Refuses the directory of a CA, whose key
+/// must be neither overwritten nor handed out.
 fn of_holder(directory: &Path) -> Result<(Files, Option<Certificate>), CommandError> {
     let files = existing(directory)?;
     let chain = files.certificate.as_ref().and_then(|pem| Certificate::all(CERTIFICATE, pem).ok());
@@ -42,8 +42,8 @@ fn write(files: &Files, directory: &Path) -> Result<(), CommandError> {
     files.write(directory).map_err(not_written(directory))
 }
 
-/// Adds the file for clients built on OpenSSL, if `trusted` lacks CAs of this `chain`. It is separate because a client
-/// that trusts a root accepts nodes from every CA below it.
+/// Writes a CA bundle that includes the roots of `chain`, if `trusted` lacks them, because OpenSSL-based clients need
+/// the root. The bundle is a separate file, because a client that trusts a root accepts nodes from every CA below it.
 fn write_roots(trusted: &str, chain: Option<&str>, directory: &Path) -> Result<(), CommandError> {
     let (path, pem) = (directory.join(CA_WITH_ROOTS), with_roots(trusted, chain)?);
     if pem != trusted || path.exists() {

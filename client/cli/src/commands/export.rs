@@ -82,7 +82,8 @@ async fn check_known(group: &Group, exceptions: &Exceptions, at: Option<When>) -
     Ok(())
 }
 
-/// A listing of the past fails at a value that the history lacks, so the directories above an exception are read key by key.
+/// Streams a tree without the excepted keys. A historical listing fails at a value that the history lacks, so
+/// directories that contain an exception are read key by key.
 fn tree_except<'a>(
     group: &'a Group,
     top: Node,
@@ -90,8 +91,9 @@ fn tree_except<'a>(
     exceptions: &'a Exceptions,
 ) -> LocalBoxStream<'a, Result<Node, Error>> {
     let is_kept = |node: &Node| future::ready(!exceptions.covers(&node.key));
-    let Some(moment) = at.filter(|_| top.dir && exceptions.has_below(&top.key)).map(Moment::from) else {
-        return tree(group, top, at).try_filter(is_kept).boxed_local();
+    let moment = match at {
+        Some(at) if top.dir && exceptions.has_below(&top.key) => Moment::from(at),
+        _ => return tree(group, top, at).try_filter(is_kept).boxed_local(),
     };
     let children =
         group.list_all_at(&top.key, moment, ListOptions { keys_only: true, ..ListOptions::default() });

@@ -1,4 +1,5 @@
-//! Follows keys for `dtkv run` and `dtkv render`: says when to read them again, and logs what fails.
+//! Tells `dtkv run` and `dtkv render` when to read their keys again. Changes are debounced, and failed attempts are
+//! logged and retried with exponential backoff.
 //!
 //! Watches only report that something has changed, and the library then reads the keys anew. A cache would not do: events do
 //! not say whether a node is temporary, and one stream takes fewer keys than a template may read.
@@ -21,7 +22,7 @@ use tokio::sync::Notify;
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep, timeout};
 
-/// Watches wait for an outage to end without a word, so a read at this interval has to notice it.
+/// Watches wait silently through an outage, so a probe read at this interval has to detect it.
 const PROBE_INTERVAL: Duration = Duration::from_secs(5);
 const PAUSE_MIN: Duration = Duration::from_millis(250);
 const PAUSE_MAX: Duration = Duration::from_secs(10);
@@ -32,10 +33,11 @@ pub struct Follower {
     group: Option<Group>,
     watches: BTreeMap<Bytes, Watch>,
     changed: Arc<Notify>,
-    /// The number of attempts that have failed in a row, and the last message.
+    /// The number of consecutive failed attempts.
     failures: u32,
+    /// The last logged error, to avoid repeating it.
     logged: String,
-    /// The last attempt to connect or to read could not reach the store.
+    /// Whether the last attempt to connect or read could not reach the store.
     has_met_outage: bool,
 }
 
@@ -54,7 +56,7 @@ impl Follower {
         }
     }
 
-    /// Connects, unless an earlier call has.
+    /// Returns the group, and connects on the first call.
     pub async fn group(&mut self) -> Result<Group, CommandError> {
         if let Some(group) = &self.group {
             return Ok(group.clone());
@@ -78,7 +80,7 @@ impl Follower {
         self.has_met_outage
     }
 
-    /// Reports changes of other things than keys.
+    /// A handle for signalling changes to something other than keys, such as a template.
     pub fn changes(&self) -> Arc<Notify> {
         self.changed.clone()
     }
@@ -93,7 +95,7 @@ impl Follower {
         }
     }
 
-    /// Repeats an attempt until it succeeds, the user has to correct it, or `--wait` is over.
+    /// Repeats an attempt until it succeeds, fails with a usage error, or `--wait` has passed.
     pub async fn first<T>(
         &mut self,
         mut attempt: impl AsyncFnMut(&mut Follower) -> Result<T, CommandError>,
@@ -115,7 +117,7 @@ impl Follower {
         }
     }
 
-    /// Logs a failure, unless it is the same as the last one, and plans another attempt.
+    /// Records a failure, which schedules a retry. It is logged unless the message is the same as last time.
     pub fn failed(&mut self, error: &CommandError) {
         self.failures = self.failures.saturating_add(1);
         if self.logged != error.message {
@@ -124,13 +126,14 @@ impl Follower {
         }
     }
 
-    /// Returns whether the attempt before this one had failed.
+    /// Records a success, and returns whether the previous attempt had failed.
     pub fn succeeded(&mut self) -> bool {
         self.logged.clear();
         std::mem::take(&mut self.failures) > 0
     }
 
-    /// Waits until the next attempt is due: changes have settled, or a failure may have passed.
+    /// Waits until the next attempt is due: after a debounced change, after the backoff from a failure, or when an
+    /// outage begins.
     pub async fn due(&self) {
         self.due_within(None).await;
     }
@@ -149,7 +152,7 @@ impl Follower {
         sleep(self.pace.splay.mul_f64(rand::random())).await;
     }
 
-    /// Waits until a read fails.
+    /// Probes the store periodically, and returns when a read fails.
     async fn outage(&self) {
         let (Some(group), Some(key)) = (&self.group, self.watches.keys().next()) else {
             return pending().await;
@@ -163,14 +166,14 @@ impl Follower {
     }
 }
 
-/// Whether the store gave no answer. Refused credentials and a missing keyspace are answers.
+/// Whether the store could not be reached. Refused credentials and a missing keyspace are answers, not outages.
 fn is_outage(error: &Error) -> bool {
     use Reason::{GroupNotReady, NotLeader, Overloaded, Stopping, Timeout, Unspecified};
     matches!(error.kind(), ErrorKind::DidNotHappen | ErrorKind::OutcomeUnknown)
         && matches!(error.reason(), Unspecified | NotLeader | GroupNotReady | Overloaded | Stopping | Timeout)
 }
 
-/// Reads the keys, with the errors of a command.
+/// Reads the keys, and converts errors to [`CommandError`].
 pub async fn read(group: &Group, wanted: &Selection) -> Result<Nodes, CommandError> {
     group.read_selection(wanted).await.map_err(read_failure)
 }
@@ -191,12 +194,12 @@ pub fn name_of(key: &[u8]) -> String {
     if key.is_empty() { "the root".to_owned() } else { show(key) }
 }
 
-/// The time before the next attempt, which doubles with each failure.
+/// The exponential backoff before the next attempt.
 fn pause(failures: u32) -> Duration {
     PAUSE_MIN.saturating_mul(2_u32.saturating_pow(failures)).min(PAUSE_MAX)
 }
 
-/// Dropping it ends the watch.
+/// The task of one watch, which is aborted on drop.
 struct Watch(JoinHandle<()>);
 
 impl Drop for Watch {
@@ -205,7 +208,7 @@ impl Drop for Watch {
     }
 }
 
-/// Reports every change at or below a key, and starts again after a refusal or the end of the keyspace.
+/// Signals every change at or below a key. Restarts the watch after a refusal, or after the keyspace was destroyed.
 async fn watch(group: Group, key: Bytes, changed: Arc<Notify>) {
     let mut failures = 0_u32;
     loop {
@@ -218,7 +221,7 @@ async fn watch(group: Group, key: Bytes, changed: Arc<Notify>) {
                 changed.notify_one();
             }
         }
-        // The next read meets the same error, and logs it.
+        // Trigger a read, which will hit the same error and log it.
         changed.notify_one();
         failures = failures.saturating_add(1);
         sleep(pause(failures)).await;

@@ -1,4 +1,4 @@
-//! The commands for the past of a keyspace.
+//! The commands that read the history of a keyspace, roll it back or erase it.
 
 mod ages;
 mod changes;
@@ -28,7 +28,9 @@ pub async fn run(context: &Context, mut args: HistoryArgs) -> Result<Exit, Comma
     let has_range = args.since.is_some() || args.until.is_some() || args.index.is_some();
     let is_listing =
         has_range || args.unfold || args.removed || args.keys_only || args.continuation.is_some();
-    let Some(key) = forget.key.filter(|_| args.key.is_none() && !is_listing) else {
+    let is_misused = args.key.is_some() || is_listing;
+    let key = if is_misused { None } else { forget.key };
+    let Some(key) = key else {
         return Err(CommandError::usage(
             "to erase earlier values, write dtkv history forget KEY [-r] [--yes]",
         )
@@ -37,7 +39,7 @@ pub async fn run(context: &Context, mut args: HistoryArgs) -> Result<Exit, Comma
     forget::run(context, &key.0, forget.recursive || args.recursive, forget.yes).await
 }
 
-/// Says which moment was meant, where standard output has only the keys.
+/// Logs how a moment was interpreted, for commands whose standard output has only the keys.
 pub fn name_moment(at: Option<When>) {
     at.iter().for_each(|at| output::log(&format!("as of {at}")));
 }
@@ -48,7 +50,8 @@ async fn last_change(group: &Group, key: &str) -> Result<Option<KeyChange>, Erro
     group.history_all(key, options).try_next().await
 }
 
-/// A key with a typo must not pass for one without differences.
+/// Refuses a key that neither exists nor is in the history, so that a typo does not look like a key without
+/// differences.
 async fn check_known(group: &Group, key: &str) -> Result<(), CommandError> {
     if key.is_empty() || group.get(key).await?.is_some() || last_change(group, key).await?.is_some() {
         return Ok(());

@@ -33,7 +33,8 @@ struct Comparison {
 }
 
 pub async fn run(context: &Context, args: ImportArgs) -> Result<Exit, CommandError> {
-    // The store lets an owner remove its temporary nodes, and a key can become one after the comparison.
+    // Prune with a random client id. The store lets an owner remove its own temporary nodes, and a key can become
+    // temporary after the comparison.
     let group = if args.prune && context.settings.owner.is_some() {
         context.alone().await?.group()
     } else {
@@ -55,9 +56,12 @@ pub async fn run(context: &Context, args: ImportArgs) -> Result<Exit, CommandErr
     let plan = &comparison.plan;
     let mut report = Report::new(plan, format, args.dry_run);
     report.quota = quota::compare(context, &keyspace, plan, batching, &args, &mut report.notes).await;
-    // Even a full keyspace takes one step that does not grow it.
+    // Even a keyspace at its quota accepts one atomic step that does not grow it.
     let shrinks = one_step.as_ref().is_some_and(|step| atomic::shrinks(plan, step));
-    let order = report.quota.as_ref().filter(|_| !shrinks).map_or(Ok(Order::Usual), Quota::order);
+    let order = match &report.quota {
+        Some(quota) if !shrinks => quota.order(),
+        _ => Ok(Order::Usual),
+    };
     if context.is_for_people() && (args.dry_run || order.is_ok() && !args.atomic) {
         report.print_changes()?;
     }
@@ -143,7 +147,7 @@ async fn compare(
                     progress.add(1);
                 }
             }
-            // Rules may open a directory, but not those above it.
+            // Access rules may allow a directory, but not its ancestors.
             Err(error) if !is_recursive && is_forbidden(&error) => {}
             Err(error) => return Err(error.into()),
         }

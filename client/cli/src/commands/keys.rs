@@ -18,7 +18,7 @@ use dtkv_client::{
 use futures::future::join_all;
 use std::io::IsTerminal;
 
-/// `rm -r` lists and removes so many partitions at once.
+/// `rm -r` lists and removes this many partitions at once.
 const PARTITIONS_AT_ONCE: u32 = 256;
 
 pub async fn put(context: &Context, args: PutArgs) -> Result<Exit, CommandError> {
@@ -45,7 +45,9 @@ pub async fn get(context: &Context, mut args: GetArgs) -> Result<Exit, CommandEr
     if let Some(key) = args.keys.first() {
         super::history::correct_ages(&context.group(), &key.0, &mut args.at).await?;
     }
-    name_moment(args.at.filter(|_| context.is_for_people()));
+    if context.is_for_people() {
+        name_moment(args.at);
+    }
     let reads = match args.at {
         Some(at) => read_past(context, &args, at).await?,
         None => read_all(context, &args).await?,
@@ -55,7 +57,7 @@ pub async fn get(context: &Context, mut args: GetArgs) -> Result<Exit, CommandEr
     let is_for_a_pipe = context.is_for_people() && !std::io::stdout().is_terminal();
     if args.raw {
         report.values().into_iter().try_for_each(output::write)?;
-    } else if let Some(value) = report.lone_value().filter(|_| is_for_a_pipe) {
+    } else if is_for_a_pipe && let Some(value) = report.lone_value() {
         output::write(value)?;
     } else {
         context.print(&report)?;
@@ -97,9 +99,12 @@ async fn read_past(context: &Context, args: &GetArgs, at: When) -> Result<Vec<Re
     Ok(reads)
 }
 
-/// Scripts get no hint, because some take any error output for a failure.
+/// Hints that keys are separated by dots, not slashes. It prints only to a terminal, because some scripts treat any
+/// error output as a failure.
 fn hint_at_slashes(key: &str) {
-    if let Some(hint) = slash_hint(key.as_bytes()).filter(|_| std::io::stderr().is_terminal()) {
+    if let Some(hint) = slash_hint(key.as_bytes())
+        && std::io::stderr().is_terminal()
+    {
         eprintln!("dtkv: {hint}");
     }
 }
@@ -107,7 +112,9 @@ fn hint_at_slashes(key: &str) {
 pub async fn ls(context: &Context, mut args: LsArgs) -> Result<Exit, CommandError> {
     let group = context.group();
     super::history::correct_ages(&group, &args.dir.0, &mut args.at).await?;
-    name_moment(args.at.filter(|_| context.is_for_people()));
+    if context.is_for_people() {
+        name_moment(args.at);
+    }
     let mut listing =
         Listing { at: args.at, long: args.long, keys_only: args.keys_only, ..Listing::default() };
     let mut options = ListOptions {
@@ -137,7 +144,7 @@ pub async fn ls(context: &Context, mut args: LsArgs) -> Result<Exit, CommandErro
     }
     context.print(&listing)?;
     if let (true, Some(token)) = (context.is_for_people(), &listing.continuation) {
-        // An age would mean a later moment next time.
+        // Print the absolute time, because an age would mean a later moment next time.
         let at = args.at.map(|at| format!(", with --at {}", at.word())).unwrap_or_default();
         eprintln!("dtkv: there are more nodes; to continue, add --continue {token}{at}");
     }
@@ -147,7 +154,7 @@ pub async fn ls(context: &Context, mut args: LsArgs) -> Result<Exit, CommandErro
 pub async fn rm(context: &Context, args: RmArgs) -> Result<Exit, CommandError> {
     let group = context.guarded(&args.guarded);
     let options = RemoveOptions { recursive: args.recursive, expect_index: args.if_index };
-    // No condition could hold for all partitions.
+    // Only an unconditional removal may span partitions, because no condition can cover them all.
     let may_span = args.recursive && args.if_index.is_none() && args.guarded.guard.is_none();
     if args.recursive {
         removal::warn(&group, &args.keys, args.yes).await?;
@@ -195,7 +202,7 @@ async fn remove_partitions(group: &Group, key: &str) -> Result<usize, CommandErr
     }
 }
 
-/// What has become of the partitions so far.
+/// The results for the partitions so far.
 #[derive(Default)]
 struct Tally {
     removed: usize,
@@ -204,7 +211,7 @@ struct Tally {
 }
 
 impl Tally {
-    /// Counts a refusal, which a second run would only meet again. Returns any other error.
+    /// Counts a refusal and continues, because a second run would be refused too. Any other error is returned.
     fn count_refusal(&mut self, error: Error) -> Result<(), Error> {
         if Exit::from(&error) != Exit::Refused {
             return Err(error);

@@ -1,4 +1,5 @@
-//! `dtkv lock`: runs a command while holding a lock. This is the keeper, which `process::front` starts.
+//! `dtkv lock`: runs a command while holding a lock. This code runs in the keeper, the child process that
+//! `process::front` starts and supervises.
 
 use super::process::{self, Family, Signals, descendants};
 use crate::args::LockArgs;
@@ -22,7 +23,7 @@ const NOT_GRANTED: Exit = Exit::Program(124);
 const PATIENCE: Duration = Duration::from_secs(1);
 const REASON: &str = "DTKV_REASON";
 
-/// The result if the keeper was killed.
+/// The error to report if the keeper process was killed.
 #[cfg(target_os = "linux")]
 pub fn killed() -> CommandError {
     let message =
@@ -32,17 +33,17 @@ pub fn killed() -> CommandError {
 
 pub async fn run(context: &Context, args: LockArgs) -> Result<Exit, CommandError> {
     let mut signals = Signals::new()?;
-    // The store grants a lock again to the client that holds it. With the same client id, two runs of one
-    // owner would both get it.
+    // Use a random client id. Locks are reentrant per client id, so two runs with the same owner would both be granted
+    // the lock.
     let alone = context.alone().await?;
     let group = alone.group();
-    // `ending` leaves the command the time that it needs to stop.
+    // No safety margin is needed, because `ending` already leaves the command time to stop.
     let margin = Some(Duration::ZERO);
     let options = AcquireOptions { wait: args.wait, create_parents: args.create_parents, margin };
     let granted = tokio::select! {
         granted = group.acquire_with(&args.key, args.hold, options) => granted?,
         signal = signals.fatal() => {
-            // The cancelled call leaves the queue in the background, and this waits for that.
+            // The cancelled call leaves the lock's queue in the background. Unlocking waits until it has.
             group.lock(&args.key)?.unlock().await?;
             return Ok(process::exit_of_signal(signal));
         }
@@ -88,7 +89,7 @@ async fn keep(lock: &LockGuard, mut family: Family, args: &LockArgs, signals: &m
     }
 }
 
-/// Waits until all processes have ended, and names those that outlast the command once.
+/// Waits until all processes have ended. Logs once which of them outlive the command.
 async fn finished(family: &mut Family, is_reported: &mut bool) -> Exit {
     family.ended().await;
     if !*is_reported && tokio::time::timeout(PATIENCE, family.gone()).await.is_err() {
@@ -103,7 +104,8 @@ async fn finished(family: &mut Family, is_reported: &mut bool) -> Exit {
     family.gone().await
 }
 
-/// Standard error may be a full pipe, which must not keep the command from being stopped.
+/// Logs from another thread, with a timeout. Standard error may be a full pipe, which must not block stopping the
+/// command.
 async fn log_apart(message: String) {
     let (done, written) = oneshot::channel();
     std::thread::spawn(move || {
@@ -147,7 +149,8 @@ fn start(context: &Context, token: &LockToken, args: &LockArgs) -> Result<Family
     Family::start(&mut command)
 }
 
-/// An empty variable replaces an inherited one, as `--reason ''` does.
+/// The `DTKV_REASON` for a child process. An empty reason is passed too if it must override an inherited one, as after
+/// `--reason ''`.
 fn reason_variable(settings: &Settings) -> Option<(&'static str, &str)> {
     let is_needed = !settings.reason.is_empty() || std::env::var_os(REASON).is_some();
     is_needed.then_some((REASON, &settings.reason))

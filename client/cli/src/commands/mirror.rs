@@ -33,7 +33,7 @@ use tokio::time::{sleep, timeout};
 /// For each of the last two steps: saving the cursor, and releasing the lock.
 const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(3);
 const ACQUIRE_DELAY: Duration = Duration::from_millis(100);
-/// Writes rely for so long on a state that the mirror has seen.
+/// How long writes may rely on having seen the state key in the target.
 const STATE_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 const OVERWRITE_ADVICE: &str = "See the differences with --dry-run. To make the target equal to the source, run \
      the mirror with --once --overwrite.";
@@ -51,7 +51,8 @@ impl From<Error> for Stop {
     }
 }
 
-/// A keyspace that is gone needs a person, so its exit code must not invite a retry.
+/// Converts an error. A missing keyspace or a wrong cluster needs an administrator, so its exit code must not invite a
+/// retry.
 fn failure(error: Error) -> CommandError {
     match error.reason() {
         Reason::KeyspaceNotFound | Reason::ClusterMismatch => CommandError::refused(error.message()),
@@ -78,7 +79,7 @@ enum Found {
 #[derive(Default, Serialize)]
 struct Totals {
     dry_run: bool,
-    /// By comparisons and repairs.
+    /// This count and the next three come from comparisons and repairs.
     created: usize,
     changed: usize,
     same: usize,
@@ -103,7 +104,7 @@ struct Mirror {
     target: Side,
     own_keys: OwnKeys,
     metrics: Metrics,
-    /// When the state was last known to exist.
+    /// When the state key was last known to exist in the target.
     state_seen_at: Cell<Option<Instant>>,
 }
 
@@ -125,13 +126,15 @@ pub async fn run(settings: Settings, args: &MirrorArgs) -> Result<Exit, CommandE
     }
 }
 
-/// The other exit codes would promise that nothing has happened.
+/// Turns a failure into an unknown outcome once writes may have happened. The other exit codes would promise that
+/// nothing has.
 fn after_writes(error: CommandError) -> CommandError {
     let exit = if error.exit == Exit::Refused { Exit::Refused } else { Exit::Unknown };
     CommandError { exit, ..error }
 }
 
-/// Only the options that say nothing about a cluster carry over, so the target never gets the credentials of the source.
+/// Builds the settings for the target. Only options that are not specific to a cluster carry over, so the target never
+/// gets the credentials of the source.
 fn target_settings(source: &Settings, args: &MirrorArgs) -> Settings {
     let global = Global {
         endpoints: args.to.clone(),
@@ -150,7 +153,7 @@ fn target_settings(source: &Settings, args: &MirrorArgs) -> Settings {
     }
 }
 
-/// The client id is random even with `--owner`, or two mirrors would hold the lock together.
+/// Connects with a random client id, even with `--owner`. Otherwise two mirrors could hold the lock together.
 async fn connect(settings: &Settings) -> Result<Context, CommandError> {
     let settings = Settings { owner: None, ..settings.clone() };
     Ok(Context { client: context::connect(Client::builder().label("mirror"), &settings).await?, settings })
@@ -197,7 +200,8 @@ impl Mirror {
         if let Some(node) = source.unmarking_node {
             return Err(unmarked(&format!("node {node} of the source")));
         }
-        // Two mirrors would return each write to each other without end. The source need not let us read this key.
+        // Refuse a cycle, in which two mirrors would echo each write forever. Ignore errors, because the source need
+        // not let us read this key.
         let reverse = source.group.get(&self.own_keys.state).await.ok().flatten();
         if reverse.and_then(|node| State::read(&node)).is_some_and(|state| state.source == target.identity) {
             let advice =
@@ -207,10 +211,11 @@ impl Mirror {
         Ok(())
     }
 
-    /// Also returns the cursor of the source that it has compared the state with.
+    /// Classifies the contents of the target. Also returns the source's latest cursor, against which the saved state
+    /// was checked.
     async fn inspect(&self) -> Result<(Found, WatchCursor), Error> {
         let Mirror { source, target, .. } = self;
-        // Before the state, which another mirror writes before its first key.
+        // Look for keys before reading the state, because another mirror writes its state before its first key.
         let first_key = compare::first_key(target).await?;
         let stored = target.retry(|| target.group.get(&self.own_keys.state)).await?;
         let latest = source.latest_cursor().await?;
@@ -232,7 +237,8 @@ impl Mirror {
         Ok((found, latest))
     }
 
-    /// To be called before writes. If the state has been removed, the target has new writers, whose keys must stay.
+    /// Checks before writing that the state key still exists. If it was removed, the target has new writers, whose keys
+    /// must not be overwritten.
     async fn require_state(&self) -> Result<(), Stop> {
         if self.state_seen_at.get().is_none_or(|at| at.elapsed() >= STATE_CHECK_INTERVAL) {
             let asked_at = Instant::now();
@@ -247,10 +253,10 @@ impl Mirror {
         CommandError::refused(format!("{key} was removed, so the target is no longer a mirror"))
     }
 
-    /// Works whenever this process has the lock.
+    /// Competes for the lock, and mirrors whenever this process holds it.
     async fn compete(&self, args: &MirrorArgs) -> Result<Exit, CommandError> {
         let mut signals = Signals([signal(SignalKind::terminate())?, signal(SignalKind::interrupt())?]);
-        // On a connection of its own, renewals do not wait behind the writes.
+        // Use a separate connection for the lock, so that renewals do not queue behind the writes.
         let locks = connect(&self.target.context.settings).await?.group();
         let interrupted = || match args.once {
             true => {
@@ -275,7 +281,8 @@ impl Mirror {
                 () = signals.next() => None,
                 result = work => Some(result),
             };
-            // Without these two steps, the next mirror only waits longer and repeats more.
+            // Saving the cursor and releasing the lock are best effort: without them, the next mirror only waits longer
+            // and repeats more.
             if let (None, Some(term)) = (&end, &mut term) {
                 let _ = timeout(SHUTDOWN_TIMEOUT, term.finish()).await;
             }

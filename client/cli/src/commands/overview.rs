@@ -21,13 +21,13 @@ use std::time::SystemTime;
 pub struct Overview {
     pub cluster_id: String,
     pub nodes: Vec<NodeDetails>,
-    /// The numbered ones.
+    /// The numbered groups.
     pub groups: Vec<GroupView>,
     pub keyspaces: Vec<KeyspaceView>,
     pub catalog: Option<GroupView>,
-    /// One for each cause.
+    /// One finding for each cause.
     pub findings: Vec<Finding>,
-    /// The same in short: one for each node and group that a cause affects.
+    /// The findings in short form: one line for each affected node and group.
     pub warnings: Vec<String>,
     pub backups: BackupsView,
 }
@@ -75,8 +75,7 @@ impl Overview {
     }
 }
 
-/// Names the nodes that did not answer. Returns a failure if groups may be missing in the list for that
-/// reason.
+/// Prints the nodes that did not answer. Returns a failure if their groups may be missing from the report.
 pub fn note_silence(report: &GroupsReport) -> Exit {
     for (address, error) in &report.unreachable {
         eprintln!("dtkv: note: {address} does not answer: {}", error.message());

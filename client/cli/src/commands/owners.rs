@@ -58,7 +58,8 @@ pub async fn keep_alive(context: &Context, args: KeepAliveArgs) -> Result<Exit, 
     }
 }
 
-/// Renews at the interval until the owner has nothing. A renewal succeeds only if all shards have answered.
+/// Sends keep-alives at this interval until the owner has nothing left. A keep-alive succeeds only if all shards have
+/// answered.
 async fn renew_every(context: &Context, mut group: Group, owner: [u8; 16], every: Duration) {
     if group.keyspace_name().is_some() {
         // A shard that does not answer must not delay the renewals on the others.

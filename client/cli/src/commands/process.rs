@@ -1,4 +1,7 @@
-//! Runs the commands of users, for `dtkv lock`, `run` and `render`: signals, exit codes and descendants.
+//! Supervises a user's command for `dtkv lock`, `run` and `render`: signals, exit codes and descendants.
+//!
+//! `dtkv` runs as two processes for this. The *front* is the one that the user starts. Its child, the *keeper*, does
+//! the work and runs the command. If either is killed, the other ends the command.
 
 mod any_signal;
 pub mod descendants;
@@ -17,18 +20,19 @@ use nix::unistd::getppid;
 use std::os::unix::process::ExitStatusExt;
 use std::process::ExitStatus;
 
-/// Environment variable of the keeper: the id of the process that started it. Commands must not inherit it.
+/// The environment variable that gives the keeper the process id of the front. Commands must not inherit it.
 pub const FRONT: &str = "DTKV_FRONT";
 
-/// Notifies the keeper that a terminal has asked the command to end. Unless it is caught, this signal does nothing.
+/// Tells the keeper that the terminal has asked the command to end. SIGURG is ignored by default, so it is harmless
+/// unless caught.
 pub const INTERRUPTED: Signal = Signal::SIGURG;
 
-/// Whether the process that the user started was killed.
+/// Whether the front process was killed.
 pub fn is_front_gone() -> bool {
     std::env::var(FRONT).is_ok_and(|front| front != getppid().to_string())
 }
 
-/// The result if the keeper was killed.
+/// The error to report if the keeper process was killed.
 #[cfg(target_os = "linux")]
 pub fn killed() -> dtkv_cli::error::CommandError {
     let message = "the second process of dtkv was killed, so the processes that it started were killed too";

@@ -1,4 +1,5 @@
-//! Fits the timeout of a command to the rate limits of its keyspace.
+//! Extends a command's timeout to suit the rate limits of its keyspace. A large call puts the node's token bucket into
+//! debt, and the next call waits until that is repaid.
 
 use crate::context::Context;
 use crate::settings::Settings;
@@ -10,13 +11,13 @@ use std::time::Duration;
 
 /// The size of a full page, and of the largest value.
 const CALL_BYTES: f64 = 1_048_576.0;
-/// Nodes forgive debt beyond this.
+/// Nodes cap the debt at this many seconds of the limit.
 const DEBT_SECONDS_MAX: f64 = 20.0;
-/// A read pays up to this much for its answer in advance.
+/// A read prepays at most this many seconds of the limit for its response.
 const BURST_SECONDS: f64 = 1.0;
 /// While a node repays large calls, a small one gets only this fraction of the limit.
 const SMALL_CALL_FRACTION: f64 = 0.75;
-/// A node that hangs delays a command by no more than this.
+/// The timeout for looking up the limits, so that a hanging node delays a command by no more than this.
 const LOOKUP_MAX: Duration = Duration::from_secs(1);
 
 /// Adds the time for which a call may have to wait until the debt of the previous one is paid.
@@ -28,15 +29,15 @@ pub fn extended(timeout: Duration, limits: &RateLimits) -> Duration {
     timeout.saturating_add(Duration::from_secs_f64((debt + BURST_SECONDS) / SMALL_CALL_FRACTION))
 }
 
-/// The same connection, with a timeout that lets a command read page after page at the limit.
+/// A context on the same connection, with a timeout that lets a command read page after page at the rate limit.
 pub async fn for_pages(context: &Context) -> Context {
     let limits = tokio::time::timeout(LOOKUP_MAX, fetch(context)).await.ok().flatten().unwrap_or_default();
     let timeout = extended(context.settings.timeout, &limits);
     context.with(Settings { timeout, ..context.settings.clone() })
 }
 
-/// Takes the first answer that lists the keyspace, so that a node that is down delays no command. A failure is no error,
-/// because the nodes enforce the limits anyway.
+/// Fetches the rate limits from the first node that lists the keyspace, so that a node that is down delays no command.
+/// Failures return `None`, because the nodes enforce the limits anyway.
 pub async fn fetch(context: &Context) -> Option<RateLimits> {
     let name = context.settings.keyspace.as_ref()?;
     let is_wanted = |entry: &&Keyspace| entry.name == *name && entry.state() != State::Destroying;

@@ -59,7 +59,7 @@ pub async fn run(settings: Settings, args: &RenderArgs) -> Result<Exit, CommandE
         reloading,
     };
     let mut follower = Follower::new(Settings { owner: None, ..settings }, args.pace);
-    // Wrong names end the command at once, even if it is to follow or to wait.
+    // Fail at once on invalid file names, even with `--follow` or `--wait`.
     Files::find(args, &job.access)?;
     if !args.follow {
         return tokio::select! {
@@ -70,7 +70,7 @@ pub async fn run(settings: Settings, args: &RenderArgs) -> Result<Exit, CommandE
     let status =
         args.status_file.as_deref().map(|path| StatusFile::create(path, args.parents)).transpose()?;
     let changes = follower.changes();
-    // This comes first, so that it sees the templates before the job does.
+    // Poll this first, so that it records the versions of the templates before the job reads them.
     let edits = source::watch(args.templates(), &changes);
     tokio::select! {
         biased;
@@ -80,7 +80,8 @@ pub async fn run(settings: Settings, args: &RenderArgs) -> Result<Exit, CommandE
     }
 }
 
-/// A reload that is killed halfway could leave its server stopped, so only a second signal ends one.
+/// Waits for a signal to stop, and then for a running reload. Killing a reload halfway could leave its server stopped,
+/// so only a second signal does that.
 async fn until_stopped(signals: &mut Signals, changes: Option<&Notify>, reloading: &Mutex<()>) -> Exit {
     let exit = next_stop(signals, changes).await;
     tokio::select! {
@@ -90,7 +91,8 @@ async fn until_stopped(signals: &mut Signals, changes: Option<&Notify>, reloadin
     exit
 }
 
-/// A command that follows `changes` renders on SIGHUP, and is meant to end by SIGTERM or SIGINT.
+/// Waits for a signal that ends the command. With `--follow`, SIGHUP renders again, and SIGTERM and SIGINT are a normal
+/// exit.
 async fn next_stop(signals: &mut Signals, changes: Option<&Notify>) -> Exit {
     loop {
         match (signals.fatal().await, changes) {
@@ -104,19 +106,19 @@ async fn next_stop(signals: &mut Signals, changes: Option<&Notify>) -> Exit {
 struct Job<'a> {
     args: &'a RenderArgs,
     layout: Layout,
-    /// The templates.
+    /// The source of each template.
     texts: Vec<String>,
-    /// For each file.
+    /// The mode and owner of each file.
     access: Vec<Access>,
-    /// The keys that the templates have read last.
+    /// The keys that the templates read last time.
     wanted: Selection,
-    /// Those of the last result.
+    /// The notes of the last result, which are not logged again.
     logged_notes: Vec<String>,
     /// Locked while a reload runs.
     reloading: &'a Mutex<()>,
 }
 
-/// What an attempt has done for a file.
+/// The result of one attempt for one file.
 #[derive(Clone, Copy, Default, PartialEq)]
 struct Done {
     changed: bool,
@@ -170,7 +172,8 @@ impl Job<'_> {
         let files = Files::find(args, &self.access)?;
         let _locks = files.lock(args).await.map_err(|error| files.unchanged(error))?;
         let changed = self.replace(follower, &files).await;
-        // A render that was killed between two files has left a mixture, which no server may load.
+        // Skip the reload: a render that was killed between two files may have left a mix of old and new ones, which no
+        // server may load.
         if files.len() > 1
             && let Err(error) = changed
         {
@@ -193,7 +196,9 @@ impl Job<'_> {
         let checked = async {
             let Rendered { contents, snapshot, .. } = self.render(follower).await?;
             let next = files.prepare(&contents)?;
-            if let Some(check) = args.check.as_ref().filter(|_| next.iter().any(Option::is_some)) {
+            if let Some(check) = &args.check
+                && next.iter().any(Option::is_some)
+            {
                 hook::check(check, &stage::Stage::new(files, &next)?, args.command_timeout, &snapshot)
                     .await?;
             }
@@ -205,12 +210,14 @@ impl Job<'_> {
         Ok(changed)
     }
 
-    /// Returns for each file whether it has needed the reload.
+    /// Runs the reload if one is due. Returns for each file whether it needed the reload.
     async fn reload(&self, files: &Files) -> Result<Vec<bool>, CommandError> {
         let args = self.args;
         let due =
             Vec::from_iter(files.iter().map(|file| args.reload.is_some() && file.target.needs_reload()));
-        if let Some(reload) = args.reload.as_ref().filter(|_| due.contains(&true)) {
+        if let Some(reload) = &args.reload
+            && due.contains(&true)
+        {
             let _reloading = self.reloading.lock().await;
             hook::reload(reload, files, args.command_timeout).await?;
             files.iter().try_for_each(|file| file.target.reloaded())?;
@@ -228,7 +235,7 @@ impl Job<'_> {
             args.templates().into_iter().zip(&self.texts).map(compile).collect::<Result<_, _>>()?;
         let store = Store::new(follower.group().await?, args.at);
         let rendered = template::render(&templates, &store, &mut self.wanted).await;
-        // Also after a failure: a missing key may appear.
+        // Watch after a failure too, because a missing key may appear.
         if args.follow || !args.pace.wait.is_zero() {
             follower.watch(&self.wanted);
         }

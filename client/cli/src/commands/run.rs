@@ -1,4 +1,5 @@
-//! `dtkv run`: runs a command with keys as its variables. This is the keeper, which `process::front` starts.
+//! `dtkv run`: runs a command with keys as its environment variables. This code runs in the keeper, the child process
+//! that `process::front` starts and supervises.
 
 mod fallback;
 mod protected;
@@ -25,7 +26,7 @@ use tokio::sync::watch;
 use tokio::time::{Instant, sleep_until, timeout};
 use variables::Variables;
 
-/// How long changes wait after SIGINT or SIGQUIT. Most commands end on those, but some go on.
+/// How long changes are held back after SIGINT or SIGQUIT. Most commands exit on these signals, but some continue.
 const TIME_TO_END: Duration = Duration::from_secs(60);
 
 pub async fn run(settings: Settings, args: &RunArgs) -> Result<Exit, CommandError> {
@@ -48,7 +49,7 @@ pub async fn run(settings: Settings, args: &RunArgs) -> Result<Exit, CommandErro
     }
 }
 
-/// Those of the store, or during an outage those of the fallback file.
+/// Reads the initial variables from the store, or from the fallback file during an outage.
 async fn first_variables(
     follower: &mut Follower,
     fallback: Option<&mut Fallback>,
@@ -163,7 +164,7 @@ async fn change(
     latest.wait_for(|latest| latest != current).await.ok().map(|latest| latest.clone())
 }
 
-/// Lets the command stop its own workers first, and then stops what is left.
+/// Signals only the command first, so that it can stop its own workers, and then stops the remaining processes.
 async fn stop(family: &mut Family, args: &RunArgs) -> Exit {
     let began = Instant::now();
     family.signal(args.stop_signal);
@@ -171,7 +172,8 @@ async fn stop(family: &mut Family, args: &RunArgs) -> Exit {
     family.stop(args.grace.saturating_sub(began.elapsed())).await
 }
 
-/// Takes the signals that have arrived during a restart. The others were meant for the old command.
+/// Drains the signals that arrived during a restart, and returns whether one asks to end. The others were meant for the
+/// old command.
 fn is_asked_to_end(signals: &mut Signals) -> bool {
     std::iter::from_fn(|| signals.next().now_or_never())
         .any(|signal| matches!(signal, Named(SIGINT | SIGQUIT | SIGTERM | INTERRUPTED)))

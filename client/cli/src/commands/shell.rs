@@ -80,7 +80,7 @@ fn execute(runtime: &Runtime, context: &Context, cli: Cli) -> Result<Exit, Comma
     if let Command::Lock(args) = &cli.command {
         return runtime.block_on(lock::run_apart(&line.settings, args));
     }
-    // Ctrl-C is the normal way to end it.
+    // The console handles Ctrl-C itself, as its normal way to end.
     if matches!(cli.command, Command::Console(_)) {
         return runtime.block_on(run::dispatch(&line, cli.command));
     }

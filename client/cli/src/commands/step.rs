@@ -1,4 +1,5 @@
-//! Shows a plan, asks, and writes it in one step: what `rollback`, `cp`, `mv` and `import --atomic` share.
+//! The flow that `rollback`, `cp`, `mv` and `import --atomic` share: show a plan, ask for confirmation, and write it
+//! atomically.
 
 use super::admin::confirm::confirm;
 use super::import::quota;
@@ -14,7 +15,7 @@ use serde::Serialize;
 use std::io::{IsTerminal, stdin};
 
 pub const UNCHANGED: &str = "Nothing was changed.";
-/// How many keys are listed if nobody is asked.
+/// The most keys to list when there is no confirmation prompt.
 const SHOWN_MAX: usize = 50;
 
 /// A change of many keys.
@@ -27,14 +28,14 @@ pub struct Step<'a> {
     pub plan: &'a Plan,
 }
 
-/// What a step has done.
+/// The result of a step.
 #[derive(Serialize)]
 pub struct Outcome<'a> {
     dry_run: bool,
-    /// Only if it was written in one step.
+    /// The index of the write, if it was a single step.
     pub index: Option<u64>,
     pub in_batches: bool,
-    /// That the history is too small for it.
+    /// A warning that the history is too small to hold the change.
     pub warning: Option<String>,
     #[serde(flatten)]
     edits: Edits<'a>,
@@ -47,7 +48,8 @@ pub struct Outcome<'a> {
 }
 
 impl<'a> Step<'a> {
-    /// `again` makes the plan anew. It runs only after a person has answered.
+    /// Shows, confirms and writes the plan. `again` computes the plan anew, and is awaited only after the user has
+    /// confirmed.
     pub async fn run(
         self,
         again: impl Future<Output = Result<Plan, CommandError>>,
@@ -81,7 +83,8 @@ impl<'a> Step<'a> {
     }
 
     fn needs_batches(&self) -> Result<bool, CommandError> {
-        match self.plan.step().err().filter(|_| !self.plan.is_empty()) {
+        let obstacle = if self.plan.is_empty() { None } else { self.plan.step().err() };
+        match obstacle {
             Some(why) if !self.args.in_batches => {
                 Err(CommandError::refused(format!("{}: {why}", self.title))
                     .then(format!("{UNCHANGED} Add --in-batches if readers may see a part of the change.")))
@@ -90,7 +93,7 @@ impl<'a> Step<'a> {
         }
     }
 
-    /// Fails where the store would. Returns the plan in the order in which it fits into the quota.
+    /// Fails if the store would refuse the plan. Returns the plan in an order that fits the quota.
     async fn check(&self, in_batches: bool) -> Result<Plan, CommandError> {
         let refused = |error: CommandError| error.at(&self.title).then(UNCHANGED);
         let plan = self.group.check_plan(self.plan.clone()).await.map_err(|error| refused(error.into()))?;
@@ -111,7 +114,8 @@ impl<'a> Step<'a> {
         Ok(plan)
     }
 
-    /// Values are shown only in a dry run or with a question, so that the log of a deployment has no secrets.
+    /// Prints the changes. Values appear only in a dry run or before a prompt, so that no secrets end up in deployment
+    /// logs.
     fn show(&self) -> Result<(), CommandError> {
         let is_asking = !self.args.dry_run && !self.args.yes && stdin().is_terminal();
         if !is_asking && !self.context.is_for_people() {
@@ -131,7 +135,7 @@ impl<'a> Step<'a> {
         if let hidden @ 1.. = lines.count() {
             text += &format!("and {hidden} more; --dry-run shows all\n");
         }
-        // The person must see it, even if the output goes elsewhere.
+        // The user must see the changes before the prompt, even if standard output is redirected.
         if is_asking {
             eprint!("{text}");
             return Ok(());
@@ -151,7 +155,7 @@ impl<'a> Step<'a> {
         let totals = Edits::new(plan.changes(), false).totals();
         let how = if in_batches { "in several steps" } else { "in one step" };
         confirm(false, &format!("The {title} in {group}, {how}: {totals}."))?;
-        // The step checks the keys of the plan, but would not notice new ones.
+        // Plan again: the write checks the keys of the plan, but would not notice new ones.
         if again.await.map_err(|error| error.then(UNCHANGED))?.digest() != plan.digest() {
             let advice = format!("{UNCHANGED} Run the command again to see the new changes.");
             return Err(CommandError::refused("keys have changed since they were shown").then(advice));

@@ -8,10 +8,10 @@ use dtkv_client::v1::{Edit, KeyState};
 use dtkv_transfer::{Action, Difference};
 use serde::Serialize;
 
-/// A longer value is shown only in part, unless it has lines.
+/// A longer value is truncated, unless it has several lines.
 const VALUE_WIDTH: usize = 200;
 
-/// What a key was, and what it becomes.
+/// The state of a key before and after a change.
 #[derive(Serialize)]
 pub struct EditView<'a> {
     action: Action,
@@ -28,7 +28,7 @@ struct StateView<'a> {
     /// Why the history lacks the value or the contents.
     #[serde(skip_serializing_if = "Option::is_none")]
     gap: Option<&'static str>,
-    /// Stands in for a value in text.
+    /// The placeholder that text output shows instead of a value.
     #[serde(skip)]
     remark: Option<&'static str>,
 }
@@ -97,7 +97,9 @@ impl<'a> EditView<'a> {
             return format!(" {}", joined());
         }
         let [old, new] = [&self.before, &self.after].map(|side| side.as_ref().and_then(StateView::bytes));
-        if let Some(same) = old.filter(|_| old == new) {
+        if old == new
+            && let Some(same) = old
+        {
             return format!(" = {} (written again)", quoted(same));
         }
         match (lines::between(old, new), old.zip(new)) {
@@ -132,12 +134,12 @@ impl<'a> Edits<'a> {
     }
 }
 
-/// A key as it is typed.
+/// A key as the user types it, with `.` for the root.
 pub fn key_text(key: &[u8]) -> String {
     if key.is_empty() { ".".into() } else { one_line(key) }
 }
 
-/// Other people's text can neither begin a line of its own, nor reorder this one.
+/// Escapes untrusted text, so that it can neither start a new line nor reorder this one with bidirectional controls.
 pub fn one_line(bytes: &[u8]) -> String {
     let escape = |c: char| match c {
         '\n' | '\r' | '\t' => c.escape_default().to_string(),
@@ -150,7 +152,7 @@ pub fn one_line(bytes: &[u8]) -> String {
     }
 }
 
-/// Line ends and tabs are escaped, because they may be all that differs.
+/// Escapes a value for display. Newlines and tabs are escaped too, because they may be the only difference.
 fn escaped(text: &str) -> String {
     one_line(text.replace('\\', r"\\").as_bytes())
 }

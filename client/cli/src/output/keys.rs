@@ -29,7 +29,7 @@ impl Done {
         Done { key: key.to_string(), code: code.as_str_name(), index, owner: None, partitions: None, what }
     }
 
-    /// For a write above the partitions: how many it has changed.
+    /// Sets the number of changed partitions, for a write above the partitions.
     pub fn in_partitions(self, partitions: Option<usize>) -> Done {
         Done { partitions, ..self }
     }
@@ -57,7 +57,7 @@ pub struct NodeView {
     kind: &'static str,
     #[serde(serialize_with = "json_bytes_option", skip_serializing_if = "Option::is_none")]
     value: Option<Bytes>,
-    /// The history keeps none.
+    /// The indexes and times. A node from the history has none.
     #[serde(flatten)]
     stamps: Option<Stamps>,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -112,10 +112,11 @@ fn kind(node: &Node) -> &'static str {
 }
 
 impl NodeView {
-    /// A directory above the partitions has no indexes, and its children are not counted.
+    /// A node of a keyspace. A directory above the partitions has no indexes, and its children are not counted.
     pub fn in_keyspace(node: Node) -> NodeView {
         let (is_counted, view) = (node.update_index > 0, NodeView::from(node));
-        NodeView { child_count: view.child_count.filter(|_| is_counted), ..view }
+        let child_count = if is_counted { view.child_count } else { None };
+        NodeView { child_count, ..view }
     }
 
     /// A node from the history has only its key, its kind and its value.
@@ -142,7 +143,7 @@ impl NodeView {
         }
     }
 
-    /// Its kind and remaining TTL.
+    /// The kind, and the remaining TTL if any.
     fn mark(&self) -> String {
         match self.ttl_remaining_ms {
             Some(ttl) => format!("{} ({} left)", self.kind, age(ttl)),

@@ -1,4 +1,4 @@
-//! Shows on standard error how far a long step is.
+//! Reports the progress of a long step on standard error.
 
 use std::io::{IsTerminal, stderr};
 use std::time::{Duration, Instant};

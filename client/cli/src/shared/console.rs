@@ -18,7 +18,7 @@ use std::time::Duration;
 use tokio::net::TcpListener;
 use tokio::signal::unix::{SignalKind, signal};
 
-/// How often the relay looks for nodes that have joined the cluster.
+/// How often the relay discovers nodes that have joined the cluster.
 const DISCOVERY_INTERVAL: Duration = Duration::from_secs(60);
 
 /// The options that both commands have.

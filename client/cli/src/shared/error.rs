@@ -29,28 +29,29 @@ impl CommandError {
         CommandError { exit: Exit::Usage, message: message.into() }
     }
 
-    /// It definitely did not happen.
+    /// A definite failure: nothing has happened.
     pub fn failed(message: impl Into<String>) -> CommandError {
         CommandError { exit: Exit::Failed, message: message.into() }
     }
 
-    /// A part of it has happened, or may still happen.
+    /// An unknown outcome: part of the work has happened, or may still happen.
     pub fn unfinished(message: impl Into<String>) -> CommandError {
         CommandError { exit: Exit::Unknown, message: message.into() }
     }
 
-    /// A later step has failed. `done` says what has happened before.
+    /// A step has failed after earlier ones succeeded. `done` describes those.
     pub fn after(error: &Error, done: impl fmt::Display) -> CommandError {
         CommandError::unfinished(error.message()).at(done)
     }
 
-    /// No change can have been sent, so an error of input or output is a definite failure.
+    /// Turns an I/O error into a definite failure, for callers that know that no change was sent.
     #[must_use]
     pub fn without_changes(self) -> CommandError {
         if self.exit == Exit::Io { CommandError::failed(self.message) } else { self }
     }
 
-    /// Completes the error with which a command ends.
+    /// Finalizes a command's error. An I/O error is a definite failure if the command only reads, and gets a warning
+    /// otherwise.
     #[must_use]
     pub fn of_command(self, only_reads: bool) -> CommandError {
         if self.exit == Exit::Io && !only_reads {
@@ -79,7 +80,7 @@ impl From<Error> for CommandError {
             Some(Code::InvalidValue) => {
                 format!("{error}\nIf a value is meant to be empty, add --allow-empty.")
             }
-            // Trying again would not help.
+            // Omit the generic advice to retry, which would not help.
             _ if error.reason() == Reason::NoHistory && error.is_definite() => {
                 with_local_times(error.message())
             }
@@ -90,11 +91,14 @@ impl From<Error> for CommandError {
     }
 }
 
-/// Nodes name times in UTC, and the commands show them in the zone of this machine.
+/// Rewrites the UTC times in a node's message to the time zone of this machine.
 fn with_local_times(message: &str) -> String {
     let localize = |word: &str| {
         let text = word.trim_end_matches([' ', ';', ',']);
-        let time = text.parse::<jiff::Timestamp>().ok().filter(|_| text.ends_with('Z'))?;
+        if !text.ends_with('Z') {
+            return None;
+        }
+        let time = text.parse::<jiff::Timestamp>().ok()?;
         let local = time.to_zoned(jiff::tz::TimeZone::system());
         Some(format!("{}{}", local.strftime("%Y-%m-%d %H:%M:%S%.3f %:z"), &word[text.len()..]))
     };

@@ -33,7 +33,7 @@ pub struct Confirmation {
 }
 
 impl Confirmation {
-    /// The text has no line end.
+    /// `text` has no final newline.
     pub fn new(text: impl Into<String>, json: Value) -> Confirmation {
         Confirmation { text: text.into(), json }
     }

@@ -35,7 +35,7 @@ GROUP  LEADER  TERM  VOTERS  LEARNERS  COMMIT  LAG  KEYS  TREE  LOG  STATE
 #[test]
 fn hanging_node_is_named_and_delays_no_command_beyond_the_timeout() {
     let user = User::new();
-    // Its connections pass the keep-alive, so a command that has a call without a timeout never ends.
+    // A hanging node still answers keep-alive pings, so a call without a timeout would never end.
     let hanging = user.start_node(3);
     hanging.settings().answers_only_pings = true;
     let address = hanging.address.clone();
@@ -64,7 +64,7 @@ fn hanging_node_is_named_and_delays_no_command_beyond_the_timeout() {
             });
         }
     });
-    // A call names a little more than its caller waits. The shortest default is 5 s.
+    // A call sends a slightly longer timeout than its caller waits. The shortest default is 5 s.
     let longest = hanging.timeout_max().unwrap();
     assert!(longest < Duration::from_secs(4), "{longest:?}");
 }
@@ -142,7 +142,7 @@ fn nodes_are_drained_and_removed() {
     user.world.tombstones.lock().insert(4);
     user.fails("node tombstone 5", 2, "n5 is not a node of this cluster");
     user.world.addresses.lock().insert(5, "127.0.0.1:1".parse().unwrap());
-    // All groups that n1 has are recorded, but it is no majority.
+    // All groups of n1 are recorded, but n1 alone is not a majority.
     user.fails("node tombstone 5", 1, "--give-up unknown");
     assert_eq!(
         user.done("node tombstone 5 --give-up unknown"),

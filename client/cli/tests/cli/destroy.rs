@@ -14,11 +14,11 @@ const REFUSAL: &str = "it has no intact replica, and all other nodes answer";
 enum Replica {
     Intact,
     Damaged,
-    /// It has lost its latest writes.
+    /// The replica has lost its latest writes.
     Shortened,
-    /// It has lost its state and its log.
+    /// The replica has lost its state and its log.
     Emptied,
-    /// Its node could not open it.
+    /// The node could not open the replica.
     Unopened,
 }
 

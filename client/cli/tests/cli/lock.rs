@@ -131,7 +131,7 @@ fn signals_reach_the_command_and_the_lock_is_held_until_it_has_ended() {
     }
 }
 
-/// Starts two processes in the background, one of them in a session of its own, that note their ids.
+/// Starts two background processes that record their ids, one of them in a session of its own.
 const BACKGROUND: &str = "exec >/dev/null 2>&1; note='echo $$ >>$HOME/notes; trap \"\" TERM; sleep 1000'; \
                           sh -c \"$note\" & setsid sh -c \"$note\" & wait";
 

@@ -52,7 +52,7 @@ impl Finished {
 }
 
 impl User {
-    /// Starts a line of the shell in a terminal of its own, which gets what is written to the child.
+    /// Runs a shell line in its own terminal, which receives the child's standard input.
     fn in_terminal(&self, line: &str) -> Child {
         let mut terminal = Command::new("script");
         terminal.args(["-qec", line, "/dev/null"]).env_clear().env("HOME", self.home.path());

@@ -5,7 +5,7 @@ use std::io::{BufRead, BufReader};
 use std::process::Command;
 use tokio::net::TcpSocket;
 
-/// The seconds for which the command says that it waits for this store.
+/// How many seconds the command announces that it will wait for this store.
 fn announced(mut command: Command, store: &str) -> u64 {
     let mut child = command.spawn().unwrap();
     let mut lines = BufReader::new(child.stderr.take().unwrap()).lines().map(Result::unwrap);
@@ -20,7 +20,7 @@ fn announced(mut command: Command, store: &str) -> u64 {
 fn only_commands_that_run_unattended_wait_minutes_for_a_bucket_and_they_say_so() {
     let user = User::new();
     user.fake.settings().identity.backups = Some(Default::default());
-    // It keeps the port, and does not listen.
+    // The socket reserves the port, but does not listen.
     let socket = TcpSocket::new_v4().unwrap();
     socket.bind(([127, 0, 0, 1], 0).into()).unwrap();
     let endpoint = format!("http://{}", socket.local_addr().unwrap());

@@ -15,7 +15,10 @@ impl FromStr for NodeName {
     type Err = String;
 
     fn from_str(text: &str) -> Result<NodeName, String> {
-        let id = text.rsplit_once('-').map_or(text.strip_prefix('n').unwrap_or(text), |(_, id)| id);
+        let id = match text.rsplit_once('-') {
+            Some((_, id)) => id,
+            None => text.strip_prefix('n').unwrap_or(text),
+        };
         match id.parse() {
             Ok(id) if id > 0 => Ok(NodeName { text: text.to_owned(), id }),
             _ => Err("use the name of a node or its id, for example orders-3 or 3".to_owned()),
@@ -24,7 +27,7 @@ impl FromStr for NodeName {
 }
 
 impl NodeName {
-    /// The cluster that a full name contains.
+    /// The cluster part of a full name: `orders` in `orders-3`.
     pub fn cluster(&self) -> Option<&str> {
         self.text.rsplit_once('-').map(|(cluster, _)| cluster)
     }

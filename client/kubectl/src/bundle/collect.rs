@@ -58,7 +58,7 @@ impl<'a> Collector<'a> {
         Collector { kubernetes, global, objects, archive, log_lines, operator_namespace, left_out }
     }
 
-    /// The archive, and what could not be collected.
+    /// Returns the archive, and a list of the items that could not be collected.
     pub fn done(self) -> (Archive, Vec<String>) {
         (self.archive, self.left_out)
     }
@@ -282,7 +282,7 @@ fn redacted<K: Serialize>(objects: &[K]) -> Vec<Value> {
 /// The port of the operator's metrics.
 fn http_port(pod: &Pod) -> u16 {
     let mut containers: Vec<_> = pod.spec.iter().flat_map(|spec| &spec.containers).collect();
-    // Other containers may run beside it.
+    // Prefer the operator's container to any sidecars.
     containers.sort_by_key(|container| container.name != CONTAINER_OPERATOR);
     let ports: Vec<_> =
         containers.into_iter().flat_map(|container| container.ports.iter().flatten()).collect();

@@ -2,10 +2,10 @@
 
 use serde_json::Value;
 
-/// Replaces a removed value.
+/// The placeholder for a redacted value.
 pub const REMOVED: &str = "(removed)";
 
-/// Words in the names of secret values.
+/// A field whose name contains one of these words is treated as a secret.
 const SECRET_WORDS: [&str; 8] =
     ["password", "passwd", "passphrase", "token", "secret", "credential", "privatekey", "apikey"];
 /// Fields that contain the name of a secret, not its value.
@@ -19,12 +19,12 @@ const NAMES_ONLY: [&str; 7] = [
     "tokenexpirationseconds",
 ];
 
-/// Removes secrets from an object, and the managed fields, which only make it long.
+/// Redacts the secrets in an object. Also drops `managedFields`, which is only noise.
 pub fn object(value: &mut Value) {
     if let Some(metadata) = value.get_mut("metadata").and_then(Value::as_object_mut) {
         metadata.remove("managedFields");
         if let Some(annotations) = metadata.get_mut("annotations").and_then(Value::as_object_mut) {
-            // It is a copy of the whole object, including secrets.
+            // This annotation is a copy of the whole object, including its secrets.
             annotations.remove("kubectl.kubernetes.io/last-applied-configuration");
         }
     }

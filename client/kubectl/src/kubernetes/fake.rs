@@ -11,7 +11,7 @@ use std::collections::BTreeMap;
 use std::convert::Infallible;
 use std::sync::Arc;
 
-/// Answers by path, and the changes that were requested.
+/// Serves canned responses by path, and records the write requests.
 #[derive(Clone, Default)]
 pub struct Fake {
     answers: Arc<Mutex<BTreeMap<String, Value>>>,

@@ -63,7 +63,7 @@ async fn carry(pods: &Api<Pod>, pod: &str, port: u16, mut connection: TcpStream)
     let (Some(mut stream), Some(failure)) = (forwarder.take_stream(port), forwarder.take_error(port)) else {
         return Err(format!("the API server does not forward port {port}"));
     };
-    // The end of a connection does not matter, unless the kubelet reports that it never reached the pod.
+    // However a connection ends, it is not a failure, unless the kubelet reports that it never reached the pod.
     tokio::select! {
         biased;
         Some(error) = failure => Err(format!("port {port} of the pod {pod}: {}", error.trim())),

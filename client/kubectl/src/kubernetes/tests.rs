@@ -63,7 +63,7 @@ async fn a_pause_of_the_earlier_field_manager_can_be_resumed() {
     paused::run(&fake.connect(), &fake::global(), None, false).await.expect("resumed");
     let changes = fake.changes.lock().clone();
     let [(_, _, body)] = &changes[..] else { panic!("{changes:?}") };
-    // An apply would name the kind, and conflict with that manager.
+    // Server-side apply would include the kind, and conflict with the other field manager.
     assert_eq!(*body, json!({ "spec": { "paused": false } }));
 }
 

@@ -27,7 +27,8 @@ impl Move {
             )));
         }
         let goal = Goal { add: Some(to), remove: Some(from), voters: leader.voters.len() };
-        // An only voter leaves in a second step. Any other group with these two voters would lose a copy that it needs.
+        // A sole voter leaves in a second step, so an interrupted move can leave FROM and TO as the two voters. Any
+        // other group with these two voters would lose a copy that it needs.
         let was_only_voter = leader.voters.len() == 2 && (replicas == 1 || leader.outgoing_voters == [from]);
         let what = match (leader.voters.contains(&from), leader.voters.contains(&to)) {
             (true, false) => return self.check_others(leader).map(|()| goal).map_err(CommandError::refused),
@@ -43,7 +44,7 @@ impl Move {
         )))
     }
 
-    /// Until the voters have changed, all but the one that moves must be healthy.
+    /// Checks that the leader hears from all voters except the one that moves. Passes once the target is a voter.
     pub fn check_others(self, leader: &GroupStatus) -> Result<(), String> {
         let is_faulty = |node: &u64| *node != self.from && !is_heard(leader, *node);
         let faulty: Vec<u64> = leader.voters.iter().copied().filter(is_faulty).collect();

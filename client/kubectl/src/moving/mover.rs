@@ -17,7 +17,7 @@ const PROGRESS_INTERVAL: Duration = Duration::from_millis(500);
 pub struct Mover {
     pub plan: Move,
     pub goal: Goal,
-    /// Of the group for which the move was checked.
+    /// The generation of the group at the time the move was checked.
     pub generation: u64,
     pub to: NodeAddress,
     pub catch_up: Duration,
@@ -49,13 +49,13 @@ impl Mover {
 
 struct Observer {
     plan: Move,
-    /// The last line, and its time.
+    /// The last line printed, and when.
     shown: Option<(String, Instant)>,
 }
 
 impl Observer {
     fn before_step(&mut self, goal: Goal, leader: &GroupStatus, next: &Next) -> Result<(), Error> {
-        // A learner that has failed is removed whatever the health of the voters.
+        // Check the voters only while adding: a failed learner must be removed however healthy they are.
         if goal.add.is_some() {
             self.plan.check_others(leader).map_err(|why| Error::did_not_happen(Reason::Precondition, why))?;
         }
@@ -93,7 +93,7 @@ impl Observer {
     }
 }
 
-/// Earlier steps of the move may have happened.
+/// Reports an error as an unknown outcome, because earlier steps of the move may have taken effect.
 fn stopped(error: &Error) -> CommandError {
     CommandError::unfinished(error.message())
 }

@@ -89,9 +89,10 @@ impl Report for ListPage<'_> {
                 object.metadata.name.clone().unwrap_or_default(),
                 object.spec.cluster_ref.name.clone(),
                 mode_word(object.spec.mode).to_owned(),
-                outdated_approval(object)
-                    .map_or(phase_word(status.phase), |_| "approval outdated")
-                    .to_owned(),
+                match outdated_approval(object) {
+                    Some(_) => "approval outdated".to_owned(),
+                    None => phase_word(status.phase).to_owned(),
+                },
                 progress,
                 proposal.moves.to_string(),
                 proposal.transfers.to_string(),
@@ -104,11 +105,14 @@ impl Report for ListPage<'_> {
     }
 }
 
-/// The hash of the proposal that waits for approval, if that is not `hash`.
+/// The hash of the proposal that awaits approval, if it differs from `hash`.
 pub fn other_than<'a>(object: &'a DtKvRebalance, hash: &str) -> Option<&'a str> {
-    let status =
-        object.status.as_ref().filter(|status| status.phase == Some(RebalancePhase::ProposalReady))?;
-    Some(status.proposal.as_ref()?.hash.as_str()).filter(|current| *current != hash)
+    let status = object.status.as_ref()?;
+    if status.phase != Some(RebalancePhase::ProposalReady) {
+        return None;
+    }
+    let current = status.proposal.as_ref()?.hash.as_str();
+    (current != hash).then_some(current)
 }
 
 /// The approved hash, if another proposal has replaced it.
@@ -126,7 +130,7 @@ fn planned(one: &PlannedMove, shards: &ShardNames) -> [String; 4] {
     ]
 }
 
-/// The extent of a proposal.
+/// One line on a proposal: its moves, leader transfers, bytes to copy, and imbalance.
 pub fn summary(proposal: &Proposal) -> String {
     let evenness = match (proposal.imbalance_before.as_str(), proposal.imbalance_after.as_str()) {
         ("", _) | (_, "") => String::new(),

@@ -60,7 +60,7 @@ struct KeyspaceRow {
 }
 
 impl KeyspacesPage {
-    /// `objects` is None if they cannot be read.
+    /// `objects` is `None` if the `DtKvKeyspace` objects could not be read.
     fn new(views: Vec<KeyspaceView>, objects: Option<&[DtKvKeyspace]>) -> KeyspacesPage {
         let by_name: BTreeMap<_, _> = objects.into_iter().flatten().map(|it| (it.keyspace(), it)).collect();
         let row = |view: KeyspaceView| {

@@ -1,5 +1,5 @@
-//! Finds the credentials for a cluster. Forwarded ports arrive on a node's loopback address, from where everybody may
-//! operate, so the public CA is enough for all but keys.
+//! Finds the credentials for a cluster. Forwarded connections arrive on a node's loopback address, from which admin
+//! calls need no authentication. So the public CA is enough for everything except reading and writing keys.
 
 use crate::error::{CommandError, from_api};
 use crate::kubernetes::{Kubernetes, Objects};
@@ -11,16 +11,17 @@ use std::sync::Arc;
 use std::time::Duration;
 use tempfile::TempDir;
 
-/// Names the directory of credentials for clients.
+/// The environment variable that names a client's credentials directory.
 pub const VARIABLE: &str = "DTKV_CREDENTIALS";
 
 const REFRESH: Duration = Duration::from_secs(10);
 
-/// A directory of credentials for commands that run for long. It follows renewals, and is removed when it is dropped.
+/// A temporary credentials directory for long-running commands. A background task keeps it up to date with renewals. It
+/// is removed on drop.
 pub struct Directory(Arc<TempDir>);
 
 impl Directory {
-    /// The directory with the files of [`find`].
+    /// Writes the files that [`find`] returns to a new directory, and starts the refresh task.
     pub async fn follow(
         kubernetes: &Kubernetes,
         objects: &Objects,

@@ -59,7 +59,7 @@ impl GroupRow {
     }
 }
 
-/// A group in a table: its id, after its name if it is a shard.
+/// The label of a group in a table: its id, or `name (id)` for a shard.
 pub fn label(group_id: u32, shard: Option<&String>) -> String {
     shard.map_or(group_id.to_string(), |name| format!("{name} ({group_id})"))
 }

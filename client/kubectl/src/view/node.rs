@@ -21,7 +21,7 @@ pub struct NodeRow {
     pub pod: Option<String>,
     pub ready: bool,
     pub restarts: i32,
-    /// Why its process last ended, like OOMKilled.
+    /// Why the node's container last terminated, like `OOMKilled`.
     pub restart_reason: Option<String>,
     /// up, draining, evicting, empty, down ..., from the store; None if it did not answer.
     pub store: Option<String>,
@@ -30,7 +30,7 @@ pub struct NodeRow {
     pub leaders: usize,
     pub version: String,
     pub disk_free_bytes: u64,
-    /// Whether a user or the operator wants to drain it.
+    /// Whether a user or the operator has requested a drain.
     pub draining: bool,
     pub warnings: Vec<String>,
     pub age_ms: Option<u64>,
@@ -95,9 +95,12 @@ fn warnings(pod: Option<&k8s_openapi::api::core::v1::Pod>, store: Option<&NodeVi
         }
         Some(_) => {}
     }
-    // Without a pod, it is no news that the node does not answer.
-    let heard = store.filter(|store| store.state != "down" || pod.is_some());
-    warnings.extend(heard.into_iter().flat_map(|store| store.warnings.iter().cloned()));
+    // If the node has no pod, a warning that it is down would add nothing.
+    if let Some(store) = store
+        && (store.state != "down" || pod.is_some())
+    {
+        warnings.extend(store.warnings.iter().cloned());
+    }
     warnings
 }
 

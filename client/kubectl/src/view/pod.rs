@@ -1,4 +1,4 @@
-//! The state of a pod.
+//! Summarizes the status of a pod, much as `kubectl get pods` does.
 
 use dtkv_crds::names;
 use k8s_openapi::api::core::v1::{ContainerStatus, Pod};
@@ -71,7 +71,7 @@ pub fn restart_reason(pod: &Pod) -> Option<String> {
     container(pod)?.last_state.as_ref()?.terminated.as_ref()?.reason.clone()
 }
 
-/// The container of the node itself; others may run beside it.
+/// The status of the node's own container, as opposed to sidecars.
 fn container(pod: &Pod) -> Option<&ContainerStatus> {
     statuses(pod).find(|container| container.name == names::CONTAINER_NODE)
 }

@@ -41,7 +41,7 @@ pub fn of(objects: &Objects, answers: &Answers, view: &ClusterView) -> Vec<Strin
     warnings
 }
 
-/// With the advice, because an operator waits for a person's choice.
+/// Groups with rival generations. These warnings include the advice, because the operator waits for a person to choose.
 fn rival_generations(view: &ClusterView) -> impl Iterator<Item = String> {
     let rivals = view.findings.iter().filter(|finding| finding.kind == FindingKind::RivalGenerations);
     rivals.map(|finding| format!("{} {}", finding.text, finding.advice.trim_end_matches('.')))
@@ -57,14 +57,14 @@ fn stopped_groups(view: &ClusterView) -> Vec<String> {
     stopping.map(|finding| finding.text.trim_end_matches('.').to_owned()).collect()
 }
 
-/// Groups may be missing because the nodes that have them do not answer.
+/// Warns if fewer groups were found than specified. The missing ones may be on nodes that do not answer.
 fn missing_groups(view: &ClusterView) -> Option<String> {
     let (total, wanted) = (view.groups.total, view.groups.wanted);
     (view.groups.asked && total < wanted)
         .then(|| format!("the nodes that answer have only {total} of {}", count(wanted, "group")))
 }
 
-/// What is wrong with whole keyspaces, or with their list.
+/// Problems of whole keyspaces, and a failure to list them.
 fn keyspaces(answers: &Answers) -> impl Iterator<Item = String> {
     use FindingKind::*;
     let kinds = [
@@ -78,7 +78,8 @@ fn keyspaces(answers: &Answers) -> impl Iterator<Item = String> {
         ShardsOutdated,
     ];
     let found = answers.findings.iter().filter(move |it| kinds.contains(&it.kind) && !it.kind.stops_groups());
-    let unknown = answers.keyspaces_unknown.iter().filter(|_| answers.silence.is_none());
+    // A silent store already has its own warning.
+    let unknown = if answers.silence.is_none() { answers.keyspaces_unknown.as_ref() } else { None };
     found
         .map(|finding| finding.text.trim_end_matches('.').to_owned())
         .chain(unknown.map(|why| format!("cannot list the keyspaces: {why}")))
@@ -104,7 +105,7 @@ fn identities(answers: &Answers, view: &ClusterView) -> Vec<String> {
         .collect()
 }
 
-/// Whether the operator follows the changes of the cluster.
+/// Warns if the operator has not observed the cluster's latest generation.
 fn operator(objects: &Objects) -> Option<String> {
     let generation = objects.cluster.metadata.generation?;
     let status = objects.cluster.status.as_ref();
@@ -122,7 +123,8 @@ fn operator(objects: &Objects) -> Option<String> {
     })
 }
 
-/// The status of such an object still describes its earlier rules.
+/// Warns if the operator has not observed the latest generation of a `DtKvAccess`, whose status then still describes
+/// the earlier rules.
 fn unseen_rules(access: &DtKvAccess) -> Option<String> {
     let seen = access.status.as_ref().and_then(|status| status.observed_generation);
     (seen < access.metadata.generation).then(|| {
@@ -141,7 +143,7 @@ fn conditions(view: &ClusterView) -> Vec<String> {
         condition::PROGRESSING => condition.reason.contains("Stalled"),
         // A cluster may be balancing, or have more urgent work. Other warnings show why it is not ready.
         condition::BALANCED | condition::READY => false,
-        // Scripts that check a cluster without TLS rely on its exit code.
+        // Scripts rely on exit code 0 for a healthy cluster without TLS.
         condition::TLS_READY if condition.reason == condition::TLS_DISABLED => false,
         _ => condition.status != "True",
     };

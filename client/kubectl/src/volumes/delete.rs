@@ -18,7 +18,7 @@ pub async fn run(kubernetes: &Kubernetes, global: &Global, args: DeleteArgs) -> 
     let mut inventory = Inventory::read(kubernetes, false).await?;
     if !args.yes {
         confirm(&choose(&inventory, &args.names)?)?;
-        // A cluster may have taken one over while the user was deciding.
+        // Read again: a new cluster may have adopted a claim while the user was deciding.
         inventory = Inventory::read(kubernetes, false).await?;
     }
     let chosen = choose(&inventory, &args.names)?;
@@ -93,7 +93,7 @@ fn confirm(chosen: &Chosen<'_>) -> Result<(), CommandError> {
     }
 }
 
-/// Deletes a claim only if it has not changed since it was read, because a cluster may have taken it over.
+/// Deletes a claim only if it has not changed since it was read, because a new cluster may have adopted it.
 async fn delete(kubernetes: &Kubernetes, claim: &PersistentVolumeClaim) -> Result<(), CommandError> {
     let seen = Preconditions { uid: claim.uid(), resource_version: claim.resource_version() };
     let how = DeleteParams { preconditions: Some(seen), ..DeleteParams::default() };

@@ -1,4 +1,4 @@
-//! Writes variables that a shell reads without running anything, and that python-dotenv and Compose read the same.
+//! Writes `.env` files that a shell can source without running anything, and that python-dotenv and Compose read alike.
 
 use super::Rendered;
 use crate::notes::Notes;
@@ -10,7 +10,7 @@ const EVALUATED: &str = "BASHPID BASH_ENV HISTCMD LINENO MAILCHECK MAILPATH OPTI
 /// Bash refuses or ignores an assignment to these.
 const RESERVED: &str = "_ BASHOPTS BASH_ARGC BASH_ARGV BASH_COMMAND BASH_LINENO BASH_SOURCE BASH_SUBSHELL BASH_VERSINFO DIRSTACK EPOCHREALTIME EPOCHSECONDS EUID FUNCNAME GROUPS PIPESTATUS PPID SHELLOPTS UID";
 
-/// The names that are taken.
+/// The variable names written so far.
 #[derive(Default)]
 pub struct Variables(HashSet<Box<str>>);
 
@@ -23,7 +23,7 @@ impl Variables {
         if value.contains(['\0', '\r']) {
             return Err("left out: this format cannot hold zero bytes and carriage returns");
         }
-        // ENV is a usual name, and only expanded.
+        // ENV is a common name, and shells only expand its value, so refuse it only if there is something to expand.
         let is_expanded = name == "ENV" && value.contains(['$', '`']);
         if is_expanded || EVALUATED.split(' ').any(|evaluated| evaluated == name) {
             return Err("left out: a shell would evaluate a variable of this name; add a --prefix");
@@ -43,9 +43,10 @@ impl Variables {
     }
 }
 
-/// Shells always read the result rightly. Also returns which other programs do not.
+/// Quotes a value so that shells always read it correctly. Also returns a warning if other programs misread it.
 fn quote(value: &str) -> (String, Option<&'static str>) {
-    // In single quotes, the others take a backslash for an escape before a quote, and python-dotenv also before another.
+    // Within single quotes, python-dotenv and Compose treat a backslash before a quote as an escape, and python-dotenv
+    // also one before another backslash.
     if !value.contains('\'') && !value.contains(r"\\") && !value.ends_with('\\') {
         let doubt =
             "python-dotenv expands ${...} in spite of quotes, unless it is called with interpolate=False";
@@ -62,7 +63,9 @@ fn quote(value: &str) -> (String, Option<&'static str>) {
     };
     let mut quoted = String::from('"');
     for c in value.chars() {
-        quoted.extend(matches!(c, '"' | '\\' | '$' | '`').then_some('\\'));
+        if matches!(c, '"' | '\\' | '$' | '`') {
+            quoted.push('\\');
+        }
         quoted.push(c);
     }
     (quoted + "\"", doubt)

@@ -1,15 +1,15 @@
-//! Writes JSON or YAML in which a directory with the children `0` to `n` is a list. That shows only at the end of the
-//! directory, and a listing has `10` before `2`, so the whole tree is collected first.
+//! Writes JSON or YAML in which a directory with the children `0` to `n` becomes a list. The whole tree is buffered,
+//! because that is known only at the end of the directory, and a listing has `10` before `2`.
 
 use super::nested::label;
 use std::io::{self, Write};
 
 const BYTES_MAX: usize = 256 << 20;
-/// What a node costs beside its name and value.
+/// The memory overhead of a node, besides its name and value.
 const NODE_BYTES: usize = 128;
 
 enum Node {
-    /// As it is written.
+    /// The value, already quoted for output.
     Value(String),
     Dir(Children),
 }
@@ -88,7 +88,7 @@ fn write_json(mut children: Children, indent: &str, to: &mut impl Write) -> io::
     write!(to, "\n{indent}{close}")
 }
 
-/// The caller has indented the first line, which may be that of a dash.
+/// The caller has already indented the first line, which may follow a list dash.
 fn write_yaml(mut children: Children, indent: &str, to: &mut impl Write) -> io::Result<()> {
     let (is_list, inner) = (sort_items(&mut children), format!("{indent}  "));
     for (at, (name, node)) in children.into_iter().enumerate() {

@@ -8,7 +8,7 @@ use std::io::{self, Write};
 
 /// YAML needs a question mark before longer names.
 const SIMPLE_NAME_BYTES_MAX: usize = 1000;
-/// What some version of YAML does not read as a string.
+/// Words that some version of YAML does not read as strings.
 const YAML_WORDS: [&str; 9] = ["y", "n", "yes", "no", "on", "off", "true", "false", "null"];
 
 pub struct Nested {
@@ -16,7 +16,7 @@ pub struct Nested {
     has_keys: bool,
     /// The names of the maps around the last key.
     open: Vec<String>,
-    /// If set, it gets all keys, and writes them at the end.
+    /// With `--lists`: the buffer that collects all keys, and writes them at the end.
     pub lists: Option<Lists>,
 }
 
@@ -26,8 +26,9 @@ impl Nested {
     }
 
     pub fn render(&mut self, names: &[String], value: Option<&[u8]>) -> Rendered {
-        let Some((name, parents)) = names.split_last().filter(|_| names.len() <= NESTING_MAX) else {
-            return Err("left out: the key has too many levels for a nested format");
+        let (name, parents) = match names.split_last() {
+            Some(split) if names.len() <= NESTING_MAX => split,
+            _ => return Err("left out: the key has too many levels for a nested format"),
         };
         let value = match value.map(|bytes| str::from_utf8(bytes).map_err(|_| bytes)) {
             None if self.lists.is_some() => "[]".to_owned(),

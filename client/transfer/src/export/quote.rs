@@ -2,7 +2,7 @@
 
 use base64::prelude::{BASE64_STANDARD, Engine};
 
-/// A string of JSON that is also one of YAML, which allows fewer characters.
+/// Quotes a string so that it is valid in both JSON and YAML, which allows fewer characters.
 pub fn json(text: &str) -> String {
     let is_coded = |c: char| matches!(c, '\u{2028}' | '\u{2029}' | '\u{feff}' | '\u{fffe}' | '\u{ffff}');
     format!("\"{}\"", escape(text, |_, c| c == '"', is_coded))
@@ -22,7 +22,8 @@ pub fn property(name: &str, value: &str) -> String {
     format!("{name}={}\n", escape(value, |at, c| at == 0 && c == ' ', |c| !c.is_ascii()))
 }
 
-/// Special characters get a backslash. Coded ones, and control characters, become `\uXXXX`.
+/// Puts a backslash before special characters, and writes control characters and those that match `is_coded` as
+/// `\uXXXX`.
 fn escape(text: &str, is_special: impl Fn(usize, char) -> bool, is_coded: impl Fn(char) -> bool) -> String {
     let mut escaped = String::with_capacity(text.len());
     for (at, c) in text.char_indices() {

@@ -1,4 +1,5 @@
-//! Replaces the comments in JSON by blanks, so that lines and columns stay. .NET and many editors allow them.
+//! Replaces comments in JSON with spaces, which preserves line and column numbers. .NET and many editors allow such
+//! comments.
 
 use crate::error::{Error, Result};
 
@@ -15,7 +16,7 @@ enum State {
     AfterStar,
 }
 
-/// Takes a file piece by piece.
+/// A state machine that is fed a file piece by piece.
 #[derive(Default)]
 pub struct Comments {
     state: State,

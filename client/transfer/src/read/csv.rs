@@ -21,7 +21,7 @@ fn names(header: &str, delimiter: u8) -> Vec<String> {
     header.split(char::from(delimiter)).map(|name| name.replace('"', "")).collect()
 }
 
-/// The blanks that are not part of a cell. There are none, unless the header has them too, like `key, value`.
+/// The characters to trim from cells. There are none, unless the header is padded too, like `key, value`.
 fn padding(header: &str, delimiter: u8) -> &'static [char] {
     let names = names(header, delimiter);
     let is_padded = columns(&names).is_some_and(|(key, value)| {
@@ -38,7 +38,8 @@ fn padding(header: &str, delimiter: u8) -> &'static [char] {
 fn columns(header: &[String]) -> Option<(usize, usize)> {
     let only = |name: &str| {
         let mut all = (0..header.len()).filter(|at| unindent(&header[*at]).trim().eq_ignore_ascii_case(name));
-        all.next().filter(|_| all.next().is_none())
+        let first = all.next()?;
+        if all.next().is_none() { Some(first) } else { None }
     };
     only("key").or_else(|| only("name")).zip(only("value"))
 }
@@ -109,7 +110,7 @@ pub fn read(text: &mut Text, sink: &mut Sink) -> Result<()> {
     Ok(())
 }
 
-/// The first line and the cells of the next row.
+/// Reads the next row, and returns the number of its first line and its cells.
 fn row(text: &mut Text, parser: &mut Reader, padding: &[char]) -> Result<Option<(u32, Vec<String>)>> {
     let Some((line, mut raw)) = text.next_line()? else { return Ok(None) };
     if raw.trim_matches(padding).is_empty() {
@@ -136,7 +137,7 @@ fn row(text: &mut Text, parser: &mut Reader, padding: &[char]) -> Result<Option<
         let source = raw[start..at - 1].trim_end_matches(padding);
         cell.truncate(cell.len().saturating_sub(at - 1 - start - source.len()));
         let content = String::from_utf8_lossy(&cell).into_owned();
-        // The parser accepts anything, and would join the rows between two stray quotes.
+        // Check the quoting ourselves: the parser accepts anything, and would join the rows between two stray quotes.
         if source.starts_with('"') && source != format!("\"{}\"", content.replace('"', "\"\"")) {
             return Err(unbalanced());
         }

@@ -1,4 +1,4 @@
-//! Recognizes the format of a file by its name and its beginning, the head.
+//! Detects the format of a file from its name and its first bytes, the *head*.
 
 use super::comments::Comments;
 use super::{csv, env};
@@ -9,7 +9,7 @@ use json_event_parser::{JsonEvent, SliceJsonParser};
 /// Enough for etcd's header and its first key.
 const EVENTS_MAX: usize = 64;
 
-/// Also for names like `.env.local` and `app.yaml.example`.
+/// Detects the format from any extension of the name, so `.env.local` and `app.yaml.example` work too.
 pub fn by_name(path: &str) -> Option<Format> {
     let name = path.rsplit('/').next()?.to_ascii_lowercase();
     name.split_once('.')?.1.rsplit('.').find_map(|extension| match extension {
@@ -24,7 +24,8 @@ pub fn by_name(path: &str) -> Option<Format> {
 
 pub fn format(named: Option<Format>, head: &str) -> Result<Format> {
     match named {
-        // Read as another format, an export that was cut would pass for a whole file.
+        // Our export marker overrides the name. Read as another format, a truncated export would pass for a complete
+        // file.
         _ if head.starts_with(r#"{"dtkv_export":1"#) => Ok(Format::Jsonl),
         Some(Format::Json) => kind_of_json(head, Format::Json),
         Some(format) => Ok(format),
@@ -107,11 +108,12 @@ pub fn has_records(head: &str) -> bool {
     matches!(&events(head)[..], [JsonEvent::StartArray, first @ ..] if has_field(first, "key") && has_field(first, "value"))
 }
 
-/// `of_one_record` is the format of a single line with the fields `key` and `value`, which is valid in two.
+/// Distinguishes the JSON-based formats. `of_one_record` is the result for a single line with the fields `key` and
+/// `value`, which is valid in two formats.
 fn kind_of_json(head: &str, of_one_record: Format) -> Result<Format> {
     let head = &Comments::default().blank(head);
     let events = events(head);
-    // Our JSON has only strings, so a name alone does not make it another kind.
+    // Require a numeric value: our own JSON exports have only strings, so a field name alone proves nothing.
     let has_number = |names| {
         events.windows(2).any(|pair| is_name(&pair[0], names) && matches!(pair[1], JsonEvent::Number(_)))
     };

@@ -9,7 +9,7 @@ use std::collections::HashMap;
 use std::hash::BuildHasher;
 use std::ops::Range;
 
-/// What the readers have found beside the entries. All positions are those of entries.
+/// The document structure that the readers record. All positions are indexes into the entries.
 #[derive(Default)]
 pub struct Documents {
     /// The first position and line of each document.
@@ -32,10 +32,12 @@ impl Documents {
         self.starts.push((at, line));
     }
 
-    /// Call it after the lists inside this one.
+    /// Records a list. Call this after recording the lists nested in it, which it replaces.
     pub fn add_list(&mut self, entries: Range<usize>, key_bytes: usize) {
         self.lists.truncate(self.lists.partition_point(|(list, _)| list.start < entries.start));
-        self.lists.extend((!entries.is_empty()).then_some((entries, key_bytes)));
+        if !entries.is_empty() {
+            self.lists.push((entries, key_bytes));
+        }
     }
 
     /// `name` is the dotted name in the file, which begins with `spring`.
@@ -50,14 +52,16 @@ impl Documents {
         let is_spring = self.has_spring_keys
             || !chosen.is_empty()
             || ["application", "bootstrap"].iter().any(|start| name.starts_with(start));
-        let activating =
-            self.settings.iter().filter(|(_, kind)| matches!(kind, Kind::Active | Kind::Include));
-        for (at, _) in activating.filter(|_| chosen.is_empty()) {
-            let text =
-                "the files of these profiles, like application-NAME.yaml, are not read; import them too";
-            document.notes.line(text, document.entries[*at].line);
+        if chosen.is_empty() {
+            let activating =
+                self.settings.iter().filter(|(_, kind)| matches!(kind, Kind::Active | Kind::Include));
+            for (at, _) in activating {
+                let text =
+                    "the files of these profiles, like application-NAME.yaml, are not read; import them too";
+                document.notes.line(text, document.entries[*at].line);
+            }
         }
-        // To other programs in Java, `#---` is a comment.
+        // Outside Spring, `#---` in a properties file is just a comment.
         let is_one = self.starts.len() < 2 || (document.format == Format::Properties && !is_spring);
         if is_one && chosen.is_empty() {
             return Ok(());
@@ -67,7 +71,7 @@ impl Documents {
             parts.iter().for_each(|part| document.notes.line("several documents are merged", part.line));
         }
         let mut is_kept = self.winners(&parts, document, is_spring)?;
-        // In a merged file, a condition would apply to all keys.
+        // Drop the profile conditions, which in the merged result would apply to all keys.
         for setting in parts.iter().flat_map(|part| &part.settings).filter(|it| it.kind == Kind::OnProfile) {
             is_kept[setting.at] = false;
         }
@@ -92,11 +96,11 @@ impl Documents {
         Ok(parts)
     }
 
-    /// Whether each entry is in one of these documents, and no later one of them overrides it.
+    /// For each entry, whether it is in one of these documents and no later one overrides it.
     fn winners(&self, parts: &[Part], document: &mut Document, is_spring: bool) -> Result<Vec<bool>> {
         let Document { entries, spool, notes, under, .. } = document;
         let mut is_kept = vec![false; entries.len()];
-        // Hashes, because there can be millions of keys.
+        // Store hashes instead of keys, because there can be millions.
         let mut owners: HashMap<u64, usize> = HashMap::new();
         for part in parts.iter().rev() {
             for at in part.entries.clone() {
@@ -129,7 +133,7 @@ impl Documents {
         Ok(is_kept)
     }
 
-    /// What is overridden as a whole: the outermost list around an entry, or else its key.
+    /// The key that is overridden as a whole: that of the outermost list around an entry, or else the entry's own.
     fn unit<'k>(&self, at: usize, key: &'k [u8], under_bytes: usize) -> &'k [u8] {
         let list = self.lists.get(self.lists.partition_point(|(list, _)| list.end <= at));
         let list = list.filter(|(list, _)| list.contains(&at));
@@ -139,7 +143,7 @@ impl Documents {
     }
 }
 
-/// Like `[12]`, which is how properties name the item of a list.
+/// Whether the text begins with an index like `[12]`, which is how properties name list items.
 fn begins_with_index(text: &[u8]) -> bool {
     let Some(rest) = text.strip_prefix(b"[") else { return false };
     let digits = rest.iter().take_while(|byte| byte.is_ascii_digit()).count();

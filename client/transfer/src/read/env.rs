@@ -1,4 +1,5 @@
-//! `.env` files. The crate `dotenvy` would expand `$NAME` from the environment of the importing process.
+//! Reads `.env` files. It does not use the crate `dotenvy`, which would expand `$NAME` from the environment of the
+//! importing process.
 
 use super::sink::Sink;
 use super::text::{Text, check_item, unindent};
@@ -94,8 +95,8 @@ fn is_end(rest: &str) -> bool {
     matches!(rest.trim_start().chars().next(), None | Some('#'))
 }
 
-/// Whether a backslash in single quotes escapes a quote, as in `'it\'s'`. To a shell, that quote ends the part, so it
-/// does here too if the value can end or go on there, as in `'C:\'`.
+/// Whether a backslash in single quotes escapes the quote after it, as in `'it\'s'`. For a shell that quote ends the
+/// string, so it does here too if the value can end or continue there, as in `'C:\'`.
 fn escapes_quote(after: &str, has_escapes: bool) -> bool {
     let Some(rest) = after.strip_prefix('\'') else { return false };
     let is_last = rest.starts_with([' ', '\t', '\n']) && is_end(rest);

@@ -1,4 +1,4 @@
-//! JSON as a stream of tokens, in which numbers keep their text, and the reader of nested and flat objects.
+//! Reads nested and flat JSON from a stream of tokens. Numbers keep their original text.
 
 use super::names::Names;
 use super::sink::{Path, Sink};
@@ -38,7 +38,7 @@ impl<'t, 'a> Tokens<'t, 'a> {
     pub fn next(&mut self) -> Result<Token> {
         loop {
             let parsed = self.parser.parse_next(self.text.rest().as_bytes(), self.text.is_at_end());
-            // After this error, the parser goes on with the closing bracket.
+            // Tolerate trailing commas: after this error, the parser continues with the closing bracket.
             if matches!(&parsed.event, Some(Err(error)) if error.message().starts_with("Trailing commas")) {
                 let consumed = parsed.consumed_bytes;
                 self.text.consume(consumed);

@@ -1,11 +1,13 @@
-//! Finds a name that one map has twice. Programs take the last one or refuse the file, but keys would mix both.
+//! Detects duplicate names in a map. Other programs take the last one or refuse the file, but an import would merge the
+//! keys of both.
 
 use crate::error::{Error, Result};
 use crate::key;
 use std::collections::HashMap;
 use std::hash::BuildHasher;
 
-/// The line of each name, and whether it has a map or a list. By hash, because a map can have millions of names.
+/// The line of each name, and whether its value is a map or a list. Names are stored as hashes, because a map can have
+/// millions.
 #[derive(Default)]
 pub struct Names(HashMap<u64, (u32, bool)>);
 
@@ -17,7 +19,7 @@ impl Names {
         self.0.len() > count
     }
 
-    /// Refuses a repeated name, unless it has single values, which are compared later.
+    /// Refuses a repeated name, unless both values are scalars, which are compared later.
     pub fn check(&mut self, name: &[u8], is_nested: bool, line: u32) -> Result<()> {
         if let Some(&(first, was_nested)) = self.0.get(&self.0.hasher().hash_one(name))
             && (is_nested || was_nested)

@@ -9,7 +9,7 @@ use std::collections::{BTreeSet, HashMap};
 
 const DEFAULT: &str = "default";
 
-/// A key that bears on the choice of documents.
+/// A Spring key that affects which documents apply.
 #[derive(Clone, PartialEq, Eq, Hash)]
 pub enum Kind {
     OnProfile,
@@ -20,7 +20,7 @@ pub enum Kind {
     Group(String),
 }
 
-/// Such a key in the file, or one item of its list.
+/// One occurrence of such a key in the file, or one item of its list.
 pub struct Setting {
     pub kind: Kind,
     pub text: String,
@@ -64,7 +64,8 @@ impl Setting {
     }
 }
 
-/// To Spring, `max-size`, `max_size` and `maxSize` are one name, and every dot makes a level.
+/// Normalizes a key as Spring's relaxed binding does: `max-size`, `max_size` and `maxSize` are one name, and every dot
+/// makes a level.
 pub fn relaxed(key: &str) -> String {
     key.replace("%2E", ".").replace(['-', '_'], "").to_ascii_lowercase()
 }
@@ -94,7 +95,8 @@ pub fn select(parts: Vec<Part>, chosen: &[String], notes: &mut Notes) -> Result<
     Ok(selected)
 }
 
-/// A mistyped profile would otherwise look like one without settings of its own.
+/// Warns about chosen profiles that no document names. A mistyped profile would otherwise look like one without
+/// settings.
 fn note_unknown(parts: &[Part], chosen: &[String], notes: &mut Notes) {
     let names = |setting: &Setting, name: &str| match &setting.kind {
         Kind::OnProfile => setting.items().flat_map(expression::tokens).any(|token| token == name),
@@ -137,7 +139,8 @@ fn active(parts: &[Part], chosen: &[String]) -> Result<BTreeSet<String>> {
     Ok(active)
 }
 
-/// From the documents without a condition. Includes add up; otherwise the last document with a setting counts.
+/// Collects the settings of the unconditional documents. Includes accumulate; for any other setting, the last document
+/// wins.
 fn general_settings(parts: &[Part]) -> HashMap<Kind, Vec<&Setting>> {
     let mut general: HashMap<Kind, Vec<&Setting>> = HashMap::new();
     for part in parts.iter().filter(|part| !is_conditional(part)) {

@@ -1,4 +1,5 @@
-//! Java's `.properties`. The crate `java-properties` refuses surrogate pairs, and comments like `# C:\users`.
+//! Reads Java's `.properties`. It does not use the crate `java-properties`, which refuses surrogate pairs, and comments
+//! like `# C:\users`.
 
 mod separators;
 

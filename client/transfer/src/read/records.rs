@@ -39,7 +39,7 @@ impl Record {
         Ok(record)
     }
 
-    /// Ignores case, because Consul's HTTP API capitalizes the names.
+    /// Removes and returns a field. Case is ignored, because Consul's HTTP API capitalizes the names.
     fn take(&mut self, name: &str) -> Option<String> {
         let at = self.fields.iter().position(|(field, _)| field.eq_ignore_ascii_case(name))?;
         Some(self.fields.swap_remove(at).1)
@@ -105,7 +105,7 @@ impl Record {
     }
 }
 
-/// Reads JSON Lines. An export of ours has a first and a last line of its own, which show whether it is complete.
+/// Reads JSON Lines. Our own exports have a header and a trailer line, which show whether the file is complete.
 pub fn read_lines(text: &mut Text, sink: &mut Sink) -> Result<()> {
     let cut =
         |line| Error::at(line, "the export was cut: its last line, with dtkv_end, is missing; export again");

@@ -11,7 +11,7 @@ use dtkv_contract::limits::VALUE_BYTES_MAX;
 use dtkv_text::names::path_to_key;
 use dtkv_text::text::{size, slash_hint};
 
-/// Keys stay in memory, and nesting lets a small file repeat a long name many times.
+/// Bounds the total size of the keys. They stay in memory, and nesting lets a small file repeat a long name many times.
 const KEYS_BYTES_MAX: usize = 512 << 20;
 
 pub struct Sink<'a> {
@@ -19,7 +19,7 @@ pub struct Sink<'a> {
     pub document: Document,
     pub documents: Documents,
     pub separator: Option<String>,
-    /// Whether the file has keys as the store has them, so that `%20` is a blank, and not part of a name.
+    /// Whether the file has keys already escaped as in the store, so that `%20` means a space, and is not literal text.
     pub has_keys: bool,
     /// Whether `dtkv export` wrote the file, so that its keys need no advice.
     pub is_export: bool,
@@ -29,7 +29,7 @@ pub struct Sink<'a> {
     value_bytes: usize,
 }
 
-/// A place in the file.
+/// A position in the file's tree of names.
 pub struct Path {
     key: Vec<u8>,
     nesting: usize,
@@ -123,7 +123,7 @@ impl<'a> Sink<'a> {
         }
     }
 
-    /// Notes a name in which the file's own program may see several levels.
+    /// Adds a note for a name that the file's own program may split into several levels.
     fn note_other_levels(&mut self, name: &[u8], is_top: bool, line: u32) {
         match self.document.format {
             _ if self.separator.is_some() => {}
@@ -181,7 +181,9 @@ impl<'a> Sink<'a> {
                 format!("the value of {key} has {bytes} bytes, but the limit is {VALUE_BYTES_MAX}; split it");
             return Err(Error::at(path.line, cause));
         }
-        if let Some(name) = path.spring_name.as_ref().filter(|_| !value.trim_ascii().is_empty()) {
+        if let Some(name) = &path.spring_name
+            && !value.trim_ascii().is_empty()
+        {
             self.documents.add_spring_key(self.document.entries.len(), name);
         }
         if path.is_folder && value.is_empty() && !self.options.keep_folders {
@@ -194,11 +196,12 @@ impl<'a> Sink<'a> {
     }
 
     pub fn dir(&mut self, path: &Path) -> Result<()> {
-        let key = path.key.strip_suffix(b".%").filter(|_| path.is_folder).unwrap_or(&path.key);
+        let key: &[u8] =
+            if path.is_folder { path.key.strip_suffix(b".%").unwrap_or(&path.key) } else { &path.key };
         if key::is_below(key, &self.options.under) { self.add(key, None, path.line) } else { Ok(()) }
     }
 
-    /// Reads the content of a map or list. Without any, it is an empty directory.
+    /// Reads the content of a map or list. An empty one becomes an empty directory.
     pub fn nest(&mut self, path: &Path, content: impl FnOnce(&mut Self) -> Result<()>) -> Result<()> {
         let before = self.document.entries.len();
         content(self)?;

@@ -1,5 +1,5 @@
-//! Decodes UTF-8, UTF-16 or Latin-1 piece by piece, and turns all line ends into `\n`. Unlike `dtkv_text::input`, it does
-//! not hold whole lines: etcd prints all keys on one.
+//! A streaming decoder for UTF-8, UTF-16 and Latin-1, which turns all line ends into `\n`. Unlike `dtkv_text::input`,
+//! it does not buffer whole lines, because etcd prints all keys on one.
 
 use super::ReadOptions;
 use super::comments::Comments;
@@ -11,7 +11,7 @@ const PIECE_BYTES: usize = 256 << 10;
 /// Enough for the longest value, even if each of its bytes is escaped.
 const ITEM_BYTES_MAX: usize = 8 << 20;
 
-/// Whether the file is in Latin-1. Its first characters beyond ASCII decide.
+/// Whether the file is in Latin-1. The first non-ASCII characters decide.
 #[derive(Clone, Copy, PartialEq)]
 enum Latin1 {
     No,
@@ -65,7 +65,7 @@ impl<'a> Text<'a> {
         self.latin1 == Latin1::Yes
     }
 
-    /// What has been read, but not consumed.
+    /// The text that has been read, but not yet consumed.
     pub fn rest(&self) -> &str {
         &self.buffer[self.consumed..]
     }
@@ -89,7 +89,7 @@ impl<'a> Text<'a> {
         self.line.saturating_add(self.rest()[..offset].matches('\n').count() as u32)
     }
 
-    /// Adds a piece to the rest. Returns false if there was none.
+    /// Reads another piece. Returns false at the end of the file.
     pub fn fill(&mut self) -> Result<bool> {
         if self.is_at_end {
             return Ok(false);
@@ -98,7 +98,8 @@ impl<'a> Text<'a> {
         self.buffer.drain(..std::mem::take(&mut self.consumed));
         let bytes = self.read_piece()?;
         let (piece, is_valid) = self.decode(&bytes);
-        let new = piece.strip_prefix('\n').filter(|_| self.is_after_return).unwrap_or(&piece);
+        let new: &str =
+            if self.is_after_return { piece.strip_prefix('\n').unwrap_or(&piece) } else { &piece };
         let appended = self.append(&new.replace("\r\n", "\n").replace('\r', "\n"));
         self.is_after_return = piece.ends_with('\r');
         if let Some(at) = self.buffer.find('\0') {
@@ -114,7 +115,7 @@ impl<'a> Text<'a> {
     fn read_piece(&mut self) -> Result<Vec<u8>> {
         let mut bytes = Vec::with_capacity(PIECE_BYTES);
         self.is_at_end = self.from.take(PIECE_BYTES as u64).read_to_end(&mut bytes)? < PIECE_BYTES;
-        // Half a character of UTF-8 would look like Latin-1.
+        // Read a little further, because a UTF-8 character that is cut in half would look like Latin-1.
         if self.latin1 != Latin1::No && !self.is_at_end && !bytes[PIECE_BYTES - 1].is_ascii() {
             self.from.take(3).read_to_end(&mut bytes)?;
         }
@@ -164,7 +165,8 @@ impl<'a> Text<'a> {
         Ok(())
     }
 
-    /// Adds a likely cause that no editor shows. A parser may notice it only on the next line.
+    /// Mentions a nearby no-break space in an error, because editors do not show it. The previous line counts too,
+    /// since a parser may fail one line late.
     pub fn name_no_break_space(&self, mut error: Error) -> Error {
         let Some(last) = error.line else { return error };
         let first = self.line.saturating_sub(self.buffer[..self.consumed].matches('\n').count() as u32);
@@ -175,7 +177,7 @@ impl<'a> Text<'a> {
         error
     }
 
-    /// The next line without its end, after its number.
+    /// The number and text of the next line, without its line end.
     pub fn next_line(&mut self) -> Result<Option<(u32, String)>> {
         while !self.rest().contains('\n') && self.fill()? {}
         let Some(whole) = self.rest().split_inclusive('\n').next() else { return Ok(None) };
@@ -193,7 +195,7 @@ impl<'a> Text<'a> {
     }
 }
 
-/// The offset of the first valid character of UTF-8 beyond ASCII.
+/// The offset of the first valid non-ASCII UTF-8 character.
 fn first_utf8(bytes: &[u8]) -> Option<usize> {
     let mut offset = 0;
     for chunk in bytes.utf8_chunks() {
@@ -205,7 +207,7 @@ fn first_utf8(bytes: &[u8]) -> Option<usize> {
     None
 }
 
-/// Limits what a reader collects for one key.
+/// Limits the bytes that a reader collects for one key.
 pub fn check_item(bytes: usize, line: u32) -> Result<()> {
     if bytes > ITEM_BYTES_MAX {
         let cause =

@@ -1,4 +1,4 @@
-//! TOML. Its parser needs the whole file, and many times its size in memory.
+//! Reads TOML. Its parser needs the whole file, and many times the file's size in memory, so the limits are low.
 
 use super::sink::{Path, Sink};
 use super::text::Text;
@@ -7,9 +7,9 @@ use toml::Spanned;
 use toml::de::{DeTable, DeValue};
 
 const BYTES_MAX: usize = 1 << 20;
-/// Of a lower limit for all files, TOML gets one part in so many.
+/// A TOML file may have at most the general size limit divided by this.
 const SHARE: usize = 64;
-/// Each dot or bracket can begin a table, which takes the parser a kilobyte.
+/// Each dot or bracket can begin a table, which costs the parser about a kilobyte.
 const TABLES_MAX: usize = 100_000;
 
 struct Source<'a> {

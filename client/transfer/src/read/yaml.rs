@@ -1,4 +1,5 @@
-//! YAML, from the events of its parser: scalars keep their text, and aliases expand within a budget.
+//! Reads YAML from parser events, so that scalars keep their original text. Aliases expand within a budget, which stops
+//! a "billion laughs" file.
 
 use super::names::Names;
 use super::sink::{Path, Sink, too_deep};
@@ -12,7 +13,7 @@ use std::collections::HashMap;
 
 /// Limits all copies for anchors, aliases and merges together.
 const COPIED_BYTES_MAX: usize = 32 << 20;
-/// What a copied token costs beside its text.
+/// The memory overhead of a copied token, besides its text.
 const TOKEN_BYTES: usize = 64;
 
 #[derive(Clone)]
@@ -24,13 +25,13 @@ enum Token {
     Scalar {
         text: Vec<u8>,
         is_plain: bool,
-        /// Where it was written. The reader is elsewhere when it reads a copy.
+        /// The line on which the scalar was written. When an alias replays it, the reader is on another line.
         line: u32,
     },
 }
 
 impl Token {
-    /// How it changes the number of open maps and lists.
+    /// The change in nesting depth that this token causes.
     fn opens(&self) -> i32 {
         match self {
             Token::Map | Token::List => 1,
@@ -44,10 +45,10 @@ struct Reader<'a> {
     events: &'a mut dyn Iterator<Item = ParseResult<'static>>,
     line: u32,
     anchors: HashMap<usize, Vec<Token>>,
-    /// Tokens to read before the next event, the first one last.
+    /// A stack of tokens to return before the next parser event.
     pending: Vec<Token>,
     copied_bytes: usize,
-    /// The first line with a tag of an application.
+    /// The first line with an application-specific tag.
     tagged: Option<u32>,
 }
 
@@ -73,7 +74,7 @@ pub fn read(text: &mut Text, sink: &mut Sink) -> Result<()> {
         tagged: None,
     }
     .documents(sink);
-    // To the parser, a failure of the text looks like its end.
+    // Prefer a decoding error, which the parser sees only as the end of the input.
     failure.map_or(result, Err)
 }
 
@@ -98,14 +99,15 @@ fn hides_structure(text: &[u8]) -> bool {
     str::from_utf8(text).is_ok_and(|text| text.contains(":\u{a0}") || text.starts_with("-\u{a0}"))
 }
 
-/// Refuses a name that an earlier `<<` of the same map has given too: some programs take the first, others the last.
+/// Refuses a name that an earlier `<<` of the same map has also merged, because some programs take the first and others
+/// the last.
 fn check_merges(earlier: &mut Names, maps: &[Token], line: u32) -> Result<()> {
     let (mut names, mut open, mut is_name) = (Vec::new(), 0, true);
     for token in maps {
         if let (1, true, Token::Scalar { text, .. }) = (open, is_name, token) {
             names.push(text);
         }
-        // Names and values take turns.
+        // Names and values alternate.
         is_name = open == 0 || is_name != (open == 1);
         open += token.opens();
     }
@@ -268,7 +270,7 @@ impl Reader<'_> {
         Ok(())
     }
 
-    /// All tokens of the node that begins with this one.
+    /// Collects all tokens of the node that begins with `token`.
     fn collect(&mut self, mut token: Token) -> Result<Vec<Token>> {
         let (mut tokens, mut open) = (Vec::new(), 0);
         loop {

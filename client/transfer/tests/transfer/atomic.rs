@@ -1,7 +1,7 @@
 use super::*;
 use dtkv_contract::v1::key_state::Kind;
 
-/// Both forms of an import.
+/// The batched and the atomic plan of an import.
 fn plans(store: &Tree, file: &str, options: DiffOptions) -> (Plan, Result<dtkv_contract::plan::Plan, Error>) {
     let mut diff = Diff::new(dtkv_transfer::read(file.as_bytes(), &named("")).unwrap(), options).unwrap();
     let mut seen = Vec::new();

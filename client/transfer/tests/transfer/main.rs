@@ -25,7 +25,7 @@ fn segments(key: &[u8]) -> Vec<Vec<u8>> {
 }
 
 impl Tree {
-    /// From words like `a.b=1`, and `c` for a directory.
+    /// Builds a tree from words like `a.b=1`, or `c` for a directory.
     fn of(words: &str) -> Tree {
         let mut tree = Tree::default();
         for word in words.split_whitespace() {
@@ -52,7 +52,7 @@ impl Tree {
         assert!(!self.0.keys().any(|other| other.starts_with(&path)), "it has children");
     }
 
-    /// Those named `TEMP` and `LOCK` are that.
+    /// The nodes in listing order. Those named `TEMP` and `LOCK` are a temporary node and a lock.
     fn nodes(&self) -> impl Iterator<Item = Node> {
         self.0.iter().map(|(path, value)| Node {
             key: path.join(&b'.').into(),
@@ -149,7 +149,7 @@ fn bytes(pattern: &str) -> impl Strategy<Value = Vec<u8>> + use<> {
     prop::string::bytes_regex(pattern).unwrap()
 }
 
-/// Keys of up to four segments like this.
+/// Generates keys of up to four segments that match this pattern.
 fn keys(segment: &str) -> impl Strategy<Value = Vec<u8>> + use<> {
     bytes(&format!(r"({segment})(\.({segment})){{0,3}}"))
 }

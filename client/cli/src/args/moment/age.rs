@@ -2,7 +2,7 @@
 
 use jiff::SignedDuration;
 
-/// The names of each unit, and its seconds.
+/// The names of each unit, and its length in seconds.
 const UNITS: [(&[&str], f64); 6] = [
     (&["ms"], 0.001),
     (&["s", "sec", "secs", "second", "seconds"], 1.0),
@@ -14,7 +14,7 @@ const UNITS: [(&[&str], f64); 6] = [
 /// `M` is a month in some programs, and a minute in others.
 const UNCLEAR_UNITS: [&str; 7] = ["M", "mo", "month", "months", "y", "year", "years"];
 
-/// Returns nothing if the text is no age.
+/// Parses an age. Returns `None` if the text is not an age.
 pub fn read(text: &str) -> Result<Option<SignedDuration>, String> {
     let text = text.strip_prefix('-').or(text.strip_suffix("ago")).unwrap_or(text).trim_end();
     let one = text.strip_prefix("an ").or(text.strip_prefix("a ")).map(|unit| format!("1{unit}"));
@@ -36,7 +36,7 @@ pub fn read(text: &str) -> Result<Option<SignedDuration>, String> {
     }
 }
 
-/// The first characters that pass, and what follows them and any blanks.
+/// Splits off the longest prefix whose characters satisfy `passes`, and trims the start of the rest.
 pub fn split_while(text: &str, passes: impl Fn(char) -> bool) -> (&str, &str) {
     let (first, rest) = text.split_at(text.find(|c| !passes(c)).unwrap_or(text.len()));
     (first, rest.trim_start())

@@ -14,12 +14,11 @@ enum Day {
 }
 
 pub fn read(text: &str, now: Timestamp, local: Result<TimeZone, String>) -> Result<Timestamp, String> {
-    // ISO 8601 would also take `10-15` for ten o'clock at the offset -15.
+    // Use the ISO 8601 parser only for unambiguous text: it would read `10-15` as ten o'clock at offset -15.
     let has_minutes =
         text.find(':').is_some_and(|at| !text[..at].contains('+') && text[..at].matches('-').count() <= 2);
-    if let Some(time) =
-        text.parse().ok().filter(|_| has_minutes || text.ends_with(['Z', 'z']) || is_packed(text))
-    {
+    let is_unambiguous = has_minutes || text.ends_with(['Z', 'z']) || is_packed(text);
+    if is_unambiguous && let Ok(time) = text.parse::<Timestamp>() {
         return Ok(time);
     }
     let (day, rest) = split_day(text)?;
@@ -44,7 +43,7 @@ pub fn read(text: &str, now: Timestamp, local: Result<TimeZone, String>) -> Resu
         Day::On(date) => date,
     };
     let Some(time) = time else {
-        // The start of a day is clear even if the clocks change at midnight.
+        // The start of a day is unambiguous even if daylight saving time changes at midnight.
         return zone.to_timestamp(date.into()).map_err(|error| error.to_string());
     };
     let found = in_zone(date.to_datetime(time), &zone)?;
@@ -57,13 +56,13 @@ pub fn read(text: &str, now: Timestamp, local: Result<TimeZone, String>) -> Resu
     Ok(found)
 }
 
-/// Like `20260301T165903+0100`.
+/// Whether the text is in the ISO 8601 basic format, like `20260301T165903+0100`.
 fn is_packed(text: &str) -> bool {
     text.split_once(['T', 't'])
         .is_some_and(|(_, time)| time.bytes().take_while(u8::is_ascii_digit).count() >= 4)
 }
 
-/// An abbreviation like `CET` is clear if this machine's zone had it at that time, as in the output of `date`.
+/// Resolves an abbreviation like `CET`, as `date` prints it, if this machine's zone used it at that time.
 fn own_zone(abbreviation: &str, time: DateTime, local: &TimeZone) -> Option<TimeZone> {
     let found = local.to_ambiguous_timestamp(time);
     [found.earlier(), found.later()].into_iter().flatten().find_map(|time| {
@@ -148,8 +147,9 @@ fn read_zone(text: &str) -> Result<TimeZone, String> {
         _ if offset.is_empty() => Some(TimeZone::UTC),
         Some(("+", amount)) => read_offset(amount).map(TimeZone::fixed),
         Some(("-", amount)) => read_offset(amount).map(|offset| TimeZone::fixed(-offset)),
+        _ if text.contains('/') => TimeZone::get(text.trim_matches(['[', ']'])).ok(),
         // Abbreviations like CST and IST stand for several zones.
-        _ => TimeZone::get(text.trim_matches(['[', ']'])).ok().filter(|_| text.contains('/')),
+        _ => None,
     };
     found.ok_or_else(|| {
         format!("{text:?} is no clear time zone; write Z, +01:00 or Europe/Berlin, or leave it out")
@@ -158,7 +158,7 @@ fn read_zone(text: &str) -> Result<TimeZone, String> {
 
 /// Reads `1`, `01`, `0530` or `05:30`.
 fn read_offset(text: &str) -> Option<Offset> {
-    let packed = text.split_at_checked(2).filter(|_| text.len() == 4);
+    let packed = if text.len() == 4 { text.split_at_checked(2) } else { None };
     let (hours, minutes) = text.split_once(':').or(packed).unwrap_or((text, "0"));
     let minutes = minutes.parse::<u8>().ok().filter(|minutes| *minutes < 60)?;
     Offset::from_seconds(i32::from(hours.parse::<u8>().ok()?) * 3_600 + i32::from(minutes) * 60).ok()

@@ -18,7 +18,7 @@ const MONTHS: [&str; 12] = [
 ];
 const WEEKDAYS: [&str; 7] = ["monday", "tuesday", "wednesday", "thursday", "friday", "saturday", "sunday"];
 
-/// Rewrites such a time to begin with a date like `2026-03-01`. Any other text stays as it is.
+/// Rewrites a time with a month name so that it begins with a date like `2026-03-01`. Other text is returned unchanged.
 pub fn in_numbers(text: &str) -> Result<String, String> {
     let spaced = from_access_log(text).unwrap_or_else(|| text.to_owned());
     let mut words = Vec::from_iter(spaced.split_whitespace().map(|word| word.trim_end_matches(',')));
@@ -36,27 +36,26 @@ pub fn in_numbers(text: &str) -> Result<String, String> {
     Ok(format!("{date} {}", words.join(" ")).trim_end().to_owned())
 }
 
-/// Sets apart the words of `[01/Mar/2026:16:59:03 +0100]`.
+/// Splits an access log timestamp like `[01/Mar/2026:16:59:03 +0100]` into words.
 fn from_access_log(text: &str) -> Option<String> {
     let (date, time) = text.trim_matches(['[', ']']).split_once(':')?;
     let has_month = date.split('/').nth(1).is_some_and(|word| position(&MONTHS, word).is_some());
     has_month.then(|| format!("{} {time}", date.replace('/', " ")))
 }
 
-/// Removes the first word that can be read.
+/// Removes the first word that `read` can parse, and returns its value.
 fn take<T>(words: &mut Vec<&str>, read: impl Fn(&str) -> Option<T>) -> Option<T> {
     let (at, found) = words.iter().enumerate().find_map(|(at, word)| Some((at, read(word)?)))?;
     words.remove(at);
     Some(found)
 }
 
-/// A name can be cut to three letters.
+/// Finds a word among the names, in full or abbreviated to three letters.
 fn position(names: &[&str], word: &str) -> Option<usize> {
     names.iter().position(|name| name.eq_ignore_ascii_case(word) || name[..3].eq_ignore_ascii_case(word))
 }
 
 fn number(word: &str, digits: std::ops::RangeInclusive<usize>) -> Option<i16> {
-    word.parse()
-        .ok()
-        .filter(|_| digits.contains(&word.len()) && word.bytes().all(|byte| byte.is_ascii_digit()))
+    let is_number = digits.contains(&word.len()) && word.bytes().all(|byte| byte.is_ascii_digit());
+    if is_number { word.parse().ok() } else { None }
 }

@@ -1,6 +1,6 @@
 use super::*;
 
-/// At 17:30 in Central Europe, two days after the clocks were put back.
+/// Parses text typed at 17:30 in Central Europe, two days after daylight saving time ended.
 fn typed(text: &str) -> Result<When, String> {
     let zone = TimeZone::posix("CET-1CEST,M3.5.0,M10.5.0/3").unwrap();
     read(text, "2026-10-27T16:30Z".parse().unwrap(), Ok(zone))

@@ -3,14 +3,14 @@
 use super::RenderArgs;
 use std::path::{Path, PathBuf};
 
-/// The value of an option for one file, or for all others.
+/// The value of an option for one file, or the default for all other files.
 #[derive(Clone, Debug)]
 pub struct PerFile<T> {
     file: Option<PathBuf>,
     value: T,
 }
 
-/// Names or numbers.
+/// A user and a group, each by name or number.
 #[derive(Clone, Debug)]
 pub struct FileOwner {
     pub user: Option<String>,

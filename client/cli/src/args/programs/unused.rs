@@ -1,4 +1,5 @@
-//! Finds typed options that have no effect. Released command lines have them, so they get a note, and still work.
+//! Finds options on the command line that have no effect. Earlier releases accepted them, so they cause a note instead
+//! of an error.
 
 use super::{OnChange, Pace, RenderArgs, RunArgs};
 use crate::args::{Freshness, Layout};
@@ -11,7 +12,7 @@ const PACE: &[&str] = &["settle", "max_delay", "splay"];
 /// Whether the rule applies, the ids of its options, and why they have no effect.
 type Rule = (bool, &'static [&'static str], &'static str);
 
-/// Beside `--mode`, it would pass for the owner of the file.
+/// Refuses `--owner`, which next to `--mode` would be mistaken for the owner of the file.
 pub fn refuse_owner(matches: &ArgMatches) -> Result<(), String> {
     if is_typed(matches, "owner") {
         return Err(

@@ -69,8 +69,8 @@ async fn init(
     Ok(Exit::Done)
 }
 
-/// Creates or completes the catalog of a cluster that has no other group, and returns whether it is new. That needs all
-/// nodes, whereas keyspaces then need only a majority.
+/// Creates or completes the catalog of a cluster that has no other group, and returns whether the catalog is new.
+/// Creating the catalog needs all nodes, whereas creating keyspaces later needs only a majority.
 async fn create_catalog(admin: &Admin) -> Result<bool, Error> {
     let groups = admin.groups().await?.groups;
     if groups.iter().any(|group| group.group_id != CATALOG_GROUP) {
@@ -170,12 +170,12 @@ fn check_new(
     )))
 }
 
-/// The new node must refuse the removed ones too.
+/// Joins a node to the cluster, and gives it the tombstones of the removed nodes, so that it refuses them too.
 async fn join(node: NodeAdmin, cluster_id: &str, all: &[NodeAddress], removed: &[u64]) -> Result<(), Error> {
     node.join_cluster(cluster_id, all.to_vec()).await?;
     for id in removed {
         match node.tombstone(*id).await {
-            // It has joined earlier, and is in a group with that node.
+            // The node had joined earlier, and shares a group with the removed node.
             Err(error) if error.reason() == Reason::Precondition => {}
             outcome => outcome.map_err(|error| error.after("it has joined; repeat the command"))?,
         }

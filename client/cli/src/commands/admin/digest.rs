@@ -1,4 +1,5 @@
-//! `dtkv digest`: checks that the replicas of a group have the same tree.
+//! `dtkv digest`: checks that the replicas of a group have the same tree. Digests are comparable only at the same
+//! applied index, so the command samples the replicas repeatedly until they have an index in common.
 
 use crate::args::DigestArgs;
 use crate::commands::overview::{no_group, note_silence};
@@ -45,7 +46,7 @@ pub async fn digest(context: &Context, args: DigestArgs) -> Result<Exit, Command
     Ok(if digests.exit() == Exit::Done { listed } else { digests.exit() })
 }
 
-/// Asks the replicas of a group until all have answered for the same index, or until the time is over.
+/// Samples the replicas of a group until all have answered for the same index, or until the deadline.
 async fn compare(admin: &Admin, group: GroupView, until: Instant) -> Result<Samples, CommandError> {
     let group_id = group.group_id;
     let mut samples = Samples { group_id, ..Samples::default() };
@@ -94,7 +95,7 @@ impl Samples {
         self.digests.values().flatten().map(|(node, digest)| (*node, digest)).collect()
     }
 
-    /// The most significant index: one where trees differ, otherwise the one that most replicas answered for.
+    /// The index to report: one at which digests differ, or else the one for which the most replicas answered.
     fn meeting(&self) -> Option<(u64, &BTreeMap<u64, TreeDigestResponse>)> {
         let weight = |(index, digests): &(&u64, &BTreeMap<u64, TreeDigestResponse>)| {
             (differ(digests), digests.len(), **index)

@@ -10,13 +10,14 @@ use dtkv_client::Error;
 use dtkv_client::v1::failure::Reason;
 use serde_json::json;
 
+/// Destroys the replicas of one generation, after one node has quarantined its state if it can.
 pub async fn give_up(
     context: &Context,
     id: u32,
     generation: u64,
     confirm: &str,
 ) -> Result<Exit, CommandError> {
-    // An operator leaves this choice to people.
+    // The operator leaves this choice to an administrator.
     let admin = overruling(context).await?;
     check_confirmation(&admin, confirm).await?;
     let outcome = admin.give_up_generation(id, generation).await.map_err(refusal)?;
@@ -39,7 +40,7 @@ pub async fn give_up(
     Ok(Exit::Unknown)
 }
 
-/// A guard that refuses is an answer, not a failure to retry.
+/// Reports a failed precondition as a refusal (exit code 1), not as a failure that is worth retrying.
 pub(super) fn refusal(error: Error) -> CommandError {
     match error.reason() {
         Reason::Precondition if error.is_definite() => CommandError::refused(error.message()),

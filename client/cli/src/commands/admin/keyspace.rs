@@ -1,4 +1,4 @@
-//! `keyspace`. The steps are in the library, which the operator uses too.
+//! `dtkv keyspace`. The procedures are in the client library, which the operator uses too.
 
 mod history;
 mod rate_limits;
@@ -116,7 +116,8 @@ async fn create(context: &Context, new: NewKeyspace, rates: RateLimitArgs) -> Ou
     Ok(Confirmation::new(text, json))
 }
 
-/// The limits of the history to set, if any. Asks if they, the quota or more shards erase changes.
+/// Returns the history limits to set, if any. Asks for confirmation if the new limits, quota or shard count would erase
+/// changes.
 async fn confirmed_history(
     context: &Context,
     name: &str,
@@ -264,7 +265,7 @@ async fn repair(
     shards: &[u32],
 ) -> Outcome {
     if let Some(name) = accept_loss {
-        // A mistyped name must not cost any node.
+        // Check that the keyspace exists first, so that a mistyped name removes no node.
         find(context, name).await?;
     }
     let admin = overruling(context).await?;
@@ -312,7 +313,8 @@ async fn repair(
     Ok(Confirmation::new(lines.join("\n"), json))
 }
 
-/// A repair needs the quorum of a catalog that has replicas, and no tombstone brings that back.
+/// Refuses if the catalog has replicas but no quorum. A repair needs that quorum, and removing nodes does not bring it
+/// back.
 async fn check_catalog_continues(admin: &Admin, lost: &[u64]) -> Result<(), CommandError> {
     let removed = admin.nodes().await?.into_iter().filter(|node| node.tombstone);
     let gone: Vec<u64> = removed.map(|node| node.address.node_id).chain(lost.iter().copied()).collect();
@@ -342,7 +344,7 @@ async fn replaced_by_repair(
     Ok(ids)
 }
 
-/// The repair has succeeded, whatever becomes of this.
+/// Warns about shards that are still lost. Errors are ignored, because the repair has already succeeded.
 async fn note_lost_shards(context: &Context) {
     let admin = context.admin().with_shards();
     let Ok((report, listed)) = tokio::try_join!(admin.groups(), admin.keyspaces(false)) else { return };
@@ -365,7 +367,8 @@ pub(super) fn repaired(entry: &Keyspace) -> String {
     format!("{} is back, with {}{}", entry.name, summary(entry), history.unwrap_or_default())
 }
 
-/// From the copies of the nodes, so that it works without the catalog's quorum. Also counts the hidden keyspaces.
+/// Lists the keyspaces from the nodes' copies of the catalog, which works without its quorum. Also returns the number
+/// of keyspaces hidden from the caller.
 async fn views(context: &Context) -> Result<(Vec<KeyspaceView>, u32), CommandError> {
     let admin = context.admin().with_shards();
     let (nodes, groups, listed) = tokio::try_join!(admin.nodes(), admin.groups(), admin.keyspaces(false))?;
@@ -410,7 +413,7 @@ fn json_of(entry: &Keyspace) -> Value {
     })
 }
 
-/// The rate limits are included only if the command has set them.
+/// The JSON for a keyspace, with the rate limits if the command has set them.
 fn json_with_limits(entry: &Keyspace, limits: Option<RateLimits>) -> Value {
     let mut json = json_of(entry);
     if let Some(limits) = limits {
@@ -419,7 +422,8 @@ fn json_with_limits(entry: &Keyspace, limits: Option<RateLimits>) -> Value {
     json
 }
 
-/// The general advice of an error does not fit: every step can be repeated, and a refusal would only come again.
+/// Converts an error of a keyspace procedure. The generic advice does not fit: every step is safe to repeat, and
+/// retrying a refusal is pointless.
 pub(super) fn explained(error: Error) -> CommandError {
     match error.reason() {
         _ if !error.is_definite() => CommandError { exit: Exit::Unknown, message: error.message().into() }

@@ -1,4 +1,5 @@
-//! Checks that a learner has its data in memory. The leader cannot see that, because an unloaded replica stores the log.
+//! Checks that a learner has loaded its data into memory before it is promoted. The leader cannot tell, because a
+//! replica that is not loaded still stores and acknowledges the log.
 
 use crate::context::Context;
 use dtkv_cli::error::CommandError;
@@ -12,7 +13,7 @@ use tokio::time::{Instant, sleep};
 const APPLY_TIMEOUT: Duration = Duration::from_secs(5);
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
-/// Refuses to promote a learner that is not loaded. The leader itself refuses a node that is no learner.
+/// Refuses to promote a learner that is not loaded. The leader itself refuses a node that is not a learner.
 pub async fn check_new_voters(
     context: &Context,
     leader: &GroupStatus,
@@ -26,7 +27,7 @@ pub async fn check_new_voters(
     Ok(())
 }
 
-/// Waits until a learner is loaded, but not for one that is unloaded or has failed.
+/// Waits until a learner is loaded. Fails at once if the learner is unloaded for lack of memory, or has failed.
 pub async fn check_loaded(
     context: &Context,
     leader: &GroupStatus,
@@ -51,14 +52,15 @@ pub async fn check_loaded(
             return Ok(());
         }
         if Instant::now() >= deadline {
-            // The leader would accept it if it stored the rest just now, loaded or not.
+            // Refuse here: if the learner has just stored the rest of the log, the leader would accept it, loaded or
+            // not.
             return Err(not_caught_up(id, node, &lag(leader, &own)));
         }
         sleep(POLL_INTERVAL).await;
     }
 }
 
-/// Why it is no use to wait for this learner, and what to do.
+/// If this learner can never become ready, returns the cause and advice.
 fn fault(leader: &GroupStatus, own: &GroupStatus) -> Option<String> {
     let (cause, advice) = if own.unloaded_bytes > 0 {
         ("does not fit into memory".to_owned(), "raise the memory limit of that node")

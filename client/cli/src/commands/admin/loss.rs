@@ -1,4 +1,6 @@
-//! `cluster accept-loss`: resumes groups in which a majority of the replicas has lost acknowledged writes.
+//! `cluster accept-loss`. A replica whose disk was rolled back may have lost acknowledged writes, so it must not vote
+//! until it has caught up. If that leaves a group without a majority, the group stops. This command accepts the loss,
+//! and lets just enough of these replicas vote again.
 
 use super::report::Confirmation;
 use super::{cluster_id, patient};
@@ -46,14 +48,17 @@ pub async fn accept(
             let chosen = choose(&group, without, &silent).map_err(|why| {
                 CommandError::refused(format!("g{}: {why}; nothing was changed", group.group_id))
             })?;
-            // Voters that an earlier accept-loss allowed to vote may still be waiting for a log that this one abandons.
+            // Notify the other voters too: those that an earlier accept-loss let vote may still wait for a log that
+            // this one abandons.
             let counts = |replica: &&GroupStatus| !replica.gone_back && runs(replica);
             let informed = group.replicas.iter().filter(counts).map(|replica| replica.node_id);
             if !chosen.is_empty() || group.leader.is_none() && has_given_up_all_others(&group, without) {
                 let nodes: Vec<u64> = informed.chain(chosen.iter().copied()).collect();
                 calls.insert(group.group_id, (newest_log(&group, &chosen), nodes));
             }
-            plan.extend((!chosen.is_empty()).then_some((group.group_id, chosen)));
+            if !chosen.is_empty() {
+                plan.insert(group.group_id, chosen);
+            }
         }
     }
     if calls.is_empty() && !emptied.is_empty() {
@@ -93,7 +98,7 @@ pub async fn accept(
     Ok(Exit::Done)
 }
 
-/// What to do about a group that has lost all its data.
+/// The advice for a group that has lost all its data.
 pub(super) fn nothing_is_left(group: &GroupInfo) -> String {
     format!(
         "{} has no data left to continue with. Bring back any node that is away. If no other replica is left, destroy \
@@ -102,9 +107,9 @@ pub(super) fn nothing_is_left(group: &GroupInfo) -> String {
     )
 }
 
-/// The replicas that must vote again so that the group has a majority. They are as few as possible, so the next leader
-/// needs the vote of every intact replica, and has the newest remaining log. `silent` are the nodes of the
-/// cluster that do not answer.
+/// Chooses the rolled-back replicas that must vote again for the group to have a majority. It chooses as few as
+/// possible, so the next leader needs the vote of every intact replica, and therefore has the newest remaining log.
+/// `silent` lists the nodes of the cluster that do not answer.
 fn choose(group: &GroupInfo, without: &[u64], silent: &[u64]) -> Result<Vec<u64>, String> {
     let running = || group.replicas.iter().filter(|replica| runs(replica));
     let mut gone_back: Vec<&GroupStatus> = running().filter(|replica| replica.gone_back).collect();
@@ -121,7 +126,9 @@ fn choose(group: &GroupInfo, without: &[u64], silent: &[u64]) -> Result<Vec<u64>
             let next = candidates
                 .next()
                 .ok_or("most voters do not answer, or have no replica; leave it out with --only")?;
-            chosen.extend(voting.insert(next).then_some(next));
+            if voting.insert(next) {
+                chosen.push(next);
+            }
         }
     }
     if chosen.is_empty() {
@@ -154,18 +161,18 @@ fn choose(group: &GroupInfo, without: &[u64], silent: &[u64]) -> Result<Vec<u64>
     }
 }
 
-/// An unloaded replica has its log, and votes.
+/// Whether a replica takes part in Raft. An unloaded replica does: it has its log, and votes.
 fn runs(replica: &GroupStatus) -> bool {
     replica.failure.is_empty() || replica.unloaded_bytes > 0
 }
 
-/// Whether some voters are abandoned, and all others respond.
+/// Whether `--without` names some nodes, and all other voters answer.
 fn has_given_up_all_others(group: &GroupInfo, without: &[u64]) -> bool {
     let answers = |id: &u64| group.replicas.iter().any(|replica| replica.node_id == *id);
     !without.is_empty() && group.voters.iter().all(|id| answers(id) || without.contains(id))
 }
 
-/// The term and index at which the newest log ends among the replicas that will vote.
+/// The last term and index of the newest log among the replicas that will vote.
 fn newest_log(group: &GroupInfo, chosen: &[u64]) -> (u64, u64) {
     let view = GroupView::from(group.clone());
     let votes = |replica: &&GroupStatus| {
@@ -181,7 +188,8 @@ fn newest_log(group: &GroupInfo, chosen: &[u64]) -> (u64, u64) {
 mod tests {
     use super::*;
 
-    /// A group of three voters. Each replica is a node, whether it has gone back, and the end of its log.
+    /// A group of three voters. Each tuple has a node id, whether the replica was rolled back, and the last term and
+    /// index of its log.
     fn group(replicas: &[(u64, bool, (u64, u64))]) -> GroupInfo {
         let voters = vec![1, 2, 3];
         let replicas = replicas.iter().map(|&(node_id, gone_back, (last_term, last_index))| GroupStatus {

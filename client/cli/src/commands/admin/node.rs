@@ -46,7 +46,8 @@ async fn draining(admin: &Admin, id: u64, draining: bool) -> Result<Confirmation
     let mut text = format!("n{id} {what}; it has {}", count(replicas as usize, "replica"));
     let mut json = json!({ "node_id": id, "draining": draining, "replicas": replicas });
     if draining {
-        // The node may be stopped next, and its groups must then be missed.
+        // The node may be stopped next. Record its groups on the other nodes, so that they report those groups as
+        // missing then.
         admin.share_groups().await;
         let mut left = admin.groups().await.map_err(|error| CommandError::after(&error, &text))?.groups;
         left.retain(|group| is_member(group, id) || group.replicas.iter().any(|it| it.node_id == id));
@@ -83,7 +84,7 @@ pub(super) async fn tombstone(
 ) -> Result<Confirmation, CommandError> {
     let (target, mut others): (Vec<NodeInfo>, Vec<NodeInfo>) =
         admin.nodes().await?.into_iter().partition(|node| node.address.node_id == id);
-    // Another node that is leaving may be lost too.
+    // Skip the other leaving nodes, which may be lost too.
     others.retain(|node| !node.tombstone && !leaving.contains(&node.address.node_id));
     let Some(target) = target.first() else {
         let known = nodes(&Vec::from_iter(others.iter().map(|node| node.address.node_id)));
@@ -97,7 +98,7 @@ pub(super) async fn tombstone(
     let mut groups = admin.groups().await?.groups;
     groups.retain(|group| group.involves(id));
     groups.iter().try_for_each(GroupInfo::check_one_generation).map_err(CommandError::refused)?;
-    // Each node checks only its own groups, and one tombstone is enough to stop the node.
+    // Check membership here: each node checks only its own groups, and one tombstone is enough to stop the node.
     if let Some(group) = groups.iter().find(|group| is_member(group, id)) {
         let message =
             format!("n{id} is still a member of {}; move its replicas to other nodes first", group.name());

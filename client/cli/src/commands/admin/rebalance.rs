@@ -1,4 +1,4 @@
-//! `cluster rebalance`: shows a plan, asks, and carries it out.
+//! `cluster rebalance`: shows a plan, asks for confirmation, and executes it.
 
 mod display;
 mod follow;
@@ -32,7 +32,8 @@ pub async fn rebalance(context: &Context, args: &RebalanceArgs) -> Result<Exit, 
     confirm(args.plan.yes || plan.steps.is_empty(), &display::with_remarks(&plan, display::steps(&plan)))?;
 
     let run = run::carry_out(context, &admin, plan).await?;
-    // Writes can shift the balance while the command runs, so there may always be another move for that.
+    // Ignore remaining balance moves: writes can shift the balance while the command runs, so there may always be
+    // another one.
     let is_needed = run.rest.steps.iter().any(|step| step.change.cause != Cause::Balance);
     run.check_finished(is_needed || run.failure.is_some() && !run.rest.steps.is_empty())?;
     let text = match run.done.len() {

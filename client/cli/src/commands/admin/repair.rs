@@ -39,7 +39,7 @@ pub async fn repair(context: &Context, args: RepairArgs) -> Result<Exit, Command
     confirm(yes, &format!("{}\n{step}", members.text()))?;
 
     let admin = patient(context);
-    // The source first: a damaged replica sends no state to the others.
+    // Repair the source first, because a damaged replica does not send its state to the others.
     admin
         .node(from)
         .repair_replica(id, from)
@@ -77,7 +77,11 @@ fn targets(group: &GroupView, from: u64) -> Result<(Vec<u64>, Vec<u64>), Command
     for replica in group.replicas.iter().filter(|replica| replica.member != "none") {
         let runs =
             replica.failure.is_empty() && !matches!(replica.role, "unreachable" | "missing" | "stopped");
-        if runs { &mut running } else { &mut absent }.push(replica.node_id);
+        if runs {
+            running.push(replica.node_id);
+        } else {
+            absent.push(replica.node_id);
+        }
     }
     if !running.contains(&from) {
         let (id, candidates) = (group.group_id, nodes(&running));

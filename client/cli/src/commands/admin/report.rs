@@ -34,8 +34,8 @@ impl Report for InitTable<'_> {
 pub struct Limits([(&'static str, u64); 23]);
 
 impl Limits {
-    /// The lowest limit of all nodes, which all of them accept. Older nodes return 0 for limits that they do
-    /// not know.
+    /// Takes the lowest value of each limit over all nodes, so that every node accepts it. Older nodes return 0 for
+    /// limits that they do not know.
     pub fn lowest(nodes: &[LimitsResponse]) -> Limits {
         let mut lowest = Limits::rows(&LimitsResponse::default());
         for limits in nodes {

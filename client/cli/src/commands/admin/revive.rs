@@ -1,4 +1,5 @@
-//! `group revive`: the way back for groups that have lost their quorum for good.
+//! `group revive`: unsafe recovery of groups that have lost their quorum for good. Each group continues from its newest
+//! surviving replica. That can lose acknowledged writes, so the user must first approve a proposal by its hash.
 
 mod compare;
 
@@ -110,19 +111,21 @@ fn describe(revival: &Revival) -> String {
     revival.describe(|ms| format!("{:.0}", Timestamp::from_millisecond(ms.cast_signed()).unwrap_or_default()))
 }
 
-/// An approval also accepts the groups that are missing or unknown, so its hash changes with them.
+/// The hash that the user approves. It covers the missing and unknown groups too, because an approval accepts their
+/// loss.
 fn approval_hash(proposal: &Proposal, missing: &[(u32, String)], is_partial: bool) -> String {
     if missing.is_empty() && !is_partial {
         return proposal.hash();
     }
     let missing: BTreeSet<u32> = missing.iter().map(|(id, _)| *id).collect();
     let accepted = format!("{}/{missing:?}/{is_partial}", proposal.hash());
-    // The second round spreads a change of the last byte over all digits.
+    // Hash twice, so that a change in the last byte affects all digits.
     let mixed = digest(digest(accepted.as_bytes()).as_bytes());
     proposal.loss_id() + &mixed[..12]
 }
 
-/// Once the lost nodes are removed and their groups revived, nothing more is given up, and any of their hashes will do.
+/// Checks the approved hash. Once the lost nodes are removed and their groups revived, nothing more is given up, so the
+/// hash of any earlier proposal for this loss is accepted.
 async fn check_approval(
     admin: &Admin,
     proposal: &Proposal,
@@ -143,7 +146,7 @@ async fn check_approval(
     Err(CommandError::refused(format!("{why}; repeat the command without --approve")))
 }
 
-/// Returns false if the catalog still needs a repair.
+/// Revives the groups, and adds their voters. Returns false if the catalog still needs a repair.
 async fn carry_out(context: &Context, proposal: &Proposal, lines: &mut Vec<String>) -> Result<bool, Error> {
     let admin = patient(context);
     let lost = &proposal.lost_nodes;
@@ -196,7 +199,8 @@ async fn grow(admin: &Admin, id: u32, new: &NewVoters) -> Result<String, Error> 
     admin.add_voters_up_to(id, &new.nodes, new.wanted).await?;
     let status = admin.group_status(id, true).await?;
     let voters = status.voters.len();
-    let advice = match new.shortfall.filter(|_| voters < new.wanted) {
+    let shortfall = if voters < new.wanted { new.shortfall } else { None };
+    let advice = match shortfall {
         None => String::new(),
         Some(Shortfall::Nodes) => "; add nodes, and repeat the command".to_owned(),
         Some(shortfall) => format!(": {shortfall}. Then run dtkv cluster rebalance"),
@@ -220,7 +224,7 @@ async fn keyspace_that_has_split(admin: &Admin, status: &GroupStatus) -> Option<
     (shard.level < entry.level(shard.number)).then_some(entry.name)
 }
 
-/// Waits until the nodes have destroyed a revived child, because its parent has never switched to it.
+/// Waits until the node has destroyed a revived child shard whose parent never completed the split.
 async fn dropped(admin: &Admin, replica: &GroupStatus) {
     let is_it =
         |found: &GroupStatus| (found.group_id, found.generation) == (replica.group_id, replica.generation);
@@ -236,7 +240,8 @@ fn is_revived_by(proposal: &Proposal, group: &GroupInfo) -> bool {
     origins.any(|origin| origin.proposal.starts_with(&proposal.loss_id()))
 }
 
-/// Until then, a create could give the name and the group ids of a forgotten keyspace to a new one.
+/// Repairs a revived catalog. Until that is done, a new keyspace could get the name and group ids of one that the
+/// catalog has forgotten.
 async fn repair_catalog(context: &Context, revived: &[u32]) -> Result<Vec<Keyspace>, Error> {
     let admin = overruling(context).await?;
     admin.wait_ready(revived, context.settings.change_timeout, |_, _| {}).await?;

@@ -1,4 +1,4 @@
-//! `dtkv set-aside`: the states that replicas had before a repair.
+//! `dtkv set-aside`: lists, shows and removes quarantined states, which replicas save before a repair replaces them.
 
 use super::confirm::confirm;
 use super::report::Confirmation;
@@ -41,7 +41,8 @@ async fn list(context: &Context) -> Result<Exit, CommandError> {
     Ok(exit)
 }
 
-/// Asks only nodes that report such states, because nodes of earlier releases lack the call.
+/// Lists the quarantined states of a node. Only nodes that report some are asked, because earlier releases lack the
+/// RPC.
 async fn states_of(admin: &Admin, node: &NodeInfo) -> Result<Vec<SetAside>, Error> {
     match node.identity.as_ref().map_err(Error::clone)?.states_set_aside {
         0 => Ok(Vec::new()),
@@ -65,7 +66,7 @@ async fn show(context: &Context, node: u64, name: &str) -> Result<Exit, CommandE
         let part = node.read_set_aside(name, offset).await?;
         offset += part.len() as u64;
         pending.extend_from_slice(&part);
-        // Whole lines, because a part may end within a character.
+        // Print only whole lines, because a chunk may end inside a UTF-8 character.
         let last_line = pending.iter().rposition(|byte| *byte == b'\n').map_or(0, |at| at + 1);
         let lines: Vec<u8> =
             pending.drain(..if part.is_empty() { pending.len() } else { last_line }).collect();

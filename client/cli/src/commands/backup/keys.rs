@@ -1,4 +1,4 @@
-//! `backup ls-keys` and `backup get`. They print by themselves, because a listing can be larger than the memory.
+//! `backup ls-keys` and `backup get`. They stream their own output, because a listing may not fit in memory.
 
 use super::{Outcome, Run};
 use crate::args::{BackupGetArgs, LsKeysArgs};
@@ -43,7 +43,7 @@ impl Run<'_> {
         let (backup, source, key) = (self.open(&args.url, None).await?, self.source(), args.key.0.as_bytes());
         let found = backup.get(&source, key).await?.ok_or_else(|| missing(&source, key))?;
         let mut json = describe(&found);
-        // The result file gets no value.
+        // Keep the value out of the result file.
         let result = Confirmation::new("", json.clone());
         match (found.node.value.as_deref(), self.settings.layout) {
             (Some(value), _) if args.raw => output::write(value)?,
@@ -70,7 +70,8 @@ fn missing(source: &Source, key: &[u8]) -> CommandError {
     ))
 }
 
-/// As `dtkv get` prints a value: text ends its line, and only a terminal gets escapes.
+/// Formats a value as `dtkv get` does: text gets a final newline, and control characters are escaped only for a
+/// terminal.
 fn for_reader(value: &[u8]) -> Vec<u8> {
     let mut bytes = if io::stdout().is_terminal() { show(value).into_bytes() } else { value.to_vec() };
     if std::str::from_utf8(&bytes).is_ok_and(|text| !text.ends_with('\n')) {
@@ -79,7 +80,7 @@ fn for_reader(value: &[u8]) -> Vec<u8> {
     bytes
 }
 
-/// With the names that `dtkv get` has.
+/// Describes a node in JSON, with the field names of `dtkv get`.
 fn describe(Found { key, node, .. }: &Found) -> Value {
     let kind = match (node.lock, &node.value) {
         (true, _) => "lock",
@@ -94,7 +95,7 @@ fn describe(Found { key, node, .. }: &Found) -> Value {
     })
 }
 
-/// False if the reader has closed the pipe, as `head` does.
+/// Turns a broken pipe into `false`. The reader has closed the pipe then, as `head` does.
 fn is_open(written: io::Result<()>) -> io::Result<bool> {
     match written {
         Err(error) if error.kind() == io::ErrorKind::BrokenPipe => Ok(false),
@@ -102,7 +103,7 @@ fn is_open(written: io::Result<()>) -> io::Result<bool> {
     }
 }
 
-/// A line for each key. As JSON, the lines form an array, which an error leaves unclosed.
+/// Writes one line for each key. In JSON the lines form an array, which stays unclosed after an error.
 struct Listing {
     out: BufWriter<io::Stdout>,
     layout: Layout,

@@ -10,20 +10,19 @@ use dtkv_cli::report::Confirmation;
 use jiff::Timestamp;
 use serde_json::json;
 
-/// The command has done its main work, but a person must see to the rest. The operator knows this code too.
+/// The exit code for a command whose main work succeeded, but that needs attention. The operator depends on this code.
 pub const WARNING: Exit = Exit::Program(5);
 
-/// What pruning has done.
 #[derive(Default)]
 pub struct Pruned {
     pub removed: Vec<Location>,
     /// The backups that stay because they have a last copy.
     pub kept: Vec<Location>,
-    /// Why others were not removed.
+    /// Why some expired backups could not be removed.
     pub error: Option<String>,
 }
 
-/// Does nothing without a rule. Fails only before it has removed anything.
+/// Prunes the backups, if a retention rule is given. Returns an error only before anything was removed.
 pub async fn prune(root: &Location, keep: &KeepArgs, is_dry: bool) -> Result<Pruned, Error> {
     if keep.keep_last.or(keep.keep_days).is_none() {
         return Ok(Pruned::default());
@@ -54,7 +53,7 @@ pub async fn prune(root: &Location, keep: &KeepArgs, is_dry: bool) -> Result<Pru
     Ok(Pruned { removed, kept, error })
 }
 
-/// Manifests come from a storage, and may contain anything.
+/// Prints an escaped note. Manifests come from external storage, and may contain anything.
 fn note(text: &str) {
     eprintln!("dtkv: note: {}", show(text.as_bytes()));
 }

@@ -18,7 +18,11 @@ impl Run<'_> {
             [&args.prefix, args.to.as_ref().unwrap_or(&args.prefix)].map(|key| key.0.clone().into_bytes());
         let options = Options {
             group: args.from_group.unwrap_or(*group),
-            keyspace: args.from_keyspace.clone().or(keyspace.clone()).filter(|_| args.from_group.is_none()),
+            keyspace: if args.from_group.is_some() {
+                None
+            } else {
+                args.from_keyspace.clone().or(keyspace.clone())
+            },
             prefix,
             to,
             overwrite: args.overwrite,
@@ -46,7 +50,8 @@ fn report(outcome: &put_back::Outcome, is_dry: bool) -> Confirmation {
         Code::CasMismatch => "exists",
         _ => explain(code),
     };
-    let named = written.iter().filter(|_| is_dry).chain(left);
+    let predicted = if is_dry { written.as_slice() } else { &[] };
+    let named = predicted.iter().chain(left);
     let mut text: String = named.map(|(key, code)| format!("{}: {}\n", show(key), what(*code))).collect();
     text += &format!(
         "{} and {} {}put back",
@@ -60,7 +65,9 @@ fn report(outcome: &put_back::Outcome, is_dry: bool) -> Confirmation {
         (refused, "refused"),
         (temporary, "temporary left out"),
     ] {
-        text.extend((*number > 0).then(|| format!(", {number} {what}")));
+        if *number > 0 {
+            text += &format!(", {number} {what}");
+        }
     }
     let list = |keys: &[(Vec<u8>, Code)]| -> Value {
         keys.iter().map(|(key, code)| json!({ "key": show(key), "code": code.as_str_name() })).collect()

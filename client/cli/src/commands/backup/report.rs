@@ -20,7 +20,7 @@ fn summary(location: &Location, manifest: &Manifest, groups: usize, bytes: u64) 
     })
 }
 
-/// A text, and as JSON the summary of the backup with further fields.
+/// Builds a report with this text. Its JSON is the summary of the backup plus `fields`.
 pub fn about<const N: usize>(backup: &Backup, text: &str, fields: [(&str, Value); N]) -> Confirmation {
     let Backup { location, manifest, .. } = backup;
     let mut json = summary(location, manifest, manifest.groups.len(), manifest.stored_bytes());

@@ -12,8 +12,8 @@ use dtkv_cli::report::Confirmation;
 use dtkv_client::keyspace::check_name;
 use serde_json::json;
 
-/// With both variables, a whole restore first checks the size of the cluster. The operator sets them, and earlier releases
-/// would refuse options.
+/// If this variable and the next are both set, a full restore first checks that the cluster is large enough. They are
+/// not flags, because the operator sets them, and earlier releases would refuse unknown flags.
 const REPLICAS_VARIABLE: &str = "DTKV_RESTORE_REPLICAS";
 const NODES_MAX_VARIABLE: &str = "DTKV_RESTORE_NODES_MAX";
 
@@ -24,7 +24,8 @@ impl Run<'_> {
         let admin = patient(&context);
         let backup = self.open(&args.url, Some((&admin, &options))).await?;
         args.group_count.map_or(Ok(()), |count| check_group_count(&backup, count))?;
-        if let Some(growth) = self.growth()?.filter(|_| options.is_whole())
+        if let Some(growth) = self.growth()?
+            && options.is_whole()
             && let Some(needed) = restore::nodes_needed(&admin, &backup.manifest, growth).await?
         {
             return Ok(too_few_nodes(needed));
@@ -115,7 +116,8 @@ fn check_group_count(backup: &Backup, most: u32) -> Result<(), CommandError> {
     )))
 }
 
-/// It is no error, because the kubelet would repeat the command while the nodes are being added.
+/// Reports that the cluster is too small. This is a success, because after a failure the kubelet would restart the
+/// command while the nodes are being added.
 fn too_few_nodes(needed: NodesNeeded) -> Confirmation {
     let NodesNeeded { least, wanted } = needed;
     Confirmation::new(

@@ -30,14 +30,14 @@ const LARGE_VALUE: &[u8] = &[1; 100_000];
 const LOCK_MS: u64 = 60_000;
 const KEPT_WATCHES: usize = 5;
 const KEPT_CONNECTIONS: usize = 2;
-/// The rest of a client id names its identity.
+/// The number of trailing bytes to randomize in a client id. The leading bytes are tied to the caller's identity.
 const RANDOM_ID_BYTES: usize = 7;
 
-/// When a caller goes on after a refusal.
+/// When a caller retries after a refusal.
 #[derive(Clone, Copy, PartialEq)]
 pub enum Retry {
     AtOnce,
-    /// After the time to retry that the refusal names.
+    /// After the retry-after time in the refusal.
     AsAdvised,
 }
 
@@ -119,9 +119,9 @@ impl Target<'_> {
                 let count = if result.is_ok() { &counts.answered } else { &counts.failed };
                 count.fetch_add(1, Relaxed);
                 let advised = result.err().and_then(|error| error.retry_after());
-                match advised.filter(|_| retry == Retry::AsAdvised) {
-                    Some(pause) => tokio::time::sleep(pause).await,
-                    None => tokio::task::yield_now().await,
+                match advised {
+                    Some(pause) if retry == Retry::AsAdvised => tokio::time::sleep(pause).await,
+                    _ => tokio::task::yield_now().await,
                 }
             }
         };

@@ -1,4 +1,5 @@
-//! Limits the operations in flight of one producer, at a cost of a few nanoseconds for each.
+//! A counting semaphore that limits the operations in flight of one producer thread. It costs a few nanoseconds per
+//! operation, because the producer takes permits, and is woken, in batches.
 
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::SeqCst};

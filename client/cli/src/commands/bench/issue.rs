@@ -82,11 +82,11 @@ impl Awaited {
 pub struct Unary {
     /// Id and node of each group.
     targets: Arc<[(u32, KvClient<Channel>)]>,
-    /// If the groups are its shards, calls name it instead of them.
+    /// The keyspace whose shards these groups are, if any. Calls then name the keyspace instead of a group.
     keyspace: Option<Arc<(Keyspace, MetadataValue<Ascii>)>>,
     /// Nodes of other clusters refuse requests with this id, in case one takes over an address.
     cluster: MetadataValue<Ascii>,
-    /// Has the current token.
+    /// The source of the current auth token.
     client: Client,
     is_forwarded: bool,
     keys: Arc<[Bytes]>,
@@ -188,7 +188,7 @@ pub struct Targets {
     cluster_id: String,
     keyspace: Option<Keyspace>,
     is_forwarded: bool,
-    /// The id of each group, and the addresses at which the connections take turns; at least one.
+    /// The id of each group, and at least one address. The connections use the addresses round-robin.
     addresses: Vec<(u32, Vec<String>)>,
 }
 

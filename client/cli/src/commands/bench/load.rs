@@ -1,4 +1,5 @@
-//! One run: keeps operations in flight or starts them on a schedule, and measures.
+//! One benchmark run, either closed-loop (a fixed number of operations in flight) or open-loop (operations start on a
+//! schedule).
 
 use super::gate::Gate;
 use super::issue::{Connection, Issue, IssueResult, Submitted};
@@ -45,7 +46,7 @@ impl Pace {
     /// The share of one of `lanes` connections in `rate` operations per second.
     fn new(start: Instant, rate: u64, lane: usize, lanes: usize) -> Pace {
         let interval_ns = 1e9 * lanes as f64 / rate as f64;
-        // The connections take turns instead of all starting at once.
+        // Stagger the connections, so that they do not all send at the same instant.
         let offset = interval_ns * lane as f64 / lanes as f64;
         Pace { start: start + Duration::from_nanos(offset as u64), interval_ns, issued: 0 }
     }
@@ -86,7 +87,8 @@ fn produce(lane: &Lane, work: &Work, mut pace: Option<Pace>, issue: impl Fn(Draw
             return;
         }
         permits -= 1;
-        // A stalled store delays operations that are due. That delay is part of their latency.
+        // Measure from the scheduled time, to avoid coordinated omission: a stalled store delays the operations that
+        // are due.
         issue(work.draw(&mut dice), due.unwrap_or_else(Instant::now));
     }
 }

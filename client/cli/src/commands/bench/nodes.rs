@@ -1,4 +1,4 @@
-//! Counts the work of nodes that the benchmark has started. Counts for each operation show gains that throughput hides on a
+//! Counts the work of nodes that the benchmark has started. Per-operation counts show gains that throughput hides on a
 //! noisy machine.
 
 use serde::Serialize;
@@ -24,7 +24,7 @@ pub struct Nodes {
     pub monitors: Vec<SocketAddr>,
 }
 
-/// What the nodes have done since their start.
+/// A sample of the nodes' cumulative counters.
 pub struct Counts {
     /// The operations that the benchmark has completed.
     operations: u64,
@@ -34,7 +34,7 @@ pub struct Counts {
     metrics: Option<String>,
 }
 
-/// What an operation has cost on all nodes together, as far as they and the system report it.
+/// The cost of one operation, summed over all nodes. A figure is missing if the nodes or the OS do not report it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Serialize)]
 pub struct Cost {
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -121,7 +121,7 @@ impl Counts {
     }
 }
 
-/// With three decimals. None unless both are known, and the divisor is above 0.
+/// Divides, and rounds to three decimals. Returns `None` if an operand is unknown or the divisor is not positive.
 pub fn ratio(dividend: Option<f64>, divisor: Option<f64>) -> Option<f64> {
     let ratio = dividend? / divisor.filter(|divisor| *divisor > 0.0)?;
     Some((ratio * 1000.0).round() / 1000.0)

@@ -119,12 +119,11 @@ impl Recorder {
     }
 }
 
-/// CPU time that processes have used, as far as the system reports it.
+/// The CPU time of the benchmark, and of the nodes if the benchmark has started them. Each is missing if the OS does
+/// not report it.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct CpuTimes {
-    /// Of the benchmark itself.
     pub client: Option<Duration>,
-    /// Of the nodes, if the benchmark has started them.
     pub nodes: Option<Duration>,
 }
 

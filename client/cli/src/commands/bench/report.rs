@@ -65,7 +65,7 @@ pub struct Run {
     /// CPU time of the nodes, in cores, if the benchmark has started them.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) node_cpu_cores: Option<f64>,
-    /// The same for each operation, in µs.
+    /// CPU time of the nodes per operation, in µs.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) node_us_per_op: Option<f64>,
     #[serde(flatten)]
@@ -167,7 +167,7 @@ impl BenchReport {
         BenchReport { version: env!("CARGO_PKG_VERSION"), options, ops_per_second, runs }
     }
 
-    /// The groups are the shards of this keyspace.
+    /// Records that the groups are the shards of this keyspace.
     pub fn in_keyspace(mut self, keyspace: Option<&dtkv_client::v1::Keyspace>) -> BenchReport {
         self.options.keyspace = keyspace.map(|keyspace| keyspace.name.clone());
         self

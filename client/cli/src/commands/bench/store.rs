@@ -1,4 +1,4 @@
-//! Where a load goes.
+//! The target of a benchmark: numbered groups or a keyspace.
 
 use super::work::Work;
 use crate::args::{BenchArgs, GroupChoice};
@@ -8,7 +8,7 @@ use dtkv_client::v1::Keyspace;
 use dtkv_client::{Client, Group};
 
 pub enum Store {
-    /// Each has all keys.
+    /// Numbered groups, each of which gets all keys.
     Groups(Vec<u32>),
     Keyspace(Box<Keyspace>),
 }
@@ -43,7 +43,7 @@ impl Store {
         }
     }
 
-    /// In the order in which the work draws them.
+    /// Opens the handles that [`Work`] chooses among, in the order of its positions.
     pub fn open(&self, client: &Client) -> Vec<Group> {
         match self {
             Store::Groups(ids) => ids.iter().map(|id| client.group(*id)).collect(),

@@ -28,8 +28,8 @@ use tokio::signal::unix::{SignalKind, signal};
 
 /// The names of the programs in options and messages.
 const PROGRAMS: [&str; 2] = ["node", "against"];
-/// An overloaded node should show as long latencies, not as failures. Shorter than the time that a run
-/// waits for its last answers.
+/// The request timeout. It is long, so that an overloaded node shows as high latency instead of failures, but shorter
+/// than the time that a run waits for its last answers.
 const TIMEOUT_MAX: Duration = Duration::from_secs(20);
 /// The group that single-group loads use.
 const GROUP: u32 = 1;
@@ -65,15 +65,14 @@ pub async fn run(settings: &Settings, args: &SuiteArgs) -> Result<Exit, CommandE
     Ok(if report.has_failed_load() { Exit::Failed } else { Exit::Done })
 }
 
-/// Completes when the user or the system wants this program to end. Without this, the nodes and their data
-/// would stay.
+/// Waits for SIGINT, SIGTERM or SIGHUP. Without a handler, these signals would leave the nodes and their data behind.
 async fn interrupted() -> CommandError {
     let caught = async |kind: SignalKind| match signal(kind) {
         Ok(mut signals) => signals.recv().await.map_or(0, |()| kind.as_raw_value()),
         Err(_) => std::future::pending().await,
     };
     let hang_up = async {
-        // nohup takes the terminal away, and this signal must then stay ignored.
+        // Under nohup, stdin is not a terminal, and SIGHUP must stay ignored.
         if std::io::stdin().is_terminal() {
             caught(SignalKind::hangup()).await
         } else {
@@ -171,7 +170,7 @@ fn settings_for(cluster: &Cluster, settings: &Settings) -> Settings {
 
 /// Writes all keys of a load.
 async fn fill(context: &Context, store: &Store, args: &BenchArgs) -> Result<(), CommandError> {
-    // Keys are written for loads that read them.
+    // `prepare` writes the keys only for loads that read them, so pretend that this one does.
     let args = BenchArgs { mix: Some(100), ..args.clone() };
     super::prepare(&store.open(&context.client), &store.work(&args), &args).await
 }
@@ -200,7 +199,7 @@ impl Progress<'_> {
         }
     }
 
-    /// An estimate of how long this turn and the remaining ones take.
+    /// Estimates how long this step and the remaining ones take.
     fn left(&self, turn: usize) -> String {
         let times =
             self.turns[turn..].iter().map(|turn| loads::estimate(&self.stages[turn.stage], self.args));

@@ -36,7 +36,7 @@ const DIRECTORY: &str = "bench-watch";
 const BEGUN_AT_ONCE: usize = 1000;
 /// How often the writer checks its schedule.
 const WRITE_TICK: Duration = Duration::from_millis(1);
-/// The writer has numbers for this much more time than warm-up and measurement take.
+/// The table of acknowledgement times covers this much more time than warm-up and measurement take.
 const SLACK_SECONDS: u64 = 5;
 
 /// State that the writer and the watching clients share.
@@ -221,7 +221,7 @@ async fn listen(watches: Vec<Values>, shared: Arc<Shared>, mut is_over: Receiver
     received.into_inner()
 }
 
-/// Writes the keys in turn, on a schedule.
+/// Writes the keys round-robin, at a fixed rate.
 async fn write(
     group: Group,
     keys: Vec<String>,

@@ -1,4 +1,4 @@
-//! Keys, value and random choices of the load.
+//! The workload: its keys and value, and the random choice of operations.
 
 use crate::args::BenchArgs;
 use rand::RngExt as _;
@@ -13,7 +13,7 @@ pub struct Work {
     read_percent: u32,
 }
 
-/// A key that is a partition of its own, at any depth but 0.
+/// Builds a key that is a partition of its own at this partition depth, unless the depth is 0.
 pub fn key(directory: &str, depth: u32, number: u32) -> String {
     match depth {
         1 => format!("{directory}-key{number}"),

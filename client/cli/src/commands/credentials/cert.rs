@@ -100,7 +100,7 @@ fn issue(leaf: &Leaf, role: Role, mut hosts: Vec<String>) -> Result<Issued, Comm
     let old = to_renew(&leaf.dir, &name)?;
     let is_node = matches!(name.role, Role::Node(_));
     if is_node {
-        // A renewal that dropped them would lock out all clients.
+        // Keep the old hosts: a renewal that dropped them would lock out all clients.
         if hosts.is_empty() {
             hosts.extend(old.iter().flat_map(hosts_of).filter(|host| !LOOPBACK.contains(&host.as_str())));
         }
@@ -138,7 +138,8 @@ fn issue(leaf: &Leaf, role: Role, mut hosts: Vec<String>) -> Result<Issued, Comm
     Ok(Issued::new(&leaf.dir, cluster_id, &certificate))
 }
 
-/// The certificate that a new one replaces. A mistyped directory must not overwrite another holder's key.
+/// Returns the certificate that the new one replaces. Refuses one with another name, so that a mistyped directory
+/// cannot overwrite another holder's key.
 fn to_renew(directory: &Path, name: &Name) -> Result<Option<Certificate>, CommandError> {
     match of_holder(directory)? {
         (Files { certificate: None, key: None, .. }, _) => Ok(None),

@@ -15,7 +15,7 @@ struct Made {
     directory: String,
     identity: String,
     hash: String,
-    /// For `[tokens]` in the access file.
+    /// The line to add below `[tokens]` in the access file.
     line: String,
 }
 
@@ -28,7 +28,7 @@ impl Report for Made {
 pub fn run(TokenArgs { name, dir, ca }: TokenArgs, layout: Layout) -> Result<Exit, CommandError> {
     let (secret, directory) = (token::generate(&name)?, dir.display().to_string());
     let (old, _) = of_holder(&dir)?;
-    // Its clients would send the new token before any node knows it.
+    // Never overwrite a token: its clients would send the new one before any node knows it.
     if let Some(old) = old.token {
         return Err(CommandError::usage(format!(
             "{directory} has a token already, with the hash {}; dtkv token --help says how to replace it",

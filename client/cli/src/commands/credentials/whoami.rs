@@ -14,7 +14,7 @@ struct Caller {
     rules: Vec<String>,
     may_operate: bool,
     owner_prefix: String,
-    /// 0 = never.
+    /// When the credentials expire, or 0 for never.
     not_after_ms: u64,
 }
 

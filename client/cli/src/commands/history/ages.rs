@@ -1,5 +1,5 @@
-//! An age is counted by this machine's clock, and changes are dated by that of the store. If they differ, the age would
-//! select another moment than was meant.
+//! Corrects ages like `2h` for clock skew. An age is counted on this machine's clock, but changes carry timestamps from
+//! the store's clock, so any difference would select the wrong moment.
 
 use crate::args::When;
 use dtkv_cli::error::CommandError;
@@ -8,10 +8,11 @@ use dtkv_client::history::HistoryOptions;
 use dtkv_client::v1::failure::Reason;
 use jiff::Timestamp;
 
-/// With a larger difference, the wrong clock may as well be the store's, which then has misdated its changes.
+/// The largest skew that is corrected. Beyond it, the store's clock may just as well be the wrong one, and have
+/// misdated the changes.
 const CORRECTION_MS_MAX: u64 = 60_000;
 
-/// Makes the ages among these moments count by the store's clock. The caller must have the right to read the key.
+/// Shifts the ages among these moments to the store's clock. The caller needs the right to read the key.
 pub async fn correct_ages(
     group: &Group,
     key: &str,
@@ -27,7 +28,7 @@ pub async fn correct_ages(
     let asked_ms = own_ms();
     let correction_ms = match group.history(key, HistoryOptions::default().keys_only(true).limit(1)).await {
         Ok(page) => correction(page.now_ms, asked_ms, own_ms())?,
-        // The read itself explains that.
+        // The actual read will report this error.
         Err(error) if error.reason() == Reason::NoHistory => 0,
         Err(error) => return Err(error.into()),
     };
@@ -37,8 +38,8 @@ pub async fn correct_ages(
     Ok(())
 }
 
-/// How far the store's clock is ahead at least, in ms. The store has read it between the two readings of this machine.
-/// Earlier releases answer 0.
+/// The skew of the store's clock in ms, positive if it is ahead. The store read its clock between `asked_ms` and
+/// `answered_ms`, so only the distance from that interval counts. Earlier releases report 0 as their time.
 fn correction(store_ms: u64, asked_ms: u64, answered_ms: u64) -> Result<i64, CommandError> {
     if store_ms == 0 {
         return Ok(0);

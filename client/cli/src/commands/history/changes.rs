@@ -13,7 +13,7 @@ use dtkv_client::v1::{FoldedWrite, KeyChange, ListChangesResponse, OwnerLabel};
 use dtkv_client::{Error, Group};
 use serde::Serialize;
 
-/// A write with more changes would push the others off the screen.
+/// A write with more changes is folded into one line, or it would push the other writes off the screen.
 const FOLD_ABOVE: u32 = 20;
 
 #[derive(Serialize)]
@@ -31,9 +31,10 @@ struct Changes<'a> {
     continuation: Option<String>,
 }
 
+/// The oldest moment that the history still covers.
 #[derive(Serialize)]
 struct Horizon {
-    /// Partitions have no common one.
+    /// Absent for a key that spans partitions, which have no common index.
     index: Option<u64>,
     time: String,
     time_ms: u64,
@@ -85,11 +86,15 @@ pub async fn run(context: &Context, mut args: HistoryArgs) -> Result<Exit, Comma
     if !is_recursive && is_directory(&group, key, &found.changes).await {
         output::log(&format!("{} is a directory; add -r for the changes below it", report.key));
     }
-    slash_hint(key.as_bytes()).filter(|_| found.changes.is_empty()).into_iter().for_each(output::log);
+    if found.changes.is_empty()
+        && let Some(hint) = slash_hint(key.as_bytes())
+    {
+        output::log(hint);
+    }
     Ok(Exit::Done)
 }
 
-/// Swapped moments must not pass for a time without changes.
+/// Refuses swapped bounds, which would otherwise look like a period without changes.
 fn check_order(since: Option<When>, until: Option<When>) -> Result<(), CommandError> {
     let (Some(since), Some(until)) = (since, until) else { return Ok(()) };
     let is_swapped = match (since.into(), until.into()) {
@@ -119,7 +124,7 @@ fn is_after(change: &KeyChange, moment: When) -> bool {
     }
 }
 
-/// Lets the nodes skip what is out of bounds.
+/// Adds the bounds to the request, so that the nodes filter the changes.
 fn within(options: HistoryOptions, [since, until]: [Option<When>; 2]) -> HistoryOptions {
     let first = if let Some(When::Index(index)) = since { index.saturating_add(1) } else { 0 };
     match until.map(Moment::from) {
@@ -129,7 +134,7 @@ fn within(options: HistoryOptions, [since, until]: [Option<When>; 2]) -> History
     }
 }
 
-/// Joins pages up to the limit, or up to the start of the range.
+/// Reads pages, newest first, until the limit or the start of the range.
 async fn read(
     group: &Group,
     key: &str,
@@ -145,7 +150,8 @@ async fn read(
     loop {
         let left = args.limit - changes.len() as u32;
         let mut page = group.history(key, options.clone().limit(left)).await?;
-        // Nodes up to 0.25.0 ignore the indexes, and those of several shards are not sorted.
+        // Nodes up to 0.25.0 ignore the index bounds, so stop early here. That needs a sorted page, and the indexes of
+        // several shards are not sorted.
         let is_sorted = page.index > 0 || !matches!(since, Some(When::Index(_)));
         if is_sorted && page.changes.iter().any(is_too_early) {
             page.continuation.clear();
@@ -189,7 +195,7 @@ impl<'a> Changes<'a> {
 }
 
 impl ChangeView<'_> {
-    /// When, who and why.
+    /// The lines with the time, index, author and reason.
     fn heading(&self) -> String {
         let author = self.author.as_ref().map(OwnerLabel::to_string).filter(|author| !author.is_empty());
         let author = one_line(author.as_deref().unwrap_or("(unknown)").as_bytes());
@@ -200,7 +206,7 @@ impl ChangeView<'_> {
         text
     }
 
-    /// What has changed.
+    /// The changed key, or the counts of a folded write.
     fn body(&self) -> String {
         let Some(FoldedWrite { directory, created, changed, removed }) = self.folded else {
             return self.edit.text();

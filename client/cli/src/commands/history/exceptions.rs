@@ -17,7 +17,8 @@ pub fn read(dir: &str, keys: &[Rooted]) -> Result<Exceptions, CommandError> {
         .map_err(|why| CommandError::usage(format!("--except: {why}")))
 }
 
-/// If the history lacks values below a directory, adds the options that leave them out.
+/// Converts an error. If the history lacks some values below `dir`, the message suggests the `--except` options that
+/// skip them.
 pub async fn with_way_out(
     error: Error,
     group: &Group,

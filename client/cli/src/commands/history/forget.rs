@@ -18,7 +18,8 @@ const PRESENT: &str =
 
 pub async fn run(context: &Context, key: &str, is_recursive: bool, yes: bool) -> Result<Exit, CommandError> {
     let (group, shown) = (context.group(), key_text(key.as_bytes()));
-    // Nobody is asked in vain. Other errors do not count, because a caller may operate without the right to read.
+    // Check that there is a history before asking for confirmation. Ignore other errors, because a caller may have the
+    // right to operate without the right to read.
     let probe = group.history(key, HistoryOptions::default().keys_only(true).limit(1)).await;
     if let Some(error) = probe.err().filter(|error| error.reason() == Reason::NoHistory) {
         return Err(error.into());

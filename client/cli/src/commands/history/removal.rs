@@ -11,18 +11,19 @@ use dtkv_client::{Error, Group, ListOptions};
 use futures::{StreamExt, TryStreamExt, stream};
 use std::io::{IsTerminal, stdin};
 
-/// So many partitions are checked, each with a call of its own.
+/// The most partitions to check. Each takes one call.
 const PARTITIONS_MAX: usize = 1_000;
 const CHECKS_AT_ONCE: usize = 4;
 
-/// Asks only at a terminal: a script must not stop working because a keyspace has got a history.
+/// Warns if the history cannot hold what is removed. It asks for confirmation only at a terminal, because a script must
+/// not break when a keyspace gains a history.
 pub async fn warn(group: &Group, keys: &[String], yes: bool) -> Result<(), CommandError> {
     let Some(keyspace) = group.keyspace().await?.filter(Keyspace::keeps_history) else { return Ok(()) };
     let mut warnings = Vec::new();
     for key in keys.iter().filter(|key| !key.is_empty()) {
         match warning(group, key, keyspace.partition_depth).await.map_err(CommandError::from) {
             Ok(warning) => warnings.extend(warning),
-            // The remove reports a wrong key itself, and needs no right to read.
+            // The removal reports a wrong key itself, and does not need the right to read.
             Err(error) if matches!(error.exit, Exit::Refused | Exit::Usage) => {}
             Err(error) => return Err(error.at(key)),
         }
@@ -46,7 +47,7 @@ async fn warning(group: &Group, key: &str, depth: u32) -> Result<Option<String>,
         .then(|| format!("The history cannot hold all of {shown}, so its removal cannot be rolled back.")))
 }
 
-/// The keys that are removed in a step each; nothing if they are too many.
+/// The partition keys at or below `key`, each of which is removed atomically. Returns `None` if there are too many.
 async fn parts(group: &Group, key: &str, depth: u32) -> Result<Option<Vec<Bytes>>, Error> {
     let (mut parts, mut open) = (Vec::new(), vec![Bytes::copy_from_slice(key.as_bytes())]);
     while let Some(key) = open.pop() {

@@ -17,7 +17,7 @@ use serde::Serialize;
 struct Rollback<'a> {
     key: String,
     to: When,
-    /// The command that takes it back.
+    /// The command that undoes this rollback.
     undo: Option<String>,
     #[serde(flatten)]
     outcome: Outcome<'a>,
@@ -48,11 +48,12 @@ pub async fn run(context: &Context, args: RollbackArgs) -> Result<Exit, CommandE
     if plan.is_empty() && before.is_none() {
         hint_at_before(&group, key, to).await?;
     }
-    // Nothing is read after the write, so that no failure can hide its success.
+    // Prepare the undo command first, so that no failed read after the write can hide its success.
     let way_back = WayBack::find(&group, key, &plan, args.in_batches).await?;
     let step = Step { context, group: &group, args: &args, title: title.clone(), plan: &plan };
     let outcome = step.run(make_plan()).await?;
-    let undo = way_back.command(&outcome).filter(|_| !args.dry_run && outcome.warning.is_none());
+    let can_undo = !args.dry_run && outcome.warning.is_none();
+    let undo = if can_undo { way_back.command(&outcome) } else { None };
     context.print(&Rollback { key: shown, to, undo, outcome })?;
     Ok(Exit::Done)
 }
@@ -70,7 +71,8 @@ async fn moment_before(group: &Group, key: &str, change: Change) -> Result<When,
     Ok(When::Index(index.saturating_sub(1)))
 }
 
-/// People copy the index or the time of the change that they want to take back, but a moment includes its change.
+/// Suggests `--before`. Users tend to copy the index or time of the change that they want to undo, but the state at
+/// that moment includes the change.
 async fn hint_at_before(group: &Group, key: &str, to: When) -> Result<(), CommandError> {
     let last = last_change(group, key).await?;
     if let Some(last) = last.filter(|last| to == When::Index(last.index) || to == When::Time(last.time_ms)) {
@@ -82,13 +84,15 @@ async fn hint_at_before(group: &Group, key: &str, to: When) -> Result<(), Comman
     Ok(())
 }
 
-/// What the command that undoes a rollback needs.
+/// The inputs for the command that undoes a rollback.
 struct WayBack<'a> {
     keyspace: String,
     key: &'a [u8],
-    /// An index counts only within a partition. This is the key or, above the partitions, the one that is written.
+    /// The key to use with an index, which is valid only within one partition: `key` itself, or the written partition
+    /// if `key` is above the partitions.
     key_in_partition: &'a [u8],
-    /// Batches have no common index. The time of the last change is by the store's clock, unlike the present time.
+    /// The moment to return to after a rollback in batches, which have no common index. Unlike the current time, it
+    /// comes from the store's clock.
     last_change_ms: Option<u64>,
 }
 
@@ -103,7 +107,8 @@ impl<'a> WayBack<'a> {
         let last = if in_batches { last_change(group, key).await? } else { None };
         let (key, depth) = (key.as_bytes(), keyspace.partition_depth);
         let written = plan.changes().next().and_then(|edit| partition::of(&edit.key, depth));
-        let key_in_partition = written.filter(|_| partition::of(key, depth).is_none()).unwrap_or(key);
+        let spans_partitions = partition::of(key, depth).is_none();
+        let key_in_partition = if spans_partitions { written.unwrap_or(key) } else { key };
         let last_change_ms = last.map(|change| change.time_ms);
         Ok(WayBack { keyspace: keyspace.name, key, key_in_partition, last_change_ms })
     }

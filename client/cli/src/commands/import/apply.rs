@@ -14,15 +14,17 @@ use futures::{StreamExt, TryStreamExt, stream};
 use std::io;
 use std::time::{Duration, Instant};
 
-/// A leader hears of the room that was made in other shards about a second later.
+/// How long to retry quota refusals after freeing space. A leader learns of space freed in other shards about a second
+/// later.
 const ROOM_WAIT: Duration = Duration::from_secs(5);
 const ROOM_INTERVAL: Duration = Duration::from_millis(250);
 
+/// The order of writes and removals.
 #[derive(Clone, Copy, PartialEq)]
 pub enum Order {
     /// Removals come last, so that a failure loses nothing.
     Usual,
-    /// The quota has room for the new keys only after the others are gone.
+    /// Removals come first, because the new keys fit the quota only afterwards.
     RoomFirst,
 }
 
@@ -31,11 +33,11 @@ struct Run<'a> {
     plan: &'a Plan,
     batching: Batching,
     if_absent: bool,
-    /// Until then, a write that the quota refuses is repeated.
+    /// Until this deadline, writes that the quota refuses are retried.
     patient_until: Instant,
 }
 
-/// Returns what has happened, which differs from the plan if other clients have written meanwhile.
+/// Applies the plan, and returns the actual counts. They differ from the plan if other clients have written meanwhile.
 pub async fn run(
     group: &Group,
     plan: &Plan,
@@ -64,7 +66,7 @@ pub async fn run(
     Ok(counts)
 }
 
-/// Whether one batch is all that is left after making room.
+/// Whether a single batch is all that remains after the stage that frees space.
 pub fn is_one_batch(plan: &Plan, batching: Batching) -> bool {
     let has_only_values = |batch: Vec<Change>| batch.iter().all(|change| change.value.is_some());
     let mut batches = batching.batches(plan.writes_of(Stage::Rest));
@@ -73,13 +75,14 @@ pub fn is_one_batch(plan: &Plan, batching: Batching) -> bool {
 }
 
 fn stopped(error: CommandError, state: &str) -> CommandError {
-    // The other codes would promise that nothing has happened.
+    // The other exit codes would promise that nothing has happened.
     let exit = if error.exit == Exit::Refused { Exit::Refused } else { Exit::Unknown };
     CommandError { exit, ..error }.then(format!("{state} Run the import again for the rest."))
 }
 
 impl Run<'_> {
-    /// Fails if a rule forbids a step of the plan. The store checks the rights for a removal whose condition is never met.
+    /// Fails if an access rule forbids any change of the plan. It probes each key with a removal whose condition never
+    /// holds, for which the store still checks the rights.
     async fn check_rights(&self) -> Result<(), CommandError> {
         let never = RemoveOptions { expect_index: Some(u64::MAX), ..RemoveOptions::default() };
         for batch in self.batching.batches(self.plan.changes()) {
@@ -97,6 +100,7 @@ impl Run<'_> {
         Ok(())
     }
 
+    /// Turns values into directories: each value moves to the `%value` child of its key.
     async fn move_aside(&self) -> Result<(), CommandError> {
         for step in self.plan.moves() {
             let Move { key, value, index } = step?;
@@ -126,7 +130,7 @@ impl Run<'_> {
         Ok(())
     }
 
-    /// Returns how many keys `if_absent` has kept, because they exist by now.
+    /// Returns the number of keys that `if_absent` has skipped, because they were created since the comparison.
     async fn write_batch(&self, batch: &[Change]) -> Result<usize, Error> {
         let Run { group, if_absent, .. } = *self;
         let options = PutOptions { create_parents: true, expect_index: if_absent.then_some(0) };
@@ -160,14 +164,14 @@ impl Run<'_> {
 
     async fn remove(&self, stage: Stage, counts: &mut Counts) -> Result<(), CommandError> {
         let mut progress = Progress::new("removed", Some(counts.removed));
-        // One batch at a time, because a directory must follow its content.
+        // Send one batch at a time, because a directory must be removed after its children.
         for batch in self.batching.batches(self.plan.removals_of(stage)) {
             let batch = batch?;
             let codes = self.group.batch_remove(batch.iter().map(|item| &item.key)).await?.codes;
             for (item, code) in batch.iter().zip(codes) {
                 match code {
                     Code::Success | Code::NotFound => {}
-                    // Another client has begun to use it since the comparison.
+                    // Another client has started to use the key since the comparison.
                     Code::HasChildren | Code::NotOwner | Code::IsLockNode => {
                         counts.removed -= 1;
                         counts.kept += 1;
@@ -180,6 +184,7 @@ impl Run<'_> {
         Ok(())
     }
 
+    /// Turns directories that have only a `%value` child left back into plain values.
     async fn collapse(&self) -> Result<(), CommandError> {
         for step in self.plan.collapses() {
             let Change { key, value, .. } = step?;

@@ -1,4 +1,4 @@
-//! `dtkv import --atomic`.
+//! `dtkv import --atomic`: writes the whole import in one step.
 
 use super::{Comparison, compare, read};
 use crate::args::ImportArgs;
@@ -10,9 +10,9 @@ use dtkv_client::plan::{OTHERS_MAX, Plan, WRITES_MAX};
 use dtkv_client::{Group, Node};
 use std::io::Read;
 
-/// The file is kept in memory, because it is compared again after the question, and a pipe can be read only once.
+/// The file is kept in memory, because it is compared again after the confirmation, and a pipe can be read only once.
 const FILE_BYTES_MAX: u64 = 64 << 20;
-/// Far more nodes than one step takes. Parents are compared too, but are not a part of it.
+/// The most nodes to keep from the comparison. This is far more than one step takes, because parents are compared too.
 const NODES_MAX: usize = 4 * (WRITES_MAX + OTHERS_MAX);
 
 pub fn read_file(args: &ImportArgs) -> Result<Vec<u8>, CommandError> {
@@ -38,8 +38,8 @@ pub fn plan(comparison: &Comparison, partition_depth: u32) -> Result<Plan, Comma
     comparison.plan.atomic(&comparison.seen, partition_depth).map_err(beyond_one_step)
 }
 
-/// Whether the step does not grow the data. Only the sizes of the import count new parents, but they leave out what is
-/// freed after a value has moved.
+/// Whether the step does not grow the data. Both estimates are needed: only the import's counts new parents, but it
+/// omits the space that is freed after a value has moved.
 pub fn shrinks(import: &dtkv_transfer::Plan, step: &Plan) -> bool {
     let sizes = import.sizes();
     step.growth_bytes() <= 0 && (sizes.added <= sizes.freed || import.counts().moved > 0)

@@ -8,7 +8,7 @@ use dtkv_transfer::Change;
 use std::io;
 use std::time::Duration;
 
-/// Hides the round trips, and leaves capacity for other clients.
+/// The most batches in flight: enough to hide the RTT, and few enough to leave capacity for other clients.
 const IN_FLIGHT_MAX: usize = 4;
 /// Well below the limits for the size of a batch and for the nodes that it creates.
 const WEIGHT_MAX: usize = 2 << 20;
@@ -22,7 +22,7 @@ pub struct Batching {
     items_max: usize,
     weight_max: usize,
     pub in_flight: usize,
-    /// For each call of the import.
+    /// The timeout of each call of the import.
     pub timeout: Duration,
 }
 
@@ -66,7 +66,7 @@ impl Batching {
     }
 }
 
-/// The store counts every parent of a key as new.
+/// The size that a change counts against the batch limits. The store counts every parent of a key as new.
 fn weight(Change { key, value, .. }: &Change) -> usize {
     key.split(|byte| *byte == b'.').count() * (CREATED_NODE_BYTES + key.len())
         + value.as_ref().map_or(0, Vec::len)

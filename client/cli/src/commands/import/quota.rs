@@ -22,18 +22,19 @@ const ROOM_FIRST: &str = "to stay within the quota, the import removes keys befo
 pub struct Quota {
     quota_bytes: u64,
     used_bytes: u64,
-    /// An estimate.
+    /// The estimated usage after the import.
     used_after_bytes: u64,
     #[serde(skip)]
     name: String,
     #[serde(skip)]
     is_partial: bool,
-    /// `None` if the plan does not fit.
+    /// The order in which the plan fits, or `None` if it does not fit.
     #[serde(skip)]
     order: Option<Order>,
 }
 
-/// Returns nothing without a quota, or if it cannot matter.
+/// Compares the plan with the quota. Returns `None` if there is no quota, the import cannot exceed it, or the usage is
+/// unknown.
 pub async fn compare(
     context: &Context,
     keyspace: &Keyspace,
@@ -72,7 +73,8 @@ pub async fn compare(
     Some(Quota { quota_bytes, used_bytes, used_after_bytes, name, is_partial, order })
 }
 
-/// A directory above the partitions has a copy in every shard that has a key below it. The plan counts only one.
+/// An upper bound for the bytes that the plan overlooks. A directory above the partitions has a copy in every shard
+/// with a key below it, but the plan counts only one.
 fn copies_bytes_max(plan: &Plan, keyspace: &Keyspace) -> u64 {
     if keyspace.shards == 1 || keyspace.partition_depth < 2 {
         return 0;
@@ -94,7 +96,8 @@ fn copies_bytes_max(plan: &Plan, keyspace: &Keyspace) -> u64 {
     partitions_below.into_iter().map(bytes).sum()
 }
 
-/// A client that may write keys need not be able to ask every node, so a failure is no error.
+/// Fetches the usage of a keyspace. Failures return `None`, because a client that may write keys may be unable to query
+/// every node.
 pub async fn view(context: &Context, keyspace: &Keyspace) -> Option<KeyspaceView> {
     let groups = context.admin().with_shards().groups().await.ok()?;
     let listed = ListKeyspacesResponse { keyspaces: vec![keyspace.clone()], ..Default::default() };

@@ -22,7 +22,7 @@ pub struct Report<'a> {
     pub notes: Vec<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub quota: Option<Quota>,
-    /// Of an atomic import that has written.
+    /// The index at which an atomic import was written.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub index: Option<u64>,
     changes: Changes<'a>,
@@ -47,7 +47,7 @@ impl<'a> Report<'a> {
         }
     }
 
-    /// Only a dry run shows values, so that the log of a deployment has no secrets.
+    /// Prints the changes. Only a dry run shows values, so that no secrets end up in deployment logs.
     pub fn print_changes(&self) -> io::Result<()> {
         to_stdout(|out| {
             let (mut seen, mut hidden) = (HashMap::new(), 0);
@@ -71,7 +71,9 @@ impl<'a> Report<'a> {
                 serde_json::to_writer_pretty(&mut *out, self)?;
                 return writeln!(out);
             }
-            if let Some(quota) = self.quota.as_ref().filter(|_| self.dry_run) {
+            if self.dry_run
+                && let Some(quota) = &self.quota
+            {
                 writeln!(out, "quota: {}", quota.usage())?;
             }
             let Counts { created, changed, same, kept, moved, removed } = self.counts;
@@ -132,15 +134,15 @@ impl Serialize for Changes<'_> {
         for change in self.plan.changes() {
             let Change { action, key, value, old } = change.map_err(S::Error::custom)?;
             let difference = self.plan.difference(&key).map_err(S::Error::custom)?;
-            let [value, old] =
-                [&value, &old].map(|it| it.as_deref().filter(|_| self.has_values).map(JsonBytes));
+            let value = if self.has_values { value.as_deref().map(JsonBytes) } else { None };
+            let old = if self.has_values { old.as_deref().map(JsonBytes) } else { None };
             list.serialize_element(&Item { action, key: JsonBytes(&key), value, old, difference })?;
         }
         list.end()
     }
 }
 
-/// It is not an error if the reader has closed the pipe.
+/// Prints through a buffer to standard output, and ignores a closed pipe.
 fn to_stdout(print: impl FnOnce(&mut dyn Write) -> io::Result<()>) -> io::Result<()> {
     let mut out = BufWriter::new(io::stdout().lock());
     match print(&mut out).and_then(|()| out.flush()) {

@@ -1,8 +1,9 @@
-//! Detects writes to the target that are not this mirror's, above all late ones of a former mirror. It watches the target, and
-//! matches each event with a receipt by key and index, which no two calls share.
+//! Detects foreign writes to the target, above all late writes of a former mirror. It watches the target, and matches
+//! each event with the receipt of one of this mirror's own writes, by key and index, which no two calls share.
 //!
-//! An event without a receipt only makes its key *suspect*. So a receipt that is lost costs a check, and nothing else.
-//! Temporary nodes count too: a temporary directory of another client takes the mirrored keys below it along.
+//! An event without a receipt only marks its key as *suspect*, to be checked against the source. So a lost receipt
+//! costs one check, and nothing else. Events of temporary nodes count too: when another client's temporary directory
+//! expires, the mirrored keys below it are removed.
 
 use super::side::Side;
 use super::state;
@@ -18,18 +19,18 @@ use std::hash::{BuildHasher, RandomState};
 use std::time::Duration;
 use tokio::time::timeout;
 
-/// Beyond this, the writes wait for the watch.
+/// Backpressure: with more unmatched receipts than this, writes wait for the watch.
 const EXPECTED_MAX: usize = 100_000;
-/// Beyond this, the mirror compares everything.
+/// If the suspects take more memory than this, the mirror compares all keys instead.
 const SUSPECT_BYTES_MAX: usize = 16 << 20;
-/// Memory of a suspect besides its key.
+/// The memory overhead of a suspect, besides its key.
 const SUSPECT_BYTES: usize = 64;
-/// Two intervals of the default progress marks.
+/// How long the watch may be silent: two of the default intervals between progress marks.
 const SILENCE_MAX: Duration = Duration::from_secs(10);
 
 pub struct Audit<'a> {
     side: &'a Side,
-    /// `None` once changes have been missed.
+    /// The watch on the target, or `None` once changes have been missed.
     feed: Option<Feed>,
     ledger: Ledger,
     cursor: WatchCursor,
@@ -37,10 +38,10 @@ pub struct Audit<'a> {
     pub clean_cursor: WatchCursor,
 }
 
-/// Pure.
+/// Matches receipts with events, and collects the suspects. It does no I/O.
 #[derive(Default)]
 struct Ledger {
-    /// The hash of the key, and the index, of own events that have not arrived yet.
+    /// The key hash and index of each own write whose event has not arrived yet.
     expected: HashSet<(u64, u64)>,
     hasher: RandomState,
     suspects: BTreeSet<Bytes>,
@@ -49,13 +50,13 @@ struct Ledger {
 
 impl Ledger {
     fn record(&mut self, receipt: &Receipt) {
-        // The events so far are from before this write, which has replaced what they did.
+        // This write has overwritten whatever the earlier events did to the key.
         self.clear(&receipt.key);
         self.expected.extend(receipt.index.map(|index| (self.hasher.hash_one(&receipt.key[..]), index)));
     }
 
-    /// Takes the events of one entry. Those of new parents, and of the contents of a removed directory, directly precede the
-    /// event that has the receipt. No other call of the entry writes above or below that key.
+    /// Processes the events of one log entry. The events for new parents, and for the contents of a removed directory,
+    /// directly precede the event that has the receipt. No other call in the entry writes above or below that key.
     fn read(&mut self, events: &[Marked]) {
         let mut matched: Vec<(&[u8], (u64, u64))> = Vec::new();
         for Marked { event, .. } in events.iter().rev() {
@@ -79,7 +80,7 @@ impl Ledger {
     }
 }
 
-/// Whether a feed has ended because its cursor is of no use.
+/// Whether a feed has ended because it cannot resume from its cursor.
 pub fn is_gap(error: &Error) -> bool {
     matches!(error.code(), Some(Code::Compacted | Code::IndexAhead))
 }
@@ -90,7 +91,7 @@ impl<'a> Audit<'a> {
         Audit { side, feed, ledger: Ledger::default(), clean_cursor: cursor.clone(), cursor }
     }
 
-    /// Whether only a comparison can find what has changed.
+    /// Whether events were missed, so that only a full comparison can find what has changed.
     pub fn has_gap(&self) -> bool {
         self.feed.is_none()
     }
@@ -110,12 +111,12 @@ impl<'a> Audit<'a> {
         keys
     }
 
-    /// These keys have been checked since the last call that read events.
+    /// Clears suspects that the caller has checked since events were last read.
     pub fn clear(&mut self, keys: &[Bytes]) {
         keys.iter().for_each(|key| self.ledger.clear(key));
     }
 
-    /// Cancel safe.
+    /// Waits until events may have arrived. Cancel safe.
     pub async fn ready(&self) {
         match &self.feed {
             Some(feed) => feed.ready().await,
@@ -123,7 +124,8 @@ impl<'a> Audit<'a> {
         }
     }
 
-    /// Reads the events that have arrived. No write may be in flight, so that all receipts are there before their events.
+    /// Records the receipts, and reads the events that have arrived. No write may be in flight, so that every receipt
+    /// is recorded before its event.
     pub async fn update(&mut self, receipts: Vec<Receipt>) -> Result<(), Error> {
         if !self.has_gap() {
             receipts.iter().for_each(|receipt| self.ledger.record(receipt));

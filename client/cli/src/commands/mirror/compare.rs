@@ -10,11 +10,11 @@ use dtkv_transfer::{Action, Change};
 use std::collections::VecDeque;
 use std::time::{Duration, Instant};
 
-/// One page of the source can stand against any number of keys in the target.
+/// The most changes to buffer. One page of the source can span any number of keys in the target.
 const CHANGES_MAX: usize = 16_384;
-/// Of their keys and old values.
+/// The most bytes of keys and old values to buffer.
 const BYTES_MAX: usize = 4 << 20;
-/// Events wait during a step, so it reads no further page after this time.
+/// A step reads no further page after this time, because events wait while it runs.
 const STEP_TIME: Duration = Duration::from_millis(250);
 
 /// The mirrored nodes of one side, page by page.
@@ -43,7 +43,8 @@ impl Listing<'_> {
 
     async fn read_page(&mut self) -> Result<(), Error> {
         let (nodes, next) = self.fetch().await?;
-        // Every other directory above a node of the page is itself in the page.
+        // Only the first node's ancestors need a lookup. Any other directory above a node of this page is in the page
+        // itself.
         let mut excluded = match nodes.first() {
             Some(first) => self.side.excluded_ancestor(first).await?,
             None => None,
@@ -92,7 +93,8 @@ impl Listing<'_> {
     }
 }
 
-/// The first key that a comparison could overwrite or remove. The directory itself may have been made for the mirror.
+/// The first key that a comparison could overwrite or remove. The mirrored directory itself does not count, because it
+/// may have been created for the mirror.
 pub async fn first_key(side: &Side) -> Result<Option<Bytes>, Error> {
     let mut listing = Listing::new(side);
     listing.next_if(|node| node.dir && node.key == side.dir).await?;
@@ -102,7 +104,7 @@ pub async fn first_key(side: &Side) -> Result<Option<Bytes>, Error> {
 pub struct Comparison<'a> {
     source: Listing<'a>,
     target: Listing<'a>,
-    /// Of the source, from before the first page.
+    /// The source's cursor from before the first page.
     cursor: WatchCursor,
     /// The number of the source's keys so far.
     pub compared: usize,
@@ -117,8 +119,9 @@ impl<'a> Comparison<'a> {
         self.source.is_complete()
     }
 
-    /// Reads some pages of the source, each while the one before is written, and passes on their differences, sorted by key.
-    /// Nothing of the source is kept for the next step, so the caller may apply events in between.
+    /// Compares some pages of the source, and passes their differences to `write`, sorted by key. Each page is
+    /// prefetched while the previous one is written. No source data is kept for the next step, so the caller may apply
+    /// events in between.
     pub async fn step(
         &mut self,
         totals: &mut Totals,
@@ -141,14 +144,14 @@ impl<'a> Comparison<'a> {
 /// A page of the source.
 struct Page {
     nodes: VecDeque<Node>,
-    /// The last key that it covers; `None` for the last page.
+    /// The last key that the page covers, or `None` for the last page.
     through: Option<Bytes>,
 }
 
 impl Page {
     async fn read(source: &mut Listing<'_>, cursor: &WatchCursor) -> Result<Page, Stop> {
         source.read_page().await?;
-        // The page of a source that was replaced would wipe the target.
+        // Check that the source was not replaced, because a page of the replacement would wipe the target.
         source.side.cursor_after(cursor).await?;
         let through = (!source.is_complete()).then(|| source.through.clone());
         Ok(Page { nodes: std::mem::take(&mut source.nodes), through })
@@ -180,12 +183,12 @@ impl Page {
     }
 }
 
-/// Adds the changes that turn the node which the target has into the one that the source has.
+/// Adds the changes that turn the target's node (`found`) into the source's (`wanted`).
 pub fn diff(wanted: Option<Node>, found: Option<Node>, changes: &mut Vec<Change>, totals: &mut Totals) {
-    // In full, because users save from a dry run what only the target has.
+    // Keep the whole old value, because users save values that only the target has from the output of a dry run.
     let old = || found.as_ref().and_then(|node| node.value.as_deref()).map(<[u8]>::to_vec);
     let change = |action, node: &Node, old| {
-        let value = node.value.as_deref().filter(|_| action != Action::Removed).map(<[u8]>::to_vec);
+        let value = if action == Action::Removed { None } else { node.value.as_deref().map(<[u8]>::to_vec) };
         Change { action, key: node.key.to_vec(), value, old }
     };
     match (&wanted, &found) {

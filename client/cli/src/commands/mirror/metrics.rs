@@ -21,12 +21,12 @@ use tokio::time::{sleep, timeout};
 
 const LAG_BUCKETS: [f64; 12] = [0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5, 10.0, 60.0, 300.0];
 const LOG_INTERVAL: Duration = Duration::from_secs(10);
-/// A shorter lag is logged only in one of `QUIET_INTERVALS`.
+/// A shorter lag is logged only once every `QUIET_INTERVALS`.
 const NOTABLE_LAG_SECONDS: f64 = 10.0;
 const QUIET_INTERVALS: u64 = 6;
 const CONNECTIONS_MAX: usize = 16;
 const CONNECTION_TIMEOUT: Duration = Duration::from_secs(5);
-/// After a failure like too many open files.
+/// The pause after a failed accept, for example with too many open files.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 
 pub struct Metrics {
@@ -87,7 +87,8 @@ impl Metrics {
         self.complete_at.set(Some(complete_at));
     }
 
-    /// The lag keeps growing, because an outage of the target takes the lock from every mirror.
+    /// Records that this process no longer holds the lock. The lag keeps growing, because during an outage of the
+    /// target no mirror holds it.
     pub fn deactivate(&self) {
         self.active.set(0);
         self.end_comparison();

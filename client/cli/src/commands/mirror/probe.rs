@@ -1,4 +1,5 @@
-//! Polls the source for its latest cursor, beside the loop that writes. That shows the lag, and a source that was replaced.
+//! Polls the source for its latest cursor, concurrently with the loop that writes. This measures the lag, and detects a
+//! replaced source.
 
 use super::side::Side;
 use dtkv_cli::error::CommandError;
@@ -30,7 +31,8 @@ pub struct Probe {
 }
 
 impl Probe {
-    /// Must be polled all the time: a suspended call can hold the client's lock for discovery, and so block all other calls.
+    /// Polls the source forever. The caller must keep polling this future: a suspended call can hold the client's
+    /// discovery lock, and so block all other calls.
     pub async fn run(&self, source: &Side, mut known: WatchCursor) -> Result<Infallible, CommandError> {
         loop {
             tokio::select! {

@@ -28,13 +28,13 @@ pub struct Side {
     pub dir: Bytes,
     pub depth: u32,
     pub identity: Identity,
-    /// A node that cannot set `WatchedEvent.temp`.
+    /// A node whose release does not set `WatchedEvent.temp`, if there is one.
     pub unmarking_node: Option<u64>,
     pub batching: Batching,
-    /// How long one call is repeated; `None` for ever.
+    /// How long one call is retried, or `None` for no limit.
     pub retry_limit: Option<Duration>,
     logged_at: Cell<Option<Instant>>,
-    /// Rules may open a directory, but not those above it.
+    /// False once a read above the directory was forbidden. Access rules may allow a directory, but not its ancestors.
     may_read_above: Cell<bool>,
 }
 
@@ -67,7 +67,7 @@ impl Side {
         })
     }
 
-    /// Repeats an idempotent call while its failure may pass.
+    /// Retries an idempotent call with exponential backoff while its failure is transient.
     pub async fn retry<T, F>(&self, call: impl Fn() -> F) -> Result<T, Error>
     where
         F: Future<Output = Result<T, Error>>,
@@ -90,7 +90,7 @@ impl Side {
         }
     }
 
-    /// The error with the side in its message.
+    /// Prefixes an error with `source` or `target`.
     pub fn named(&self, error: &Error) -> Error {
         error.context(self.role)
     }
@@ -99,7 +99,8 @@ impl Side {
         self.retry(|| self.group.latest_cursor(&self.dir, self.depth)).await
     }
 
-    /// The latest cursor, if the keyspace still continues the logs of an earlier one. All reads in between were of those logs.
+    /// Returns the latest cursor, after checking that the keyspace still continues the logs of `earlier`. This proves
+    /// that all reads in between saw those logs.
     pub async fn cursor_after(&self, earlier: &WatchCursor) -> Result<WatchCursor, CommandError> {
         let latest = self.latest_cursor().await.map_err(failure)?;
         if !state::is_continued_by(earlier, &latest) {
@@ -109,7 +110,7 @@ impl Side {
         Ok(latest)
     }
 
-    /// Whether a key is one of the directories that exist by themselves: the root, and those above the partitions.
+    /// Whether a key is a directory that needs no creating: the root, or one above the partitions.
     pub fn is_implicit(&self, key: &[u8]) -> bool {
         key.is_empty() || partition::of(key, self.depth).is_none()
     }
@@ -132,8 +133,8 @@ impl Side {
         Ok(self.excluded_ancestor(&node).await?.is_none().then_some(node))
     }
 
-    /// The highest directory above a node that is temporary or a lock, or has been removed since the node was read. Either way,
-    /// what was read below that directory does not belong into the target.
+    /// The highest ancestor of a node that is temporary, is a lock, or has been removed since the node was read.
+    /// Nothing that was read below such a directory belongs in the target.
     pub async fn excluded_ancestor(&self, node: &Node) -> Result<Option<Bytes>, Error> {
         let check = async |key: &[u8]| {
             let is_above = key.len() < self.dir.len();
@@ -159,7 +160,7 @@ impl Side {
 fn may_pass(error: &Error) -> bool {
     match error.reason() {
         Reason::Forbidden | Reason::KeyspaceNotFound | Reason::ClusterMismatch => false,
-        // Somebody may raise the quota, and a restart would not help.
+        // Keep retrying: somebody may raise the quota, and a restart would not help.
         Reason::QuotaExceeded => true,
         _ => feed::is_transient(error) || error.kind() == ErrorKind::OutcomeUnknown,
     }

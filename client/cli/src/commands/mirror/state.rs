@@ -1,4 +1,4 @@
-//! What a mirror keeps in the target, and where. Pure.
+//! The lock and checkpoint that a mirror keeps in the target, and comparisons of cursors.
 
 use dtkv_cli::error::CommandError;
 use dtkv_client::keyspace::cursor::Position;
@@ -9,7 +9,7 @@ use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 use std::fmt;
 
-/// No name is escaped to this segment.
+/// The key segment for the mirrors' own keys. Escaping a name never yields it.
 const RESERVED: &str = "%mirror";
 
 /// Whether a key belongs to a mirror, and so is never mirrored.
@@ -17,18 +17,19 @@ pub fn is_reserved(key: &[u8]) -> bool {
     key.contains(&b'%') && key.split(|byte| *byte == b'.').any(|segment| segment == RESERVED.as_bytes())
 }
 
-/// The keys of the mirrors of one directory.
+/// The keys of the lock and the checkpoint, shared by all mirrors of one directory.
 #[derive(Debug, PartialEq)]
 pub struct OwnKeys {
     pub lock: Vec<u8>,
     pub state: Vec<u8>,
-    /// Whether the lock is in the partition of all mirrored keys, and so can guard their writes.
+    /// Whether the lock is in the same partition as all mirrored keys, so that its fencing token can guard their
+    /// writes.
     pub is_fencing: bool,
 }
 
 impl OwnKeys {
     pub fn of(dir: &[u8], depth: u32) -> Result<OwnKeys, CommandError> {
-        // Inside the directory, the keys would show up among the mirrored ones.
+        // Never use the directory itself, where these keys would appear among the mirrored ones.
         let shared = partition::of(dir, depth).filter(|partition| depth == 0 || partition.len() < dir.len());
         let name = names::escape(dir);
         let mut segments = Vec::from_iter(shared.filter(|partition| !partition.is_empty()));
@@ -61,13 +62,13 @@ impl fmt::Display for Identity {
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct State {
     pub source: Identity,
-    /// The target has the writes of the source up to here. Its generations complete the identity.
+    /// The target has the source's writes up to this cursor. Its generations also identify the source.
     #[serde(with = "as_text")]
     pub cursor: WatchCursor,
-    /// No change of the target up to here is left to be checked.
+    /// All changes of the target up to this cursor have been audited.
     #[serde(with = "as_text")]
     pub target_cursor: WatchCursor,
-    /// A comparison has begun and not ended, so the next mirror begins one too.
+    /// Whether a comparison is unfinished, so that the next mirror must start one too.
     pub comparing: bool,
     /// The target has every write from before this time, by the clock of the mirror. Absent during the first copy.
     pub complete_at: Option<String>,
@@ -96,22 +97,22 @@ mod as_text {
     }
 }
 
-/// Whether a check holds for every two positions that have keys in common.
+/// Whether `check` holds for every pair of positions whose shards overlap.
 fn holds(one: &WatchCursor, other: &WatchCursor, check: impl Fn(&Position, &Position) -> bool) -> bool {
     let (one, other) = (one.positions(), other.positions());
     let holds_for = |own: &Position| other.iter().all(|theirs| !own.overlaps(theirs) || check(own, theirs));
     !one.is_empty() && !other.is_empty() && one.iter().all(holds_for)
 }
 
-/// Whether no shard was created again, restored, revived or given up between two cursors. A split keeps the generation.
-/// So do older copies of all disks, which show only in the index.
+/// Whether `later` continues `earlier`: no shard was recreated, restored, revived or given up in between. A split keeps
+/// the generation. A rollback of all disks keeps it too, and shows only as a lower index.
 pub fn is_continued_by(earlier: &WatchCursor, later: &WatchCursor) -> bool {
     holds(earlier, later, |earlier, later| {
         earlier.generation == later.generation && earlier.index <= later.index
     })
 }
 
-/// Whether a feed has delivered every event before the goal. Its cursor is never within an entry.
+/// Whether a feed has delivered every event before the goal. A feed's cursor is never in the middle of a log entry.
 pub fn has_reached(cursor: &WatchCursor, goal: &WatchCursor) -> bool {
     holds(cursor, goal, |own, wanted| own.index + u64::from(own.skip > 0) >= wanted.index)
 }
@@ -141,7 +142,7 @@ mod tests {
         assert!(OwnKeys::of(&[b'%'; 3_000], 0).is_err());
     }
 
-    /// Of shard, level, generation and index.
+    /// Builds a cursor from tuples of shard, level, generation and index.
     fn cursor(positions: &[(u32, u32, u64, u64)]) -> WatchCursor {
         let position =
             |&(shard, level, generation, index)| Position { shard, level, generation, index, skip: 0 };

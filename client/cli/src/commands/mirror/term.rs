@@ -1,5 +1,6 @@
-//! The work of a mirror while it has the lock. One loop applies events, compares some pages, repairs suspect keys and saves the
-//! state. These steps never overlap, so nothing that was read from the source is written after a later event.
+//! One *term* of a mirror: its work from acquiring the lock until losing it. A single loop applies events, compares
+//! some pages, repairs suspect keys and saves the checkpoint. These steps never overlap, so data read from the source
+//! is never written after a later event.
 
 use super::audit::{Audit, is_gap};
 use super::compare::{self, Comparison};
@@ -17,23 +18,24 @@ use std::time::Duration;
 use tokio::time::{Instant, sleep};
 
 const TICK: Duration = Duration::from_millis(100);
-/// After a crash, the next mirror repeats the writes of this time.
+/// How often the checkpoint is saved during writes. After a crash, the next mirror repeats the writes since then.
 const SAVE_INTERVAL: Duration = Duration::from_secs(1);
-/// Well within the age of event histories, and rare enough for the history of a keyspace.
+/// How often the checkpoint is saved when idle: well within the retention of event histories, but rarely enough not to
+/// flood the history of the target keyspace.
 const IDLE_SAVE_INTERVAL: Duration = Duration::from_secs(30);
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(2);
-/// Each can have a value of 1 MiB on both sides.
+/// The number of suspects to check at once. Each can have a value of 1 MiB on both sides.
 const REPAIRS_AT_ONCE: usize = 32;
 
 pub struct Term<'a> {
     mirror: &'a Mirror,
-    /// The target, with the guard of the lock.
+    /// The target, with writes fenced by the lock.
     guarded: Group,
     writer: Writer<'a>,
     audit: Audit<'a>,
-    /// Of the source; `None` once events have been missed.
+    /// The watch on the source, or `None` once events have been missed.
     feed: Option<Feed>,
-    /// After the last event that the target has.
+    /// The source's cursor after the last applied event.
     cursor: WatchCursor,
     comparison: Option<Comparison<'a>>,
     progress_at: Instant,
@@ -94,7 +96,7 @@ impl<'a> Term<'a> {
         Ok(term)
     }
 
-    /// Returns only with `is_once`, or with an error.
+    /// Mirrors until an error occurs or, with `is_once`, until the target has caught up.
     pub async fn run(&mut self, is_once: bool, totals: &mut Totals) -> Result<(), Stop> {
         let probe = Probe::default();
         tokio::select! {
@@ -135,9 +137,10 @@ impl<'a> Term<'a> {
     /// Waits until there may be work.
     async fn ready(&self, probe: &Probe) {
         let is_repairing = self.has_caught_up && self.audit.has_suspects();
-        let Some(feed) = self.feed.as_ref().filter(|_| self.comparison.is_none() && !is_repairing) else {
+        if self.comparison.is_some() || is_repairing {
             return;
-        };
+        }
+        let Some(feed) = &self.feed else { return };
         tokio::select! {
             () = feed.ready() => {}
             () = self.audit.ready() => {}
@@ -192,7 +195,7 @@ impl<'a> Term<'a> {
         if comparison.is_complete() {
             log(&format!("the comparison has ended after {compared}"));
             self.comparison = None;
-            // The pages were read at different times, so only a later goal shows that no write is left in part.
+            // The pages were read at different times, so only a later goal proves that no write was copied partly.
             self.goal = None;
             probe.restart();
             self.mirror.metrics.end_comparison();
@@ -233,8 +236,8 @@ impl<'a> Term<'a> {
         }
     }
 
-    /// Checks some suspect keys against the source. Before the mirror has caught up, most of them are writes of its
-    /// predecessor, which it is about to repeat.
+    /// Checks some suspect keys against the source, and repairs them. This waits until the mirror has caught up,
+    /// because until then most suspects are writes of its predecessor, which it is about to repeat anyway.
     async fn repair(&mut self, totals: &mut Totals) -> Result<(), Stop> {
         let Mirror { source, target, metrics, .. } = self.mirror;
         if !self.has_caught_up || !self.audit.has_suspects() {
@@ -249,7 +252,8 @@ impl<'a> Term<'a> {
         }
         if let Some(first) = changes.first() {
             source.cursor_after(&self.cursor).await?;
-            // If the state has been removed, the target has new writers, whose keys must stay.
+            // Saving fails if the state was removed. The target then has new writers, whose keys must not be
+            // overwritten.
             self.save().await?;
             let (number, first) = (changes.len(), show(&first.key));
             self.writer.copy(changes).await?;
@@ -294,11 +298,12 @@ impl<'a> Term<'a> {
     }
 }
 
-/// The events of permanent keys; `None` if one lacks its mark.
+/// Keeps the events of permanent keys. Returns `None` if a node did not mark whether an event is temporary.
 fn mirrored(events: Vec<Marked>, dir: &[u8]) -> Option<Vec<Event>> {
     let mut kept = Vec::new();
     for Marked { event, is_temp, .. } in events {
-        // A comparison copies the directory if the rules hide a temporary one above it.
+        // Always apply the removal of the mirrored directory: a comparison copies it if access rules hide a temporary
+        // directory above it.
         let removes_dir = event.dir && event.key == dir && event.kind != EventKind::Mkdir;
         if (!is_temp? || removes_dir) && !state::is_reserved(&event.key) {
             kept.push(event);

@@ -1,4 +1,5 @@
-//! Packs the writes of the source into transactions, and splits none that fits into one. Pure.
+//! Packs the writes of the source into transactions for the target. A write that fits into one transaction is never
+//! split, so it stays atomic.
 
 use dtkv_client::cost::parent_bytes;
 use dtkv_client::key::{covers, is_below};
@@ -13,11 +14,11 @@ use std::collections::HashMap;
 pub enum Unit {
     /// One or more writes that fit into a transaction.
     Small(Vec<Change>),
-    /// One write that does not, with a change for each of its events.
+    /// One write that is too large for a transaction, with a change for each of its events.
     Large(Vec<Change>),
 }
 
-/// What some changes count against the limits of a transaction.
+/// The size of some changes, measured against the limits of a transaction.
 #[derive(Clone, Copy, Default)]
 struct Size {
     items: usize,
@@ -45,7 +46,7 @@ impl Size {
 #[derive(Default)]
 struct Lane {
     units: Vec<Unit>,
-    /// Of the last unit.
+    /// The size of the last unit.
     size: Size,
 }
 
@@ -72,8 +73,8 @@ impl Lane {
     }
 }
 
-/// Which changes a later one implies. The events of a recursive removal come from the bottom up, and the last one stands for
-/// all of them. Those of new parents directly precede the key that has made them.
+/// Marks the changes that a later one implies. The events of a recursive removal come bottom-up, and the last one
+/// implies all of them. The events of new parents directly precede the key that created them.
 fn covered(write: &[Change]) -> Vec<bool> {
     let (mut is_covered, mut removed) = (vec![false; write.len()], None::<&[u8]>);
     for (at, change) in write.iter().enumerate().rev() {
@@ -99,7 +100,7 @@ fn without_covered(write: Vec<Change>, is_covered: Vec<bool>) -> Vec<Change> {
         .collect()
 }
 
-/// As in the plans of import, the removal of a directory has no old value.
+/// Converts an event. As in import plans, a removal without an old value is the removal of a directory.
 fn change(event: Event) -> Change {
     let is_removal = matches!(event.kind, EventKind::Remove | EventKind::Expire);
     Change {
@@ -145,7 +146,7 @@ mod tests {
         (0..count).map(|number| event(kind, &format!("p.d.{number}"), false)).collect()
     }
 
-    /// Negative for a large unit.
+    /// The number of changes in each unit, negative for a large unit.
     fn sizes(entries: Vec<Vec<Event>>) -> Vec<isize> {
         let size = |unit: &Unit| match unit {
             Unit::Small(changes) => changes.len() as isize,

@@ -1,4 +1,5 @@
-//! Writes to the target. Each change is forced: it replaces whatever is in its way, so it works on any earlier or later state.
+//! Writes to the target. Each change is forced: it replaces whatever is in its way, so it can be replayed on any
+//! earlier or later state.
 
 use super::side::Side;
 use super::units::{self, Unit};
@@ -16,24 +17,24 @@ use futures::{StreamExt, TryStreamExt, stream};
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 
-/// The client packs their transactions into a few frames.
+/// The number of partitions written concurrently. The client packs their transactions into a few frames.
 const PARTITIONS_AT_ONCE: usize = 1_024;
 /// Each answer can have a value of 1 MiB.
 const GETS_AT_ONCE: usize = 64;
 const FORCED_AT_ONCE: usize = 256;
 
-/// A key that the mirror has written, or found as it should be.
+/// The record that the mirror has written a key, or found it already correct. The audit matches receipts with events.
 pub struct Receipt {
     pub key: Vec<u8>,
-    /// Of its event; `None` if there is none, or the index is not known.
+    /// The index of the write's event, or `None` if there is no event or its index is unknown.
     pub index: Option<u64>,
 }
 
 pub struct Writer<'a> {
     side: &'a Side,
-    /// With the guard, if one reaches the keys.
+    /// The target, fenced by the lock if the lock is in the partition of the keys.
     group: Group,
-    /// `None` until it is needed, and after a split.
+    /// The cached shard map. It is loaded on demand, and dropped after a split.
     map: RefCell<Option<Keyspace>>,
     receipts: RefCell<Vec<Receipt>>,
 }
@@ -77,7 +78,8 @@ impl<'a> Writer<'a> {
         }
     }
 
-    /// A plan takes ten times as many keys as a transaction, but needs their present state.
+    /// Applies a large write atomically as a plan, or else in several transactions. A plan takes ten times as many keys
+    /// as a transaction, but needs their current state.
     async fn write_large(&self, changes: Vec<Change>) -> Result<(), Error> {
         if let Some(plan) = self.plan(&changes).await? {
             match self.side.retry(|| self.group.apply(&plan)).await {
@@ -96,7 +98,7 @@ impl<'a> Writer<'a> {
         Ok(())
     }
 
-    /// `None` if the write does not fit into one step.
+    /// Builds the plan for a write. Returns `None` if the write does not fit into one step.
     async fn plan(&self, changes: &[Change]) -> Result<Option<Plan>, Error> {
         use dtkv_client::plan::{OTHERS_MAX, WRITES_MAX};
         let last_changes = BTreeMap::from_iter(changes.iter().map(|change| (&change.key, change)));
@@ -110,7 +112,7 @@ impl<'a> Writer<'a> {
                 Action::Removed => KeyState::default(),
                 _ => KeyState::new(change.value.as_deref().map(Bytes::copy_from_slice)),
             };
-            // A plan must list only what has an event.
+            // A plan must list only changes that cause an event.
             let is_change = before.kind != after.kind || change.value.is_some();
             let key = Bytes::copy_from_slice(&change.key);
             Ok::<_, Error>(Edit { key, before: Some(before), after: is_change.then_some(after) })
@@ -135,15 +137,16 @@ impl<'a> Writer<'a> {
         }
         removals.dedup_by(|next, removed| covers(&removed.key, &next.key));
         self.write_batches([removals]).await?;
-        // An event may have replaced the value since it was listed. A removal would then take the keys of the directory along.
+        // Force the new directories instead of removing the old values first. An event may have turned a value into a
+        // directory since it was listed, and a removal would then delete that directory's keys.
         let forced = stream::iter(&new_dirs).map(|dir| self.force(dir));
         forced.buffer_unordered(FORCED_AT_ONCE).try_collect::<()>().await?;
-        // Only a batch for one shard returns its index.
+        // Group the writes by shard, because only a single-shard batch returns its index.
         let map = self.map().await?;
         let mut by_shard: BTreeMap<Option<u32>, Vec<Change>> = BTreeMap::new();
         let mut writes = writes.into_iter().peekable();
         while let Some(change) = writes.next() {
-            // A write creates its parents.
+            // Skip a directory if a key below it follows, because that write creates its parents.
             if !writes.peek().is_some_and(|next| is_below(&next.key, &change.key)) {
                 let shard = change.value.as_ref().and_then(|_| map.shard_of(&change.key));
                 by_shard.entry(shard).or_default().push(change);
@@ -162,7 +165,8 @@ impl<'a> Writer<'a> {
         Ok(map)
     }
 
-    /// Each list has either values for one shard, or none.
+    /// Writes the lists in batches, and forces the refused changes. Each list has either only values for one shard, or
+    /// no values.
     async fn write_batches(&self, lists: impl IntoIterator<Item = Vec<Change>>) -> Result<(), Error> {
         let batching = self.side.batching;
         let batches = lists.into_iter().flat_map(|list| batching.batches(list.into_iter().map(Ok))).flatten();
@@ -255,7 +259,7 @@ impl<'a> Writer<'a> {
         self.side.retry(send).await
     }
 
-    /// Returns whether the key is now as the change wants it.
+    /// Stores a receipt and returns true if the key now has the wanted state.
     fn record(&self, change: &Change, code: Code, index: u64) -> bool {
         let index = match (code, change.action) {
             (Code::Success | Code::SuccessOverwrite, _) => Some(index).filter(|index| *index != 0),
@@ -277,7 +281,7 @@ fn txn_op(change: &Change) -> TxnOp {
     }
 }
 
-/// Whether the store has refused a write because of what the target has.
+/// Whether the store has refused a write because of the target's current contents.
 fn is_conflict(error: &Error) -> bool {
     error.code().is_some_and(|code| !matches!(code, Code::Fenced | Code::Forbidden))
 }

@@ -12,7 +12,7 @@ use serde::Serialize;
 pub struct MembersTable {
     #[serde(flatten)]
     pub group: GroupView,
-    /// Of the replicas that have answered.
+    /// The states of the replicas that have answered.
     states: Vec<State>,
 }
 
@@ -24,7 +24,7 @@ struct State {
     integrity: &'static str,
     #[serde(skip_serializing_if = "String::is_empty")]
     integrity_detail: String,
-    /// The index at which it last agreed with a majority; 0 = never.
+    /// The index at which the replica last agreed with a majority, or 0 if it never has.
     compared_index: u64,
 }
 

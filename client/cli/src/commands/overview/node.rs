@@ -15,7 +15,7 @@ pub struct NodeDetails {
     pub memory_limit_bytes: u64,
     /// Whether the memory is nearly full, so that the node refuses writes that need more.
     pub memory_low: bool,
-    /// Its `node.zone`; empty without one, or if it does not answer.
+    /// The node's `node.zone`; empty if it has none, or does not answer.
     pub zone: String,
     /// How many more bytes of replicas fit into its memory; `None` without a limit, or if it does not report that.
     pub memory_headroom_bytes: Option<u64>,

@@ -96,7 +96,7 @@ impl Report for NodesPage<'_> {
     }
 }
 
-/// Has columns for headroom and zones if any node reports one.
+/// The table of nodes. It has columns for headroom and zones only if some node reports them.
 fn nodes_table(nodes: &[NodeDetails]) -> String {
     let has_headroom = nodes.iter().any(|node| node.headroom().is_some());
     let has_zones = nodes.iter().any(|node| !node.zone.is_empty());

@@ -1,4 +1,4 @@
-//! Signals with a name, and the real-time signals of Linux, which the type of `nix` cannot hold.
+//! A signal type that also covers the real-time signals of Linux, which `nix::sys::signal::Signal` cannot represent.
 
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
@@ -32,7 +32,7 @@ impl AnySignal {
         }
     }
 
-    /// Ignores a failure, because the process may have ended already.
+    /// Sends the signal. Errors are ignored, because the process may have ended already.
     pub fn send(self, process: Pid) {
         match self {
             AnySignal::Named(signal) => _ = kill(process, signal),

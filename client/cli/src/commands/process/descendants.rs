@@ -1,5 +1,5 @@
-//! The descendants of this process. They are found through `/proc`, not kept in their own process group,
-//! because the command would then lose the terminal.
+//! Finds and signals the descendants of this process. It walks `/proc` instead of using a separate process group,
+//! because a command in its own group would lose the terminal.
 
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::{Pid, getpid};
@@ -9,7 +9,7 @@ use std::fs;
 use std::os::unix::process::ExitStatusExt;
 use std::process::ExitStatus;
 
-/// In `/proc/ID/stat`, between the parent and the number of threads.
+/// The number of fields in `/proc/ID/stat` between the parent id and the thread count.
 const WORDS_BEFORE_THREADS: usize = 15;
 
 struct Process {
@@ -37,7 +37,7 @@ fn all() -> Vec<Process> {
     stats.filter_map(|stat| Process::read(&String::from_utf8_lossy(&stat))).collect()
 }
 
-/// From now on, descendants whose parent ends become children of this process.
+/// Makes this process a subreaper: orphaned descendants become its children.
 pub fn adopt_orphans() -> nix::Result<()> {
     #[cfg(target_os = "linux")]
     nix::sys::prctl::set_child_subreaper(true)?;
@@ -70,15 +70,15 @@ pub fn signal_all(signal: Signal) {
 pub fn kill_all() {
     loop {
         signal_all(Signal::SIGKILL);
-        // Children of an ended process now belong to this one.
+        // The children of a killed process are reparented to this one, so repeat until there are none.
         if matches!(wait(WaitOptions::empty()), Err(Errno::CHILD)) {
             return;
         }
     }
 }
 
-/// Collects the children that have ended, and stores the status of `child` if it is among them. Returns true
-/// if none is left: orphans become children of this process, so without children there are no descendants.
+/// Reaps the children that have exited, and stores the status of `child` if it is among them. Returns true if no child
+/// is left. As a subreaper, this process then has no descendants either.
 pub fn reap(child: Pid, status: &mut Option<ExitStatus>) -> bool {
     loop {
         // The `wait` of nix would not report a child that a real-time signal has ended.

@@ -1,4 +1,4 @@
-//! A command and all its descendants.
+//! The process tree of a command: starts it, forwards signals, and stops it.
 
 use super::{AnySignal, FRONT, descendants, exit_of_status};
 use dtkv_cli::error::CommandError;
@@ -27,8 +27,8 @@ pub struct Family {
 }
 
 impl Family {
-    /// Starts the command in the process group of this process, and leaves that group. So signals of a
-    /// terminal reach only the command, and Ctrl-Z does not stop the renewals of a lock.
+    /// Starts the command in this process's group, and moves this process into a new one. Terminal signals then reach
+    /// only the command, and Ctrl-Z does not stop the renewals of a lock.
     pub fn start(command: &mut Command) -> Result<Family, CommandError> {
         descendants::adopt_orphans().map_err(io::Error::from)?;
         let child_exits = unix::signal(SignalKind::child())?;
@@ -67,8 +67,8 @@ impl Family {
         }
     }
 
-    /// Forwards a signal. As from a terminal, all processes get those that ask to end; others go to the
-    /// command only.
+    /// Forwards a signal. Termination signals go to all processes, as they would from a terminal. Other signals go to
+    /// the command only.
     pub fn forward(&self, signal: AnySignal) {
         use Signal::{SIGHUP, SIGINT, SIGQUIT, SIGTERM};
         if let AnySignal::Named(signal @ (SIGHUP | SIGINT | SIGQUIT | SIGTERM)) = signal {
@@ -78,7 +78,7 @@ impl Family {
         }
     }
 
-    /// Stops all processes. Returns the result of the command.
+    /// Sends SIGTERM to all processes, and SIGKILL after the grace period. Returns the result of the command.
     pub async fn stop(&mut self, grace: Duration) -> Exit {
         descendants::signal_all(Signal::SIGTERM);
         let mut patience = grace;
@@ -95,7 +95,7 @@ impl Family {
 
 impl Drop for Family {
     fn drop(&mut self) {
-        // The front takes an exit of the keeper as a sign that nothing is left.
+        // The front assumes that a keeper which exits by itself has left no process behind.
         if std::thread::panicking() {
             descendants::kill_all();
         }
@@ -103,8 +103,8 @@ impl Drop for Family {
 }
 
 fn spawn(command: &mut Command, group: Pid) -> Result<Pid, CommandError> {
-    // A terminal with the setting `tostop` would stop this process when it writes a message. The command must
-    // not inherit the blocked signal.
+    // Block SIGTTOU, or a terminal with `tostop` would stop this background process when it logs. Unblock it during the
+    // spawn, so that the command does not inherit the mask.
     let background_output = SigSet::from(Signal::SIGTTOU);
     let _ = background_output.thread_unblock();
     let child = command.env_remove(FRONT).process_group(group.as_raw()).spawn();

@@ -1,5 +1,5 @@
-//! The process that the user starts. It starts the keeper, which does the work and runs the command, forwards
-//! signals to the keeper, and exits with its exit code. As process 1, it also collects every orphan.
+//! The front: the process that the user starts. It starts the keeper, which does the work and runs the command. The
+//! front forwards signals to the keeper, and exits with its exit code. As PID 1, it also reaps every orphan.
 //!
 //! There are two processes so that the command never outlives `dtkv`, or its lock. If this process is killed,
 //! the keeper stops the command before it ends. If the keeper is killed, this process kills the command.
@@ -16,11 +16,11 @@ use nix::unistd::{Pid, getpid, getppid, getsid};
 use std::io;
 use std::process::{Command, ExitStatus};
 
-/// Whether this process is the keeper, which then gets SIGTERM when the front ends.
+/// Whether this process is the keeper. If so, it also arranges to get SIGTERM when the front dies.
 pub fn is_keeper() -> Result<bool, CommandError> {
     let Ok(front) = std::env::var(FRONT) else { return Ok(false) };
     prctl::set_pdeathsig(Signal::SIGTERM).map_err(io::Error::from)?;
-    // With its own name it survives `killall dtkv`, which would otherwise kill both processes at once.
+    // With a name of its own, the keeper survives `killall dtkv`, which would otherwise kill both processes at once.
     prctl::set_name(c"keeper").map_err(io::Error::from)?;
     if front == getppid().to_string() {
         Ok(true)
@@ -31,13 +31,14 @@ pub fn is_keeper() -> Result<bool, CommandError> {
     }
 }
 
-/// Runs the same command line again as the keeper. `killed` is the result if the command has to be killed.
+/// Re-executes the command line as the keeper, and supervises it. `killed` is returned if the keeper dies and the
+/// command has to be killed.
 pub fn run(killed: CommandError) -> Result<Exit, CommandError> {
     descendants::adopt_orphans().map_err(io::Error::from)?;
     let mut again = Command::new(std::env::current_exe()?);
     let again = again.args(std::env::args_os().skip(1)).env(FRONT, std::process::id().to_string());
     let keeper = Pid::from_raw(again.spawn()?.id().cast_signed());
-    // Only now, because the keeper would inherit the blocked signals.
+    // Block the signals only after the spawn, or the keeper would inherit the mask.
     let signals = block_signals().map_err(io::Error::from)?;
     let (mut status, mut has_forwarded_stop) = (None, false);
     loop {
@@ -72,20 +73,21 @@ fn is_job_control(arrived: &siginfo) -> bool {
         || descendants::running().contains(&Pid::from_raw(arrived.ssi_pid.cast_signed()))
 }
 
-/// Stops as if the signal were not blocked, because the shell watches only this process.
+/// Stops this process as if the signal were not blocked, because the shell watches only this process.
 fn suspend(signal: Signal) -> nix::Result<()> {
     raise(signal)?;
     SigSet::from(signal).thread_unblock()?;
     SigSet::from(signal).thread_block()
 }
 
-/// Most signals from a terminal already reach the command, and must not reach it twice.
+/// The signal to forward to the keeper, if any. Most terminal signals already reach the command, and must not reach it
+/// twice.
 fn for_keeper(signal: AnySignal, is_from_terminal: bool) -> Option<AnySignal> {
     match signal {
         Named(Signal::SIGCHLD) => None,
         _ if !is_from_terminal => Some(signal),
         Named(Signal::SIGINT | Signal::SIGQUIT) => Some(Named(INTERRUPTED)),
-        // At first, only the leader of the session learns of a hang-up.
+        // A hang-up first goes only to the session leader.
         Named(Signal::SIGHUP) if getsid(None) == Ok(getpid()) => Some(signal),
         _ => None,
     }

@@ -10,18 +10,19 @@ use nix::sys::signal::Signal::{
 use std::task::Poll;
 use tokio::signal::unix::{self, SignalKind};
 
-/// Servers like Gunicorn take the first two as commands. Only the front can see whether a terminal has sent them.
+/// The job control signals. Servers like Gunicorn use the first two as commands. Only the front can tell whether a
+/// terminal sent them.
 const JOB_CONTROL: [Signal; 3] = [SIGTTIN, SIGTTOU, SIGCONT];
 
 pub struct Signals(Vec<(AnySignal, unix::Signal)>);
 
 impl Signals {
-    /// Call it on the main thread, before the first line of the log.
+    /// Installs the handlers. Call this on the main thread, before anything is logged.
     pub fn new() -> std::io::Result<Signals> {
         let is_keeper = std::env::var_os(FRONT).is_some();
         if is_keeper {
-            // With the setting `tostop`, a terminal would answer each message with this signal. The threads
-            // of the log inherit the mask, and those of the runtime still take the signal.
+            // With `tostop`, a terminal would answer each log message with SIGTTOU. The logging threads inherit this
+            // mask, while the runtime's threads still receive the signal.
             nix::sys::signal::SigSet::from(SIGTTOU).thread_block()?;
         }
         let named = forwarded().filter(|signal| is_keeper || !JOB_CONTROL.contains(signal));
@@ -29,7 +30,7 @@ impl Signals {
         all.map(catch).collect::<std::io::Result<_>>().map(Signals)
     }
 
-    /// Catches one more.
+    /// Also catches this signal.
     pub fn add(&mut self, signal: Signal) -> std::io::Result<()> {
         self.0.push(catch(Named(signal))?);
         Ok(())
@@ -60,10 +61,10 @@ fn catch(signal: AnySignal) -> std::io::Result<(AnySignal, unix::Signal)> {
     Ok((signal, unix::signal(SignalKind::from_raw(signal.number()))?))
 }
 
-/// Those with a name. All real-time signals are forwarded too.
+/// The named signals that are forwarded. All real-time signals are forwarded too.
 pub fn forwarded() -> impl Iterator<Item = Signal> {
-    // Under nohup, or in a command substitution of a shell, the command must ignore these too. It inherits
-    // that only if the signal is not caught here.
+    // Do not catch signals that this process was told to ignore, as under nohup or in a command substitution. The
+    // command inherits the ignored state only if no handler is installed here.
     let ignored = ignored();
     let inheritable = [SIGHUP, SIGTTIN, SIGTTOU].into_iter();
     let inheritable = inheritable.filter(move |signal| (ignored >> (*signal as i32 - 1)) & 1 == 0);
@@ -73,7 +74,7 @@ pub fn forwarded() -> impl Iterator<Item = Signal> {
     always.into_iter().chain(power).chain(inheritable).chain([SIGCONT])
 }
 
-/// Has a bit for each signal, from 1 on.
+/// The mask of ignored signals, in which bit 0 is signal 1.
 fn ignored() -> u64 {
     let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
     let ignored = status.lines().find_map(|line| line.strip_prefix("SigIgn:"));

@@ -7,7 +7,7 @@ use std::fs::Metadata;
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 
-/// A part that is `None` stays as it is.
+/// A mode, user and group. Each stays unchanged if it is `None`.
 #[derive(Clone, Copy, Default, PartialEq)]
 pub struct Access {
     pub mode: Option<u32>,
@@ -27,7 +27,7 @@ impl Access {
         Ok(access)
     }
 
-    /// Takes the missing parts from a file.
+    /// Fills the unset fields from an existing file.
     pub fn or(self, file: &Metadata) -> Access {
         Access {
             mode: self.mode.or(Some(file.mode() & 0o7777)),
@@ -36,7 +36,7 @@ impl Access {
         }
     }
 
-    /// Only the parts that a file lacks.
+    /// Keeps only the fields in which the file differs.
     pub fn missing_in(self, file: &Metadata) -> Access {
         Access {
             mode: self.mode.filter(|mode| *mode != file.mode() & 0o7777),
@@ -46,9 +46,9 @@ impl Access {
     }
 }
 
-/// A number needs no lookup, so it also works in an image without `/etc/passwd`.
+/// Resolves a user or group. A number needs no lookup, so it also works in an image without `/etc/passwd`.
 fn id(kind: &str, name: &str, find: fn(&str) -> Option<u32>) -> Result<u32, CommandError> {
-    // To the system, the largest number means no change.
+    // Refuse the largest number, which means "no change" to `chown`.
     let id = name.parse().ok().or_else(|| find(name)).filter(|id| *id != u32::MAX);
     id.ok_or_else(|| {
         CommandError::usage(format!(

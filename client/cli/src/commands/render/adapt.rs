@@ -1,4 +1,4 @@
-//! Passes the comparisons and conditions of a template through the functions of [`typed`](super::typed).
+//! Rewrites a template so that its comparisons and conditions go through the functions of [`typed`](super::typed).
 //!
 //! The engine has no hook for its operators, so this edits the source: on line 1, `a > b` becomes `_compare(1, a, ">", b)`,
 //! `if a` becomes `if _condition(1, a)`, and `a * b` becomes `a|_left * b|_right(1, "*")`. No line moves, so errors still
@@ -11,7 +11,7 @@ use minijinja::syntax::SyntaxConfig;
 
 type Tokens<'a> = [(Token<'a>, Span)];
 
-/// The source must have compiled, which also bounds the depth of its brackets.
+/// Returns the rewritten source. The source must have compiled, which also bounds the depth of its brackets.
 pub fn adapt(source: &str, syntax: SyntaxConfig) -> Result<String, Error> {
     let tokens: Vec<(Token, Span)> = tokenize(source, false, syntax).collect::<Result<_, _>>()?;
     let mut editor = Editor { source, copied: 0, result: String::new() };
@@ -36,7 +36,7 @@ struct Editor<'a> {
 }
 
 impl Editor<'_> {
-    /// Calls must come in the order of their offsets.
+    /// Inserts text at an offset of the source. Offsets must not decrease from call to call.
     fn insert(&mut self, offset: u32, text: &str) {
         self.result += &self.source[self.copied..offset as usize];
         self.result += text;
@@ -63,7 +63,7 @@ impl Editor<'_> {
             let is_attribute = at > 0 && matches!(tokens[at - 1].0, Token::Dot);
             let next_follows_if = match tokens[at].0 {
                 _ if is_attribute => continue,
-                // Elsewhere, it belongs to `not in` or `is not`.
+                // A `not` elsewhere is part of `not in` or `is not`.
                 Token::Ident("not") if at == start => {
                     (start, follows_not) = (at + 1, true);
                     continue;
@@ -85,7 +85,7 @@ impl Editor<'_> {
         self.operand(&tokens[start..], (is_condition || follows_if || follows_not).then_some(CONDITION));
     }
 
-    /// Passes it through the function, unless it is a comparison.
+    /// Wraps an operand in a call of `function`. A comparison is wrapped in `_compare` instead.
     fn operand(&mut self, tokens: &Tokens, function: Option<&str>) {
         let (Some((first, begin)), Some((_, end))) = (tokens.first(), tokens.last()) else { return };
         let outer = outside_brackets(tokens);
@@ -115,11 +115,12 @@ impl Editor<'_> {
         }
     }
 
-    /// A filter binds more tightly than any operator, so it gets just the operand that it follows.
+    /// Adds the filters around a `+` or `*`. A filter binds more tightly than any operator, so it gets just the operand
+    /// that it follows.
     fn arithmetic(&mut self, tokens: &Tokens, at: usize, pending: &mut Option<String>) {
         let (token, span) = &tokens[at];
         self.insert(span.start_offset, &pending.take().unwrap_or_default());
-        // A text in quotes is meant as one, as in `"0" * 8`.
+        // A string literal is meant as a string, as in `"0" * 8`.
         let is_quoted = |(token, _): &(Token, Span)| matches!(token, Token::Str(_) | Token::String(_));
         let operator = match token {
             _ if is_quoted(&tokens[at - 1]) || is_quoted(&tokens[at + 1]) => return,
@@ -146,7 +147,7 @@ fn is_arithmetic(tokens: &Tokens, at: usize) -> bool {
     is_symbol(at) && !follows_operator && !is_sign_for_test
 }
 
-/// The positions of the tokens that no brackets enclose, with those of the outermost brackets.
+/// The positions of the tokens outside any brackets, including the outermost brackets themselves.
 fn outside_brackets(tokens: &Tokens) -> Vec<usize> {
     let (mut positions, mut depth) = (Vec::new(), 0_usize);
     for (at, (token, _)) in tokens.iter().enumerate() {
@@ -161,7 +162,7 @@ fn outside_brackets(tokens: &Tokens) -> Vec<usize> {
     positions
 }
 
-/// If a comparison operator ends at this token, the position of its first one.
+/// If a comparison operator ends at this token, returns the position of its first token.
 fn operator_ending_at(tokens: &Tokens, at: usize) -> Option<usize> {
     match &tokens[..=at] {
         [.., (Token::Eq | Token::Ne | Token::Lt | Token::Lte | Token::Gt | Token::Gte, _)] => Some(at),

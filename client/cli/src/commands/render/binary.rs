@@ -1,4 +1,5 @@
-//! Binary files. The engine writes only text, so bytes leave a marker there. If that is the whole result, they replace it.
+//! Renders binary files. The template engine writes only text, so printing bytes writes a marker instead. If the marker
+//! is the whole result, it is replaced by the bytes.
 
 use crate::output;
 use bytes::Bytes;
@@ -15,7 +16,7 @@ const MARKER: &str = "<Binary data>";
 thread_local! {
     /// The last bytes that the running template has turned into text.
     static PRINTED: RefCell<Option<Bytes>> = const { RefCell::new(None) };
-    /// Whether others came before those.
+    /// Whether the template has printed bytes more than once.
     static IS_REPEATED: RefCell<bool> = const { RefCell::new(false) };
 }
 
@@ -27,7 +28,7 @@ impl Binary {
     }
 }
 
-/// The bytes may be a secret.
+/// Prints only the marker, because the bytes may be a secret.
 impl fmt::Debug for Binary {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(MARKER)
@@ -48,11 +49,11 @@ impl Object for Binary {
 pub enum Content {
     Text(String),
     Binary(Bytes),
-    /// Bytes beside text, or after a filter for text.
+    /// Bytes that are mixed with text, or were passed through a text filter.
     Mixed,
 }
 
-/// Runs a template on this thread.
+/// Runs a template on this thread, and classifies its result.
 pub fn capture<E>(render: impl FnOnce() -> Result<String, E>) -> Result<Content, E> {
     let text = render();
     let (printed, is_repeated) = (PRINTED.take(), IS_REPEATED.take());
@@ -63,7 +64,7 @@ pub fn capture<E>(render: impl FnOnce() -> Result<String, E>) -> Result<Content,
     })
 }
 
-/// A result for standard output.
+/// Prepares a result for standard output. Refuses to write binary data to a terminal.
 pub fn for_reader(content: &[u8]) -> Result<Vec<u8>, CommandError> {
     match str::from_utf8(content) {
         Ok(text) => Ok(output::for_reader(text).into_bytes()),

@@ -9,7 +9,7 @@ use serde_json::json;
 use similar::TextDiff;
 use std::time::Duration;
 
-/// After this time, a diff is still right, but may be longer than necessary.
+/// After this time, the diff is still correct, but may not be minimal.
 const DIFF_TIMEOUT: Duration = Duration::from_secs(2);
 
 pub fn print(

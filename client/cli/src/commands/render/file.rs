@@ -1,4 +1,5 @@
-//! Replaces a file in one step, and remembers on disk that a reload is due.
+//! Replaces a file atomically, by writing a temporary file and renaming it. A marker file records that a reload is due,
+//! so that a crash cannot lose it.
 
 use super::access::Access;
 use dtkv_cli::error::CommandError;
@@ -9,9 +10,10 @@ use std::os::unix::fs::{PermissionsExt, chown, fchown};
 use std::path::{Path, PathBuf};
 use tempfile::{TempDir, TempPath};
 
-/// As in Linux.
+/// The most symbolic links to follow, as in Linux.
 const LINKS_MAX: usize = 40;
-/// The name of a next version has this, a random part and the real name, since checks may go by the extension.
+/// The prefix of the temporary file. A random part and the real name follow, because checks may depend on the
+/// extension.
 const NEXT_VERSION: &str = ".dtkv-new-";
 const RANDOM_BYTES: usize = 6;
 
@@ -54,7 +56,7 @@ impl Target {
         }
     }
 
-    /// For a file whose content stays.
+    /// Applies the mode and owner to a file whose content does not change.
     pub fn set_access(&self, access: Access) -> Result<(), CommandError> {
         let Some(old) = self.metadata()? else { return Ok(()) };
         let Access { mode, user, group } = access.missing_in(&old);
@@ -79,11 +81,11 @@ impl Target {
         Ok(())
     }
 
-    /// Writes the next version beside the file. Dropping it removes it.
+    /// Writes the next version to a temporary file beside the target. Dropping the result removes that file.
     pub fn prepare(&self, content: &[u8], given: Access) -> Result<TempPath, CommandError> {
         self.check_directory()?;
         let access = self.metadata()?.map_or(given, |old| given.or(&old));
-        // Nobody may open it before it has its owner and mode. Without a mode, the umask decides.
+        // Keep the file private until it has its owner and mode. If no mode is given, the umask decides.
         let first_mode = if access.mode.is_some() { 0o600 } else { 0o666 };
         let created = self.create_next(first_mode, |builder| builder.tempfile_in(self.directory()));
         let (mut file, path) = created?.into_parts();
@@ -100,7 +102,8 @@ impl Target {
         Ok(path)
     }
 
-    /// A private directory beside the file. It is named like a next version, so it is a leftover like those.
+    /// Creates a private directory beside the file. It is named like a temporary file, so it is cleaned up like one
+    /// after a crash.
     pub fn scratch_directory(&self) -> Result<TempDir, CommandError> {
         self.create_next(0o700, |builder| builder.tempdir_in(self.directory()))
     }
@@ -116,7 +119,7 @@ impl Target {
             .rand_bytes(RANDOM_BYTES)
             .suffix(&name)
             .permissions(Permissions::from_mode(mode));
-        // The error would name the random file, and differ each time.
+        // Keep only the kind of the error: its message has the random name, and so would be logged anew each time.
         create(&builder).map_err(|e| failure("create a file in", self.directory())(e.kind().into()))
     }
 
@@ -126,7 +129,7 @@ impl Target {
         failure(&format!("{verb} the owner and group of"), &self.path)(error).then(advice)
     }
 
-    /// Removes the next versions that killed renders have left, which may contain secrets. The caller has the lock.
+    /// Removes the temporary files of killed renders, which may contain secrets. The caller must hold the lock.
     pub fn remove_leftovers(&self) {
         for entry in fs::read_dir(self.directory()).into_iter().flatten().flatten() {
             if self.is_next_version(entry.file_name().as_encoded_bytes()) {
@@ -194,6 +197,7 @@ impl Target {
         self.directory().join(self.hidden_name("lock"))
     }
 
+    /// The marker file that exists while a reload is due.
     fn note(&self) -> PathBuf {
         self.directory().join(self.hidden_name("reload"))
     }
@@ -212,13 +216,13 @@ impl Target {
     }
 }
 
-/// The name of a next version, as messages show it.
+/// Masks the random part in the name of a temporary file, for messages.
 pub fn without_random_part(name: &str) -> String {
     let end = name.get(NEXT_VERSION.len() + RANDOM_BYTES..).unwrap_or_default();
     format!("{NEXT_VERSION}{}{end}", "X".repeat(RANDOM_BYTES))
 }
 
-/// An absolute path without links and `..` in its directories, as far as those exist.
+/// Makes a path absolute, and resolves links and `..` in those of its directories that exist.
 pub fn with_real_directory(path: &Path) -> io::Result<PathBuf> {
     let path = std::path::absolute(path)?;
     let real = |above: &Path| Some(above.canonicalize().ok()?.join(path.strip_prefix(above).ok()?));

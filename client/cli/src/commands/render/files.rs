@@ -1,5 +1,5 @@
-//! Replaces several files together. No system call does that, so everything that can fail comes first, the renames follow
-//! each other directly, and a failed one undoes those before it.
+//! Replaces several files together. No system call does that atomically, so all preparation that can fail comes first,
+//! the renames run back to back, and a failed rename rolls back the earlier ones.
 
 use super::access::Access;
 use super::file::{Target, with_real_directory};
@@ -11,11 +11,11 @@ use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use tempfile::TempPath;
 
-/// For each file its next version, unless its content stays.
+/// The next version of each file, or `None` if its content does not change.
 pub type Next = Vec<Option<TempPath>>;
 
 pub struct File {
-    /// As the user has typed it.
+    /// The path as the user typed it.
     pub name: PathBuf,
     pub target: Target,
     pub access: Access,
@@ -52,7 +52,7 @@ impl Files {
         self.0.iter()
     }
 
-    /// The names, with the verb in the right number.
+    /// The file names, followed by the singular or plural verb.
     pub fn subject(&self, singular: &str, plural: &str) -> String {
         let names = Vec::from_iter(self.iter().map(|file| file.name.display().to_string()));
         format!("{} {}", names.join(", "), if names.len() == 1 { singular } else { plural })
@@ -95,12 +95,12 @@ impl Files {
             }
         }
         let targets = Vec::from_iter(changes.iter().map(|(target, _)| *target));
-        // No rename follows the last one, so that needs no copy.
+        // Keep copies for a rollback. The last file needs none, because no rename can fail after it.
         let all_but_last = targets.split_last().map_or(&[][..], |(_, rest)| rest);
         let copies: Result<Next, _> = all_but_last.iter().map(|target| copy(target)).collect();
         let copies = copies.map_err(|error| self.unchanged(error))?;
 
-        // The due reload is recorded first, so that no crash leaves a new file without it.
+        // Record the due reload first, so that a crash cannot leave a new file without it.
         let newly_due =
             Vec::from_iter(targets.iter().filter(|target| needs_reload && !target.needs_reload()));
         let mut replaced = 0;

@@ -79,7 +79,8 @@ fn to_nginx(state: &State, value: &Value, dollar: Option<&str>) -> Result<String
     nginx(&text, dollar)
 }
 
-/// A quoted parameter. nginx has no escape for `$`, so that needs a variable which contains it.
+/// Quotes a text as an nginx parameter. nginx has no escape for `$`, so `dollar` must name a variable that contains
+/// one.
 pub fn nginx(text: &str, dollar: Option<&str>) -> Result<String, Error> {
     let mut quoted = String::from('"');
     for c in text.chars() {
@@ -99,7 +100,7 @@ pub fn nginx(text: &str, dollar: Option<&str>) -> Result<String, Error> {
     Ok(quoted + "\"")
 }
 
-/// Block style, without a last line end. Every text is quoted, so that it stays text.
+/// Writes a value as block-style YAML, without a final newline. Every string is quoted, so that it stays a string.
 fn yaml(value: &Value, level: usize) -> Result<String, Error> {
     if level == LEVELS_MAX {
         return Err(invalid(format!("the value for toyaml has more than {LEVELS_MAX} levels")));
@@ -140,7 +141,7 @@ fn yaml_item(item: &Value, level: usize) -> Result<String, Error> {
     Ok(yaml(item, level + 1)?.replace('\n', "\n  "))
 }
 
-/// As in JSON, but YAML also forbids further characters, or takes them for line ends.
+/// Quotes a string as JSON does, and also escapes the characters that YAML forbids or treats as line breaks.
 pub fn yaml_text(text: &str) -> String {
     let escape = |c: char| match c {
         '\u{7f}'..='\u{9f}' | '\u{2028}' | '\u{2029}' | '\u{feff}' | '\u{fffe}' | '\u{ffff}' => {

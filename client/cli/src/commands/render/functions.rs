@@ -14,27 +14,27 @@ use parking_lot::Mutex;
 use std::sync::Arc;
 use tokio::sync::{mpsc, oneshot};
 
-/// Each takes a watch.
+/// The most keys that a template may read separately. Each needs a watch.
 const WANTED_MAX: usize = 10_000;
 /// Bounds the recursion of `tree`.
 const LEVELS_MAX: usize = 64;
 
-/// Asks for keys that the snapshot lacks.
+/// A request from the template's thread for keys that the snapshot lacks.
 pub type Request = (Selection, oneshot::Sender<Result<Nodes, CommandError>>);
 
-/// The keys of one pass.
+/// The keys that are available to one rendering pass.
 #[derive(Default)]
 pub struct Keys {
-    /// What the snapshot covers.
+    /// The keys that the snapshot covers.
     known: Selection,
     pub snapshot: Nodes,
     store: Option<mpsc::UnboundedSender<Request>>,
-    /// What the template has asked for.
+    /// The keys that the template has asked for.
     pub wanted: Selection,
     /// Whether the snapshot has nodes from several moments.
     pub is_mixed: bool,
     pub has_failed_to_read: bool,
-    /// Why a function has ended the pass.
+    /// The error with which a function aborted the pass.
     pub failure: Option<CommandError>,
 }
 
@@ -62,7 +62,7 @@ pub fn add(environment: &mut Environment<'static>, keys: &Arc<Mutex<Keys>>) {
     }
 }
 
-/// The message does not quote the key, because a value may have been passed by mistake.
+/// Validates a key. The error does not quote it, because a secret value may have been passed by mistake.
 fn checked(key: &str) -> Result<&[u8], CommandError> {
     let own = if key == "." { "" } else { key }.as_bytes();
     match check_key_or_root(own) {
@@ -150,7 +150,8 @@ fn tree(keys: &mut Keys, key: &[u8], default: Option<Value>) -> Result<Value, Co
 }
 
 fn child(node: &Node) -> Value {
-    // It fails the template only if that uses it. An undefined value would pass `join` as an empty text.
+    // An error value fails the template only if it is used. An undefined value would pass through `join` as an empty
+    // string.
     let invalid = |failure: CommandError| Error::new(ErrorKind::InvalidOperation, failure.message).into();
     Value::from_pairs([
         ("name", Value::from(name(node))),
@@ -175,7 +176,7 @@ fn nested(snapshot: &Nodes, key: &[u8], levels: usize) -> Result<Value, CommandE
     Ok(list::map(entries))
 }
 
-/// The last level of the key, as it was before an import or a library escaped it.
+/// The last segment of the key, unescaped.
 fn name(node: &Node) -> String {
     let segment = node.key.rsplit(|byte| *byte == b'.').next().unwrap_or_default();
     String::from_utf8(unescape(segment)).unwrap_or_else(|_| String::from_utf8_lossy(segment).into_owned())

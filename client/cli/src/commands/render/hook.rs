@@ -26,7 +26,7 @@ const OUTPUT_BYTES_MAX: usize = 4096;
 /// How long to wait for the end of that output, which a background process can keep open.
 const OUTPUT_PATIENCE: Duration = Duration::from_millis(200);
 
-/// Shows the output only after a failure, and without the values that it quotes.
+/// Runs the check. Its output is shown only after a failure, with any quoted values masked.
 pub async fn check(line: &str, stage: &Stage, limit: Duration, snapshot: &Nodes) -> Result<(), CommandError> {
     let (writer, mut reader) = pipe::pipe()?;
     let mut output = Vec::new();
@@ -43,7 +43,7 @@ pub async fn check(line: &str, stage: &Stage, limit: Duration, snapshot: &Nodes)
     };
     let Err(failure) = result else { return Ok(()) };
     if output.len() == OUTPUT_BYTES_MAX {
-        // Half of a value would not be masked.
+        // Drop the last word: a value that was cut in half would not be masked.
         output.truncate(output.iter().rposition(u8::is_ascii_whitespace).unwrap_or(0));
     }
     let output = mask(&stage.without_random_names(String::from_utf8_lossy(&output).trim()), snapshot);
@@ -51,14 +51,15 @@ pub async fn check(line: &str, stage: &Stage, limit: Duration, snapshot: &Nodes)
     Err(if output.is_empty() { error } else { error.then(output) })
 }
 
-/// Reads everything, so that the writer never blocks.
+/// Keeps the start of the output, and drains the rest so that the writer never blocks.
 async fn keep_start(reader: &mut pipe::Receiver, output: &mut Vec<u8>) -> io::Result<()> {
     let mut start = reader.take(OUTPUT_BYTES_MAX as u64);
     while start.read_buf(output).await? > 0 {}
     tokio::io::copy(start.into_inner(), &mut tokio::io::sink()).await.map(drop)
 }
 
-/// The output goes straight to the log, because a server that the command starts inherits it.
+/// Runs the reload. Its output goes straight to the log, not through a pipe, because a server that it starts inherits
+/// the descriptor.
 pub async fn reload(line: &str, files: &Files, limit: Duration) -> Result<(), CommandError> {
     let paths = files.iter().map(|file| std::path::absolute(&file.name)).collect::<io::Result<Vec<_>>>()?;
     run(line, &paths, limit, usable_log()?).await.map_err(|failure| {
@@ -80,7 +81,8 @@ fn usable_log() -> io::Result<OwnedFd> {
     log.as_fd().try_clone_to_owned()
 }
 
-/// The error continues a sentence about the command.
+/// Runs a shell command with a timeout. The error is a predicate like `failed (...)`, which continues a sentence about
+/// the command.
 async fn run(line: &str, paths: &[PathBuf], limit: Duration, output: OwnedFd) -> Result<(), String> {
     let not_run = |e: io::Error| format!("could not be run with /bin/sh: {e}");
     let mut child = Command::new("/bin/sh")

@@ -14,7 +14,8 @@ pub fn sort(children: &mut [(String, Value)]) -> bool {
     is_list
 }
 
-/// The children of a directory as a map. The engine's own would have the name 10 before 2.
+/// The children of a directory as a map, in numeric order if they form a list. The engine's own map would put 10 before
+/// 2.
 pub fn map(mut children: Vec<(String, Value)>) -> Value {
     if sort(&mut children) { Value::from_object(Items(children)) } else { Value::from_pairs(children) }
 }

@@ -1,4 +1,4 @@
-//! Keeps values out of the log when another program quotes them.
+//! Redacts values from the messages of other programs, so that secrets do not reach the log.
 
 use super::filters::{from_base64, nginx, yaml_text};
 use crate::commands::follow::name_of;
@@ -7,7 +7,7 @@ use dtkv_client::selection::Nodes;
 use std::collections::BTreeSet;
 use std::ops::Range;
 
-/// Shorter texts, like `80` or `on`, are no secrets and occur everywhere.
+/// Shorter texts, like `80` or `on`, are not secrets, and occur everywhere.
 const BYTES_MIN: usize = 4;
 /// Words of a value are masked from this length on: parsers quote the word that they stumble over.
 const WORD_BYTES_MIN: usize = 8;
@@ -44,7 +44,7 @@ pub fn mask(message: &str, snapshot: &Nodes) -> String {
     masked + &message[done..]
 }
 
-/// The texts by which a value is recognized, also after the filters for other formats.
+/// The fragments by which a value is recognized, both as it is and as the filters for other formats write it.
 fn parts(value: &str) -> BTreeSet<String> {
     let mut parts = BTreeSet::new();
     if matches!(value, "true" | "false") {

@@ -31,14 +31,14 @@ fn sort(state: &State, items: Value, named: Kwargs) -> Result<Value, Error> {
 }
 
 fn dictsort(state: &State, map: &Value, named: Kwargs) -> Result<Value, Error> {
-    // The public form of this filter does not count its steps.
+    // The engine's public `dictsort` consumes no fuel, so charge for it here.
     state.consume_fuel(map.len().unwrap_or_default() as u64)?;
     let pairs = filters::dictsort(map, named.clone())?;
     let is_by_value = named.peek::<Option<&str>>("by")? == Some("value");
     correct(pairs, Some(if is_by_value { "1" } else { "0" }), &named)
 }
 
-/// Restores the order of a list that was sorted by its names, and checks any other order.
+/// Sorts numerically if the sort keys are the names 0 to n of a list. Any other order is only checked.
 fn correct(sorted: Value, path: Option<&str>, named: &Kwargs) -> Result<Value, Error> {
     let keys = keys(&sorted, path)?;
     let names: Option<Vec<String>> = keys.iter().map(|key| key.as_str().map(str::to_owned)).collect();
@@ -54,7 +54,7 @@ fn correct(sorted: Value, path: Option<&str>, named: &Kwargs) -> Result<Value, E
     check(&keys).map(|()| sorted)
 }
 
-/// What the items are ordered by. The path is dotted, and its numbers are positions.
+/// The sort key of each item. The path is dotted, and its numeric parts are positions.
 fn keys(items: &Value, path: Option<&str>) -> Result<Vec<Value>, Error> {
     let step = |value: Value, part: &str| match part.parse() {
         Ok(position) => value.get_item_by_index(position),

@@ -11,7 +11,7 @@ use tokio::sync::{Notify, oneshot};
 use tokio::time::sleep;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
-/// A followed file that was written less than this ago may be half saved.
+/// With `--follow`, a template that was modified more recently than this may be only half saved.
 const AGE_MIN: Duration = Duration::from_millis(300);
 const ATTEMPTS_MAX: usize = 20;
 
@@ -29,7 +29,7 @@ async fn read(path: &Path, is_followed: bool) -> Result<String, CommandError> {
         return Err(failure("--follow needs a regular file, which it can read again"));
     }
     for _ in 0..ATTEMPTS_MAX {
-        // A pipe can block for ever, and signals must still end the command.
+        // Read on a separate thread: a pipe can block forever, and signals must still end the command.
         let (own, (sender, text)) = (path.to_owned(), oneshot::channel());
         std::thread::spawn(move || sender.send(input::read_file(&own).map_err(|e| e.to_string())));
         let text = text.await.unwrap_or_else(|e| Err(e.to_string()));
@@ -46,7 +46,7 @@ fn is_young(path: &Path) -> bool {
     written.is_ok_and(|time| time.elapsed().is_ok_and(|age| age < AGE_MIN))
 }
 
-/// Reports each edit. Polling also sees a link that gets another target, as in the volume of a ConfigMap.
+/// Signals each edit of the templates. It polls, which also detects a retargeted symlink, as in a ConfigMap volume.
 pub async fn watch(paths: Vec<&Path>, changes: &Notify) -> Infallible {
     let versions = || Vec::from_iter(paths.iter().map(|path| version(path)));
     let mut known = versions();

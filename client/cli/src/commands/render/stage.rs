@@ -1,4 +1,4 @@
-//! Shows a check the new files before they replace the old ones.
+//! Stages the new files, so that `--check` can inspect them before they replace the old ones.
 //!
 //! One file is checked where it will be, under a hidden name. Several files may include each other by their real names, so
 //! they get a symlink farm: a private directory with their absolute paths, in which all their neighbours are links.
@@ -16,18 +16,19 @@ use tempfile::TempDir;
 const ENTRIES_MAX: usize = 10_000;
 
 pub struct Stage {
-    /// For each file.
+    /// The staged path of each file.
     pub paths: Vec<PathBuf>,
     farm: Option<TempDir>,
 }
 
 impl Stage {
     pub fn new(files: &Files, next: &Next) -> Result<Stage, CommandError> {
-        let Some(first) = files.iter().next().filter(|_| files.len() > 1) else {
-            return Ok(Stage {
-                paths: next.iter().flatten().map(|path| path.to_path_buf()).collect(),
-                farm: None,
-            });
+        let first = match files.iter().next() {
+            Some(first) if files.len() > 1 => first,
+            _ => {
+                let paths = next.iter().flatten().map(|path| path.to_path_buf()).collect();
+                return Ok(Stage { paths, farm: None });
+            }
         };
         let farm = first.target.scratch_directory()?;
         let paths = fill(farm.path(), files, next)
@@ -61,7 +62,7 @@ fn fill(farm: &Path, files: &Files, next: &Next) -> io::Result<Vec<PathBuf>> {
         }
     }
     for directory in BTreeSet::from_iter(places.iter().flat_map(|place| place.ancestors().skip(1))) {
-        // A directory further up may be closed, or as large as /tmp, and is rarely needed.
+        // Tolerate errors further up: such a directory may be unreadable, or as large as /tmp, and is rarely needed.
         let has_file = places.iter().any(|place| place.parent() == Some(directory));
         match entries(directory) {
             Ok(entries) => entries.iter().try_for_each(|entry| link(farm, entry))?,
@@ -90,7 +91,7 @@ fn link(farm: &Path, entry: &Path) -> io::Result<()> {
     if is_own || inside(farm, entry).symlink_metadata().is_ok() {
         return Ok(());
     }
-    // A relative link keeps its text, and so leads to a new file too.
+    // Copy the text of a relative link, so that it resolves to a staged file too.
     symlink(entry.read_link().as_deref().unwrap_or(entry), inside(farm, entry))
 }
 

@@ -45,7 +45,8 @@ impl StatusFile {
     fn write(&self, error: Option<&str>) -> Result<(), CommandError> {
         let status = json!({"current": error.is_none(), "confirmed_ms": self.confirmed_ms, "error": error});
         let next = self.target.prepare(format!("{status}\n").as_bytes(), Access::default());
-        // On a full disk, no status is better than an old one that says all is well.
+        // If writing fails, as on a full disk, remove the file: no status is better than a stale one that says all is
+        // well.
         next.and_then(|next| self.target.replace(next)).inspect_err(|_| drop(self.target.remove()))
     }
 }

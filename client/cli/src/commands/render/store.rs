@@ -1,4 +1,4 @@
-//! Where templates read their keys: in the present, or with `--at` in the history.
+//! The source of a template's keys: the current state, or the history with `--at`.
 
 use crate::args::When;
 use crate::commands::follow::{self, name_of, read_failure};
@@ -13,7 +13,8 @@ use tokio::sync::OnceCell;
 pub struct Store {
     group: Group,
     at: Option<When>,
-    /// `at` by the store's clock. Asking for that clock needs a key which the caller may read.
+    /// `at`, corrected to the store's clock. It is computed on the first read, because asking for that clock needs a
+    /// key that the caller may read.
     corrected: OnceCell<Moment>,
 }
 

@@ -1,7 +1,7 @@
-//! Renders templates with the keys of one moment.
+//! Renders templates from a consistent snapshot of their keys.
 //!
-//! Only rendering shows which keys a template reads. A pass that meets new keys reads them one by one, so its
-//! result is dropped. The next pass begins with a snapshot of them all.
+//! Only rendering shows which keys a template reads, so it is repeated until a fixed point. A pass that meets new keys
+//! reads them one by one, and its result is discarded. The next pass starts with one snapshot of all of them.
 
 use super::adapt::adapt;
 use super::binary::{self, Content};
@@ -33,10 +33,10 @@ pub struct Template {
 }
 
 pub struct Rendered {
-    /// For each template.
+    /// The result of each template.
     pub contents: Vec<Vec<u8>>,
     pub snapshot: Nodes,
-    /// For the log.
+    /// Warnings for the log.
     pub notes: Vec<String>,
 }
 
@@ -51,7 +51,7 @@ pub fn compile(path: &Path, text: &str, args: &RenderArgs) -> Result<Template, C
     environment.set_undefined_behavior(UndefinedBehavior::Strict);
     // By default, the extension of the template would decide whether values are quoted.
     environment.set_auto_escape_callback(|_| AutoEscape::None);
-    // Errors then name what is undefined, in optimized builds too.
+    // Debug mode makes errors name the undefined variable, in optimized builds too.
     environment.set_debug(true);
     environment.set_fuel(Some(FUEL));
     for (name, value) in &args.var {
@@ -60,14 +60,15 @@ pub fn compile(path: &Path, text: &str, args: &RenderArgs) -> Result<Template, C
     filters::add(&mut environment);
     typed::add(&mut environment);
     order::add(&mut environment);
-    // Syntax errors are to describe the text as it was written.
+    // Compile the original first, so that syntax errors describe the text as it was written.
     environment.template_from_named_str(&name, text).map_err(explained)?;
     let adapted = adapt(text, syntax).map_err(explained)?;
     environment.add_template_owned(name.clone(), adapted).map_err(explained)?;
     Ok(Template { name, environment, allows_empty: args.allow_empty })
 }
 
-/// `wanted` has the keys that the templates are expected to read, and afterwards those that they have read.
+/// Renders the templates. `wanted` holds the keys that they are expected to read, and is updated to those that they did
+/// read.
 pub async fn render(
     templates: &[Template],
     store: &Store,
@@ -106,7 +107,7 @@ pub async fn render(
             notes,
         });
     }
-    // This names the cause if the keys exceed a limit only together.
+    // If the keys exceed a limit only when read together, this read reports that.
     store.read(wanted).await?;
     Err(CommandError::failed(format!(
         "the template read other keys in each of {PASSES_MAX} passes; read their directory with ls or tree first"
@@ -145,7 +146,7 @@ impl Template {
                 return Err(CommandError::usage(message).at(&self.name));
             }
             (Err(error), Some(CommandError { exit, message })) => {
-                // A value may have been taken for a key.
+                // Mask the message, because the template may have used a secret value as a key.
                 let message = mask(message, &keys.snapshot);
                 return Err(CommandError { exit: *exit, message }.at(place(&self.name, error.line())));
             }
@@ -163,7 +164,7 @@ fn place(name: &str, line: Line) -> String {
     line.map_or_else(|| name.to_owned(), |line| format!("{name}, line {line}"))
 }
 
-/// Leaves out the engine's list of variables, and the values that its message may quote.
+/// Converts an engine error, without the engine's list of variables, and with any quoted values masked.
 fn explain(name: &str, error: &Error, snapshot: &Nodes) -> CommandError {
     let mut what = match error.kind() {
         ErrorKind::OutOfFuel => format!("the template exceeds the limit of {FUEL} steps; let it do less"),

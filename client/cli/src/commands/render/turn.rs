@@ -1,5 +1,5 @@
-//! Lets one `dtkv render` at a time work on a file. Otherwise an older result could replace a newer one, and the reload of
-//! one could pass for that of the other.
+//! An advisory file lock, so that only one `dtkv render` at a time works on a file. Otherwise an older result could
+//! replace a newer one, and one render's reload could be mistaken for the other's.
 
 use dtkv_cli::error::CommandError;
 use std::fs::{self, File, Metadata, TryLockError};
@@ -10,14 +10,15 @@ use tokio::time::{Instant, sleep};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
-/// A locked file, which is removed when the turn ends.
+/// A held lock. Dropping it removes the lock file.
 pub struct Turn {
     path: PathBuf,
     _locked: File,
 }
 
 impl Turn {
-    /// `None` if the directory or its file system allows no lock. A write that fails for the same cause says why.
+    /// Waits for the lock. Returns `None` if the directory or its file system does not allow locking; if the cause also
+    /// prevents writing, the write reports it.
     pub async fn take(path: PathBuf, patience: Duration) -> Result<Option<Turn>, CommandError> {
         let began = Instant::now();
         let mut options = File::options();
@@ -43,7 +44,7 @@ impl Turn {
 
 impl Drop for Turn {
     fn drop(&mut self) {
-        // A file that stays does no harm.
+        // A leftover lock file is harmless.
         let _ = fs::remove_file(&self.path);
     }
 }

@@ -1,4 +1,5 @@
-//! Values are text. This reads them as numbers and booleans where a template uses them so, or fails.
+//! Type coercion in templates. All values are text, so this module reads them as numbers or booleans where a template
+//! uses them as such, and fails or warns where that is ambiguous.
 
 use super::notes::{self, Line};
 use minijinja::value::{Kwargs, Rest, ValueKind, ValueOrKwargs};
@@ -8,7 +9,7 @@ use minijinja::{Environment, Error, ErrorKind, State, Value, filters, tests};
 pub const COMPARE: &str = "_compare";
 pub const CONDITION: &str = "_condition";
 pub const BEFORE_OR: &str = "_before_or";
-/// The filters that it applies to the operands of `+` and `*`.
+/// The filters that `adapt` applies to the operands of `+` and `*`.
 pub const LEFT: &str = "_left";
 pub const RIGHT: &str = "_right";
 /// The test for `select` and its relatives, if they name none.
@@ -95,7 +96,7 @@ fn add_selections(environment: &mut Environment<'static>) {
     }
 }
 
-/// The arguments are operands, with an operator between each two.
+/// Evaluates a chain like `a < b <= c`. The arguments alternate between operands and operators.
 fn compare_chain(state: &State, line: Line, Rest(chain): Rest<Value>) -> Result<bool, Error> {
     for link in chain.windows(3).step_by(2) {
         // This fails for an undefined value, as the operators do.
@@ -114,9 +115,9 @@ fn compare_chain(state: &State, line: Line, Rest(chain): Rest<Value>) -> Result<
 }
 
 fn is_in(state: &State, line: Line, value: &Value, container: &Value) -> Result<bool, Error> {
-    // Unlike the engine's test, its operator refuses what has no items.
+    // The engine's `in` operator, unlike its test, refuses a value that is not iterable.
     let items = container.try_iter()?;
-    // The test also counts the steps against the limit.
+    // The engine's test also consumes fuel.
     let is_found = tests::is_in(state, value, container)?;
     if is_found || !matches!(container.kind(), ValueKind::Seq | ValueKind::Iterable) {
         return Ok(is_found);
@@ -154,7 +155,7 @@ fn compare(line: Line, left: &Value, operator: &str, right: &Value) -> Result<bo
     })
 }
 
-/// `None` for a text that is not of the other's kind.
+/// Coerces `value` to the kind of `other`. Returns `None` for a text that cannot be read as that kind.
 fn read_like(line: Line, value: &Value, other: &Value) -> Option<Value> {
     if (value.kind(), other.kind()) != (ValueKind::Seq, ValueKind::Seq) {
         return read_one_like(line, value, other);
@@ -177,7 +178,7 @@ fn read_one_like(line: Line, value: &Value, other: &Value) -> Option<Value> {
     }
 }
 
-/// Turns the text `false` into the boolean, and leaves all else.
+/// Turns the text `false` into the boolean, and leaves other values unchanged.
 fn condition(line: Line, value: Value) -> Value {
     if value.as_str().and_then(strict_boolean) == Some(false) {
         return false.into();
@@ -188,7 +189,8 @@ fn condition(line: Line, value: Value) -> Value {
     value
 }
 
-/// Outside a condition, `or` also gives a default for an empty text, so the text stays.
+/// Only warns about the text `false`. Outside a condition, `or` also supplies a default for an empty text, so the text
+/// must stay a text.
 fn before_or(line: Line, value: Value) -> Value {
     if value.as_str().and_then(strict_boolean) == Some(false) {
         notes::add(line, FALSE_BEFORE_OR);
@@ -200,7 +202,7 @@ fn is_false_word(value: &Value) -> bool {
     value.as_str().and_then(boolean) == Some(false)
 }
 
-/// For each operator that still lacks its right operand, whether its left one is a number in a text.
+/// A stack with an entry for each operator that awaits its right operand: whether its left operand is a numeric text.
 struct Operands(Vec<bool>);
 
 fn left_operand(state: &mut State, value: Value) -> Value {
@@ -249,11 +251,12 @@ fn to_int(
     named: Kwargs,
 ) -> Result<Value, Error> {
     let base = base.or(named.get("base")?);
-    let Some(text) = value.as_str().filter(|_| base.is_none()) else {
-        return filters::int(state, value, default, base, named);
+    let text = match value.as_str() {
+        Some(text) if base.is_none() => text,
+        _ => return filters::int(state, value, default, base, named),
     };
     let default = default.or(named.get("default")?);
-    // The engine would make 0 of nan, and its largest integer of 1e40.
+    // The engine would turn nan into 0, and 1e40 into its largest integer.
     let fits = text.trim().parse::<f64>().is_ok_and(|float| float.abs() < INT_MAX);
     if fits {
         return filters::int(state, &text.trim().into(), default, base, named);
@@ -267,7 +270,8 @@ pub fn number(text: &str) -> Option<Value> {
     text.parse::<i128>().ok().map(Value::from).or_else(float)
 }
 
-/// Without `bool`, words like `off` stay text, because they may be meant for the file.
+/// Accepts only `true` and `false`. Words like `off` stay text unless `bool` is applied, because they may be meant for
+/// the file.
 fn strict_boolean(text: &str) -> Option<bool> {
     text.trim().to_ascii_lowercase().parse().ok()
 }
@@ -280,7 +284,7 @@ fn boolean(text: &str) -> Option<bool> {
     }
 }
 
-/// No message quotes a value, which may be a secret.
+/// Builds a template error. The message must not quote a value, which may be a secret.
 pub fn invalid(message: impl Into<String>) -> Error {
     Error::new(ErrorKind::InvalidOperation, message.into())
 }

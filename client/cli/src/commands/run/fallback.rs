@@ -20,11 +20,11 @@ use std::time::Duration;
 
 /// Unchanged variables are read and saved this often, or four times within the maximum age.
 const CONFIRM_INTERVAL: Duration = Duration::from_secs(60);
-/// A disk that hangs delays the command, or its changes, no longer.
+/// A hanging disk delays the command, or its restart, by at most this long.
 const SAVE_TIMEOUT: Duration = Duration::from_secs(5);
-/// Variables have at most 1 MiB, and their encoding adds less than this leaves.
+/// The most bytes to read. Variables have at most 1 MiB, and their encoding fits in the rest.
 const BYTES_MAX: u64 = 8 << 20;
-/// Clocks are adjusted by this much without being wrong.
+/// A timestamp this far in the future is tolerated, because clocks get adjusted.
 const CLOCK_TOLERANCE_MS: i64 = 60_000;
 const MARKER: &str = "dtkv-fallback ";
 const DAMAGED: &str = "it is damaged, or no fallback file";
@@ -32,7 +32,7 @@ const DAMAGED: &str = "it is damaged, or no fallback file";
 pub struct Fallback {
     path: PathBuf,
     max_age: Option<Duration>,
-    /// Everything that decides which variables there are.
+    /// The settings that determine the variables. A file saved with other settings is not used.
     source: Json,
     has_failed: bool,
 }
@@ -42,7 +42,7 @@ struct Content {
     source: Json,
     /// When the store last had these variables, in Unix time.
     confirmed_ms: i64,
-    /// In Base64.
+    /// The variables, with their values in Base64.
     variables: BTreeMap<String, String>,
 }
 
@@ -99,7 +99,7 @@ impl Fallback {
         format!("{}\n{text}", first_line(&text))
     }
 
-    /// Also describes the age.
+    /// Validates and decodes the file. Returns the variables, and a description of their age.
     fn decode(&self, bytes: &[u8], now: Timestamp) -> Result<(Variables, String), String> {
         let lines = str::from_utf8(bytes).ok().and_then(|text| text.split_once('\n'));
         let (_, text) = lines.filter(|(first, text)| *first == first_line(text)).ok_or(DAMAGED)?;
@@ -138,13 +138,13 @@ fn first_line(text: &str) -> String {
     format!("{MARKER}{:08x}", crc32c::crc32c(text.as_bytes()))
 }
 
-/// The new file has the mode 600.
+/// Replaces the file atomically. The new file has mode 600.
 fn replace(path: &Path, text: &str) -> io::Result<()> {
     check_replaceable(path)?;
     let path = std::path::absolute(path)?;
     let directory = path.parent().unwrap_or(Path::new("/"));
     let created = tempfile::Builder::new().prefix(".dtkv-fallback-").tempfile_in(directory);
-    // The error would name the random file.
+    // Keep only the kind of the error, because its message has the random file name.
     let mut file = created.map_err(|error| match error.kind() {
         io::ErrorKind::NotFound => io::Error::other("its directory does not exist; create it"),
         kind => kind.into(),
@@ -155,7 +155,7 @@ fn replace(path: &Path, text: &str) -> io::Result<()> {
     Ok(())
 }
 
-/// A mistyped path must not cost another file.
+/// Refuses to overwrite anything but a fallback file, so that a mistyped path destroys no other file.
 fn check_replaceable(path: &Path) -> io::Result<()> {
     let Ok(metadata) = path.symlink_metadata() else { return Ok(()) };
     if !metadata.is_file() {
@@ -178,7 +178,8 @@ fn read(path: &Path) -> Result<Vec<u8>, String> {
     let file =
         File::options().read(true).custom_flags(nix::libc::O_NONBLOCK).open(path).map_err(unreadable)?;
     let metadata = file.metadata().map_err(unreadable)?;
-    // Its variables could decide which code runs. The group may write, because Kubernetes sets that for `fsGroup`.
+    // Refuse a file that others control, because its variables can decide which code runs. Group write access is
+    // allowed, because Kubernetes sets it for `fsGroup`.
     if metadata.uid() != rustix::process::geteuid().as_raw() || metadata.mode() & 0o002 != 0 {
         return Err("another user owns it or may write it".to_owned());
     }

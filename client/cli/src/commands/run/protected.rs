@@ -1,7 +1,7 @@
-//! Variables that decide which code a program runs, or where it sends its secrets. The right to write a key must
-//! not become the right to run code on every machine that reads it.
+//! A denylist of variables that decide which code a program runs, or where it sends its secrets. The right to write a
+//! key must not become the right to run code on every machine that reads it.
 
-/// Names by their subject. A final `*` stands for any rest.
+/// The names, grouped by subject. A final `*` matches any suffix.
 const PROTECTED: [&str; 11] = [
     // The loader and the C library.
     "PATH LD_* DYLD_* GLIBC_* MALLOC_* GCONV_PATH LOCPATH NLSPATH TZDIR HOSTALIASES LOCALDOMAIN RES_OPTIONS",
@@ -20,7 +20,7 @@ const PROTECTED: [&str; 11] = [
     "DTKV_*",
 ];
 
-/// Ignores case, because some programs do.
+/// Whether a name is on the list. Case is ignored, because some programs ignore it.
 pub fn is_protected(name: &str) -> bool {
     let name = name.to_ascii_uppercase();
     let fits =

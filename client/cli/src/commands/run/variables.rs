@@ -8,9 +8,10 @@ use dtkv_client::names::key_to_path;
 use dtkv_client::selection::Nodes;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Linux refuses to start a program with a longer `NAME=VALUE`. A restart must know before it stops the old one.
+/// Linux refuses to start a program with a longer `NAME=VALUE`. A restart must detect that before it stops the old
+/// process.
 const VARIABLE_BYTES_MAX: usize = (128 << 10) - 1;
-/// Half of what Linux usually takes, which leaves room for arguments and inherited variables.
+/// Half of the usual limit of Linux, which leaves space for arguments and inherited variables.
 const BYTES_MAX: usize = 1 << 20;
 /// Each variable also has an `=`, a final NUL and a pointer.
 const OVERHEAD_BYTES: usize = 10;
@@ -57,7 +58,7 @@ fn of_directory<'a>(snapshot: &'a Nodes, directory: &[u8], args: &RunArgs) -> Re
     if !node.dir {
         return Err(format!("{shown} is a value, not a directory; name it with --key NAME={shown}"));
     }
-    // The entries of a lock are no settings, and would restart the command with each holder.
+    // Skip the entries of locks: they are not settings, and would restart the command with each new holder.
     let locks = snapshot.below(directory).filter(|node| node.lock);
     let entries: BTreeSet<&Bytes> =
         locks.flat_map(|lock| snapshot.below(&lock.key)).map(|entry| &entry.key).collect();

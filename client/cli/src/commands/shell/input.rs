@@ -20,7 +20,7 @@ use std::path::PathBuf;
 const HISTORY_MAX: usize = 10_000;
 
 pub struct Input {
-    /// Keeps the history even if the input is piped.
+    /// The line editor, which keeps the history even if the input is piped.
     editor: Editor<Words, FileHistory>,
     piped: Option<Decoder>,
 }

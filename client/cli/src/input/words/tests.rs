@@ -74,8 +74,8 @@ fn missing_closing_quote_does_not_fill_the_memory() {
     assert!(what.starts_with("line 1: the command is too long"), "{what}");
 }
 
-/// Pieces between words, of unquoted words, and for the three kinds of quotes. Left out are texts that a
-/// shell expands or treats as an operator, NUL, which it cannot hold, and its undocumented escapes.
+/// Fragments from which random words are built: separators, unquoted text, and text for each kind of quotes. They omit
+/// what a shell expands or treats as an operator, NUL, which a shell cannot hold, and undocumented escapes.
 const BLANKS: &[&str] = &[" ", "\t", "  ", " \\\n"];
 const PLAIN: &[&str] =
     &["a", "é", "😀", "=", "*", "[b]", "{c,d}", "\u{a0}", r"\\", r"\n", r"\ ", r"\'", r"\#", "\\\n"];

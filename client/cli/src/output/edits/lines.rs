@@ -1,17 +1,19 @@
-//! Compares two texts by line.
+//! A line diff of two values, by longest common subsequence.
 
 use super::{VALUE_WIDTH, one_line};
 
 /// Unchanged lines before and after each change.
 const CONTEXT: usize = 2;
-/// Lines that are shown of one value.
+/// The most lines to show of one value.
 const SHOWN_MAX: usize = 200;
-/// Bounds time and memory. Beyond it, all lines between the first and the last difference count as changed.
+/// The largest table of line pairs, which bounds time and memory. Beyond it, all lines between the first and the last
+/// difference count as changed.
 const PAIRS_MAX: usize = 4_000_000;
 
 type Line<'a> = (char, &'a str);
 
-/// The changed lines in their context, each after a line end. Returns nothing if lines would not show the difference.
+/// Renders the changed lines with context, each preceded by a newline. Returns `None` if a line diff would not show the
+/// difference well.
 pub fn between(old: Option<&[u8]>, new: Option<&[u8]>) -> Option<String> {
     let [old, new] = [old, new].map(|value| value.map(str::from_utf8).transpose());
     let texts = [old.ok()?, new.ok()?];
@@ -42,7 +44,7 @@ fn signed<'a>(sign: char, lines: &[&'a str]) -> impl Iterator<Item = Line<'a>> {
     lines.iter().map(move |line| (sign, *line))
 }
 
-/// Keeps a longest common subsequence.
+/// Aligns the lines along a longest common subsequence.
 fn align<'a>(old: &[&'a str], new: &[&'a str]) -> Vec<Line<'a>> {
     let (mut lines, mut o, mut n) = (Vec::new(), 0, 0);
     if old.len().saturating_mul(new.len()) <= PAIRS_MAX {
@@ -62,7 +64,7 @@ fn align<'a>(old: &[&'a str], new: &[&'a str]) -> Vec<Line<'a>> {
     lines
 }
 
-/// For each pair of positions: how many of the lines from there on the texts have in common.
+/// The length of the longest common subsequence of each pair of suffixes.
 fn common_lengths(old: &[&str], new: &[&str]) -> Vec<Vec<u16>> {
     let mut common = vec![vec![0_u16; new.len() + 1]; old.len() + 1];
     for (o, old_line) in old.iter().enumerate().rev() {

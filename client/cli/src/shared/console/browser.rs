@@ -9,8 +9,8 @@ use tokio::process::{Child, Command};
 const OPENER: &str = if cfg!(target_os = "macos") { "open" } else { "xdg-open" };
 const NO_BROWSER: &str = "No browser could be started. Open the URL yourself, or set BROWSER.";
 
-/// Starts the browser without waiting for it. All local users can see its command line, so a secret URL goes into a
-/// private file that redirects to it. Dropping the result removes that file.
+/// Starts the browser without waiting for it. All local users can see its command line, so a secret URL is passed
+/// through a private redirect file. Dropping the result removes that file.
 pub fn open(url: &str, is_secret: bool) -> Option<NamedTempFile> {
     let file = is_secret.then(|| redirect(url)).transpose();
     let file = file

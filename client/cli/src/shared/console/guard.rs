@@ -1,14 +1,16 @@
-//! Decides which requests and headers reach the nodes.
+//! Filters the requests and headers that reach the nodes. This protects the relay against cross-site requests and DNS
+//! rebinding.
 
 use super::problem::RelayProblem;
 use http::request::Parts;
 use http::{HeaderMap, StatusCode};
 
-/// In a request, the cluster that a page shows. In a response, the one that has answered.
+/// The header with the cluster id. In a request it names the cluster that the page shows, and in a response the one
+/// that answered.
 pub const CLUSTER_ID: &str = "dtkv-cluster-id";
 
-/// The request headers that nodes use or refuse. Without `Host`, `Origin` and `User-Agent`, they do not take the relay
-/// for a browser, so [`check`] does their check for them.
+/// The request headers that are forwarded: those that nodes use or refuse. `Host`, `Origin` and `User-Agent` are
+/// dropped, so nodes do not treat the relay as a browser, and [`check`] must check the origin for them.
 const HEADERS: [&str; 14] = [
     "accept",
     "accept-encoding",
@@ -26,7 +28,7 @@ const HEADERS: [&str; 14] = [
     "last-event-id",
 ];
 
-/// Refuses requests of foreign pages, and everything but the console and the HTTP API.
+/// Refuses cross-origin requests, and any path outside the console and the HTTP API.
 pub fn check(request: &Parts) -> Result<(), RelayProblem> {
     let header = |name| request.headers.get(name).map(|value| String::from_utf8_lossy(value.as_bytes()));
     let foreign = |detail| Err(RelayProblem::new(StatusCode::FORBIDDEN, "FOREIGN_ORIGIN", detail));
@@ -35,7 +37,8 @@ pub fn check(request: &Parts) -> Result<(), RelayProblem> {
     };
     let path = request.uri.path();
     let is_api = path.starts_with("/v1/");
-    // Other pages may link to the console. Their images and scripts have no Origin.
+    // Other sites may link to the console, but not call the API. Their images and scripts send no `Origin`, so check
+    // `Sec-Fetch-Site` too.
     let is_other_site = header("sec-fetch-site").is_some_and(|site| site != "same-origin" && site != "none");
     if (is_api && is_other_site) || header("origin").is_some_and(|origin| origin != format!("http://{host}"))
     {
@@ -50,7 +53,7 @@ pub fn check(request: &Parts) -> Result<(), RelayProblem> {
     Ok(())
 }
 
-/// Any port is accepted, because an SSH tunnel may change it.
+/// Whether the host is a loopback name. Any port is accepted, because an SSH tunnel may change it.
 fn is_local(host: &str) -> bool {
     let name = host.rsplit_once(':').filter(|(_, port)| port.parse::<u16>().is_ok()).map_or(host, |it| it.0);
     matches!(name, "127.0.0.1" | "localhost" | "[::1]")

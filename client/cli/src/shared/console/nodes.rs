@@ -1,4 +1,5 @@
-//! Sends requests to one node, and moves to another when it fails.
+//! Sends requests to one node, and fails over to another. Nodes are probed with a staggered start, as in Happy
+//! Eyeballs.
 
 use super::guard::CLUSTER_ID;
 use super::problem::{MEDIA_TYPE, RelayProblem};
@@ -15,7 +16,7 @@ use parking_lot::Mutex;
 use std::time::{Duration, Instant};
 use tokio::time::timeout;
 
-/// For this long after a node has responded to a probe, reads go to it without another one.
+/// After a successful probe, reads go to that node for this long without another probe.
 const PROBE_INTERVAL: Duration = Duration::from_secs(2);
 /// How long a node has to respond before the next one is probed as well.
 const HEAD_START: Duration = Duration::from_millis(500);
@@ -57,7 +58,10 @@ impl Nodes {
     /// Checks that a node serves the HTTP API, and accepts the user's credentials if they are sent.
     pub async fn check(&self) -> Result<(), Error> {
         let (_, refusal) = self.choose(None).await?;
-        refusal.filter(|_| !self.is_anonymous).map_or(Ok(()), Err)
+        match refusal {
+            Some(error) if !self.is_anonymous => Err(error),
+            _ => Ok(()),
+        }
     }
 
     /// Returns a node's response. A write goes to a second node only after a definite failure.
@@ -82,8 +86,8 @@ impl Nodes {
         Err(no_node(&failures))
     }
 
-    /// A page may be left over from an earlier relay on this port. The nodes cannot refuse it, because a link replaces
-    /// the cluster that a request names with its own.
+    /// Refuses a request that names another cluster, as a page left over from an earlier relay on this port does. The
+    /// nodes cannot refuse it, because the link overwrites that header with its own cluster id.
     fn refuse_other_cluster(&self, request: &Request<Bytes>) -> Option<Response> {
         let wanted = request.headers().get(CLUSTER_ID)?;
         let own = self.cluster_id.lock().clone().filter(|own| own != wanted)?;
@@ -95,12 +99,13 @@ impl Nodes {
     }
 
     async fn link_for(&self, request: &Request<Bytes>) -> Result<HttpLink, Error> {
-        // A write always follows a probe: on a node that is already gone, its outcome would be unknown.
+        // Always probe before a write: if it were sent to a node that is already gone, its outcome would be unknown.
         let link = match self.usable() {
             Some(it) if request.method().is_safe() && it.probed.elapsed() < PROBE_INTERVAL => it.link,
             _ => self.choose(request.headers().get(AUTHORIZATION)).await?.0,
         };
-        // Watches that a suspended tab does not read would fill the window of a shared connection.
+        // Give each watch its own connection. Watches that a suspended tab does not read would fill the flow control
+        // window of a shared one.
         let mut parameters = request.uri().query().unwrap_or_default().split('&');
         if parameters.any(|parameter| parameter.split('=').next() == Some("watch")) {
             return self.client.http_link(link.address(), self.is_anonymous);
@@ -169,7 +174,7 @@ impl Nodes {
         if let Some(id) = response.headers().get(CLUSTER_ID) {
             *self.cluster_id.lock() = Some(id.clone());
         }
-        // Dropping the body would reset the stream, and nodes limit resets.
+        // Drain the body: dropping it would reset the stream, and nodes rate-limit resets.
         let _ = timeout(self.timeout, to_bytes(response.into_body(), PROBLEM_BYTES_MAX)).await;
         Ok((link, refusal))
     }

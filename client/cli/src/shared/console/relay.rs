@@ -21,19 +21,19 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 
-/// Further connections wait. A browser opens six.
+/// Connections beyond this limit wait. A browser opens six.
 const CONNECTIONS_MAX: usize = 64;
-/// Leaves room for JSON and base64.
+/// Twice the request limit, to allow for JSON and base64.
 const BODY_BYTES_MAX: usize = 2 * limits::REQUEST_BYTES_MAX;
-/// For the head of a request, and again for its body.
+/// The timeout for the head of a request, and again for its body.
 const READ_TIMEOUT: Duration = Duration::from_secs(30);
 /// The pause after an error such as too many open files.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 
 pub struct Relay {
-    /// `None` if the user has no credentials.
+    /// The secret that unlocks the user's credentials, if the user has any.
     secret: Option<String>,
-    /// A certificate applies to a whole connection, so these two share none.
+    /// The two ways to reach the nodes share no connection, because a client certificate applies to a whole connection.
     as_user: Nodes,
     as_anyone: Nodes,
 }
@@ -45,7 +45,8 @@ impl Relay {
             as_user: Nodes::as_user(client.clone(), timeout),
             as_anyone: Nodes::as_anyone(client.clone(), timeout),
         };
-        if relay.secret.is_some() { &relay.as_user } else { &relay.as_anyone }.check().await?;
+        let nodes = if relay.secret.is_some() { &relay.as_user } else { &relay.as_anyone };
+        nodes.check().await?;
         Ok(relay)
     }
 
@@ -96,7 +97,7 @@ impl Relay {
 
     fn has_secret(&self, headers: &HeaderMap) -> bool {
         let token = headers.get(AUTHORIZATION).and_then(|value| value.to_str().ok()?.rsplit(' ').next());
-        // The time that comparing hashes takes reveals nothing about the secret.
+        // Compare hashes, so that the timing reveals nothing about the secret.
         token.zip(self.secret()).is_some_and(|(token, secret)| hash(token) == hash(secret))
     }
 }

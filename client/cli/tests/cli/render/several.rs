@@ -6,7 +6,7 @@ use std::os::unix::fs::{MetadataExt, symlink};
 
 const PAIR: [&str; 8] = ["render", "a.j2", "a", "--also", "b.j2", "b", "--reload", "cat {1} {2} >>reloads"];
 
-/// The files `a` and `b` are old, and their keys new.
+/// A user whose files `a` and `b` are out of date with their keys.
 fn user() -> User {
     let user = User::new();
     for name in ["a", "b"] {

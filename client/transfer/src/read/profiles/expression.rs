@@ -1,4 +1,4 @@
-//! Spring's expressions over profiles, like `prod & (eu | !us)`.
+//! A recursive-descent evaluator for Spring's profile expressions, like `prod & (eu | !us)`.
 
 use crate::NESTING_MAX;
 use std::collections::BTreeSet;
@@ -6,7 +6,7 @@ use std::iter::Peekable;
 
 const SIGNS: [char; 5] = ['(', ')', '&', '|', '!'];
 
-/// Names and signs.
+/// Splits an expression into names and operators.
 pub fn tokens(text: &str) -> impl Iterator<Item = &str> {
     let pieces = text.split_inclusive(SIGNS).flat_map(|piece| {
         let name = piece.strip_suffix(SIGNS).unwrap_or(piece);
@@ -15,7 +15,7 @@ pub fn tokens(text: &str) -> impl Iterator<Item = &str> {
     pieces.filter(|token| !token.is_empty())
 }
 
-/// `None` if the expression is malformed.
+/// Evaluates an expression for the active profiles. Returns `None` if it is malformed.
 pub fn holds(text: &str, active: &BTreeSet<String>) -> Option<bool> {
     let mut parser = Parser { tokens: tokens(text).peekable(), active };
     let result = parser.chain(0)?;
@@ -28,7 +28,8 @@ struct Parser<'a, I: Iterator> {
 }
 
 impl<'a, I: Iterator<Item = &'a str>> Parser<'a, I> {
-    /// Operands with the same operator between them, because neither operator binds more tightly.
+    /// Evaluates operands joined by one operator. Mixing `&` and `|` needs parentheses, because neither takes
+    /// precedence.
     fn chain(&mut self, depth: usize) -> Option<bool> {
         let mut result = self.operand(depth)?;
         let operator = self.tokens.peek().copied().filter(|token| matches!(*token, "&" | "|"));
@@ -40,9 +41,16 @@ impl<'a, I: Iterator<Item = &'a str>> Parser<'a, I> {
     }
 
     fn operand(&mut self, depth: usize) -> Option<bool> {
-        match self.tokens.next().filter(|_| depth < NESTING_MAX)? {
+        let token = self.tokens.next()?;
+        if depth >= NESTING_MAX {
+            return None;
+        }
+        match token {
             "!" => self.operand(depth + 1).map(|result| !result),
-            "(" => self.chain(depth + 1).filter(|_| self.tokens.next() == Some(")")),
+            "(" => {
+                let result = self.chain(depth + 1)?;
+                if self.tokens.next() == Some(")") { Some(result) } else { None }
+            }
             ")" | "&" | "|" => None,
             name => Some(self.active.contains(name)),
         }

@@ -1,22 +1,23 @@
-//! Finds the lines `#---` and `!---` that separate documents for Spring Boot. Next to a comment, they are comments too.
+//! Finds the lines `#---` and `!---`, which separate documents for Spring Boot. Next to another comment, they are only
+//! comments.
 
 use crate::read::text::unindent;
 
-/// Follows the lines of a file.
+/// The state of a scan over the lines of a file.
 #[derive(Default)]
 pub struct Separators {
     /// The number of the current document, counted from 1 without empty ones.
     pub count: u32,
     /// The last line in this document that only looks like a separator.
     pub ignored: Option<u32>,
-    /// A separator that neither a key nor a comment has followed yet.
+    /// A separator that is not yet followed by a key or a comment.
     pending: Option<u32>,
     /// The first character of the last line, if that was a comment.
     comment: Option<char>,
 }
 
 impl Separators {
-    /// Takes a comment or an empty line.
+    /// Processes a comment or an empty line.
     pub fn skip(&mut self, content: &str, line: u32) {
         let sign = unindent(content).chars().next();
         let is_rule = matches!(content.trim_end(), "#---" | "!---");
@@ -31,7 +32,7 @@ impl Separators {
         self.comment = sign;
     }
 
-    /// Takes a key, and returns whether it is the first of a document.
+    /// Processes a key, and returns whether it is the first of a document.
     pub fn begins_document(&mut self) -> bool {
         self.comment = None;
         let is_first = self.pending.take().is_some() || self.count == 0;

@@ -1,18 +1,18 @@
-//! What `--history` and `--history-size` make of a keyspace's history, and whether that erases changes.
+//! Applies `--history` and `--history-size` to a keyspace, and detects whether the new limits erase changes.
 
 use crate::output::size;
 use dtkv_cli::error::CommandError;
 use dtkv_client::admin::{HistoryView, KeyspaceView};
 use dtkv_client::v1::{HistoryLimits, Keyspace};
 
-/// The two options. A limit that is left out stays as it is.
+/// The values of the two options. An omitted limit stays unchanged.
 #[derive(Clone, Copy, Default, PartialEq)]
 pub struct Options {
     pub age_ms: Option<u64>,
     pub size_bytes: Option<u64>,
 }
 
-/// The limits to set, given the present ones. None if the options leave them as they are.
+/// Merges the options into the present limits. Returns `None` if neither option was given.
 pub fn limits(
     options: Options,
     present: Option<HistoryLimits>,
@@ -28,8 +28,8 @@ pub fn limits(
     }
 }
 
-/// Describes what a keyspace loses with the settings `after`; None if it loses nothing. A lower limit that was asked for
-/// counts whatever the history has just now, so that a script behaves the same each time.
+/// Describes the history that a keyspace loses with the settings `after`, if any. An explicitly lowered limit always
+/// counts as a loss, however little the history holds now, so that scripts behave the same each time.
 pub fn loss(view: &KeyspaceView, after: &Keyspace, sets_history: bool) -> Option<String> {
     let (name, present) = (&view.name, view.history.as_ref()?);
     // Without limits in the entry, the shards stay as they are.

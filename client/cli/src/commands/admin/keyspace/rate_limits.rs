@@ -8,7 +8,7 @@ use dtkv_client::v1::RateLimits;
 /// A lower limit is probably a number whose unit was forgotten.
 const USUAL_BYTES_PER_SECOND_MIN: u64 = 1 << 10;
 
-/// Sets the limits that the options name. Returns all limits of the keyspace, or None if there is no such option.
+/// Sets the limits given in the options, and returns all limits of the keyspace. Returns `None` if no option was given.
 pub async fn set(admin: &Admin, name: &str, args: RateLimitArgs) -> Result<Option<RateLimits>, Error> {
     let RateLimitArgs { operations_per_second, bytes_per_second } = args;
     let change = RateLimitChange { operations_per_second, bytes_per_second };

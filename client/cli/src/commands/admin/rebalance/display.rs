@@ -9,7 +9,7 @@ use dtkv_client::admin::rebalance::{Cause, FewCopies, IdleLearners, Plan, Step};
 use dtkv_client::text::size;
 use serde_json::{Value, json};
 
-/// A line names at most so many groups; the JSON has all.
+/// The most groups that one line names. The JSON lists all.
 const NAMED_MAX: usize = 8;
 
 /// Prints the result of a command: its steps, and the state in which `plan` leaves the groups.
@@ -31,7 +31,7 @@ pub fn report(
     Ok(if plan.obstacles.is_empty() { Exit::Done } else { Exit::Refused })
 }
 
-/// A text about a plan, followed by its [`remarks`].
+/// Appends the [`remarks`] of a plan to a text.
 pub fn with_remarks(plan: &Plan, text: String) -> String {
     [vec![text], remarks(plan)].concat().join("\n")
 }

@@ -17,10 +17,10 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 const ROUND_INTERVAL: Duration = Duration::from_secs(2);
-/// The service plans again after so many steps, so that a long plan holds up no split.
+/// The service plans again after this many steps, so that a long plan does not delay splits.
 const ROUND_STEPS_MAX: usize = 16;
 
-/// Prints each step, and each message when it is new.
+/// Runs until stopped. Prints each step, and each message that the previous round did not have.
 pub async fn follow(context: &Context, admin: &Admin, args: &RebalanceArgs) -> Result<Exit, CommandError> {
     let rule = SplitRule {
         bytes: args.split_size,
@@ -57,7 +57,8 @@ pub async fn follow(context: &Context, admin: &Admin, args: &RebalanceArgs) -> R
     }
 }
 
-/// A service without the right to operate would seem to work until it is needed.
+/// Checks the right to operate, and makes the first plan. Without the check, the service would seem to work until it
+/// had to move something.
 async fn first_plan(admin: &Admin, replicas: Option<usize>) -> Result<Plan, Error> {
     let nodes = admin.nodes().await?;
     let ask = |id: u64| async move { admin.node(id).who_am_i().await };
@@ -76,7 +77,7 @@ async fn first_plan(admin: &Admin, replicas: Option<usize>) -> Result<Plan, Erro
     admin.plan_rebalance(&[], replicas).await
 }
 
-/// Takes the first steps of a plan, and begins a split if one is needed. Returns what the user should know.
+/// Executes the first steps of a plan, and starts a split if one is needed. Returns messages for the user.
 async fn round(admin: &Admin, plan: &mut Plan, rule: SplitRule, done: &mut Vec<Step>) -> Vec<String> {
     plan.steps.truncate(ROUND_STEPS_MAX);
     let mut messages = display::remarks(plan);

@@ -1,4 +1,4 @@
-//! Carries out a plan, and plans again until nothing is left to do.
+//! Executes a rebalance plan, and plans again until nothing is left to do.
 
 use super::display;
 use crate::commands::admin::keyspace::explained;
@@ -11,18 +11,18 @@ use dtkv_client::admin::rebalance::{Plan, Step};
 use dtkv_client::v1::failure::Reason;
 use std::time::Duration;
 
-/// A failed learner, an election or another driver makes a further plan necessary.
+/// The most plans per command. A failed learner, an election or a concurrent rebalance makes another plan necessary.
 const PLANS_MAX: u32 = 8;
 /// Time for an election after a failure.
 const RETRY_INTERVAL: Duration = Duration::from_secs(2);
 const REPEAT: &str = "It is safe to repeat the command.";
 
-/// What the plans of one command have done.
+/// The result of all plans of one command.
 pub struct Run {
     pub done: Vec<Step>,
     /// The plan for the cluster as it is now.
     pub rest: Plan,
-    /// Of the last plan that was carried out. The user has seen it on standard error.
+    /// The error of the last executed plan, which has already been printed to standard error.
     pub failure: Option<Error>,
 }
 
@@ -79,7 +79,8 @@ async fn take_plans(context: &Context, admin: &Admin, run: &mut Run) -> Result<(
     if run.failure.is_some() { record_count(admin, run).await } else { Ok(()) }
 }
 
-/// Steps are taken even if a new replica count could not be recorded. The command is not done without it.
+/// Records the new replica count, without taking any step. A plan's steps run even if recording the count failed, but
+/// the command is not done without it.
 async fn record_count(admin: &Admin, run: &mut Run) -> Result<(), CommandError> {
     let steps = std::mem::take(&mut run.rest.steps);
     let recorded = admin.rebalance(&run.rest, |_| ()).await;
@@ -88,7 +89,7 @@ async fn record_count(admin: &Admin, run: &mut Run) -> Result<(), CommandError> 
     recorded.map_err(|error| CommandError::after(&error, stopped).then(REPEAT))
 }
 
-/// Whether the next plan would only begin the waits for nodes or leaders again that have just timed out.
+/// Whether the next plan would only repeat the waits for nodes or leaders that have just timed out.
 fn repeats_wait(run: &Run, next: &Plan) -> bool {
     let has_waited = |error: &Error| matches!(error.reason(), Reason::Timeout | Reason::GroupNotReady);
     let was_planned = |step: &Step| run.rest.steps.iter().any(|earlier| earlier.change == step.change);

@@ -1,4 +1,5 @@
-//! Compares the survivors of a proposal with a backup.
+//! Compares the surviving replicas of a revival proposal with a backup. A group whose backup is newer should be
+//! restored, not revived.
 
 use crate::commands::admin::lost_option;
 use dtkv_backup::Backup;
@@ -35,7 +36,7 @@ impl Comparison {
         for source in proposal.revivals.iter().map(|revival| revival.source) {
             let (id, index) = (source.group_id, source.last_index);
             let verdict = match manifest.groups_and_shards().find(|group| group.id == id) {
-                // A backup has its entries, but not the group.
+                // A backup has the catalog's entries, but not its group.
                 None if id == CATALOG_GROUP => continue,
                 None => "the backup does not have it".to_owned(),
                 Some(saved) if u64::from_str_radix(&saved.generation, 16) != Ok(source.generation) => {
@@ -44,7 +45,7 @@ impl Comparison {
                         saved.index
                     )
                 }
-                // The entries of an older term at the end of a log may never have been committed.
+                // Compare terms first: entries of an older term at the end of a log may never have been committed.
                 Some(saved) if (saved.term, saved.index) > (source.last_term, index) => {
                     outdated.push(saved);
                     let node = source.node_id;
@@ -67,7 +68,7 @@ impl Comparison {
                 "Restore the groups that are older than the backup, after any others are revived:".into(),
             );
             // Without a revival there is no approval, so the first destroy removes the lost nodes.
-            let give_up = endangered.option().filter(|_| outdated.len() == proposal.revivals.len());
+            let give_up = if outdated.len() == proposal.revivals.len() { endangered.option() } else { None };
             lines.extend(restore_commands(&url.to_string(), proposal, &outdated, give_up));
         }
         let outdated: Vec<u32> = outdated.iter().map(|group| group.id).collect();
@@ -94,7 +95,7 @@ fn restore_commands(
     };
     let mut commands = vec![format!("  dtkv backup verify {url}")];
     commands.extend(groups.iter().map(destroy));
-    // Without the lost nodes, a survivor that has no group left and has missed the backup looks like a new cluster.
+    // Pass `--lost`: without it, a survivor that has no group left and missed the backup would look like a new cluster.
     commands.push(format!("  dtkv backup restore {url}{} {lost}", String::from_iter(parts)));
     commands
 }

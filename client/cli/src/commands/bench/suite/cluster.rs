@@ -11,24 +11,24 @@ use std::time::{Duration, Instant};
 use tempfile::TempDir;
 
 const NODES: u16 = 3;
-/// `dtkv-node dev` gives each node this many ports, for other nodes, clients and HTTP ...
+/// `dtkv-node dev` gives each node this many consecutive ports: for peers, clients and HTTP.
 const PORTS_OF_NODE: u16 = 3;
-/// ... and the first ports of two nodes have this distance.
+/// The distance between the first ports of two consecutive nodes.
 const PORT_DISTANCE: u16 = 10;
 /// The range to search for free ports: below the ephemeral ports.
 const PORTS: std::ops::Range<u16> = 10_000..20_000;
 const READY_TIMEOUT: Duration = Duration::from_secs(300);
-/// `dtkv-node dev` ends if some groups have no leader after this time, which many groups on a busy machine may
-/// need. After a restart, it resumes where it stopped.
+/// `dtkv-node dev` exits if some groups have no leader after this time, which can happen with many groups on a busy
+/// machine. When restarted, it resumes where it stopped.
 const GIVES_UP_AFTER: Duration = Duration::from_secs(30);
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// Files with the standard output and standard error of the program.
 const OUTPUT: &str = "output";
 const ERRORS: &str = "errors";
-/// Number of their lines that an error message shows.
+/// The number of lines from these files that an error message shows.
 const LINES_MAX: usize = 10;
 
-/// Dropping it ends the process, and then removes its data.
+/// A running `dtkv-node dev`. Dropping this kills the process, and then removes its data.
 pub struct Cluster {
     command: Command,
     process: Child,

@@ -32,7 +32,7 @@ struct Comparison {
     loads: Vec<Row>,
 }
 
-/// Medians.
+/// The medians of one load.
 #[derive(Serialize)]
 struct Row {
     name: String,
@@ -44,7 +44,7 @@ struct Row {
 }
 
 impl Row {
-    /// Here and below, a pair is the keyspace and the group.
+    /// `figures` has the results of the keyspace, and then those of the group. All pairs in this file have that order.
     fn new(name: String, shards: u32, unit: &'static str, figures: [Vec<f64>; 2]) -> Row {
         let [keyspace, group] = figures.map(|figures| spread(figures).median.round());
         Row { name, shards, unit, keyspace, group, ratio: (1000.0 * keyspace / group).round() / 1000.0 }
@@ -155,7 +155,9 @@ async fn listings(context: &Context, args: &SuiteArgs) -> Result<Vec<Row>, Comma
             for (group, times) in groups.iter().zip(&mut times) {
                 let begun = Instant::now();
                 group.list(DIRECTORY, ListOptions { limit, ..ListOptions::default() }).await?;
-                times.extend((begun >= warm).then(|| begun.elapsed().as_secs_f64() * 1e6));
+                if begun >= warm {
+                    times.push(begun.elapsed().as_secs_f64() * 1e6);
+                }
             }
         }
         rows.push(Row::new(name.into(), SHARDS, "us", times));

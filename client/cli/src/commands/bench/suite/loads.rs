@@ -57,17 +57,16 @@ pub fn stages(only: &[Load]) -> Vec<Stage> {
     stages
 }
 
-/// One program measures one stage.
+/// One step of the suite: one program runs one stage.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Turn {
-    /// From 1.
+    /// Counted from 1.
     pub round: u32,
     pub stage: usize,
     pub program: usize,
 }
 
-/// All turns in order. The program that begins changes with each round, so that neither always runs on the
-/// warmer machine.
+/// All steps in order. The programs alternate in going first, so that neither always runs on the warmer machine.
 pub fn turns(rounds: u32, stages: usize, programs: usize) -> Vec<Turn> {
     let order = |round: u32| -> Vec<usize> {
         if round % 2 == 1 { (0..programs).collect() } else { (0..programs).rev().collect() }

@@ -1,5 +1,5 @@
-//! `dtkv bench suite --neighbour`: what a quiet keyspace and a flood in another one cost each other, with and without a rate
-//! limit.
+//! `dtkv bench suite --neighbour`: the noisy-neighbour benchmark. It measures how a quiet keyspace and a flood in
+//! another keyspace affect each other, with and without a rate limit.
 
 mod report;
 mod trial;
@@ -19,8 +19,8 @@ use dtkv_cli::exit::Exit;
 use report::{Results, name};
 use trial::{Outcome, Trial};
 
-/// This flood also runs against its limit without backing off. Its backlog is long enough for refusals, and it does not use
-/// the library, which always backs off.
+/// The flood that also runs against its rate limit without backing off. It suits because its backlog is long enough to
+/// cause refusals, and it does not use the client library, which always backs off.
 const DISOBEDIENT: Flood = Flood::LargeGets;
 
 pub async fn measure(settings: &Settings, args: &SuiteArgs, program: &Program) -> Result<Exit, CommandError> {
@@ -31,7 +31,7 @@ pub async fn measure(settings: &Settings, args: &SuiteArgs, program: &Program) -
             if !args.quiet {
                 eprintln!("round {round}  {}", describe(*trial));
             }
-            // A new one each time, so that no flood leaves work for the next.
+            // Start a new cluster for each trial, so that no flood leaves background work for the next.
             let mut cluster = Cluster::start(program, 1, args.port).await?;
             let context = Context::connect(settings_for(&cluster, settings), false).await?;
             if round == 1 && *trial == Trial::QuietAlone {
@@ -52,7 +52,7 @@ pub async fn measure(settings: &Settings, args: &SuiteArgs, program: &Program) -
     Ok(if is_harmed { Exit::Failed } else { Exit::Done })
 }
 
-/// With all floods if none is chosen.
+/// The trials for the chosen floods, or for all floods if none is chosen.
 fn trials(chosen: &[Flood]) -> Vec<Trial> {
     let mut trials = vec![Trial::QuietAlone];
     for &flood in Flood::value_variants() {

@@ -17,7 +17,7 @@ pub struct Measured {
     pub run: Run,
 }
 
-/// Medians over the rounds. Those of times are missing if no operation succeeded.
+/// Medians over the rounds. The latencies are missing if no operation succeeded.
 #[derive(Serialize)]
 struct Medians {
     ops_per_second: Option<f64>,
@@ -58,7 +58,7 @@ struct Ratio {
 struct LoadReport {
     name: String,
     groups: u32,
-    /// What `dtkv bench` takes for the same load.
+    /// The `dtkv bench` options that run the same load.
     options: &'static str,
     node: Figures,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -86,7 +86,7 @@ pub fn name(load: Load) -> String {
 }
 
 impl Figures {
-    /// None without any run.
+    /// Summarizes the runs of one program under one load, if there are any.
     fn of(load: Load, program: usize, measured: &[Measured]) -> Option<Figures> {
         let own = measured.iter().filter(|one| one.load == load && one.program == program);
         let runs: Vec<Run> = own.map(|one| one.run.clone()).collect();

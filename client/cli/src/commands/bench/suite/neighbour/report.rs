@@ -32,7 +32,7 @@ struct Limited {
     #[serde(flatten)]
     row: Row,
     obeys_retry_after: bool,
-    /// The tokens of the flood on the nodes that have counted the fewest and the most.
+    /// The flood's use of its rate limit, on the node with the lowest use. The next field is for the highest.
     percent_of_limit_min: f64,
     percent_of_limit_max: f64,
 }
@@ -45,7 +45,7 @@ struct Row {
     failed: u64,
     lost_locks: u64,
     p99_us: f64,
-    /// To the p99 without a flood.
+    /// The p99 divided by the p99 without a flood.
     ratio: f64,
 }
 

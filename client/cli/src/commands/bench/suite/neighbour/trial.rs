@@ -30,9 +30,11 @@ const LOCK_HOLD: Duration = Duration::from_secs(2);
 const FLOODED: &str = "bench-flooded";
 const SHARDS: u32 = 16;
 const QUOTA_BYTES: u64 = 64 << 20;
-/// The first large answers of all callers leave a debt of up to 20 s, so such a flood needs a longer warm-up under a limit.
+/// The first large responses to all callers put the token bucket up to 20 s into debt, so a rate-limited flood of them
+/// needs a longer warm-up.
 const DEBT_WARM_UP_FACTOR: u32 = 12;
-/// Nodes report moving averages, whose mean over the measurement counts the tokens.
+/// How often the rates are sampled. Nodes report moving averages, and their mean over the measurement approximates the
+/// tokens used.
 const SAMPLES: u32 = 20;
 
 #[derive(Clone, Copy, PartialEq)]
@@ -43,7 +45,7 @@ pub enum Trial {
     Limited(Flood, Retry),
 }
 
-/// The figures of a side that did not take part are 0.
+/// The result of a trial. The figures of a side that did not take part are 0.
 #[derive(Default)]
 pub struct Outcome {
     pub quiet: QuietSide,
@@ -119,7 +121,8 @@ fn hold_lock(context: &Context) -> Result<(AutoRenewalLock, Arc<AtomicU64>), Com
     Ok((AutoRenewalLock::start(lock, LOCK_HOLD, count)?, losses))
 }
 
-/// Runs `measure` during a flood. With `at_limit`, the flood has the rate limits, and meets refusals in that way.
+/// Runs `measure` during a flood. If `at_limit` is set, the flood is rate-limited, and retries refusals as that value
+/// says.
 async fn beside<T>(
     flood: Flood,
     at_limit: Option<Retry>,
@@ -140,7 +143,7 @@ async fn beside<T>(
     let retry = at_limit.unwrap_or(Retry::AtOnce);
     let settings = Settings { keyspace: Some(FLOODED.to_owned()), ..context.settings.clone() };
     let ((mut running, stop), (begin, begun)) = (oneshot::channel::<()>(), oneshot::channel());
-    // On a runtime of its own, so that the measured calls do not wait behind its tasks.
+    // Run the flood on its own runtime, so that the measured calls do not queue behind its tasks.
     let flooding = tokio::task::spawn_blocking(move || {
         tokio::runtime::Builder::new_current_thread().enable_all().build()?.block_on(async {
             let context = Context::connect(settings, false).await?;
@@ -153,7 +156,7 @@ async fn beside<T>(
             Ok::<_, CommandError>(())
         })
     });
-    // If the flood has not begun, its error follows below.
+    // If the flood failed to start, awaiting its task below returns the error.
     let counts = begun.await.unwrap_or_default();
     let observe = async {
         tokio::time::sleep(warm_up).await;
@@ -186,7 +189,7 @@ async fn mean_percents(context: &Context, keyspace: u32, time: Duration) -> Resu
     Ok(means)
 }
 
-/// The recent rate of a keyspace on each node, against the limit that it is closer to.
+/// The recent rate of a keyspace on each node, in percent of whichever limit it is closer to.
 async fn percent_of_limit(context: &Context, keyspace: u32) -> Result<Vec<f64>, CommandError> {
     let percent = |activity: &KeyspaceActivity| {
         let operations = activity.operations_per_second as f64 / OPERATIONS_PER_SECOND as f64;
