@@ -1,8 +1,8 @@
 //! Administration of clusters, nodes, groups and keyspaces.
 //!
 //! [`Admin`] sends requests to the leader of a group, and offers larger steps: initialize a cluster, create or destroy
-//! a group or keyspace, wait for leaders. They are safe to repeat, and complete what a failed attempt has left. [`NodeAdmin`] sends
-//! requests to one node. [`health`] judges what the nodes report.
+//! a group or keyspace, wait for leaders. They are safe to repeat, and complete the work of a failed attempt.
+//! [`NodeAdmin`] sends requests to one node. [`health`] evaluates the reports of the nodes.
 //!
 //! # Errors
 //! Every call can fail with [`ErrorKind::DidNotHappen`](crate::ErrorKind::DidNotHappen), and a change also with
@@ -70,7 +70,8 @@ use tonic::{Request, Response, Status};
 
 const TIMEOUT: Duration = Duration::from_secs(10);
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
-/// The deadline in the request is later than that of the client, whose error names the node.
+/// The deadline sent to the node is this much later than the client's own, so that the client times out first, with an
+/// error that names the node.
 const REQUEST_DELAY: Duration = Duration::from_millis(100);
 
 /// Administration of a cluster. Created by [`Client::admin`](crate::Client::admin); cheap to clone.
@@ -113,7 +114,8 @@ impl Admin {
     /// Sets the deadline of each call: 10 s by default.
     #[must_use]
     pub fn with_timeout(mut self, timeout: Duration) -> Admin {
-        (self.timeout, self.change_timeout) = (timeout, timeout);
+        self.timeout = timeout;
+        self.change_timeout = timeout;
         self
     }
 
@@ -338,7 +340,7 @@ impl Admin {
         let admin = self.shared().channels.admin(address)?;
         let (mut request, left) = (Request::new(request), deadline.saturating_duration_since(Instant::now()));
         request.set_timeout(left + REQUEST_DELAY);
-        // Only transfers read it.
+        // Only `TransferLeader` reads this metadata.
         if let Some(pin) = self.pin {
             let ms = u64::try_from(pin.as_millis()).unwrap_or(u64::MAX);
             request.metadata_mut().insert(dtkv_contract::leaders::PIN_METADATA, ms.into());
@@ -354,7 +356,8 @@ impl Admin {
     }
 }
 
-/// The failure that redirects to the leader, because every replica answers a request for its status.
+/// Turns a follower's status into a redirect to the leader. Every replica answers a request for its status, so the node
+/// sends no redirect itself.
 fn not_leading(status: &GroupStatus) -> Status {
     let leader = (status.leader_id != 0 && status.leader_id != status.node_id)
         .then(|| NodeAddress { node_id: status.leader_id, ..NodeAddress::default() });

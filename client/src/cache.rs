@@ -1,7 +1,8 @@
 //! A local copy of a directory, which a watch keeps current: the reflector pattern.
 //!
-//! A listing takes several reads, so it may show a part of a write. And a watch that has resumed may be far behind. One rule
-//! covers both: a linearizable read finds out how far the store is, and the copy counts only once the watch is that far too.
+//! A listing takes several reads, so it may show a part of a write. A watch that has resumed may be far behind. One
+//! rule covers both: a linearizable read finds the store's current indexes (the *goal*), and the copy is shown or
+//! called current only once the watch has reached them.
 
 #[cfg(feature = "serde")]
 mod deserialize;
@@ -91,7 +92,8 @@ impl Cache {
         self.behind.borrow().clone()
     }
 
-    /// The deadline counts only after a failure, so a large directory may load for longer.
+    /// Waits for the first snapshot. The deadline applies only after a failure, so a large directory may take longer to
+    /// load.
     async fn loaded(&mut self, deadline: Instant) -> Result<(), Error> {
         let mut has_failed = false;
         loop {

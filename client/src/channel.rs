@@ -33,13 +33,13 @@ const CONNECTION_WINDOW_BYTES: u32 = 16 << 20;
 /// With the default of 16 KiB, a node would send the answer to a frame of gets in several pieces.
 const HTTP2_FRAME_BYTES_MAX: u32 = 256 << 10;
 const TRANSFER_CHECK_INTERVAL: Duration = Duration::from_millis(100);
-/// The answer to a frame of reads can contain many large values.
+/// The limit for replies is high, because the answer to a frame of reads can contain many large values.
 const REPLY_BYTES_MAX: usize = 1 << 30;
 
 /// `host:port` of a node's client listener.
 pub(crate) type Address = Arc<str>;
 
-/// How a client reaches nodes.
+/// The settings with which a client connects to nodes.
 #[derive(Default)]
 pub(crate) struct Reach {
     /// Reachable addresses, by advertised address.
@@ -59,13 +59,13 @@ pub(crate) struct Channels {
     reach: Reach,
 }
 
-/// A connection, and what decides when it is replaced.
+/// An open connection, with the credentials and age that decide when it is replaced.
 pub(crate) struct Open {
     pub connection: Connection,
-    /// The credentials when it was made.
+    /// The credentials with which the connection was opened.
     credentials: Arc<Credentials>,
     since: Instant,
-    /// Includes those on connections that this one has replaced.
+    /// Slow transfers on this connection, and on those that it has replaced.
     transfers: Transfers,
     pool: Pool,
 }
@@ -99,19 +99,20 @@ impl Channels {
         Ok(self.opened(channel, transfers))
     }
 
-    /// Further calls take the new connection. The old one closes after its last answer.
+    /// Switches further calls to a new connection. The old one closes after its last answer.
     pub fn replace(&self, address: Address, new: Open) {
         if let Some(old) = self.open.lock().insert(address, new) {
             old.connection.replaced.cancel();
         }
     }
 
-    /// Whether a slow transfer moves on the connection to an address. Then the node is not silent, even if answers are late.
+    /// Whether a slow transfer is making progress on the connection to an address. If so, the node is not silent, even
+    /// if answers are late.
     pub fn is_transferring(&self, address: &Address) -> bool {
         self.open.lock().get(address).is_some_and(|open| open.transfers.are_moving())
     }
 
-    /// Resolves when no slow transfer moves on the connection to an address.
+    /// Resolves once no slow transfer is in progress on the connection to an address.
     pub async fn after_transfers(&self, address: &Address) {
         while self.is_transferring(address) {
             tokio::time::sleep(TRANSFER_CHECK_INTERVAL).await;
@@ -123,7 +124,7 @@ impl Channels {
         Ok(self.dial(self.connector(address), Transfers::default()).lazily(self.endpoint(address)?))
     }
 
-    /// A new channel that shows no certificate.
+    /// A new channel that presents no client certificate.
     pub fn anonymous(&self, address: &Address) -> Result<Channel, Error> {
         if !self.reach.is_tls {
             return self.channel(address);
@@ -188,7 +189,7 @@ impl Channels {
         }
     }
 
-    /// Expects a certificate for the advertised host, wherever a tunnel leads.
+    /// The TLS connector, which expects a certificate for the advertised host, wherever a tunnel leads.
     fn connector(&self, address: &Address) -> Option<Connector> {
         let keyring = self.reach.keyring.clone();
         self.reach.is_tls.then(|| Connector::new(host(address), move || keyring.current().client_config()))

@@ -80,7 +80,7 @@ impl Client {
         self.handle.shared().channels.channel(&parse_address(address)?)
     }
 
-    /// Metadata with the current token, for a call on such a channel.
+    /// Metadata with the current token, for a call on a channel from [`Client::bare_channel`].
     #[doc(hidden)]
     pub fn token_metadata(&self) -> tonic::metadata::MetadataMap {
         let token = self.handle.shared().channels.credentials().authorization().cloned();
@@ -366,10 +366,11 @@ impl ClientBuilder {
         let keyring = Arc::new(Keyring::open(&self.options.credentials, self.token.take())?);
         let credentials = keyring.current();
         let is_tls = is_tls(&endpoints, !credentials.authorities().is_empty())?;
-        // In plaintext, no certificate is shown.
+        // A client presents its certificate only over TLS, so in plaintext only a token gives it an identity.
+        let has_identity = is_tls || credentials.authorization().is_some();
         if self.maps_id
-            && let Some(identity) =
-                credentials.identity().filter(|_| is_tls || credentials.authorization().is_some())
+            && has_identity
+            && let Some(identity) = credentials.identity()
         {
             self.options.identity.client_id = owner::bind(&identity, self.options.identity.client_id);
         }
@@ -388,7 +389,8 @@ impl Shared {
             let round = timeout_at(deadline, self.router.discover(&self.channels, &[])).await;
             let failure = match round {
                 Ok(discovery) if discovery.answered > 0 => {
-                    // An empty node would tell the first calls that there are no groups or keyspaces.
+                    // Wait for the search for a member. An empty node would answer the first calls as if there were no
+                    // groups or keyspaces.
                     let _ = timeout_at(deadline, self.router.wait_for_search(&self.channels)).await;
                     return self.check_endpoints(&discovery);
                 }
@@ -403,7 +405,7 @@ impl Shared {
             attempt += 1;
             let pause = retry::delay(attempt);
             if Instant::now() + pause >= deadline {
-                // Nodes that are away must not make refused credentials look like an outage.
+                // Report refused credentials even if other nodes are down, so that they do not look like an outage.
                 if let Some(refusal) = self.router.last_refusal() {
                     return Err(refusal);
                 }
@@ -414,7 +416,8 @@ impl Shared {
         }
     }
 
-    /// The choice between several clusters must not depend on the first answer.
+    /// Refuses endpoints of several clusters, unless a cluster id is set. The choice must not depend on which answers
+    /// first.
     fn check_endpoints(&self, discovery: &Discovery) -> Result<(), Error> {
         let endpoints = self.router.endpoints();
         let is_mixed = discovery.foreign.iter().any(|address| endpoints.contains(address));

@@ -1,4 +1,5 @@
-//! Connections that are limited to one cluster, because a node of another cluster can take over an address at any time.
+//! Fencing by cluster id. A node of another cluster can take over an address at any time, so every request names the
+//! client's cluster.
 
 use crate::cluster_id::{METADATA, RESTORED_FROM, mismatch};
 use crate::credentials::Keyring;
@@ -41,7 +42,7 @@ impl ClusterId {
         self.is_met.load(Ordering::Relaxed)
     }
 
-    /// Moves on to a cluster that was restored from ours. Nodes of the old one refuse the client from then on.
+    /// Adopts the id of a cluster that was restored from ours. Nodes of the old one refuse the client from then on.
     fn follow(&self, response: &Response<Body>) {
         let headers = response.headers();
         self.is_met.fetch_or(headers.contains_key(METADATA), Ordering::Relaxed);
@@ -53,7 +54,8 @@ impl ClusterId {
         }
     }
 
-    /// Checks the response to a request that was sent before the cluster was known.
+    /// Handles the response to a request that was sent before the cluster was known: adopts its cluster id, or refuses
+    /// a different one.
     fn learn(&self, response: Response<Body>) -> Response<Body> {
         let Some(theirs) = response.headers().get(METADATA) else { return response };
         let ours = &self.id.write().get_or_insert_with(|| theirs.clone()).clone();
@@ -74,7 +76,7 @@ fn refusal(theirs: &HeaderValue, ours: &HeaderValue) -> Status {
 
 type Interceptor = Arc<dyn Fn(&str, &mut MetadataMap) + Send + Sync>;
 
-/// What a program does to each request and each channel.
+/// The program's callbacks for each request and each channel.
 #[derive(Clone, Default)]
 pub(crate) struct Hooks {
     pub interceptors: Vec<Interceptor>,
@@ -104,7 +106,7 @@ pub(crate) struct Connection {
     pub channel: Channel,
     pub cluster: ClusterId,
     pub keyring: Arc<Keyring>,
-    /// The metadata for the label of what this client owns.
+    /// The metadata from which nodes build the owner label of this client.
     pub label: Arc<http::HeaderMap>,
     pub hooks: Arc<Hooks>,
     /// Cancelled when a newer connection has replaced this one. Streams then move there.
@@ -121,7 +123,7 @@ impl Service<Request<Body>> for Connection {
     }
 
     fn call(&mut self, mut request: Request<Body>) -> Self::Future {
-        // First, so that an interceptor neither sees the token nor changes what the client relies on.
+        // Run interceptors first, so that they neither see the token nor change the headers that the client relies on.
         self.hooks.intercept(&mut request);
         // This client finds leaders itself, except on a detour. It says so, because a proxy may replace its user agent.
         request.headers_mut().entry(FORWARD).or_insert(HeaderValue::from_static(FORWARD_OFF));
@@ -132,7 +134,11 @@ impl Service<Request<Body>> for Connection {
         if let Some(token) = self.keyring.current().authorization() {
             request.headers_mut().insert(http::header::AUTHORIZATION, token.clone());
         }
-        let is_named = self.cluster.get().map(|id| request.headers_mut().insert(METADATA, id)).is_some();
+        let mut is_named = false;
+        if let Some(id) = self.cluster.get() {
+            request.headers_mut().insert(METADATA, id);
+            is_named = true;
+        }
         let (response, cluster) = (self.channel.call(request), self.cluster.clone());
         Box::pin(async move {
             let response = response.await?;

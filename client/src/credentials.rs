@@ -1,4 +1,4 @@
-//! The credentials of a client, which change while it runs.
+//! The credentials of a client, which are reloaded while it runs.
 
 use crate::error::Error;
 use dtkv_credentials::{Credentials, Files, Problem};
@@ -13,8 +13,8 @@ const VARIABLE: &str = "DTKV_CREDENTIALS";
 /// Used if it exists and no other is named, so that a pod needs only a volume.
 const DEFAULT_DIRECTORY: &str = "/var/run/secrets/dtkv";
 
-/// What a directory of credentials would contain, for [`ClientBuilder::secrets`](crate::ClientBuilder::secrets). Its
-/// `Debug` output names only the parts that it has.
+/// Credentials in memory, with the same parts as a directory of credentials, for
+/// [`ClientBuilder::secrets`](crate::ClientBuilder::secrets). The `Debug` output only names the parts that are present.
 #[derive(Clone, Debug, Default)]
 pub struct Secrets(Files);
 
@@ -96,7 +96,7 @@ pub(crate) enum Source {
     Fixed(Arc<Credentials>),
 }
 
-/// The newest good credentials.
+/// Holds the newest valid credentials, and reloads them.
 #[derive(Default)]
 pub(crate) struct Keyring {
     origin: Option<Origin>,
@@ -136,7 +136,7 @@ impl Keyring {
         self.origin.is_some() || self.token.is_some()
     }
 
-    /// Reads them again, which blocks. After an error, the credentials stay as they were.
+    /// Reads the credentials again, which blocks. After an error, they stay as they were.
     pub fn reload(&self) -> Result<(), Error> {
         if !self.can_change() {
             return Ok(());
@@ -163,10 +163,11 @@ impl Keyring {
         if files == *old.files() {
             return Ok(());
         }
-        // A certificate that is known to be good is not given up for one that only a node can check.
+        // If the old certificate verifies against `ca.crt`, so must the new one. A known good certificate is not given
+        // up for one that only a node can check.
         let is_checked = old.issuer_of(old.chain()).is_ok();
         let new = if is_checked { Credentials::new(files) } else { Credentials::for_client(files) }?;
-        // The client id depends on the one, and all connections on the other.
+        // The client id depends on the identity, and whether connections use TLS depends on `ca.crt`.
         if new.identity() != old.identity() || new.authorities().is_empty() != old.authorities().is_empty() {
             let text =
                 "the identity has changed, or ca.crt was added or removed; restart the program to use them";

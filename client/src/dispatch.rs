@@ -1,6 +1,8 @@
-//! Sends operations in frames, returns their answers to the callers, and repeats frames after failures.
+//! Batching and pipelining: sends operations in frames, returns their answers to the callers, and retries frames after
+//! failures.
 //!
-//! A lane packs the operations of one group into frames. A pipe is the stream of frames to one node.
+//! A *lane* is the queue that packs the operations of one group into frames. A *pipe* is the gRPC stream of frames to
+//! one node.
 
 mod calls;
 mod detours;
@@ -32,7 +34,7 @@ use std::time::Duration;
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
-/// A node that asks for so long a pause is full, not busy, and still accepts some writes.
+/// A node that asks for a retry delay this long is full rather than busy, and still accepts some writes.
 const FULL_RETRY_AFTER: Duration = Duration::from_secs(1);
 /// Resolution of deadlines and pauses.
 const TICK: Duration = Duration::from_millis(10);
@@ -68,7 +70,7 @@ pub(crate) struct Dispatch {
     /// Lanes with operations to send, but without a known node.
     unrouted: Mutex<Vec<Arc<Lane>>>,
     router: Notify,
-    /// A node does not answer, see [`silence`].
+    /// Signals that a node does not answer; see [`silence`].
     silence: Notify,
     ticker: Notify,
     ticker_sleeps: AtomicBool,
@@ -89,7 +91,7 @@ impl Shared {
         made.clone()
     }
 
-    /// Queues a lane at its node, or for the search for one.
+    /// Queues a lane at the pipe to its node, or for routing if the node is unknown.
     pub fn schedule(&self, lane: Arc<Lane>, destination: Destination) {
         match destination {
             Some(pipe) => pipe.enqueue(lane),
@@ -100,7 +102,7 @@ impl Shared {
         }
     }
 
-    /// Releases the room of a frame, then answers its callers, then lets its lane send more.
+    /// Completes a frame: releases its in-flight permits, then answers its callers, then lets its lane send more.
     pub fn finish(&self, lane: &Arc<Lane>, frame: Frame, answer: impl FnOnce(LaneKind, Frame)) {
         self.limiter.give_back(frame.room(), frame.units);
         let (is_small, sequence) = (frame.is_small, frame.sequence);
@@ -119,7 +121,9 @@ impl Shared {
     ) {
         if reply.generation != frame.generation && reply.generation != 0 && frame.sequence.is_some() {
             lane.learn_generation(reply.generation);
-            if let Some(stamp) = frame.stamp().filter(|_| frame.generation != 0) {
+            if frame.generation != 0
+                && let Some(stamp) = frame.stamp()
+            {
                 stamp.doubt();
             }
         }
@@ -135,8 +139,8 @@ impl Shared {
         }
     }
 
-    /// The store no longer knows whether it applied the number of this frame. If the frame was sent for the first time,
-    /// the store did not apply it, and the client sends it again with another number.
+    /// Handles a refused sequence number: the store no longer knows whether it has applied it. If no attempt had an
+    /// unknown outcome, the frame was not applied, and is sent again under a new number.
     fn session_expired(&self, lane: &Arc<Lane>, mut frame: Frame, lowest: Option<u64>) {
         if frame.is_unknown() {
             return self.finish(lane, frame, |_, frame| frame.fail(&Error::session_expired()));
@@ -169,7 +173,8 @@ impl Shared {
             frame = first;
         }
         if error.reason() == Reason::QuotaExceeded && error.is_definite() && !frame.is_unknown() {
-            // Only the node knows which writes shrink the data. With a delay, it says that the frame may have one.
+            // Only the node knows which writes shrink the data. A retry delay means that the frame may have one, so
+            // bisect the frame.
             if error.retry_after().is_some() {
                 let first;
                 (first, frame.sequence) = frame.take_first_half();
@@ -217,7 +222,8 @@ impl Shared {
         if !is_overloaded || lane.kind.is_read() || frame.is_unknown() {
             return self.give_back(lane, frame, pause);
         }
-        // Renewals must neither share the fate of growing writes, nor wait for the numbers that these would keep in use.
+        // Split off the renewals. They must neither fail with writes that grow the data, nor wait for the sequence
+        // numbers that those would keep in use.
         let (urgent, sequence) = frame.take_urgent();
         if !is_full {
             self.give_back(lane, frame, pause);
@@ -230,7 +236,7 @@ impl Shared {
         if let Some(destination) = lane.settle(false, sequence) {
             self.schedule(lane.clone(), destination);
         }
-        // Checked last: a client that closed meanwhile has missed the frame that was set aside.
+        // Check this last: if the client has closed meanwhile, it has missed the deferred frame.
         if self.is_closed() {
             self.fail_unsent(lane, &dropped());
         }
@@ -258,7 +264,7 @@ impl Shared {
         lane.leave(pipe);
     }
 
-    /// The stream for which a lane was queued has failed.
+    /// Reroutes a lane after the stream for which it was queued has failed.
     pub fn lane_stranded(&self, pipe: &Arc<Pipe>, lane: Arc<Lane>, failure: &Error) {
         self.router.observe_failure(&pipe.way, failure);
         self.leave(pipe, &lane);
@@ -272,7 +278,7 @@ impl Shared {
         self.finish(lane, frame, |_, frame| frame.fail(&error));
     }
 
-    /// The pipe for a way. A new one starts its task.
+    /// Returns the pipe for a route, and starts its task if it is new.
     fn pipe(self: &Arc<Self>, way: &Way) -> Arc<Pipe> {
         let mut pipes = self.dispatch.pipes.lock();
         let made = pipes.entry(way.clone()).or_insert_with(|| {
@@ -407,7 +413,7 @@ pub(crate) fn ended() -> Error {
     Error::outcome_unknown(Reason::Unspecified, "the Tokio runtime shut down during the call")
 }
 
-/// The task of a cache, a lock or a registration is gone.
+/// The error when the background task of a cache, a lock or a registration is gone.
 pub(crate) fn task_ended() -> Error {
     Error::outcome_unknown(
         Reason::Unspecified,

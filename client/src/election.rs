@@ -25,9 +25,9 @@ const LEADER_INFIX: &[u8] = b".leader-";
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Leader {
-    /// What it has published, such as its address.
+    /// The value that the leader has published, such as its address.
     pub value: Bytes,
-    /// Its fencing token, which is higher than that of every earlier leader.
+    /// The leader's fencing token, which is higher than that of every earlier leader.
     pub token: u64,
 }
 
@@ -73,7 +73,7 @@ impl Group {
         ttl: Duration,
     ) -> Result<Elected, Error> {
         let (key, value) = (key.as_ref(), value.as_ref());
-        // An invalid value must not wait for its turn, which may take days.
+        // Validate the value now, and not only after winning, which may take days.
         check(&Op::new(Kind::Put, key, value).allow_empty(self.allow_empty))?;
         loop {
             let lock = self.acquire([key, LOCK_SUFFIX].concat(), ttl).await?;
@@ -181,7 +181,8 @@ impl Observer {
     }
 }
 
-/// Takes the highest token, because the node of a crashed leader can outlast its lock.
+/// Finds the leader with the highest fencing token, because the temporary node of a crashed leader can outlast its
+/// lock.
 fn find_leader<'a>(election: &[u8], values: impl Iterator<Item = (&'a Bytes, &'a Bytes)>) -> Option<Leader> {
     let announced = values.filter_map(|(key, value)| {
         let digits = key.strip_prefix(election)?.strip_prefix(LEADER_INFIX)?;

@@ -399,7 +399,7 @@ impl Group {
         answer.await.unwrap_or_else(|_| Err(of_kind(self.lane_kind(op.kind), ended())))
     }
 
-    /// Sends an operation that is valid and complete, and has its room.
+    /// Sends an operation that is valid and complete, and whose permits have been acquired.
     fn send(&self, op: &Op<'_>, size: Size, timeout: Duration, waiter: Waiter) {
         let shard = match &self.target {
             Target::Group(shard) => Some(shard),

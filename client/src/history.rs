@@ -14,8 +14,9 @@
 //! # }
 //! ```
 //!
-//! The history has permanent values and directories, but no temporary nodes, nothing below those, and no locks. Every call
-//! here fails with the reason `NoHistory` if the keyspace keeps none, or if that lacks the moment or the value.
+//! The history has permanent values and directories, but no temporary nodes, nothing below those, and no locks. Every
+//! call here fails with the reason `NoHistory` if the keyspace keeps no history, or if its history lacks the moment or
+//! the value.
 
 use crate::answer::{ListOptions, Node, Page};
 use crate::error::Error;
@@ -101,15 +102,15 @@ impl HistoryOptions {
         HistoryOptions(v1::ListChangesRequest { limit, ..self.0 })
     }
 
-    /// Returns a write that has more than this many of the selected changes as one, with its counts in `folded`; 0 = never.
-    /// Nodes up to 0.25.0 ignore it.
+    /// Folds a write that has more than this many of the selected changes into one change, with its counts in `folded`;
+    /// 0 = never. Nodes up to 0.25.0 ignore this option.
     #[must_use]
     pub fn fold_above(self, fold_above: u32) -> HistoryOptions {
         HistoryOptions(v1::ListChangesRequest { fold_above, ..self.0 })
     }
 
-    /// Only the changes with these indexes; that of a folded write unfolds it. Across partitions, each shard compares its
-    /// own indexes. Nodes up to 0.25.0 ignore it.
+    /// Selects only the changes with these indexes. Selecting the index of a folded write unfolds it. Across
+    /// partitions, each shard compares its own indexes. Nodes up to 0.25.0 ignore this option.
     #[must_use]
     pub fn indexes(self, indexes: RangeInclusive<u64>) -> HistoryOptions {
         // In the request, 0 means no bound. No change has the index 1, because the history is turned on before it.
@@ -117,7 +118,8 @@ impl HistoryOptions {
         HistoryOptions(v1::ListChangesRequest { index_min, index_max, ..self.0 })
     }
 
-    /// Begins with the last change up to this time. It replaces a continuation, and the next one replaces it.
+    /// Begins with the last change up to this time. This sets the continuation, so it and [`HistoryOptions::after`]
+    /// replace each other.
     #[must_use]
     pub fn until(self, time: SystemTime) -> HistoryOptions {
         self.after(continuation_until(unix_ms(time)))
@@ -287,7 +289,7 @@ impl Group {
             let request = attempt.wrap(request.clone());
             async move { kv.forget_history(request).await }
         };
-        // It is repeated like a read, so an attempt that has failed on the way may have done a part.
+        // The call is retried like a read, so a failed attempt may have erased some values.
         match self.clone().with_consistency(v1::Consistency::Linearizable).unary_read(call).await {
             Ok(response) => Ok(response.count),
             Err(error) if retry::decide(&error, true, 1) == Next::Fail => Err(error),

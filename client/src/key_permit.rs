@@ -1,5 +1,5 @@
-//! Keeps the tasks of one client from using the same lock or temporary node at the same time. The store cannot do that,
-//! because they all have the client's id.
+//! A per-key mutex within one client, which keeps its tasks from using the same lock or temporary node at the same
+//! time. The store cannot do that, because all tasks have the client's id.
 
 use crate::group::{Group, Name};
 use bytes::Bytes;
@@ -13,7 +13,7 @@ use tokio::sync::OwnedMutexGuard;
 #[derive(Default)]
 struct Queues(Mutex<FxHashMap<(Name, Bytes), Weak<Queue>>>);
 
-/// Exists while a task has the permit for its key, or waits for it.
+/// The wait queue of one key. It exists while a task has the permit, or waits for it.
 struct Queue {
     all: Arc<Queues>,
     id: (Name, Bytes),
@@ -27,7 +27,7 @@ pub(crate) struct KeyPermit {
 }
 
 impl KeyPermit {
-    /// `None` if another task has the permit.
+    /// Takes the permit without waiting. Returns `None` if another task has it.
     pub fn try_take(group: &Group, key: &Bytes) -> Option<KeyPermit> {
         let queue = Queue::of(group, key);
         let guard = queue.mutex.clone().try_lock_owned().ok()?;
@@ -37,7 +37,8 @@ impl KeyPermit {
     /// Waits for the permit for up to `wait`. Tasks get it in the order of their calls.
     pub async fn take(group: &Group, key: &Bytes, wait: Duration) -> Option<KeyPermit> {
         let queue = Queue::of(group, key);
-        // If the task had to yield first, a wait of 0 would end although the permit is free.
+        // Opt out of Tokio's cooperative scheduling. After a forced yield, a wait of 0 would time out although the
+        // permit is free.
         let locked = tokio::task::unconstrained(queue.mutex.clone().lock_owned());
         let guard = tokio::time::timeout(wait, locked).await.ok()?;
         Some(KeyPermit { _guard: guard, _queue: queue })

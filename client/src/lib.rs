@@ -178,7 +178,7 @@
 //!
 //! # Callbacks instead of futures
 //! [`Group::submit`] sends an operation without a future or a task, and calls a closure with the result. The number of
-//! operations in flight is limited; [`Group::ready`] waits until there is room.
+//! operations in flight is limited; [`Group::ready`] waits until another one is allowed.
 //!
 //! ```no_run
 //! # async fn example(config: dtkv_client::Group) {

@@ -1,4 +1,5 @@
-//! Locks: one holder at a time, a queue in the store, a limited hold, and a fencing token for each grant.
+//! Distributed locks: one holder at a time, a FIFO queue in the store, a TTL (the *hold*), and a fencing token for each
+//! grant.
 
 mod auto;
 mod guard;
@@ -130,7 +131,9 @@ impl Lock {
                 let mut wait = Wait::new(sent, hold, wait);
                 tokio::select! {
                     granted = inner.wait_for_grant(&mut wait) => {
-                        refusal = wait.into_refusal().filter(|_| granted.is_none());
+                        if granted.is_none() {
+                        refusal = wait.into_refusal();
+                        }
                         granted
                     }
                     _ = unlocks.changed() => None,
@@ -253,7 +256,7 @@ impl Lock {
         self.unlock_and_close().await.map(drop)
     }
 
-    /// Returns whether this client held the lock.
+    /// Releases the lock and closes this object. Returns whether this client held the lock.
     async fn unlock_and_close(&self) -> Result<bool, Error> {
         let unlocked = self.unlock().await;
         self.inner.set(State::Closed);

@@ -190,8 +190,8 @@ fn shift_one_leader(leaders: &mut BTreeMap<u64, usize>, groups: &mut [GroupPlace
     false
 }
 
-/// The shortest chain of groups and their new leaders that moves one leadership from `from` to a node which leads at
-/// least two groups fewer.
+/// Finds an augmenting path by breadth-first search: the shortest chain of groups and their new leaders that moves one
+/// leadership from `from` to a node which leads at least two groups fewer.
 fn chain_to_idler(
     from: u64,
     leaders: &BTreeMap<u64, usize>,

@@ -36,12 +36,12 @@ pub use dtkv_contract::plan::{
 
 /// How often the keys are read for a plan before it fails, because they keep changing.
 const READINGS_MAX: usize = 5;
-/// A leader hears of the headroom that was made in other shards about a second later.
+/// Batches retry at a quota, because a leader learns of the space freed in other shards about a second later.
 const QUOTA_RETRIES: u32 = 20;
 const QUOTA_RETRY_INTERVAL: Duration = Duration::from_millis(250);
 
 impl Group {
-    /// Plans to make a key, and everything below it, what it was at an earlier moment.
+    /// Plans to return a key, and everything below it, to its state at an earlier moment.
     ///
     /// # Errors
     /// The reason `NoHistory` if the history lacks the moment or one of the values. Refused with `CasMismatch` if the keys
@@ -72,9 +72,9 @@ impl Group {
         Ok(plan)
     }
 
-    /// Checks what the store would refuse of a plan because of the directories above its keys, or because of the guard.
-    /// It changes nothing, needs no right to write, and skips the parents that the caller may not read. Returns the plan
-    /// with its missing parents counted, for [`Plan::within_quota`].
+    /// A dry run: checks whether the store would refuse a plan because of the directories above its keys, or because of
+    /// the guard. It changes nothing, needs no right to write, and skips the parents that the caller may not read.
+    /// Returns the plan with its missing parents counted, for [`Plan::within_quota`].
     ///
     /// # Errors
     /// Refused with `ParentNotDir`, `UnderTempDir` or `Fenced`. See also [`Group`](Group#errors).
@@ -130,7 +130,8 @@ impl Group {
         let (mut done, all) = (0, plan.changes().count());
         for batch in plan.batches() {
             let count = batch.len();
-            // The usual order makes headroom too, wherever it shortens a value.
+            // Retry for every plan, because one that does not remove first also frees space wherever it shortens a
+            // value.
             let retries = if done > 0 { QUOTA_RETRIES } else { 0 };
             self.apply_batch(batch, retries).await.map_err(|error| match done {
                 0 => error,
@@ -185,7 +186,8 @@ impl Group {
     }
 }
 
-/// Pages are read one after the other, so a plan could have a part of another change. Two equal plans in a row have not.
+/// Plans until two plans in a row are equal. Pages are read one after the other, so a single plan could include only a
+/// part of a concurrent change.
 async fn steady<F: Future<Output = Result<Plan, Error>>>(plan: impl Fn() -> F) -> Result<Plan, Error> {
     let mut last = plan().await?.digest();
     for _ in 1..READINGS_MAX {

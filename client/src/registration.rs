@@ -85,8 +85,9 @@ impl Registration {
         let losses_before = status.borrow().losses;
         loop {
             let now = status.borrow_and_update().clone();
-            let Some(valid_until) = now.valid_until.filter(|_| now.losses == losses_before) else {
-                return now.failure.unwrap_or_else(task_ended);
+            let valid_until = match now.valid_until {
+                Some(valid_until) if now.losses == losses_before => valid_until,
+                _ => return now.failure.unwrap_or_else(task_ended),
             };
             if !now.is_valid() {
                 return keeper::overdue();
@@ -129,7 +130,7 @@ impl Registration {
             ));
         };
         match released {
-            // It has already ended.
+            // The registration has already ended.
             Err(error) if error.code() == Some(Code::Fenced) => Ok(()),
             result => result,
         }
@@ -150,7 +151,10 @@ impl Registration {
     async fn first_put(&mut self, deadline: Instant, ttl: Duration) -> Result<(), Error> {
         while self.status.changed().await.is_ok() {
             let status = self.status.borrow_and_update().clone();
-            let Some(error) = status.failure.filter(|_| status.valid_until.is_none()) else { return Ok(()) };
+            if status.valid_until.is_some() {
+                return Ok(());
+            }
+            let Some(error) = status.failure else { return Ok(()) };
             let is_taken = error.code() == Some(Code::NotOwner);
             let may_wait = is_taken && Instant::now() < deadline + ttl
                 || retry::is_transient(&error) && Instant::now() < deadline;

@@ -82,7 +82,7 @@ pub(crate) fn may_pass(error: &Error) -> bool {
     matches!(error.kind(), ErrorKind::DidNotHappen | ErrorKind::OutcomeUnknown) && !is_final(error)
 }
 
-/// Like [`may_pass`], but not if a person has to act first.
+/// Like [`may_pass`], but false if a person has to act first.
 pub(crate) fn is_transient(error: &Error) -> bool {
     may_pass(error) && decide(error, true, 1) != Next::Fail
 }

@@ -1,4 +1,4 @@
-//! The known nodes, groups and leaders, merged from the answers of all nodes.
+//! Leader discovery and the routing table: the known nodes, groups and leaders, merged from the answers of all nodes.
 
 mod detours;
 mod others;
@@ -31,7 +31,7 @@ const ASK_TIMEOUT: Duration = Duration::from_millis(1000);
 const STRAGGLER_TIMEOUT: Duration = Duration::from_millis(300);
 /// These errors carry no information about the node's groups.
 const REFUSALS: [Reason; 7] = [
-    // The process is fenced as a clone.
+    // The node's process is fenced, because it is a clone of another.
     Reason::GroupNotReady,
     Reason::Stopping,
     Reason::Internal,
@@ -131,7 +131,7 @@ impl Topology {
         let newer = route.leader.as_ref().is_none_or(|known| {
             status.term > known.term || (status.term == known.term && by_itself && !known.by_itself)
         });
-        if let (true, Some(address)) = (newer, address) {
+        if newer && let Some(address) = address {
             let is_ready = by_itself && status.ready;
             route.leader = Some(Claim { term: status.term, by_itself, is_ready, address });
         }
@@ -150,7 +150,7 @@ impl Topology {
         Some(address)
     }
 
-    /// The next replica, in turn.
+    /// The next replica, by round robin.
     fn replica(&mut self, group: u32) -> Option<Address> {
         let route = self.groups.get_mut(&group)?;
         route.turn = route.turn.wrapping_add(1);
@@ -193,7 +193,7 @@ pub(crate) struct Discovery {
     pub foreign: Vec<Address>,
     /// The client did not wait for all nodes.
     pub is_partial: bool,
-    /// It began while a name could still lead to further nodes.
+    /// The discovery began while the search behind an endpoint's name could still find further nodes.
     pub is_early: bool,
 }
 
@@ -229,7 +229,7 @@ impl Discovery {
     /// The error if all known nodes refuse the credentials.
     pub fn refusal(&self) -> Option<Error> {
         let is_all = !self.is_partial && self.answered == 0 && self.failures.iter().all(is_refusal);
-        self.failures.first().filter(|_| is_all).cloned()
+        if is_all { self.failures.first().cloned() } else { None }
     }
 
     fn failed(&mut self, address: Address, error: Error) {
@@ -305,14 +305,14 @@ impl Router {
         self.topology.lock().responsive.first().cloned()
     }
 
-    /// Lets a node with a replica of this group take the next such calls, if one answers.
+    /// Makes [`Router::any_node`] prefer a responsive node that has a replica of this group.
     pub fn prefer_replica(&self, group: u32) {
         let mut topology = self.topology.lock();
         let replicas = topology.replicas(group);
         topology.responsive.sort_by_key(|node| !replicas.iter().any(|(replica, _)| replica == node));
     }
 
-    /// Such a call has failed there, so the other nodes come first.
+    /// Stops [`Router::any_node`] from choosing a node at which a call has failed.
     pub fn pass_over(&self, address: &Address) {
         self.topology.lock().responsive.retain(|other| other != address);
     }
@@ -419,7 +419,7 @@ async fn ask(channels: &Channels, address: Address) -> (Address, Listing) {
 async fn ask_node(channels: &Channels, address: &Address) -> Listing {
     let connection = channels.get(address)?;
     let replaced = connection.replaced.clone();
-    // The search replaces connections that hang.
+    // The search replaces connections that hang, so ask again on the replacement.
     let over_the_next = async {
         replaced.cancelled().await;
         Box::pin(ask_over(channels, address, channels.get(address)?)).await
@@ -442,7 +442,7 @@ async fn ask_over(channels: &Channels, address: &Address, connection: Connection
         answer.get_ref().groups.is_empty() && !answer.metadata().contains_key(crate::cluster_id::METADATA)
     };
     match answers {
-        // It does not show that a group is gone: the cluster may be about to be restored.
+        // An empty node does not prove that a group is gone: the cluster may be about to be restored.
         Ok((_, groups)) if channels.has_met_cluster() && is_empty(&groups) => Err(Error::did_not_happen(
             Reason::GroupNotReady,
             format!("{address} has not joined a cluster yet"),
@@ -456,7 +456,8 @@ async fn ask_over(channels: &Channels, address: &Address, connection: Connection
     }
 }
 
-/// A request that a node answers from memory, because it can still serve reads while its disk stalls.
+/// Marks a request as discovery, which a node answers from memory. A node whose disk stalls can still serve reads, and
+/// so must be found.
 fn for_discovery<T>(message: T) -> tonic::Request<T> {
     let mut request = tonic::Request::new(message);
     request.metadata_mut().insert(DISCOVERY, MetadataValue::from_static(DISCOVERY_ON));

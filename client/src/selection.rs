@@ -90,7 +90,7 @@ impl Selection {
     }
 }
 
-/// `None` for the root.
+/// The parent of a key; `None` for the root.
 fn parent(key: &[u8]) -> Option<&[u8]> {
     (!key.is_empty()).then(|| &key[..key.iter().rposition(|byte| *byte == b'.').unwrap_or(0)])
 }

@@ -259,7 +259,7 @@ impl Txn {
         if items == 0 {
             return Err(Error::invalid("the transaction is empty; add a condition or an operation"));
         }
-        // Before packing: the layout has no room for more.
+        // Check this before packing, because the packed layout cannot represent more items.
         check_items(items).map_err(Error::invalid)?;
         let (mut then_ops, mut else_ops, mut value) = (Vec::new(), Vec::new(), Vec::new());
         for compare in &self.compares {

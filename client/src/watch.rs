@@ -339,7 +339,7 @@ impl StateWatch {
     /// Waits for the next state. Cancel safe: dropping this call loses no state.
     ///
     /// # Errors
-    /// The watch recovers from failures of nodes and connections. It ends after an error that does not pass by itself:
+    /// The watch recovers from failures of nodes and connections. It ends after an error that is not transient:
     /// - `Refused` with `InvalidKey` or `KeyTooLong`.
     /// - `Refused` with `AbovePartition`: only events can be watched above the partitions of a keyspace.
     /// - `Refused` with `IndexAhead`: the group has not reached [`StateWatchOptions::known_index`], which probably
@@ -370,7 +370,7 @@ impl EventWatch {
     /// same point. This does not affect other watches.
     ///
     /// # Errors
-    /// The watch recovers from failures of nodes and connections. It ends after an error that does not pass by itself:
+    /// The watch recovers from failures of nodes and connections. It ends after an error that is not transient:
     /// - `Refused` with `InvalidKey` or `KeyTooLong`.
     /// - `Refused` with `IndexAhead`: the group has not reached [`EventWatchBuilder::from`], which probably belongs to
     ///   another group.
@@ -414,8 +414,8 @@ impl EventWatch {
         flags.has_more
     }
 
-    /// Follows the numbers of the shards whose changes are held up, as the node has last reported them. A watch across
-    /// partitions goes on with the others. It later catches up, or returns [`Change::Resynced`].
+    /// Returns a receiver of the shards whose changes are held up, as the node has last reported them. A watch across
+    /// partitions continues with the other shards. It later catches up, or returns [`Change::Resynced`].
     pub fn missing_shards(&self) -> tokio::sync::watch::Receiver<Vec<u32>> {
         self.0.inbox.missing.subscribe()
     }

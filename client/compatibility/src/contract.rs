@@ -1,7 +1,7 @@
 //! The gRPC contract, as programs use it without the client: a node of one's own, and calls to it.
 //!
-//! Later versions may add fields to messages that end with `..Default::default()` here. Those that do not are sent with
-//! every field set, and stay as they are.
+//! Later versions may add fields to the messages that are built with `..Default::default()` here. The other messages
+//! are built with every field named, so they must never gain one.
 
 mod requests;
 mod responses;
@@ -82,7 +82,7 @@ fn codes_and_reasons_keep_numbers_and_names() {
     assert_eq!((Code::default(), Reason::default()), (Code::Success, Reason::Unspecified));
 }
 
-/// A program that names every value of these needs no other arm.
+/// These enums must never gain a value, because programs match on them exhaustively.
 #[test]
 fn other_enums_keep_their_values() {
     let number = |consistency| match consistency {

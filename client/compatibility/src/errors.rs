@@ -5,7 +5,7 @@ use dtkv_client::v1::{Code, Failure, NodeAddress};
 use dtkv_client::{Error, ErrorKind, explain};
 use std::time::Duration;
 
-/// There is no other kind.
+/// The match is exhaustive, so `ErrorKind` must never gain a variant.
 fn may_be_sent_again(error: &Error) -> bool {
     match error.kind() {
         ErrorKind::Refused(_code) => false,

@@ -1,4 +1,4 @@
-//! Keys, values and directories. Each example begins with a group that has none.
+//! Keys, values and directories. Each example starts with an empty group.
 
 use dtkv_client::v1::Code;
 use dtkv_client::{

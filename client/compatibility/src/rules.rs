@@ -1,4 +1,4 @@
-//! What programs compute without a node: limits, placement, and text as the command line reads and prints it.
+//! What programs compute without a node: limits, placement, and the text formats of the command line.
 
 use dtkv_client::input::{self, Decoder, Lines, TEXT_BYTES_MAX, Unreadable};
 use dtkv_client::limits::{

@@ -94,7 +94,7 @@ implement!(
 );
 implement!(Clone, Debug => KvClient<Channel>, AdminClient<Channel>);
 
-/// A node of one's own.
+/// A server implemented by a user's program.
 #[derive(Debug)]
 struct OwnNode;
 impl Kv for OwnNode {}

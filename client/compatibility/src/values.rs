@@ -1,5 +1,5 @@
-//! Values of the client that programs build in their own tests, and take apart. There is no other field, and no other
-//! variant.
+//! The client's structs and enums, as programs build and destructure them in their own tests. Every field and variant
+//! is named here, so these types must never gain one.
 
 use bytes::Bytes;
 use dtkv_client::admin::{GroupView, GroupsReport, InitReport, NodeInfo, NodeView, ReplicaView};
@@ -131,7 +131,7 @@ fn views_are_built_as_clusters_look() {
     assert!(report.created);
 }
 
-/// A program that names every variant needs no other arm.
+/// Programs match these enums exhaustively, without a wildcard arm.
 #[test]
 fn every_variant_is_known() {
     let answer = |answer: OpAnswer| match answer {

@@ -8,7 +8,8 @@ mod tests;
 
 use crate::v1::{Headroom, IdentityResponse};
 
-/// A node that was low accepts growth again when this fraction of its reserve is free in addition. This prevents flapping.
+/// Hysteresis against flapping: a node that was low accepts growth again only once this fraction of its reserve is free
+/// on top of the reserve.
 const HYSTERESIS_DIVISOR: u64 = 8;
 
 /// The memory reserve is this fraction of the limit, or this many bytes, but at most three eighths of the limit.
@@ -21,20 +22,21 @@ const OVERHEAD_DIVISOR: u64 = 24;
 /// The default disk reserve is at least this size, or this fraction of a small disk.
 const DISK_RESERVE_BYTES: u64 = 512 << 20;
 const DISK_RESERVE_DIVISOR: u64 = 20;
-/// The least margin of that reserve: the copies of the largest request fit into it, or this fraction of a tiny disk.
+/// The minimum margin in the disk reserve: enough for the copies of the largest request, or this fraction of a tiny
+/// disk.
 const MARGIN_BYTES: u64 = 32 << 20;
 const MARGIN_DIVISOR: u64 = 8;
 
 /// The default of `engine.write_buffer_bytes`, the memtable of the log. The sizes of all files of RocksDB follow from it.
 pub const WRITE_BUFFER_BYTES_DEFAULT: u64 = 128 << 20;
-/// That memtable has at most this fraction of the disk, because a dozen files of its size can be there at once.
+/// The memtable takes at most this fraction of the disk, because a dozen files of its size can exist at once.
 const WRITE_BUFFER_DIVISOR: u64 = 64;
 const WRITE_BUFFER_BYTES_MIN: u64 = 1 << 20;
-/// Under an ordinary write load, the next flushes and compactions need so many write buffers of disk space, ...
+/// Disk space that the next flushes and compactions need under an ordinary write load, in write buffers.
 const PENDING_BUFFERS: u64 = 3;
-/// ... the WAL and the tables of the logs take so many on a full disk, ...
+/// Disk space that the WAL and the tables of the logs take on a full disk, in write buffers.
 const LOG_BUFFERS: u64 = 5;
-/// ... and up to so many hold purged entries and replaced records, until the next routine compactions free them.
+/// Most disk space that purged entries and replaced records take until routine compactions free it, in write buffers.
 const OBSOLETE_BUFFERS: u64 = 24;
 
 /// The headroom of a node without replicas. A size of 0 means no memory limit, or an unknown disk.
@@ -45,7 +47,7 @@ pub fn of_empty_node(memory_limit: u64, disk_bytes: u64) -> Headroom {
     }
 }
 
-/// The headroom that a node reports, or that follows from its other figures. Its replicas have `data_bytes`.
+/// The headroom that a node reports, or an estimate for an older node. `data_bytes` is the size of its replicas.
 pub fn of_node(node: &IdentityResponse, data_bytes: u64) -> Headroom {
     node.headroom.unwrap_or_else(|| Headroom {
         memory_bytes: memory_of_older_node(node, data_bytes),
@@ -73,7 +75,7 @@ fn disk_of_older_node(node: &IdentityResponse, data_bytes: u64) -> Option<u64> {
     }
 }
 
-/// What a node that was low must have free besides this reserve, before it accepts growth again.
+/// The bytes that a node which was low must have free on top of this reserve, before it accepts growth again.
 pub fn hysteresis(reserve: u64) -> u64 {
     reserve / HYSTERESIS_DIVISOR
 }
@@ -139,20 +141,20 @@ pub fn write_buffer_max(total: u64) -> u64 {
     WRITE_BUFFER_BYTES_MIN.max(total / WRITE_BUFFER_DIVISOR)
 }
 
-/// What a node knows about its disk. Other programs may share the disk.
+/// The disk usage that a node measures. Other programs may share the disk.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct DiskUsage {
     /// The size of the disk.
     pub total: u64,
     /// The bytes that are free for the node.
     pub free: u64,
-    /// The size of its replicas, as in `GroupStatus.tree_bytes`. Their records take no more than that.
+    /// The size of the node's replicas, as in `GroupStatus.tree_bytes`. Their records take no more than that.
     pub data_bytes: u64,
-    /// The size of all its table files, with logs and obsolete records.
+    /// The size of all table files of the node, including logs and obsolete records.
     pub table_bytes: u64,
-    /// The size of its write buffer.
+    /// The size of the node's write buffer.
     pub write_buffer_bytes: u64,
-    /// The space that it reserves for the checkpoints of renewals and removes.
+    /// The space reserved for the checkpoints of renewals and removes.
     pub rewrite_bytes: u64,
     /// The setting `node.disk_reserve_bytes`.
     pub configured_reserve: Option<u64>,

@@ -63,7 +63,7 @@ pub fn check_options(op: &Op<'_>) -> Result<(), String> {
     Ok(())
 }
 
-/// Checks that an operation on something that a client owns names its client.
+/// Checks that an operation which needs an owner has a session, which names the client.
 ///
 /// # Errors
 /// A message that asks for a session.

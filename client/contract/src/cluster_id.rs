@@ -14,11 +14,14 @@ pub const RESTORED_FROM: &str = "dtkv-restored-from";
 /// Longer ids are not sent.
 const BYTES_MAX: usize = 256;
 
-/// Converts an id to a metadata value. `None` for an id that is empty, longer than 256 bytes, or not printable ASCII
-/// without blanks; clients of such a cluster are not checked.
+/// Converts an id to a metadata value. Returns `None` for an id that is empty, longer than 256 bytes, or not printable
+/// ASCII without blanks; clients of such a cluster are not checked.
 pub fn to_metadata(id: &str) -> Option<HeaderValue> {
     let is_fit = (1..=BYTES_MAX).contains(&id.len()) && id.bytes().all(|byte| byte.is_ascii_graphic());
-    HeaderValue::from_str(id).ok().filter(|_| is_fit)
+    if !is_fit {
+        return None;
+    }
+    HeaderValue::from_str(id).ok()
 }
 
 /// The failure that a node of cluster `own` returns to a client of cluster `wanted`.

@@ -1,4 +1,4 @@
-//! What operations can cost in a log entry beyond their own size, whatever the tree contains.
+//! Upper bounds on the work and memory that operations cause beyond their own size, whatever the tree contains.
 //!
 //! Clients put calls into one frame, and nodes put frames into one entry, only while their costs together are bounded. So
 //! no call reaches a limit because of another one.
@@ -15,15 +15,15 @@ use std::ops::Add;
 /// Maximum size of the result of a get besides its value.
 pub const GET_OVERHEAD_BYTES: usize = 66;
 
-/// What a node counts against a quota besides its key and value.
+/// The bytes that a node of the tree counts against a quota, besides its key and value.
 pub const NODE_BYTES: usize = 176;
 
-/// The worst case of some operations.
+/// The worst-case cost of a set of operations.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Cost {
-    /// Memory of the nodes that they create, without the keys and values that they contain themselves.
+    /// Memory of the nodes that the operations create, excluding the keys and values in the operations themselves.
     pub created_bytes: usize,
-    /// Size of what the gets in their transactions return.
+    /// Size of the results of the gets in transactions.
     pub read_bytes: usize,
     /// Recursive removes, each of which can visit a whole directory and then fail. A transaction counts once, because
     /// it ends at its first failure.
@@ -54,7 +54,8 @@ impl Cost {
             && self.removes <= FAILED_REMOVES_MAX
     }
 
-    /// The parents of `counted` have been paid for.
+    /// The cost of an operation that contains no others. Parents that it shares with the key `counted` are already
+    /// counted.
     #[inline]
     fn of_single(op: &Op<'_>, counted: &[u8]) -> Cost {
         let node = if op.kind.operation().growth == Growth::None { 0 } else { CREATED_NODE_BYTES };

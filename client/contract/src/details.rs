@@ -1,4 +1,4 @@
-//! The details of gRPC errors: a [`Failure`] in a `google.rpc.Status` or, before 0.8.0, alone.
+//! The details of gRPC errors: a [`Failure`] inside a `google.rpc.Status`, or a bare one as before 0.8.0.
 
 use crate::v1::Failure;
 use crate::v1::failure::Reason;
@@ -46,8 +46,9 @@ pub fn failure_of(status: &Status) -> Option<Failure> {
     }
 }
 
-/// Both formats begin with a number and a message, so the bare status of a proxy would pass for a definite failure.
-/// Only for preconditions does the number mean the same in both.
+/// Whether the details are a `google.rpc.Status` rather than a bare `Failure`. Both formats begin with a number and a
+/// message, so a proxy's status could be mistaken for a definite failure. The number means the same in both only for
+/// `FAILED_PRECONDITION`.
 fn is_standard(details: &pb::Status, status: &Status) -> bool {
     let repeats_status = details.code == i32::from(status.code()) && details.message == status.message();
     !details.details.is_empty() || repeats_status && status.code() != Code::FailedPrecondition

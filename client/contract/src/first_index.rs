@@ -1,7 +1,7 @@
 //! The index at which a new group begins. It is a part of the layout hash, so members that disagree about it have
 //! different generations, and never share a log.
 
-/// JSON numbers are exact up to here.
+/// The highest integer up to which JSON numbers are exact.
 pub const INDEX_MAX: u64 = 1 << 53;
 
 const MARK: &str = "/first-index=";

@@ -19,13 +19,14 @@ pub const SIZE_BYTES_DEFAULT: u64 = 64 << 20;
 pub const SIZE_BYTES_MIN: u64 = 64 << 10;
 /// Largest size. The history of a directory is found by reading all of it.
 pub const SIZE_BYTES_MAX: u64 = 1 << 30;
-/// A history takes at most this part of the quota.
+/// Divisor: a history takes at most the keyspace's quota divided by this.
 pub const QUOTA_PART: u64 = 4;
-/// The history keeps the contents of the directories that one call removes up to this many nodes.
+/// The history keeps the contents of removed directories for up to this many nodes per call.
 pub const REMOVED_NODES_MAX: usize = 25_000;
-/// The earlier values of one call may take this part of a shard's history. More would push out all other changes.
+/// Divisor: the earlier values of one call may take a shard's history size divided by this. More would evict all other
+/// changes.
 pub const CALL_PART: u64 = 2;
-/// About what a change takes in the history besides its key and value.
+/// Approximate size of a change in the history, besides its key and value.
 pub const CHANGE_BYTES: usize = 8;
 /// Maximum number of changes, nodes or edits in a page.
 pub const PAGE_ITEMS_MAX: usize = 10_000;
@@ -55,12 +56,13 @@ impl HistoryLimits {
 }
 
 impl Keyspace {
-    /// Whether it is set to keep a history.
+    /// Whether the keyspace is configured to keep a history.
     pub fn keeps_history(&self) -> bool {
         self.history.is_some_and(|limits| limits.is_on())
     }
 
-    /// The limits that its shards are to apply, after the default and the quota. None if they are to stay as they are.
+    /// The history limits for the shards to apply, with the default size and the quota taken into account. `None` means
+    /// that the shards keep their current limits.
     pub fn history_in_effect(&self) -> Option<HistoryLimits> {
         let HistoryLimits { age_ms, size_bytes } = self.history?;
         let wanted = if size_bytes == 0 { SIZE_BYTES_DEFAULT } else { size_bytes.min(SIZE_BYTES_MAX) };
@@ -75,7 +77,7 @@ impl KeyState {
         matches!(self.kind(), Kind::Value | Kind::Directory)
     }
 
-    /// Explains what the history lacks of a key with this state; None if it lacks nothing.
+    /// Explains why the history has incomplete data for this key. Returns `None` if nothing is missing.
     pub fn explain_gap(&self, key: &[u8]) -> Option<String> {
         let key = shown(key);
         Some(match (self.gap(), self.kind()) {
@@ -115,7 +117,8 @@ pub fn check_reason(reason: &str) -> Result<(), String> {
     }
 }
 
-/// A reason as it is stored: one line, without what could disturb a terminal. It is never longer than the original.
+/// A reason as it is stored: one line, without characters that could disturb a terminal. It is never longer than the
+/// original.
 pub fn plain_reason(reason: &str) -> String {
     printable(&Vec::from_iter(reason.split_whitespace()).join(" "))
 }

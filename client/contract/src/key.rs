@@ -21,7 +21,7 @@ pub fn is_below(key: &[u8], dir: &[u8]) -> bool {
     key.len() > dir.len() && covers(dir, key)
 }
 
-/// The key of the directory that has this one; empty for the root.
+/// The key of the parent directory; empty for the root.
 pub fn parent(key: &[u8]) -> &[u8] {
     &key[..key.iter().rposition(|byte| *byte == b'.').unwrap_or(0)]
 }

@@ -1,4 +1,5 @@
-//! Keyspaces: their names and limits, and which shard has a key. `Keyspace` in `admin.proto` describes the map.
+//! Keyspaces: their names and limits, and the shard map, which assigns keys to shards by linear hashing. `Keyspace` in
+//! `admin.proto` describes the map.
 
 #[doc(hidden)]
 pub mod catalog;
@@ -30,9 +31,9 @@ pub const NUMBER_MAX: u32 = 1_000_000;
 pub const CATALOG_GROUP: u32 = 1_000_000_000;
 /// All nodes must know this data format before the first keyspace is created.
 pub const DATA_FORMAT: u32 = 7;
-/// Likewise before a shard splits.
+/// All nodes must know this data format before a shard splits.
 pub const SPLIT_DATA_FORMAT: u32 = 9;
-/// Stands for the backup in the origin of an empty shard that has replaced a lost one.
+/// Takes the place of the backup in the origin of an empty shard that has replaced a lost one.
 pub const GIVEN_UP: &str = "given-up";
 
 const IDS_PER_KEYSPACE: u32 = 1_000;
@@ -82,7 +83,7 @@ pub fn numbers_of(group_id: u32) -> Option<(u32, u32)> {
     ((1..=NUMBER_MAX).contains(&keyspace) && shard < SHARDS_MAX).then_some((keyspace, shard))
 }
 
-/// The level that a stamp assumes, if it is for the same keyspace as `own`.
+/// The split level that `stamp` assumes, if it is for the same keyspace as the stamp `own`.
 #[inline]
 pub fn level_in(stamp: u64, own: u64) -> Option<u32> {
     (stamp >> 7 == own >> 7).then_some((stamp & 0x7F) as u32)
@@ -123,7 +124,7 @@ impl Keyspace {
         self.group_id(0)..self.group_id(self.shards)
     }
 
-    /// What a shard is by this map.
+    /// Describes the shard with this number, according to this map.
     pub fn shard(&self, number: u32) -> Shard {
         Shard {
             keyspace: self.name.clone(),
@@ -133,7 +134,8 @@ impl Keyspace {
         }
     }
 
-    /// The stamp for requests to a shard.
+    /// The stamp for requests to a shard. It encodes the keyspace and the level that the client assumes, so that the
+    /// shard can detect a stale map.
     pub fn stamp(&self, shard: u32) -> u64 {
         stamp(&self.name, self.partition_depth, self.level(shard))
     }
@@ -170,7 +172,7 @@ impl Shard {
         (xxh3_64(partition) as u32 >> self.level) as usize % Shard::HASH_BUCKETS
     }
 
-    /// The stamp of requests that take the shard for what it is.
+    /// The stamp that requests carry if their map is current for this shard.
     pub fn stamp(&self) -> u64 {
         stamp(&self.keyspace, self.partition_depth, self.level)
     }

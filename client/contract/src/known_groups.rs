@@ -3,12 +3,12 @@
 use crate::v1::KnownGroup;
 use std::collections::BTreeMap;
 
-/// Of two records of a group, the higher one counts. No two differ and rank the same, so all nodes end with the same one.
+/// Orders the records of a group; the highest rank wins. Different records never tie, so all nodes converge.
 pub fn rank(record: &KnownGroup) -> (u32, u32, bool) {
     (record.revision, record.voters, !record.destroyed)
 }
 
-/// The record that counts for each group, by id.
+/// The winning record of each group, by group id.
 pub fn newest(records: impl IntoIterator<Item = KnownGroup>) -> BTreeMap<u32, KnownGroup> {
     let mut newest = BTreeMap::new();
     for record in records {

@@ -1,4 +1,4 @@
-//! Where leaders belong: the priorities of nodes, and pins after a transfer by hand.
+//! Leader placement: the priorities of nodes, and the pinning of a leader after a manual transfer.
 
 use std::time::Duration;
 

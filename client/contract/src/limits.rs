@@ -20,13 +20,13 @@ pub const FRAME_OPS_MAX: usize = 256;
 pub const FRAME_BYTES_TARGET: usize = 64 << 10;
 /// Largest gRPC message that a node accepts, in bytes: a full batch and its envelope.
 pub const REQUEST_BYTES_MAX: usize = BATCH_BYTES_MAX + (1 << 20);
-/// Maximum size of what the gets of one frame or batch return, also those in transactions, in bytes. The answer to a
-/// single get always fits.
+/// Maximum total size of the results of the gets in one frame or batch, including those in transactions, in bytes. The
+/// answer to a single get always fits.
 pub const ANSWER_BYTES_MAX: usize = 16 << 20;
 /// Maximum size of the nodes that one request can create, in bytes. Each counts [`CREATED_NODE_BYTES`], and a parent
 /// directory also its full key. The parents of a single key always fit.
 pub const CREATED_BYTES_MAX: usize = 20 << 20;
-/// What each node counts towards [`CREATED_BYTES_MAX`].
+/// The bytes that each created node counts towards [`CREATED_BYTES_MAX`].
 pub const CREATED_NODE_BYTES: usize = 256;
 /// After this many recursive removes of large directories in one frame or batch have failed, the others remove only
 /// small ones: those with at most 256 nodes below them.
@@ -37,8 +37,8 @@ pub const GET_PAGE_BYTES_MAX: usize = 3 << 20;
 pub const WATCH_KEYS_MAX: usize = 1024;
 /// Maximum size of these keys together, in bytes.
 pub const WATCH_KEYS_BYTES_MAX: usize = 256 << 10;
-/// Maximum number of sessions in a group: clients whose numbered writes it remembers. Those whose retry was
-/// applied within the last hour come on top, up to three quarters of this number.
+/// Maximum number of sessions in a group, that is, of clients whose writes it deduplicates. Sessions with a retry
+/// applied within the last hour may exceed this limit, by up to three quarters of it.
 pub const SESSIONS_MAX: usize = 65_536;
 /// Maximum number of answers in one session.
 pub const SESSION_ANSWERS_MAX: usize = 1024;
@@ -63,6 +63,7 @@ pub fn check_key(key: &[u8]) -> Result<(), Code> {
     if key.len() > KEY_BYTES_MAX {
         return Err(Code::KeyTooLong);
     }
+    // Checks eight bytes at a time (SWAR).
     let mut found = 0;
     let mut dot_before = DOT_IN_FRONT;
     let mut words = key.chunks_exact(8);

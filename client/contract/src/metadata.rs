@@ -28,9 +28,9 @@ pub const PARTITION: &str = "dtkv-partition";
 
 /// What `WatchKeyspace` does while a shard cannot serve it.
 pub const MISSING_SHARDS: &str = "dtkv-missing-shards";
-/// It goes on with the other shards.
+/// The watch continues with the other shards.
 pub const MISSING_SHARDS_ALLOW: &str = "allow";
-/// It fails. This is the default.
+/// The watch fails. This is the default.
 pub const MISSING_SHARDS_FAIL: &str = "fail";
 /// The stamp of the shard that a call names by its group id, in decimal.
 pub const SHARD_STAMP: &str = "dtkv-shard-stamp";

@@ -19,7 +19,7 @@ pub mod option {
     pub const CREATE_PARENTS: u8 = 0x20;
     /// Remove the whole subtree.
     pub const RECURSIVE: u8 = 0x40;
-    /// The value of a put, or one of a compare-and-set, is empty on purpose. All bits were taken, so it has that of
+    /// The value of a put or a compare-and-set is empty on purpose. No bit was free, so this option shares the bit of
     /// [`RECURSIVE`], which these kinds do not accept.
     pub const EMPTY_VALUE: u8 = RECURSIVE;
     /// Apply only while a lock is held with this fencing token.
@@ -61,24 +61,24 @@ pub enum ValueRule {
 /// Whether the client that sends an operation matters.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Owner {
-    /// No, unless the operation has a TTL: the client then owns the new node.
+    /// The client matters only if the operation has a TTL: it then owns the new node.
     Irrelevant,
-    /// Yes: a client can remove only its own temporary nodes.
+    /// The client matters, because it can remove only its own temporary nodes.
     Considered,
-    /// Yes: the operation concerns what the client owns.
+    /// The operation acts on the nodes or locks that the client owns.
     Required,
 }
 
 /// Whether an operation can enlarge the tree. A node with a full disk refuses such operations.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Growth {
-    /// No.
+    /// Never enlarges the tree.
     None,
-    /// Yes.
+    /// Can enlarge the tree.
     Grows,
-    /// Only with [`option::NEW_VALUE`].
+    /// Can enlarge the tree only with [`option::NEW_VALUE`].
     WithNewValue,
-    /// If one of the operations that it contains can.
+    /// Can enlarge the tree if one of the operations inside can.
     AsContents,
 }
 
@@ -120,11 +120,11 @@ pub enum ResultShape {
 #[derive(Clone, Copy, Debug)]
 #[non_exhaustive]
 pub struct Operation {
-    /// The kind.
+    /// The kind that these rules apply to.
     pub kind: Kind,
-    /// The key.
+    /// The key that the operation takes.
     pub key: KeyRule,
-    /// The value.
+    /// The value that the operation takes.
     pub value: ValueRule,
     /// Accepted [`option`]s.
     pub takes: u8,
@@ -311,7 +311,7 @@ pub static OPERATIONS: [Operation; 15] = [
         ..KEEP_ALIVE
     },
     KEEP_ALIVE,
-    // It covers what is at or below its key.
+    // Applies to the owned nodes at or below the key.
     Operation { kind: Kind::DropOwner, key: KeyRule::NodeOrRoot, ..KEEP_ALIVE },
     Operation {
         kind: Kind::Txn,

@@ -1,4 +1,4 @@
-//! Who is behind a client id, for people.
+//! Owner labels: readable descriptions of the caller behind a client id, sanitized for terminals.
 
 use crate::v1::OwnerLabel;
 use std::fmt;
@@ -7,7 +7,7 @@ use std::fmt;
 pub const PART_BYTES_MAX: usize = 80;
 
 impl OwnerLabel {
-    /// A label of texts that a caller has chosen. They are cut, and lose what could disturb a terminal.
+    /// Builds a label from untrusted texts. Truncates them, and replaces characters that could disturb a terminal.
     #[doc(hidden)]
     pub fn new(name: &str, identity: &str, host: &str) -> OwnerLabel {
         let [name, identity, host] = [name, identity, host].map(part);
@@ -21,14 +21,15 @@ fn part(text: &str) -> String {
     printable(kept) + if is_cut { "..." } else { "" }
 }
 
-/// Replaces what could disturb a terminal.
+/// Replaces control characters and bidirectional overrides, which could disturb a terminal.
 pub(crate) fn printable(text: &str) -> String {
     let changes_direction = |c| matches!(c, '\u{202a}'..='\u{202e}' | '\u{2066}'..='\u{2069}');
     text.replace(|c: char| c.is_control() || changes_direction(c), "?")
 }
 
-/// Many characters look like a closing quote, so beyond ASCII only letters and digits stay as they are. Some letters do
-/// too, so none stays in a text with a colon, which it needs to imitate an identity.
+/// Quotes an untrusted text so that it cannot spoof an identity. Many characters look like a closing quote, so
+/// non-ASCII characters other than letters and digits are escaped. Some letters look like one too, so all are escaped
+/// if the text has a colon, which an imitated identity needs.
 fn quoted(text: &str) -> String {
     let is_modifier = |c| matches!(c, '\u{2b0}'..='\u{2ff}' | '\u{374}' | '\u{ff9e}');
     let keeps_letters = !text.contains(':');
@@ -38,8 +39,8 @@ fn quoted(text: &str) -> String {
 }
 
 impl fmt::Display for OwnerLabel {
-    /// Like `"nightly" as token:backup on "host-a"`. What the caller has chosen is in quotes, so that it cannot pass for an
-    /// identity.
+    /// Like `"nightly" as token:backup on "host-a"`. Texts that the caller chose are in quotes, so that they cannot
+    /// pass for an identity.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let OwnerLabel { name, identity, host } = self;
         let parts = [

@@ -101,7 +101,7 @@ impl<'a> Op<'a> {
         if self.has_empty_value() { Op { recursive: is_allowed, ..self } } else { self }
     }
 
-    /// Whether it stores or expects an empty value, and [may do so](Op::allow_empty).
+    /// Whether the operation stores or expects an empty value, and [may do so](Op::allow_empty).
     #[inline]
     pub fn uses_empty_value(&self) -> bool {
         self.recursive && self.has_empty_value()
@@ -252,7 +252,7 @@ pub fn ops(bytes: &[u8]) -> Ops<'_> {
     Ops { reader: Reader { bytes, at: 0 } }
 }
 
-/// Reads well-formed operations, with those inside batches and transactions in their place.
+/// Reads well-formed operations, and flattens batches and transactions into the operations that they contain.
 #[doc(hidden)]
 pub fn single_ops(bytes: &[u8]) -> impl Iterator<Item = Op<'_>> {
     ops(bytes).flatten().flat_map(|op| {
@@ -358,7 +358,7 @@ const NODE_LEASE: u8 = 8;
 const NODE_HEADER_BYTES: usize = 42;
 
 impl PackedNode<'_> {
-    /// Length of what [`PackedNode::pack`] appends.
+    /// The number of bytes that [`PackedNode::pack`] appends.
     #[doc(hidden)]
     pub fn packed_len(&self) -> usize {
         NODE_HEADER_BYTES + self.value.len() + self.lease.map_or(0, |_| 24)

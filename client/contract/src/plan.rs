@@ -27,14 +27,14 @@ use xxhash_rust::xxh3::Xxh3;
 
 /// Maximum number of keys that one step creates or overwrites.
 pub const WRITES_MAX: usize = 10_000;
-/// Maximum number of keys that it removes or only checks.
+/// Maximum number of keys that one step removes or only checks.
 pub const OTHERS_MAX: usize = 20_000;
 
 /// Why there is no plan, or why it cannot be applied in one step.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum Refusal {
-    /// The keys are not as the change needs them.
+    /// The current state of the keys does not allow the change.
     #[error("{1}")]
     Keys(Code, String),
     /// The history lacks a value.
@@ -54,7 +54,7 @@ pub struct Plan {
     partition_depth: u32,
     /// The source of a move, which is never removed before its copy is written.
     moved: Option<Bytes>,
-    /// What the missing parents of its keys count against a quota, once they were read.
+    /// The bytes that missing parents count against a quota. Known only after the parents have been read.
     parent_bytes: u64,
     removes_first: bool,
 }
@@ -96,7 +96,7 @@ impl Plan {
         Ok(plan)
     }
 
-    /// Takes the edits below a directory before its own.
+    /// Adds one edit. The edits below a directory must come before the directory's own.
     fn add(&mut self, edit: Edit, removed_children: &mut HashMap<Bytes, u32>) {
         let child_count = edit.before.as_ref().map_or(0, |before| before.child_count);
         let keeps_children = removed_children.remove(&edit.key).unwrap_or(0) < child_count;
@@ -118,7 +118,7 @@ impl Plan {
         self.edits.iter().filter(|edit| edit.after.is_some())
     }
 
-    /// Whether it changes nothing.
+    /// Whether the plan changes nothing.
     pub fn is_empty(&self) -> bool {
         self.changes().next().is_none()
     }
@@ -128,7 +128,7 @@ impl Plan {
         &self.left_alone
     }
 
-    /// A warning for people if the keyspace keeps a history that is too small for what this plan changes.
+    /// Returns a warning if the keyspace keeps a history that is too small for the changes of this plan.
     pub fn history_warning(&self, keyspace: &Keyspace) -> Option<String> {
         let size_bytes = keyspace.history_in_effect().filter(|limits| limits.is_on())?.size_bytes;
         let mut by_shard = BTreeMap::<u32, usize>::new();
@@ -167,7 +167,7 @@ impl Plan {
         Ok(self.edits.iter().map(Edit::for_request).collect())
     }
 
-    /// Equal for two plans if they read and write the same, so that a person can approve a plan by it.
+    /// A hash of everything that the plan reads and writes, by which a person can approve the plan.
     pub fn digest(&self) -> String {
         let mut hasher = Xxh3::new();
         for edit in &self.edits {
@@ -186,7 +186,7 @@ impl Plan {
 }
 
 impl Edit {
-    /// What the key is before and after. An edit that only checks leaves it what it is.
+    /// The kind of the key before and after the edit. Both are equal for an edit that only checks.
     pub fn kinds(&self) -> (Kind, Kind) {
         let before = self.before.as_ref().map_or(Kind::Absent, KeyState::kind);
         (before, self.after.as_ref().map_or(before, KeyState::kind))

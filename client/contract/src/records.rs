@@ -19,10 +19,10 @@ use xxhash_rust::xxh3::Xxh3;
 /// The newest data format whose records this release can read.
 pub const DATA_FORMAT: u32 = 10;
 
-/// Two lengths before each record.
+/// The size of the two lengths before each record.
 pub const HEAD_BYTES: usize = 8;
 
-/// The lengths before this record.
+/// Encodes the two lengths that precede this record.
 pub fn head(key: &[u8], record: &[u8]) -> [u8; HEAD_BYTES] {
     (key.len() as u64 | (record.len() as u64) << 32).to_le_bytes()
 }
@@ -63,7 +63,7 @@ impl Hasher {
         self.digest.update(chunk);
     }
 
-    /// The sum of all that was added.
+    /// The count, size and digest of all records added so far.
     pub fn sum(&self) -> RecordsSum {
         RecordsSum {
             records: self.records,

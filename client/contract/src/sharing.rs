@@ -1,8 +1,8 @@
-//! Decides which calls may share a log entry, and so an index.
+//! Conflict detection for batching: decides which calls may share a log entry, and so an index.
 //!
-//! Two calls may not if one writes a key that the other writes too, or a key below it. That also covers the keys that a
-//! call changes without naming them: parents, the contents of a directory, and the entries of a lock. Their
-//! [costs](crate::cost) together must be bounded as well.
+//! Two calls conflict if one writes a key that the other writes too, or a key below it. That also covers the keys that
+//! a call changes without naming them: parents, the contents of a directory, and the entries of a lock.
+//! The sum of the calls' [costs](crate::cost) must be bounded as well.
 //!
 //! Calls with empty values share only with each other, because a cluster that cannot store those yet refuses the whole
 //! frame.
@@ -13,29 +13,29 @@ use crate::packed::{self, Kind, Op};
 use std::collections::HashMap;
 use std::hash::{BuildHasher, BuildHasherDefault, Hasher, RandomState};
 
-/// The calls of one entry.
+/// The keys and costs of the calls in one entry, against which each further call is checked.
 #[derive(Debug)]
 pub struct Company {
-    /// By the hash of the key. A collision only keeps two calls apart.
+    /// Indexed by the hash of the key. A collision is harmless: it only keeps two calls apart.
     keys: HashMap<u64, Use, BuildHasherDefault<Unchanged>>,
     seed: u64,
     calls: u32,
-    /// A call can write any key.
+    /// Some call can write any key.
     is_everywhere: bool,
     /// The last call uses an empty value.
     has_empty_value: bool,
     cost: Cost,
 }
 
-/// How a key is used, and by which call first.
+/// How a key is used, and which call used it first.
 #[derive(Clone, Copy, Debug)]
 struct Use {
     call: u32,
-    /// If not, only keys below it are.
+    /// Whether the key itself is written, and not only keys below it.
     is_written: bool,
 }
 
-/// For keys that are hashes already.
+/// A pass-through hasher, for keys that are hashes already.
 #[derive(Default)]
 struct Unchanged(u64);
 
@@ -55,7 +55,7 @@ impl Hasher for Unchanged {
     }
 }
 
-/// The table keeps room for this many keys between entries.
+/// The table keeps capacity for this many keys between entries.
 const KEYS_KEPT_MAX: usize = 1024;
 
 impl Default for Company {
@@ -73,7 +73,8 @@ impl Default for Company {
 }
 
 impl Company {
-    /// Adds the operations of one call. False if they need another entry than the earlier calls; they begin it then.
+    /// Adds the operations of one call. Returns false if the call conflicts with the earlier ones; the set then starts
+    /// over with this call, for the next entry.
     #[inline]
     pub fn join<'a, I: Iterator<Item = Op<'a>>>(&mut self, ops: impl Fn() -> I) -> bool {
         let is_first = self.calls == 0;
@@ -89,7 +90,9 @@ impl Company {
     pub fn clear(&mut self) {
         self.keys.clear();
         self.keys.shrink_to(KEYS_KEPT_MAX);
-        (self.calls, self.is_everywhere, self.cost) = (0, false, Cost::default());
+        self.calls = 0;
+        self.is_everywhere = false;
+        self.cost = Cost::default();
     }
 
     #[inline]
@@ -112,7 +115,7 @@ impl Company {
         packed::ops(ops).flatten().fold(true, |is_apart, op| self.note(&op) & is_apart)
     }
 
-    /// Notes the keys whose index an operation can change. False if an earlier call is in the way.
+    /// Records the keys whose index an operation can change. Returns false on a conflict with an earlier call.
     #[inline]
     fn note(&mut self, op: &Op<'_>) -> bool {
         match op.kind {

@@ -13,7 +13,6 @@ use std::io::{ErrorKind, Write};
 use std::path::PathBuf;
 use std::process::Command;
 
-/// Where the contract is.
 fn directory() -> PathBuf {
     PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("proto")
 }
@@ -22,7 +21,7 @@ fn committed_path() -> PathBuf {
     directory().join("dtkv_v1.bin")
 }
 
-/// Everything of the contract by its full name, as text that must not change.
+/// Each element of the contract by its full name, with a description that must not change.
 type Contract = BTreeMap<String, String>;
 
 fn contract(set: &FileDescriptorSet) -> Contract {
@@ -70,7 +69,7 @@ fn add_service(parent: &str, service: &ServiceDescriptorProto, items: &mut Contr
     }
 }
 
-/// What of the old contract is gone or has changed.
+/// The elements of the old contract that were removed or changed.
 fn breaks(old: &Contract, new: &Contract) -> Vec<String> {
     let broken = old.iter().filter(|(name, text)| new.get(*name) != Some(*text));
     broken.map(|(name, text)| format!("{name}: was {text:?}, is {:?}", new.get(name))).collect()
@@ -98,7 +97,7 @@ fn contract_only_grows() {
             broken.join("\n")
         );
     }
-    // Only when it changes: cargo builds everything again after a write.
+    // Write only on a change, because cargo rebuilds everything after a write.
     let bytes = current().encode_to_vec();
     if std::env::var_os("DTKV_WRITE_DESCRIPTOR").is_some()
         && std::fs::read(&path).ok().as_ref() != Some(&bytes)
@@ -172,7 +171,7 @@ fn contract_compiles_for_other_languages() {
     protoc.args(["java_out", "csharp_out"].map(|option| into(option, scratch.path())));
     let output = match protoc.output() {
         Err(error) if error.kind() == ErrorKind::NotFound => {
-            // Past the capture of the test's output.
+            // Bypasses the capture of the test's output.
             let why = "there is no protoc; Debian's package is protobuf-compiler";
             return writeln!(std::io::stderr(), "skipped: compatibility: {why}").unwrap();
         }

@@ -18,16 +18,16 @@ pub const ALL_KEYSPACES: &str = "*";
 pub struct AccessFile {
     /// Required, so that an empty file does not switch the rules off.
     pub mode: Mode,
-    /// The rules. None forbids anything.
+    /// The rules. They only grant rights; there are no deny rules.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub allow: Vec<Rule>,
     /// Static tokens by name.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub tokens: BTreeMap<String, Hashes>,
-    /// Whose tokens of ServiceAccounts are accepted.
+    /// The issuers whose ServiceAccount tokens are accepted.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub issuer: Vec<Issuer>,
-    /// Whose tokens of people are accepted.
+    /// The OpenID Connect providers whose user tokens are accepted.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub oidc: Vec<Provider>,
 }
@@ -36,12 +36,12 @@ pub struct AccessFile {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize, Serialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Mode {
-    /// The same as without a file. Rules and tokens are ignored.
+    /// The call is handled as if there were no access file. Rules and tokens are ignored.
     #[default]
     Off,
-    /// The same as without a file, and it is logged and counted.
+    /// The call is handled as if there were no access file, but is logged and counted.
     Log,
-    /// It is refused.
+    /// The call is refused.
     Enforce,
 }
 
@@ -64,7 +64,7 @@ pub enum Audit {
     /// One line a minute.
     #[default]
     Summary,
-    /// One line for each.
+    /// One line for each write.
     Each,
 }
 
@@ -74,7 +74,7 @@ pub enum Audit {
 pub struct Rule {
     /// `sa:NAMESPACE/NAME`, `cert:DNS_NAME`, `token:NAME`, `user:PROVIDER/NAME`, `group:PROVIDER/NAME` or [`ANYONE`].
     pub who: Vec<String>,
-    /// `None`: all numbered groups, unless the rule is for keyspaces.
+    /// The numbered groups that the rule covers. `None` means all of them, unless the rule is for keyspaces.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub groups: Option<Vec<u32>>,
     /// Names, or [`ALL_KEYSPACES`]. `None`: the rule covers no keyspace.
@@ -83,7 +83,7 @@ pub struct Rule {
     /// This key and all below it; empty for the whole group. Required for `read` and `write`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub prefix: Option<String>,
-    /// What they may do.
+    /// The actions that the rule allows.
     pub verbs: Vec<Verb>,
     /// How writes are audited.
     #[serde(default)]
@@ -155,7 +155,7 @@ impl AccessFile {
         Ok(file)
     }
 
-    /// Rules that are valid, but hardly do what their author meant.
+    /// Warnings about rules that are valid, but probably do not do what their author meant.
     pub fn warnings(&self) -> Vec<String> {
         let mut all = Vec::new();
         for (number, rule) in (1..).zip(&self.allow) {
@@ -265,7 +265,7 @@ impl Hashes {
 }
 
 impl Mode {
-    /// As in the file.
+    /// The name of the mode in the file.
     pub fn name(self) -> &'static str {
         match self {
             Mode::Off => "off",
@@ -276,7 +276,7 @@ impl Mode {
 }
 
 impl Verb {
-    /// As in the file.
+    /// The name of the verb in the file.
     pub fn name(self) -> &'static str {
         match self {
             Verb::Read => "read",

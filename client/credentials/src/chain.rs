@@ -1,5 +1,5 @@
-//! The links from a certificate to its root, and which of them causes a refusal. Nothing here grants trust: only
-//! `webpki` does.
+//! Builds certificate chains, to name the certificate that causes a refusal. Nothing here grants trust: only `webpki`
+//! does.
 
 use crate::flaw::{Flaw, KEYS};
 use crate::inspect::Certificate;
@@ -42,7 +42,7 @@ impl Credentials {
         Certificate::all(CA, self.files().ca.as_deref().unwrap_or_default())
     }
 
-    /// Names the link that has the flaw.
+    /// Finds the certificate in the chain that has the flaw, and describes the problem.
     pub(crate) fn culprit(&self, chain: &[CertificateDer<'_>], flaw: &Flaw) -> Option<Problem> {
         let own: Vec<_> = chain.iter().map_while(|der| Certificate::from_der(der).ok()).collect();
         let path = completed(vec![own.first()?.clone()], &[own, self.trusted().ok()?].concat());
@@ -64,7 +64,8 @@ impl Credentials {
     }
 }
 
-/// Appends the CAs above the last link. Of a CA that was renewed with the same key, it takes the one that lasts longest.
+/// Appends the CAs above the last certificate of `path`. If a CA was renewed with the same key, takes the certificate
+/// that expires last.
 pub(crate) fn completed(mut path: Vec<Certificate>, cas: &[Certificate]) -> Vec<Certificate> {
     while let Some(last) = path.last().filter(|last| !last.is_root() && path.len() < LINKS_MAX) {
         let parents = cas.iter().filter(|ca| !path.contains(ca) && last.descends_from(ca));
@@ -91,10 +92,11 @@ pub fn with_roots(trusted: &str, chain: Option<&str>) -> Result<String, Problem>
     Ok(pem)
 }
 
-/// Checks that every link is valid at this time. Unlike OpenSSL, `webpki` ignores the times of a trusted CA.
+/// Checks that every certificate of the chain is valid at this time. Unlike OpenSSL, `webpki` ignores the validity
+/// period of a trusted CA.
 ///
 /// # Errors
-/// Names the highest link that is not, because renewing those below it would not help.
+/// Names the highest invalid certificate, because renewing those below it would not help.
 pub fn check_times(path: &[Certificate], now: SystemTime) -> Result<(), Problem> {
     let problem = |link: &Certificate| {
         let (title, [from, until]) = (link.title(), link.dates());
@@ -104,7 +106,10 @@ pub fn check_times(path: &[Certificate], now: SystemTime) -> Result<(), Problem>
         (now < link.not_before)
             .then(|| format!("{title} is not valid yet (only from {from}); check the clock of this machine"))
     };
-    path.iter().rev().find_map(problem).map(Problem).map_or(Ok(()), Err)
+    match path.iter().rev().find_map(problem) {
+        Some(message) => Err(Problem(message)),
+        None => Ok(()),
+    }
 }
 
 pub(crate) fn check_names(cas: &[Certificate], names: &[String]) -> Result<(), Problem> {

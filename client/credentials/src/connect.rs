@@ -17,7 +17,7 @@ use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
 use tower::{BoxError, Service};
 
-/// What a node that requires TLS sends to callers in plaintext, in its GOAWAY.
+/// The GOAWAY message that a node which requires TLS sends to plaintext callers.
 pub const WANTS_TLS: &str =
     "this port wants TLS: give --credentials, a directory with the ca.crt of the cluster";
 
@@ -109,7 +109,7 @@ pub fn refusal_of_caller(error: &rustls::Error) -> Option<String> {
     }
 }
 
-/// An alert is all that a caller learns, and each stands for several flaws.
+/// The possible causes of a TLS alert. The caller receives only the alert, and each alert stands for several flaws.
 fn flaw_behind(alert: AlertDescription) -> Option<String> {
     Some(match alert {
         AlertDescription::UnknownCA => {

@@ -16,7 +16,7 @@ use std::fmt;
 use std::sync::{Arc, LazyLock};
 use webpki::KeyUsage;
 
-/// Never the default of the process, which panics unless a program has exactly one provider.
+/// An explicit crypto provider. The process-wide default panics unless a program has exactly one provider.
 static PROVIDER: LazyLock<Arc<CryptoProvider>> = LazyLock::new(|| {
     use ring::cipher_suite::{
         TLS13_AES_128_GCM_SHA256, TLS13_AES_256_GCM_SHA384, TLS13_CHACHA20_POLY1305_SHA256,
@@ -30,11 +30,11 @@ static PROVIDER: LazyLock<Arc<CryptoProvider>> = LazyLock::new(|| {
 /// Whether a port wants a certificate from its callers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ClientCertificate {
-    /// It does not ask.
+    /// The port does not ask for a certificate.
     Ignored,
-    /// It asks, and checks one that is shown.
+    /// The port asks for a certificate, and verifies it if the caller presents one.
     Optional,
-    /// It refuses callers without a good one.
+    /// The port refuses callers without a valid certificate.
     Required,
 }
 
@@ -106,7 +106,7 @@ impl Credentials {
         })
     }
 
-    /// What these credentials were made from.
+    /// The files from which these credentials were loaded.
     pub fn files(&self) -> &Files {
         &self.files
     }
@@ -240,7 +240,7 @@ impl Trust {
     }
 }
 
-/// At least one certificate.
+/// Parses the certificates in a PEM file, which must have at least one.
 pub(crate) fn certificates(file: &str, pem: &str) -> Result<Vec<CertificateDer<'static>>, Problem> {
     // `cat` joins files that lack a final line end like this, and the parser would skip the second.
     let pem = pem.replace("----------BEGIN", "-----\n-----BEGIN");
@@ -288,11 +288,15 @@ fn authorization(text: &str) -> Result<HeaderValue, Problem> {
     let text = text.trim();
     let is_fit =
         (1..=token::BYTES_MAX).contains(&text.len()) && text.bytes().all(|byte| byte.is_ascii_graphic());
-    let value = HeaderValue::from_str(&format!("Bearer {text}")).ok().filter(|_| is_fit);
-    let problem = || {
-        Problem(format!("{TOKEN} must hold one token of 1 to {} bytes and nothing else", token::BYTES_MAX))
+    let mut value = match HeaderValue::from_str(&format!("Bearer {text}")) {
+        Ok(value) if is_fit => value,
+        _ => {
+            return Err(Problem(format!(
+                "{TOKEN} must hold one token of 1 to {} bytes and nothing else",
+                token::BYTES_MAX
+            )));
+        }
     };
-    let mut value = value.ok_or_else(problem)?;
     value.set_sensitive(true);
     Ok(value)
 }

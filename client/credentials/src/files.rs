@@ -17,7 +17,7 @@ pub const KEY: &str = "tls.key";
 pub const TOKEN: &str = "token";
 
 const FILE_BYTES_MAX: u64 = 1 << 20;
-/// The pauses before files are read again, while key and certificate do not fit.
+/// The delays before the files are read again, while the key does not match the certificate.
 const PAUSES_MS: [u64; 4] = [5, 25, 100, 300];
 /// The link that Kubernetes switches to replace all files of a volume at once.
 const VOLUME_VERSION: &str = "..data";
@@ -42,8 +42,8 @@ impl fmt::Debug for Files {
 }
 
 impl Files {
-    /// Reads a directory. If it is replaced by switching a link, all files are of one version. Otherwise key and
-    /// certificate change one after the other, so this blocks for up to half a second while they do not fit.
+    /// Reads a directory. If it is replaced by switching a symlink, all files are of one version. Otherwise key and
+    /// certificate change one after the other, so this blocks for up to half a second while they do not match.
     ///
     /// # Errors
     /// If the directory or a file in it cannot be read.
@@ -102,7 +102,7 @@ impl Files {
     }
 }
 
-/// Replaces a file in one step. Only its owner can read a secret.
+/// Replaces a file atomically. With `is_secret`, only the owner can read it.
 ///
 /// # Errors
 /// If it cannot be written.
@@ -110,7 +110,7 @@ pub fn write_file(path: &Path, text: &str, is_secret: bool) -> io::Result<()> {
     Draft::new(path, text, is_secret)?.publish()
 }
 
-/// The next content of a file, under another name.
+/// A temporary file that is renamed to its target, for an atomic replacement.
 struct Draft {
     path: PathBuf,
     target: PathBuf,
@@ -135,7 +135,7 @@ impl Draft {
 
 impl Drop for Draft {
     fn drop(&mut self) {
-        // It is gone already if it was published.
+        // After the rename, the temporary file no longer exists.
         let _ = fs::remove_file(&self.path);
     }
 }

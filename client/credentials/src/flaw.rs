@@ -7,7 +7,8 @@ use std::fmt;
 /// The keys that `ring` can sign with.
 pub(crate) const KEYS: &str = "RSA with 2048, 3072 or 4096 bits, ECDSA P-256 or P-384, or Ed25519";
 
-/// A verifier's reason, which does not say which link has it. As text, it continues "the certificate ...".
+/// A verifier's reason for a refusal, which does not identify the certificate. Its text continues "the certificate
+/// ...".
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum Flaw {
     Expired,

@@ -64,12 +64,12 @@ impl Certificate {
         certificates(file, pem)?.iter().map(|der| Certificate::from_der(der)).collect()
     }
 
-    /// Whether this CA has signed it, whatever the time.
+    /// Whether `ca` has signed this certificate, regardless of validity periods.
     pub fn is_signed_by(&self, ca: &Certificate) -> bool {
         self.issuer == ca.subject && self.check_signature(ca).is_ok()
     }
 
-    /// Whether it has signed itself.
+    /// Whether the certificate is self-signed.
     pub fn is_root(&self) -> bool {
         self.descends_from(self)
     }
@@ -89,7 +89,7 @@ impl Certificate {
         parse_x509_certificate(&self.der).expect("from_der has parsed it").1
     }
 
-    /// Its name in messages. A root of X.509 version 1 does not say that it is a CA.
+    /// The name of the certificate in messages. A root of X.509 version 1 is not marked as a CA.
     pub(crate) fn title(&self) -> String {
         if self.is_ca || self.is_root() {
             format!("the CA {:?}", self.subject)

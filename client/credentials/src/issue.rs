@@ -103,9 +103,11 @@ impl Authority {
         let Files { certificate: Some(certificate), key: Some(key), ca, .. } = Files::read(directory)? else {
             return Err(Problem(format!("{CERTIFICATE} or {KEY} is missing; `dtkv cert ca` makes them")));
         };
-        ca.as_deref()
-            .into_iter()
-            .try_fold(Authority::load(Pair { certificate, key })?, Authority::with_parents)
+        let authority = Authority::load(Pair { certificate, key })?;
+        match ca {
+            Some(ca) => authority.with_parents(&ca),
+            None => Ok(authority),
+        }
     }
 
     /// The cluster of a CA that [`Authority::create`] has made.
@@ -228,6 +230,7 @@ fn params(
     let mut params = CertificateParams::new(names).map_err(failed)?;
     params.distinguished_name = DistinguishedName::new();
     params.distinguished_name.push(DnType::CommonName, subject);
-    (params.not_before, params.not_after) = ((now - BACKDATED).into(), end.into());
+    params.not_before = (now - BACKDATED).into();
+    params.not_after = end.into();
     Ok(params)
 }

@@ -32,7 +32,7 @@ impl Name {
         Name { role, cluster: cluster_label(cluster_id) }
     }
 
-    /// `None` for any other DNS name, including wildcards.
+    /// Parses a name of this form. Returns `None` for any other DNS name, including wildcards.
     pub fn parse(name: &str) -> Option<Name> {
         let (role, cluster) = name.strip_suffix(DOMAIN)?.rsplit_once('.')?;
         let role = match role.strip_suffix(".client") {

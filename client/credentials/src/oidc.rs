@@ -23,16 +23,16 @@ pub struct Provider {
     pub url: String,
     /// The claim `aud` must contain one of these client ids.
     pub audiences: Vec<String>,
-    /// The claim that names the user. `None`: `email`.
+    /// The claim that names the user; `email` by default.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub user_claim: Option<String>,
-    /// The claim that lists the user's groups. `None`: `groups`.
+    /// The claim that lists the user's groups; `groups` by default.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub groups_claim: Option<String>,
     /// Whether an e-mail address counts without `email_verified`.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub trust_unverified_email: bool,
-    /// The CAs of the provider's server, in PEM. `None`: the public ones.
+    /// The CAs of the provider's server, in PEM; the public CAs by default.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub ca: Option<String>,
     /// A JSON Web Key Set. With it, the provider is never contacted.

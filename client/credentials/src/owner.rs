@@ -20,7 +20,7 @@ pub fn is_bound(id: &[u8]) -> bool {
     id.get(VERSION_AT).is_some_and(|byte| byte & 0xf0 == VERSION)
 }
 
-/// Maps an id to one of this identity, always to the same. An id that belongs to the identity stays as it is.
+/// Deterministically maps an id to one that belongs to this identity. An id that already does is unchanged.
 pub fn bind(identity: &str, id: [u8; 16]) -> [u8; 16] {
     let prefix = prefix(identity);
     if id.starts_with(&prefix) {
@@ -43,7 +43,8 @@ pub fn named(name: &[u8]) -> [u8; 16] {
 pub fn derive(parts: &[&[u8]]) -> [u8; 16] {
     let hash = sha256(&parts.iter().flat_map(|part| sha256(part)).collect::<Vec<u8>>());
     let mut id: [u8; 16] = std::array::from_fn(|at| hash[at]);
-    (id[VERSION_AT], id[8]) = (id[VERSION_AT] & 0x0f | 0x40, id[8] & 0x3f | 0x80);
+    id[VERSION_AT] = id[VERSION_AT] & 0x0f | 0x40;
+    id[8] = id[8] & 0x3f | 0x80;
     id
 }
 

@@ -46,7 +46,8 @@ impl AsyncRead for Socket {
         into.put_slice(&ahead[*taken..end]);
         *taken = end;
         if end == ahead.len() {
-            (*ahead, *taken) = (Vec::new(), 0);
+            *ahead = Vec::new();
+            *taken = 0;
         }
         Poll::Ready(Ok(()))
     }

@@ -32,7 +32,7 @@ pub fn check_name(name: &str) -> Result<(), Problem> {
     )))
 }
 
-/// What the access file holds in place of a static token.
+/// The hash that the access file stores in place of a static token.
 pub fn hash(token: &str) -> String {
     format!("sha256:{}", fingerprint(token.as_bytes()))
 }
@@ -48,8 +48,8 @@ pub fn service_account(subject: &str) -> Option<String> {
     Some(format!("sa:{namespace}/{name}"))
 }
 
-/// What the client ids of a person depend on. Only nodes know which claim names the user, but clients can read these two.
-/// Stored nodes contain such ids, so this must never change.
+/// The string from which the client ids of a person are derived. Only nodes know which claim names the user, but
+/// clients can read issuer and subject. Stored nodes contain such ids, so this must never change.
 pub fn account(issuer: &str, subject: &str) -> String {
     format!("oidc:{issuer}#{subject}")
 }
@@ -62,7 +62,8 @@ pub fn claimed_identity(token: &str) -> Option<String> {
     }
 }
 
-/// What the client ids of a token's holder depend on: its identity, or the [`account`] of a person. Nothing is verified.
+/// The string from which the client ids of a token's holder are derived: its identity, or the [`account`] of a person.
+/// Nothing is verified.
 pub fn claimed_owner(token: &str) -> Option<String> {
     claimed_identity(token).or_else(|| {
         let claims = claims(token)?;

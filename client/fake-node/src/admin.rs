@@ -271,7 +271,7 @@ impl Admin for Service {
         }))
     }
 
-    /// Three bytes at a time.
+    /// Returns three bytes at a time.
     async fn read_set_aside(&self, request: Request<ReadSetAsideRequest>) -> Rpc<ReadSetAsideResponse> {
         let ReadSetAsideRequest { name, offset } = request.into_inner();
         let data = self.0.settings.lock().set_aside[&name].bytes().skip(offset as usize).take(3).collect();

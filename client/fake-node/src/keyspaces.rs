@@ -55,7 +55,7 @@ impl World {
         }
     }
 
-    /// For reads and watches.
+    /// Refuses a read or a watch whose stamp is from before a split.
     pub(crate) fn check_stamp(&self, group: u32, stamp: u64) -> Result<(), Failure> {
         if self.has_split(group, stamp)? { Err(failure(Reason::WrongShard)) } else { Ok(()) }
     }

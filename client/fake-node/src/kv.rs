@@ -19,7 +19,7 @@ impl Service {
         if !self.0.settings.lock().is_at_connection_limit {
             return Ok(());
         }
-        // The text of 0.25.0.
+        // The message that release 0.25.0 sends.
         let message = "this node has 50 client connections, which is its limit".to_owned();
         Err(status(Failure { message, retry_after_ms: 1_000, ..failure(Reason::Overloaded) }))
     }
@@ -160,7 +160,10 @@ impl Kv for Service {
         if list.keys_only {
             nodes.iter_mut().for_each(|node| node.value = None);
         }
-        let continuation = nodes.last().filter(|_| more).map(|node| node.key.clone()).unwrap_or_default();
+        let continuation = match nodes.last() {
+            Some(node) if more => node.key.clone(),
+            _ => Default::default(),
+        };
         Ok(Response::new(ListResponse {
             code: code.into(),
             index,

@@ -43,7 +43,8 @@ type Rpc<T> = Result<Response<T>, Status>;
 
 fn status(failure: Failure) -> Status {
     let bytes = failure.encode_to_vec();
-    // With UNAVAILABLE, which has the same number, it would look like the status of a proxy.
+    // `KEYSPACE_NOT_FOUND` has the same number as `UNAVAILABLE`, so with that code it would look like the status of a
+    // proxy.
     let code = if failure.reason() == Reason::KeyspaceNotFound {
         tonic::Code::NotFound
     } else {

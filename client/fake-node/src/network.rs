@@ -85,7 +85,7 @@ impl Port {
 
 type Backlog = mpsc::UnboundedSender<(Box<dyn Duplex>, SocketAddr)>;
 
-/// One machine, to which every host name leads.
+/// A single simulated machine, to which every host name resolves.
 struct Host {
     began: Instant,
     wall_clock_at_start: Duration,

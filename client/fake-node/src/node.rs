@@ -1,4 +1,4 @@
-//! One node and its script.
+//! One fake node, with the script and settings through which a test injects faults.
 
 use crate::server::Server;
 use crate::watch::{WatchScript, Watching};
@@ -51,27 +51,27 @@ pub struct Seen {
     pub scope: Option<Scope>,
 }
 
-/// What a node reports, and a test may change.
+/// The reports and faults of a node, which a test can change.
 #[derive(Default)]
 pub struct Settings {
     /// What `Identity` returns, apart from the fields that follow from the cluster.
     pub identity: IdentityResponse,
-    /// Of every replica. A repair makes disputed ones sound, and leaves damaged ones as they are.
+    /// The integrity of every replica. A repair makes disputed ones sound, and leaves damaged ones as they are.
     pub integrity: Integrity,
-    /// States that were set aside, by name.
+    /// Quarantined states, by name.
     pub set_aside: BTreeMap<String, String>,
-    /// Number of next digests for an index that no other replica has.
+    /// The next this many digests are for an index that no other replica has.
     pub lone_digests: usize,
     /// Maximum number of nodes in a page of a listing.
     pub page_max: Option<usize>,
     pub external: Vec<ExternalAddress>,
-    /// It forwards frames if it is asked to. Releases up to 0.10.0 name the leader instead.
+    /// The node forwards frames on request. Releases up to 0.10.0 name the leader instead.
     pub forwards_frames: bool,
-    /// Replicas that it lists although it is no member of their groups.
+    /// Replicas that the node lists although it is not a member of their groups.
     pub leftovers: Vec<GroupStatus>,
-    /// It fails the requests for its replicas, and answers all others.
+    /// The node fails `ListGroups`, and answers all other calls.
     pub misses_surveys: bool,
-    /// It fails the requests for the nodes that it knows, and answers all others.
+    /// The node fails `ListNodes`, and answers all other calls.
     pub loses_list_of_nodes: bool,
     /// The answer to `ListKeyspaces`. Without one, the node does not know that call.
     pub catalog: Option<Result<ListKeyspacesResponse, Failure>>,
@@ -79,11 +79,11 @@ pub struct Settings {
     pub next_leader: Option<u64>,
     /// The node answers pings but no new call, so only a caller's own timeout ends the wait.
     pub answers_only_pings: bool,
-    /// Its disk stalls while it destroys a replica, so it lists groups and nodes only for discovery.
+    /// The disk stalls while the node destroys a replica, so the node lists groups and nodes only for discovery.
     pub stalls_in_destroy: bool,
     /// How long it takes to add a learner or to destroy a group.
     pub change_delay: Duration,
-    /// It refuses calls on keys, as on a connection beyond its limit.
+    /// The node refuses calls on keys, as it would on a connection beyond its limit.
     pub is_at_connection_limit: bool,
     pub refuses_credentials: bool,
 }
@@ -101,9 +101,9 @@ pub struct Node {
     pub lost_answers: AtomicUsize,
     /// Number of requests for the list of groups.
     pub questions: AtomicUsize,
-    /// Number of frames that it was asked to forward. They pass no script.
+    /// Number of frames that the node was asked to forward. They bypass the script.
     relayed: AtomicUsize,
-    /// Without one, the node serves every frame.
+    /// Decides the reaction to each frame. By default, the node serves every frame.
     script: Mutex<Option<Script>>,
     seen: Mutex<Vec<Seen>>,
     /// The longest `grpc-timeout` of any call.
@@ -237,7 +237,7 @@ impl Drop for FakeNode {
 }
 
 impl Node {
-    /// Empty for a node that behaves like the releases that did not check it.
+    /// The node's cluster id. If it is empty, the node behaves like the releases that did not check it.
     pub fn cluster_id(&self) -> String {
         self.world.cluster_ids.lock().get(&self.id).cloned().unwrap_or_default()
     }
@@ -262,7 +262,10 @@ impl Node {
             return Err(status(crate::failure(Reason::Unauthenticated)));
         }
         let own = self.cluster_id();
-        let Some(wanted) = request.metadata().get(METADATA).filter(|_| !own.is_empty()) else {
+        if own.is_empty() {
+            return Ok(request);
+        }
+        let Some(wanted) = request.metadata().get(METADATA) else {
             return Ok(request);
         };
         let wanted = wanted.to_str().unwrap();
@@ -280,7 +283,7 @@ impl Node {
         response
     }
 
-    /// Never returns while the node hangs.
+    /// Blocks the call forever if the node is hung.
     pub async fn listen(&self) {
         if self.is_deaf.load(Ordering::SeqCst) {
             std::future::pending::<()>().await;
@@ -358,7 +361,7 @@ impl Node {
         self.pending_max.fetch_max(pending, Ordering::SeqCst);
     }
 
-    /// Reacts to a frame. False ends the stream.
+    /// Reacts to a frame as the script says. Returns false to end the stream.
     pub async fn answer(
         self: &Arc<Self>,
         frame: Frame,

@@ -20,7 +20,7 @@ struct Temp {
 struct Contender {
     client: ClientId,
     hold: Duration,
-    /// 0 while it waits.
+    /// The fencing token; 0 while the client waits.
     token: u64,
     until: Instant,
 }
@@ -49,7 +49,8 @@ fn wait_of(op: &Op<'_>) -> Duration {
 }
 
 impl Owners {
-    /// Applies an operation on temporary nodes or locks, or refuses it because of its guard. False for other operations.
+    /// Applies an operation on temporary nodes or locks, or refuses any operation whose guard fails. Returns false if
+    /// the operation is left to the caller.
     pub fn apply(
         &mut self,
         group: u32,
@@ -157,7 +158,8 @@ impl Owners {
             None => Code::NotFound,
             Some(temp) if temp.owner != client => Code::NotOwner,
             Some(temp) => {
-                (temp.ttl, temp.until) = (ttl, Instant::now() + ttl);
+                temp.ttl = ttl;
+                temp.until = Instant::now() + ttl;
                 Code::Success
             }
         }
@@ -204,11 +206,13 @@ impl Owners {
         let now = Instant::now();
         match queue.iter().position(|contender| contender.client == client) {
             Some(0) => {
-                (queue[0].hold, queue[0].until) = (hold, now + hold);
+                queue[0].hold = hold;
+                queue[0].until = now + hold;
                 (Code::LockBySelf, queue[0].token)
             }
             Some(at) => {
-                (queue[at].hold, queue[at].until) = (hold, now + wait);
+                queue[at].hold = hold;
+                queue[at].until = now + wait;
                 (Code::LockByOther, 0)
             }
             None if queue.is_empty() => {
@@ -230,7 +234,8 @@ impl Owners {
             None => (Code::NotFound, 0),
             Some(contender) if contender.client != client => (Code::LockByOther, 0),
             Some(contender) => {
-                (contender.hold, contender.until) = (hold, Instant::now() + hold);
+                contender.hold = hold;
+                contender.until = Instant::now() + hold;
                 (Code::Success, contender.token)
             }
         }
@@ -253,7 +258,8 @@ impl Owners {
         for ((group, lock), queue) in &mut self.locks {
             if let Some(contender) = queue.front_mut().filter(|contender| contender.token == 0) {
                 self.last_token = index.max(self.last_token + 1);
-                (contender.token, contender.until) = (self.last_token, Instant::now() + contender.hold);
+                contender.token = self.last_token;
+                contender.until = Instant::now() + contender.hold;
                 let key = [lock.as_slice(), b".", hex(&contender.client).as_bytes()].concat();
                 self.granted.push((*group, key, value(contender, 0)));
             }

@@ -1,4 +1,4 @@
-//! Sessions: numbered writes and their answers.
+//! Deduplication of writes: each client's session caches the answers by sequence number.
 
 use dtkv_contract::packed::{self, scope::Scope};
 use dtkv_contract::v1::Session;
@@ -25,13 +25,13 @@ pub struct Sessions {
 }
 
 impl Sessions {
-    /// All groups were destroyed and created again.
+    /// Simulates that all groups were destroyed and created again.
     pub fn begin_anew(&mut self) {
         self.clients.clear();
         self.generation += 1;
     }
 
-    /// Whether a number was taken for a previous group.
+    /// Whether a request was numbered for another generation of the group.
     pub fn is_of_another(&self, generation: u64) -> bool {
         generation != 0 && generation != self.generation
     }

@@ -10,7 +10,7 @@ const TIME_MS: u64 = 1_709_210_096_007;
 
 #[derive(Clone)]
 struct Entry {
-    /// None = directory.
+    /// `None` for a directory.
     value: Option<Vec<u8>>,
     create_index: u64,
     update_index: u64,

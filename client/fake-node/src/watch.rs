@@ -152,7 +152,7 @@ impl Stream {
                 WatchMode::WatchEvents => self.node.world.log.lock().partition_point(|put| put.1 < from),
             };
             // An index of an earlier generation says nothing about this one.
-            let known = create.index.filter(|_| is_of_this_group);
+            let known = if is_of_this_group { create.index } else { None };
             self.watches.push(Watch { create, at, known });
         }
     }

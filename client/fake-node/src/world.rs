@@ -29,7 +29,7 @@ pub struct World {
     /// Group and node of each replica.
     pub bootstrapped: Mutex<BTreeSet<(u32, u64)>>,
     pub leaders: Mutex<BTreeMap<u32, u64>>,
-    /// Leaders in the listings of nodes, if they differ from `leaders`.
+    /// The leaders that nodes name in their listings, where a test wants them to differ from `leaders`.
     pub rumours: Mutex<BTreeMap<u32, u64>>,
     pub keyspaces: Mutex<Vec<Keyspace>>,
     /// Number of calls of `GetKeyspace`.

@@ -1,4 +1,4 @@
-//! Wall clocks that differ. No node knows the true time, so the suspect is a clock that differs from most others.
+//! Detects clock skew. No node knows the true time, so the suspect is a clock that differs from most others.
 
 use super::FindingKind::ClockOffset;
 use super::finding::Fault;

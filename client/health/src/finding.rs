@@ -17,11 +17,11 @@ pub struct Finding {
     pub text: String,
     /// What to do, with commands in backticks.
     pub advice: String,
-    /// The nodes that it is about. For links: first the node that calls, then those that it cannot reach.
+    /// The nodes concerned. For a broken link: first the calling node, then the nodes that it cannot reach.
     pub nodes: Vec<u64>,
-    /// The groups that it affects.
+    /// The affected groups.
     pub groups: Vec<u32>,
-    /// The keyspace, if it is about one as a whole.
+    /// The keyspace, if the finding concerns a whole keyspace.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub keyspace: Option<String>,
 }
@@ -44,7 +44,7 @@ pub enum Severity {
 pub enum FindingKind {
     /// Too few voters of a group are running.
     NoQuorum,
-    /// Too few voters of a group can vote, because disks went back in time.
+    /// Too few voters of a group can vote, because their disks were rolled back.
     QuorumWentBack,
     /// Every running replica of a group is damaged.
     NoSoundReplica,
@@ -76,7 +76,7 @@ pub enum FindingKind {
     UnusableFile,
     /// The certificate of a node expires soon, or has expired.
     CertificateExpires,
-    /// A node keeps states that a repair has replaced, or that a person has given up.
+    /// A node keeps quarantined replica states, which a repair has replaced or an administrator has given up.
     StatesSetAside,
     /// A node runs a release that makes no reports.
     OutdatedRelease,
@@ -90,7 +90,7 @@ pub enum FindingKind {
     ReplicaUnloaded,
     /// The state of a replica is wrong.
     ReplicaDamaged,
-    /// A replica does not vote, because its disk went back in time.
+    /// A replica does not vote, because its disk was rolled back.
     ReplicaWentBack,
     /// A voter hears its leader, but gets no entries from it.
     ReplicaStarved,
@@ -126,13 +126,13 @@ pub enum FindingKind {
     TooFewVoters,
     /// No node reports a replica of a numbered group that was never destroyed.
     GroupMissing,
-    /// Disks that went back in time have shards of a keyspace that was destroyed.
+    /// Rolled-back disks have shards of a keyspace that was destroyed.
     ShardsOutdated,
     /// A restore has begun, and not all of its groups and keyspaces are there.
     RestoreUnfinished,
     /// All nodes answer, and the replicas of a group have lost their state and their log.
     DataLost,
-    /// The size of a keyspace's history ends it before half of its age.
+    /// The size limit of a keyspace's history evicts entries before they reach half of the configured age.
     HistoryCutShort,
     /// The syncs of a node usually take [`SLOW_SYNC_MS`](super::SLOW_SYNC_MS) or more.
     SyncsSlow,
@@ -196,11 +196,11 @@ pub(super) struct Fault {
     pub nodes: Vec<u64>,
     pub group: Option<u32>,
     pub keyspace: Option<String>,
-    /// The part of its wording that the kind does not determine.
+    /// The variable part of the message, which the kind does not determine.
     pub detail: String,
     /// The kind of fault that explains this one, and whose advice therefore applies.
     pub cause: Option<FindingKind>,
-    /// For a number of voters: a user has requested the number that the group should have.
+    /// For a wrong number of voters: whether a user has requested the replica count, rather than left the default.
     pub is_requested: bool,
 }
 
@@ -215,7 +215,7 @@ impl Fault {
     }
 }
 
-/// One finding for all faults with the same cause; the worst first.
+/// Merges the faults that have the same cause into one finding each, sorted with the worst first.
 pub(super) fn merge(faults: &[Fault], all: &[GroupInfo]) -> Vec<Finding> {
     let mut causes: BTreeMap<_, (&Fault, Vec<u32>)> = BTreeMap::new();
     for fault in faults {
@@ -226,7 +226,7 @@ pub(super) fn merge(faults: &[Fault], all: &[GroupInfo]) -> Vec<Finding> {
     }
     let mut findings: Vec<Finding> =
         causes.into_values().map(|(first, groups)| finding(first, groups, all)).collect();
-    // The advice of other findings may remove nodes, so rivals are to be read first.
+    // The advice of other findings may remove nodes, so the user must read about rival generations first.
     findings.sort_by_key(|finding| (finding.severity, finding.kind != FindingKind::RivalGenerations));
     findings
 }

@@ -9,7 +9,7 @@ use dtkv_text::text::{self, count_of, size};
 use std::borrow::Cow;
 use std::collections::BTreeSet;
 
-/// One life of a group id.
+/// One incarnation of a group id.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Generation {
@@ -30,7 +30,7 @@ impl GroupInfo {
         living(&self.replicas).into_iter().map(with_nodes).collect()
     }
 
-    /// As [`GroupInfo::generations`], but also those whose replicas have received nothing yet.
+    /// Like [`GroupInfo::generations`], but includes generations whose replicas have received nothing yet.
     #[doc(hidden)]
     pub fn unreplaced_generations(&self) -> BTreeSet<u64> {
         unreplaced(&self.replicas).map(|replica| replica.generation).collect()
@@ -47,7 +47,7 @@ impl GroupInfo {
         Cow::Owned(describe(self.group_id, own.into_iter().cloned().collect(), &hosts.collect()))
     }
 
-    /// Whether a node has a replica of this id, or any replica takes it for a member.
+    /// Whether the node has a replica of this group id, or is in the configuration of any replica.
     #[doc(hidden)]
     pub fn involves(&self, node: u64) -> bool {
         self.replicas.iter().any(|replica| {
@@ -71,7 +71,7 @@ impl GroupInfo {
         ))
     }
 
-    /// If there are several generations: each with its nodes and its size.
+    /// Describes each generation with its nodes and its size, if there is more than one.
     pub(super) fn rivals(&self) -> Option<String> {
         let all = self.generations();
         let text = |Generation { generation, nodes }: &Generation| {
@@ -97,7 +97,8 @@ impl GroupInfo {
     }
 }
 
-/// The replicas of the generation that stands for the id: of rivals, one with a leader, and then the most widespread.
+/// The replicas of the generation that represents the group. Among rival generations, prefers one with a leader, and
+/// then the one with the most replicas.
 pub(super) fn current_replicas(replicas: &[GroupStatus]) -> Vec<&GroupStatus> {
     let rank = |generation: &u64| {
         let has_leader = replicas_of(replicas, *generation).any(|replica| replica.role() == Role::Leader);
@@ -115,11 +116,13 @@ fn replicas_of(replicas: &[GroupStatus], generation: u64) -> impl Iterator<Item 
     replicas.iter().filter(move |replica| replica.generation == generation)
 }
 
+/// The generations that may have data and that no revival has replaced.
 fn living(replicas: &[GroupStatus]) -> BTreeSet<u64> {
     unreplaced(replicas).filter(|replica| !is_blank(replica)).map(|replica| replica.generation).collect()
 }
 
-/// Nodes before 0.20.0 report generation 0, which may be any.
+/// The replicas whose generation no revival has replaced. Skips generation 0, which nodes before 0.20.0 report for
+/// every generation.
 fn unreplaced(replicas: &[GroupStatus]) -> impl Iterator<Item = &GroupStatus> {
     replicas.iter().filter(move |it| it.generation != 0 && !is_replaced(replicas, it.generation))
 }

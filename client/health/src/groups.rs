@@ -13,7 +13,7 @@ use dtkv_contract::v1::{GroupStatus, Integrity, Role};
 use dtkv_text::text::{age, count_of, size};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// The current generation of a group, in the light of all reports.
+/// The current generation of a group, together with the reports that are needed to assess it.
 struct Group<'a> {
     info: &'a GroupInfo,
     outgoing: &'a [u64],
@@ -70,7 +70,8 @@ impl Group<'_> {
         self.info.voters.iter().chain(self.outgoing).copied().collect()
     }
 
-    /// Replicas that cannot be opened know no configuration, so their nodes stand in for it.
+    /// The voters and learners. Replicas that cannot be opened know no configuration, so if none is known, the nodes
+    /// with a replica count as the members.
     fn members(&self) -> BTreeSet<u64> {
         match self.info.voters.is_empty() {
             true => self.info.replicas.iter().map(|status| status.node_id).collect(),
@@ -107,7 +108,8 @@ impl Group<'_> {
         self.members().into_iter().filter_map(|node| self.status(node)).filter(|status| !has_stopped(status))
     }
 
-    /// The leader that is ready, or would be if it could commit. For a node without a report, the word of its followers counts.
+    /// The leader that is ready, or would be if it could commit. If the leader's node sent no report, relies on its
+    /// followers.
     fn leader(&self) -> Option<u64> {
         let named = |status: &GroupStatus| match status.role() {
             Role::Leader => Some((status.term, status.node_id)),
@@ -120,7 +122,8 @@ impl Group<'_> {
             .map(|(_, node)| node)
     }
 
-    /// If too few voters count, or too few outgoing voters: how many do, like `1 of 3`.
+    /// If the voters that satisfy `counts` are no majority, returns their number, like `1 of 3`. In a joint
+    /// configuration, checks the outgoing voters too.
     fn shortfall(&self, counts: impl Fn(u64) -> bool) -> Option<String> {
         let sets =
             std::iter::once(&self.info.voters[..]).chain(Some(self.outgoing).filter(|set| !set.is_empty()));
@@ -132,7 +135,8 @@ impl Group<'_> {
         let lacking = |kind, shortfall: Option<String>| Some(Fault::new(kind, [], shortfall?));
         let fault = lacking(NoQuorum, self.shortfall(|node| self.runs(node)))
             .or_else(|| lacking(QuorumWentBack, self.shortfall(|node| self.votes(node))))?;
-        // Neither a revival nor an accepted loss could continue from such replicas. But a silent node may have the data.
+        // Replicas that have lost all data leave nothing for a revival or for `accept-loss` to continue from. Report
+        // that only if all nodes have answered, because a silent node may have the data.
         let have_all_answered = self.reports.nodes.values().all(|it| matches!(it, NodeReport::Answered(_)));
         Some(if have_all_answered && self.info.has_lost_all_data() {
             Fault::new(DataLost, [], "")
@@ -215,7 +219,8 @@ impl Group<'_> {
         faults
     }
 
-    /// Each difference is taken within one report, because reports are made at different times.
+    /// The committed entries that a replica has not stored, or not applied. Reports are made at different times, so
+    /// each difference is taken within one report.
     fn lag(&self, node: u64, leader: Option<u64>) -> u64 {
         let unstored = leader.and_then(|leader| self.status(leader)).and_then(|leader| {
             let peer = leader.peers.iter().find(|peer| peer.node_id == node)?;
@@ -225,7 +230,7 @@ impl Group<'_> {
         unstored.max(unapplied).unwrap_or(0)
     }
 
-    /// The worst fault of a member's replica. The others follow from it.
+    /// The worst fault of a member's replica. Lesser faults are consequences of it, and are not reported.
     fn replica_fault(&self, node: u64, leader: Option<u64>, can_commit: bool) -> Option<Fault> {
         let mut peers =
             leader.and_then(|leader| self.status(leader)).into_iter().flat_map(|status| &status.peers);

@@ -1,4 +1,4 @@
-//! The faults of keyspaces and of their catalog. Each shard is also judged like any group.
+//! The faults of keyspaces and of their catalog. Each shard is also checked like any group.
 
 use super::FindingKind::*;
 use super::finding::Fault;
@@ -50,7 +50,7 @@ fn history_fault(entry: &Keyspace, reports: &Reports) -> Option<Fault> {
     (history.is_cut_short && entry.state() == State::Ready).then_some(fault)
 }
 
-/// One fault for each older node, however many keyspaces have limits.
+/// One fault for each node whose release ignores rate limits, however many keyspaces have limits.
 fn unenforced_rate_limits(listed: &ListKeyspacesResponse, reports: &Reports) -> Vec<Fault> {
     let is_limited = |entry: &&Keyspace| !listed.rate_limits_of(entry.number).is_unlimited();
     let limited: Vec<&Keyspace> = listed.keyspaces.iter().filter(is_limited).collect();
@@ -64,7 +64,7 @@ fn unenforced_rate_limits(listed: &ListKeyspacesResponse, reports: &Reports) -> 
     older.map(|node| Fault::new(RateLimitsNotEnforced, [node], detail.as_str())).collect()
 }
 
-/// Adds to the faults of full nodes which keyspace takes the most there.
+/// Appends the node's largest keyspace to each fault about a full disk or full memory.
 pub(super) fn name_largest(faults: &mut [Fault], reports: &Reports) {
     let mut known = BTreeMap::new();
     for fault in faults.iter_mut().filter(|fault| matches!(fault.kind, MemoryFull | DiskFull)) {

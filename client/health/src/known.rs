@@ -19,14 +19,15 @@ use std::collections::{BTreeMap, BTreeSet};
 pub struct KnownGroups {
     /// The newest record of each group, by id.
     pub records: BTreeMap<u32, KnownGroup>,
-    /// By number.
+    /// By keyspace number.
     keyspaces: BTreeMap<u32, KnownKeyspace>,
     /// The nodes that could have a replica. Silent ones count, so that an outage hides no lack of voters.
     takers: BTreeSet<u64>,
 }
 
 impl KnownGroups {
-    /// From the reports of the nodes. Without the catalog, the counts of keyspaces follow from the records of their shards.
+    /// Collects the records from the reports of the nodes. Without the catalog, the replica counts of keyspaces are
+    /// derived from the records of their shards.
     pub fn new(reports: &Reports) -> KnownGroups {
         let records = known_groups::newest(identities(reports).flat_map(|node| &node.known_groups).copied());
         let takes = |node: &IdentityResponse| !node.draining && !node.cluster_id.is_empty();
@@ -43,7 +44,8 @@ impl KnownGroups {
         self.records.get(&id).is_some_and(|record| !record.destroyed)
     }
 
-    /// A record that a group exists. It overrules a destroy, but not a number of voters that was asked for later.
+    /// Builds a record that a group exists. It supersedes a record of destruction, but not a later request for a number
+    /// of voters.
     pub fn first_record(&self, group_id: u32, voters: u32) -> KnownGroup {
         let revision = match self.records.get(&group_id) {
             Some(end) if end.destroyed => end.revision.saturating_add(1),
@@ -54,7 +56,7 @@ impl KnownGroups {
         KnownGroup { group_id, voters, revision, destroyed: false }
     }
 
-    /// A record of a request for this many voters, which overrules all earlier ones.
+    /// Builds a record of a request for this many voters, which supersedes all earlier records.
     pub fn request_record(&self, group_id: u32, voters: u32) -> KnownGroup {
         let revision = match self.records.get(&group_id) {
             Some(same) if same.voters == voters => same.revision,
@@ -63,7 +65,7 @@ impl KnownGroups {
         KnownGroup { group_id, voters, revision, destroyed: false }
     }
 
-    /// The numbered groups that exist, but are not among these.
+    /// The numbered groups that are recorded as existing, but are not in `groups`.
     pub fn missing(&self, groups: &[GroupInfo]) -> Vec<u32> {
         let reported: BTreeSet<u32> = groups.iter().map(|group| group.group_id).collect();
         let numbered = self.records.range(..CATALOG_GROUP).map(|(id, _)| *id);
@@ -71,7 +73,8 @@ impl KnownGroups {
     }
 
     /// The number of voters that a group should have, even if there are fewer nodes. All shards of a keyspace have the
-    /// same. Without a request it is the default, or more if the group had more before a restore or a revival.
+    /// same count. Unless a user has requested one, the count is the default, or more if the group had more voters
+    /// before a restore or a revival.
     pub fn replica_count(&self, group: &GroupInfo) -> ReplicaCount {
         match self.replica_count_by_id(group.group_id) {
             count if count.is_requested || self.keyspace_of(group.group_id).is_some() => count,
@@ -113,7 +116,7 @@ pub(super) fn missing_groups(known: &KnownGroups, reports: &Reports) -> Vec<Faul
     known.missing(&reports.groups).into_iter().map(fault).collect()
 }
 
-/// Fewer nodes than the count are no fault.
+/// Reports a group with fewer voters than its replica count, which is capped at the number of eligible nodes.
 pub(super) fn too_few_voters(known: &KnownGroups, group: &GroupInfo, reports: &Reports) -> Option<Fault> {
     let possible = known.takers.len() + group.voters.iter().filter(|id| !known.takers.contains(id)).count();
     let (voters, wanted) = (group.voters.len(), known.replica_count(group).count.min(possible));
@@ -121,7 +124,8 @@ pub(super) fn too_few_voters(known: &KnownGroups, group: &GroupInfo, reports: &R
         .then(|| Fault::new(TooFewVoters, [], format!("{voters} of {wanted} voters")))
 }
 
-/// A move may add the new voter before it removes the old one, so a group in a move has no fault.
+/// Reports a group with more voters than its replica count. Skips groups with a move in progress, because a move may
+/// add the new voter before it removes the old one.
 pub(super) fn too_many_voters(known: &KnownGroups, group: &GroupInfo, reports: &Reports) -> Option<Fault> {
     let (voters, wanted) = (group.voters.len(), known.replica_count(group).count);
     let is_joint = newest_config(&group.replicas).is_some_and(|status| !status.outgoing_voters.is_empty());
@@ -131,7 +135,8 @@ pub(super) fn too_many_voters(known: &KnownGroups, group: &GroupInfo, reports: &
         .then(|| Fault::new(TooManyVoters, [], format!("{voters} of {wanted} voters")))
 }
 
-/// An operator takes the count from its specification, and reports a difference in a condition.
+/// Whether no operator manages the cluster. An operator takes the replica count from its specification, and reports a
+/// difference itself, in a condition.
 pub(super) fn has_no_operator(reports: &Reports) -> bool {
     identities(reports).map(|node| node.operator_epoch).max() == Some(0)
 }

@@ -1,5 +1,5 @@
-//! Judges the health of a DtKV cluster. [`assess`] turns the [`Reports`] of its nodes into [`Finding`]s, and the views
-//! prepare both for output. Nothing here asks a node or reads a clock.
+//! Assesses the health of a DtKV cluster. [`assess`] turns the [`Reports`] of its nodes into [`Finding`]s, and the
+//! views prepare both for output. Nothing here calls a node or reads a clock.
 //!
 //! Rust programs use `dtkv-client`, which re-exports all of this in `admin` and `admin::health`. The crate is separate so
 //! that the node does not depend on the client library.
@@ -57,13 +57,13 @@ pub const QUOTA_WARNING_PERCENT: u64 = 80;
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub enum NodeReport {
-    /// Its identity and state.
+    /// The node has answered with its identity and state.
     Answered(Box<IdentityResponse>),
-    /// It does not answer. The cause may be empty.
+    /// The node does not answer. The cause may be empty.
     Silent(String),
-    /// It runs, but its release makes no reports.
+    /// The node runs, but its release makes no reports.
     Outdated,
-    /// It runs, but the node that collects the reports cannot call it; see [`is_one_way`].
+    /// The node runs, but the node that collects the reports cannot call it; see [`is_one_way`].
     OutOfReach,
 }
 
@@ -77,9 +77,9 @@ pub struct Reports {
     pub groups: Vec<GroupInfo>,
     /// Whether groups may be missing, because all their voters can be on nodes that have not reported.
     pub is_partial: bool,
-    /// The time. Without it, the expiry of certificates is not judged.
+    /// The current time. Without it, the expiry of certificates is not checked.
     pub now: Option<SystemTime>,
-    /// The catalog. Without it, keyspaces are not judged.
+    /// The catalog. Without it, keyspaces are not checked.
     pub keyspaces: Option<ListKeyspacesResponse>,
 }
 
@@ -95,7 +95,7 @@ pub struct Health {
     pub node_warnings: BTreeMap<u64, Vec<String>>,
     /// The findings that are about no single node or group, in short.
     pub cluster_warnings: Vec<String>,
-    /// Those of them that are about a keyspace, without its name.
+    /// The cluster warnings that concern a keyspace, by keyspace name. The texts omit the name.
     pub keyspace_warnings: BTreeMap<String, Vec<String>>,
 }
 
@@ -107,11 +107,11 @@ pub struct GroupHealth {
     pub leader: Option<u64>,
     /// Whether a majority of the voters answers and can vote, and of the outgoing voters.
     pub has_quorum: bool,
-    /// Whether it can commit writes.
+    /// Whether the group can commit writes.
     pub can_commit: bool,
     /// The replica of each member, by node.
     pub members: BTreeMap<u64, ReplicaHealth>,
-    /// The findings about it, in short.
+    /// The findings about the group, in short.
     pub warnings: Vec<String>,
 }
 
@@ -119,9 +119,9 @@ pub struct GroupHealth {
 #[derive(Clone, Copy, Debug)]
 #[non_exhaustive]
 pub struct ReplicaHealth {
-    /// What is wrong with it.
+    /// What is wrong with the replica.
     pub fault: Option<FindingKind>,
-    /// Number of committed entries that it lacks, or has not applied.
+    /// Number of committed entries that the replica lacks, or has not applied.
     pub lag_entries: u64,
 }
 
@@ -175,9 +175,10 @@ pub fn assess(reports: &Reports) -> Health {
     health
 }
 
-/// Whether the calls of a node to a peer fail although that peer is heard.
+/// Whether a link is asymmetric: the node hears from the peer, but its own calls to the peer go unanswered.
 pub fn is_one_way(link: &PeerLink) -> bool {
-    // A peer that has just died was also heard a little later than it has last answered.
+    // Use half the timeout, because even for a peer that has just died, the last contact is a little more recent than
+    // the last answer.
     link.unanswered_ms > WAIT_MS_MAX && link.last_contact_ms < WAIT_MS_MAX / 2
 }
 
@@ -220,13 +221,14 @@ impl Reports {
         }
     }
 
-    /// Also judges the expiry of certificates, at this time.
+    /// Sets the current time, so that the expiry of certificates is checked too.
     #[must_use]
     pub fn at(self, now: SystemTime) -> Reports {
         Reports { now: Some(now), ..self }
     }
 
-    /// Also judges these keyspaces. The groups must include their shards; see `Admin::with_shards`.
+    /// Sets the catalog, so that keyspaces are checked too. The groups must include their shards; see
+    /// `Admin::with_shards`.
     #[must_use]
     pub fn with_keyspaces(self, mut listed: ListKeyspacesResponse) -> Reports {
         listed.keyspaces.retain(Keyspace::is_valid);

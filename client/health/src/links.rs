@@ -1,4 +1,5 @@
-//! Links between running nodes that do not work. A link has a direction: it is the connections that one node opens.
+//! Finds broken links between running nodes. A link is directed: it consists of the connections that one node opens to
+//! another.
 
 use super::FindingKind::{CallsUnanswered, CannotConnect, DnsProblem, DuplicateNode};
 use super::finding::Fault;
@@ -6,10 +7,10 @@ use super::{Reports, WAIT_MS_MAX, is_one_way};
 use dtkv_contract::v1::PeerLink;
 use std::collections::BTreeMap;
 
-/// The DNS of Kubernetes remembers for this long that the name of a pod did not exist.
+/// The DNS of Kubernetes caches for this long that the name of a pod did not exist.
 const NEGATIVE_CACHE_MS: u64 = 30_000;
 
-/// By the node that calls, and the one that is called.
+/// Keyed by (calling node, called node).
 pub(super) type BrokenLinks<'a> = BTreeMap<(u64, u64), &'a PeerLink>;
 
 pub(super) fn broken(reports: &Reports) -> BrokenLinks<'_> {

@@ -19,13 +19,13 @@ pub(super) fn faults(node: u64, report: &NodeReport, now: Option<SystemTime>) ->
             return vec![Fault::new(NodeDown, [node], cause).caused_by(dns)];
         }
         NodeReport::Outdated => return vec![Fault::new(OutdatedRelease, [node], "")],
-        // The link to it is the fault.
+        // Reported as a broken link instead.
         NodeReport::OutOfReach => return Vec::new(),
     };
     let mut faults: Vec<Fault> = fullness(node, identity).collect();
     match &identity.health {
         Some(health) => faults.extend(of_health(node, health)),
-        // Nodes before 0.11.0 report only sentences, which are passed on unread.
+        // Nodes before 0.11.0 report only sentences, which are passed on unparsed.
         None => faults.extend(identity.problems.iter().map(|problem| Fault::new(Other, [node], problem))),
     }
     if identity.states_set_aside > 0 {
@@ -36,8 +36,8 @@ pub(super) fn faults(node: u64, report: &NodeReport, now: Option<SystemTime>) ->
     faults
 }
 
-/// Whether the error of a call says that a name was not resolved. Errors have no code for that, so these are the words of
-/// `dtkv_host::network`. A lookup that only took long has found the node.
+/// Whether the error of a call says that a name was not resolved. Errors have no code for that, so this matches the
+/// messages of `dtkv_host::network`. A lookup that was slow but succeeded does not count.
 fn is_failed_lookup(error: &str) -> bool {
     let outcome = error.split_once("the DNS lookup of ").and_then(|(_, rest)| rest.split_once(' '));
     outcome.is_some_and(|(_name, outcome)| {
@@ -80,17 +80,18 @@ pub(super) fn of_health(node: u64, health: &NodeHealth) -> Vec<Fault> {
     all.into_iter().flatten().collect()
 }
 
-/// Groups are held up long before a high `node.disk_stall_ms` has passed.
+/// Whether the disk is stalled. Also applies a threshold of its own, because groups are held up long before a high
+/// `node.disk_stall_ms` has passed.
 pub(super) fn is_stalled(health: &NodeHealth) -> bool {
     health.disk_stalled || health.disk_wait_ms > WAIT_MS_MAX
 }
 
-/// A stalled disk is the worse fault, and is reported instead.
+/// Whether fsyncs are slow. False for a stalled disk, which is the worse fault and is reported instead.
 pub(super) fn has_slow_syncs(health: &NodeHealth) -> bool {
     health.sync_ms >= SLOW_SYNC_MS && !is_stalled(health)
 }
 
-/// If the node is close to its limit: how many connections are open, like `90 of 100`.
+/// The number of open connections, like `90 of 100`, if the node is close to its limit.
 fn connections_near_limit(health: &NodeHealth) -> Option<String> {
     let (open, limit) = (health.connections, health.connections_max);
     // Earlier releases report no limit.
@@ -127,7 +128,8 @@ fn expiry(TlsState { not_after, expiring_ca, .. }: &TlsState, now: SystemTime) -
     }
 }
 
-/// The nodes whose rules differ from the usual ones. Enforced rules count as those, even if few nodes have them.
+/// Reports the nodes whose access rules differ from the most common ones. Enforced rules take precedence as the
+/// reference, even if few nodes have them.
 pub(super) fn with_other_rules(reports: &Reports) -> Vec<Fault> {
     let all =
         reports.nodes.iter().filter_map(|(id, report)| Some((*id, report.identity()?.access.as_ref()?)));

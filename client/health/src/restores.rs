@@ -1,11 +1,11 @@
-//! A restore that has begun and not ended.
+//! Reports an unfinished restore.
 
 use super::FindingKind::RestoreUnfinished;
 use super::finding::Fault;
 use super::{NodeReport, Reports};
 use dtkv_contract::v1::{IdentityResponse, RestoreState};
 
-/// What these nodes know together about the restore of their cluster. A node that was down may know less.
+/// The newest restore state that any of these nodes knows. A node that was down may have an older one.
 pub fn restore_state<'a>(nodes: impl IntoIterator<Item = &'a IdentityResponse>) -> RestoreState {
     let states = nodes.into_iter().filter_map(|node| node.restore.as_ref());
     // Two runs at the same time can give out one revision twice.

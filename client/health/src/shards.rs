@@ -30,7 +30,7 @@ pub fn shards_of<'a>(entry: &Keyspace, groups: &'a [GroupInfo]) -> &'a [GroupInf
     &groups[position(0)..position(entry.shards)]
 }
 
-/// Whether a shard is only on disks that went back in time, and the catalog no longer has its keyspace.
+/// Whether a shard exists only on rolled-back disks, and the catalog no longer has its keyspace.
 #[doc(hidden)]
 pub fn is_outdated_shard(listed: &ListKeyspacesResponse, group: &GroupInfo) -> bool {
     let was_removed = |(number, _)| {
@@ -49,7 +49,7 @@ pub(super) fn is_unfinished_shard(listed: &ListKeyspacesResponse, group: &GroupI
     group.shard().is_none() && creating.any(|entry| entry.group_ids().any(|id| id == group.group_id))
 }
 
-/// The shards that belong to no entry, except outdated ones; none if entries are hidden.
+/// The shards that belong to no catalog entry, except outdated ones. Empty if the listing hides entries.
 #[doc(hidden)]
 pub fn unlisted<'a>(
     listed: &'a ListKeyspacesResponse,

@@ -19,7 +19,8 @@ pub(super) fn is_unopened_child(group: &GroupInfo, reports: &Reports) -> bool {
     number >= entry.shards && levels.any(|level| level <= parent.level)
 }
 
-/// A parent that was revived from before its split refuses all requests, because their stamps have the catalog's level.
+/// Reports a parent shard that was revived from before its split. Such a shard refuses all requests, because they are
+/// stamped with the split level in the catalog.
 pub(super) fn parent_before_split(group: &GroupInfo, leader: u64, reports: &Reports) -> Option<Fault> {
     let (entry, number) = entry_of(group, reports).filter(|(entry, _)| entry.state() == State::Ready)?;
     let own = group.replicas.iter().find(|replica| replica.node_id == leader)?.shard.as_ref()?;
@@ -35,7 +36,10 @@ pub(super) fn parent_before_split(group: &GroupInfo, leader: u64, reports: &Repo
 
 /// The keyspace of a shard, and the shard's number.
 fn entry_of<'a>(group: &GroupInfo, reports: &'a Reports) -> Option<(&'a Keyspace, u32)> {
-    let (keyspace, shard) = numbers_of(group.group_id).filter(|_| !group.is_numbered())?;
+    let (keyspace, shard) = numbers_of(group.group_id)?;
+    if group.is_numbered() {
+        return None;
+    }
     let entry = reports.keyspaces.as_ref()?.keyspaces.iter().find(|entry| entry.number == keyspace)?;
     Some((entry, shard))
 }

@@ -48,8 +48,8 @@ impl GroupInfo {
         self.replicas.iter().find_map(|replica| replica.shard.as_ref())
     }
 
-    /// Whether the replicas that answer have gone back to before the first leader, so that nothing is left to continue
-    /// with. They know no voters then, or only the first ones.
+    /// Whether the replicas that answer were rolled back to before the group's first leader, so that nothing is left to
+    /// continue from. Such replicas know no voters, or only the initial ones.
     pub fn has_lost_all_data(&self) -> bool {
         let is_empty = |replica: &GroupStatus| {
             // A restored or revived group has keys before its first entry.
@@ -90,7 +90,7 @@ pub struct GroupsReport {
     pub is_partial: bool,
 }
 
-/// The groups of these replicas, by id. `hosts` are the nodes that have reported theirs.
+/// Merges replicas into groups, sorted by id. `hosts` are the nodes that have reported their replicas.
 #[doc(hidden)]
 pub fn merge_groups(
     replicas: impl IntoIterator<Item = GroupStatus>,
@@ -130,15 +130,15 @@ pub(super) fn describe(group_id: u32, replicas: Vec<GroupStatus>, hosts: &BTreeS
     }
 }
 
-/// Whether this number of unreachable nodes can have all replicas of a group.
+/// Whether all replicas of some group could be on `unreachable` nodes, so that no report mentions the group.
 #[doc(hidden)]
 pub fn can_hide(groups: &[GroupInfo], unreachable: usize) -> bool {
     let fewest = groups.iter().map(|group| group.voters.len()).min().unwrap_or(0);
     unreachable >= fewest.max(1)
 }
 
-/// The replica with the newest configuration. A new replica has no configuration, but also returns index 0, like that
-/// of the first one.
+/// The replica with the newest configuration. A new replica has no configuration but reports index 0, which is also the
+/// index of the initial configuration, so replicas that know voters take precedence.
 pub(super) fn newest_config(replicas: &[GroupStatus]) -> Option<&GroupStatus> {
     let current = current_replicas(replicas).into_iter();
     current.max_by_key(|status| (!status.voters.is_empty(), status.config_index, status.term))

@@ -54,7 +54,7 @@ pub struct NodeView {
     pub warnings: Vec<String>,
 }
 
-/// With the warnings that follow from the report of this node alone.
+/// Includes only the warnings that follow from the report of this one node.
 impl From<NodeInfo> for NodeView {
     fn from(info: NodeInfo) -> NodeView {
         let health = assess(&Reports::new(std::slice::from_ref(&info), &GroupsReport::default()));
@@ -63,7 +63,7 @@ impl From<NodeInfo> for NodeView {
 }
 
 impl NodeView {
-    /// With the warnings that the assessment of its cluster has for it.
+    /// Builds the view of a node, with its warnings from the assessment of the whole cluster.
     pub fn new(info: NodeInfo, health: &Health) -> NodeView {
         let failure = info.identity.as_ref().err().map(|e| e.message().to_string());
         let warnings = health.node_warnings.get(&info.address.node_id).cloned().unwrap_or_default();
@@ -154,14 +154,14 @@ pub struct ReplicaView {
     pub history_bytes: u64,
     /// Whether the replica can serve requests.
     pub ready: bool,
-    /// Whether the group is idle, so that the node sends no heartbeats for it.
+    /// Whether the group is quiescent: it is idle, so the node sends no heartbeats for it.
     pub parked: bool,
     /// Why the replica has stopped; empty while it runs.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub failure: String,
 }
 
-/// With the warnings that follow from the reports of its replicas alone.
+/// Includes only the warnings that follow from the reports of the group's own replicas.
 impl From<GroupInfo> for GroupView {
     fn from(info: GroupInfo) -> GroupView {
         let health = assess(&Reports { groups: vec![info.clone()], ..Reports::default() });
@@ -170,7 +170,7 @@ impl From<GroupInfo> for GroupView {
 }
 
 impl GroupView {
-    /// With the warnings that the assessment of its cluster has for it.
+    /// Builds the view of a group, with its warnings from the assessment of the whole cluster.
     pub fn new(info: GroupInfo, health: &Health) -> GroupView {
         let newest = newest_config(&info.replicas);
         let outgoing_voters = newest.map(|status| status.outgoing_voters.clone()).unwrap_or_default();

@@ -14,12 +14,12 @@ macro_rules! replace_node {
     };
 }
 
-/// All texts lack the final period.
+/// The texts for one fault, all without a final period.
 pub(super) struct Words {
     pub severity: Severity,
     /// The sentence of the finding.
     pub text: String,
-    /// Begins with a small letter.
+    /// What to do. Begins in lower case.
     pub advice: &'static str,
     /// The short form for its node, without the name, or for the cluster.
     pub of_subject: Option<String>,
@@ -45,11 +45,12 @@ impl Words {
     }
 }
 
-/// `groups` names the affected groups, like `g7` or `12 groups`; it is empty if there are none.
+/// Builds the texts for a fault. `groups` names the affected groups, like `g7` or `12 groups`; it is empty if there are
+/// none.
 pub(super) fn words(fault: &Fault, groups: &str) -> Words {
     let (node, detail) = (format!("n{}", fault.nodes.first().unwrap_or(&0)), &fault.detail);
     let cause = if detail.is_empty() { String::new() } else { format!(": {detail}") };
-    // Advice that lists all possible causes is replaced by that of the known one.
+    // If the cause is known, use its advice instead of the general advice that lists all possible causes.
     let specific = |general: &'static str| match fault.cause {
         Some(kind) => words(&Fault::new(kind, [0], ""), "").advice,
         None => general,

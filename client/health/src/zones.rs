@@ -9,7 +9,8 @@ use std::collections::BTreeMap;
 /// The zone of each node, and whether it is to have replicas.
 pub(super) type Sites = BTreeMap<u64, Site>;
 
-/// Empty under an operator, which has its own zones and rule, and reports a violation in a condition.
+/// Collects the zones of the nodes. Empty under an operator, which has its own zones and rule, and reports a violation
+/// in a condition.
 pub(super) fn sites(reports: &Reports) -> Sites {
     if reports.nodes.values().filter_map(NodeReport::identity).any(|node| node.operator_epoch > 0) {
         return Sites::new();

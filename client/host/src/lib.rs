@@ -16,18 +16,18 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-/// A future that owns what it needs.
+/// A boxed future that borrows nothing.
 pub type Pending<T> = Pin<Box<dyn Future<Output = T> + Send>>;
 
 /// The machine of the simulated process that is running.
 pub trait Simulation {
-    /// Its wall clock, as the time since the Unix epoch.
+    /// The simulated wall clock, as the time since the Unix epoch.
     fn wall_clock(&self) -> Duration;
 
     /// Opens a connection to `host:port`.
     fn connect(&self, address: &str) -> Pending<io::Result<Box<dyn network::Duplex>>>;
 
-    /// The DNS cache of its process. Without one, [`Simulation::connect`] also gets names.
+    /// The DNS cache of the simulated process. Without one, [`Simulation::connect`] receives unresolved names.
     fn resolver(&self) -> Option<Arc<network::Resolver>> {
         None
     }
@@ -35,16 +35,16 @@ pub trait Simulation {
     /// Accepts connections until the result is dropped.
     fn listen(&self, address: SocketAddr) -> network::Incoming;
 
-    /// Runs work that may block, while the result is polled.
+    /// Runs blocking work as a simulated thread, which makes progress while the result is polled.
     fn thread(&self, work: Box<dyn FnOnce() + Send>) -> Pending<()>;
 
-    /// Whether the caller is such work.
+    /// Whether the caller runs on a simulated thread.
     fn may_block(&self) -> bool;
 
-    /// Blocks such work until the future is ready.
+    /// Blocks the simulated thread until the future is ready.
     fn block_on(&self, future: Pin<&mut dyn Future<Output = ()>>);
 
-    /// Blocks such work for a random time, as if it had lost the processor.
+    /// Blocks the simulated thread for a random time, as if it were preempted.
     fn hesitate(&self);
 }
 

@@ -1,4 +1,4 @@
-//! Connections in plaintext. TLS is not simulated.
+//! Plaintext connections, over TCP or a simulated network. TLS is not simulated.
 
 mod resolver;
 
@@ -29,17 +29,17 @@ pub type Incoming = mpsc::UnboundedReceiver<(Box<dyn Duplex>, SocketAddr)>;
 
 /// A port that accepts connections.
 pub enum Listener {
-    /// Of the operating system.
+    /// A TCP port of the operating system.
     Tcp(TcpListener),
-    /// Of a simulation.
+    /// A port in a simulation.
     Simulated(Incoming),
 }
 
 /// A connection that a [`Listener`] has accepted.
 pub enum Accepted {
-    /// Of the operating system.
+    /// A TCP connection of the operating system.
     Tcp(TcpStream),
-    /// Of a simulation.
+    /// A connection in a simulation.
     Simulated(Box<dyn Duplex>),
 }
 
@@ -117,7 +117,7 @@ where
     }))
 }
 
-/// Opens a connection, which sends small writes at once.
+/// Opens a connection with `TCP_NODELAY`.
 ///
 /// # Errors
 /// When the address cannot be reached.
@@ -183,14 +183,15 @@ fn name_in(address: &str) -> Option<&str> {
     (!is_ip).then_some(host)
 }
 
-/// Begins at a random address, so that a node that accepts connections and then hangs does not get all of them.
+/// Resolves a name, and shuffles its addresses, so that a node that accepts connections and then hangs does not get all
+/// of them.
 async fn resolve(name: Name) -> io::Result<std::vec::IntoIter<SocketAddr>> {
     let mut addresses = resolver::SYSTEM.resolve(name.as_str()).await?;
     shuffle(&mut addresses);
     Ok(addresses.into_iter())
 }
 
-/// The family that the system prefers stays in front.
+/// Shuffles addresses, but keeps the address family that the system prefers in front.
 fn shuffle(addresses: &mut [SocketAddr]) {
     let (prefers_ipv4, random) = (addresses.first().is_some_and(SocketAddr::is_ipv4), RandomState::new());
     addresses.sort_by_key(|address| (address.is_ipv4() != prefers_ipv4, random.hash_one(address)));

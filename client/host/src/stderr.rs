@@ -13,9 +13,9 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
-/// The queue holds this much, or one longer line.
+/// The capacity of the queue. A single line may exceed it.
 const QUEUE_BYTES_MAX: usize = 1 << 20;
-/// A reader that has accepted no line for this long hangs, and no flush waits for it.
+/// A reader that has accepted no line for this long counts as hung, and flushes stop waiting for it.
 const STALL_TIMEOUT: Duration = Duration::from_secs(1);
 /// The longest wait for a slow reader before an exit.
 const EXIT_TIMEOUT: Duration = Duration::from_secs(5);
@@ -30,7 +30,7 @@ static STDOUT: OnceLock<Arc<Queue>> = OnceLock::new();
 static PANICS: AtomicU64 = AtomicU64::new(0);
 
 thread_local! {
-    /// Inside of [`unqueued`]: the outcome of its writes.
+    /// Set while [`unqueued`] runs, and holds the outcome of its writes.
     static UNQUEUED: RefCell<Option<io::Result<()>>> = const { RefCell::new(None) };
 }
 

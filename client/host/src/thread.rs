@@ -1,4 +1,5 @@
-//! Threads, and the ways in which they wait. In a simulation, any other way would stop all processes.
+//! Threads and blocking primitives that also work in a simulation, where any other way to block would stop all
+//! simulated processes.
 
 use crate::{is_simulated, simulation};
 use parking_lot::MutexGuard;
@@ -20,7 +21,7 @@ pub fn spawn_blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'stat
     })
 }
 
-/// A thread that runs for long.
+/// A long-running thread.
 pub struct Thread(Running);
 
 enum Running {
@@ -41,7 +42,7 @@ impl Thread {
         Thread(Running::Real(thread.expect("the operating system starts a thread at the start of the node")))
     }
 
-    /// Waits for its end, unless it is the caller. Returns false if it has panicked.
+    /// Waits for the thread to end, unless the thread itself calls this. Returns false if it has panicked.
     pub fn join(self) -> bool {
         match self.0 {
             Running::Real(thread) => {
@@ -85,7 +86,8 @@ pub fn sleep(time: Duration) {
     if is_simulated() { block_on(tokio::time::sleep(time)) } else { std::thread::sleep(time) }
 }
 
-/// Marks a place where a thread holds no lock, and where it matters what others do meanwhile.
+/// A preemption point: lets a simulation run other threads here. Call it where the thread holds no lock, and
+/// interleavings matter.
 #[inline]
 pub fn may_lose_processor() {
     if let Some(simulation) = simulation().filter(|simulation| simulation.may_block()) {
@@ -93,7 +95,7 @@ pub fn may_lose_processor() {
     }
 }
 
-/// Like that of `parking_lot`, but a wait may end without a notification.
+/// Like `parking_lot::Condvar`, but with spurious wakeups.
 #[derive(Debug, Default)]
 pub struct Condvar {
     real: parking_lot::Condvar,

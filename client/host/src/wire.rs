@@ -1,8 +1,9 @@
-//! Judges an HTTP/2 connection between a client and a node by the bytes that cross it.
+//! Liveness detection for an HTTP/2 connection between a client and a node, based on the bytes that cross it.
 //!
-//! On a narrow link, a ping or its answer waits behind a large message, and hyper counts nothing else once it has sent
-//! one. So hyper only sends the pings, and [`Wire`] decides when to give up. Kernels and proxies buffer megabytes, so only
-//! the reader knows that a message still moves. It says so with *receipts*: empty frames of a type that HTTP/2 ignores.
+//! On a narrow link, a ping or its answer waits behind a large message, and hyper ignores all other traffic once it has
+//! sent a ping. So hyper only sends the pings, and [`Wire`] decides when to give up. Kernels and proxies buffer
+//! megabytes, so only the reader knows that a message still makes progress. It reports that with *receipts*: empty
+//! frames of a type that HTTP/2 ignores.
 
 mod frames;
 #[cfg(test)]
@@ -21,11 +22,11 @@ use tokio::time::{Instant, Sleep, sleep_until};
 
 /// The timeout for hyper. It ends a connection whose peer keeps sending, but never answers a ping.
 pub const PING_WAIT_MAX: Duration = Duration::from_secs(600);
-/// A receipt stands for at least a packet, because many connections may share a narrow link, ...
+/// The fewest bytes for one receipt. It is only about a packet, because many connections may share a narrow link.
 const STEP_BYTES: usize = 1 << 10;
-/// ... and for at least this time. A fast link needs none.
+/// The shortest time between receipts. A fast link needs none.
 const STEP_TIME: Duration = Duration::from_millis(250);
-/// A transfer counts as moving for so long after a step. That covers a lost packet on a long link.
+/// A transfer counts as active for this long after it last made progress. That covers a lost packet on a long link.
 const STEP_AGE_MAX: Duration = Duration::from_secs(3);
 
 /// When one side pings, and how long it then waits.
@@ -42,7 +43,8 @@ pub struct KeepAlive {
 pub struct Transfers(Arc<Mutex<Option<Instant>>>);
 
 impl Transfers {
-    /// Whether one moves, in either direction. Other messages wait behind it, so their delay is no silence.
+    /// Whether a slow transfer makes progress, in either direction. Other messages queue behind it, so their delay does
+    /// not mean that the peer is silent.
     pub fn are_moving(&self) -> bool {
         self.0.lock().is_some_and(|step| step.elapsed() < STEP_AGE_MAX)
     }
@@ -52,7 +54,7 @@ impl Transfers {
     }
 }
 
-/// What has arrived since the last receipt, or since a read last ended with a whole frame.
+/// The bytes that have arrived since the last receipt, or since a read last ended at a frame boundary.
 struct Step {
     since: Instant,
     bytes: usize,
@@ -65,7 +67,7 @@ pub struct Wire<S> {
     transfers: Transfers,
     incoming: Frames,
     outgoing: Frames,
-    /// When bytes last arrived, or the peer took bytes that had to wait.
+    /// When bytes last arrived, or the peer last accepted bytes of a blocked write.
     alive_at: Instant,
     unanswered_pings: u32,
     is_write_blocked: bool,
@@ -105,7 +107,8 @@ impl<S: Duplex> Wire<S> {
         }
     }
 
-    /// Fails if the peer is awaited, and has been silent for too long. Otherwise the task is woken in time.
+    /// Fails if a ping or a write waits for the peer, and the peer has been silent for too long. Otherwise arms a timer
+    /// that wakes the task.
     fn check_silence(&mut self, context: &mut Context<'_>) -> io::Result<()> {
         if self.unanswered_pings == 0 && !self.is_write_blocked && !self.is_flush_blocked {
             self.timer = None;
@@ -125,7 +128,7 @@ impl<S: Duplex> Wire<S> {
         Ok(())
     }
 
-    /// Returns whether these bytes complete a step.
+    /// Records received bytes. Returns whether a receipt is due.
     fn note_read(&mut self, bytes: &[u8]) -> bool {
         let now = Instant::now();
         self.alive_at = now;
@@ -141,14 +144,15 @@ impl<S: Duplex> Wire<S> {
             *step = Step { since: now, bytes: 0 };
             self.transfers.note_step(now);
         }
-        // The link keeps up, so the time until the next frame is the peer's.
+        // The read ended at a frame boundary, so the link keeps up. The wait for the next frame is not part of a
+        // transfer.
         if self.incoming.is_between() {
             self.step = None;
         }
         is_complete
     }
 
-    /// Sends none while other bytes are on their way, because those show the peer as much.
+    /// Sends a receipt, unless other bytes are being written, which prove liveness to the peer just as well.
     fn send_receipt(&mut self, context: &mut Context<'_>) {
         if self.outgoing.is_between() && self.unsent.is_empty() && !self.is_write_blocked {
             self.unsent = &RECEIPT;
@@ -177,7 +181,7 @@ impl<S: Duplex> Wire<S> {
         }
     }
 
-    /// Writes after the rest of a receipt.
+    /// Completes a partly written receipt, and then writes.
     fn write_with(
         &mut self,
         context: &mut Context<'_>,
@@ -191,7 +195,7 @@ impl<S: Duplex> Wire<S> {
         let was_blocked = std::mem::replace(&mut self.is_write_blocked, written.is_pending());
         if let Poll::Ready(bytes) = written {
             self.note_written(slices, bytes);
-            // A full buffer has room again only after the other machine has taken bytes.
+            // A full send buffer drains only when the other machine has accepted bytes.
             if was_blocked {
                 self.alive_at = Instant::now();
             }
@@ -200,7 +204,7 @@ impl<S: Duplex> Wire<S> {
         written.map(Ok)
     }
 
-    /// Flushes or shuts down after the rest of a receipt.
+    /// Completes a partly written receipt, and then flushes or shuts down.
     fn flush_with(
         &mut self,
         context: &mut Context<'_>,

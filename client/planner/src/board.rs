@@ -1,4 +1,8 @@
-//! The planner's working copy of a cluster, with dense indexes and running sums.
+//! The planner's working copy of a cluster, and the cost function that its greedy search minimizes.
+//!
+//! A search evaluates many moves, so nodes and groups get dense indexes, and each node keeps running sums of its
+//! replicas. The cost is a weighted sum of missing replicas, zone violations, the imbalance of each keyspace, and the
+//! squared deviation of each node from the mean, in that order of weight.
 
 use crate::input::{Picture, Placed, Site, ZoneRule};
 use crate::shards::Family;
@@ -9,6 +13,7 @@ use std::collections::{BTreeMap, BTreeSet};
 /// If the average node has less than this, a plan ignores bytes.
 const BYTES_MATTER: f64 = (256 << 20) as f64;
 
+/// A node in the working copy. See [`Site`] for the flags.
 pub(crate) struct Slot {
     pub id: NodeId,
     pub zone: usize,
@@ -19,7 +24,7 @@ pub(crate) struct Slot {
     /// Infinite without a limit.
     pub memory_headroom: f64,
     pub disk_headroom: f64,
-    /// Of its replicas.
+    /// The memory of the node's voters. `count` and `bytes` are their number and their size on disk.
     pub memory: f64,
     pub count: f64,
     pub bytes: f64,
@@ -27,6 +32,7 @@ pub(crate) struct Slot {
     pub groups: Vec<usize>,
 }
 
+/// A group in the working copy. Nodes are given by their indexes.
 pub(crate) struct Card {
     pub id: GroupId,
     /// Indexes of nodes.
@@ -39,14 +45,14 @@ pub(crate) struct Card {
     /// The maximum number of its voters in one zone.
     pub zone_cap: usize,
     pub leader: Option<usize>,
-    /// Index of its keyspace.
+    /// Index of the group's keyspace.
     pub family: Option<usize>,
     pub bytes: f64,
     pub memory: f64,
     pub movable: bool,
 }
 
-/// The working copy.
+/// The working copy of a cluster, to which the planner applies its moves.
 pub struct Board {
     pub(crate) slots: Vec<Slot>,
     pub(crate) cards: Vec<Card>,
@@ -62,7 +68,6 @@ pub struct Board {
 }
 
 impl Board {
-    /// Makes the working copy.
     pub fn new(picture: &Picture) -> Board {
         let mut board = Board {
             slots: Vec::new(),
@@ -156,10 +161,10 @@ impl Board {
     }
 
     fn sum_up(&mut self) {
-        let keeping = self.slots.iter().filter(|slot| slot.keeps).count().max(1) as f64;
-        self.mean_count = self.slots.iter().map(|slot| slot.count).sum::<f64>() / keeping;
-        let bytes = self.slots.iter().map(|slot| slot.bytes).sum::<f64>();
-        let uses: f64 = self.slots.iter().map(|slot| slot.share(slot.bytes)).sum();
+        let keeping = self.slots.iter().filter(|node| node.keeps).count().max(1) as f64;
+        self.mean_count = self.slots.iter().map(|node| node.count).sum::<f64>() / keeping;
+        let bytes = self.slots.iter().map(|node| node.bytes).sum::<f64>();
+        let uses: f64 = self.slots.iter().map(|node| node.share(node.bytes)).sum();
         self.mean_use = if self.by_bytes && bytes / keeping >= BYTES_MATTER { uses / keeping } else { 0.0 };
     }
 
@@ -191,15 +196,17 @@ impl Board {
         (0..self.cards.len()).filter(|card| self.violations(*card) > 0).map(|card| self.cards[card].id)
     }
 
-    /// How much more than the average a node carries. Above 0 it should give replicas, below 0 it should take some.
+    /// How far a node's load is above the average. Above 0 the node should give replicas away, below 0 it should take
+    /// some.
     pub(crate) fn pressure(&self, slot: usize) -> f64 {
-        let slot = &self.slots[slot];
-        let count = if self.mean_count > 0.0 { 4.0 * (slot.count / self.mean_count - 1.0) } else { 0.0 };
+        let node = &self.slots[slot];
+        let count = if self.mean_count > 0.0 { 4.0 * (node.count / self.mean_count - 1.0) } else { 0.0 };
         let bytes =
-            if self.mean_use > 0.0 { 2.0 * (slot.share(slot.bytes) / self.mean_use - 1.0) } else { 0.0 };
+            if self.mean_use > 0.0 { 2.0 * (node.share(node.bytes) / self.mean_use - 1.0) } else { 0.0 };
         count + bytes
     }
 
+    /// The term of the cost function for a node with this many replicas and bytes.
     fn term(&self, slot: usize, count: f64, bytes: f64) -> f64 {
         let square = |value: f64, mean: f64| if mean > 0.0 { ((value - mean) / mean).powi(2) } else { 0.0 };
         4.0 * square(count, self.mean_count) + 2.0 * square(self.slots[slot].share(bytes), self.mean_use)
@@ -214,21 +221,20 @@ impl Board {
             - self.term(to, target.count + 1.0, target.bytes + bytes)
     }
 
-    /// Whether this plan ignores bytes.
     pub(crate) fn is_blind_to_bytes(&self) -> bool {
         self.mean_use == 0.0
     }
 
-    /// The whole cost.
+    /// The cost function: 0 for a cluster that is fully replicated, follows the zone rule and is perfectly balanced.
     pub fn cost(&self) -> f64 {
         let spread: f64 = (0..self.slots.len())
             .filter(|slot| self.slots[*slot].keeps)
             .map(|slot| self.term(slot, self.slots[slot].count, self.slots[slot].bytes))
             .sum();
         let zones: usize = (0..self.cards.len()).map(|card| self.violations(card)).sum();
-        let missing = |card: &Card| {
-            let kept = card.voters.iter().filter(|voter| self.slots[**voter].keeps).count();
-            card.replicas.saturating_sub(kept)
+        let missing = |group: &Card| {
+            let kept = group.voters.iter().filter(|voter| self.slots[**voter].keeps).count();
+            group.replicas.saturating_sub(kept)
         };
         let missing: usize = self.cards.iter().map(missing).sum();
         spread + 10.0 * self.crowding() + 100.0 * zones as f64 + 1_000.0 * missing as f64
@@ -236,20 +242,20 @@ impl Board {
 
     /// Whether a node has too many replicas or bytes, beyond the tolerance.
     pub(crate) fn is_over(&self, slot: usize) -> bool {
-        let slot = &self.slots[slot];
-        let spare = (self.tolerance * self.mean_count).max(0.999);
-        slot.count > self.mean_count + spare
+        let node = &self.slots[slot];
+        let slack = (self.tolerance * self.mean_count).max(0.999);
+        node.count > self.mean_count + slack
             || (self.mean_use > 0.0
-                && slot.share(slot.bytes) > self.mean_use * (1.0 + self.tolerance.max(0.01)))
+                && node.share(node.bytes) > self.mean_use * (1.0 + self.tolerance.max(0.01)))
     }
 
     /// Whether a node has too few replicas or bytes, beyond the tolerance.
     pub(crate) fn is_under(&self, slot: usize) -> bool {
-        let slot = &self.slots[slot];
-        let spare = (self.tolerance * self.mean_count).max(0.999);
-        slot.count < self.mean_count - spare
+        let node = &self.slots[slot];
+        let slack = (self.tolerance * self.mean_count).max(0.999);
+        node.count < self.mean_count - slack
             || (self.mean_use > 0.0
-                && slot.share(slot.bytes) < self.mean_use * (1.0 - self.tolerance.max(0.01)))
+                && node.share(node.bytes) < self.mean_use * (1.0 - self.tolerance.max(0.01)))
     }
 
     /// Removes a member, adds a voter, or both.
@@ -263,39 +269,41 @@ impl Board {
     }
 
     fn remove_member(&mut self, at: usize, from: usize) {
-        let (card, slot) = (&mut self.cards[at], &mut self.slots[from]);
-        let (memory, disk) = card.usage_on(from);
-        slot.memory_headroom += memory;
-        slot.disk_headroom += disk;
-        card.learners.retain(|(learner, _)| *learner != from);
-        card.unloaded.retain(|member| *member != from);
-        if !card.voters.contains(&from) {
+        let group = &mut self.cards[at];
+        let node = &mut self.slots[from];
+        let (memory, disk) = group.usage_on(from);
+        node.memory_headroom += memory;
+        node.disk_headroom += disk;
+        group.learners.retain(|(learner, _)| *learner != from);
+        group.unloaded.retain(|member| *member != from);
+        if !group.voters.contains(&from) {
             return;
         }
-        card.voters.retain(|voter| *voter != from);
-        if card.leader == Some(from) {
-            card.leader = None;
+        group.voters.retain(|voter| *voter != from);
+        if group.leader == Some(from) {
+            group.leader = None;
         }
-        slot.groups.retain(|other| *other != at);
-        slot.count -= 1.0;
-        slot.bytes -= disk;
-        slot.memory -= memory;
-        if let Some(family) = card.family {
+        node.groups.retain(|other| *other != at);
+        node.count -= 1.0;
+        node.bytes -= disk;
+        node.memory -= memory;
+        if let Some(family) = group.family {
             self.families[family].counts[from] -= 1;
         }
     }
 
     fn add_voter(&mut self, at: usize, to: usize) {
-        let (card, slot) = (&mut self.cards[at], &mut self.slots[to]);
-        card.voters.push(to);
-        card.voters.sort_unstable();
-        slot.groups.push(at);
-        slot.count += 1.0;
-        slot.bytes += card.bytes;
-        slot.memory += card.memory;
-        slot.disk_headroom = (slot.disk_headroom - card.bytes).max(0.0);
-        slot.memory_headroom = (slot.memory_headroom - card.memory).max(0.0);
-        if let Some(family) = card.family {
+        let group = &mut self.cards[at];
+        let node = &mut self.slots[to];
+        group.voters.push(to);
+        group.voters.sort_unstable();
+        node.groups.push(at);
+        node.count += 1.0;
+        node.bytes += group.bytes;
+        node.memory += group.memory;
+        node.disk_headroom = (node.disk_headroom - group.bytes).max(0.0);
+        node.memory_headroom = (node.memory_headroom - group.memory).max(0.0);
+        if let Some(family) = group.family {
             self.families[family].counts[to] += 1;
         }
     }

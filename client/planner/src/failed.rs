@@ -1,11 +1,13 @@
-//! Keeps a group off a node on which its learner has failed, so that a driver does not copy it there again and again.
+//! Back-off for failed learners. Keeps a group off a node on which its learner has failed, so that the operator or the
+//! CLI does not copy it there again and again.
 
 use crate::input::Picture;
 use crate::{GroupId, NodeId};
 use dtkv_contract::v1::Headroom;
 use std::collections::BTreeMap;
 
-/// Headroom varies a little all the time. It counts as more when it has grown by a tenth of the replica, and by this.
+/// Headroom varies a little all the time. It counts as grown only if it has risen by a tenth of the replica's memory,
+/// and by at least this many bytes.
 const GROWTH_BYTES_MIN: u64 = 4 << 20;
 const GROWTH_DIVISOR: u64 = 10;
 
@@ -21,7 +23,8 @@ struct Failure {
 }
 
 impl FailedLearners {
-    /// Records a failure. `headroom` is the node's before it got the learner. Times are in any one unit.
+    /// Records a failure. `headroom` is that of the node before it got the learner. `retry_at` may be in any unit, as
+    /// long as `expire` gets the same.
     pub fn record(&mut self, group: GroupId, node: NodeId, headroom: Headroom, retry_at: u64) {
         self.0.insert((group, node), Failure { headroom, retry_at });
     }
@@ -31,12 +34,11 @@ impl FailedLearners {
         self.0.retain(|_, failure| failure.retry_at > now);
     }
 
-    /// Whether none is recorded.
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
 
-    /// Excludes the nodes that have no more headroom than at their failure.
+    /// Excludes each group from the nodes on which its learner has failed, unless their headroom has grown since.
     pub fn exclude_from(&self, picture: &mut Picture) {
         for (&(id, node), failure) in &self.0 {
             let (Some(group), Some(site)) = (picture.groups.get_mut(&id), picture.sites.get(&node)) else {

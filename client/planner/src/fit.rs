@@ -1,4 +1,4 @@
-//! Whether a replica fits on a node, and what is missing if it fits on none. The figures are the headroom that nodes report.
+//! Checks whether a replica fits into the headroom that a node reports, and explains why if it fits on no node.
 
 use crate::board::Board;
 use crate::{GroupId, NodeId, ZoneRule};
@@ -8,7 +8,8 @@ use std::fmt;
 /// A replica may take this fraction of a node's headroom. The rest is the margin for errors and for writes during the copy.
 pub(crate) const USABLE: f64 = 0.8;
 
-/// Whether a placement leaves the margin of a node alone. No placement uses the node's own reserve.
+/// Whether a placement may use a node's safety margin, the headroom beyond `USABLE`. No placement uses the node's own
+/// reserve.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Margin {
     /// For balance and for new groups.
@@ -23,7 +24,7 @@ pub enum Margin {
 pub enum Shortfall {
     /// Every node that is to have replicas is a voter already.
     Nodes,
-    /// Only nodes in zones that have enough of its voters are left.
+    /// The only nodes left are in zones that already have their limit of the group's voters.
     Zones,
     /// The node that comes closest lacks this much memory.
     Memory { node: NodeId, bytes: u64 },
@@ -83,9 +84,10 @@ impl Board {
     fn missing(&self, card: usize, slot: usize, margin: Margin) -> (f64, f64) {
         let (memory, disk) = self.cards[card].usage_on(slot);
         let usable = if margin == Margin::Keep { USABLE } else { 1.0 };
-        let (card, slot) = (&self.cards[card], &self.slots[slot]);
+        let group = &self.cards[card];
+        let node = &self.slots[slot];
         let lack = |needed: f64, headroom: f64| (needed / usable - headroom).max(0.0);
-        (lack(card.memory - memory, slot.memory_headroom), lack(card.bytes - disk, slot.disk_headroom))
+        (lack(group.memory - memory, node.memory_headroom), lack(group.bytes - disk, node.disk_headroom))
     }
 
     /// Whether a node can load and store a replica, and still accept writes.
@@ -93,7 +95,7 @@ impl Board {
         self.missing(card, slot, margin) == (0.0, 0.0)
     }
 
-    /// Why no node can be another voter of a group, in the place of `from` if that is given.
+    /// Why no node can become another voter of a group, or replace the voter `from` if that is given.
     pub fn shortfall(&self, group: GroupId, from: Option<NodeId>, margin: Margin) -> Shortfall {
         let Some(card) = self.card(group) else { return Shortfall::Nodes };
         let from = from.and_then(|node| self.position(node));

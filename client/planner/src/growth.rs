@@ -1,7 +1,8 @@
 //! Decides whether a keyspace gets another shard, and on which nodes.
 //!
-//! Shards split in a fixed order, so one that is too large or too busy may have to wait for the splits of others. Hashing
-//! makes them all about equal. The texts go into the catalog, and have no figure that changes with every write.
+//! Shards split in a fixed order (linear hashing), so one that is too large or too busy may have to wait for the splits
+//! of others. Hashing makes them all about equal. The explanations are stored in the catalog, so they contain no figure
+//! that changes with every write.
 
 use crate::fit::{Margin, Shortfall};
 use crate::halves::{self, HashBuckets};
@@ -14,27 +15,27 @@ use dtkv_contract::v1::{GroupStatus, IdentityResponse, Keyspace, Split};
 use dtkv_text::text;
 use std::collections::BTreeMap;
 
-/// A node below this use of its processors can take load.
+/// A node below this CPU utilization can take more load.
 const IDLE_PERCENT: u32 = 50;
-/// It must also have at most this part of the operations that the busy node has.
+/// To take load from a busy node, a node must also have at most this percentage of the busy node's operations.
 const HELPER_PERCENT: u64 = 66;
-/// The pause after a split that was undone.
+/// The back-off after a split that was undone.
 const RETRY_AFTER_MS: u64 = 60_000;
-/// After a split, the load is judged again when this part of the busy time has passed.
+/// After a split, the load is evaluated again only after a cooldown of `busy_seconds` divided by this.
 const SETTLING_PART: u64 = 4;
-/// A shard is the cause of its leader's load if it has this part of the operations there.
+/// A shard counts as the cause of its leader's load if it has more than the node's operations divided by this.
 const CAUSE_PART: u64 = 4;
-/// The part of a partition that a text shows.
+/// Partition keys are truncated to this length in explanations.
 const SHOWN_BYTES_MAX: usize = 100;
 
-/// When a shard splits by itself.
+/// The thresholds at which a shard splits automatically. Any one of them is enough.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct SplitRule {
-    /// Above this size ...
+    /// A shard splits above this size.
     pub bytes: u64,
-    /// ... above this part of the data that its smallest node can hold ...
+    /// A shard splits above this percentage of the data that its smallest node can hold.
     pub memory_percent: u32,
-    /// ... or when its leader has been short of processor time for so long.
+    /// A shard splits when its leader has been short of CPU time for this long.
     pub busy_seconds: u64,
 }
 
@@ -44,20 +45,20 @@ impl Default for SplitRule {
     }
 }
 
-/// What a node reports, as far as splits depend on it.
+/// The figures of a node that decisions on splits use.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct NodeUsage {
-    /// 0 without one.
+    /// In bytes; 0 if the node has no limit.
     pub memory_limit: u64,
-    /// The data format that it writes.
+    /// The data format that the node writes.
     pub data_format: u32,
-    /// Its release has splits, so it reaches their format a moment after all nodes have one.
+    /// Whether the node's release supports splits. Their data format is enabled a moment after all nodes support them.
     pub knows_splits: bool,
-    /// `None` while unknown.
+    /// CPU utilization; `None` while unknown.
     pub processor_percent: Option<u32>,
-    /// For how long it has been short of processor time.
+    /// For how long the node has been short of CPU time.
     pub busy_ms: u64,
-    /// Per second, of the calls that have entered at this node.
+    /// Operations per second of each group, counting the calls that have entered at this node.
     pub operations: BTreeMap<GroupId, u64>,
 }
 
@@ -80,18 +81,18 @@ impl From<&IdentityResponse> for NodeUsage {
     }
 }
 
-/// What the leader of a shard reports, as far as splits depend on it.
+/// The figures of a shard that decisions on splits use, as its leader reports them.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ShardUsage {
-    /// Its keys, without the sessions: a split does not halve those.
+    /// Size of the keys. Excludes the sessions, which a split does not halve.
     pub bytes: u64,
-    /// The partition that has most of them.
+    /// The partition that has most of the bytes, if there is one.
     pub largest: Option<String>,
-    /// The partitions that each have much of them.
+    /// The partitions that each have a large share of the bytes.
     pub large: Vec<String>,
-    /// The partition that has most of its writes.
+    /// The partition that gets most of the writes, if there is one.
     pub busiest: Option<String>,
-    /// How its next splits would divide the bytes; `None` if its leader has not sampled that.
+    /// How the next splits would divide the bytes; `None` if the leader has not sampled that.
     pub buckets: Option<HashBuckets>,
 }
 
@@ -122,25 +123,26 @@ impl ShardUsage {
     }
 }
 
-/// What becomes of a keyspace. Each text says why.
+/// Whether a keyspace splits. Each text gives the reason.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Verdict {
-    /// It needs no split, or has one in progress.
+    /// No split is needed, or one is in progress.
     Stay,
-    /// It needs one, which cannot begin yet.
+    /// A split is needed, but cannot begin yet.
     Wait(String),
-    /// It needs one, but the new shard fits nowhere.
+    /// A split is needed, but the new shard fits nowhere.
     NoRoom(String),
-    /// It needs one, which is not allowed.
+    /// A split is needed, but not allowed.
     Refuse(String),
-    /// None would help, because of the partitions in the second text, a line each.
+    /// No split would help, because of the partitions in the second text, one on each line.
     Useless(String, String),
     /// The next shard is created on these nodes.
     Split(Vec<NodeId>, String),
 }
 
 impl Verdict {
-    /// The entry that begins the split, or says why there is none. `None` if the entry stays as it is.
+    /// The updated catalog entry, which begins the split or says why there is none. `None` if the entry does not
+    /// change.
     pub fn applied_to(&self, entry: &Keyspace) -> Option<Keyspace> {
         let mut growth = entry.growth.clone().unwrap_or_default();
         growth.partition = if let Verdict::Useless(_, key) = self { key.clone() } else { String::new() };
@@ -162,10 +164,9 @@ impl Verdict {
 
 const NOT_SPLIT: &str = "no split: ";
 
-/// A cluster at one time.
+/// The snapshot of a cluster on which splits are decided.
 #[derive(Clone, Debug, Default)]
 pub struct Situation {
-    /// Its nodes and groups.
     pub picture: Picture,
     /// The nodes that answer.
     pub nodes: BTreeMap<NodeId, NodeUsage>,
@@ -173,7 +174,6 @@ pub struct Situation {
     pub shards: BTreeMap<GroupId, ShardUsage>,
     /// All entries of the catalog.
     pub entries: Vec<Keyspace>,
-    /// When a shard splits by itself.
     pub rule: SplitRule,
     /// In ms since the Unix epoch.
     pub now_ms: u64,
@@ -187,7 +187,8 @@ struct Need {
 }
 
 impl Situation {
-    /// For a keyspace that is to have at least so many shards, and more up to its `max_shards` if it needs them.
+    /// Decides whether a keyspace splits. It should have `at_least` shards, and more up to its `max_shards` if their
+    /// size or load demands it.
     pub fn judge(&self, entry: &Keyspace, at_least: u32) -> Verdict {
         if entry.state() != State::Ready || entry.partition_depth == 0 || entry.split().is_some() {
             return Verdict::Stay;
@@ -195,7 +196,8 @@ impl Situation {
         let why = if entry.shards < at_least {
             format!("{at_least} shards were asked for")
         } else {
-            let shards = (0..entry.shards).filter(|_| entry.max_shards > 0);
+            let checked_shards = if entry.max_shards > 0 { entry.shards } else { 0 };
+            let shards = 0..checked_shards;
             let needs = shards
                 .flat_map(|shard| [self.size_need(entry, shard), self.load_need(entry, shard)])
                 .flatten();
@@ -253,7 +255,8 @@ impl Situation {
                 "{why}, but a cluster has at most {CLUSTER_SHARDS_MAX} shards; destroy a keyspace"
             ));
         }
-        // The room of the nodes does not show what a copy has yet to bring.
+        // Split one keyspace at a time: the headroom of the nodes does not reflect the data that a running copy has yet
+        // to bring.
         let is_copying = |other: &Keyspace| {
             other.shards_with_split() > other.shards
                 && other.state() == State::Ready
@@ -289,7 +292,8 @@ impl Situation {
         Ok(placed.into_iter().flat_map(|members| members.nodes).collect())
     }
 
-    /// Why not all nodes can take part in a split, or keep its settings in their copies of the catalog.
+    /// Explains which node blocks splits. Every node must be able to take part in a split, and to keep the split
+    /// settings in its copy of the catalog.
     pub fn outdated_node(&self) -> Option<String> {
         if self.nodes.values().all(|node| node.data_format >= SPLIT_DATA_FORMAT) {
             return None;
@@ -347,7 +351,7 @@ impl Situation {
             hosted.map(|(id, _)| operations(id)).sum::<u64>()
         };
         let on_leader = operations_on(&leader);
-        // A node that is idle with as much work is only faster. It would get no more shards than the others.
+        // A node that is idle with as many operations is merely faster, and would get no more shards than the others.
         let can_help = |node: &NodeId| {
             !group.voters.contains(node)
                 && self.picture.sites.get(node).is_some_and(|site| site.open)

@@ -5,7 +5,7 @@
 
 use dtkv_contract::v1::Keyspace;
 
-/// An automatic split begins if one of so many splits, itself included, divides a shard.
+/// An automatic split begins only if one of the next this many splits, itself included, divides a shard.
 const SPLITS_AHEAD: u32 = 3;
 /// A split divides a shard if each half has at least this percentage of its bytes.
 const HALF_PERCENT_MIN: u64 = 10;
@@ -16,7 +16,7 @@ const BUCKETS: usize = 8;
 pub struct HashBuckets(pub [u64; BUCKETS]);
 
 impl HashBuckets {
-    /// From `GroupStatus.bytes_by_hash`.
+    /// Converts `GroupStatus.bytes_by_hash`. `None` if the leader has reported no sample.
     pub fn of(bytes: &[u64]) -> Option<HashBuckets> {
         bytes.try_into().ok().map(HashBuckets)
     }
@@ -32,7 +32,7 @@ impl HashBuckets {
         is_division([largest, self.0.iter().sum::<u64>() - largest])
     }
 
-    /// The two halves of the descendant that `depth` more splits give the hash bits `bits`.
+    /// Predicts the two halves of a descendant of this shard: the one whose next `depth` hash bits are `bits`.
     fn halves(self, depth: u32, bits: u32) -> [u64; 2] {
         let mut halves = [0; 2];
         for (index, bytes) in (0_u32..).zip(self.0) {
@@ -53,7 +53,7 @@ pub fn sampled_shards(entry: &Keyspace) -> Vec<u32> {
     shards
 }
 
-/// Whether one of the next few splits divides a shard. One without a sample counts as even.
+/// Whether one of the next few splits divides a shard. A shard without a sample is assumed to divide evenly.
 pub(crate) fn divides_soon(entry: &Keyspace, buckets: impl Fn(u32) -> Option<HashBuckets>) -> bool {
     let mut parents = (entry.shards..entry.shards + SPLITS_AHEAD).filter_map(|child| entry.parent_of(child));
     parents.any(|parent| {
@@ -63,9 +63,11 @@ pub(crate) fn divides_soon(entry: &Keyspace, buckets: impl Fn(u32) -> Option<Has
     })
 }
 
-/// The shard that now has the partitions of one that may not exist yet.
+/// The existing shard that holds the partitions of `shard`, which may not exist yet.
 fn present_ancestor(entry: &Keyspace, mut shard: u32) -> u32 {
-    while let Some(parent) = entry.parent_of(shard).filter(|_| shard >= entry.shards) {
+    while let Some(parent) = entry.parent_of(shard)
+        && shard >= entry.shards
+    {
         shard = parent.number;
     }
     shard

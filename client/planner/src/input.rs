@@ -17,59 +17,55 @@ pub enum ZoneRule {
 /// A node, as the planner sees it.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Site {
-    /// Its zone; nodes without one share the empty zone.
+    /// Nodes without a zone share the empty one.
     pub zone: String,
-    /// Its zone is unknown, so the groups on it do not count as misplaced.
+    /// Whether the zone is unknown. Groups on such a node do not count as misplaced.
     pub is_place_unknown: bool,
-    /// Bytes of its disk, which set its share of the data; 0 while unknown.
+    /// Size of the disk in bytes, which sets the node's share of the data; 0 while unknown.
     pub capacity: u64,
-    /// What still fits on it, from [`dtkv_contract::capacity`].
+    /// Free memory and disk space for replicas, from [`dtkv_contract::capacity`].
     pub headroom: Headroom,
-    /// It is to have replicas, even if it is down.
+    /// Whether the node should hold replicas in the long run. Also true while it is down.
     pub keeps: bool,
-    /// It can take replicas now.
+    /// Whether the node can take new replicas now.
     pub open: bool,
-    /// It refuses writes for lack of memory or disk space, and so do all its groups.
+    /// Whether the node refuses writes for lack of memory or disk space. All its groups then refuse them too.
     pub is_full: bool,
-    /// It can lead groups now.
+    /// Whether the node can lead groups now.
     pub leads: bool,
-    /// Groups prefer to be led by nodes with a higher one.
+    /// Leadership goes to the voters with the highest priority.
     pub priority: u32,
 }
 
-/// A group to be placed.
+/// A group, as the planner sees it.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Placed {
-    /// Its voters, after the current change if there is one.
+    /// The voters, after the current membership change if there is one.
     pub voters: BTreeSet<NodeId>,
-    /// The number of voters that it should have, even if there are fewer nodes.
+    /// The desired number of voters, even if there are fewer nodes.
     pub replicas: usize,
-    /// Its learners, with the bytes that each has loaded. These need no headroom again.
+    /// The learners, with the bytes that each has loaded. Loaded bytes need no further headroom.
     pub learners: BTreeMap<NodeId, u64>,
     /// The members whose replica does not fit into the memory of their node.
     pub unloaded: BTreeSet<NodeId>,
-    /// The nodes on which a learner of it has failed lately; see [`crate::FailedLearners`].
+    /// The nodes on which a learner of this group has failed recently; see [`crate::FailedLearners`].
     pub excluded: BTreeSet<NodeId>,
-    /// Its leader.
     pub leader: Option<NodeId>,
-    /// Bytes of a replica.
+    /// Size of one replica on disk.
     pub bytes: u64,
-    /// The part of that which is in memory.
+    /// The part of `bytes` that is in memory.
     pub memory: u64,
-    /// The number of its keyspace, if it is a shard.
+    /// The number of the keyspace, if the group is a shard.
     pub keyspace: Option<u32>,
-    /// Its replicas may move for balance now.
+    /// Whether replicas may move for balance now.
     pub movable: bool,
 }
 
 /// The input of a plan.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Picture {
-    /// All nodes.
     pub sites: BTreeMap<NodeId, Site>,
-    /// All groups.
     pub groups: BTreeMap<GroupId, Placed>,
-    /// The placement rule for zones.
     pub rule: ZoneRule,
     /// Tolerated imbalance, in percent of the mean.
     pub tolerance_percent: u32,
@@ -78,7 +74,7 @@ pub struct Picture {
 }
 
 impl Site {
-    /// Adds to its headroom, or with negative numbers takes from it.
+    /// Adds to the node's headroom. Negative numbers subtract.
     pub(crate) fn add_headroom(&mut self, memory: i64, disk: i64) {
         let Headroom { memory_bytes, disk_bytes } = &mut self.headroom;
         *memory_bytes = memory_bytes.map(|bytes| bytes.saturating_add_signed(memory));
@@ -87,7 +83,7 @@ impl Site {
 }
 
 impl Placed {
-    /// The bytes that its replica on this node has in memory and on disk.
+    /// The bytes that the group's replica on `node` uses, as (memory, disk).
     pub(crate) fn usage_on(&self, node: NodeId) -> (u64, u64) {
         let (memory, disk) = match self.learners.get(&node) {
             _ if self.voters.contains(&node) => (self.memory, self.bytes),
@@ -99,7 +95,7 @@ impl Placed {
 }
 
 impl Picture {
-    /// Removes a member of a group, adds a voter, or both, with their bytes.
+    /// Removes the member `from`, adds the voter `to`, or both, and updates the headroom of their nodes.
     pub fn apply(&mut self, group: GroupId, from: Option<NodeId>, to: Option<NodeId>) {
         let Some(placed) = self.groups.get_mut(&group) else { return };
         for node in from.into_iter().chain(to) {
@@ -117,7 +113,7 @@ impl Picture {
         }
     }
 
-    /// The number of nodes that are to have replicas. No group can have more voters.
+    /// The number of nodes that should hold replicas. No group can have more voters.
     pub fn keeping_nodes(&self) -> usize {
         self.sites.values().filter(|site| site.keeps).count()
     }

@@ -1,5 +1,7 @@
-//! Plans that spread leaders evenly over the nodes that can lead and have the same priority. Where no single transfer
-//! helps, a chain of them does.
+//! Leader balancing. Spreads leaders evenly over the nodes that can lead and have the same priority.
+//!
+//! A leadership can only move to another voter of its group, so there may be no direct transfer from a busy node to an
+//! idle one. A breadth-first search then finds a chain of transfers (an augmenting path).
 
 use crate::input::Picture;
 use crate::{GroupId, NodeId};
@@ -8,16 +10,13 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 /// The leadership of a group moves to another node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Transfer {
-    /// The group.
     pub group: GroupId,
-    /// The current leader.
     pub from: NodeId,
-    /// The new leader.
     pub to: NodeId,
 }
 
-/// Transfers after which no node is further from the mean than the tolerance (at least one group), as far as the voters
-/// allow: first within each keyspace, and then over all groups. The last chain may exceed `limit`.
+/// Plans transfers after which no node is further from the mean than the tolerance (at least one group), as far as the
+/// voters allow: first within each keyspace, and then over all groups. The last chain may exceed `limit`.
 pub fn plan_leaders(picture: &Picture, limit: usize) -> Vec<Transfer> {
     let priorities: BTreeSet<u32> = picture.sites.values().map(|site| site.priority).collect();
     let all: Vec<GroupId> = picture.groups.keys().copied().collect();
@@ -57,11 +56,12 @@ fn shards_led(picture: &Picture) -> BTreeMap<(u32, NodeId), usize> {
     counts
 }
 
+/// The leader counts of the nodes with one priority, for a set of groups.
 struct Leads<'a> {
     picture: &'a Picture,
     /// Groups that each node leads and may hand over.
     led: BTreeMap<NodeId, BTreeSet<GroupId>>,
-    /// All groups that it leads.
+    /// The number of groups that each node leads, movable or not.
     counts: BTreeMap<NodeId, usize>,
     mean: f64,
     /// See [`shards_led`]. If given, no transfer makes a keyspace less even.
@@ -89,6 +89,7 @@ impl<'a> Leads<'a> {
         Leads { picture, led, counts, mean, kin: None }
     }
 
+    /// Finds and applies one chain of transfers that improves the balance.
     fn improve(&mut self) -> Option<Vec<Transfer>> {
         let spare = (f64::from(self.picture.tolerance_percent) / 100.0 * self.mean).max(0.999);
         let mut busiest: Vec<(usize, NodeId)> = self.counts.iter().map(|(id, count)| (*count, *id)).collect();
@@ -100,7 +101,7 @@ impl<'a> Leads<'a> {
             if !wanted(least) {
                 break;
             }
-            // First the nodes below the mean: a full node would have to pass the leadership on.
+            // Prefer targets below the mean: a node at the mean would have to pass the leadership on later.
             let missed = |other: usize| wanted(other) && (other as f64) < self.mean.floor();
             if let Some(chain) = self.chain(from, missed).or_else(|| self.chain(from, wanted)) {
                 self.apply(&chain);
@@ -110,7 +111,7 @@ impl<'a> Leads<'a> {
         None
     }
 
-    /// The shortest chain of transfers that moves one leadership from a node to one that wants it.
+    /// The shortest chain of transfers that moves one leadership from `from` to a node whose leader count is `wanted`.
     fn chain(&self, from: NodeId, wanted: impl Fn(usize) -> bool) -> Option<Vec<Transfer>> {
         let mut came: BTreeMap<NodeId, Transfer> = BTreeMap::new();
         let mut queue = VecDeque::from([from]);
@@ -135,6 +136,7 @@ impl<'a> Leads<'a> {
         None
     }
 
+    /// Whether a transfer would make the leaders of the group's keyspace less even.
     fn crowds(&self, group: GroupId, from: NodeId, to: NodeId) -> bool {
         let (Some(kin), Some(keyspace)) = (&self.kin, self.picture.groups[&group].keyspace) else {
             return false;
@@ -156,7 +158,8 @@ impl<'a> Leads<'a> {
     }
 }
 
-/// The last transfer comes first, so that each node gives before it takes.
+/// Reconstructs the chain that the search has found. The last transfer comes first, so that each node gives up a
+/// leadership before it takes one.
 fn walk_back(from: NodeId, to: NodeId, came: &BTreeMap<NodeId, Transfer>) -> Vec<Transfer> {
     let mut chain = Vec::new();
     let mut node = to;

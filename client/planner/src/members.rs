@@ -1,5 +1,5 @@
-//! A whole plan for a cluster without an operator. It has what the operator does one reconcile at a time, in the same
-//! order: redundancy, then zones, then balance.
+//! Plans all membership changes for a cluster without an operator. The plan contains what the operator does one
+//! reconcile at a time, in the same order: redundancy, then zones, then balance.
 
 use crate::board::Board;
 use crate::fit::{Margin, Shortfall};
@@ -11,28 +11,30 @@ use crate::{GroupId, NodeId};
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// A move for balance can free the headroom that a repair needs, so a plan tries the repairs again, this often at most.
+/// A move for balance can free the headroom that a repair needs, so a plan retries the repairs, for at most this many
+/// rounds.
 const ROUNDS_MAX: usize = 4;
 
 /// What a plan needs to know about a group whose members may change.
 #[derive(Clone, Debug, Default)]
 pub struct Members {
-    /// A voter whose node leaves is removed without a replacement if none fits, and at least so many remain.
+    /// A voter on a draining node is removed even if no replacement fits, as long as this many voters remain.
     pub replicas_min: usize,
     /// The voters that do not serve.
     pub unhealthy: BTreeSet<NodeId>,
-    /// The members whose node has no replica. A learner loses it if one driver destroys while another adds.
+    /// The members whose node has no replica. That happens to a learner if one caller destroys the replica while
+    /// another adds it.
     pub missing: BTreeSet<NodeId>,
 }
 
 /// Why the voters of a group change.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Cause {
-    /// It has too few or too many, or one that does not fit into the memory of its node.
+    /// The group has too few or too many voters, or one whose replica does not fit into the memory of its node.
     Replicas,
-    /// A node is to have no replicas.
+    /// A node is being drained.
     Drain,
-    /// A zone has too many of them.
+    /// A zone has too many of the group's voters.
     Zones,
     /// A node has more than its share.
     Balance,
@@ -55,7 +57,7 @@ pub enum Need {
     MoreVoters,
     /// A voter less.
     FewerVoters,
-    /// A replacement for the voter on this node, which is to have no replicas.
+    /// A replacement for the voter on this node, which is being drained.
     Leave(NodeId),
     /// A replacement for the voter on this node, which cannot load it.
     Reload(NodeId),
@@ -68,7 +70,7 @@ pub enum Need {
 /// The result of [`plan_members`].
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct MembersPlan {
-    /// In their order, each with its goal for [`crate::membership::next_step`].
+    /// The changes in the order of execution, each with its goal for [`crate::membership::next_step`].
     pub changes: Vec<(Change, Goal)>,
     /// What groups still need after all changes, and why they cannot get it.
     pub unmet: BTreeMap<GroupId, (Need, Shortfall)>,
@@ -76,7 +78,8 @@ pub struct MembersPlan {
     pub after: Picture,
 }
 
-/// Plans changes for the groups with `members`, and for no others. With `balances` it also spreads the replicas evenly.
+/// Plans changes for the groups in `members`, and for no others. If `balances` is set, also spreads the replicas
+/// evenly.
 pub fn plan_members(picture: &Picture, members: &BTreeMap<GroupId, Members>, balances: bool) -> MembersPlan {
     let mut picture = picture.clone();
     for (id, group) in &mut picture.groups {
@@ -165,7 +168,8 @@ impl Planning {
         self.members.keys().copied().collect()
     }
 
-    /// Any other learner may be there on purpose.
+    /// Removes learners that are on a draining node, have no replica, or are unloaded. Any other learner may be there
+    /// on purpose.
     fn remove_useless_learners(&mut self) {
         for id in self.ids() {
             let group = self.picture.groups[&id].clone();
@@ -215,7 +219,8 @@ impl Planning {
         }
     }
 
-    /// The lowest goes first. Among equals, that is the largest replica, which fits on the fewest nodes.
+    /// The sort key of repairs, lowest first: the fewest serving copies, and then the largest replica, which fits on
+    /// the fewest nodes.
     fn urgency(&self, id: GroupId) -> (usize, Reverse<u64>) {
         let group = &self.picture.groups[&id];
         let copies =
@@ -274,14 +279,15 @@ impl Planning {
         }
     }
 
-    /// One whose node leaves if there is any, because it has to go anyway. Among those, one in the worst condition.
+    /// Chooses the voter to remove from a group that has too many. Prefers voters on draining nodes, which have to go
+    /// anyway, and then the worst condition.
     fn surplus_voter(&self, id: GroupId) -> Result<NodeId, Shortfall> {
         let rank = |node: NodeId| (!self.leaves(node), self.condition(id, node));
         let first = self.picture.groups[&id].voters.iter().map(|node| rank(*node)).min();
         self.board.least_wanted(id, |node| Some(rank(node)) == first).ok_or(Shortfall::Nodes)
     }
 
-    /// A group does not give up a voter while it keeps one in a worse condition.
+    /// Plans the removal of a voter, unless the group would keep one in a worse condition.
     fn removal(&self, id: GroupId, node: NodeId) -> Result<Change, Shortfall> {
         let is_worse = |voter: &&NodeId| self.condition(id, **voter) < self.condition(id, node);
         if let Some(&worse) = self.picture.groups[&id].voters.iter().find(is_worse) {
@@ -319,6 +325,7 @@ impl Planning {
         self.picture.groups[&id].voters.iter().copied().filter(is_full).collect()
     }
 
+    /// The move of a group's voter off the full node `from`, as (from, to), if there is a legal one.
     fn way_out(&self, id: GroupId, from: NodeId) -> Option<(NodeId, NodeId)> {
         let to = self.board.best_target(id, Some(from), |_| false)?;
         let is_legal = self.picture.groups[&id].movable && self.board.may_replace(id, Some(from), to);
@@ -339,7 +346,7 @@ impl Planning {
         if let Some(&node) = self.members[&id].unhealthy.first() {
             return Some((need, Shortfall::Unhealthy { node }));
         }
-        // The next plan makes a move that is possible, but has to wait for a change in this one.
+        // If a move is possible and only has to wait for a change in this plan, the next plan makes it.
         let is_stuck = self.board.zone_fix(card).is_none();
         is_stuck.then(|| (need, self.board.shortfall_of(card, Some(from), Margin::Keep, true)))
     }

@@ -1,8 +1,10 @@
-//! The next step of a membership change: add a learner, wait for it, move the leadership, change the voters.
+//! Computes the next step of a Raft membership change: add a learner, wait until it has caught up, transfer the
+//! leadership, and change the voters through joint consensus.
 //!
-//! The step depends only on the goal and on what the nodes report now, so any driver can continue an interrupted change.
-//! A driver sends each step with the `config_index` of the status that it came from. That makes it a compare-and-set, and
-//! two drivers together never take a group past the number of voters in their goals.
+//! A *driver* is the program that carries out a change: the operator or a command line. The step depends only on the
+//! goal and on what the nodes report now, so any driver can continue an interrupted change. A driver sends each step
+//! with the `config_index` of the status that it came from. That makes it a compare-and-set, and two drivers together
+//! never take a group past the number of voters in their goals.
 
 mod progress;
 #[cfg(test)]
@@ -39,20 +41,20 @@ impl Goal {
 /// The state of the replica on the node that a goal adds.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Learner {
-    /// It has not applied the entry that added it, or has not answered.
+    /// The replica has not applied the entry that added it, or has not answered.
     #[default]
     Loading,
-    /// It has the data in memory.
+    /// The replica has the data in memory.
     Loaded,
-    /// It does not fit into the memory of its node, or has filled that node.
+    /// The replica does not fit into the memory of its node, or has filled that node.
     CannotLoad,
-    /// It has stopped making progress.
+    /// The replica has stopped making progress.
     Stalled,
 }
 
 impl Learner {
-    /// From its own status. A few entries can hold all the data, and an unloaded replica still stores the log, so the
-    /// leader's view is not enough. [`Progress`] decides when it has failed.
+    /// Derives the state from the learner's own status. The leader's view is not enough, because a few entries can hold
+    /// all the data, and an unloaded replica still stores the log. [`Progress`] decides when a learner has failed.
     pub fn of(leader: &GroupStatus, learner: Option<&GroupStatus>) -> Learner {
         let is_loaded = |it: &GroupStatus| {
             it.failure.is_empty()
@@ -64,7 +66,8 @@ impl Learner {
     }
 }
 
-/// Whether two replicas with one id can be of one group. Nodes before 0.20.0 report 0.
+/// Whether two replicas with the same group id can be of the same generation. Nodes before 0.20.0 report 0, which
+/// matches any.
 pub fn is_same_generation(one: u64, other: u64) -> bool {
     one == other || one == 0 || other == 0
 }
@@ -97,11 +100,11 @@ pub enum Next {
 pub enum Wait {
     /// The commit of the present configuration.
     Commit,
-    /// The learner, which lacks so many entries.
+    /// The learner, which lacks `behind` entries.
     CatchUp { behind: u64 },
     /// A voter that can take over from the leader.
     Successor,
-    /// This voter, which the leader does not hear, and which the group could not do without.
+    /// This voter, which the group needs, but which is not in contact with the leader.
     Voter { node: NodeId },
 }
 
@@ -146,7 +149,7 @@ pub fn next_step(goal: Goal, leader: &GroupStatus, learner: Learner, successor: 
     }
 }
 
-/// Of the other voters that the leader hears, the most up to date.
+/// The best next leader: the most up to date of the other voters that are in contact with the leader.
 pub fn successor(leader: &GroupStatus) -> Option<NodeId> {
     let is_candidate =
         |peer: &&PeerProgress| leader.voters.contains(&peer.node_id) && is_heard(leader, peer.node_id);
@@ -184,7 +187,8 @@ fn add_voter(
     match successor {
         _ if goal.remove != Some(leader.node_id) => change(leader, voters, learners),
         Some(to) => Next::TransferLeader { to },
-        // Only the new replica can take over, so the group has a voter more for a moment.
+        // Only the new replica can take over the leadership, so promote it first. The group has one extra voter for a
+        // moment.
         None => change(leader, with(&leader.voters, Some(node), None), learners),
     }
 }
@@ -195,7 +199,10 @@ fn remove_voter(node: NodeId, goal: Goal, leader: &GroupStatus, successor: Optio
     }
     // Without a replacement, a group does not give up a voter that answers while it has one that does not.
     let silent = leader.voters.iter().find(|voter| !is_heard(leader, **voter));
-    if let Some(&silent) = silent.filter(|_| goal.add.is_none() && is_heard(leader, node)) {
+    if let Some(&silent) = silent
+        && goal.add.is_none()
+        && is_heard(leader, node)
+    {
         return Next::Wait(Wait::Voter { node: silent });
     }
     match successor {
@@ -207,7 +214,8 @@ fn remove_voter(node: NodeId, goal: Goal, leader: &GroupStatus, successor: Optio
     }
 }
 
-/// A joint configuration that the new voters cannot commit could not be taken back either.
+/// Changes the membership, or waits if no majority of the new voters is in contact. A joint configuration that the new
+/// voters cannot commit could not be undone either.
 fn change(leader: &GroupStatus, voters: Vec<NodeId>, learners: Vec<NodeId>) -> Next {
     let silent = Vec::from_iter(voters.iter().copied().filter(|node| !is_heard(leader, *node)));
     match silent.first() {
@@ -216,7 +224,8 @@ fn change(leader: &GroupStatus, voters: Vec<NodeId>, learners: Vec<NodeId>) -> N
     }
 }
 
-/// A short log can hold much data. A learner has that data once it has the entry that added it.
+/// Whether a learner is in contact and has caught up. A small lag is not enough, because a short log can hold much
+/// data, so the learner must also have the entry that added it.
 fn has_log(leader: &GroupStatus, node: NodeId) -> bool {
     let needed = leader.config_index.max(leader.commit_index.saturating_sub(LAG_ENTRIES_MAX));
     matched(leader, node) >= needed && is_heard(leader, node)

@@ -1,5 +1,5 @@
-//! Greedy plans of many moves. Each move lowers the cost the most between the fullest node that can give a replica
-//! and the emptiest that can take it.
+//! Balances replicas by greedy search. Each step takes the most loaded node that can give a replica and the least
+//! loaded node that can take one, and makes the move between them that lowers the cost most.
 
 use crate::board::Board;
 use crate::input::Picture;
@@ -10,7 +10,6 @@ use std::collections::BTreeSet;
 /// A replica moves from one node to another.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Move {
-    /// The group.
     pub group: GroupId,
     /// The node that loses its replica.
     pub from: NodeId,
@@ -23,7 +22,6 @@ pub struct Move {
 /// Moves in the order in which they should be made.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Plan {
-    /// The moves.
     pub moves: Vec<Move>,
     /// Cost now.
     pub before: f64,
@@ -47,8 +45,8 @@ pub struct Between {
     pub to: Option<BTreeSet<NodeId>>,
 }
 
-/// Balances replicas and bytes with at most `limit` moves. After its first move, a new plan consists of the remaining
-/// ones, so planning again after each move changes nothing.
+/// Balances replicas and bytes with at most `limit` moves. Plans are stable: after the first move, a new plan consists
+/// of the remaining moves, so replanning after each move changes nothing.
 pub fn plan_replicas(picture: &Picture, between: &Between, limit: usize) -> Plan {
     let mut board = Board::new(picture);
     let before = board.cost();
@@ -92,12 +90,12 @@ struct Candidate {
 
 impl Candidate {
     fn to_move(&self, board: &Board) -> Move {
-        let card = &board.cards[self.card];
+        let group = &board.cards[self.card];
         Move {
-            group: card.id,
+            group: group.id,
             from: board.slots[self.from].id,
             to: board.slots[self.to].id,
-            bytes: card.bytes as u64,
+            bytes: group.bytes as u64,
         }
     }
 }
@@ -135,7 +133,7 @@ impl Search {
         self.moved = true;
     }
 
-    /// Makes all nodes available again. Returns whether anything has moved since the last time.
+    /// Starts another round, with all nodes available again. Returns whether the last round has moved anything.
     fn again(&mut self) -> bool {
         self.exhausted.fill(false);
         self.family = 0;
@@ -197,7 +195,8 @@ impl Search {
     }
 }
 
-/// Checks whether a group may move only if it would be better than the best so far, because that check is expensive.
+/// The group whose move from `giver` to `taker` lowers the cost most. `may_move` is expensive, so it runs only for
+/// groups that beat the best so far.
 fn best_group(board: &Board, giver: usize, taker: usize) -> Option<usize> {
     // While the plan ignores bytes, all groups lower the cost equally.
     let same = board.is_blind_to_bytes().then(|| board.drop_of(0.0, giver, taker));
@@ -215,7 +214,7 @@ fn best_group(board: &Board, giver: usize, taker: usize) -> Option<usize> {
     best.map(|(_, _, Reverse(card))| card)
 }
 
-/// Ignores rounding errors.
+/// Whether a move lowers the cost by more than a rounding error.
 fn is_worth(gain: f64) -> bool {
     gain > 1e-9
 }
@@ -233,7 +232,7 @@ impl Board {
         (0..=self.zones).map(is_open).collect()
     }
 
-    /// Whether the giver still has at least as many replicas as the taker had.
+    /// Whether the source, after losing a replica, still has at least as many as the target had before.
     fn has_more(&self, giver: usize, taker: usize) -> bool {
         self.slots[giver].count - 1.0 >= self.slots[taker].count
     }

@@ -8,7 +8,8 @@ pub const REPLICAS_DEFAULT: usize = 3;
 pub struct ReplicaCount {
     /// The number of voters.
     pub count: usize,
-    /// A user has requested it. Otherwise extra voters may be there on purpose, so they are reported but not removed.
+    /// Whether a user has requested the count. Otherwise extra voters may be there on purpose, so they are reported but
+    /// not removed.
     pub is_requested: bool,
 }
 
@@ -29,8 +30,8 @@ impl ReplicaCount {
         if self.is_requested { self.count } else { self.count.max(voters) }
     }
 
-    /// Whether a count on a command that creates groups or removes nodes is a request to record. One or two replicas on
-    /// all the nodes that there are do not show that more are unwanted.
+    /// Whether the replica count of a command that creates groups or removes nodes should be recorded as a request. A
+    /// count of one or two that merely matches the number of nodes does not show that more replicas are unwanted.
     pub fn is_deliberate(count: usize, nodes: usize) -> bool {
         count >= REPLICAS_DEFAULT || count < nodes
     }

@@ -1,4 +1,5 @@
-//! How full the memory and the disk of each node are, the moves that relieve a tight one, and whether another node would.
+//! Memory and disk utilization of nodes. Finds the moves that relieve a *tight* node, one above the utilization
+//! threshold, and decides whether only another node would help.
 
 use crate::NodeId;
 use crate::board::Board;
@@ -6,13 +7,15 @@ use crate::input::{Picture, Site};
 use crate::plan::{Between, plan_replicas};
 use dtkv_contract::capacity;
 
-/// A node is tight above this fraction of what its memory or its disk can take. The rest is for the writes until help comes.
+/// A node is tight above this utilization of its memory or its disk. The rest absorbs writes until a move or a new node
+/// relieves it.
 const TIGHT: f64 = 0.7;
-/// Above this fraction a node gets not even an empty group for balance, which would leave again when the node is full.
+/// Above this utilization, balancing gives a node not even an empty group, which would have to leave again when the
+/// node is full.
 const NEARLY_FULL: f64 = 0.9;
-/// A replica that takes less than this part makes no difference.
+/// A replica that takes less than this fraction of a node is negligible.
 pub(crate) const NOTICEABLE: f64 = 0.01;
-/// Enough to fill a new node.
+/// The limit for the moves that `balanced` simulates. Enough to fill a new node.
 const MOVES_AHEAD: usize = 256;
 /// Shards are sized for this fraction of an empty node's headroom. The rest is for their growth until they have split.
 const FOR_DATA: f64 = 0.6;
@@ -34,7 +37,7 @@ pub fn needs_relief(picture: &Picture) -> Option<NodeId> {
     (after == 0.0 || after <= before - NOTICEABLE).then_some(node)
 }
 
-/// The same cluster with an empty node that is like this one.
+/// The same cluster with one more node: an empty copy of the node `like`.
 pub fn with_another(mut picture: Picture, like: NodeId) -> Picture {
     let mut site = Site {
         keeps: true,
@@ -76,11 +79,12 @@ fn excess(picture: &Picture) -> f64 {
 }
 
 impl Board {
-    /// How full the memory or the disk of a node would be with so many more bytes, whichever is fuller. 1 is full.
+    /// The utilization of a node with this many more bytes in memory and on disk: the higher of the two, where 1 is
+    /// full.
     fn fill(&self, slot: usize, memory: f64, bytes: f64) -> f64 {
-        let slot = &self.slots[slot];
-        let of_disk = (slot.bytes + bytes) / (slot.bytes + slot.disk_headroom).max(1.0);
-        let of_memory = (slot.memory + memory) / (slot.memory + slot.memory_headroom).max(1.0);
+        let node = &self.slots[slot];
+        let of_disk = (node.bytes + bytes) / (node.bytes + node.disk_headroom).max(1.0);
+        let of_memory = (node.memory + memory) / (node.memory + node.memory_headroom).max(1.0);
         of_disk.max(of_memory)
     }
 
@@ -97,8 +101,8 @@ impl Board {
         self.fill_with(card, slot) > TIGHT.max(self.fill(slot, 0.0, 0.0) + NOTICEABLE / 2.0)
     }
 
-    /// Whether a move would leave its target tight, without relieving a source that is even fuller. The move that
-    /// relieves the target would then undo it.
+    /// Whether a move would leave its target tight, without relieving a source that is even fuller. The next move that
+    /// relieves the target would undo such a move.
     pub(crate) fn tightens(&self, card: usize, from: usize, to: usize) -> bool {
         if self.by_bytes && self.fill(to, 0.0, 0.0) > NEARLY_FULL {
             return true;
@@ -111,7 +115,7 @@ impl Board {
         !relieves_source || self.fill_with(card, to) > source
     }
 
-    /// The move that evens out the fullest tight node best, as (card, from, to).
+    /// The move that best relieves the fullest tight node, as indexes of (group, source, target).
     pub(crate) fn relief(&self, givers: &[usize], takers: &[usize]) -> Option<(usize, usize, usize)> {
         let fill = |slot: usize| self.fill(slot, 0.0, 0.0);
         let mut tight =

@@ -10,9 +10,9 @@ use std::cmp::Reverse;
 
 /// The shards of one keyspace.
 pub(crate) struct Family {
-    /// Their indexes.
+    /// Indexes of the shards.
     pub cards: Vec<usize>,
-    /// Their voters on each node.
+    /// The number of the shards' voters on each node.
     pub counts: Vec<u32>,
 }
 
@@ -57,7 +57,7 @@ pub fn place_shards(
     Ok(placed)
 }
 
-/// Gives each of these groups of the picture its number of voters; a new group has none yet. The first node of each
+/// Gives each group in `ids` its desired number of voters; a new group has none yet. The first node of each result
 /// should lead.
 ///
 /// # Errors
@@ -91,7 +91,7 @@ pub fn place(picture: &Picture, ids: &[GroupId], margin: Margin) -> Result<Vec<F
 }
 
 impl Board {
-    /// The voters that a group's keyspace has on a node.
+    /// The number of voters that a group's keyspace has on a node.
     pub(crate) fn kin(&self, card: usize, slot: usize) -> u32 {
         self.cards[card].family.map_or(0, |family| self.families[family].counts[slot])
     }
@@ -103,10 +103,11 @@ impl Board {
 
     fn fair_share(&self, family: &Family) -> f64 {
         f64::from(family.counts.iter().sum::<u32>())
-            / self.slots.iter().filter(|slot| slot.keeps).count().max(1) as f64
+            / self.slots.iter().filter(|node| node.keeps).count().max(1) as f64
     }
 
-    /// The voters that nodes have above their fair share of each keyspace, or lack below it.
+    /// The imbalance of all keyspaces: the sum of the voters by which nodes are above or below their fair share of
+    /// each.
     pub(crate) fn crowding(&self) -> f64 {
         let distance = |family: &Family| {
             let share = self.fair_share(family);
@@ -114,14 +115,14 @@ impl Board {
                 .counts
                 .iter()
                 .zip(&self.slots)
-                .filter(|(_, slot)| slot.keeps)
+                .filter(|(_, node)| node.keeps)
                 .map(|(count, _)| f64::from(*count));
             counts.map(|count| (count - count.clamp(share.floor(), share.ceil())).abs()).sum::<f64>()
         };
         self.families.iter().map(distance).sum()
     }
 
-    /// A move that spreads a keyspace which is uneven beyond the tolerance, as (card, from, to).
+    /// A move that spreads a keyspace which is uneven beyond the tolerance, as indexes of (group, source, target).
     pub(crate) fn spread(
         &self,
         family: usize,

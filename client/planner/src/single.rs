@@ -108,7 +108,7 @@ impl Board {
             .map(|voter| self.slots[voter].id)
     }
 
-    /// Counts a voter as moved, for the next choice.
+    /// Applies a move to the working copy, so that the next choice takes it into account.
     pub fn apply(&mut self, group: GroupId, from: Option<NodeId>, to: Option<NodeId>) {
         let Some(card) = self.card(group) else { return };
         let at = |id: Option<NodeId>| id.and_then(|id| self.position(id));
@@ -122,8 +122,8 @@ impl Board {
             return None;
         }
         let crowded = |node: NodeId| {
-            let Some(slot) = self.position(node).map(|at| &self.slots[at]) else { return false };
-            !slot.is_place_unknown && self.in_zone(card, slot.zone) > self.cards[card].zone_cap
+            let Some(state) = self.position(node).map(|at| &self.slots[at]) else { return false };
+            !state.is_place_unknown && self.in_zone(card, state.zone) > self.cards[card].zone_cap
         };
         self.position(self.least_wanted(self.cards[card].id, crowded)?)
     }

@@ -4,8 +4,8 @@ use crate::NodeId;
 use crate::input::{Site, ZoneRule};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// The limit for a group with this number of voters. For `Preferred` it is the lowest that the nodes allow, but at least
-/// the largest minority, because fewer gain nothing.
+/// The maximum number of a group's voters in one zone. For `Preferred` it is the lowest limit that the nodes allow, but
+/// at least the largest minority, because a lower one adds no fault tolerance.
 pub fn zone_limit(sites: &BTreeMap<NodeId, Site>, rule: ZoneRule, replicas: usize) -> usize {
     if rule == ZoneRule::Required {
         return 1;

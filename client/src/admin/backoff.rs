@@ -1,4 +1,4 @@
-//! The failures of a driver's earlier steps, which its next plans avoid.
+//! Backoff for replica placement: remembers the nodes on which steps have failed, so that the next plans avoid them.
 
 use super::membership::{Fault, LearnerFailure};
 use crate::v1::{Headroom, IdentityResponse};
@@ -30,7 +30,7 @@ impl Backoff {
         }
     }
 
-    /// `before` is the input of the plan that has added the learner.
+    /// Records the failure of a learner. `before` is the input of the plan that has added the learner.
     pub fn record(&mut self, group: u32, failure: &LearnerFailure, before: &Picture) {
         let headroom = before.sites.get(&failure.node).map(|site| site.headroom).unwrap_or_default();
         let headroom = match failure.fault {

@@ -1,4 +1,4 @@
-//! The requests to one node that backups and restores are made of. The crate `dtkv-backup` has the whole procedures.
+//! The per-node RPCs of backups and restores. The crate `dtkv-backup` has the whole procedures.
 
 use super::NodeAdmin;
 use crate::channel::{Address, call_error};
@@ -17,7 +17,7 @@ const SILENCE_MAX: Duration = Duration::from_secs(60);
 /// Most groups in one `ListDestroyed`.
 const GROUPS_MAX: usize = 1_000;
 
-/// The state of a group on its way from a node. Created by [`NodeAdmin::backup_group`].
+/// A stream of the state of a group from a node. Created by [`NodeAdmin::backup_group`].
 pub struct BackupStream {
     node: NodeAdmin,
     address: Address,

@@ -1,4 +1,5 @@
-//! The index at which a numbered group begins. Its id may have been used before, unless the cluster is new.
+//! Chooses the first log index of a numbered group. Unless the cluster is new, an earlier group may have had the same
+//! id.
 
 use super::known::Census;
 use crate::placement::{GroupPlacement, first_index};
@@ -6,13 +7,13 @@ use crate::placement::{GroupPlacement, first_index};
 /// Once a node writes this data format, all nodes of its cluster know first indexes.
 const FORMAT_OF_FIRST_INDEXES: u32 = 9;
 
-/// How a group begins, or has begun. The default is for a new cluster.
+/// The first index of a new or partly created group. The default is for a new cluster.
 #[derive(Clone, Copy, Default)]
 pub(super) struct Beginning {
     pub first_index: u64,
     pub has_begun: bool,
-    /// The member that must agree before the others get a replica: one that has the group, or else the one at which two
-    /// callers with different first indexes meet.
+    /// The member that must agree before the others get a replica. It is one that has the group already, or else the
+    /// first member, so that concurrent callers with different first indexes conflict there.
     pub decider: Option<u64>,
 }
 
@@ -34,7 +35,7 @@ impl Census {
             return Beginning::default();
         }
         let first_index = first_index::choose(self.nodes.iter().map(|node| node.next_first_index));
-        let decider = group.members.first().copied().filter(|_| first_index > 0);
+        let decider = if first_index > 0 { group.members.first().copied() } else { None };
         Beginning { first_index, has_begun: false, decider }
     }
 }

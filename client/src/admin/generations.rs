@@ -1,4 +1,4 @@
-//! Resolves rival generations of one group id. Only a person can know which has the data that counts.
+//! Resolves conflicting generations of one group id. Only a person can know which generation has the data to keep.
 
 use super::{Admin, GroupInfo};
 use crate::error::Error;
@@ -14,7 +14,7 @@ use std::collections::BTreeSet;
 pub struct GivenUpGeneration {
     /// The number of destroyed replicas.
     pub replicas: usize,
-    /// The node that has set its state aside, and the name of that state. `None` if no node could.
+    /// The node that has quarantined its state, and the name of that state. `None` if no node could.
     pub set_aside: Option<(u64, String)>,
     /// The members that do not answer, and may bring the generation back.
     pub silent: Vec<u64>,
@@ -32,7 +32,7 @@ impl Admin {
     }
 
     /// Destroys the replicas of one generation of a group, shard or catalog, and keeps the others; see
-    /// [`GroupInfo::generations`]. The newest replica that can do so first sets its state aside.
+    /// [`GroupInfo::generations`]. The newest replica that can do so first quarantines its state.
     ///
     /// # Errors
     /// `Precondition` if no node reports that generation, or no other one would be left. `OutcomeUnknown` if only some
@@ -69,7 +69,8 @@ impl Admin {
         Ok(outcome)
     }
 
-    /// Returns the name of the state that the node has set aside, if it has.
+    /// Destroys one node's replica of a generation. Returns the name of the quarantined state, if the node has kept
+    /// one.
     async fn destroy_generation_on(
         &self,
         node: u64,

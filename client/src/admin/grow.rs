@@ -1,4 +1,4 @@
-//! Gives groups the voters that they lack. It never removes one.
+//! Adds the voters that groups lack, and never removes one.
 
 mod planning;
 
@@ -14,44 +14,44 @@ use futures::{StreamExt, stream};
 use planning::GrowthPlan;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Each may need a snapshot.
+/// Limits the groups that grow concurrently, because each may need a snapshot.
 const GROUPS_AT_ONCE: usize = 4;
-/// A failed learner, or another driver, leads to a new plan.
+/// Limits the plans of one call. A failed learner, or a change by another driver, requires a new plan.
 const PLANS_MAX: u32 = 5;
 
-/// What [`Admin::grow_groups`] has done for one group.
+/// The result of [`Admin::grow_groups`] for one group.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct Growth {
     /// Id of the group.
     pub group_id: u32,
-    /// Its name for people.
+    /// The display name of the group.
     pub name: String,
-    /// All its voters.
+    /// All voters of the group.
     pub voters: Vec<u64>,
-    /// The new ones.
+    /// The voters that were added.
     pub added: Vec<NodeAddress>,
-    /// The number of voters that it should have. It is higher if too few nodes take replicas.
+    /// The number of voters that the group should have. It exceeds the actual number if too few nodes take replicas.
     pub wanted: usize,
-    /// Why it has fewer voters than that, and what to do.
+    /// Why the group has fewer voters than wanted, and what to do.
     pub shortfall: Option<String>,
-    /// The name and the replica count of its keyspace, if another number of voters was given for only some of the shards.
-    /// That count stays.
+    /// The name and the replica count of the group's keyspace, if another number of voters was given for only some of
+    /// its shards. The keyspace then keeps that count.
     pub kept_count: Option<(String, usize)>,
 }
 
-/// What the plans of one call have done so far.
+/// The results of the plans of one call so far.
 #[derive(Default)]
 struct Attempts {
-    /// The nodes that each group with work was to get.
+    /// The nodes that were planned as new voters, for each group that had work.
     tried: BTreeMap<u32, Vec<NodeAddress>>,
     errors: BTreeMap<u32, Error>,
 }
 
 impl Admin {
-    /// Gives groups, shards or the catalog the voters that they lack; without ids, all of them. With `voters`, they get that
-    /// number, and it becomes their replica count; that of a keyspace only if all its shards are named. It takes as long
-    /// as the groups are large.
+    /// Adds the missing voters to groups, shards or the catalog; to all of them if `ids` is empty. With `voters`, the
+    /// groups get that number, and it becomes their replica count. The count of a keyspace changes only if all its
+    /// shards are named. The duration depends on the size of the groups.
     ///
     /// # Errors
     /// `Precondition` if no node reports one of the groups, a group cannot get exactly `voters`, or an operator manages the
@@ -96,7 +96,7 @@ impl Admin {
         }
     }
 
-    /// Returns the groups that another plan may help.
+    /// Adds the voters of one plan. Returns the groups that another plan may help.
     async fn add_planned(
         &self,
         plan: &GrowthPlan,
@@ -121,7 +121,9 @@ impl Admin {
                     attempts.errors.insert(group_id, failure.into_error().context(name));
                     to_plan_again.push(group_id);
                 }
-                Err(error) => drop(attempts.errors.insert(group_id, error.context(name))),
+                Err(error) => {
+                    attempts.errors.insert(group_id, error.context(name));
+                }
             }
         }
         to_plan_again
@@ -133,7 +135,7 @@ impl Admin {
             let shards = Vec::from_iter(entry.group_ids());
             self.grow_groups(&shards, voters).await?;
         }
-        // The keyspace serves without that, and a catalog with too few voters is a finding.
+        // The keyspace works even if this fails, and the health check reports a catalog with too few voters.
         let _ = self.grow_groups(&[CATALOG_GROUP], None).await;
         Ok(())
     }
@@ -197,7 +199,7 @@ impl Attempts {
         }
     }
 
-    /// `growths` are those of the last plan.
+    /// Completes the `growths` of the last plan with the voters that all plans have added, or returns the first error.
     fn into_result(self, mut growths: Vec<Growth>) -> Result<Vec<Growth>, Error> {
         if let Some(error) = self.errors.values().next() {
             let (grown, all) = (self.tried.len() - self.errors.len(), text::count(self.tried.len(), "group"));

@@ -1,6 +1,6 @@
-//! Judges the health of a cluster. [`assess`] turns what the nodes report into [`Finding`]s, and does nothing else: it
-//! asks no node and reads no clock. Both command lines, the console and `/v1/status` show its result, and the operator
-//! shares its thresholds.
+//! Evaluates the health of a cluster. [`assess`] is a pure function that turns the reports of the nodes into
+//! [`Finding`]s: it asks no node and reads no clock. Both command lines, the console and `/v1/status` show its result,
+//! and the operator shares its thresholds.
 
 #[doc(hidden)]
 pub use dtkv_health::problems;

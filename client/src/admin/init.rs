@@ -1,4 +1,4 @@
-//! Steps of several requests: initialize a cluster, create or destroy a group. Each is safe to repeat.
+//! Idempotent procedures of several requests: initialize a cluster, create or destroy a group.
 
 use super::beginning::Beginning;
 use super::known::{Census, members_fell_silent};
@@ -144,15 +144,15 @@ impl Admin {
     /// # Errors
     /// - `InvalidArgument`: there are fewer nodes than replicas, or two nodes have the same id.
     /// - `Precondition`: a node belongs to another cluster, or a repeated call would add a group while the nodes that
-    ///   answer are no majority. Or some nodes are empty and others are not, and no interrupted call with these nodes has
-    ///   left them so.
+    ///   answer are no majority. Or only some nodes are empty, and that is not the result of an
+    ///   interrupted call with the same nodes.
     /// - `GroupNotReady`: a group has no leader after [`ClusterInit::ready_timeout`].
     pub async fn cluster_init(
         &self,
         init: ClusterInit,
         mut progress: impl FnMut(InitProgress) + Send,
     ) -> Result<InitReport, Error> {
-        // Once the nodes have joined, the search would take any of them for the one behind a name.
+        // Stop searching for a member behind an endpoint's name: once the nodes have joined, any of them would match.
         self.shared().router.end_search();
         let members = self.identify(&init.endpoints).await?;
         for member in &members {
@@ -174,8 +174,10 @@ impl Admin {
         if let Some(census) = census.as_mut().filter(|census| census.has_no_groups()) {
             census.empty.retain(|id| !ids.contains(id));
         }
-        let missing =
-            census.as_ref().map_or(Ok(layout.clone()), |census| Admin::to_bootstrap(census, &layout))?;
+        let missing = match &census {
+            Some(census) => Admin::to_bootstrap(census, &layout)?,
+            None => layout.clone(),
+        };
         if let Some(census) = &census {
             Box::pin(self.check_interrupted(&members, census)).await?;
         }
@@ -200,7 +202,8 @@ impl Admin {
         Ok(InitReport { cluster_id, layout, created: created || members.iter().any(Member::is_empty) })
     }
 
-    /// The part of a layout that a repeated initialization may create. No group must get an empty twin.
+    /// The part of a layout that a repeated initialization may create. It must never create a second, empty generation
+    /// of an existing group.
     fn to_bootstrap(census: &Census, layout: &Layout) -> Result<Layout, Error> {
         let mut layout = layout.clone();
         // A group that was restored or revived since has another layout.
@@ -255,7 +258,7 @@ impl Admin {
             .map_err(|error| if some_have_joined { partly(error) } else { error })
     }
 
-    /// Returns whether any replica is new.
+    /// Creates the groups of a layout. Returns whether any replica is new.
     async fn bootstrap_groups(
         &self,
         cluster_id: &str,
@@ -457,7 +460,7 @@ impl Admin {
         });
         let answers = join_all(calls).await;
         let destroyed = answers.iter().filter(|answer| matches!(answer, Ok(true))).count();
-        // Also a node without a replica has recorded the end of the group.
+        // Even a node without a replica has recorded that the group is destroyed.
         let has_begun = answers.iter().any(|answer| !answer.as_ref().is_err_and(Error::is_definite));
         match answers.into_iter().find_map(Result::err) {
             Some(error) if has_begun => Err(error.after(format!(
@@ -471,7 +474,8 @@ impl Admin {
     }
 }
 
-/// Prefers the id that some nodes already have, to complete an interrupted initialization.
+/// Chooses the cluster id, and returns whether it is new. Prefers the id that some nodes already have, to complete an
+/// interrupted initialization.
 fn choose_cluster_id(members: &[Member], wanted: Option<&str>) -> Result<(String, bool), Error> {
     let mut chosen = wanted.map(|id| (id, "was requested".to_string()));
     for member in members {

@@ -35,7 +35,8 @@ impl Admin {
         check_pairs(&found, |empty, member| empty.node_id == member.node_id || empty.asked == member.asked)
     }
 
-    /// The nodes at all known addresses, and further ones behind these endpoints. Without a cluster, none matters.
+    /// Finds the nodes at all known addresses, and further ones behind these endpoints. Returns none if the client has
+    /// met no cluster, because no conflict is possible then.
     async fn find_nodes(&self, mut endpoints: Vec<Address>) -> Result<Vec<Member>, Error> {
         let channels = &self.shared().channels;
         if !channels.has_met_cluster() {
@@ -61,7 +62,10 @@ impl Admin {
     /// Checks that the empty nodes are those that an interrupted initialization of this cluster has left out.
     pub(super) async fn check_interrupted(&self, listed: &[Member], census: &Census) -> Result<(), Error> {
         let (empty, joined): (Vec<&Member>, Vec<&Member>) = listed.iter().partition(|node| node.is_empty());
-        let Some(member) = joined.first().filter(|_| !empty.is_empty()) else { return Ok(()) };
+        if empty.is_empty() {
+            return Ok(());
+        }
+        let Some(member) = joined.first() else { return Ok(()) };
         let mut lists = Vec::new();
         for node in &joined {
             let node = self.node(&*node.asked);

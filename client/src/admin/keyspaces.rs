@@ -1,5 +1,6 @@
-//! Creates, changes and destroys keyspaces. Each step records its intention in the catalog first, so any later call can
-//! finish it. A number is never used twice, so a late request cannot touch the shards of another keyspace.
+//! Creates, changes and destroys keyspaces. Each step first records its intent in the catalog, so any later call can
+//! finish an interrupted one. A keyspace number is never reused, so a late request cannot touch the shards of another
+//! keyspace.
 
 mod calls;
 mod catalog;
@@ -44,8 +45,9 @@ impl Admin {
         Ok(self.keyspaces_at(&nodes, fresh).await?.1)
     }
 
-    /// Also returns the node that has answered; 0 if none knows of a catalog. Nodes up to 0.25.0 list no rate limits and
-    /// no replica counts, so those come from a later one if any answers.
+    /// Lists the keyspaces through these nodes. Also returns the id of the node that has answered, or 0 if none knows
+    /// of a catalog. Nodes up to 0.25.0 list no rate limits and no replica counts, so those come from a newer node if
+    /// any answers.
     pub(super) async fn keyspaces_at(
         &self,
         nodes: &[IdentityResponse],
@@ -144,10 +146,13 @@ impl Admin {
         Ok(())
     }
 
-    /// Checks that a shard may be destroyed by itself. That holds if it cannot continue without a loss, is only on older
-    /// copies of disks, or has lost its name to another keyspace, as it does if a restore creates it after a destroy. Any
-    /// other unlisted shard may belong to a keyspace in use, which a repair brings back. The catalog may only be
-    /// destroyed if it has no intact replica, because it can be revived from any other.
+    /// Checks that a single shard, or the catalog, may be destroyed.
+    ///
+    /// A shard may be destroyed if it cannot continue without data loss, exists only on stale disks, or has lost its
+    /// name to another keyspace, which happens if a restore creates it after a destroy. Any other shard that the
+    /// catalog does not list may belong to a keyspace in use, which a repair brings back.
+    ///
+    /// The catalog may be destroyed only if it has no intact replica, because it can be revived from any intact one.
     pub(super) async fn check_left_over(&self, group_id: u32) -> Result<(), Error> {
         let (report, hosts) = self.clone().with_shards().groups_and_hosts().await?;
         let groups = report.groups;
@@ -170,7 +175,7 @@ impl Admin {
         if group.is_some_and(|group| is_outdated_shard(&listed, group)) {
             return Ok(());
         }
-        // That ancestor serves nothing until this shard is recovered from it.
+        // An ancestor that this shard blocks serves nothing until the shard is recovered from it.
         let entry = listed.keyspaces.iter().find(|entry| entry.number == number);
         if self.given_up.contains(&GiveUp::Group(group_id))
             && entry.zip(group).is_some_and(|(entry, group)| give_up::blocks_ancestor(&groups, entry, group))
@@ -193,7 +198,8 @@ impl Admin {
         Err(advice.unwrap_or_else(belongs_to_keyspaces))
     }
 
-    /// `hosts` have reported their replicas; any other node may have a better one, even if it answers by now.
+    /// Determines how much of a group survives. Only `hosts` have reported their replicas; any other node may have a
+    /// better one, even if it answers by now.
     async fn outlook(&self, group: &GroupInfo, hosts: &BTreeSet<u64>) -> Result<Outlook, Error> {
         let is_gone = |node: &NodeInfo| node.tombstone || self.lost.contains(&node.address.node_id);
         let (gone, others): (Vec<_>, Vec<_>) = self.nodes().await?.into_iter().partition(is_gone);
@@ -243,9 +249,9 @@ fn newest_copy(
     Some((id, newest))
 }
 
-/// What is left of a shard or of the catalog.
+/// How much of a shard, or of the catalog, has survived.
 enum Outlook {
-    /// It serves, has an intact replica, or may have one on a node that has not reported.
+    /// The group serves, has an intact replica, or may have one on a node that has not reported.
     MayContinue,
     /// No replica is intact, but a part of the data is left.
     PartlyLost,
@@ -269,16 +275,16 @@ fn belongs_to_keyspaces() -> Error {
     ))
 }
 
-/// The attempts of one call. Each starts from what the cluster reports.
+/// The retry state of one call. Each attempt starts again from the state that the cluster reports.
 struct Run {
     timeout: Duration,
-    /// No attempt begins later.
+    /// No attempt begins after this time.
     deadline: Instant,
     attempts: u32,
     /// The keyspace that the call is about, even if another one takes its name.
     number: Option<u32>,
     has_written: bool,
-    /// What a failure means after a write.
+    /// The prefix for the message of an error that follows a write.
     unfinished: String,
 }
 
@@ -317,9 +323,9 @@ impl Run {
         outcome
     }
 
-    /// Returns the error if there must be no further attempt.
+    /// Backs off after a failed attempt, or returns the error if there must be no further one.
     async fn pause_after(&mut self, error: Error) -> Result<(), Error> {
-        // The timeout is for each request, so the ones that have succeeded leave the retries their time.
+        // The timeout applies to each request, so the time of the successful ones does not count against the retries.
         if self.attempts == 0 && error.reason() != Reason::Timeout {
             self.deadline = Instant::now() + self.timeout;
         }
@@ -330,7 +336,7 @@ impl Run {
             tokio::time::sleep(retry::delay(self.attempts)).await;
             return Ok(());
         }
-        // A destroy has left nothing to finish.
+        // If the keyspace was destroyed, nothing is left unfinished, so the failure stays definite.
         Err(match self.has_written && error.reason() != Reason::KeyspaceNotFound {
             true => {
                 Error::outcome_unknown(error.reason(), format!("{}: {}", self.unfinished, error.message()))
@@ -360,12 +366,12 @@ fn refused(message: impl Into<String>) -> Error {
     Error::did_not_happen(Reason::Precondition, message)
 }
 
-/// A failure that the next attempt may not have.
+/// A transient failure, after which the call tries again.
 fn not_yet(message: &str) -> Error {
     Error::did_not_happen(Reason::GroupNotReady, message)
 }
 
-/// Programs run these steps in tasks.
+/// Checks at compile time that these futures are `Send`, because programs run them in tasks.
 #[cfg(test)]
 const _: fn(&Admin, &NewKeyspace) = |admin, new| {
     fn is_send(_: impl Send) {}

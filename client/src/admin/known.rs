@@ -1,5 +1,5 @@
-//! The groups that a cluster should have. Every node records them, so that a group whose nodes are away is not taken for
-//! one that does not exist.
+//! A survey of all nodes and groups, and the records of the groups that a cluster should have. Every node keeps these
+//! records, so that a group whose nodes are down is not mistaken for one that does not exist.
 
 use super::health::Reports;
 use super::{Admin, GroupInfo, GroupsReport, NodeInfo};
@@ -15,13 +15,13 @@ use futures::future::join_all;
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-/// The nodes and all groups at one time.
+/// The nodes and all groups of a cluster at one time.
 pub(super) struct Census {
     /// The nodes of the cluster that answer.
     pub nodes: Vec<IdentityResponse>,
-    /// Those that do not.
+    /// The nodes that do not answer.
     pub silent: Vec<u64>,
-    /// Those that answer, but have an empty disk.
+    /// The nodes that answer, but have an empty disk.
     pub empty: Vec<u64>,
     pub report: GroupsReport,
     pub known: KnownGroups,
@@ -67,7 +67,7 @@ impl Census {
                     silent.join(", ")
                 )
             }
-            // That replica could then only be destroyed together with the new group.
+            // A leftover replica could later only be destroyed together with the new group.
             None if id < CATALOG_GROUP && self.known.records.contains_key(&id) && !self.silent.is_empty() => {
                 format!(
                     "was destroyed, but may have a replica left on {}; use another id, or try again when every node is \
@@ -100,7 +100,7 @@ impl Census {
         }
     }
 
-    /// Whether the nodes may have groups without a record, as an earlier release or an operator has created them.
+    /// Whether there may be groups without a record, because an earlier release or an operator has created them.
     fn lacks_records(&self) -> bool {
         if self.nodes.iter().any(|node| node.operator_epoch > 0) {
             return true;
@@ -110,8 +110,8 @@ impl Census {
         self.known.records.is_empty() || numbered.any(|id| !self.known.records.contains_key(&id))
     }
 
-    /// The groups that may get a record now. While nodes may hide some, the records must not look complete, so only those
-    /// whose node is about to leave get one. The catalog lists the shards.
+    /// The groups that may get a record now. While silent nodes may have further groups, the records must not look
+    /// complete, so only the groups on a draining node get one. Shards need none, because the catalog lists them.
     fn to_record(&self) -> Vec<u32> {
         let is_draining = |id: u64| self.nodes.iter().any(|node| node.node_id == id && node.draining);
         let is_due = |group: &&GroupInfo| {
@@ -122,7 +122,8 @@ impl Census {
     }
 }
 
-/// Which nodes answer, and what they have. The fields are those of [`Census`].
+/// The inputs of the majority check: which nodes answer, and which replicas they have. The fields are those of
+/// [`Census`].
 pub(super) struct Attendance<'a> {
     pub nodes: &'a [IdentityResponse],
     pub silent: &'a [u64],
@@ -144,8 +145,8 @@ impl Attendance<'_> {
         self.nodes.iter().filter(|node| hosts.contains(&node.node_id)).count()
     }
 
-    /// Checks that a later majority will know of something that is created now. Without a cluster, the create itself has
-    /// the better advice.
+    /// Checks that a majority answers, so that any later majority will know of a group or keyspace that is created now.
+    /// Passes if there is no cluster, because the create itself then gives better advice.
     pub fn check_majority(&self, new: &str) -> Result<(), Error> {
         if self.nodes.is_empty() || self.is_majority() {
             return Ok(());
@@ -171,7 +172,7 @@ fn is_completed_by(group: &GroupInfo, wanted: &GroupPlacement) -> bool {
     began_here || wanted.members.iter().all(has_replica)
 }
 
-/// Only nodes without a cluster have answered, so it would seem to have no groups.
+/// The error when only nodes without a cluster have answered, so that the cluster would seem to have no groups.
 pub(super) fn members_fell_silent() -> Error {
     Error::did_not_happen(Reason::GroupNotReady, "the nodes of the cluster have stopped answering; try again")
 }

@@ -1,4 +1,5 @@
-//! What is lost with nodes that are removed for good. A tombstone cannot be undone, so a person names each loss first.
+//! Finds the data that would be lost by removing nodes for good. A tombstone cannot be undone, so a person must name
+//! each loss first.
 
 use super::known::Census;
 use super::revival::has_majority;
@@ -10,7 +11,7 @@ use crate::v1::keyspace::State;
 use std::fmt;
 use std::str::FromStr;
 
-/// A message names at most so many groups.
+/// The most groups that a message names.
 const NAMED_MAX: usize = 8;
 
 /// A loss that a person accepts.
@@ -43,13 +44,14 @@ impl fmt::Display for GiveUp {
     }
 }
 
-/// What the removal of some nodes may destroy. Created by [`Admin::endangered_by`].
+/// The groups that the removal of some nodes may destroy. Created by [`Admin::endangered_by`].
 #[derive(Clone, Debug, Default)]
 #[non_exhaustive]
 pub struct Endangered {
     /// The id and name of each group, shard or catalog of which no other node reports a replica.
     pub missing: Vec<(u32, String)>,
-    /// Those that have replicas on other nodes, but no majority or no leader there. These replicas may be outdated.
+    /// The groups that have replicas on other nodes, but no majority or no leader there. These replicas may be
+    /// outdated.
     pub leaderless: Vec<(u32, String)>,
     /// Whether there may be more, because the nodes that answer are no majority, lack records of groups, or may have
     /// an outdated list of keyspaces.
@@ -85,10 +87,10 @@ impl Endangered {
         (!all.is_empty()).then(|| format!("--give-up {}", all.join(",")))
     }
 
-    /// Checks that a person has named everything that these nodes may take with them.
+    /// Checks that `given_up` names every loss that the removal of these nodes may cause.
     ///
     /// # Errors
-    /// A refusal for that person, which names the losses and how to accept them.
+    /// A message that names the losses and how to accept them.
     pub fn check(&self, lost: &[u64], given_up: &[GiveUp]) -> Result<(), String> {
         if !self.rivals.is_empty() {
             let head =
@@ -99,7 +101,10 @@ impl Endangered {
             return Err(Vec::from_iter(std::iter::once(head).chain(named).chain(more)).join("\n"));
         }
         let is_accepted = self.losses().all(|loss| given_up.contains(&loss));
-        let Some(option) = self.option().filter(|_| !is_accepted) else { return Ok(()) };
+        if is_accepted {
+            return Ok(());
+        }
+        let Some(option) = self.option() else { return Ok(()) };
         let lost = text::nodes(lost);
         let mut lines = vec![format!("{lost} may have the last copy of some data; nothing was changed")];
         if !self.missing.is_empty() {
@@ -131,7 +136,8 @@ fn names(groups: &[(u32, String)]) -> String {
     }
 }
 
-/// Whether the other nodes are sure to have all its writes. A group that has just lost a voter may still be electing.
+/// Whether the remaining nodes are sure to have all writes of the group. A group that has just lost a voter may still
+/// be electing.
 fn continues_without(group: &GroupInfo, lost: &[u64]) -> bool {
     let left: Vec<_> = group.replicas.iter().filter(|replica| !lost.contains(&replica.node_id)).collect();
     has_majority(&left) && (group.leader.is_some() || group.voters.iter().any(|voter| lost.contains(voter)))
@@ -166,7 +172,8 @@ impl Admin {
         Ok(endangered)
     }
 
-    /// Returns what [`Admin::remove_lost`] may destroy. That is nothing if all these nodes have a tombstone already.
+    /// Returns the groups that [`Admin::remove_lost`] may destroy. There are none if all these nodes have a tombstone
+    /// already.
     ///
     /// # Errors
     /// Those of [`Admin::remove_lost`], but nothing is changed.

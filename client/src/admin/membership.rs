@@ -14,7 +14,7 @@ use tokio::time::{Instant, sleep};
 
 pub use dtkv_planner::membership::{Goal, Learner, Next, Wait, is_heard, is_same_generation};
 
-/// A change takes a few stages. It fails after so many, because other drivers or elections keep undoing its steps.
+/// A change takes a few stages. After this many it fails, because other drivers or elections keep undoing its steps.
 const STAGES_MAX: u32 = 50;
 /// How long a failed step is repeated. A node may learn of a new peer or configuration a moment later than the leader.
 const RETRY_TIMEOUT: Duration = Duration::from_secs(2);
@@ -39,13 +39,13 @@ pub enum Outcome {
 /// Why a learner was given up.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Fault {
-    /// Its node has refused to create the replica.
+    /// The learner's node has refused to create the replica.
     Refused,
     /// The replica does not fit into the memory of its node.
     CannotLoad,
     /// The replica has stopped making progress, or has taken too long.
     Stalled,
-    /// Its node does not answer, or its disk hangs.
+    /// The learner's node does not answer, or its disk hangs.
     NodeStalled,
 }
 
@@ -56,7 +56,7 @@ pub struct LearnerFailure {
     pub node: u64,
     /// The kind of the failure.
     pub fault: Fault,
-    /// The failure for people.
+    /// The error to report.
     pub error: Error,
     /// Why the learner or its replica may still exist.
     pub removal_error: Option<Error>,
@@ -85,13 +85,13 @@ pub struct Driver {
     has_added_learner: bool,
 }
 
-/// The time in which a group has one leader and one configuration.
+/// A period in which a group keeps the same term and configuration.
 #[derive(Default)]
 struct Stage {
     /// The term, and the index of the configuration.
     id: Option<(u64, u64)>,
     polls: u32,
-    /// Without the time for a learner's copy, which has no deadline.
+    /// The time spent in this stage, excluding a learner's copy, which has no deadline.
     waited: Duration,
     /// The failure of the last step. A lost compare-and-set ends the stage, and so is forgotten.
     failure: Option<Error>,
@@ -223,7 +223,8 @@ impl Driver {
             let leader = self.leader().await?;
             let id = Some((leader.term, leader.config_index));
             if stage.id != id {
-                (stage, stages) = (Stage { id, ..Stage::default() }, stages + 1);
+                stage = Stage { id, ..Stage::default() };
+                stages += 1;
             }
             let learner = self.observe_learner(goal, &leader, &mut progress, began).await;
             let next = next_step(goal, &leader, learner, successor(&leader));
@@ -304,8 +305,8 @@ impl Driver {
         }
     }
 
-    /// The leader's status does not show which voters are unloaded or evict their leaders, so the leader chooses
-    /// another one if this one cannot take over.
+    /// Transfers leadership to `to`, or lets the leader choose another voter if that one cannot take over. The fallback
+    /// is needed because the leader's status does not show which voters are unloaded or evict their leaders.
     async fn transfer_leader(&self, to: u64) -> Result<(), Error> {
         let admin = self.admin.clone().with_pin(Duration::ZERO);
         match admin.transfer_leader(self.group_id, Some(to)).await {
@@ -388,7 +389,7 @@ impl Driver {
         Ok(Outcome::LearnerFailed(LearnerFailure { removal_error: removed.err(), ..failure }))
     }
 
-    /// `None` if the node has no replica.
+    /// The generation of a node's replica, or `None` if the node has no replica.
     pub(super) async fn generation_on(&self, node: u64) -> Result<Option<u64>, Error> {
         let (id, node) = (self.group_id, self.admin.node(node).with_shards());
         match node.group_status(id, false).await {
@@ -396,7 +397,7 @@ impl Driver {
             Err(error) if error.reason() == Reason::Timeout => return Err(error),
             _ => {}
         }
-        // Only the list has a replica that cannot be opened.
+        // A replica that cannot be opened appears only in the list of groups.
         let replicas = node.list_groups().await?.groups;
         Ok(replicas.iter().find(|replica| replica.group_id == id).map(|replica| replica.generation))
     }

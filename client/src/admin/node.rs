@@ -76,7 +76,7 @@ impl NodeAdmin {
         self.read(v1::IdentityRequest {}, async |mut admin, request| admin.identity(request).await).await
     }
 
-    /// Returns who the node takes this client for, and what it may do.
+    /// Returns the identity under which the node has authenticated this client, and its rights.
     ///
     /// # Errors
     /// See [`admin`](crate::admin#errors).
@@ -126,8 +126,9 @@ impl NodeAdmin {
         self.read(request, async |mut admin, request| admin.tree_digest(request).await).await
     }
 
-    /// Decides that the state of `source` is right. Call it on the source first, and then on every other member, which
-    /// sets its state aside and copies that one. It returns before the copy is done; each repetition copies again.
+    /// Declares the state of `source` to be the correct one. Call it on the source first, and then on every other
+    /// member, which quarantines its own state and copies the source's. It returns before the copy is done; each
+    /// repetition copies again.
     ///
     /// # Errors
     /// `GroupNotFound`, or `Precondition` if the source is no member or cannot load its own records.
@@ -136,7 +137,7 @@ impl NodeAdmin {
         self.change(request, async |mut admin, request| admin.repair_replica(request).await).await.map(drop)
     }
 
-    /// Returns the states that the node has set aside before it replaced them.
+    /// Returns the states that the node has quarantined before it replaced them.
     ///
     /// # Errors
     /// Nodes before version 0.10.0 do not support this request.
@@ -145,7 +146,7 @@ impl NodeAdmin {
         Ok(self.read(request, async |mut admin, request| admin.list_set_aside(request).await).await?.states)
     }
 
-    /// Returns up to 1 MiB of a state that was set aside, from a byte offset; nothing at its end.
+    /// Returns up to 1 MiB of a quarantined state, from a byte offset. The result is empty at the end of the state.
     ///
     /// # Errors
     /// `Precondition` if there is none of this name, `Forbidden` without the right to read all keys of its group.
@@ -154,7 +155,7 @@ impl NodeAdmin {
         Ok(self.read(request, async |mut admin, request| admin.read_set_aside(request).await).await?.data)
     }
 
-    /// Deletes a state that was set aside. Returns false if there is none of this name.
+    /// Deletes a quarantined state. Returns false if there is none of this name.
     ///
     /// # Errors
     /// See [`admin`](crate::admin#errors).
@@ -283,9 +284,9 @@ impl NodeAdmin {
         Ok(answer.destroyed)
     }
 
-    /// Lets the node's replica of a group vote again, although its disk went back in time and it has not caught up.
-    /// Acknowledged writes may be lost. Returns false if the replica votes already.
-    /// It does not lead before its log has reached `newest`: the term and index at which the newest remaining log ends.
+    /// Lets the node's replica of a group vote again, although its disk was rolled back and it has not caught up.
+    /// Acknowledged writes may be lost. Returns false if the replica votes already. The replica does not lead before
+    /// its log has reached `newest`: the term and index at which the newest remaining log ends.
     ///
     /// # Errors
     /// `GroupNotFound` if the node has no replica of the group, `Precondition` if it belongs to another cluster.
@@ -413,7 +414,7 @@ impl NodeAdmin {
         }
     }
 
-    /// Whether a slow transfer moves on the connection to the node.
+    /// Whether a slow transfer is making progress on the connection to the node.
     pub(super) fn is_transferring(&self) -> bool {
         let shared = self.admin.shared();
         let address = match &self.target {

@@ -19,11 +19,11 @@ pub use dtkv_planner::Shortfall;
 /// A group that begins on one node, its seed, and gets its other voters afterwards.
 #[derive(Clone, Copy, Debug)]
 pub struct Seeded {
-    /// Its id.
+    /// Id of the group.
     pub group_id: u32,
     /// Whether it is a shard.
     pub is_shard: bool,
-    /// The number of voters to place, if there are so many nodes.
+    /// The number of voters to place, if there are enough nodes.
     pub replicas: usize,
     /// The memory that a replica takes.
     pub memory_bytes: u64,
@@ -34,11 +34,11 @@ pub struct Seeded {
 /// The voters that a group should get.
 #[derive(Clone, Debug)]
 pub struct NewVoters {
-    /// Their nodes.
+    /// The nodes of the new voters.
     pub nodes: Vec<NodeAddress>,
     /// The number of voters that the group should have.
     pub wanted: usize,
-    /// Why it gets fewer.
+    /// Why the group gets fewer voters than wanted.
     pub shortfall: Option<Shortfall>,
 }
 
@@ -106,8 +106,8 @@ pub fn place_seeded(
     place_in(picture, takers, groups)
 }
 
-/// What a node accepts before it refuses writes. With `may_fill`, all that it can load: a full node gets no vote as a
-/// learner, but serves reads and removes as a seed.
+/// Raises a node's headroom to the limit at which it refuses writes. With `may_fill`, raises it to all that the node
+/// can load: a full node is never promoted from learner, but as a seed it serves reads and removes.
 fn up_to_limits(headroom: Headroom, node: &IdentityResponse, may_fill: bool) -> Headroom {
     let memory = match may_fill {
         true => capacity::memory_for_loading(node.memory_limit_bytes, node.memory_bytes, 0),
@@ -166,8 +166,8 @@ fn place_in(
     Ok(placed)
 }
 
-/// The last groups may find headroom only on nodes that they have already. Puts one of the `added` voters of other
-/// groups elsewhere, if that lets this group have another voter.
+/// Backtracks one step, because the last groups may find headroom only on nodes where they already have a voter. Moves
+/// one of the `added` voters of another group, if that makes a node available for this group.
 fn free_node_for(board: &mut Board, id: u32, added: &mut BTreeMap<u32, Vec<u64>>) -> bool {
     for (&other, voters) in added {
         for voter in voters {
@@ -187,7 +187,7 @@ fn free_node_for(board: &mut Board, id: u32, added: &mut BTreeMap<u32, Vec<u64>>
 
 impl Seeded {
     fn keyspace_and_shard(&self) -> Option<(u32, u32)> {
-        numbers_of(self.group_id).filter(|_| self.is_shard)
+        if self.is_shard { numbers_of(self.group_id) } else { None }
     }
 
     fn without_voters(&self) -> Placed {
@@ -195,8 +195,8 @@ impl Seeded {
         Placed { keyspace, memory: self.memory_bytes, bytes: self.disk_bytes, ..Placed::default() }
     }
 
-    /// The first node with the headroom, in an order that follows from the id alone. So a second run meets the first one
-    /// at the same node instead of creating a twin, and the first leaders are spread evenly.
+    /// Chooses the first node with enough headroom, in an order that follows from the group id alone. So a second run
+    /// picks the same node instead of creating a duplicate, and the first leaders are spread evenly.
     fn seed(&self, board: &Board, takers: &[u64]) -> Option<u64> {
         let position = self.keyspace_and_shard().map_or(self.group_id, |(keyspace, shard)| keyspace + shard);
         let mut nodes = takers.to_vec();
@@ -241,7 +241,7 @@ fn choose_voters(board: &mut Board, id: u32, count: usize) -> (Vec<u64>, Option<
     (voters, None)
 }
 
-/// Fewer voters tolerate fewer failures, so a new group gets all of them or none.
+/// Checks that there are enough nodes. Fewer voters tolerate fewer failures, so a new group gets all of them or none.
 fn check_count(picture: &Picture, replicas: usize) -> Result<(), Error> {
     let nodes = picture.sites.values().filter(|site| site.keeps && !site.is_place_unknown).count();
     let refusal = match replicas {

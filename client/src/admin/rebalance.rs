@@ -1,5 +1,5 @@
-//! Carries out the planner's moves in a cluster without an operator. A plan follows from what the nodes report, so a new
-//! one has whatever an interrupted run has left.
+//! Carries out the planner's moves in a cluster without an operator. Each plan is derived from the reports of the
+//! nodes, so a new plan includes the work that an interrupted run has left.
 
 mod planning;
 mod request;
@@ -18,14 +18,14 @@ use std::sync::Arc;
 pub use dtkv_planner::growth::SplitRule;
 pub use dtkv_planner::{Cause, Change};
 
-/// One change of one group. If it neither adds nor removes, it completes an interrupted one.
+/// One change of one group. A step that neither adds nor removes a member completes an interrupted change.
 #[derive(Clone, Debug)]
 pub struct Step {
-    /// The name of the group for people.
+    /// The display name of the group.
     pub name: String,
-    /// What changes.
+    /// The change of members.
     pub change: Change,
-    /// About how much is copied.
+    /// An estimate of the bytes to copy.
     pub bytes: u64,
     goal: Goal,
 }
@@ -41,9 +41,9 @@ impl Step {
 pub struct FewCopies {
     /// Id of the group.
     pub group_id: u32,
-    /// Its name for people.
+    /// The display name of the group.
     pub name: String,
-    /// 1 or 2.
+    /// The number of voters: 1 or 2.
     pub voters: usize,
 }
 
@@ -52,17 +52,17 @@ pub struct FewCopies {
 pub struct IdleLearners {
     /// Id of their group.
     pub group_id: u32,
-    /// Its name for people.
+    /// The display name of the group.
     pub name: String,
-    /// Their nodes.
+    /// The nodes of the learners.
     pub learners: Vec<u64>,
     /// The voters of the group after all steps.
     pub voters: Vec<u64>,
 }
 
-/// What a rebalance would do.
+/// The steps that a rebalance would take, and the problems that would remain.
 pub struct Plan {
-    /// In their order.
+    /// The steps, in order.
     pub steps: Vec<Step>,
     /// The groups that would still need a change, each with the reason. If nodes were named as leaving, these are the
     /// groups that would still need one of those nodes.
@@ -82,7 +82,7 @@ pub struct Plan {
 }
 
 impl Plan {
-    /// The nodes that are silent or empty. They keep their places in groups unless they are leaving.
+    /// The nodes that are silent or empty. They stay members of their groups unless they are leaving.
     pub fn absent_nodes(&self) -> impl Iterator<Item = &u64> {
         self.census.silent.iter().chain(&self.census.empty)
     }
@@ -138,7 +138,7 @@ impl Admin {
     }
 }
 
-/// Programs run these steps in tasks.
+/// Checks at compile time that these futures are `Send`, because programs run them in tasks.
 #[cfg(test)]
 const _: fn(&Admin, &Plan) = |admin, plan| {
     fn is_send(_: impl Send) {}

@@ -1,5 +1,5 @@
-//! The way back for groups that have lost their quorum for good. It can lose acknowledged writes, so a person approves a
-//! [`Proposal`] by its hash first.
+//! Unsafe recovery of groups that have lost their quorum for good. It can lose acknowledged writes, so a person
+//! approves a [`Proposal`] by its hash first.
 //!
 //! 1. [`propose`] chooses a survivor for each such group.
 //! 2. [`Admin::remove_lost`] keeps the lost nodes from serving the old data if they come back.
@@ -15,7 +15,7 @@ use crate::{placement, text};
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// What is to be done after some nodes were lost. Groups with a quorum are not part of it, nor those without any replica.
+/// A plan to recover from the loss of some nodes. It leaves out groups with a quorum, and those without any replica.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Proposal {
@@ -45,23 +45,23 @@ pub struct Revival {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Survivor {
-    /// Its group.
+    /// Id of the replica's group.
     pub group_id: u32,
-    /// The generation of its group.
+    /// The generation of that group.
     pub generation: u64,
-    /// Its node.
+    /// Id of the replica's node.
     pub node_id: u64,
-    /// The term of its last entry.
+    /// The term of the last log entry.
     pub last_term: u64,
-    /// The index of its last entry.
+    /// The index of the last log entry.
     pub last_index: u64,
-    /// Number of entries at the end that it does not know to be committed.
+    /// Number of entries at the end of the log that the replica does not know to be committed.
     pub uncommitted: u64,
-    /// When its keys last changed, in ms since the Unix epoch; 0 if that is unknown.
+    /// When the replica's keys last changed, in ms since the Unix epoch; 0 if that is unknown.
     pub changed_at_ms: u64,
-    /// False if it is empty or damaged, has failed, or does not fit into memory.
+    /// False if the replica is empty or damaged, has failed, or does not fit into memory.
     pub is_usable: bool,
-    /// Whether it is of a shard that it has not seen serve, as while a split creates that.
+    /// Whether the replica belongs to a shard that it has never seen serve, as while a split creates the shard.
     pub is_unfinished: bool,
 }
 
@@ -87,7 +87,7 @@ impl From<&GroupStatus> for Survivor {
 }
 
 impl Revival {
-    /// Says what is given up. `time` formats ms since the Unix epoch.
+    /// Describes the data that the revival gives up. `time` formats ms since the Unix epoch.
     pub fn describe(&self, time: impl Fn(u64) -> String) -> String {
         let position = |replica: &Survivor| {
             let changed = match replica.changed_at_ms {
@@ -120,7 +120,8 @@ impl Revival {
 }
 
 impl Proposal {
-    /// Changes whenever something else would be given up, and so also once one of the groups has been revived.
+    /// The hash by which a person approves the proposal. It changes whenever other data would be given up, and so also
+    /// once one of the groups has been revived.
     pub fn hash(&self) -> String {
         let sources = self.revivals.iter().map(|Revival { source: s, .. }| {
             format!("/{}:{}:{}:{}:{}", s.group_id, s.generation, s.node_id, s.last_term, s.last_index)
@@ -128,7 +129,7 @@ impl Proposal {
         self.loss_id() + &mixed(&(self.loss_id() + &sources.collect::<String>()))[..12]
     }
 
-    /// The beginning of the hashes of all proposals for these lost nodes.
+    /// The common prefix of the hashes of all proposals for these lost nodes.
     pub fn loss_id(&self) -> String {
         mixed(&format!("{}/{:?}", self.cluster_id, self.lost_nodes))[..4].to_owned()
     }
@@ -174,7 +175,7 @@ pub fn propose<'a>(
         let unreplaced = group.unreplaced_generations();
         let old = replicas.extract_if(.., |it| it.generation != 0 && !unreplaced.contains(&it.generation));
         let old: Vec<Survivor> = old.map(Survivor::from).collect();
-        // They are the last copies if the revived replica cannot be opened.
+        // Keep the old replicas if the revived one cannot be opened, because they are then the last copies.
         if replicas.iter().any(|successor| can_vote(successor)) {
             proposal.replaced.extend(old);
         }
@@ -197,7 +198,7 @@ pub fn propose<'a>(
     proposal
 }
 
-/// The second round spreads a change of the last byte over all digits.
+/// Hashes twice. The second round spreads a change of the last byte over all digits.
 fn mixed(text: &str) -> String {
     placement::digest(placement::digest(text.as_bytes()).as_bytes())
 }
@@ -206,7 +207,7 @@ fn log_end(status: &GroupStatus) -> (u64, u64) {
     (status.last_term, status.last_index)
 }
 
-/// Not if its disk went back in time, or it cannot be opened.
+/// Whether a replica can vote. It cannot if its disk was rolled back, or if it cannot be opened.
 fn can_vote(replica: &GroupStatus) -> bool {
     !replica.gone_back && (replica.failure.is_empty() || !replica.voters.is_empty())
 }
@@ -292,7 +293,7 @@ impl Admin {
         for node in nodes.into_iter().filter(|node| !node.tombstone) {
             let id = node.address.node_id;
             match (node.identity, lost_nodes.contains(&id)) {
-                // It has a new disk, or is waiting to be added.
+                // The node has a new disk, or is waiting to be added.
                 (Ok(identity), _) if identity.cluster_id.is_empty() => {}
                 (_, true) => {}
                 (Err(error), false) => {
@@ -310,7 +311,8 @@ impl Admin {
                 (Ok(identity), false) => {
                     cluster_id = identity.cluster_id;
                     replicas.extend(self.node(id).with_shards().list_groups().await?.groups);
-                    // Its replicas would look unusable. Asked afterwards, because the stop may just have begun.
+                    // The replicas of a stopping node would look unusable. Check after the listing, because the stop
+                    // may just have begun.
                     if self.node(id).identity().await?.health.is_some_and(|health| health.stopping) {
                         return refuse(format!("n{id} is stopping, and may have newer data; start it again"));
                     }

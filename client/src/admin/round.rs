@@ -1,4 +1,4 @@
-//! Sends a request to all nodes, and waits until each has answered or is considered lost.
+//! Scatter-gather: sends a request to all nodes, and waits until each has answered or is considered lost.
 
 use super::{Admin, NodeAdmin};
 use crate::channel::{Address, no_answer, parse_address};
@@ -91,7 +91,7 @@ impl<T> Round<T> {
         }
     }
 
-    /// False if the node was asked before.
+    /// Marks a node as awaited. Returns false if it was asked before.
     fn begin(&mut self, address: &Address) -> bool {
         let is_asked = self.answers.contains_key(address) || self.failures.contains_key(address);
         !is_asked && self.waiting.insert(address.clone())
@@ -99,14 +99,19 @@ impl<T> Round<T> {
 
     fn note(&mut self, address: &Address, answer: Option<Result<T, Error>>) {
         match answer {
-            Some(Ok(answer)) => drop(self.answers.insert(address.clone(), answer)),
-            Some(Err(error)) => drop(self.failures.insert(address.clone(), error)),
+            Some(Ok(answer)) => {
+                self.answers.insert(address.clone(), answer);
+            }
+            Some(Err(error)) => {
+                self.failures.insert(address.clone(), error);
+            }
             None => return,
         }
         self.waiting.remove(address);
     }
 
-    /// The node counts as silent. Without its list, it would seem to be the whole cluster.
+    /// Counts a node that has answered, but has failed to list its peers, as silent. Without its list, it would seem to
+    /// be the whole cluster.
     fn note_lost_list(&mut self, address: &Address, error: &Error) {
         self.note(address, Some(Err(error.clone())));
         self.lost_list = Some(error.clone());

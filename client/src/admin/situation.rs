@@ -1,4 +1,4 @@
-//! Turns what the nodes report into the input of the planner, and decides which groups may change.
+//! Builds the placement input from the reports of the nodes, and decides which groups may change.
 
 use super::GroupInfo;
 use super::known::Census;
@@ -11,12 +11,12 @@ use crate::v1::{GroupStatus, IdentityResponse, Integrity, Keyspace};
 use dtkv_contract::capacity;
 use dtkv_planner::{Picture, Placed, Site};
 
-/// As the operator's default.
+/// The tolerated imbalance, equal to the operator's default.
 const TOLERANCE_PERCENT: u32 = 10;
 /// The obstacle of a group that [`is_of_unfinished_keyspace`].
 pub(super) const UNFINISHED_KEYSPACE: &str = "belongs to a keyspace that is being created, restored or destroyed; if that command has ended, repeat it";
 
-/// Every group has the number of replicas that plans aim at.
+/// The placement input, in which every group has its target number of replicas.
 pub(super) fn picture(census: &Census) -> Picture {
     let absent = absent_members(&census.silent, &census.empty, &census.report.groups);
     let mut picture = picture_of(&census.nodes, &absent, &census.report.groups);
@@ -27,8 +27,8 @@ pub(super) fn picture(census: &Census) -> Picture {
     picture
 }
 
-/// Every group keeps its present number of voters. `absent` nodes are silent or empty: they keep their replicas, but
-/// take no more.
+/// The placement input, in which every group keeps its present number of voters. `absent` nodes are silent or empty:
+/// they keep their replicas, but take no more.
 pub(super) fn picture_of(nodes: &[IdentityResponse], absent: &[u64], groups: &[GroupInfo]) -> Picture {
     let absent =
         absent.iter().map(|id| (*id, Site { keeps: true, is_place_unknown: true, ..Site::default() }));
@@ -73,10 +73,14 @@ fn placed(group: &GroupInfo) -> Placed {
         learners: group.learners.iter().map(|node| (*node, loaded(*node))).collect(),
         unloaded: unloaded.map(|replica| replica.node_id).collect(),
         leader: group.leader,
-        // Logs come and go, and plans would change with them.
+        // Leave out the logs, whose sizes fluctuate and would make plans unstable.
         bytes: memory,
         memory,
-        keyspace: numbers_of(group.group_id).filter(|_| !group.is_numbered()).map(|(keyspace, _)| keyspace),
+        keyspace: if group.is_numbered() {
+            None
+        } else {
+            numbers_of(group.group_id).map(|(keyspace, _)| keyspace)
+        },
         movable: is_healthy(group) && !is_joint(group),
         ..Placed::default()
     }
@@ -139,7 +143,7 @@ pub(super) fn obstacle(group: &GroupInfo) -> Option<String> {
     lasting_obstacle(group).or_else(|| (!has_leader).then(|| "has no leader; see dtkv status".to_owned()))
 }
 
-/// An obstacle that no election ends.
+/// Like [`obstacle`], but only obstacles that an election would not remove.
 pub(super) fn lasting_obstacle(group: &GroupInfo) -> Option<String> {
     if let Err(sentence) = group.check_one_generation() {
         return Some(sentence.trim_start_matches(group.name().as_str()).trim_start().to_owned());
@@ -161,7 +165,8 @@ pub(super) fn is_being_created(group: &GroupInfo) -> bool {
     !group.is_numbered() && numbers_of(group.group_id).is_some() && group.shard().is_none()
 }
 
-/// The command that creates or restores a keyspace gives its shards their voters, so other drivers leave them alone.
+/// Whether a group is a shard of a keyspace that is not ready. The command that creates or restores a keyspace gives
+/// its shards their voters, so other drivers leave them alone.
 pub(super) fn is_of_unfinished_keyspace(census: &Census, group: &GroupInfo) -> bool {
     entry_of(census, group).is_some_and(|entry| entry.state() != State::Ready)
 }
@@ -175,7 +180,10 @@ pub(super) fn is_splitting(census: &Census, group: &GroupInfo) -> bool {
 }
 
 fn entry_of<'a>(census: &'a Census, group: &GroupInfo) -> Option<&'a Keyspace> {
-    let (number, _) = numbers_of(group.group_id).filter(|_| !group.is_numbered())?;
+    if group.is_numbered() {
+        return None;
+    }
+    let (number, _) = numbers_of(group.group_id)?;
     census.keyspaces.iter().find(|entry| entry.number == number)
 }
 

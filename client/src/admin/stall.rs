@@ -1,4 +1,5 @@
-//! Ends the wait for a stalled node in steps that have no deadline, because they take as long as a group is large.
+//! A watchdog for steps that have no deadline, because their duration depends on the size of a group. It ends the wait
+//! when the node stalls.
 
 use super::NodeAdmin;
 use crate::error::Error;
@@ -27,7 +28,7 @@ impl NodeAdmin {
                     }
                     answered = Instant::now();
                 }
-                // The probe waits behind the data.
+                // The probe is queued behind a slow transfer, so the node is not silent.
                 Err(_) if node.is_transferring() => answered = Instant::now(),
                 Err(error) if answered.elapsed() >= timeout => break error.message().to_owned(),
                 Err(_) => {}

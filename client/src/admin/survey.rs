@@ -28,7 +28,7 @@ impl Admin {
         Ok(self.groups_and_hosts().await?.0)
     }
 
-    /// The same, with the nodes that have reported their replicas.
+    /// Like [`Admin::groups`], but also returns the nodes that have reported their replicas.
     pub(super) async fn groups_and_hosts(&self) -> Result<(GroupsReport, BTreeSet<u64>), Error> {
         let round = self.ask_all(|node| async move { node.list_groups().await }).await?;
         for (address, answer) in &round.answers {

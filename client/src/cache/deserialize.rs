@@ -14,7 +14,7 @@ use serde::de::{DeserializeOwned, DeserializeSeed, Deserializer, Error as _, Map
 use serde::de::{IntoDeserializer, value::StrDeserializer};
 use std::collections::BTreeMap;
 
-/// A recursive type would otherwise overflow the stack on a deep key.
+/// Limits the depth, because a recursive type would otherwise overflow the stack on a deep key.
 const DEPTH_MAX: usize = 128;
 
 type Result<T> = std::result::Result<T, DeserializeError>;
@@ -86,7 +86,7 @@ struct Tree<'a> {
 }
 
 impl<'a> Tree<'a> {
-    /// The entries are at or below the key. A directory may have none of its own.
+    /// Builds a tree from the entries at or below `key`. A directory may have no entry of its own.
     fn of(key: &'a [u8], entries: &'a [Entry<'a>]) -> Tree<'a> {
         let depth = segments(key).len();
         match entries {
@@ -137,7 +137,7 @@ impl<'a> Tree<'a> {
         str::from_utf8(self.bytes()?).map_err(|_| DeserializeError::custom("the value is not UTF-8"))
     }
 
-    /// The message leaves the value out, because it may be a secret in the wrong key.
+    /// Parses the value. The error omits it, because it may be a secret under the wrong key.
     fn parse<T>(self, parse: impl FnOnce(&str) -> Option<T>, expected: &str) -> Result<T> {
         let text = self.text()?.trim_start_matches('\u{feff}').trim();
         parse(text).ok_or_else(|| DeserializeError::custom(format!("the value must be {expected}")))

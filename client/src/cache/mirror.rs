@@ -1,4 +1,5 @@
-//! The state of a cache: applies listings and events, and decides when the copy may be shown and when it is current. Pure.
+//! The pure state machine of a cache: applies listings and events, and decides when the copy may be shown and when it
+//! is current.
 
 #[cfg(test)]
 mod tests;
@@ -11,12 +12,12 @@ use crate::watch::{Assembler, Event, EventKind, Response};
 use bytes::Bytes;
 use rustc_hash::FxHashSet;
 
-/// How far the watch is from the present.
+/// How far the watch is behind the store.
 #[derive(Debug, PartialEq, Eq)]
 enum Progress {
     /// The watch has no stream, or lacks a shard.
     Interrupted,
-    /// The watch runs, and a read has to find out how far the store is.
+    /// The watch runs, and a linearizable read must find the goal: the store's current indexes.
     NeedsGoal,
     /// The watch has yet to reach these positions.
     CatchingUp(Vec<Position>),
@@ -103,7 +104,8 @@ impl Mirror {
         (self.progress == Progress::NeedsGoal).then_some(self.epoch)
     }
 
-    /// The goal has the first index in each shard that the watch need not have reached.
+    /// Sets the positions that the watch must catch up to. In each shard, that is the index after the last one that it
+    /// needs.
     pub fn set_goal(&mut self, epoch: u64, goal: Vec<Position>) {
         if self.needs_goal() == Some(epoch) {
             self.progress = Progress::CatchingUp(goal);

@@ -1,4 +1,5 @@
-//! The task of a cache: feeds its mirror from a watch, reads its goals, and publishes the result.
+//! The background task of a cache: feeds the mirror from a watch, reads the indexes to catch up to, and publishes
+//! snapshots.
 
 use super::mirror::Mirror;
 use super::snapshot::Snapshot;
@@ -19,13 +20,13 @@ use std::time::Duration;
 use tokio::sync::{Notify, watch};
 use tokio::time::sleep;
 
-/// The pause after an error that does not pass by itself, like a missing right.
+/// The delay before a retry after an error that is not transient, like a missing right.
 const REFUSAL_PAUSE: Duration = Duration::from_secs(1);
 /// How long a cache waits for events to reach its goal before it asks for a progress mark.
 const GOAL_WAIT: Duration = Duration::from_millis(100);
-/// One of so many failures in a row is logged as a warning.
+/// Of consecutive failures, one in this many is logged as a warning.
 const FAILURES_PER_WARNING: u32 = 60;
-/// Fewer failures in a row are normal while a node restarts.
+/// The consecutive failures before the first warning. Fewer are normal while a node restarts.
 const FAILURES_BEFORE_WARNING: u32 = 5;
 
 pub(super) struct Updater {
@@ -84,7 +85,7 @@ impl Updater {
         Ok(self.group.keyspace().await?.map_or(0, |keyspace| keyspace.partition_depth))
     }
 
-    /// Returns only if the cache has to begin again.
+    /// Reads a goal whenever the mirror needs one. Returns only if the cache has to start over.
     async fn provide_goals(&self) -> Error {
         loop {
             let needed = self.mirror.lock().needs_goal();
@@ -127,12 +128,12 @@ impl Updater {
         Ok(Some(vec![Position { index: last_change + 1, ..Position::default() }]))
     }
 
-    /// Changes the mirror, and publishes what has followed from that.
+    /// Changes the mirror, and publishes the resulting snapshot and status.
     fn update(&self, change: impl FnOnce(&mut Mirror)) {
         let mut mirror = self.mirror.lock();
         change(&mut mirror);
         let snapshot = mirror.take_changed();
-        // First, so that a reader who is woken by the new snapshot finds the cache current.
+        // Update the status first, so that a reader woken by the new snapshot finds the cache current.
         if mirror.is_current() {
             self.failures.store(0, Ordering::Relaxed);
             self.behind.send_if_modified(|behind| behind.take().is_some());
@@ -160,7 +161,8 @@ impl Updater {
 impl Sink for Updater {
     async fn ready(&self) {}
 
-    /// At most once for each goal, because a large response on a narrow link looks like an idle stream.
+    /// Requests a progress mark at most once for each goal, because a large response on a narrow link looks like an
+    /// idle stream.
     async fn needs_progress_mark(&self) {
         loop {
             self.has_goal.notified().await;

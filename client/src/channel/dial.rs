@@ -1,4 +1,4 @@
-//! Opens the stream below a channel.
+//! Opens the TCP or TLS stream under a gRPC channel.
 
 use dtkv_credentials::connect::Connector;
 use dtkv_host::network::{Duplex, connect_lazily_over, connect_over, open_within, resolve_ahead};
@@ -34,8 +34,9 @@ impl Dial {
         connect_over(&with_keep_alive(endpoint), move |uri| self.clone().open(uri)).await
     }
 
-    /// A channel suspends its attempt to connect when the caller gives up, and the next call inherits it, however much
-    /// later. That call would fail with an old error or an expired timeout, although the node is back.
+    /// Opens a stream, and starts again if the attempt was suspended. A channel suspends its attempt to connect when
+    /// the caller gives up, and the next call inherits it, however much later. That call would fail with an old error
+    /// or an expired timeout, although the node is back.
     async fn open_fresh(self, uri: Uri) -> Result<Wire<Box<dyn Duplex>>, BoxError> {
         let began = Instant::now();
         let opened = self.clone().open(uri.clone()).await;

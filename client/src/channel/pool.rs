@@ -9,7 +9,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Weak};
 use tokio_util::sync::CancellationToken;
 
-/// Below the limits of nodes and of the usual proxies.
+/// The most streams on one pooled connection. It is below the limits of nodes and of the usual proxies.
 const STREAMS_MAX: usize = 64;
 
 /// The further connections to one address. Each closes when its last slot is dropped.
@@ -21,7 +21,7 @@ struct Pooled {
     is_retired: AtomicBool,
 }
 
-/// The right to keep one stream open on a pooled connection.
+/// A permit for one stream on a pooled connection.
 pub(crate) struct StreamSlot(Arc<Pooled>);
 
 impl StreamSlot {

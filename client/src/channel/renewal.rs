@@ -1,5 +1,5 @@
-//! Replaces connections when the credentials have changed. The new one is open before the old one is left, and the old
-//! one closes after its last answer.
+//! Make-before-break replacement of connections when the credentials change. The new connection opens first, and the
+//! old one closes after its last answer.
 
 use super::{Address, Channels, Open};
 use futures::future::join_all;
@@ -12,7 +12,8 @@ const AGE_MAX: Duration = Duration::from_secs(3_600);
 const WARNING_INTERVAL: Duration = Duration::from_secs(60);
 
 impl Channels {
-    /// Runs until it is dropped, unless the credentials cannot change.
+    /// Reloads the credentials and replaces outdated connections at this interval. Returns at once if the credentials
+    /// cannot change.
     pub async fn keep_renewing(&self, interval: Duration) {
         let mut warned = None::<Instant>;
         while self.reach.keyring.can_change() {
@@ -40,7 +41,7 @@ impl Channels {
             .collect()
     }
 
-    /// If the node does not accept a new connection, the old one stays until the next round.
+    /// Replaces one connection. If the node does not accept a new one, the old one stays until the next round.
     async fn renew(&self, address: Address) {
         let Ok(endpoint) = self.endpoint(&address) else { return };
         let transfers = self.open.lock().get(&address).map(|old| old.transfers.clone()).unwrap_or_default();

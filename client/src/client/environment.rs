@@ -1,4 +1,4 @@
-//! The variables that all libraries read, and that the ConfigMap of a keyspace sets.
+//! The environment variables that all libraries read, and that the ConfigMap of a keyspace sets.
 
 use super::{Client, ClientBuilder};
 use crate::error::Error;
@@ -40,7 +40,7 @@ impl ClientBuilder {
     }
 }
 
-/// An empty variable counts as unset.
+/// Reads an environment variable. An empty one counts as unset.
 fn variable(name: &str) -> Option<String> {
     let value = std::env::var_os(name)?.to_string_lossy().trim().to_owned();
     (!value.is_empty()).then_some(value)

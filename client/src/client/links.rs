@@ -68,7 +68,9 @@ impl HttpLink {
     /// Sends a request once. An error is definite only if the node has not accepted the request.
     pub async fn send(&self, mut request: Request<Body>) -> Result<Response<Body>, Error> {
         let (channels, headers) = (&self.client.handle.shared().channels, request.headers_mut());
-        if let Some(token) = self.credentials.authorization().filter(|_| !self.is_anonymous) {
+        if !self.is_anonymous
+            && let Some(token) = self.credentials.authorization()
+        {
             headers.insert(AUTHORIZATION, token.clone());
         }
         if headers.contains_key(AUTHORIZATION) {

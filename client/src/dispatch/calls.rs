@@ -1,4 +1,4 @@
-//! Takes room for the operations of callers, and puts them into lanes.
+//! Admission control: acquires in-flight permits for the operations of callers, and queues them in lanes.
 
 use super::frame::{ManyResults, Waiter};
 use super::lane::{Lane, Size, Terms};
@@ -16,7 +16,7 @@ use tokio::sync::oneshot;
 use tokio::time::Instant;
 
 impl Shared {
-    /// Sends one operation, which must be valid and complete, and have its room.
+    /// Sends one operation. It must be valid and complete, and the caller must have acquired its permits.
     #[inline]
     pub fn send(&self, lane: &Arc<Lane>, terms: Terms<'_>, op: &Op<'_>, size: Size, waiter: Waiter) {
         self.push(lane, op.kind, waiter, size, terms, || std::iter::once(*op));
@@ -45,7 +45,7 @@ impl Shared {
         Some(answer.await.unwrap_or_else(|_| Err(ended().of_read())))
     }
 
-    /// Waits for room for operations until the deadline. Returns the remaining time.
+    /// Acquires in-flight permits for operations, waiting at most `timeout`. Returns the remaining time.
     pub async fn take_room(&self, size: Size, timeout: Duration) -> Result<Duration, Error> {
         if self.limiter.try_take(size.ops, size.units) {
             return Ok(timeout);

@@ -1,4 +1,5 @@
-//! The task that reviews detours, and brings lanes back to their leaders; see `route::detours`.
+//! The task that rechecks detours (requests forwarded by another node), and routes lanes back to their leaders; see
+//! `route::detours`.
 
 use super::Shared;
 use std::sync::Arc;
@@ -20,15 +21,17 @@ pub(super) async fn review_detours(shared: Arc<Shared>) {
         }
         let has_detours = shared.router.review(&shared.channels).await;
         shared.leave_old_relays();
-        let next = pause.filter(|_| !is_troubled).map_or(PAUSE_MIN, |pause| (pause * 2).min(PAUSE_MAX));
+        let last = if is_troubled { None } else { pause };
+        let next = last.map_or(PAUSE_MIN, |pause| (pause * 2).min(PAUSE_MAX));
         pause = has_detours.then_some(next);
-        // The nodes are asked for all their groups, by every client that has trouble.
+        // Rate-limit reviews, with jitter: every client with trouble asks the nodes for all their groups.
         sleep(PAUSE_MIN.mul_f64(rand::random_range(0.75..1.25))).await;
     }
 }
 
 impl Shared {
-    /// Frames that were sent get their answers from the relay; the next ones take the new way.
+    /// Moves lanes off the relays that are no longer their detour. Frames already sent still get their answers from the
+    /// relay.
     fn leave_old_relays(&self) {
         for lanes in self.every_group() {
             for lane in lanes.all() {

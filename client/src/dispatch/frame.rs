@@ -35,7 +35,8 @@ pub(crate) struct ManyResults {
 pub(crate) enum Waiter {
     Call(oneshot::Sender<Result<OpResult, Error>>),
     Done(Done),
-    /// One shard's part of an operation on a keyspace. That operation has the room, and deals with another map.
+    /// One shard's part of an operation on a keyspace. The whole operation holds the permits, and handles changes of
+    /// the shard map.
     Part(oneshot::Sender<Result<OpResult, Error>>),
     /// Receiver of the answers to this number of gets.
     Many(u32, oneshot::Sender<Result<ManyResults, Error>>),
@@ -65,7 +66,7 @@ impl Waiter {
     }
 }
 
-/// Catches a panic of the callback, which would end the stream for all other callers.
+/// Runs a callback, and catches its panic, which would otherwise end the stream for all other callers.
 fn run(done: Done, result: Result<OpResult, Error>) {
     if catch_unwind(AssertUnwindSafe(|| done(result))).is_err() {
         tracing::error!("a callback for `Group::submit` panicked; its operation counts as answered");
@@ -97,7 +98,7 @@ pub(crate) struct Frame {
     pub timeout: Duration,
     /// Position in the order in which frames were closed.
     pub place: u64,
-    /// Number among the client's writes. `None` for reads, and before the first attempt.
+    /// The sequence number for deduplication. `None` for reads, and before the first attempt.
     pub sequence: Option<u64>,
     /// Generation of the group for which the number was taken; 0 if unknown.
     pub generation: u64,
@@ -121,7 +122,7 @@ pub(crate) struct Contents {
     pub reason: Option<Arc<str>>,
 }
 
-/// What each write of a frame needs.
+/// The growth class of each write in a frame (see [`need`]), and the lowest and highest of them.
 struct Needs {
     of: Vec<u8>,
     least: u8,
@@ -160,8 +161,8 @@ impl Frame {
         self.stamp.as_ref().map(|(stamp, _)| &**stamp)
     }
 
-    /// Whether the frame can leave its group, because the map has changed. After an unknown outcome it stays: only this
-    /// group knows whether it was applied.
+    /// Whether the frame should be repacked for other shards, because the shard map has changed. After an unknown
+    /// outcome it stays, because only this group knows whether it was applied.
     pub fn is_misdirected(&self) -> bool {
         self.stamp().is_some_and(Stamp::is_outdated) && !self.is_unknown()
     }
@@ -273,17 +274,20 @@ impl Frame {
             unknown: None,
         };
         self.ops = Ops::Sent(bytes.slice(..at));
-        (self.count, self.units) = (count, units);
+        self.count = count;
+        self.units = units;
         (self, Some(rest))
     }
 
-    /// A full node refuses a frame of writes as a whole. Takes out those that it is most likely to accept, unless all are
-    /// alike. The frame must not have been applied; it loses its number, which is returned.
+    /// Splits off the writes that a full node is most likely to accept, because it refuses a frame as a whole. Splits
+    /// off nothing if all are in one growth class. The frame must not have been applied; it loses its sequence number,
+    /// which is returned.
     pub fn take_urgent(&mut self) -> (Option<Frame>, Option<u64>) {
         self.take_where(|needs, at| needs.of[at] <= needs.least)
     }
 
-    /// Like [`Frame::take_urgent`], but leaves only the writes that need the most. At a quota, those fail at once.
+    /// Like [`Frame::take_urgent`], but splits off all except the writes of the highest growth class. At a quota, those
+    /// fail at once.
     pub fn take_modest(&mut self) -> (Option<Frame>, Option<u64>) {
         self.take_where(|needs, at| needs.of[at] < needs.most)
     }
@@ -293,7 +297,7 @@ impl Frame {
         self.take_where(|needs, at| at < needs.of.len() / 2)
     }
 
-    /// `is_taken` gets the position of a write. Nothing is taken if it chooses all or none.
+    /// Splits off the writes whose position `is_taken` selects, unless it selects all or none.
     fn take_where(&mut self, is_taken: fn(&Needs, usize) -> bool) -> (Option<Frame>, Option<u64>) {
         let sequence = self.unnumber();
         let bytes = self.ops();
@@ -312,8 +316,10 @@ impl Frame {
         }
         let [(kept_ops, kept), (ops, entries)] = parts;
         let (count, units) = (entries.len() as u32, self.units * ops.len() / bytes.len());
-        (self.ops, self.entries) = (Ops::Packed(kept_ops), kept);
-        (self.count, self.units) = (self.count - count, self.units - units);
+        self.ops = Ops::Packed(kept_ops);
+        self.entries = kept;
+        self.count -= count;
+        self.units -= units;
         let contents = Contents {
             ops,
             entries,
@@ -348,7 +354,8 @@ impl Frame {
         }
     }
 
-    /// Returns the operation at this position to its keyspace. Callers that have chosen the shard get the error.
+    /// Hands the operation at this position back to its keyspace, to be routed to another shard. Callers that have
+    /// chosen the shard themselves get the error.
     fn repack(&self, ops: &[u8], at: u32, waiter: Waiter, error: &Error) {
         // Before the first attempt, the scope is blank.
         let has_scope = ops.first().is_some_and(|kind| [0, Kind::Scope as u8].contains(kind));
@@ -399,7 +406,7 @@ impl Frame {
     }
 }
 
-/// How much memory a write needs, from 0: removes and renewals, then locks and temporary nodes, then the rest.
+/// The growth class of a write: 0 for removes and renewals, 1 for locks and temporary nodes, and 2 for the rest.
 fn need(op: &Op<'_>) -> u8 {
     let keeps_alive = op.kind == Kind::TryLock || op.ttl_ms.is_some();
     if grows(op) { 2 - u8::from(keeps_alive) } else { 0 }
@@ -434,7 +441,7 @@ fn answer_entry(
         return Ok(());
     }
     if answer.code() == Code::WrongShard && frame.stamp.is_some() {
-        // Final for all copies, because the shard looks for a remembered answer first.
+        // No copy of the frame has applied the operation, because the shard checks its deduplication cache first.
         frame.repack(&frame.ops(), at, entry.waiter, &Error::wrong_shard());
         return Ok(());
     }

@@ -1,10 +1,12 @@
-//! The operations to send to one group: an open frame that new operations join, full frames, and frames to repeat.
+//! Adaptive batching for one group, similar to Nagle's algorithm. A lane has an open frame that new operations join,
+//! full frames, and frames to retry.
 //!
-//! No timer delays a frame. The client sends it as soon as the stream has room, but limits the number of unanswered
+//! No timer delays a frame. The client sends it as soon as the stream has capacity, but limits the number of unanswered
 //! frames that are not full; meanwhile, the next frame fills up. Thus a single operation is sent at once, and many
 //! concurrent operations are sent together.
 //!
-//! A frame has one index. So a write that may not share it (`dtkv_contract::sharing`) closes the frame and opens the next.
+//! A frame gets one log index. So a write that conflicts with the frame's other writes (`dtkv_contract::sharing`)
+//! closes the frame and opens the next.
 
 use crate::dispatch::frame::{Contents, Entry, Frame, Waiter};
 use crate::dispatch::limiter::units;
@@ -27,7 +29,7 @@ use tokio::time::Instant;
 /// frames cost the node less.
 const PIPE_BUSY_FRAMES: usize = 16;
 
-/// The operations in a lane. A frame never mixes kinds.
+/// The kind of the operations in a lane. A frame never mixes kinds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(crate) enum LaneKind {
     Write,
@@ -76,9 +78,9 @@ pub(crate) enum Cut {
 struct State {
     /// The frame that is being packed.
     open: Option<Contents>,
-    /// The writes in it.
+    /// The keys and costs of the writes in the open frame.
     company: Company,
-    /// `None` for reads, and if writes are not numbered.
+    /// The sequence numbers of writes. `None` for reads, and if writes are not numbered.
     numbering: Option<Numbering>,
     /// Generation of the group in the last answer; 0 if unknown.
     generation: u64,
@@ -98,13 +100,13 @@ struct State {
     last_entries: usize,
 }
 
-/// What the operations of one frame have in common.
+/// The options that all operations of one frame must share.
 #[derive(Clone, Copy)]
 pub(crate) struct Terms<'a> {
     pub timeout: Duration,
-    /// `None` for a group that is called by its id.
+    /// The shard stamp; `None` for a group that is called by its id.
     pub stamp: Option<&'a Arc<Stamp>>,
-    /// Why the writes are made.
+    /// The caller's reason for the writes, for the history and the audit.
     pub reason: Option<&'a Arc<str>>,
 }
 
@@ -113,7 +115,7 @@ pub(crate) struct Terms<'a> {
 pub(crate) struct LaneOptions {
     pub frame_ops_max: u32,
     pub small_frames_max: usize,
-    /// The client, if writes are numbered.
+    /// The client's identity, if writes are numbered.
     pub identity: Option<Identity>,
 }
 
@@ -129,7 +131,7 @@ pub(crate) struct Lane {
 impl Lane {
     pub fn new(group: u32, kind: LaneKind, options: LaneOptions) -> Lane {
         let LaneOptions { frame_ops_max, small_frames_max, identity } = options;
-        let numbering = identity.filter(|_| !kind.is_read()).map(Numbering::new);
+        let numbering = if kind.is_read() { None } else { identity.map(Numbering::new) };
         let state = Mutex::new(State { numbering, ..State::default() });
         Lane { group, kind, frame_ops_max, small_frames_max, state }
     }
@@ -213,7 +215,8 @@ impl Lane {
         Some(frame)
     }
 
-    /// A frame was answered or has failed, which makes room for others. See [`Lane::push`] for the result.
+    /// Releases the slot and the sequence number of a frame that was answered or has failed. See [`Lane::push`] for the
+    /// result.
     pub fn settle(&self, is_small: bool, sequence: Option<u64>) -> Option<Destination> {
         if !is_small && sequence.is_none() {
             return None;
@@ -339,7 +342,7 @@ impl Lane {
     }
 }
 
-/// Room that an operation takes in frames and in the limits of the client.
+/// The size that an operation counts against frames and against the client's in-flight limits.
 #[derive(Clone, Copy)]
 pub(crate) struct Size {
     pub ops: u32,
@@ -441,7 +444,8 @@ impl State {
     fn seal(&mut self, frame: &mut Frame) {
         let numbers = self.numbering.as_mut().map(|numbering| {
             if frame.sequence.is_none() {
-                (frame.sequence, frame.generation) = (Some(numbering.take()), self.generation);
+                frame.sequence = Some(numbering.take());
+                frame.generation = self.generation;
             }
             (numbering.client_id(), numbering.acknowledged_below())
         });

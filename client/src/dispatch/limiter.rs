@@ -1,11 +1,11 @@
-//! Limits the operations in flight, by number and by size.
+//! Backpressure: semaphores that limit the operations in flight, by number and by size.
 
 use tokio::sync::Semaphore;
 
 /// Bytes are counted in units, because a caller can acquire fewer than 2^32 permits at once.
 const UNIT_BYTES: usize = 64;
 
-/// Room for operations. It is taken for each call, and released explicitly for a whole frame.
+/// Permits for operations and their bytes. They are acquired for each call, and released explicitly for a whole frame.
 pub(crate) struct Limiter {
     ops_max: usize,
     ops: Semaphore,
@@ -24,7 +24,7 @@ impl Limiter {
         Limiter { ops_max, ops: Semaphore::new(ops_max), units: Semaphore::new(units) }
     }
 
-    /// Takes room for all of these operations, or nothing.
+    /// Acquires the permits for all of these operations, or none.
     #[inline]
     pub fn try_take(&self, ops: u32, units: u32) -> bool {
         let Ok(ops) = self.ops.try_acquire_many(ops) else { return false };
@@ -34,7 +34,7 @@ impl Limiter {
         true
     }
 
-    /// Waits for room for these operations. Takes nothing if dropped before.
+    /// Waits for the permits for these operations. Cancel safe: a dropped call acquires nothing.
     pub async fn take(&self, ops: u32, units: u32) {
         // The semaphores are never closed, so this cannot fail.
         if let (Ok(ops), Ok(units)) = (self.ops.acquire_many(ops).await, self.units.acquire_many(units).await)
@@ -49,7 +49,7 @@ impl Limiter {
         self.units.add_permits(units);
     }
 
-    /// Waits until there is room for another operation.
+    /// Waits until permits for another operation are available.
     pub async fn ready(&self) {
         drop(self.ops.acquire().await);
         drop(self.units.acquire().await);

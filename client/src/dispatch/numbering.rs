@@ -1,8 +1,8 @@
-//! Numbers the writes of one client to one group, so that the store applies each write once.
+//! Exactly-once writes by sequence numbers, for one client and one group.
 //!
-//! Each frame of writes has a number. The client repeats a frame with an unknown outcome under the same number. The
-//! store remembers numbers and answers, and does not apply the frame twice. The client acknowledges the numbers that it
-//! will not send again, so that the store can forget them.
+//! Each frame of writes has a sequence number. The client retries a frame with an unknown outcome under the same
+//! number. The store keeps numbers and answers in a deduplication cache, and does not apply the frame twice. The client
+//! acknowledges the numbers that it will not send again, so that the store can evict them.
 //!
 //! The store refuses numbers below those that a client with the same id has acknowledged. So a client with a shared id
 //! takes its numbers from its wall clock, and after a refusal continues above the number that the store has named.
@@ -11,16 +11,16 @@ use crate::limits::SESSION_ANSWERS_MAX;
 use std::collections::VecDeque;
 use std::ops::Range;
 
-/// Maximum distance from the oldest unanswered frame to the next one. It is well below the number of answers that the
-/// store remembers, so that it keeps every answer that the client may still need.
+/// The sliding window: the maximum distance from the oldest unanswered frame to the next one. It is well below the size
+/// of the store's deduplication cache, which so keeps every answer that the client may still need.
 const WINDOW: usize = SESSION_ANSWERS_MAX / 2;
 /// Number of random low bits in the first number of a range.
 const RANDOM_BITS: u32 = 20;
-/// How far a new range begins above the lowest number that the store accepts: clear of the numbers that another client
-/// is using there, and random, because others may have been refused too. The clock covers this distance in 1 ms,
-/// less than the pause after lost races, so they do not drive the numbers ahead of it.
+/// How far a new range begins above the lowest number that the store accepts. The jump clears the numbers that another
+/// client is using there, and is random because others may have been refused too. The clock covers this distance in 1
+/// ms, which is less than the backoff after a refusal, so repeated refusals do not push the numbers ahead of the clock.
 const JUMP: Range<u64> = 1 << 16..1 << RANDOM_BITS;
-/// A higher lowest number is ignored, so that numbers never overflow.
+/// The store's lowest accepted number is ignored above this bound, so that numbers never overflow.
 const LOWEST_MAX: u64 = u64::MAX - (1 << 56);
 
 /// The identity under which a client writes.
@@ -73,7 +73,7 @@ impl Numbering {
 
     /// The next number; it is in use until [`Numbering::settle`].
     pub fn take(&mut self) -> u64 {
-        // Chosen only now, because a range from before a pause may have been overtaken.
+        // Choose the new range only now, because another client may have overtaken one chosen before the backoff.
         if std::mem::take(&mut self.is_refused) {
             let accepted = self.lowest.take().map_or(0, |lowest| lowest + rand::random_range(JUMP));
             self.next = self.next.max(self.identity.begin()).max(accepted);
@@ -90,12 +90,12 @@ impl Numbering {
         self.next
     }
 
-    /// All lower numbers are settled.
+    /// The number below which all frames are complete, and will not be sent again.
     pub fn acknowledged_below(&self) -> u64 {
         self.used.front().map_or(self.next, |(sequence, _)| *sequence)
     }
 
-    /// The client will not send this number again.
+    /// Marks a number as complete: the client will not send it again.
     pub fn settle(&mut self, sequence: u64) {
         if let Ok(at) = self.used.binary_search_by_key(&sequence, |(sequence, _)| *sequence) {
             self.used[at].1 = false;

@@ -27,10 +27,11 @@ use tonic::Streaming;
 /// If a node does not answer for this time, the client looks for another one, see [`silence`](super::silence). The
 /// stream is closed once an unanswered frame has reached its deadline, too.
 pub(super) const SILENCE_MAX: Duration = Duration::from_secs(1);
-/// The same for a stream on which other frames still wait. Closing it discards their answers, which may only be slow.
+/// Like [`SILENCE_MAX`], for a stream on which other frames still wait. Closing it discards their answers, which may
+/// only be slow.
 const AWAITED_SILENCE_MAX: Duration = Duration::from_secs(5);
 const RECONNECT_DELAY_MAX: Duration = Duration::from_millis(250);
-/// The deadline for the node is earlier than that of the client, so that the answer of a slow node still arrives in
+/// The node's deadline is up to this much earlier than the client's, so that the answer of a slow node still arrives in
 /// time.
 const ANSWER_DELAY_MAX: Duration = Duration::from_millis(100);
 /// How long new frames wait for the answers on a replaced connection, so that they do not overtake earlier frames.
@@ -60,16 +61,17 @@ struct State {
     is_stalled: bool,
     /// When the first frame after the last answer was sent.
     unanswered_since: Option<Instant>,
-    /// One of those frames has reached its deadline, and no transfer explains that.
+    /// A frame sent since the last answer has reached its deadline, and no slow transfer explains that.
     has_missed_deadline: bool,
     /// When the node last answered a frame of each lane, by group and kind.
     answered: FxHashMap<(u32, LaneKind), Instant>,
-    /// Since when the node has taken no frame although there are some, and the next id at that time.
+    /// Since when frames have been queued without the stream taking any, and the next frame id at that time.
     stuck: (Instant, u64),
     /// The highest id that the node has answered. So it has read all frames up to that one.
     read_up_to: u64,
-    /// By group and kind: the last frame of a lane that has expired in a slow transfer, and may still occupy the link.
-    /// The lane sends no other meanwhile. Otherwise callers that give up would fill the buffers until no frame is in time.
+    /// By group and kind: the last frame of a lane that has expired during a slow transfer, and may still occupy the
+    /// link. The lane sends no other meanwhile. Otherwise callers that give up would fill the buffers until no frame
+    /// arrives in time (congestion collapse).
     overdue: FxHashMap<(u32, LaneKind), u64>,
 }
 
@@ -177,7 +179,7 @@ impl Pipe {
         expired.into_iter().map(|(_, sent)| (sent.lane, sent.frame)).collect()
     }
 
-    /// The frames up to this id occupy the link no more.
+    /// Unblocks the lanes whose overdue frames, up to this id, no longer occupy the link.
     fn end_overdue(&self, state: &mut State, id: u64) {
         if !state.overdue.is_empty() {
             state.overdue.retain(|_, last| *last > id);
@@ -209,11 +211,13 @@ impl Pipe {
             let answered = state.answered.get(&(sent.lane.group, sent.lane.kind));
             is_late(sent.at) && answered.is_none_or(|at| is_late(*at))
         };
-        let unsent = state.ready.iter().filter(|_| is_late(state.stuck.0));
         let mut lanes: Vec<Arc<Lane>> =
-            state.sent.values().filter(is_silent).map(|sent| &sent.lane).chain(unsent).cloned().collect();
+            state.sent.values().filter(is_silent).map(|sent| sent.lane.clone()).collect();
+        if is_late(state.stuck.0) {
+            lanes.extend(state.ready.iter().cloned());
+        }
         drop(state);
-        // Not by address alone, which would make a simulation differ from run to run.
+        // Sorting by memory address alone would make simulations nondeterministic.
         lanes.sort_unstable_by_key(|lane| (lane.group, lane.kind, Arc::as_ptr(lane)));
         lanes.dedup_by(|one, other| Arc::ptr_eq(one, other));
         lanes
@@ -446,7 +450,7 @@ fn lost(pipe: &Pipe, why: &str) -> Error {
     Error::outcome_unknown(Reason::Unspecified, message)
 }
 
-/// The sending half of a stream, polled whenever the connection has room for another frame.
+/// The sending half of a stream, polled whenever flow control allows another frame.
 struct Outgoing {
     shared: Arc<Shared>,
     pipe: Arc<Pipe>,

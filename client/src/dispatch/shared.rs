@@ -93,8 +93,8 @@ impl Handle {
         &self.shared
     }
 
-    /// A value that a higher layer keeps for the whole client, one for each type. Created on first use, and dropped
-    /// with the client.
+    /// Returns the client-wide singleton of a type, for a higher layer. It is created on first use, and dropped with
+    /// the client.
     pub fn part<T: Any + Send + Sync>(&self, make: impl FnOnce() -> T) -> Arc<T> {
         let mut parts = self.parts.lock();
         let part = parts.entry(TypeId::of::<T>()).or_insert_with(|| Arc::new(make())).clone();

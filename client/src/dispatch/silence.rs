@@ -1,8 +1,9 @@
-//! Requests leave a node that does not answer as soon as another one leads their group.
+//! Failover from silent nodes: requests leave a node that does not answer as soon as another one leads their group.
 //!
-//! The client asks the other nodes for the leader, with backoff. As long as they name the silent node, or no
-//! leader, the requests stay there, so a slow leader gets none of them twice. But if the node does not answer questions
-//! either, they take a detour. A node is not silent while a slow transfer moves on its connection.
+//! The client asks the other nodes for the leader, with backoff. As long as they name the silent node, or no leader,
+//! the requests stay there, so a slow leader gets none of them twice. But if the node does not answer probes either,
+//! another node forwards the requests (a detour). A node is not silent while a slow transfer makes progress on its
+//! connection.
 
 use super::Shared;
 use super::lane::{Lane, of_kind};
@@ -25,7 +26,7 @@ type Silent = (Arc<Pipe>, Vec<Arc<Lane>>);
 pub(super) async fn leave_silent_nodes(shared: Arc<Shared>) {
     while !shared.is_closed() {
         shared.dispatch.silence.notified().await;
-        // All clients of a node notice its silence at the same time.
+        // Add jitter, because all clients of a node notice its silence at the same time.
         sleep(CHECK_INTERVAL.mul_f64(rand::random())).await;
         let since = Instant::now();
         loop {
@@ -74,7 +75,7 @@ impl Shared {
         }
     }
 
-    /// Any replica can answer stale reads. They leave a node that does not answer anything, but not a slow one.
+    /// Moves stale reads, which any replica can answer, off a hung node, but not off a slow one.
     async fn leave_hung_replicas(self: &Arc<Self>, silent: &[Silent]) {
         for (pipe, lanes) in silent {
             let lanes: Vec<&Arc<Lane>> = lanes.iter().filter(|lane| !needs_leader(lane)).collect();
@@ -103,7 +104,7 @@ impl Shared {
         }
     }
 
-    /// Resolves when another node can serve a unary call that gets no answer on its way.
+    /// Resolves when a unary call gets no answer on its route, and another node can serve it.
     pub async fn served_elsewhere(&self, group: u32, wanted: Wanted, way: &Way) {
         let asked = &way.address;
         let (begun, silent) = (Instant::now(), FxHashSet::from_iter([asked.clone()]));

@@ -1,4 +1,4 @@
-//! What requests to a shard know about its keyspace.
+//! Shard stamps, by which a shard detects that the client's shard map is stale.
 
 use super::frame::Waiter;
 use super::lane::LaneKind;
@@ -10,14 +10,14 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// How often a unary call that finds no node looks at its stamp.
+/// How often a unary call that finds no node checks whether its stamp is outdated.
 const CHECK_INTERVAL: Duration = Duration::from_millis(200);
 
-/// Keeps the map of a keyspace.
+/// The owner of a keyspace's shard map.
 pub(crate) trait MapKeeper: Send + Sync {
     fn keyspace_name(&self) -> &str;
 
-    /// Checks the map in the background.
+    /// Revalidates the map in the background.
     fn doubt(&self);
 
     /// Sends an operation again, by a newer map.
@@ -32,7 +32,7 @@ pub(crate) trait MapKeeper: Send + Sync {
     );
 }
 
-/// What the client takes a group for. A frame keeps its stamp through all attempts.
+/// The keyspace and split level that the client assumes of a shard. A frame keeps its stamp through all attempts.
 pub(crate) struct Stamp {
     pub value: u64,
     pub keeper: Weak<dyn MapKeeper>,
@@ -44,7 +44,7 @@ impl Stamp {
         Stamp { value, keeper, is_outdated: AtomicBool::new(false) }
     }
 
-    /// The keyspace no longer has this shard at this level.
+    /// Records that the keyspace no longer has this shard at this level.
     pub fn outdate(&self) {
         self.is_outdated.store(true, Ordering::Release);
     }
@@ -59,7 +59,8 @@ impl Stamp {
         }
     }
 
-    /// While a node is down, a shard that is gone looks like one without a leader. So does one of a lower level.
+    /// Revalidates the map after a failure that a stale map could explain. While a node is down, a shard that is gone
+    /// or has a lower level looks like one without a leader.
     pub fn note(&self, failure: &Error) {
         if matches!(failure.reason(), Reason::GroupNotFound | Reason::GroupNotReady) {
             self.doubt();

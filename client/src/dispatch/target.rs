@@ -11,7 +11,8 @@ use crate::v1::failure::Reason;
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// A node that is cut off from the others waits for them until the timeout. Each further attempt gets so much more time.
+/// The timeout of the first attempt, and the increase for each further one. Attempts need their own timeout, because a
+/// partitioned node waits for its peers until the request's deadline.
 const ANY_NODE_ATTEMPT: Duration = Duration::from_secs(2);
 
 impl Shared {
@@ -33,7 +34,7 @@ impl Shared {
                 Ok(answer) => return Ok(answer),
                 Err(error) => error.of_read(),
             };
-            let retry_after = error.retry_after().filter(|_| !retry::is_connection_limit(&error));
+            let retry_after = if retry::is_connection_limit(&error) { None } else { error.retry_after() };
             let pause = retry_after.unwrap_or_default().max(retry::delay(attempt));
             if retry::decide(&error, true, attempt) == Next::Fail || Instant::now() + pause >= deadline {
                 return Err(error);
@@ -42,7 +43,7 @@ impl Shared {
         }
     }
 
-    /// One attempt of [`Shared::ask_any_node`]. While a slow transfer moves, it may last beyond `until`.
+    /// One attempt of [`Shared::ask_any_node`]. While a slow transfer makes progress, it may last beyond `until`.
     pub async fn ask_one_node<T, F>(
         &self,
         until: Instant,
@@ -127,7 +128,7 @@ impl Shared {
         }
     }
 
-    /// Follows a node that has named the leader. Returns the way there if it is known.
+    /// Follows a redirect to the leader. Returns the route there if its address is known.
     pub(super) fn redirect(&self, group: u32, tried: &Way, leader: &NodeAddress) -> Option<Way> {
         if tried.is_relayed {
             self.router.drop_relay(group, &tried.address);
@@ -139,7 +140,7 @@ impl Shared {
         way
     }
 
-    /// The way for a request. If it is unknown, asks the other nodes until the deadline.
+    /// Finds the route for a request. If none is known, runs discovery until the deadline.
     pub async fn find_way(&self, group: u32, wanted: Wanted, deadline: Instant) -> Result<Way, Error> {
         let mut attempt = 0;
         loop {
@@ -161,7 +162,7 @@ impl Shared {
         }
     }
 
-    /// Notes that no node for a group was found, and returns the error.
+    /// Records that no node for a group was found, and returns the error.
     pub fn no_route(&self, group: u32, discovery: &Discovery) -> Error {
         if let Some(error) = discovery.mismatch().or_else(|| discovery.refusal()) {
             return error;

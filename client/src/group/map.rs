@@ -1,4 +1,4 @@
-//! The map of a keyspace: which shard gets an operation.
+//! The shard map of a keyspace, which routes each operation to its shard.
 
 use crate::dispatch::Lanes;
 use crate::dispatch::lane::{Lane, LaneKind, Terms};
@@ -37,7 +37,7 @@ impl Shard {
         Terms { timeout, stamp: self.stamp.as_ref(), reason: None }
     }
 
-    /// As requests carry it.
+    /// The stamp as requests carry it; 0 for a group that is called by its id.
     pub fn stamp_value(&self) -> u64 {
         self.stamp.as_ref().map_or(0, |stamp| stamp.value)
     }
@@ -79,12 +79,13 @@ impl Map {
         }
     }
 
-    /// The shard for an item of a batch of writes. Any shard has the code for an item above the partitions.
+    /// The shard for an item of a batch of writes. An item above the partitions goes to shard 0, because any shard can
+    /// refuse it.
     pub fn number_for_item(&self, key: &[u8]) -> u32 {
         self.keyspace.shard_of(key).unwrap_or(0)
     }
 
-    /// For an operation whose keys must all be in one partition.
+    /// Like [`Map::place`], for an operation whose keys must all be in one partition.
     fn place_together(&self, op: &Op<'_>) -> Result<Option<&Shard>, Error> {
         let partition_of = |key| partition::of(key, self.keyspace.partition_depth);
         let (own, inside, compares) = match op.kind {

@@ -1,4 +1,5 @@
-//! Resolves the name of a keyspace to its map, and replaces the map when the keyspace changes.
+//! A cache of a keyspace's shard map. Concurrent calls share one lookup (singleflight), and the map is replaced when
+//! the keyspace changes.
 
 use super::Group;
 use super::map::{Map, Shard};
@@ -26,9 +27,10 @@ use tokio::sync::oneshot;
 use tokio::time::{Instant, sleep, timeout};
 
 const ATTEMPT_MAX: Duration = Duration::from_secs(2);
-/// Doubts cause at most one lookup in this time.
+/// Background revalidations cause at most one lookup in this time.
 const DOUBT_INTERVAL: Duration = Duration::from_secs(1);
-/// A shard can change before the catalog does. Calls that it has refused then try again at this pace.
+/// The retry delay if a fresh lookup returns the same map. A shard can change, and refuse calls, before the catalog
+/// does.
 const UNCHANGED_PAUSE: Duration = Duration::from_millis(50);
 /// Resolution of the deadlines of waiting calls.
 const TICK: Duration = Duration::from_millis(10);
@@ -36,7 +38,7 @@ const TICK: Duration = Duration::from_millis(10);
 /// How recent a map must be.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Lookup {
-    /// The one that the client has.
+    /// The client's cached map.
     Cached,
     /// From a node's copy of the catalog.
     Recent,
@@ -49,7 +51,7 @@ type Then = Box<dyn FnOnce(Result<Arc<Map>, Error>) + Send>;
 #[derive(Default)]
 struct Resolvers(Mutex<FxHashMap<Arc<str>, Arc<Resolver>>>);
 
-/// A client has one for each name.
+/// Resolves one keyspace name. A client has one resolver for each name.
 pub(crate) struct Resolver {
     pub name: Arc<str>,
     this: Weak<Resolver>,
@@ -61,7 +63,8 @@ pub(crate) struct Resolver {
     state: Mutex<State>,
 }
 
-/// The maps by their version, from 1. Like lanes they are never removed, so calls borrow one without a lock or a count.
+/// An append-only list of the maps by version, from 1. Like lanes they are never removed, so calls borrow one without a
+/// lock or a reference count.
 #[derive(Default)]
 struct Maps([OnceLock<Box<[Slot]>>; 32]);
 
@@ -148,7 +151,9 @@ impl Resolver {
     }
 
     fn start(&self, state: &mut State) {
-        if let Some(this) = self.this.upgrade().filter(|_| !state.is_running) {
+        if !state.is_running
+            && let Some(this) = self.this.upgrade()
+        {
             state.is_running = true;
             self.shared.runtime.spawn(async move { this.run().await });
         }
@@ -159,7 +164,8 @@ impl Resolver {
         let (mut asking, mut attempt) = (Vec::new(), 0);
         let mut failure = Error::did_not_happen(Reason::Timeout, "no node has answered in time");
         loop {
-            // Only these calls get an error of this lookup. The keyspace may be created before later ones begin.
+            // Only calls that began before this lookup get its error. The keyspace may be created before later ones
+            // begin.
             asking.append(&mut self.state.lock().waiting);
             let mut lookup = pin!(self.look_up(attempt));
             let found = loop {
@@ -173,7 +179,10 @@ impl Resolver {
                     attempt = 0;
                     self.publish(self.install(keyspace), take(&mut asking));
                 }
-                Err(error) if retry::may_pass(&error) => (attempt, failure) = (attempt + 1, error),
+                Err(error) if retry::may_pass(&error) => {
+                    attempt += 1;
+                    failure = error;
+                }
                 Err(error) => {
                     if error.reason() == Reason::KeyspaceNotFound {
                         let known = self.maps.get(self.current.swap(0, Ordering::AcqRel));
@@ -208,7 +217,7 @@ impl Resolver {
         if attempt > 0 {
             sleep(retry::delay(attempt)).await;
         }
-        // After a failure a node's copy must do, because the catalog may have no quorum.
+        // After a failure, accept a node's copy, because the catalog may have no quorum.
         let fresh = take(&mut self.state.lock().wants_fresh) && attempt == 0;
         let until = Instant::now() + ATTEMPT_MAX;
         let found = self.shared.ask_one_node(until, until, |way, left| self.ask(way, left, fresh)).await?;
@@ -255,7 +264,8 @@ impl Resolver {
                 return old.swap_remove(at).clone();
             }
             let lanes = self.shared.lanes(id);
-            // A new shard may have a copy of the sessions of an old one, and would take a lower number for a retry.
+            // A new shard may have inherited the sessions of an old one, and would mistake a lower sequence number for
+            // a retry.
             lanes.write().raise_numbers(unused);
             Shard { lanes, stamp: Some(Arc::new(Stamp::new(stamp, self.this.clone()))) }
         };

@@ -1,5 +1,5 @@
-//! Calls on a keyspace that cannot go straight into the lane of one shard: they wait for the map, span shards, or were
-//! packed by an old map.
+//! Scatter-gather and rerouting for calls on a keyspace that cannot go straight into the lane of one shard: they wait
+//! for the shard map, span shards, or were packed by a stale map.
 
 use super::map::{Map, Shard};
 use super::resolver::{Lookup, Resolver};
@@ -34,13 +34,14 @@ pub(crate) struct Shards {
 }
 
 impl Group {
-    /// `None` for a numbered group.
+    /// The shards for a call with this deadline; `None` for a numbered group.
     pub(crate) fn shards(&self, deadline: Instant) -> Option<Shards> {
         let Target::Keyspace(resolver) = &self.target else { return None };
         Some(Shards { group: self.clone(), resolver: resolver.clone(), deadline })
     }
 
-    /// Calls `call` with the group that has a key. Above the partitions it gets the keyspace, which a node can read.
+    /// Calls `call` with the shard that has a key, and again if the map was stale. For a key above the partitions,
+    /// `call` gets the whole keyspace, which any node can read.
     pub(crate) async fn call_at<T, F>(&self, key: &[u8], call: impl Fn(Group) -> F) -> Result<T, Error>
     where
         F: Future<Output = Result<T, Error>>,
@@ -90,14 +91,15 @@ impl Shards {
         round_up(left, self.group.timeout)
     }
 
-    /// One shard or the whole keyspace, with the time that is left.
+    /// A `Group` for one shard or the whole keyspace, with the remaining time as its timeout.
     fn group_of(&self, shard: Option<&Shard>) -> Group {
         let target = shard.map_or_else(|| self.group.target.clone(), |shard| Target::Group(shard.clone()));
         Group { target, timeout: self.left(), ..self.group.clone() }
     }
 
-    /// Calls all shards that have some of `count` items at once, each with the positions of its own. The items of a shard
-    /// that has changed are spread again. Those without a shard go to the keyspace.
+    /// Scatters `count` items over their shards, and calls those concurrently, each with the positions of its own
+    /// items. The items of a shard that has changed are scattered again. Items without a shard go to the whole
+    /// keyspace.
     pub async fn spread<T, F>(
         &self,
         mut map: Arc<Map>,
@@ -173,7 +175,8 @@ impl Shards {
         Ok(OpResult { index, lag_ms: None, answer: OpAnswer::Batch(Code::Success, codes.into()) })
     }
 
-    /// Sends an operation that has its room. It is in the lanes of its shards before any later one.
+    /// Sends an operation whose permits have been acquired. It reaches the lanes of its shards before any later
+    /// operation.
     pub fn send(self, op: &Op<'_>, waiter: Waiter) {
         let (size, op) = (Size::of(op), Packed::of(op));
         let (resolver, deadline) = (self.resolver.clone(), self.deadline);
@@ -181,7 +184,7 @@ impl Shards {
             let runtime = self.group.handle.shared().runtime.clone();
             let _entered = runtime.enter();
             let mut call = Box::pin(self.finish(map, op, size, waiter));
-            // The first poll packs it. Tasks would start in any order.
+            // Poll once inline, which queues the operation in order. Spawned tasks would start in any order.
             if tokio::task::unconstrained(&mut call).now_or_never().is_none() {
                 runtime.spawn(call);
             }
@@ -189,10 +192,10 @@ impl Shards {
         resolver.with_map(Lookup::Cached, deadline, Box::new(then));
     }
 
-    /// Sends an operation from a frame that went to the wrong shard. Its room was released with the frame.
+    /// Sends an operation from a frame that went to the wrong shard. Its permits were released with the frame.
     pub fn send_again(mut self, op: &Op<'_>, waiter: Waiter, lookup: Lookup) {
         let (size, op) = (Size::of(op), Packed::of(op));
-        // In whole steps, so that the operations of the frame share frames again.
+        // Round the timeout up, so that the operations of the frame have equal timeouts and share frames again.
         let left = self.deadline.saturating_duration_since(Instant::now());
         self.group.timeout = Duration::from_millis((left.as_millis() as u64).next_multiple_of(50));
         self.group.handle.shared().runtime.clone().spawn(async move {
@@ -245,9 +248,9 @@ impl Shards {
         Ok(OpResult { index: response.index, lag_ms: response.lag_ms, answer })
     }
 
-    /// A drop covers only the partition that the caller has named.
+    /// Sends a keep-alive or drop-owner to one shard. A drop covers only the partition that the caller has named.
     async fn change_owned_on(&self, map: &Map, shard: &Shard, op: Op<'_>) -> Result<OpResult, Error> {
-        let named = self.group.partition.as_deref().filter(|_| op.kind == Kind::DropOwner);
+        let named = if op.kind == Kind::DropOwner { self.group.partition.as_deref() } else { None };
         if let Some(key @ [_, ..]) = named.and_then(|key| partition::of(key, map.keyspace.partition_depth)) {
             crate::limits::check_key(key).map_err(Error::refused)?;
             match call_part(self.group_of(Some(shard)), Op { key, ..op }).await {
@@ -259,7 +262,8 @@ impl Shards {
         call_part(self.group_of(Some(shard)), op).await
     }
 
-    /// Keep-alive and drop-owner. If a shard has changed, all are called again, so that no new one is missed.
+    /// Sends a keep-alive or drop-owner to all its shards. If a shard has changed, all are called again, so that no new
+    /// one is missed.
     async fn change_owned(&self, mut map: Arc<Map>, op: &Op<'_>) -> Result<OpResult, Error> {
         let (mut count, mut code) = (0_u32, Code::Success);
         loop {
@@ -284,7 +288,10 @@ impl Shards {
             if !failures.is_empty() && failures.iter().all(is_misdirected) {
                 match self.after(&map, &failures[0]).await {
                     Ok(next) => {
-                        (map, count) = (next, if op.kind == Kind::KeepAlive { 0 } else { count });
+                        map = next;
+                        if op.kind == Kind::KeepAlive {
+                            count = 0;
+                        }
                         continue;
                     }
                     Err(error) => failures = vec![error],
@@ -297,7 +304,7 @@ impl Shards {
     }
 }
 
-/// An operation that outlives the call that made it.
+/// An owned copy of an operation, which outlives the call that made it.
 struct Packed(Vec<u8>);
 
 impl Packed {
@@ -312,7 +319,7 @@ impl Packed {
     }
 }
 
-/// Sends an operation to one shard, within the room of the whole call.
+/// Sends an operation to one shard, under the permits of the whole call.
 async fn call_part(shard: Group, op: Op<'_>) -> Result<OpResult, Error> {
     let (caller, answer) = oneshot::channel();
     shard.send(&op, Size { units: 0, ..Size::of(&op) }, shard.timeout, Waiter::Part(caller));
@@ -335,7 +342,8 @@ fn item_codes(result: OpResult, count: usize) -> Result<(u64, Bytes), Error> {
     }
 }
 
-/// Fails a write if some shard has. That is definite only if nothing was `done`, and no other shard may have written.
+/// Fails a write if any shard has failed. The failure is definite only if nothing was `done`, and no other shard may
+/// have written.
 fn fail_in_part(failures: Vec<Error>, done: Option<String>) -> Result<(), Error> {
     let Some(error) = failures.into_iter().min_by_key(Error::is_definite) else { return Ok(()) };
     Err(match done {

@@ -20,22 +20,23 @@ use tokio::time::Instant;
 use tonic::metadata::AsciiMetadataValue;
 use tonic::{Request, Response, Status};
 
-/// A relay waits for a leader until the timeout of the call, although another relay may reach one.
+/// The timeout of an attempt through a relay. Otherwise that relay would wait for a leader until the call's deadline,
+/// although another may reach one.
 const RELAYED_ATTEMPT_MAX: Duration = Duration::from_secs(2);
-/// An attempt gets another second for so many bytes of its request. That leaves room at 1 Mbit/s. The libraries for Go,
-/// Java and Python use the same figure.
+/// An attempt gets one more second for this many bytes of its request, which suffices at 1 Mbit/s. The libraries for
+/// Go, Java and Python use the same figure.
 const REQUEST_BYTES_PER_SECOND: usize = 80_000;
 
 /// The gRPC stub for a unary call.
 pub(crate) type Kv = KvClient<Connection>;
 
-/// The data of one attempt for its request.
+/// The route, timeout and metadata of one attempt.
 #[derive(Clone)]
 pub(crate) struct Attempt {
     way: Way,
-    /// The time for a small request.
+    /// The timeout of this attempt, before the extra time for a large request.
     left: Duration,
-    /// Of the whole call.
+    /// The deadline of the whole call.
     deadline: Instant,
     /// The name of the keyspace, or the stamp of the shard.
     metadata: Option<(&'static str, AsciiMetadataValue)>,
@@ -90,7 +91,7 @@ impl WriteAnswer for v1::ApplyResponse {
     }
 }
 
-/// The number of a unary write. Dropping it releases the number.
+/// The sequence number of a unary write. Dropping it releases the number.
 struct Number<'a> {
     group: &'a Group,
     lane: Arc<Lane>,
@@ -197,7 +198,8 @@ impl Group {
         }
     }
 
-    /// Sends a unary write to one group in the same way. A numbered write is applied only once, even if it is repeated.
+    /// Like [`Group::unary_read`], for a write to one group. A numbered write is applied only once, even if it is
+    /// repeated.
     pub(crate) async fn unary_write<T, F, C>(&self, call: C) -> Result<T, Error>
     where
         T: WriteAnswer,
@@ -253,7 +255,9 @@ impl Group {
         let wanted = Wanted::of(any_replica);
         let way = shared.find_way(self.id(), wanted, deadline);
         // After an unknown outcome, only this group knows whether the write was applied.
-        let way = match self.stamp().filter(|_| session.as_ref().is_none_or(|session| !session.retry)) {
+        let is_retry = session.as_ref().is_some_and(|session| session.retry);
+        let stamp = if is_retry { None } else { self.stamp() };
+        let way = match stamp {
             Some(stamp) => tokio::select! {
                 biased;
                 () = stamp.outdated() => return Err(Error::wrong_shard()),
@@ -307,7 +311,8 @@ impl Group {
     }
 }
 
-/// The last failure of a request, whose earlier attempt can have had the unknown outcome `first`.
+/// The final error of a request. If an earlier attempt had the unknown outcome `first`, the final outcome is unknown
+/// too.
 fn with_first(error: Error, first: Option<Error>) -> Error {
     match first {
         Some(first) => error.of_unknown(&first),

@@ -81,9 +81,9 @@ impl AutoRenewalLock {
         &self.lock
     }
 
-    /// Waits until the lock cannot be acquired for a reason that does not pass by itself, and returns it: the store
-    /// refuses the lock (for example, because its parent directory is missing), the lock was closed, or the callback
-    /// panicked. After a refusal, the lock is still requested again.
+    /// Waits until the lock cannot be acquired for a reason that is not transient, and returns it: the store refuses
+    /// the lock (for example, because its parent directory is missing), the lock was closed, or the callback panicked.
+    /// After a refusal, the lock is still requested again.
     pub async fn failed(&self) -> Error {
         let mut trouble = self.trouble.clone();
         let error = trouble.wait_for(Option::is_some).await.ok().and_then(|error| error.clone());
@@ -101,7 +101,7 @@ impl AutoRenewalLock {
     }
 }
 
-/// Unlimited, to keep the position in the queue.
+/// The wait is unlimited, so that the client keeps its position in the queue.
 const WAIT: Duration = Duration::MAX;
 
 struct Driver<F> {
@@ -132,7 +132,7 @@ impl<F: FnMut(Leadership) + Send + 'static> Driver<F> {
         let mut failures = 0;
         while !*self.stopped.borrow() {
             let asked = tokio::select! {
-                // If dropped, it leaves the queue.
+                // Dropping this call leaves the queue.
                 asked = self.lock.try_lock(self.hold, WAIT) => asked,
                 () = self.is_stopped() => return,
             };

@@ -1,4 +1,4 @@
-//! Locks as guards: the client renews a grant until its guard is dropped.
+//! RAII guards for locks: the client renews a grant until its guard is dropped.
 
 use super::{Lock, checked_key};
 use crate::answer::MkdirOptions;
@@ -66,7 +66,7 @@ impl Group {
     /// ```
     ///
     /// # Errors
-    /// Those of [`Lock::try_lock`] that do not pass by themselves.
+    /// The errors of [`Lock::try_lock`] that are not transient.
     pub async fn acquire(&self, key: impl AsRef<[u8]>, ttl: Duration) -> Result<LockGuard, Error> {
         let mut failures = 0_u32;
         loop {

@@ -21,7 +21,7 @@ use tokio::time::Instant;
 
 /// How often to read a waiting entry, in case the watch is late.
 const POLL_INTERVAL: Duration = Duration::from_secs(5);
-/// How often to read it without a watch.
+/// How often to read a waiting entry if the watch has failed.
 const POLL_INTERVAL_UNWATCHED: Duration = Duration::from_millis(500);
 
 pub(super) type OnLost = Arc<dyn Fn(&LockToken) + Send + Sync>;
@@ -48,7 +48,7 @@ pub(super) struct Wait {
     over: Instant,
     /// When to renew the entry in the queue, which expires after `hold`.
     renew_at: Option<Instant>,
-    /// Why the last renewal was refused, if the store had no room for it or the lock is gone.
+    /// Why the last renewal was refused, if the store was full or the lock is gone.
     refusal: Option<Error>,
 }
 
@@ -64,7 +64,8 @@ impl Wait {
 
     /// The entry was renewed with a request sent at `asked`.
     fn renewed(&mut self, asked: Instant) {
-        self.renew_at = Some(asked + self.hold / 3).filter(|_| asked + self.hold < self.over);
+        let outlasts_entry = asked + self.hold < self.over;
+        self.renew_at = outlasts_entry.then_some(asked + self.hold / 3);
         self.refusal = None;
     }
 
@@ -171,13 +172,13 @@ impl Inner {
         Error::did_not_happen(Reason::Unspecified, message)
     }
 
-    /// Requests the lock, or a place in its queue. A client that is already in the queue keeps its place.
+    /// Requests the lock, or an entry in its queue. A client that is already in the queue keeps its position.
     pub(super) async fn ask(&self, hold: Duration, wait: Duration) -> Result<OpAnswer, Error> {
         let wait_ms = u64::try_from(wait.min(hold).as_millis()).unwrap_or(u64::MAX);
         self.line.ask(&self.group, Request::TryLock { hold_ms: ttl_ms(hold)?, wait_ms }).await
     }
 
-    /// Renews the place in the queue. `None` unless the answer already contains the grant.
+    /// Renews the entry in the queue. Returns the token if the answer already contains the grant.
     async fn renew_place(self: &Arc<Self>, wait: &mut Wait) -> Option<LockToken> {
         let sent = Instant::now();
         match self.ask(wait.hold, wait.over - sent).await {
@@ -244,7 +245,7 @@ impl Inner {
         }
     }
 
-    /// Releases the grant with this token, or, without a token, any grant or place in the queue.
+    /// Releases the grant with this token, or, without a token, any grant or entry in the queue.
     pub(super) async fn unlock(&self, token: Option<u64>) -> Result<bool, Error> {
         let answer = self.line.ask(&self.group, Request::Unlock(token)).await?;
         self.set(State::NotLocked);

@@ -1,5 +1,5 @@
-//! Sends the requests of one client for one lock in order, each after the previous one has ended, even if its caller no
-//! longer waits. A late request can therefore not undo the effect of a later one.
+//! A FIFO queue for the requests of one client for one lock. Each is sent after the previous one has ended, even if its
+//! caller no longer waits, so a late request cannot undo the effect of a later one.
 
 use crate::answer::{OpAnswer, OpResult};
 use crate::dispatch::{Handle, Shared};
@@ -22,7 +22,7 @@ use tokio::time::Instant;
 /// Maximum number of queued requests. There are more only while the store does not answer.
 const WAITING_MAX: usize = 64;
 
-/// The lines of a client, by group and lock.
+/// The request queues of a client, by group and lock.
 #[derive(Default)]
 struct Lines(Mutex<FxHashMap<(Name, Bytes), Weak<Line>>>);
 
@@ -38,7 +38,7 @@ pub(super) enum Request {
         hold_ms: u64,
         token: u64,
     },
-    /// Releases the grant with this fencing token; `None` releases any grant or place in the queue.
+    /// Releases the grant with this fencing token; `None` releases any grant or entry in the lock's queue.
     Unlock(Option<u64>),
 }
 
@@ -70,7 +70,7 @@ impl Request {
     }
 }
 
-/// The requests for one lock. Shared by successive objects of a client for the same lock.
+/// The request queue of one lock. Successive objects of a client for the same lock share it.
 pub(crate) struct Line {
     shared: Arc<Shared>,
     lines: Arc<Lines>,
@@ -80,11 +80,11 @@ pub(crate) struct Line {
     has_entry: AtomicBool,
     /// The index of the last answer.
     index: AtomicU64,
-    /// Resolves when the last request in the line has ended.
+    /// Resolves when the last queued request has ended.
     last: Mutex<Option<oneshot::Receiver<()>>>,
 }
 
-/// A place in the line. Dropping it starts the next request.
+/// A position in the request queue. Dropping it starts the next request.
 struct Ticket {
     before: Option<oneshot::Receiver<()>>,
     _over: oneshot::Sender<()>,
@@ -101,7 +101,7 @@ impl Ticket {
 }
 
 impl Line {
-    /// The line of a lock, which may still have requests of an earlier object.
+    /// The request queue of a lock, which may still have requests of an earlier object.
     pub(super) fn of(handle: &Handle, group: Name, key: &Bytes) -> Arc<Line> {
         let all = handle.part(Lines::default);
         let mut lines = all.0.lock();
@@ -131,7 +131,7 @@ impl Line {
         self.index.load(Ordering::SeqCst)
     }
 
-    /// Adds a request to the line; `None` if it is full. Each queued request holds a reference to this object.
+    /// Queues a request; `None` if the queue is full. Each queued request holds a reference to this object.
     fn join(self: &Arc<Self>) -> Option<Ticket> {
         if Arc::strong_count(self) > WAITING_MAX {
             return None;
@@ -184,7 +184,7 @@ impl Line {
     /// Sends [`Request::Unlock`] in the background and repeats it until there is an answer. This keeps a dropped client
     /// alive for at most the duration of one request.
     pub(super) fn leave(self: &Arc<Self>, group: &Group, token: Option<u64>) {
-        // A full line contains other unlocks. Otherwise the hold ends.
+        // A full queue already contains other unlocks. If not, the hold expires by itself.
         let Some(ticket) = self.join() else { return };
         let (line, group) = (self.clone(), group.clone());
         self.shared.runtime.spawn(async move {
@@ -219,7 +219,7 @@ impl Drop for Line {
     fn drop(&mut self) {
         let mut lines = self.lines.0.lock();
         let id = (self.group.clone(), self.key.clone());
-        // There may already be a new line for the same lock.
+        // There may already be a new queue for the same lock.
         if lines.get(&id).is_some_and(|line| line.strong_count() == 0) {
             lines.remove(&id);
         }

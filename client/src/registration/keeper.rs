@@ -1,4 +1,5 @@
-//! The task of a registration. It makes all writes of its key one after the other, so that none overtakes a later one.
+//! The background task of a registration. It serializes all writes of the key, so that an earlier write never overtakes
+//! a later one.
 
 use crate::answer::{PutOptions, RemoveOptions};
 use crate::error::Error;
@@ -13,9 +14,10 @@ use std::time::Duration;
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time::{Instant, sleep_until};
 
-/// One of so many failed puts in a row is logged as a warning.
+/// Of consecutive failed puts, one in this many is logged as a warning.
 const FAILURES_PER_WARNING: u32 = 60;
-/// A restore continues the indexes at the time in µs. If writes advance them this far, that costs only one more put.
+/// A jump of the index by this much suggests a restore, which continues the indexes at the time in µs. If ordinary
+/// writes advance them this far, that costs only one more put.
 const INDEX_LEAP: u64 = 1_000_000;
 const TTL_MIN: Duration = Duration::from_millis(1);
 
@@ -57,9 +59,9 @@ pub(super) struct Keeper {
     was_replaced: bool,
     /// A put may have created the key.
     may_exist: bool,
-    /// The update index of the key, if the last put that may have happened is known to have.
+    /// The update index of the key after the last successful put. `None` if a later put had an unknown outcome.
     put_index: Option<u64>,
-    /// The index of the last answer. In a restore, it falls or leaps.
+    /// The index of the last answer. After a restore, the index falls or jumps.
     last_index: u64,
     failures: u32,
     next_attempt: Instant,
@@ -231,7 +233,8 @@ impl Keeper {
         });
     }
 
-    /// Each request has a condition, because it may arrive late, when another client has put a value there.
+    /// Removes the value. Each request is conditional, because it may arrive late, after another client has put a value
+    /// there.
     async fn remove(&mut self) -> Result<(), Error> {
         if !self.may_exist {
             return Ok(());

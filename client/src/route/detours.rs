@@ -1,7 +1,8 @@
-//! Detours: while the client cannot reach a group's leader, it sends its requests to a node that forwards them. A node at
-//! its connection limit counts as unreachable.
+//! Request forwarding around a partial network partition. While the client cannot reach a group's leader, it takes a
+//! *detour*: it sends its requests to a *relay*, a node that forwards them. A node at its connection limit counts as
+//! unreachable.
 //!
-//! Requests only report trouble. A review asks all nodes, and begins or ends detours.
+//! Requests only report their failures. A *review* then probes all nodes, and begins or ends detours.
 
 use super::{ASK_TIMEOUT, GroupRoute, Listing, Router, Topology, ask};
 use crate::channel::{Address, Channels, call_error};
@@ -15,9 +16,9 @@ use tokio::time::{Instant, timeout};
 use tonic::Request;
 use tonic::metadata::MetadataValue;
 
-/// Failures for this long are more than a change of leader ...
+/// Failures that go on for this long are more than a change of leader, and trigger a review.
 const FAILING_MIN: Duration = Duration::from_secs(1);
-/// ... unless they are this far apart.
+/// Failures that are this far apart do not count as one series.
 const FAILURE_GAP_MAX: Duration = Duration::from_secs(5);
 
 /// Which node a request needs.
@@ -38,11 +39,11 @@ impl Wanted {
     }
 }
 
-/// Where a request goes.
+/// The route of a request: a node, and whether that node should forward it.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct Way {
     pub address: Address,
-    /// The node is asked to forward it.
+    /// The node is asked to forward the request.
     pub is_relayed: bool,
 }
 
@@ -51,7 +52,7 @@ impl Way {
         Way { address, is_relayed: false }
     }
 
-    /// A request with the metadata for this way.
+    /// A request with the metadata for this route.
     pub fn request<T>(&self, message: T) -> Request<T> {
         let mut request = Request::new(message);
         if self.is_relayed {
@@ -64,18 +65,20 @@ impl Way {
 /// The recent failures of a group.
 #[derive(Default)]
 pub(super) struct Trouble {
-    /// The first and the last one.
+    /// The times of the first and the last failure of the current series.
     failing: Option<(Instant, Instant)>,
-    /// The leader that has failed last. It may answer questions and still be unable to commit.
+    /// The leader that has failed last. It may answer probes and still be unable to commit.
     leader: Option<Address>,
     needs_review: bool,
 }
 
 impl Trouble {
-    /// Returns whether the group needs a review.
+    /// Records a failure. Returns whether the group needs a review.
     fn note_failure(&mut self, now: Instant) -> bool {
-        let since =
-            self.failing.filter(|(_, last)| now < *last + FAILURE_GAP_MAX).map_or(now, |(since, _)| since);
+        let since = match self.failing {
+            Some((since, last)) if now < last + FAILURE_GAP_MAX => since,
+            _ => now,
+        };
         self.failing = Some((since, now));
         self.needs_review |= since + FAILING_MIN <= now;
         self.needs_review
@@ -86,9 +89,11 @@ impl Trouble {
 type Answers = [(Address, Vec<GroupStatus>)];
 
 impl GroupRoute {
-    /// Begins, keeps or ends the detour. If all nodes have answered, no other way would help.
+    /// Begins, keeps or ends the detour. If all nodes have answered, the client reaches them all, so a detour would not
+    /// help.
     fn review(&mut self, group: u32, answers: &Answers, is_complete: bool) {
-        let failed = self.trouble.leader.take().filter(|_| self.trouble.needs_review);
+        let last_failed = self.trouble.leader.take();
+        let failed = if self.trouble.needs_review { last_failed } else { None };
         self.trouble.needs_review = false;
         let replica = |statuses: &[GroupStatus]| {
             let status = statuses.iter().find(|status| status.group_id == group)?;
@@ -123,7 +128,7 @@ impl Topology {
         }
     }
 
-    /// Returns whether the group needs a review.
+    /// Records that a request has failed on this route. Returns whether the group needs a review.
     fn leave(&mut self, group: u32, way: &Way, now: Instant) -> bool {
         let route = self.groups.entry(group).or_default();
         if way.is_relayed {
@@ -142,31 +147,32 @@ impl Topology {
 }
 
 impl Router {
-    /// The way for a request; `None` if it has to be found.
+    /// The route for a request; `None` if it has to be discovered.
     pub fn way(&self, group: u32, wanted: Wanted) -> Option<Way> {
         self.topology.lock().way(group, wanted)
     }
 
-    /// The way through another node, while the group has a detour.
+    /// The route through a relay, while the group has a detour.
     pub fn detour(&self, group: u32) -> Option<Way> {
         self.way(group, Wanted::LeaderOrRelay).filter(|way| way.is_relayed)
     }
 
-    /// A request has failed on this way: forgets the leader if it is that node, or turns to the next relay.
+    /// Handles a failure on this route: forgets the leader if it is that node, or switches to the next relay.
     pub fn forget(&self, group: u32, way: &Way) {
         if self.topology.lock().leave(group, way, Instant::now()) {
             self.troubled.notify_one();
         }
     }
 
-    /// A connection limit does not pass like a change of leader, so the review is due at once.
+    /// Requests a review at once if a node is at its connection limit, which unlike a change of leader does not end
+    /// quickly.
     pub fn observe_failure(&self, way: &Way, error: &Error) {
         if is_connection_limit(error) {
             self.note_silence(&way.address);
         }
     }
 
-    /// No node has served the group.
+    /// Records that no node has served the group.
     pub fn note_failure(&self, group: u32) {
         if self.topology.lock().groups.entry(group).or_default().trouble.note_failure(Instant::now()) {
             self.troubled.notify_one();
@@ -178,14 +184,14 @@ impl Router {
         self.topology.lock().groups.entry(group).and_modify(|route| route.relays.retain(|at| at != relay));
     }
 
-    /// Requests have waited for this node for long: all groups that depend on it need a review.
+    /// Records that requests have long waited for this node, so that all groups that depend on it get a review.
     pub fn note_silence(&self, address: &Address) {
         for route in self.topology.lock().groups.values_mut() {
             if route.relays.first().or(route.leader.as_ref().map(|claim| &claim.address)) == Some(address) {
                 route.trouble.needs_review = true;
             }
         }
-        // Also without such a group: requests can still wait at the relay of a detour that has ended.
+        // Notify even if no group depends on the node: requests can still wait at the relay of a detour that has ended.
         self.troubled.notify_one();
     }
 
@@ -262,7 +268,7 @@ mod tests {
         let others = [(4, None), (3, Some(false)), (2, Some(true))];
         assert_eq!(review(&mut topology, &others), Some(through(2)));
         assert_eq!(topology.way(1, Wanted::Leader), Some(Way::direct(address(1))));
-        // Every request that was on the way reports the same failure.
+        // Every request that was in flight reports the same failure.
         for _ in 0..2 {
             topology.leave(1, &through(2), Instant::now());
         }

@@ -8,16 +8,16 @@ use rustc_hash::FxHashSet;
 use std::time::Duration;
 use tokio::time::{Instant, timeout};
 
-/// The pause between two questions grows with the silence, up to this.
+/// The interval between two probes grows with the silence, up to this limit.
 const PAUSE_MAX: Duration = Duration::from_secs(1);
 /// How long to wait for further nodes once one has answered. The client soon asks again.
 const STRAGGLER_TIMEOUT: Duration = Duration::from_millis(100);
-/// A node that works answers a simple question within this time.
+/// A working node answers a probe within this time.
 const ALIVE_MAX: Duration = Duration::from_millis(500);
 
 impl Topology {
-    /// Follows these answers for groups whose leader is silent. An earlier term may be that of a deposed leader which has
-    /// answered first, or that of a group which has begun anew. Only the leader of the latter is ready.
+    /// Adopts the new leaders in these answers, for groups whose known leader is silent. A leader with a lower term may
+    /// be a deposed one that has answered first, or that of a recreated group. Only the latter is ready.
     fn follow(&mut self, answers: Topology, silent: &FxHashSet<Address>) {
         for (group, answer) in answers.groups {
             let known = self.groups.get_mut(&group).and_then(|route| route.leader.as_mut());
@@ -31,7 +31,7 @@ impl Topology {
         }
     }
 
-    /// Whether requests on this way can expect an answer: its node answers questions, and no other leader is known.
+    /// Whether requests on this route can expect an answer: its node answers probes, and no other leader is known.
     fn is_only_slow(&self, group: u32, way: &Way) -> bool {
         let Some(route) = self.groups.get(&group) else { return false };
         let has_other_leader = route.leader.as_ref().is_some_and(|claim| match way.is_relayed {
@@ -53,7 +53,7 @@ impl Router {
         *asked = Some(Instant::now());
         let others = self.addresses().into_iter().filter(|address| !silent.contains(address));
         let mut answers: FuturesUnordered<_> = others.map(|address| ask(channels, address)).collect();
-        // Apart from what is known, because a silent leader may have the highest term that the client has seen.
+        // Collect the answers separately, because a silent leader may have the highest term that the client has seen.
         let mut topology = Topology::default();
         let mut patience = Duration::MAX;
         while let Ok(Some((address, answer))) = timeout(patience, answers.next()).await {
@@ -66,19 +66,19 @@ impl Router {
         silent.iter().for_each(|address| self.note_silence(address));
     }
 
-    /// A way to another node for a request that waits `here`. Moving discards its answer, so a detour that begins or ends
-    /// is no reason: with slow commits, the request would move again before each answer.
+    /// A route to another node for a request that waits `here`. Moving a request discards its answer, so the start or
+    /// end of a detour is no reason to move: with slow commits, the request would move again before each answer.
     pub fn way_elsewhere(&self, group: u32, wanted: Wanted, here: &Way) -> Option<Way> {
         if wanted != Wanted::AnyReplica && self.topology.lock().is_only_slow(group, here) {
             return None;
         }
-        // Replicas take turns, so the second one differs.
+        // Replicas are chosen by round robin, so the second route differs from the first.
         let mut ways = (0..2).filter_map(|_| self.way(group, wanted));
         ways.find(|way| way.address != here.address)
     }
 }
 
-/// Whether a node does not even answer a simple question, and no transfer explains that. Otherwise it is only slow.
+/// Whether a node does not even answer a probe, and no slow transfer explains that. Otherwise it is only slow.
 pub(crate) async fn is_hung(channels: &Channels, address: &Address) -> bool {
     let answer = timeout(ALIVE_MAX, ask_node(channels, address)).await;
     !matches!(answer, Ok(Ok(_))) && !channels.is_transferring(address)

@@ -1,7 +1,7 @@
-//! Looks for a member of the cluster behind endpoints that are names, because a name may also stand for nodes that hang
-//! or are empty.
+//! Searches for a member of the cluster behind endpoints that are DNS names. A name may also lead to nodes that hang or
+//! are empty, so the client opens further connections to it.
 //!
-//! The present connection stays until a new one has led further, because it may only be slow.
+//! The present connection may only be slow, so it stays until a new one has reached a member.
 
 use super::{Router, ask_over};
 use crate::channel::{Address, Channels};
@@ -14,7 +14,7 @@ use tokio::sync::Notify;
 use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
-/// After so many rounds without a member, the client believes the empty nodes.
+/// After this many rounds without a member, the client accepts the answers of the empty nodes.
 const FIRST_ROUNDS: usize = 5;
 const FIRST_PAUSE: Duration = Duration::from_millis(200);
 const LATER_PAUSE: Duration = Duration::from_secs(1);
@@ -23,7 +23,7 @@ const ROUNDS_AT_ONCE_MAX: usize = 8;
 /// The progress of [`Router::search`].
 #[derive(Default)]
 pub(super) struct Search {
-    /// Each discovery asks for a round, so an idle client opens no connections.
+    /// Rounds run only on demand, one for each discovery, so an idle client opens no connections.
     pub wanted: Notify,
     ended: CancellationToken,
     ended_rounds: AtomicUsize,
@@ -35,7 +35,8 @@ pub(super) fn is_member(channels: &Channels, nodes: &[NodeStatus], groups: &[Gro
 }
 
 impl Router {
-    /// Runs until a member has answered. Each round opens one more connection to each name, and gives it `patience`.
+    /// Runs until a member has answered. Each round opens one more connection to each name, and waits up to `patience`
+    /// for it.
     pub async fn search(&self, channels: &Channels, patience: Duration) {
         let beginnings = stream::iter(0..).then(|round: usize| async move {
             self.search.wanted.notified().await;
@@ -54,7 +55,7 @@ impl Router {
         self.search.ended.cancel();
     }
 
-    /// Gives the first rounds their time, unless a member has answered.
+    /// Waits for the first rounds of the search, unless a member has answered.
     pub async fn wait_for_search(&self, channels: &Channels) {
         for _ in 0..FIRST_ROUNDS {
             if !self.is_searching(channels) {
@@ -65,7 +66,7 @@ impl Router {
         }
     }
 
-    /// Whether it is too early to believe that the nodes which have answered are all there is.
+    /// Whether the search may still find nodes besides those that have answered.
     pub(super) fn is_searching(&self, channels: &Channels) -> bool {
         !self.search.ended.is_cancelled()
             && self.search.ended_rounds.load(Ordering::Relaxed) < FIRST_ROUNDS

@@ -1,7 +1,8 @@
-//! Reads keys and directories so that each partition shows one moment, and so never half of a log entry.
+//! Snapshot reads by optimistic validation: reads keys and directories so that each partition shows one moment, and
+//! never half of a log entry.
 //!
-//! The store guarantees that only for one batch of gets, or one page of a listing. So what takes several calls
-//! is confirmed by a last batch, or read again.
+//! The store guarantees that only for one batch of gets, or one page of a listing. So a read that takes several calls
+//! is validated by a last batch, and repeated if that fails.
 
 use super::{Nodes, Reach, ReadError, Selection};
 use crate::answer::{ListOptions, Node};
@@ -73,7 +74,7 @@ async fn read_partition(group: &Group, selection: &Selection) -> Result<Nodes, R
     Err(ReadError::Contended)
 }
 
-/// `None` if the nodes may be from different moments.
+/// Reads one partition once. Returns `None` if the nodes may be from different moments.
 async fn attempt(group: &Group, selection: &Selection) -> Result<Option<Nodes>, ReadError> {
     let keys: Vec<Bytes> = selection.iter().map(|(key, _)| key.clone()).collect();
     let mut snapshot = get(group, &keys).await?;
@@ -95,7 +96,8 @@ async fn attempt(group: &Group, selection: &Selection) -> Result<Option<Nodes>, 
         keys.iter().filter(|key| index(&snapshot, key) != index(&after, key)).collect();
     let is_one_moment = match changed[..] {
         [] => true,
-        // That of the page. But a key that was missing before and after it may have existed then.
+        // A listing of a single page is one moment. But a key that was missing before and after it may have existed at
+        // that moment.
         [key] => pages.get(key) == Some(&1) && after.nodes().len() == keys.len(),
         _ => false,
     };

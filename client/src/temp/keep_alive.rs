@@ -13,7 +13,7 @@ use tokio::time::Instant;
 pub struct KeepAliveStatus {
     /// When the last successful renewal was sent; `None` before the first.
     pub renewed_at: Option<Instant>,
-    /// Number of nodes and locks that it renewed.
+    /// Number of nodes and locks that the last successful renewal covered.
     pub nodes: u32,
     /// Error of the last renewal, or a timeout if it is overdue; `None` if it succeeded.
     pub error: Option<Error>,
@@ -129,7 +129,9 @@ impl Renewals {
                 status.is_lost |= until <= Instant::now();
                 match renewed {
                     Ok(owned) => {
-                        (status.renewed_at, status.nodes, status.error) = (Some(sent), owned.count, None);
+                        status.renewed_at = Some(sent);
+                        status.nodes = owned.count;
+                        status.error = None;
                     }
                     Err(error) => status.error = Some(error),
                 }

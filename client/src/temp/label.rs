@@ -8,7 +8,7 @@ use crate::v1::{self, OwnerLabel};
 use http::{HeaderMap, HeaderName};
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 
-/// So many of the longest keys fit into one request.
+/// Even with the longest keys, this many fit into one request.
 const KEYS_AT_ONCE: usize = 256;
 
 /// The metadata with which a client introduces itself.
@@ -21,9 +21,12 @@ pub(crate) fn metadata(name: &str) -> HeaderMap {
     [(OWNER_NAME, name), (HOST, host)].into_iter().filter_map(header).collect()
 }
 
-/// Without one, nodes take the IP address.
+/// The name of this host. If it is unknown, nodes use the IP address.
 fn host_name() -> Option<String> {
-    (!dtkv_host::is_simulated()).then(|| std::fs::read_to_string("/proc/sys/kernel/hostname").ok())?
+    if dtkv_host::is_simulated() {
+        return None;
+    }
+    std::fs::read_to_string("/proc/sys/kernel/hostname").ok()
 }
 
 impl Group {

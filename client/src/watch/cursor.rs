@@ -1,4 +1,4 @@
-//! The position of an event watch. Pure.
+//! The position of an event watch, by which it resumes on another replica and drops duplicate events. Pure.
 
 /// The next index, and how many of its events have been received. Every replica sends the events of one index in the
 /// same order, so a count identifies them.
@@ -28,7 +28,7 @@ impl Cursor {
         self.next.map_or(0, |next| if self.seen > 0 { next } else { next - 1 })
     }
 
-    /// The node sends every event after this index.
+    /// Records that the node has registered the watch, and will send every event after this index.
     pub fn registered(&mut self, applied: u64) {
         self.next.get_or_insert(applied + 1);
     }
@@ -52,7 +52,7 @@ impl Cursor {
         }
     }
 
-    /// Every event up to this index has been received. False if the position is already higher.
+    /// Records that every event up to this index has been received. Returns false if the position is already higher.
     pub fn passed(&mut self, index: u64) -> bool {
         let is_higher = self.next.is_some_and(|next| next <= index);
         if is_higher {

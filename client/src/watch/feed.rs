@@ -1,5 +1,5 @@
-//! A watch for `dtkv mirror`, whose memory must not grow with the data: it never lists, and reports a gap instead. The caller
-//! takes all writes that have arrived at once, so its batches grow with the load.
+//! A change feed for `dtkv mirror`, whose memory must not grow with the data: it never lists, and reports a gap
+//! instead. The caller takes all buffered writes at once, so its batches grow with the load.
 
 use super::follower::{Follower, Sink};
 use super::position::{Scope, WatchCursor};
@@ -18,14 +18,15 @@ use std::sync::Arc;
 use tokio::sync::Notify;
 use tokio::task::AbortHandle;
 
-/// The stream pauses while this much waits for the caller.
+/// Backpressure: the stream pauses while this many bytes wait for the caller.
 const BYTES_MAX: usize = 4 << 20;
-/// A recursive removal has an event for each key. If the first parts of writes take more than this, the feed reports a gap.
+/// A recursive removal has an event for each key. If incomplete writes take more bytes than this, the feed reports a
+/// gap.
 const INCOMPLETE_BYTES_MAX: usize = 32 << 20;
 /// Memory of an event besides its key and value.
 const EVENT_BYTES: usize = 160;
 
-/// An event with its mark.
+/// An event, and whether its node is temporary.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct Marked {
@@ -35,7 +36,7 @@ pub struct Marked {
     pub is_temp: Option<bool>,
 }
 
-/// What has arrived since the last call of [`Feed::take`].
+/// The writes that have arrived since the last call of [`Feed::take`].
 #[derive(Debug)]
 #[non_exhaustive]
 pub struct Arrived {
@@ -64,7 +65,7 @@ struct Queue {
     /// By shard: the first events of a write whose last one has not arrived.
     incomplete: FxHashMap<u32, Vec<Marked>>,
     incomplete_bytes: usize,
-    /// After the last response.
+    /// The position after the last response.
     cursor: WatchCursor,
     error: Option<Error>,
 }

@@ -1,5 +1,5 @@
-//! Follows a key on a stream of its own, and resumes after failures. If events are missing, it lists the key and then
-//! watches from there. Watches across partitions, watches of whole writes and caches all use it.
+//! A watch on a dedicated stream, which resumes from its cursor after failures. If events are missing, it lists the key
+//! and watches from there (list-and-watch). Watches across partitions, watches of whole writes and caches all use it.
 
 use super::position::{Scope, WatchCursor};
 use super::registration::Spec;
@@ -17,7 +17,8 @@ use bytes::Bytes;
 use std::time::Duration;
 use tokio::time::{sleep, timeout};
 
-/// A stream whose caller takes no events for so long is closed, because it would fill the window of its connection.
+/// A stream whose caller takes no events for this long is closed, because it would fill the flow control window of its
+/// connection.
 const FULL_MAX: Duration = Duration::from_millis(100);
 /// After this time, a watch goes through any node instead of looking for a replica.
 const DISCOVERY_MAX: Duration = Duration::from_millis(500);
@@ -25,7 +26,7 @@ const PROGRESS_INTERVAL_MIN: Duration = Duration::from_millis(100);
 /// Replicas keep event histories of different lengths, so a watch asks this many nodes before it lists.
 const HISTORY_ATTEMPTS: u32 = 3;
 
-/// Receives what a [`Follower`] reads.
+/// Receives the responses that a [`Follower`] reads.
 pub(crate) trait Sink: Send + Sync {
     /// Whether the sink takes the state if events are missing. Otherwise the follower ends with `Compacted`.
     const RESYNCS: bool = true;
@@ -38,7 +39,7 @@ pub(crate) trait Sink: Send + Sync {
         std::future::pending()
     }
 
-    /// The state replaces everything before it. The events after the cursor of `mark` follow.
+    /// Takes a listing, which replaces all earlier events. The events after the cursor of `mark` follow.
     fn resync(&self, state: Resync, mark: Response);
 
     fn deliver(&self, response: Response);
@@ -86,7 +87,7 @@ impl<'a, S: Sink> Follower<'a, S> {
         }
     }
 
-    /// Follows the key until an error that does not pass by itself.
+    /// Follows the key until an error that is not transient.
     pub async fn run(mut self) -> Error {
         match self.locate().await {
             Ok(_) => self.follow().await,
@@ -184,7 +185,8 @@ impl<'a, S: Sink> Follower<'a, S> {
         result
     }
 
-    /// A node without a replica gets the events from the event history of another, which lacks the largest writes.
+    /// Prefers a node that has a replica. Any other node gets the events from a replica's event history, which lacks
+    /// the largest writes.
     async fn prefer_replica(&self) {
         let Some(id) = self.group_id else { return };
         let shared = self.group.handle.shared();
@@ -194,13 +196,15 @@ impl<'a, S: Sink> Follower<'a, S> {
         shared.router.prefer_replica(id);
     }
 
-    /// Reads after the cursor of `first` was taken, so every change is in the state or follows as an event.
+    /// Lists the key. The listing begins after the cursor of `first` was taken, so every change is in it or follows as
+    /// an event.
     async fn read_state(&mut self, first: &Response) -> Result<(), Error> {
         let state = resync::read(self.attempt(), &self.spec).await?;
         let mut cursor = first.cursor.clone();
         if let Scope::Partition(position) = &mut cursor.0 {
             // The generation of the stream shows whether the group has been created again since.
-            (position.index, position.skip) = (state.index + 1, 0);
+            position.index = state.index + 1;
+            position.skip = 0;
         }
         self.start = Start::Cursor(cursor.clone());
         self.sink.resync(state, first.mark_at(cursor));
@@ -234,7 +238,8 @@ impl<'a, S: Sink> Follower<'a, S> {
             };
             response = next.inspect_err(|_| shared.router.pass_over(&address))?;
             if response.end.is_none() {
-                (self.failures, self.history_misses) = (0, 0);
+                self.failures = 0;
+                self.history_misses = 0;
             }
         }
     }
@@ -266,7 +271,8 @@ impl<'a, S: Sink> Follower<'a, S> {
     }
 }
 
-/// Within a partition, the first response may have events. A caller that stops among them needs the position before them.
+/// A progress mark for the position before the events of the first response. Within a partition that response may have
+/// events, and a caller that stops among them needs this position.
 fn mark_before(origin: &Origin, first: &Response) -> Option<Response> {
     let (Origin::Partition(start), Scope::Partition(after)) = (origin, &first.cursor.0) else { return None };
     let (event, _) = first.events.first()?;

@@ -1,4 +1,4 @@
-//! Buffers between the task of the watches and the callers.
+//! Bounded buffers between the watch task and the callers.
 
 use super::cursor::Cursor;
 use super::follower::Sink;
@@ -148,9 +148,9 @@ pub(crate) struct EventInbox {
     waker: AtomicWaker,
     commands: UnboundedSender<Command>,
     pub closed: CancellationToken,
-    /// For a watch with a stream of its own: the caller has made room.
+    /// For a watch with a stream of its own: signals that the caller has freed capacity.
     room: Notify,
-    /// The shards that such a watch lacks.
+    /// For a watch with a stream of its own: the shards whose events are held up.
     pub missing: watch::Sender<Vec<u32>>,
 }
 
@@ -158,7 +158,7 @@ pub(crate) struct EventInbox {
 struct Queue {
     changes: VecDeque<Change>,
     bytes: usize,
-    /// Set while the watch is paused for lack of room: where to resume.
+    /// The position to resume from, while the watch is paused because the buffer is full.
     cut: Option<Cursor>,
     last_taken: Option<u64>,
     begun: Option<u64>,
@@ -217,7 +217,7 @@ impl EventInbox {
         self.queue.lock().marks.as_ref().map(|marks| marks.last).unwrap_or_default()
     }
 
-    /// Appends a change. False if there is no room: the watch then pauses and resumes from `cursor`.
+    /// Appends a change. Returns false if the buffer is full: the watch then pauses, and later resumes from `cursor`.
     pub fn put(&self, change: &Change, cursor: Cursor) -> bool {
         let mut queue = self.queue.lock();
         match change {

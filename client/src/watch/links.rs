@@ -30,7 +30,7 @@ pub(super) const FAILURE_AGE_MAX: Duration = Duration::from_secs(45);
 const WATCHES_FIRST: usize = 10_000;
 /// Maximum number of watches through relays. Each takes one of the 1,000 streams that a connection has by default.
 const RELAYED_MAX: usize = 500;
-/// The client acknowledges after this fraction (1/4) of the window.
+/// The client acknowledges the received bytes once they fill this fraction of the flow control window.
 const ACKNOWLEDGED_PART: u64 = 4;
 
 /// A response from a node, or the error that ended the stream.
@@ -102,12 +102,13 @@ impl Links {
         self.failures.insert(address.clone(), Instant::now());
     }
 
-    /// `None` if the stream was closed.
+    /// The link with this stream number; `None` if it was closed.
     pub fn get(&mut self, stream: u64) -> Option<&mut Link> {
         self.open.get_mut(&stream)
     }
 
-    /// A stream to a node with room for another watch. The caller has to open a new one.
+    /// Finds a stream to a node with capacity for another watch. If there is none, adds one, and returns an [`Opening`]
+    /// that the caller must run.
     pub fn with_room(&mut self, way: &Way) -> (u64, Option<Opening>) {
         let there = || self.open.iter().filter(|(_, link)| link.address == way.address && !link.is_relayed);
         if let Some((stream, _)) =
@@ -132,7 +133,8 @@ impl Links {
         let Some(link) = self.open.get_mut(&stream) else { return };
         link.last_response = Instant::now();
         let (incoming, reader) = abortable(read(link.address.clone(), stream, responses));
-        (link.reader, link.replaced) = (Some(reader), replaced);
+        link.reader = Some(reader);
+        link.replaced = replaced;
         self.incoming.push(incoming.boxed());
     }
 
@@ -200,7 +202,7 @@ impl Link {
         self.next.cancel.push(watch_id);
     }
 
-    /// A watch ended, which makes room for another.
+    /// Records that a watch has ended, which frees capacity for another.
     pub fn ended(&mut self) {
         self.watches = self.watches.saturating_sub(1);
     }

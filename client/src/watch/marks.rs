@@ -1,13 +1,13 @@
-//! The position of a caller who is behind a stream by the changes in the inbox. Pure.
+//! Tracks the cursor of a caller, which is behind that of the stream by the changes that are still in the inbox. Pure.
 
 use super::Change;
 use super::position::WatchCursor;
 use super::stream::Flags;
 use std::collections::VecDeque;
 
-/// What is known about the changes of one response.
+/// The position, shard and flags of the changes of one response.
 pub(crate) struct Mark {
-    /// The position after them.
+    /// The position after the changes.
     pub cursor: WatchCursor,
     pub shard: u32,
     /// One for each change.
@@ -16,9 +16,9 @@ pub(crate) struct Mark {
 
 #[derive(Default)]
 pub(crate) struct Marks {
-    /// After the last response that the caller has taken completely.
+    /// The position after the last response that the caller has taken completely.
     passed: Option<WatchCursor>,
-    /// The indexes of the events that it has taken from the next one.
+    /// The indexes of the events that the caller has taken from the next response.
     taken: Vec<u64>,
     /// The responses in the inbox.
     ahead: VecDeque<Mark>,

@@ -1,4 +1,4 @@
-//! The order in which the watches of a group prefer its replicas. Pure.
+//! Rendezvous hashing: the order in which the watches of a group prefer its replicas. Pure.
 
 use crate::channel::Address;
 use std::hash::{BuildHasher, RandomState};
@@ -7,8 +7,8 @@ use std::hash::{BuildHasher, RandomState};
 /// evenly, and a replica that comes or goes affects only its own share.
 pub(super) struct Order {
     hash: RandomState,
-    /// The leader at the beginning comes last, to keep it free for writes. It stays there: watches do not move when
-    /// leadership does.
+    /// The node that led when the order was made. It comes last, to keep it free for writes, and stays there: watches
+    /// do not move when leadership does.
     last: Option<Address>,
 }
 

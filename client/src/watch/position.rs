@@ -46,7 +46,8 @@ impl WatchCursor {
     pub(super) fn before(&self, shard: u32, index: u64) -> WatchCursor {
         self.changed(|cursor| {
             if let Some(position) = cursor.position(shard) {
-                (position.index, position.skip) = (index, 0);
+                position.index = index;
+                position.skip = 0;
             }
         })
     }

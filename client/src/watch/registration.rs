@@ -36,7 +36,8 @@ impl Spec {
         matches!(self.name, Name::Keyspace(_))
     }
 
-    /// A watch stays the same when its key moves to another shard.
+    /// The fields that identify a watch. They exclude the shard, so a watch stays the same when its key moves to
+    /// another.
     fn identity(&self) -> (&Name, &Bytes, bool, &[i32]) {
         (&self.name, &self.key, self.keys_only, &self.kinds)
     }
@@ -149,8 +150,8 @@ impl Registration {
         }
     }
 
-    /// A node has confirmed the registration. True if the group was created again since the last one, so that events
-    /// are missing.
+    /// Records that a node has confirmed the registration. Returns true if the group was created again since the last
+    /// one, so that events are missing.
     pub fn created(&mut self, created: &v1::WatchCreated) -> bool {
         let known = std::mem::replace(&mut self.generation, created.generation);
         let is_another = known != 0 && created.generation != known;
@@ -159,7 +160,8 @@ impl Registration {
         }
         match &mut self.audience {
             Audience::State { known, last, inboxes } if is_another => {
-                (*known, *last) = (None, None);
+                *known = None;
+                *last = None;
                 inboxes.values().for_each(|inbox| inbox.forget());
                 false
             }
@@ -173,7 +175,7 @@ impl Registration {
         }
     }
 
-    /// Puts a delivery into the inboxes. Returns those without room.
+    /// Puts a delivery into the inboxes. Returns those that are full.
     pub fn deliver(&mut self, delivered: &Delivered) -> Vec<Arc<EventInbox>> {
         match (&mut self.audience, delivered) {
             (Audience::State { last, inboxes, .. }, Delivered::State(state)) => {
@@ -195,7 +197,7 @@ impl Registration {
         }
     }
 
-    /// Delivers the current state, because events are missing. Returns the inboxes without room.
+    /// Delivers the current state, because events are missing. Returns the inboxes that are full.
     pub fn resynced(&mut self, index: u64, change: &Change) -> Vec<Arc<EventInbox>> {
         let Audience::Events { cursor, inboxes } = &mut self.audience else { return Vec::new() };
         let before = *cursor;
@@ -207,7 +209,8 @@ impl Registration {
     /// The node has sent every event up to this index.
     pub fn passed(&mut self, index: u64) {
         let is_created = matches!(self.location, Location::At { is_created: true, .. });
-        if let (Audience::Events { cursor, .. }, true) = (&mut self.audience, is_created)
+        if is_created
+            && let Audience::Events { cursor, .. } = &mut self.audience
             && cursor.passed(index)
         {
             self.search = None;
@@ -249,7 +252,7 @@ impl Registration {
     }
 }
 
-/// Puts a change into the inboxes. Removes and returns those without room.
+/// Puts a change into the inboxes. Removes and returns those that are full.
 fn take_full(
     inboxes: &mut BTreeMap<u64, Arc<EventInbox>>,
     change: &Change,

@@ -1,7 +1,7 @@
-//! Watches through a node that forwards them, for a client that reaches no replica that works.
+//! Watches through a node that forwards them, for a client that reaches no working replica.
 //!
-//! Nodes forward only plain watches. So each watch gets a stream of its own, whose responses are translated into those of
-//! `Watch`; everything else treats it like any other.
+//! Nodes forward only `WatchState` and `WatchEvents`. So each watch gets a stream of its own, whose responses are
+//! translated into those of the multiplexed `Watch` stream. The rest of the client treats it like any other stream.
 
 use crate::error::Error;
 use crate::group::unary::Kv;
@@ -64,7 +64,7 @@ fn failed(watch_id: u32, status: &Status) -> WatchResponse {
 struct Translator {
     watch_id: u32,
     group_id: u32,
-    /// That of the last response.
+    /// The generation in the last response.
     generation: Option<u64>,
 }
 

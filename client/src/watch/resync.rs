@@ -12,8 +12,8 @@ use std::time::Duration;
 /// Enough for the largest page at 1 Mbit/s.
 const TIMEOUT_MAX: Duration = Duration::from_secs(60);
 
-/// The group with a timeout that doubles with each failure. No caller sees the calls of a watch fail, so a timeout that is
-/// too short for the link would stop the watch in silence.
+/// The group with a timeout that doubles with each failure. No caller sees the calls of a watch fail, so a timeout that
+/// is too short for the link would stall the watch unnoticed.
 pub(super) fn with_more_time(group: Group, failures: u32) -> Group {
     let doubled = group.timeout.saturating_mul(2_u32.saturating_pow(failures));
     let timeout = doubled.min(TIMEOUT_MAX).max(group.timeout);
@@ -28,8 +28,10 @@ pub(super) async fn read(group: Group, spec: &Spec) -> Result<Resync, Error> {
     let answer = group.read(&spec.key).await?;
     let mut nodes = Vec::new();
     let is_dir = answer.node.as_ref().is_some_and(|node| node.dir);
-    if let Some(node) = answer.node.filter(|_| !spec.key.is_empty()) {
-        let value = node.value.filter(|_| !spec.keys_only);
+    if !spec.key.is_empty()
+        && let Some(node) = answer.node
+    {
+        let value = if spec.keys_only { None } else { node.value };
         nodes.push(Node { value, ..node });
     }
     if is_dir {

@@ -19,7 +19,7 @@ use tokio_util::sync::CancellationToken;
 use tonic::metadata::MetadataValue;
 use tonic::{Request, Status};
 
-/// What a node says about an event besides [`Event`].
+/// The flags of an event that are not part of [`Event`].
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Flags {
     /// Further events of the same write follow.

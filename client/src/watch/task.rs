@@ -51,7 +51,7 @@ pub(crate) enum Command {
         start: Start,
         inbox: Arc<EventInbox>,
     },
-    /// A paused inbox has room again.
+    /// A paused inbox has capacity again.
     Resume {
         inbox: u64,
         cursor: Cursor,
@@ -233,7 +233,7 @@ impl Task {
     }
 
     fn add_events(&mut self, spec: Spec, start: Start, inbox: Arc<EventInbox>) {
-        // It was dropped while its keyspace was looked up.
+        // The caller dropped the watch while its keyspace was being looked up.
         if inbox.closed.is_cancelled() {
             return;
         }
@@ -317,7 +317,8 @@ impl Task {
         self.set_location(id, Location::Nowhere);
     }
 
-    /// Also updates the set of waiting registrations, which avoids a search through all of them.
+    /// Sets where a watch is registered. Also updates the set of waiting registrations, which avoids a search through
+    /// all of them.
     fn set_location(&mut self, id: u64, location: Location) {
         let Some(registration) = self.registrations.get_mut(&id) else { return };
         if let Some(home) = self.homes.get_mut(&registration.spec.group) {
@@ -422,9 +423,12 @@ impl Task {
         }
     }
 
-    /// Pauses inboxes without room: they leave their registration until there is room again.
+    /// Pauses full inboxes: they leave their registration until they have capacity again.
     fn set_aside(&mut self, id: u64, full: Vec<Arc<EventInbox>>) {
-        let Some(registration) = self.registrations.get(&id).filter(|_| !full.is_empty()) else { return };
+        if full.is_empty() {
+            return;
+        }
+        let Some(registration) = self.registrations.get(&id) else { return };
         for inbox in full {
             self.by_inbox.remove(&inbox.id);
             let (spec, generation) = (registration.spec.clone(), registration.generation);
@@ -435,7 +439,7 @@ impl Task {
         }
     }
 
-    /// Collects the groups whose watches need another node.
+    /// Handles watches that a node has ended. Adds the groups whose watches need another node to `groups`.
     fn ended(&mut self, address: &Address, stream: u64, ended: WatchEnded, groups: &mut FxHashSet<u32>) {
         if ended.watch_ids.is_empty() {
             return self.move_all(address);
@@ -470,7 +474,8 @@ impl Task {
         }
     }
 
-    /// Progress counts only for the watches of its stream: another stream to the same node may have a backlog.
+    /// Handles a progress report. It counts only for the watches of its stream: another stream to the same node may
+    /// have a backlog.
     fn progress(&mut self, address: &Address, stream: u64, progress: &WatchProgress) {
         let Some(home) = self.homes.get(&progress.group_id) else { return };
         let ids: Vec<u64> = home.registrations.iter().copied().collect();

@@ -1,4 +1,4 @@
-//! The variables of a pod. A test cannot change its own, so it starts itself again with them.
+//! The environment variables of a pod. A test cannot change its own, so it starts itself again with them.
 
 use dtkv_client::Client;
 use dtkv_fake_node::World;

@@ -22,7 +22,7 @@ async fn without_numbers(nodes: &[FakeNode]) -> Client {
     Client::builder().exactly_once(false).connect([nodes[0].address.as_str()]).await.unwrap()
 }
 
-/// Does `first` with the first frame and serves all others.
+/// Reacts to the first frame with `first`, and serves all others.
 fn once(node: &FakeNode, first: impl Fn() -> Act + Send + Sync + 'static) {
     let calls = AtomicUsize::new(0);
     node.script(move |_| if calls.fetch_add(1, Ordering::SeqCst) == 0 { first() } else { Act::Serve });

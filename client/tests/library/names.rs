@@ -15,7 +15,7 @@ use std::time::Duration;
 use tokio::sync::watch;
 use tokio::time::Instant;
 
-/// What happens to one connection.
+/// The scripted behavior of one connection.
 #[derive(Clone)]
 enum Fate {
     Closed,

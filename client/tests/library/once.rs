@@ -15,7 +15,7 @@ async fn start(nodes: u64) -> (Arc<World>, Vec<FakeNode>, Client) {
     (world, nodes, client)
 }
 
-/// Does `first` with the first frame of writes and serves all others.
+/// Reacts to the first frame of writes with `first`, and serves all others.
 pub fn once(node: &FakeNode, first: impl Fn() -> Act + Send + Sync + 'static) {
     let calls = AtomicUsize::new(0);
     node.script(

@@ -6,10 +6,10 @@ use dtkv_fake_node::{Act, FakeNode, World};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Long after another node leads, but long before the deadline of the calls.
+/// A wait that ends long after another node leads, but long before the deadline of the calls.
 const PATIENCE: Duration = Duration::from_secs(20);
 const DEADLINE: Duration = Duration::from_secs(120);
-/// Longer than the silence that makes a client ask.
+/// A delay that is long enough for the client to ask other nodes for the leader.
 const SLOW: Duration = Duration::from_millis(2_500);
 
 async fn three_nodes() -> (Arc<World>, Vec<FakeNode>, Client) {

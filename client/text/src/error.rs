@@ -128,7 +128,8 @@ impl Error {
         Error(Arc::new(inner))
     }
 
-    /// The failure of a later step of a change, which no longer means that nothing has happened. `done` says what has.
+    /// Turns the failure of a later step of a change into an unknown outcome, because earlier steps have taken effect.
+    /// `done` describes them.
     #[doc(hidden)]
     #[must_use]
     pub fn after(&self, done: impl fmt::Display) -> Error {
@@ -152,7 +153,7 @@ impl Error {
         Error::did_not_happen(Reason::Unspecified, message)
     }
 
-    /// The request was packed by a map of its keyspace that is no longer true.
+    /// The error for a request that was routed by a stale shard map.
     #[doc(hidden)]
     pub fn wrong_shard() -> Error {
         Error::did_not_happen(Reason::WrongShard, "the shards of the keyspace have changed")
@@ -172,7 +173,7 @@ impl Error {
         Error(Arc::new(inner))
     }
 
-    /// The same failure for a read, which has no effect and so never an unknown outcome.
+    /// Makes a failure definite, for a read: it has no effect, and so never an unknown outcome.
     #[doc(hidden)]
     pub fn of_read(self) -> Error {
         if self.is_definite() {
@@ -199,7 +200,8 @@ impl From<Failure> for Error {
         let reason = failure.reason();
         let kind = match reason {
             _ if failure.outcome_unknown => ErrorKind::OutcomeUnknown,
-            // How releases before 0.23.0 refuse the flag of an empty value. The client sends no other such operation.
+            // Releases before 0.23.0 refuse the flag of an empty value with this message. The client sends nothing else
+            // that causes it.
             Reason::InvalidArgument if failure.message.ends_with("does not take recursive") => {
                 let message = "the node cannot store empty values; upgrade all nodes to 0.23.0 or later";
                 return Error::did_not_happen(Reason::Precondition, message);

@@ -72,7 +72,7 @@ pub struct Lines<R> {
 }
 
 impl<R: BufRead> Lines<R> {
-    /// Reads nothing yet.
+    /// Creates the iterator, without reading anything yet.
     pub fn new(from: R) -> Lines<R> {
         Lines { from, decoder: Decoder::default() }
     }

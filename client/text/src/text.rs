@@ -47,7 +47,7 @@ pub fn pairs(rows: &[(&str, String)]) -> String {
     rows.iter().map(|(name, value)| format!("{name:width$}  {value}\n")).collect()
 }
 
-/// `1.5 KiB`, `12 MiB`.
+/// Formats a size, like `1.5 KiB` or `12 MiB`.
 pub fn size(bytes: u64) -> String {
     let mut value = bytes as f64;
     for unit in ["B", "KiB", "MiB", "GiB"] {
@@ -78,7 +78,7 @@ pub fn parse_size(text: &str) -> Option<u64> {
     u64::try_from(scaled / 10u128.checked_pow(fraction.len() as u32)?).ok()
 }
 
-/// `350 ms`, `12 s`, `3 h 05 m`, `4 d 02 h`.
+/// Formats a duration, like `350 ms`, `12 s`, `3 h 05 m` or `4 d 02 h`.
 pub fn age(ms: u64) -> String {
     let (s, m, h) = (ms / 1000, ms / 60_000, ms / 3_600_000);
     match ms {
@@ -116,9 +116,9 @@ pub fn parse_duration(mut text: &str) -> Result<Duration, String> {
     }
 }
 
-/// For people who write `config/prod/db`, as other stores take it.
+/// A hint for a key like `config/prod/db`, whose author probably expects slashes to make levels, as in other stores.
 pub fn slash_hint(key: &[u8]) -> Option<&'static str> {
-    // A key that begins with a level of its own needs no hint.
+    // A key with a dot before its first slash needs no hint.
     let first = key.iter().find(|byte| b"./".contains(byte));
     (first == Some(&b'/')).then_some("A slash is part of a name; dots make levels, as in config.prod.db")
 }
@@ -128,7 +128,7 @@ pub fn pinned(ms: u64) -> String {
     if ms == 0 { String::new() } else { format!("; pinned for {}", age(ms)) }
 }
 
-/// `1 replica`, `3 replicas`.
+/// Formats a count, like `1 replica` or `3 replicas`.
 pub fn count(n: usize, noun: &str) -> String {
     count_of(n as u64, noun, &format!("{noun}s"))
 }
@@ -138,7 +138,7 @@ pub fn count_of(n: u64, one: &str, many: &str) -> String {
     format!("{n} {}", if n == 1 { one } else { many })
 }
 
-/// `n1 n2 n3`; `-` without nodes.
+/// Formats node ids, like `n1 n2 n3`, or `-` if there are none.
 pub fn nodes(ids: &[u64]) -> String {
     if ids.is_empty() {
         return "-".into();

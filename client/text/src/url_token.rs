@@ -1,4 +1,5 @@
-//! The tokens of the HTTP API. No encoding of URLs changes their characters, and they begin with a dot, as no key does.
+//! The opaque tokens of the HTTP API. URL encoding never changes their characters, and they begin with a dot, which no
+//! key does.
 
 use base64::Engine;
 use base64::prelude::BASE64_URL_SAFE_NO_PAD;
@@ -8,13 +9,13 @@ pub fn write(bytes: &[u8]) -> String {
     format!(".{}", BASE64_URL_SAFE_NO_PAD.encode(bytes))
 }
 
-/// The bytes of a token. Any other text stands for itself. None if the token is damaged.
+/// Decodes a token. Text that is not a token is returned as it is. Returns `None` if the token is damaged.
 pub fn read(text: &[u8]) -> Option<Vec<u8>> {
     text.strip_prefix(b".")
         .map_or_else(|| Some(text.to_vec()), |token| BASE64_URL_SAFE_NO_PAD.decode(token).ok())
 }
 
-/// The guard of a grant.
+/// Encodes a lock and its fencing token as a guard.
 pub fn write_guard(lock: &[u8], fencing_token: u64) -> String {
     format!("{}.{fencing_token}", write(lock))
 }

@@ -6,8 +6,8 @@ use crate::operation::option::{GUARD, SESSION};
 use crate::packed::Op;
 use crate::packed::txn::{Compare, TxnResult};
 
-/// Checks a transaction. Returns `Some` if a compare or an operation in either branch breaks a rule of the store: the
-/// result of the transaction, whose `succeeded` names the branch of that operation.
+/// Checks a transaction. If a compare or an operation in either branch breaks a rule of the store, returns the refusal
+/// as the transaction's result. Its `succeeded` names the branch of that operation.
 ///
 /// # Errors
 /// A message that names the rule which makes the request invalid.

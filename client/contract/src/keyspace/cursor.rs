@@ -1,4 +1,4 @@
-//! What is in the cursor of `WatchKeyspace`.
+//! The contents of the opaque cursor of `WatchKeyspace`: one position for each shard.
 
 use super::SHARDS_MAX;
 use crate::v1::WatchCursor;
@@ -33,14 +33,17 @@ pub struct Position {
 }
 
 impl Cursor {
-    /// None if the bytes are not a cursor.
+    /// Decodes a cursor. Returns `None` if the bytes are not a valid one.
     pub fn read(bytes: &[u8]) -> Option<Cursor> {
-        let cursor = (bytes.len() <= BYTES_MAX).then(|| Cursor::decode(bytes))?.ok()?;
+        if bytes.len() > BYTES_MAX {
+            return None;
+        }
+        let cursor = Cursor::decode(bytes).ok()?;
         let is_whole = |at: &Position| at.generation != 0 && at.index != 0;
         (!cursor.positions.is_empty() && cursor.positions.iter().all(is_whole)).then_some(cursor)
     }
 
-    /// As clients get it.
+    /// Encodes the cursor for clients.
     pub fn to_bytes(&self) -> Bytes {
         self.encode_to_vec().into()
     }
@@ -53,7 +56,8 @@ impl Cursor {
     /// Moves past one event, for callers that resume in the middle of a response.
     pub fn pass(&mut self, shard: u32, index: u64) {
         if let Some(at) = self.position(shard) {
-            (at.skip, at.index) = (if at.index == index { at.skip.saturating_add(1) } else { 1 }, index);
+            at.skip = if at.index == index { at.skip.saturating_add(1) } else { 1 };
+            at.index = index;
         }
     }
 }
@@ -70,7 +74,7 @@ impl Position {
         (self.shard ^ other.shard).trailing_zeros() >= common_bits
     }
 
-    /// For a watch on the shard alone.
+    /// The cursor for a watch on this shard alone.
     pub fn in_shard(&self) -> WatchCursor {
         WatchCursor { index: self.index, skip: self.skip, generation: self.generation }
     }

@@ -1,4 +1,5 @@
-//! How the map of a keyspace grows. Shards are added in the order of their numbers, so the count describes the map.
+//! Shard splits by linear hashing. Shards are added in the order of their numbers, so the shard count describes the
+//! whole map.
 
 use super::{SHARDS_MAX, partition};
 use crate::v1::{Keyspace, Shard, Split};
@@ -10,12 +11,12 @@ impl Keyspace {
         self.growth.as_ref()?.split.as_ref().filter(|split| (1..SHARDS_MAX).contains(&split.shard))
     }
 
-    /// The number of its shards, with one that a split is creating.
+    /// The number of shards, including one that a split is creating.
     pub fn shards_with_split(&self) -> u32 {
         self.split().map_or(0, |split| split.shard + 1).max(self.shards)
     }
 
-    /// For people: why it is splitting or has last split, or why it does not.
+    /// A readable explanation of why the keyspace is splitting, last split, or does not split.
     pub fn growth_note(&self) -> Option<String> {
         let growth = self.growth.as_ref()?;
         let state = match &growth.split {
@@ -35,7 +36,7 @@ impl Keyspace {
         (!parts.is_empty()).then(|| parts.join("; "))
     }
 
-    /// The entry for callers that must not learn any key from it.
+    /// A copy without the names of partitions, for callers that may not see any keys.
     #[must_use]
     pub fn without_keys(&self) -> Keyspace {
         let mut entry = self.clone();
@@ -43,18 +44,18 @@ impl Keyspace {
         entry
     }
 
-    /// The group ids of all shards that it can ever have.
+    /// The group ids of all shards that the keyspace can ever have.
     pub fn reserved_group_ids(&self) -> Range<u32> {
         self.group_id(0)..self.group_id(SHARDS_MAX)
     }
 
-    /// The same keyspace with at least this many shards.
+    /// A copy of the keyspace with at least this many shards.
     #[must_use]
     pub fn grown_to(&self, shards: u32) -> Keyspace {
         Keyspace { shards: self.shards.max(shards), ..self.clone() }
     }
 
-    /// The shard that splits to create the one with this number, as it is before that. None for the first shard.
+    /// The shard that splits to create shard number `shard`, as it is before the split. The first shard has no parent.
     pub fn parent_of(&self, shard: u32) -> Option<Shard> {
         let level = shard.checked_ilog2()?;
         Some(Shard { number: shard - (1 << level), level, ..self.shard(0) })
@@ -62,7 +63,7 @@ impl Keyspace {
 }
 
 impl Shard {
-    /// What it is after its next split, and its new child.
+    /// The two shards after the next split: this one, and its new child.
     pub fn halves(&self) -> [Shard; 2] {
         [self.number, self.number + (1 << self.level)].map(|number| Shard {
             number,
@@ -71,7 +72,7 @@ impl Shard {
         })
     }
 
-    /// The shard that had its partitions at a lower level.
+    /// The shard that held this shard's partitions at a lower level.
     #[must_use]
     pub fn ancestor(&self, level: u32) -> Shard {
         Shard { number: self.number % (1 << level), level, ..self.clone() }
@@ -82,7 +83,7 @@ impl Shard {
         self.level <= other.level && other.ancestor(self.level) == *self
     }
 
-    /// The fewest shards of a keyspace that has this one.
+    /// The fewest shards that a keyspace containing this shard can have.
     pub fn implied_shards(&self) -> u32 {
         (self.number | (1 << self.level) >> 1) + 1
     }

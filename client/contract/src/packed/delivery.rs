@@ -116,7 +116,7 @@ impl WatchIds<'_> {
 /// Iterates over packed deliveries; ends after the first error.
 pub struct Deliveries<'a> {
     reader: Reader<'a>,
-    /// Of the last delivery.
+    /// The flags of the last delivery.
     flags: u8,
 }
 

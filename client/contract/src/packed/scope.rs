@@ -51,7 +51,10 @@ impl Scope {
     /// Reads a scope. `None` if the operation is not a scope, has a key, a wrong length or unknown flags, covers no
     /// operations, or has the sequence number 0 or one that is already acknowledged.
     pub fn read(op: &Op<'_>) -> Option<Scope> {
-        let (client_id, sequence) = op.session.filter(|_| op.kind == Kind::Scope && op.key.is_empty())?;
+        if op.kind != Kind::Scope || !op.key.is_empty() {
+            return None;
+        }
+        let (client_id, sequence) = op.session?;
         let mut reader = Reader { bytes: op.value, at: 0 };
         let (acknowledged_below, operations, flags) = (reader.u64()?, reader.u16()?, reader.u8()?);
         let is_sound = reader.is_done()

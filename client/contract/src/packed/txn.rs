@@ -107,8 +107,10 @@ impl<'a> Txn<'a> {
     /// [`Malformed`] if the bytes do not follow the layout.
     pub fn read(value: &'a [u8]) -> Result<Txn<'a>, Malformed> {
         let mut reader = Reader { bytes: value, at: 0 };
-        let read = Txn::read_parts(&mut reader).filter(|_| reader.is_done());
-        read.ok_or(Malformed { offset: reader.at, what: "a transaction" })
+        match Txn::read_parts(&mut reader) {
+            Some(txn) if reader.is_done() => Ok(txn),
+            _ => Err(Malformed { offset: reader.at, what: "a transaction" }),
+        }
     }
 
     fn read_parts(reader: &mut Reader<'a>) -> Option<Txn<'a>> {

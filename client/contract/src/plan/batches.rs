@@ -17,7 +17,7 @@ impl Plan {
         self.divide().into_iter().map(requests).collect()
     }
 
-    /// Whether its batches make headroom before they write. See [`Plan::within_quota`].
+    /// Whether the batches remove keys before they write, to stay within a quota. See [`Plan::within_quota`].
     pub fn removes_first(&self) -> bool {
         self.removes_first
     }

@@ -14,22 +14,22 @@ use std::collections::BTreeMap;
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Existing {
-    /// It is refused.
+    /// Refuses the copy or move.
     #[default]
     Refuse,
-    /// It overwrites the keys that both have, and keeps the others.
+    /// Overwrites the keys that source and target both have, and keeps the others.
     Merge,
-    /// It also removes the keys that only the target has.
+    /// Like `Merge`, but also removes the keys that only the target has.
     Replace,
 }
 
-/// What to copy where.
+/// The source, target and mode of a copy or a move.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct CopyOptions {
-    /// A value or a directory.
+    /// The key of the source, which is a value or a directory.
     pub from: Bytes,
-    /// Its new key.
+    /// The key of the target.
     pub to: Bytes,
     /// Whether the original is removed.
     pub is_move: bool,
@@ -83,7 +83,8 @@ impl CopyOptions {
 }
 
 impl Plan {
-    /// `source` and `target` each have the node at its key, if there is one, followed by a recursive listing.
+    /// Plans a copy or a move. `source` and `target` each hold the node at that key, if there is one, followed by a
+    /// recursive listing.
     ///
     /// # Errors
     /// If the source is missing or temporary, or the target is in the way.

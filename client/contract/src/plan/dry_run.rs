@@ -1,4 +1,4 @@
-//! What the store would refuse of a plan, found by reads alone: a dry run needs no right to write.
+//! Dry runs: predicts from reads alone whether the store would refuse a plan, so no right to write is needed.
 
 use super::{Plan, Refusal};
 use crate::Node;
@@ -10,8 +10,8 @@ use bytes::Bytes;
 use std::collections::BTreeSet;
 
 impl Plan {
-    /// The directories above its keys that it has not read. Pass each to [`Plan::check_parent`]. The changes are in one
-    /// subtree or, for a move, in two, so the first and the last one lead to all of these.
+    /// The parent directories that the plan has not read. Pass each to [`Plan::check_parent`]. The changes are in one
+    /// subtree or, for a move, in two, so the ancestors of the first and the last change include all of them.
     pub fn unread_parents(&self) -> Vec<Bytes> {
         let ends = self.changes().next().into_iter().chain(self.changes().last());
         let parents = ends.flat_map(|edit| ancestors(&edit.key).map(|dir| edit.key.slice_ref(dir)));
@@ -22,7 +22,7 @@ impl Plan {
         BTreeSet::from_iter(parents.filter(is_unread)).into_iter().collect()
     }
 
-    /// Takes what is at the key of a parent. A missing one counts for [`Plan::growth_bytes`].
+    /// Checks the node found at the key of a parent. A missing parent counts towards [`Plan::growth_bytes`].
     ///
     /// # Errors
     /// If no permanent key can be below it.
@@ -41,7 +41,7 @@ impl Plan {
         Err(Refusal::Keys(code, message))
     }
 
-    /// Calls of `Apply` that change nothing. With a guard, they fail if that would refuse the plan.
+    /// Edits for calls of `Apply` that change nothing, but fail if the caller's guard would refuse the plan.
     pub fn guard_probes(&self) -> Vec<Edit> {
         let mut firsts = Vec::from_iter(self.changes());
         firsts.dedup_by_key(|edit| partition::of(&edit.key, self.partition_depth));
@@ -49,16 +49,16 @@ impl Plan {
         firsts.into_iter().take(2).map(|edit| Edit { after: None, ..edit.for_request() }).collect()
     }
 
-    /// How it changes what counts against a quota.
+    /// The net change in the bytes that count against a quota.
     pub fn growth_bytes(&self) -> i64 {
         self.parent_bytes.cast_signed() + self.changes().map(Edit::growth_bytes).sum::<i64>()
     }
 
-    /// The plan in an order that the quota of a keyspace accepts. A keyspace below its quota takes any step, and a full
-    /// one those that do not grow it.
+    /// Orders the plan so that the quota of a keyspace accepts it. A keyspace below its quota accepts any step, and a
+    /// full one only steps that do not grow it.
     ///
     /// # Errors
-    /// For people: that there is no such order.
+    /// A message if there is no such order.
     pub fn within_quota(
         mut self,
         keyspace: &Keyspace,
@@ -70,10 +70,12 @@ impl Plan {
         if *quota_bytes == 0 || !in_batches && (used_bytes < *quota_bytes || growth <= 0) {
             return Ok(self);
         }
-        for removes_first in [false, true].into_iter().filter(|_| in_batches) {
-            self.removes_first = removes_first;
-            if self.batches_pass(used_bytes, *quota_bytes) {
-                return Ok(self);
+        if in_batches {
+            for removes_first in [false, true] {
+                self.removes_first = removes_first;
+                if self.batches_pass(used_bytes, *quota_bytes) {
+                    return Ok(self);
+                }
             }
         }
         let need = match growth {

@@ -58,7 +58,8 @@ impl Exceptions {
         self.0.range(first..).next().is_some_and(|key| is_below(key, dir))
     }
 
-    /// Those that leave nothing out of a plan. Unless such a key exists, it is [unknown](Exceptions::unknown).
+    /// The exceptions that leave nothing out of this plan. If such a key does not exist, it is
+    /// [unknown](Exceptions::unknown).
     pub fn unused<'a>(&'a self, plan: &'a Plan) -> impl Iterator<Item = &'a Bytes> {
         self.keys().filter(|key| {
             let at = plan.excepted.partition_point(|other| by_segment(other, key).is_lt());
@@ -66,7 +67,8 @@ impl Exceptions {
         })
     }
 
-    /// The refusal of a key that exists at neither moment. With a typo, the key that was meant would not be left out.
+    /// The refusal for an exception that exists at neither moment. It is probably a typo, and the intended key would be
+    /// changed.
     pub fn unknown(key: &[u8]) -> Refusal {
         let message =
             format!("{} is to be left out, but neither exists nor existed then; check the key", shown(key));
@@ -98,7 +100,7 @@ impl Plan {
 }
 
 impl Edit {
-    /// Whether the history lacks what the key is to become. A rollback must leave such a key out.
+    /// Whether the history lacks the state that the key is to get. A rollback must leave such a key out.
     pub fn has_gap(&self) -> bool {
         self.after.as_ref().is_some_and(|after| after.gap() != crate::v1::key_state::Gap::None)
     }

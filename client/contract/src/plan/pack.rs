@@ -11,10 +11,10 @@ use crate::packed::{self, Op};
 use crate::v1::key_state::{Gap, Kind};
 use crate::v1::{Code, Edit};
 
-/// What an edit takes in the transaction besides its key and value.
+/// The size of an edit in the transaction, besides its key and value.
 const EDIT_BYTES: usize = 32;
 
-/// What an edit counts against the size of a step.
+/// The bytes that an edit counts against the size of a step.
 pub(super) fn bytes_of(edit: &Edit) -> usize {
     let key_uses = 2 + usize::from(edit.removes() && edit.writes());
     EDIT_BYTES + key_uses * edit.key.len() + edit.after.as_ref().map_or(0, |after| after.value.len())
@@ -68,13 +68,13 @@ impl<'a> Step<'a> {
         }
     }
 
-    /// The first key or value that the store would refuse whatever it contains, with the code.
+    /// The first key whose edit the store would refuse regardless of its contents, with the code of the refusal.
     pub fn refusal(&self) -> Option<(&'a [u8], Code)> {
         let of_keys = self.0.iter().find_map(|edit| Some((&edit.key[..], check_key(&edit.key).err()?)));
         of_keys.or_else(|| self.ops().find_map(|op| Some((op.key, check_rules(&op).err()?))))
     }
 
-    /// Many deep keys can be beyond what one request may create.
+    /// Checks the limit on the bytes that one request may create. Many deep keys can exceed it.
     pub(super) fn check_cost(&self) -> Result<(), String> {
         match self.ops().map(|op| Cost::of(&op).created_bytes).sum::<usize>() {
             ..=CREATED_BYTES_MAX => Ok(()),
@@ -121,7 +121,8 @@ impl<'a> Step<'a> {
     }
 }
 
-/// The update index of a directory would also change with the temporary nodes in it.
+/// The compare that detects a change of the key since it was read. A directory is compared by its create index, because
+/// its update index also changes with the temporary nodes in it.
 fn condition(edit: &Edit) -> (Target, [u8; 8]) {
     let index = edit.before.as_ref().map_or(0, |before| before.index);
     match edit.kinds().0 {

@@ -145,7 +145,8 @@ impl NodeRecord {
 
 const CUT: &str = "it is too short";
 
-/// The bytes in the memory of `spare`, if it has their length and is not shared; otherwise in new memory.
+/// Copies `bytes` into the allocation of `spare` if that has the same length and is not shared, and otherwise into a
+/// new one.
 fn fill(mut spare: Option<Arc<[u8]>>, bytes: &[u8]) -> Arc<[u8]> {
     match spare.as_mut().and_then(Arc::get_mut) {
         Some(memory) if memory.len() == bytes.len() => memory.copy_from_slice(bytes),

@@ -18,12 +18,12 @@ pub struct Ttl {
     pub start_ms: u64,
     /// Log index of the operation that set or last renewed the TTL; 0 while it is inherited from an earlier generation.
     pub ttl_index: u64,
-    /// Who the owner is: an encoded `OwnerLabel` of at most 255 bytes.
+    /// A description of the owner: an encoded `OwnerLabel` of at most 255 bytes.
     pub label: Option<Arc<[u8]>>,
 }
 
 impl Ttl {
-    /// Who the owner is.
+    /// Decodes the label of the owner.
     pub fn owner_label(&self) -> Option<OwnerLabel> {
         OwnerLabel::decode(self.label.as_deref()?).ok()
     }

@@ -1,4 +1,4 @@
-//! The one replica count of each keyspace.
+//! Determines the replica count that all shards of a keyspace share.
 //!
 //! A request is recorded in the catalog. Releases up to 0.25.0 know only a record for each shard, which the children of
 //! splits lack. So a count is derived from those records if the catalog has none, or an older one. A derived count is the
@@ -22,7 +22,7 @@ pub(super) struct KnownKeyspace {
 
 /// What is known of one shard.
 struct ShardState<'a> {
-    /// Its record, if that has a number of voters.
+    /// The shard's record, if that specifies a number of voters.
     record: Option<&'a KnownGroup>,
     group: Option<&'a GroupInfo>,
 }
@@ -79,9 +79,10 @@ fn count(request: Option<KeyspaceReplicas>, shards: &[ShardState<'_>]) -> Replic
     ReplicaCount { count, is_requested: agreeing > 0 && agreeing == shards.len() }
 }
 
-/// Whether the record of shard 0 applies to a shard without one. More voters show that it was meant for shard 0 alone.
+/// Whether a shard without a record inherits the record of shard 0. If the shard has more voters than that record
+/// specifies, the record was meant for shard 0 alone.
 fn inherits(group: &GroupInfo, first: &KnownGroup) -> bool {
-    // A single voter moves in two steps. Revision 0 is from the creation of the whole keyspace.
+    // A group with a single voter has two while it moves. Revision 0 is from the creation of the whole keyspace.
     let is_moving = (first.revision, first.voters, group.voters.len()) == (0, 1, 2);
     group.voters.len() <= first.voters as usize || is_moving
 }

@@ -18,7 +18,7 @@ fn cluster_with(third: GroupStatus) -> Cluster {
     cluster
 }
 
-/// Its term and its configuration look newer than those of generation 70.
+/// A replica whose term and configuration look newer than those of generation 70.
 fn sole_voter(generation: u64) -> GroupStatus {
     let leader = GroupStatus { role: Role::Leader.into(), ready: true, term: 9, ..Default::default() };
     GroupStatus { generation, voters: vec![3], config_index: 50, tree_nodes: 2, tree_bytes: 1024, ..leader }

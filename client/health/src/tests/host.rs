@@ -1,4 +1,4 @@
-//! Findings about what surrounds a node: disks, DNS, clocks, clones and connections.
+//! Findings about the environment of a node: disks, DNS, clocks, clones and connections.
 
 use super::*;
 use dtkv_contract::v1;

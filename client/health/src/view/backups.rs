@@ -3,7 +3,7 @@
 use dtkv_contract::v1;
 use dtkv_text::text;
 
-/// What these nodes know about backups together. A node that was down or has joined later knows less.
+/// Merges the backup histories of these nodes. A node that was down or has joined later has an older one.
 pub fn backup_history<'a>(nodes: impl IntoIterator<Item = &'a v1::IdentityResponse>) -> v1::BackupHistory {
     let known = nodes.into_iter().filter_map(|node| node.backups.clone());
     known.fold(v1::BackupHistory::default(), |a, b| {
@@ -22,12 +22,12 @@ pub struct BackupsView {
     pub newest_at_ms: u64,
     /// When a backup was last restored.
     pub restored_at_ms: u64,
-    /// Both, for people.
+    /// Both times as text, for people.
     pub text: String,
 }
 
 impl BackupsView {
-    /// What these nodes know at this time.
+    /// Builds the view from the reports of these nodes. Ages in the text are relative to `now_ms`.
     pub fn new<'a>(nodes: impl IntoIterator<Item = &'a v1::IdentityResponse>, now_ms: u64) -> BackupsView {
         let history = backup_history(nodes);
         let text = text::backups(&history, now_ms);

@@ -14,20 +14,20 @@ const UNITS: [(&str, u64); 4] = [("d", 86_400_000), ("h", 3_600_000), ("m", 60_0
 pub struct HistoryView {
     /// How long changes are kept.
     pub age_ms: u64,
-    /// The limit for `used_bytes`, after the default and the quota. Each shard has its part of it.
+    /// The limit for `used_bytes`, after applying the default and the quota. The shards divide it among them.
     pub size_bytes: u64,
-    /// Whether the quota makes that smaller than it is set.
+    /// Whether the quota makes `size_bytes` smaller than the configured size.
     pub is_limited_by_quota: bool,
     /// Size in all reported shards. It does not count against the quota.
     pub used_bytes: u64,
     /// The earliest moment that all reported shards can read, in ms since the Unix epoch; 0 if none records yet.
     pub horizon_ms: u64,
-    /// Whether the size ends the history of a shard before half of its age.
+    /// Whether the size limit evicts changes of some shard before they reach half of `age_ms`.
     pub is_cut_short: bool,
 }
 
 impl HistoryView {
-    /// From one status of each shard. None if the keyspace keeps no history.
+    /// Sums up one status of each shard. Returns `None` if the keyspace keeps no history.
     #[doc(hidden)]
     pub fn new(entry: &Keyspace, shards: &[HistoryStatus]) -> Option<HistoryView> {
         let of_shards = || widest_limits(shards);
@@ -70,7 +70,8 @@ impl HistoryView {
     }
 }
 
-/// Limits under which none of these shards would drop a change; None without any.
+/// The largest age and size limits among these shards, so that no shard would drop a change under them. `None` if no
+/// shard has limits.
 #[doc(hidden)]
 pub fn widest_limits(shards: &[HistoryStatus]) -> Option<HistoryLimits> {
     shards.iter().filter_map(|shard| shard.limits).reduce(|a, b| HistoryLimits {

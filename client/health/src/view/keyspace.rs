@@ -14,9 +14,9 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 #[derive(Clone, Debug, Serialize)]
 #[non_exhaustive]
 pub struct KeyspaceView {
-    /// Its name.
+    /// Name of the keyspace.
     pub name: String,
-    /// Its number, from which the group ids of its shards follow.
+    /// Number of the keyspace, from which the group ids of its shards follow.
     pub number: u32,
     /// `creating`, `ready` or `destroying`.
     pub state: &'static str,
@@ -24,30 +24,30 @@ pub struct KeyspaceView {
     pub partition_depth: u32,
     /// Number of shards.
     pub shards: u32,
-    /// Its shards split by themselves until there are this many.
+    /// Shards split automatically until there are this many.
     pub max_shards: Option<u32>,
-    /// Why it is splitting or has last split, or why it does not.
+    /// Why the keyspace is splitting or has last split, or why it does not split.
     pub growth: Option<String>,
     /// The number of voters that each shard should have, even if there are fewer nodes. None under an operator, which
     /// takes it from its specification.
     pub replicas: Option<usize>,
-    /// Whether a user has requested that number. Otherwise a rebalance removes no extra voter.
+    /// Whether a user has requested the number in `replicas`. Otherwise a rebalance removes no extra voter.
     pub is_replica_count_requested: bool,
     /// The limit for `used_bytes`.
     pub quota_bytes: Option<u64>,
     /// Size of all shards in memory, without sessions.
     pub used_bytes: u64,
-    /// Its history, if it keeps one.
+    /// The history, if the keyspace keeps one.
     pub history: Option<HistoryView>,
-    /// Memory of the answers that all shards remember for retries.
+    /// Memory of the deduplication caches of all shards, which hold the answers for retries.
     pub answers_bytes: u64,
-    /// The part of `answers_bytes` that splits have copied, and that does not count against the limit for answers.
+    /// The part of `answers_bytes` that splits have copied. It does not count against the limit of the caches.
     pub copied_answers_bytes: u64,
     /// Bytes of its requests and responses in flight on all nodes.
     pub inflight_bytes: u64,
-    /// Its watches. One across partitions counts once for each shard.
+    /// Number of watches. A watch across partitions counts once for each shard.
     pub watches: u64,
-    /// Memory that is reserved for them.
+    /// Memory that is reserved for the watches.
     pub watch_bytes: u64,
     /// The estimated work of its calls, in thousandths of a core.
     pub load_millicores: u64,
@@ -57,7 +57,7 @@ pub struct KeyspaceView {
     pub bytes_per_second: u64,
     /// The limits for those rates on each node, if it has any.
     pub rate_limits: Option<RateLimitsView>,
-    /// Whether it is at a rate limit on any node, so that its calls wait or are refused.
+    /// Whether any node throttles the keyspace at a rate limit, so that its calls wait or are refused.
     pub is_paced: bool,
     /// Number of nodes in all trees. A directory above the partitions counts once in each shard.
     pub keys: u64,
@@ -75,13 +75,13 @@ pub struct KeyspaceView {
 #[derive(Clone, Debug, Serialize)]
 #[non_exhaustive]
 pub struct ShardView {
-    /// Its number, from 0.
+    /// Number of the shard, from 0.
     pub shard: u32,
-    /// What counts against the quota.
+    /// The bytes that count against the quota.
     pub used_bytes: u64,
     /// The size of its history, which does not count against the quota.
     pub history_used_bytes: u64,
-    /// Its group.
+    /// The Raft group of the shard.
     #[serde(flatten)]
     pub group: GroupView,
 }
@@ -164,10 +164,13 @@ impl KeyspaceView {
     fn history_with_horizon(&self) -> String {
         let Some(history) = &self.history else { return self.history_usage() };
         let horizon = UNIX_EPOCH + Duration::from_millis(history.horizon_ms);
-        let reach = self.now.filter(|_| history.horizon_ms > 0).map(|now| {
-            let ms = now.duration_since(horizon).unwrap_or_default().as_millis();
-            format!("; it reaches back {}", text::age(ms as u64))
-        });
+        let reach = match self.now {
+            Some(now) if history.horizon_ms > 0 => {
+                let ms = now.duration_since(horizon).unwrap_or_default().as_millis();
+                Some(format!("; it reaches back {}", text::age(ms as u64)))
+            }
+            _ => None,
+        };
         format!("{}, outside the quota{}", history.usage(), reach.unwrap_or_default())
     }
 
@@ -231,7 +234,7 @@ impl KeyspaceView {
         text::table(&header, &[1, 2, 3, 5, 7, 8], views.into_iter().map(row))
     }
 
-    /// Its settings, and a table of its shards.
+    /// The settings of the keyspace and a table of its shards, as text.
     pub fn describe(&self) -> String {
         let head = text::pairs(&[
             ("keyspace", self.name.clone()),

@@ -16,7 +16,7 @@ pub struct RateLimitsView {
 }
 
 impl RateLimitsView {
-    /// None if nothing is limited.
+    /// Builds the view, or returns `None` if neither rate is limited.
     pub fn new(limits: RateLimits) -> Option<RateLimitsView> {
         let view = RateLimitsView {
             operations_per_second: Some(limits.operations_per_second).filter(|limit| *limit > 0),

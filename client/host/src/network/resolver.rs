@@ -39,7 +39,7 @@ pub struct Resolver {
 
 #[derive(Default)]
 pub(super) struct Entry {
-    /// Of the last answer. A failure of the name servers keeps them.
+    /// The addresses of the last answer. They are kept when the name servers fail.
     addresses: Vec<SocketAddr>,
     running_since: Option<Instant>,
     finished_at: Option<Instant>,
@@ -88,7 +88,7 @@ impl Resolver {
         Resolver { lookup: Arc::new(lookup), names: Mutex::default() }
     }
 
-    /// That of the running process; None in a simulation without DNS.
+    /// The resolver of the running process; None in a simulation without DNS.
     pub(super) fn current() -> Option<Arc<Resolver>> {
         simulation().map_or_else(|| Some(SYSTEM.clone()), |simulation| simulation.resolver())
     }
@@ -143,7 +143,7 @@ impl Resolver {
     }
 }
 
-/// Running lookups stay, so that the limit bounds the threads too.
+/// Evicts the least recently resolved name. Names with a running lookup stay, so that the limit bounds the threads too.
 fn evict_oldest(names: &mut BTreeMap<String, watch::Sender<Entry>>) -> io::Result<()> {
     let idle = names.iter().filter(|(_, entry)| entry.borrow().running_since.is_none());
     let Some((oldest, _)) = idle.min_by_key(|(_, entry)| entry.borrow().finished_at) else {

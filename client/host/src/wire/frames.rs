@@ -1,4 +1,4 @@
-//! Finds the heads of HTTP/2 frames in the bytes of one direction.
+//! An incremental parser that finds the HTTP/2 frame headers in one direction of a connection.
 
 const PREFACE_BYTES: usize = 24;
 const HEAD_BYTES: usize = 9;
@@ -25,14 +25,14 @@ pub(super) struct Frames {
     /// The beginning of the next frame.
     head: [u8; HEAD_BYTES],
     head_bytes: usize,
-    /// The bytes before the next head.
+    /// The bytes to skip before the next frame header.
     skipped: usize,
     /// False before the first frame and within a block of headers, where HTTP/2 allows no other frame.
     allows_any: bool,
 }
 
 impl Frames {
-    /// For what a client sends.
+    /// A parser for the bytes that a client sends, which begin with the connection preface.
     pub fn after_preface() -> Frames {
         Frames { skipped: PREFACE_BYTES, ..Frames::default() }
     }
@@ -46,10 +46,12 @@ impl Frames {
     pub fn follow(&mut self, mut bytes: &[u8], mut found: impl FnMut(Kind)) {
         while !bytes.is_empty() {
             let skipped = self.skipped.min(bytes.len());
-            (self.skipped, bytes) = (self.skipped - skipped, &bytes[skipped..]);
+            self.skipped -= skipped;
+            bytes = &bytes[skipped..];
             let (part, rest) = bytes.split_at(bytes.len().min(HEAD_BYTES - self.head_bytes));
             self.head[self.head_bytes..][..part.len()].copy_from_slice(part);
-            (self.head_bytes, bytes) = (self.head_bytes + part.len(), rest);
+            self.head_bytes += part.len();
+            bytes = rest;
             if self.head_bytes == HEAD_BYTES {
                 found(self.begin_frame());
             }
@@ -58,7 +60,8 @@ impl Frames {
 
     fn begin_frame(&mut self) -> Kind {
         let [high, middle, low, kind, flags, ..] = self.head;
-        (self.head_bytes, self.skipped) = (0, u32::from_be_bytes([0, high, middle, low]) as usize);
+        self.head_bytes = 0;
+        self.skipped = u32::from_be_bytes([0, high, middle, low]) as usize;
         self.allows_any = !matches!(kind, HEADERS | CONTINUATION) || flags & END_HEADERS != 0;
         match kind {
             PING if flags & ACK == 0 => Kind::Ping,

@@ -13,7 +13,7 @@ fn frame(kind: u8, flags: u8, bytes: usize) -> Vec<u8> {
     [&(bytes as u32).to_be_bytes()[1..], &[kind, flags, 0, 0, 0, 0], &vec![PING; bytes]].concat()
 }
 
-/// Both ends after their settings. The link buffers so many bytes.
+/// Both ends of a connection, after the exchange of settings. The link buffers `buffered` bytes.
 async fn connect(buffered: usize) -> (Wire<DuplexStream>, Wire<DuplexStream>) {
     let (near, far) = duplex(buffered);
     let mut client = Wire::of_client(near, KEEP_ALIVE, Transfers::default());

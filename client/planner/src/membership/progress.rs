@@ -6,7 +6,8 @@ use dtkv_contract::v1::GroupStatus;
 
 /// How long a learner may make no progress.
 const STALL_MS: u64 = 60_000;
-/// Nothing shows while a learner installs a snapshot, so it gets a millisecond more for each of this many bytes.
+/// A learner reports no progress while it installs a snapshot, so its timeout grows by 1 ms for each of this many
+/// bytes.
 const INSTALLED_BYTES_PER_MS: u64 = 10_000;
 /// A leader up to 0.25.0 does not report how much of a snapshot it has sent. Such a snapshot counts as progress for as
 /// long as it would take at this rate.
@@ -16,7 +17,8 @@ const UNLOADED_MS: u64 = 10_000;
 /// How long the node of a loaded learner may be full. It needs a checkpoint and a compaction to free what the copy took.
 const FULL_MS: u64 = 30_000;
 
-/// The best that a driver has seen of one learner. Times are in ms. A clock that goes back only delays the timeouts.
+/// Tracks the best progress that a driver has seen of one learner. Times are in ms. A clock that jumps back only delays
+/// the timeouts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Progress {
     term: u64,
@@ -25,13 +27,14 @@ pub struct Progress {
     most_sent: u64,
     began_at: u64,
     progressed_at: u64,
-    /// It counts from the first time, because a learner that does not fit may be loaded and unloaded in turns.
+    /// When the learner was first seen unloaded. Never reset, because a learner that does not fit may alternate between
+    /// loaded and unloaded.
     unloaded_since: Option<u64>,
     full_since: Option<u64>,
 }
 
 impl Progress {
-    /// For a learner that is added now.
+    /// Starts tracking a learner that is added at `now`.
     pub fn new(now: u64) -> Progress {
         Progress {
             term: 0,

@@ -14,10 +14,10 @@ const PLANS_MAX: usize = 40;
 #[derive(Clone, Debug)]
 struct Node {
     zone: u8,
-    /// Bytes of replicas that it can hold.
+    /// Bytes of replicas that the node can hold.
     memory: u64,
     disk: u64,
-    /// It reports this much more memory than it has.
+    /// The node reports this much more memory than it has.
     error: u64,
     is_dead: bool,
     is_leaving: bool,
@@ -237,7 +237,8 @@ impl Model {
         self.groups.insert(id, after);
     }
 
-    /// Carries out a plan. After a failure the rest may lack the headroom that it counted on, so it ends there.
+    /// Carries out a plan, and stops at the first failure, because the remaining steps may lack the headroom that they
+    /// counted on.
     fn apply(&mut self, plan: &MembersPlan, steps: usize) {
         for (change, goal) in plan.changes.iter().take(steps) {
             let before = self.groups[&change.group].clone();

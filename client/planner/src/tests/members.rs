@@ -56,7 +56,7 @@ fn a_learner_is_preferred_and_an_unhealthy_voter_leaves_first() {
     let mut picture = cluster(4, &[1], &[100]).picture;
     shard(&mut picture, 0).replicas = 2;
     shard(&mut picture, 0).learners.insert(4, 100 * MIB);
-    // What it has loaded needs no headroom again.
+    // The bytes that the learner has loaded need no further headroom.
     set_memory(&mut picture, 4, 1);
     assert_eq!(plan_members(&picture, &members(&picture, &[]), false).changes[0].0.add, Some(4));
 

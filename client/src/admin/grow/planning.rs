@@ -1,4 +1,4 @@
-//! Asks the planner for the nodes of the voters that groups lack, and for no other change.
+//! Asks the planner where to place the voters that groups lack. It plans no other change.
 
 use super::Growth;
 use crate::admin::GroupInfo;
@@ -34,7 +34,7 @@ impl GrowthPlan {
     }
 }
 
-/// Without ids, all groups.
+/// The groups with these ids, or all groups if `ids` is empty.
 pub(super) fn named<'a>(census: &'a Census, ids: &[u32]) -> Vec<&'a GroupInfo> {
     let is_named = |group: &&GroupInfo| ids.is_empty() || ids.contains(&group.group_id);
     census.report.groups.iter().filter(is_named).collect()
@@ -62,7 +62,10 @@ pub(super) fn plan(
             voters: group.voters.clone(),
             added: Vec::new(),
             wanted,
-            shortfall: obstacle.filter(|_| group.voters.len() < wanted).map(|why| format!("it {why}")),
+            shortfall: match obstacle {
+                Some(why) if group.voters.len() < wanted => Some(format!("it {why}")),
+                _ => None,
+            },
             kept_count: voters.and_then(|voters| kept_count(&census, group, &whole, voters)),
         });
         if let Some(voters) = voters {
@@ -76,8 +79,8 @@ pub(super) fn plan(
     Ok(GrowthPlan { census, picture, growths })
 }
 
-/// A group with the default count lacks nothing if it is on all nodes, unless it had more voters before a restore or a
-/// revival.
+/// The number of voters that a group should have. The default count is capped at the available nodes, but not below the
+/// number of voters that the group had before a restore or a revival.
 fn wanted_voters(census: &Census, picture: &Picture, group: &GroupInfo) -> usize {
     let count = census.known.replica_count(group);
     if count.is_requested {
@@ -90,7 +93,7 @@ fn wanted_voters(census: &Census, picture: &Picture, group: &GroupInfo) -> usize
     count.count.min(possible.max(before))
 }
 
-/// `whole` are the keyspaces of which all shards are named.
+/// Computes [`Growth::kept_count`]. `whole` has the keyspaces of which all shards are named.
 fn kept_count(
     census: &Census,
     group: &GroupInfo,
@@ -102,8 +105,8 @@ fn kept_count(
     (!whole.contains(&number) && count != voters).then(|| (shard.keyspace.clone(), count))
 }
 
-/// Every group gets its second copy before any takes the headroom for a third. Large ones go first, because they fit on
-/// the fewest nodes.
+/// Chooses the nodes for new voters. Every group gets its second copy before any takes the headroom for a third. Large
+/// groups go first, because they fit on the fewest nodes.
 fn choose_nodes(census: &Census, picture: &Picture, growths: &mut [Growth]) {
     let address = |id: u64| census.nodes.iter().find(|node| node.node_id == id)?.address.clone();
     let mut by_size: Vec<&mut Growth> = growths.iter_mut().collect();

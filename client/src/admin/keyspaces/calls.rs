@@ -1,4 +1,4 @@
-//! The requests for keyspaces to one node.
+//! The per-node RPCs for keyspaces, and a builder for transactions on the catalog.
 
 use super::refused;
 use crate::admin::NodeAdmin;
@@ -35,7 +35,7 @@ impl NodeAdmin {
         listed.await
     }
 
-    /// Makes a new group that the node leads a shard.
+    /// Turns a new group, which this node leads, into a shard.
     ///
     /// # Errors
     /// `NotLeader`, or `Precondition` if the group was not created for a keyspace, or is another shard.
@@ -73,7 +73,7 @@ impl NodeAdmin {
         self.write_catalog(change, FORWARD_ON).await.map(drop)
     }
 
-    /// None if the new number has been used.
+    /// Builds the compare-and-set of an entry. Returns `None` if the new keyspace number has been used.
     pub(super) async fn prepare_swap(
         &self,
         before: Option<&Keyspace>,
@@ -97,7 +97,7 @@ impl NodeAdmin {
         Ok(Some(change))
     }
 
-    /// The response says whether the conditions held.
+    /// Sends a transaction on the catalog. The response says whether its conditions held.
     pub(super) async fn write_catalog(
         &self,
         Change(txn): Change,
@@ -120,7 +120,8 @@ impl NodeAdmin {
     }
 }
 
-/// A node names the call that it has refused, but the user has not asked for a transaction.
+/// Rewrites a refusal to name the missing right. The node names the `Txn` call, but the user has not asked for a
+/// transaction.
 fn name_missing_right(error: Error) -> Error {
     const CALL: &str = "call Txn, which operates the cluster";
     if error.reason() != Reason::Forbidden || !error.is_definite() {
@@ -140,7 +141,7 @@ impl Change {
         self.when(entry_key(name), entry.map(Keyspace::encode_to_vec))
     }
 
-    /// With 0: if the catalog is new.
+    /// Requires this last keyspace number; 0 requires a new catalog.
     pub fn if_last_number(self, number: u32) -> Change {
         self.when(LAST_NUMBER.into(), (number > 0).then(|| number.to_string().into()))
     }
@@ -195,7 +196,8 @@ impl Change {
     }
 }
 
-/// Writes of keys have no epoch, so the node would refuse only a later step.
+/// Fences a superseded operator early. Writes of keys carry no epoch, so the node itself would refuse only a later
+/// step.
 pub(super) fn check_epoch(node: &IdentityResponse, epoch: u64) -> Result<(), Error> {
     match (epoch, node.operator_epoch) {
         (own, seen) if own >= seen => Ok(()),
@@ -208,7 +210,7 @@ pub(super) fn check_epoch(node: &IdentityResponse, epoch: u64) -> Result<(), Err
     }
 }
 
-/// Checks that the catalog has room for these entries, which replace those with the same names.
+/// Checks that the catalog stays within its limits with these entries, which replace those with the same names.
 pub(super) fn check_limits(listed: &ListKeyspacesResponse, new: &[Keyspace]) -> Result<(), Error> {
     let kept = listed.keyspaces.iter().filter(|old| new.iter().all(|new| new.name != old.name));
     let (keyspaces, shards) =

@@ -1,4 +1,4 @@
-//! The catalog and the replicas of a cluster at one time: what every change of keyspaces starts from.
+//! A point-in-time view of the catalog and the replicas of a cluster, from which every change of keyspaces starts.
 
 use super::calls::{Change, check_epoch, check_limits};
 use super::{Run, not_yet, refused, unlisted};
@@ -17,10 +17,10 @@ use futures::{StreamExt, TryStreamExt, stream};
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-/// By then, a node updates its copy by itself.
+/// How long to wait for a node to refresh its copy of the catalog. After this time, it does so by itself anyway.
 const PUBLISH_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// The catalog and the replicas of a cluster. Its writes do not update it.
+/// A point-in-time view of the catalog and the replicas of a cluster. Writes through it do not update the view.
 pub struct Catalog {
     pub(super) admin: Admin,
     pub(super) cluster_id: String,
@@ -29,7 +29,8 @@ pub struct Catalog {
     pub(super) silent: Vec<u64>,
     /// The nodes that answer, but belong to no cluster.
     pub(super) empty: Vec<u64>,
-    /// By id. They are older than the entries, so a shard without an entry is not a new one.
+    /// All groups, by id. They are read before the entries, so a shard without an entry cannot be one that was just
+    /// created.
     pub(super) groups: Vec<GroupInfo>,
     pub(super) listed: ListKeyspacesResponse,
     /// A node that reaches the leader of the catalog.
@@ -45,7 +46,7 @@ impl Catalog {
         Catalog::survey(admin).await?.read().await
     }
 
-    /// Everything but the entries.
+    /// Collects the nodes and their replicas, but does not read the entries yet.
     pub(super) async fn survey(admin: &Admin) -> Result<Catalog, Error> {
         let admin = admin.clone().with_shards();
         let mut asked = Vec::new();
@@ -159,7 +160,7 @@ impl Catalog {
         Ok(node.and_then(|node| node.value).map(|value| value.to_vec()))
     }
 
-    /// Returns whether the conditions held.
+    /// Writes a change, and returns whether its conditions held.
     pub(super) async fn try_write(&self, change: Change) -> Result<bool, Error> {
         Ok(self.transact(change).await?.succeeded)
     }
@@ -183,7 +184,7 @@ impl Catalog {
         }
     }
 
-    /// Has every node update its copy, so that a change applies everywhere when its call returns.
+    /// Makes every node refresh its copy of the catalog, so that a change applies everywhere when its call returns.
     pub async fn publish(&self) {
         let admin = &self.admin.clone().with_timeout(PUBLISH_TIMEOUT.min(self.admin.timeout));
         let update = |id: u64| async move { drop(admin.node(id).list_keyspaces(true).await) };
@@ -227,7 +228,7 @@ impl Catalog {
         }
     }
 
-    /// `why` continues "n3 did not answer, and".
+    /// Fails unless all nodes have answered. `why` continues the message "n3 did not answer, and".
     pub(super) fn check_all_answer(&self, why: &str) -> Result<(), Error> {
         if self.silent.is_empty() {
             return Ok(());
@@ -253,7 +254,7 @@ impl Catalog {
         .await
     }
 
-    /// Destroys the shards of abandoned creates, which never have keys. What it cannot destroy stays for the next time.
+    /// Garbage-collects the shards of abandoned creates, which never have keys. Failures are left for the next sweep.
     pub(super) async fn sweep(&self) {
         // A revived catalog may have lost their entry, and a silent node may have their keys.
         if self.silent.is_empty() || !self.is_revived() {

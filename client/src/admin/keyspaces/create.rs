@@ -35,7 +35,7 @@ impl NewKeyspace {
         self
     }
 
-    /// Lets shards split by themselves until there are so many; see [`Admin::keyspace_set_max_shards`].
+    /// Lets shards split automatically up to this number; see [`Admin::keyspace_set_max_shards`].
     pub fn max_shards(mut self, max_shards: u32) -> NewKeyspace {
         self.entry.max_shards = max_shards;
         self
@@ -162,7 +162,9 @@ impl Admin {
         if !found.is_some_and(is_ready) {
             majority?;
         }
-        found.map_or(Ok(()), |found| new.check_same(found))?;
+        if let Some(found) = found {
+            new.check_same(found)?;
+        }
         let entry = match found {
             Some(ready) if ready.state() == State::Ready => {
                 // The replicas were listed before the entries, and another caller may have created some since.
@@ -174,7 +176,7 @@ impl Admin {
             }
             Some(begun) if catalog.can_finish(begun)? => begun.clone(),
             None if run.number.is_some() => return Err(refused("it was destroyed meanwhile")),
-            // With a new number, so that no old replica can ever meet a new one.
+            // Take a new number, so that old and new replicas can never be in one group.
             _ => {
                 let entry = catalog.plan(new)?;
                 run.swap(&catalog, found, Some(&entry)).await?;
@@ -185,7 +187,8 @@ impl Admin {
                 entry
             }
         };
-        (run.number, run.has_written) = (Some(entry.number), true);
+        run.number = Some(entry.number);
+        run.has_written = true;
         catalog.record_first_count(&entry, new.replicas).await?;
         let started = catalog.start_shards(&entry).await;
         // A destroy that begins after this sees all replicas. After an earlier one, the next attempt sweeps them.
@@ -252,7 +255,7 @@ impl Catalog {
         Ok(Keyspace { first_members, first_index, ..entry })
     }
 
-    /// Includes the shards that other callers are about to create.
+    /// The input for the planner. It includes the shards that other callers are about to create.
     fn picture(&self) -> Picture {
         let absent = [&self.silent[..], &self.empty].concat();
         let mut picture = situation::picture_of(&self.nodes, &absent, &self.groups);
@@ -268,8 +271,8 @@ impl Catalog {
         ReplicaCount::is_deliberate(replicas, self.takers().len())
     }
 
-    /// Comes before the shards, so that no rebalance gives them the default. A call that finishes a keyspace which was
-    /// begun with another number leaves the count to [`Admin::apply_count`].
+    /// Records the requested replica count before the shards exist, so that no rebalance gives them the default. A call
+    /// that finishes a keyspace which was begun with another count leaves this to [`Admin::apply_count`].
     async fn record_first_count(&self, entry: &Keyspace, replicas: Option<usize>) -> Result<(), Error> {
         let was_placed = |replicas: usize| entry.first_members.iter().all(|it| it.nodes.len() == replicas);
         match replicas.filter(|replicas| was_placed(*replicas) && self.is_deliberate(*replicas)) {
@@ -285,7 +288,8 @@ impl Catalog {
         has_voters && (is_recorded || !self.is_deliberate(replicas))
     }
 
-    /// Then all shards have existed, and may have keys: a revived catalog can have forgotten that the keyspace was ready.
+    /// Whether any shard is defined. If so, all shards have existed and may have keys: a revived catalog can have
+    /// forgotten that the keyspace was ready.
     fn has_defined_shard(&self, entry: &Keyspace) -> bool {
         shards_of(entry, &self.groups).iter().any(|group| group.shard().is_some())
     }
@@ -327,7 +331,7 @@ impl Catalog {
         for node in nodes.iter().rev() {
             self.bootstrap(*node, &group, 0, first_index).await?;
         }
-        // Saves asking every node for all its groups.
+        // Cache the leader, which saves asking every node for all its groups.
         self.admin
             .shared()
             .router

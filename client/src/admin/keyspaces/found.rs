@@ -1,8 +1,8 @@
-//! Creates the group of the catalog.
+//! Bootstraps the Raft group of the catalog.
 //!
-//! There must never be two, although two callers may see different nodes. So a caller first creates one replica, which
-//! announces the members. It goes on only if all nodes then answer, and none has another catalog. Of two callers with
-//! different members, at least the later one sees the other.
+//! There must never be two catalogs, although two callers may see different nodes. So a caller first creates one
+//! replica, which announces the members. It continues only if all nodes then answer, and none has another catalog. Of
+//! two callers with different members, at least the later one sees the other.
 
 use super::catalog::{Catalog, is_empty};
 use super::{Run, not_yet, refused};
@@ -33,7 +33,7 @@ impl Catalog {
         }
     }
 
-    /// Creates the group, or the rest of it. One that is lost is only created `again` on request.
+    /// Creates the catalog's group, or its missing replicas. A lost catalog is only recreated if `again` is set.
     pub(super) async fn found(mut self, again: bool) -> Result<Catalog, Error> {
         self.check_nodes()?;
         if self.nodes.is_empty() {
@@ -69,7 +69,10 @@ impl Catalog {
         // Only a survey that begins after the announcement proves anything.
         self = Catalog::survey(&self.admin).await?;
         self.check_single()?;
-        let Some(group) = self.group().filter(|_| is_new(&self)) else { return Ok(self) };
+        if !is_new(&self) {
+            return Ok(self);
+        }
+        let Some(group) = self.group() else { return Ok(self) };
         // A second replica shows that an earlier caller has passed this check.
         if group.replicas.len() == 1 {
             self.check_all_answer(MAY_HAVE_IT)?;
@@ -85,8 +88,8 @@ impl Catalog {
         Ok(self)
     }
 
-    /// Where the catalog begins, or has begun. The index is a part of the generation, so neither the replicas of a lost
-    /// catalog nor the tombstones that its moves have left apply to the next one.
+    /// The first log index of the new or existing catalog. The index is part of the generation, so neither the replicas
+    /// of a lost catalog nor the tombstones from its moves apply to the next one.
     fn first_index(&self) -> u64 {
         match self.group().and_then(|group| group.replicas.first()) {
             Some(replica) => replica.first_index,
@@ -98,7 +101,8 @@ impl Catalog {
         }
     }
 
-    /// Creates the replica of the first leader, unless it exists. Returns how often it was destroyed with these members.
+    /// Creates the replica of the first leader, unless it exists. Returns how often a catalog with these members was
+    /// destroyed.
     async fn announce(&self, group: &GroupPlacement) -> Result<u32, Error> {
         let mut life = 0;
         loop {
@@ -130,7 +134,8 @@ impl Catalog {
         created.await.map(drop).map_err(|error| error.context(format!("n{node}")))
     }
 
-    /// Nodes check this too, but each only for itself, and only once others may have created replicas.
+    /// Checks that all nodes can have keyspaces. Nodes check this too, but each only for itself, and only once others
+    /// may have created replicas.
     pub(super) fn check_nodes(&self) -> Result<(), Error> {
         if let Some(IdentityResponse { node_id, version, .. }) =
             self.nodes.iter().find(|node| is_outdated(node))
@@ -150,7 +155,8 @@ impl Catalog {
     }
 }
 
-/// The format alone does not show it, because a node keeps its old one for a moment after the upgrade.
+/// Whether a node is too old for keyspaces. The disk format alone does not show that, because a node keeps its old
+/// format for a moment after the upgrade.
 fn is_outdated(node: &IdentityResponse) -> bool {
     let minor = node.version.strip_prefix("0.").and_then(|rest| rest.split('.').next()?.parse::<u32>().ok());
     node.disk_format_version < DATA_FORMAT && minor.is_some_and(|minor| minor < 22)

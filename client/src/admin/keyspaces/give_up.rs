@@ -1,5 +1,5 @@
-//! Replaces shards that have no replica left: from an `ancestor` that still has their keys, or else by empty ones. It is a
-//! restore: the shard begins on one node, above all earlier indexes, and then gets its other voters.
+//! Replaces shards that have no replica left, either from an `ancestor` that still has their keys or with empty shards.
+//! As in a restore, the new shard begins on one node, above all earlier indexes, and then gets its other voters.
 
 mod ancestor;
 
@@ -16,16 +16,16 @@ use crate::v1::{BackupHeader, GroupOrigin, IdentityResponse, Keyspace, RecordsSu
 use ancestor::Ancestor;
 use std::collections::BTreeMap;
 
-/// The origin of a recovered shard is this, and the number of its ancestor.
+/// The origin of a recovered shard is this prefix, followed by the number of its ancestor.
 const RECOVERED_FROM: &str = "recovered-from-shard-";
 
 /// A shard that has replaced a lost one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct ReplacedShard {
-    /// Its number.
+    /// The number of the shard.
     pub shard: u32,
-    /// The shard from which it has got its keys, as they were before their split. None if it began empty.
+    /// The ancestor from which the keys were recovered, as they were before the split. `None` if the shard began empty.
     pub recovered_from: Option<u32>,
 }
 
@@ -33,7 +33,7 @@ impl Admin {
     /// Like [`Admin::keyspace_replace_lost_shards`], but returns only the numbers of the shards.
     ///
     /// # Errors
-    /// See there.
+    /// See [`Admin::keyspace_replace_lost_shards`].
     pub async fn keyspace_give_up_shards(&self, name: &str, shards: &[u32]) -> Result<Vec<u32>, Error> {
         let replaced = self.keyspace_replace_lost_shards(name, shards).await?;
         Ok(replaced.into_iter().map(|replaced| replaced.shard).collect())
@@ -60,7 +60,7 @@ impl Admin {
         Ok(done.into_iter().map(|(shard, recovered_from)| ReplacedShard { shard, recovered_from }).collect())
     }
 
-    /// `done` has the number of the ancestor for each shard.
+    /// One attempt to replace the lost shards. `done` maps each replaced shard to the number of its ancestor.
     async fn try_replace(
         &self,
         name: &str,
@@ -171,7 +171,7 @@ impl Catalog {
                 "keyspace {name} is being created, restored or destroyed; repeat the command that began that"
             )));
         }
-        // A disk that is empty now may only be the wrong one.
+        // A node with an empty disk may only have the wrong one mounted.
         if let Some(node) = self.silent.iter().chain(&self.empty).next() {
             return Err(refused(format!(
                 "n{node} does not answer or has an empty disk, and may have shards of {name}; bring it back, or name \
@@ -243,7 +243,8 @@ impl Catalog {
         })
     }
 
-    /// The node follows from the id, as in a restore, so that two callers meet there.
+    /// Chooses the node for the first replica. As in a restore, it follows from the group id, so that concurrent
+    /// callers choose the same one.
     fn first_node(&self, group_id: u32, bytes: u64) -> Result<u64, Error> {
         let takers = self.takers();
         if takers.is_empty() {

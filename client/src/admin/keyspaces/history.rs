@@ -55,9 +55,10 @@ impl Admin {
 }
 
 impl Catalog {
-    /// A node of an earlier release would leave the limits out of its copy of the entry.
+    /// Refuses a history while a node runs an earlier release, which would drop the limits from its copy of the entry.
     pub(super) fn check_history_release(&self, entry: &Keyspace) -> Result<(), Error> {
-        // The format alone does not show it, because a node keeps its old one for a moment after the upgrade.
+        // The disk format alone does not show the release, because a node keeps its old format for a moment after the
+        // upgrade.
         match self.nodes.iter().find(|node| entry.history.is_some() && node.next_first_index == 0) {
             Some(IdentityResponse { node_id, version, .. }) => Err(refused(format!(
                 "n{node_id} runs {version}; for a history, upgrade all nodes to 0.25.0 or later"
@@ -66,7 +67,8 @@ impl Catalog {
         }
     }
 
-    /// A node reaches the format a moment after it has heard that all nodes know it.
+    /// Checks that the nodes have the data format for histories. A node switches to it shortly after it learns that all
+    /// nodes support it, so the failure is transient.
     pub(super) fn check_history_format(&self, entry: &Keyspace) -> Result<(), Error> {
         self.check_history_release(entry)?;
         if entry.history.is_none() || self.nodes.iter().any(|node| node.disk_format_version >= DATA_FORMAT) {
@@ -93,7 +95,7 @@ impl Catalog {
         })
     }
 
-    /// For an entry without limits: those that its shards have applied, if they keep a history.
+    /// Derives the limits for an entry that has none from those that its shards have applied, if they keep a history.
     pub(super) fn implied_history(&self, entry: &Keyspace) -> Option<HistoryLimits> {
         let newest = |shard: &GroupInfo| shard.replicas.iter().max_by_key(|it| it.applied_index)?.history;
         let applied = Vec::from_iter(shards_of(entry, &self.groups).iter().filter_map(newest));

@@ -42,7 +42,7 @@ impl Admin {
         Ok(listed.rate_limits_of(entry.number))
     }
 
-    /// Changes how fast the clients of a keyspace may call each node. Returns the limits that it has then.
+    /// Changes how fast the clients of a keyspace may call each node. Returns the new limits.
     ///
     /// # Errors
     /// `KeyspaceNotFound`. `Precondition` if an operator manages the cluster, or no node would enforce the limits.
@@ -90,7 +90,8 @@ impl Catalog {
     }
 }
 
-/// A destroy by a release up to 0.25.0 leaves the record behind, so it counts only if it has the number of the entry.
+/// Decodes the rate limits of a keyspace. A destroy by a release up to 0.25.0 leaves the record behind, so it counts
+/// only if it has the number of the entry.
 fn limits_in(record: Option<&[u8]>, entry: &Keyspace) -> Result<RateLimits, Error> {
     let record = record.unwrap_or_default();
     let Some(limits) = RateLimits::decode(record).ok().filter(|limits| limits.number == entry.number) else {

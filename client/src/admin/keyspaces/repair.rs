@@ -1,4 +1,5 @@
-//! Repairs a catalog that is lost, or has lost writes. The nodes have copies of it, and each shard knows what it is.
+//! Repairs a catalog that is lost, or has lost writes, from the nodes' copies of it and from the definition that each
+//! shard stores.
 
 use super::calls::Change;
 use super::catalog::{Catalog, is_empty};
@@ -46,7 +47,7 @@ impl Admin {
         let catalog = catalog.read().await?;
         catalog.skip_numbers(catalog.last_number()).await?;
         catalog.sweep().await;
-        // What is still there was not being destroyed when the catalog was read.
+        // Survey again: a shard that still exists now was not being destroyed when the catalog was read.
         let left = Catalog::survey(self).await?;
         left.check_all_answer("may have shards")?;
         for entry in &catalog.listed.keyspaces {
@@ -57,7 +58,10 @@ impl Admin {
             if entry.state() == State::Creating && defined == entry.shards as usize && !is_restoring {
                 written.push(catalog.mark_ready(&catalog.recover_history(entry).await?).await?);
             } else if entry.state() == State::Ready {
-                written.extend(Some(catalog.recover_history(entry).await?).filter(|it| it != entry));
+                let recovered = catalog.recover_history(entry).await?;
+                if recovered != *entry {
+                    written.push(recovered);
+                }
             }
         }
         let mut conflict = None;
@@ -90,7 +94,7 @@ fn name_conflict(name: &str, shards: &[GroupInfo]) -> Error {
 }
 
 impl Catalog {
-    /// Of several catalogs, destroys the empty one with the fewest replicas.
+    /// If the catalog has several generations, destroys the empty one with the fewest replicas.
     async fn remove_twin(&self, run: &mut Run) -> Result<(), Error> {
         let (Some(group), Err(twice)) = (self.group(), self.check_single()) else { return Ok(()) };
         let of =
@@ -112,7 +116,8 @@ impl Catalog {
         Err(not_yet(twice.message()))
     }
 
-    /// Gives an entry that has lost the limits of its history those of its shards. Returns it as it is then.
+    /// Restores the history limits of an entry from its shards, if the entry has lost them. Returns the resulting
+    /// entry.
     async fn recover_history(&self, entry: &Keyspace) -> Result<Keyspace, Error> {
         let history = entry.history.or_else(|| self.implied_history(entry));
         let recovered = Keyspace { history, ..entry.clone() };
@@ -122,7 +127,8 @@ impl Catalog {
         Ok(recovered)
     }
 
-    /// Writes the newest copy into a new catalog. Nodes keep their copies until it has its last number, so that comes last.
+    /// Writes the newest of the nodes' copies into a new catalog. Nodes keep their copies until the catalog has its
+    /// last keyspace number, so that is written last.
     async fn refill(&self) -> Result<Vec<Keyspace>, Error> {
         let (_, copy) = self.admin.keyspaces_at(&self.nodes, false).await?;
         let if_new = || Change::default().if_last_number(0);

@@ -20,7 +20,7 @@ use futures::{StreamExt, TryStreamExt, stream};
 use prost::Message;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// As on the command line.
+/// The highest replica count, as on the command line.
 const REPLICAS_MAX: usize = 9;
 
 impl Admin {
@@ -131,7 +131,7 @@ impl Catalog {
         Ok(())
     }
 
-    /// Returns the records for the shards.
+    /// Writes the replica count of one keyspace to the catalog. Returns the `KnownGroup` records for its shards.
     async fn write_count(
         &self,
         entry: &Keyspace,
@@ -153,7 +153,8 @@ impl Catalog {
     }
 }
 
-/// A destroy by a release up to 0.25.0 leaves the record behind, so it counts only if it has the number of the entry.
+/// Decodes the replica count of a keyspace. A destroy by a release up to 0.25.0 leaves the record behind, so it counts
+/// only if it has the number of the entry.
 fn count_in(record: Option<&[u8]>, entry: &Keyspace) -> Result<Option<KeyspaceReplicas>, Error> {
     let record = record.unwrap_or_default();
     let count = KeyspaceReplicas::decode(record).ok().filter(|count| count.number == entry.number);

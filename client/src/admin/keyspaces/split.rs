@@ -1,4 +1,5 @@
-//! Asks for splits. The planner chooses the nodes, one write to the catalog names them, and the nodes do the rest.
+//! Requests shard splits. The planner chooses the nodes, one write to the catalog names them, and the nodes do the
+//! rest.
 
 use super::{Catalog, Run, check_ready, not_yet, refused};
 use crate::admin::situation::{absent_members, is_healthy, leader_of, picture_of};
@@ -11,8 +12,8 @@ use dtkv_planner::growth::{NodeUsage, Situation, SplitRule, Verdict};
 use tokio::time::Instant;
 
 impl Admin {
-    /// Splits shards, one at a time and while they serve, until the keyspace has so many. It takes as long as they are
-    /// large, and calls `progress` with the entry after each split.
+    /// Splits shards, one at a time and while they serve, until the keyspace has `shards` of them. The duration depends
+    /// on their size. Calls `progress` with the entry after each split.
     ///
     /// # Errors
     /// `InvalidArgument` for a number that the keyspace cannot have. `Precondition` if it has more shards, a new one fits
@@ -33,7 +34,7 @@ impl Admin {
                     run.deadline = Instant::now() + self.change_timeout;
                     tokio::time::sleep(POLL_INTERVAL).await;
                 }
-                // It is known that no split is in progress.
+                // No split is in progress, so the refusal is definite.
                 Err(error) if awaited.is_none() && error.reason() == Reason::Precondition => {
                     return Err(error);
                 }
@@ -42,7 +43,8 @@ impl Admin {
         }
     }
 
-    /// Returns the entry once it has the shards. `awaited` is the one that a split is creating.
+    /// Takes one step towards `shards` shards, and returns the entry once the keyspace has them. `awaited` is the shard
+    /// that a split is creating.
     async fn advance_to(
         &self,
         name: &str,
@@ -102,8 +104,8 @@ impl Admin {
         }
     }
 
-    /// Lets the shards of a keyspace split by themselves until there are so many; 0 ends that. It needs a running
-    /// `dtkv cluster rebalance --follow`.
+    /// Lets the shards of a keyspace split automatically up to this number; 0 turns that off. It needs a running `dtkv
+    /// cluster rebalance --follow`.
     ///
     /// # Errors
     /// `InvalidArgument` for a number that the keyspace cannot have. `Precondition` if a node is of an earlier release, or
@@ -117,7 +119,7 @@ impl Admin {
         self.change_keyspace(name, "maximum", change).await
     }
 
-    /// Begins a split if a keyspace needs one, and notes in the others why they get none. Returns all entries.
+    /// Begins a split if a keyspace needs one, and records in the other entries why they get none. Returns all entries.
     ///
     /// # Errors
     /// When the catalog cannot be read or written.
@@ -183,7 +185,7 @@ impl Catalog {
         }
     }
 
-    /// A node of an earlier release would leave the maximum out of its copy of the entry.
+    /// Refuses a maximum while a node runs an earlier release, which would drop it from its copy of the entry.
     pub(super) fn check_max_shards(&self, entry: &Keyspace) -> Result<(), Error> {
         match self.nodes.iter().find(|node| entry.max_shards > 0 && !NodeUsage::from(*node).knows_splits) {
             Some(node) => Err(refused(format!(
@@ -194,7 +196,8 @@ impl Catalog {
         }
     }
 
-    /// The nodes finish or undo every split while both shards have a leader.
+    /// Checks that a split can make progress. The nodes finish or undo every split as long as both shards have a
+    /// leader.
     fn check_split_continues(&self, entry: &Keyspace, child: u32) -> Result<(), Error> {
         let is_led = |shard: &u32| {
             self.groups.iter().any(|it| it.group_id == entry.group_id(*shard) && leader_of(it).is_some())

@@ -15,8 +15,8 @@ use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-/// The previous plan has taken replicas off the `relieved` nodes. They need a moment to free the space, and do not count as
-/// full meanwhile.
+/// Plans a rebalance. The previous plan has taken replicas off the `relieved` nodes. They need a moment to free the
+/// space, and do not count as full meanwhile.
 pub(super) fn plan(census: Census, request: Request, backoff: Arc<Mutex<Backoff>>, relieved: &[u64]) -> Plan {
     let mut planning = Planning {
         census: &census,
@@ -96,13 +96,13 @@ impl Planning<'_> {
         for (id, &(need, shortfall)) in &planned.unmet {
             let after = &planned.after.groups[id];
             let is_due = leaving.is_empty() || leaving.iter().any(|node| after.voters.contains(node));
-            if let Some(group) = census.group(*id).filter(|_| is_due) {
+            if is_due && let Some(group) = census.group(*id) {
                 self.obstacles.push((group.clone(), explain(need, shortfall, after)));
             }
         }
     }
 
-    /// Interrupted changes come first, because their leftover replicas take headroom.
+    /// The steps of the plan. Interrupted changes come first, because their leftover replicas take headroom.
     fn steps(&self, planned: &MembersPlan) -> Vec<Step> {
         let may_change = |group: &&GroupInfo| self.members.contains_key(&group.group_id);
         let is_interrupted =
@@ -146,7 +146,8 @@ impl Planning<'_> {
     }
 }
 
-/// Continues a sentence that begins with the name of the group. `after` is the group after all steps.
+/// Explains why a need stays unmet, as the rest of a sentence that begins with the name of the group. `after` is the
+/// group after all steps.
 fn explain(need: Need, shortfall: Shortfall, after: &Placed) -> String {
     let (voters, wanted) = (after.voters.len(), text::count(after.replicas, "voter"));
     match need {

@@ -1,5 +1,5 @@
-//! What a user has asked of a rebalance, and the numbers of voters that follow from it. The first plan fixes the request,
-//! so that later plans take no group further down than the one that the user has seen.
+//! The user's request for a rebalance, and the numbers of voters that follow from it. The request is fixed with the
+//! first plan, so that later plans shrink no group further than the plan that the user has seen.
 
 use crate::admin::known::Census;
 use crate::admin::membership::refused;
@@ -13,8 +13,8 @@ pub(super) struct Request {
     pub leaving: Vec<u64>,
     /// The new replica count of every group.
     pub count: Option<usize>,
-    /// Groups may shrink to so many voters, which is all the nodes that remain. Their counts stay, so that they grow
-    /// again when nodes are added.
+    /// The number of remaining nodes, if groups may shrink to that many voters. Their replica counts stay, so that they
+    /// grow again when nodes are added.
     remaining: Option<usize>,
     /// The groups that move to the only node that remains.
     moving_to_single_node: BTreeSet<u32>,
@@ -29,7 +29,8 @@ impl Request {
             )));
         }
         let remaining = replicas.filter(|replicas| *replicas == keeping && !leaving.is_empty());
-        // An only voter moves in two steps, with two voters in between. An earlier run has then drained its node.
+        // A sole voter moves in two steps, with two voters in between. In that state, an earlier run has drained its
+        // node.
         let is_drained = |id: &u64| {
             leaving.contains(id) && census.nodes.iter().any(|node| node.node_id == *id && node.draining)
         };
@@ -42,12 +43,16 @@ impl Request {
             2 => group.voters.iter().any(is_drained) && !has_requested_copies(group),
             _ => false,
         };
-        let moving = census.report.groups.iter().filter(|_| keeping == 1).filter(moves_alone);
+        let mut moving_to_single_node = BTreeSet::new();
+        if keeping == 1 {
+            let moving = census.report.groups.iter().filter(moves_alone);
+            moving_to_single_node.extend(moving.map(|group| group.group_id));
+        }
         Ok(Request {
             leaving: leaving.to_vec(),
-            count: replicas.filter(|_| remaining.is_none()),
+            count: if remaining.is_none() { replicas } else { None },
             remaining,
-            moving_to_single_node: moving.map(|group| group.group_id).collect(),
+            moving_to_single_node,
         })
     }
 

@@ -1,4 +1,4 @@
-//! Takes the steps of a plan. A step that fails ends only the later steps of its own group.
+//! Executes the steps of a plan. A failed step cancels only the later steps of its own group.
 
 use super::{Plan, Step};
 use crate::admin::membership::{Driver, Fault, Goal, Outcome};
@@ -10,10 +10,10 @@ use dtkv_planner::ReplicaCount;
 use futures::future::join_all;
 use std::collections::BTreeSet;
 
-/// So many steps of different groups run at once, if together they copy no more than this.
+/// Steps of different groups run concurrently, up to this number and to `BYTES_AT_ONCE` of copied data.
 const STEPS_AT_ONCE: usize = 8;
 const BYTES_AT_ONCE: u64 = 16 << 20;
-/// An error names at most so many failed steps.
+/// The most failed steps that an error names.
 const FAILURES_NAMED_MAX: usize = 8;
 
 impl Admin {
@@ -21,8 +21,8 @@ impl Admin {
     /// another driver has outdated is skipped, so only [`Admin::plan_again`] shows whether anything is left to do.
     ///
     /// # Errors
-    /// After all other groups have taken their steps: those that have failed, a line each. The error is definite if the
-    /// outcome of all these steps is known. If a new replica count cannot be recorded, that is a line too, and no group
+    /// A failed step does not stop the other groups. The final error has one line for each failed step, and is definite
+    /// if all their outcomes are known. A new replica count that cannot be recorded gets a line too, and then no group
     /// goes below its old count.
     pub async fn rebalance(&self, plan: &Plan, mut done: impl FnMut(&Step) + Send) -> Result<(), Error> {
         let (mut rest, mut failures) = (plan.steps.clone(), Vec::new());
@@ -54,7 +54,8 @@ impl Admin {
         combined(&failures).map_or(Ok(()), Err)
     }
 
-    /// A service carries out a plan every few seconds, so it writes only if a group has another count.
+    /// Records the requested replica count. A service carries out a plan every few seconds, so this writes only if a
+    /// group has another count.
     async fn record_count(&self, plan: &Plan) -> Result<(), Error> {
         let (census, Some(count)) = (&plan.census, plan.request.count) else { return Ok(()) };
         let groups: Vec<&GroupInfo> = census.report.groups.iter().collect();
@@ -119,7 +120,7 @@ fn blocked_groups(step: &Step, outcome: &Result<Outcome, Error>, rest: &[Step]) 
     blocked
 }
 
-/// Keeps a failure for the next plans. Returns whether the step is done.
+/// Records a failure in the backoff state for the next plans. Returns whether the step is done.
 fn record_outcome(plan: &Plan, step: &Step, outcome: Result<Outcome, Error>) -> Result<bool, Error> {
     let (mut backoff, id) = (plan.backoff.lock(), step.change.group);
     backoff.failed_groups.remove(&id);

@@ -12,7 +12,7 @@ pub(super) fn boolean(text: &str) -> Option<bool> {
     }
 }
 
-/// Leading zeros do not make a number octal.
+/// Parses an integer with an optional radix prefix. Leading zeros do not make it octal.
 pub(super) fn integer<T>(text: &str, parse: fn(&str, u32) -> Result<T, ParseIntError>) -> Option<T> {
     let text = text.replace('_', "");
     let prefixed = RADIXES.into_iter().find_map(|(prefix, radix)| Some((text.strip_prefix(prefix)?, radix)));

@@ -1,4 +1,4 @@
-//! Watches whose node does not have enough history.
+//! Handles watches whose next events have been compacted from their node's event history.
 
 use super::{Job, Location, SHORT_HISTORY_PAUSE, Task};
 use crate::channel::Address;

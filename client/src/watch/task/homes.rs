@@ -1,5 +1,5 @@
-//! The choice of a replica for watches, in the [order](Order) of their group. Replicas that fail, lag or lack history are
-//! avoided.
+//! Assigns the watches of each group to a replica, in the group's [order](Order) of preference. Replicas that fail, lag
+//! or lack history are avoided.
 
 use super::{Job, Location, Task};
 use crate::channel::Address;
@@ -12,13 +12,13 @@ use rustc_hash::FxHashSet;
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// The node for the watches of a group.
+/// The node to which the watches of a group are assigned, and the state of the search for one.
 #[derive(Default)]
 pub(super) struct Home {
     pub(super) address: Option<Address>,
     /// That node forwards the watches, because no replica has served them.
     pub(super) is_relayed: bool,
-    /// Determined by the first choice.
+    /// The order of preference, which is fixed when the first replica is chosen.
     pub(super) order: Option<Order>,
     /// When the watches last had to leave a node.
     pub(super) left_at: Option<Instant>,
@@ -37,6 +37,7 @@ impl Task {
         groups.into_iter().for_each(|group| self.settle(group));
     }
 
+    /// Registers the waiting watches of a group on its node. Chooses a node first if it has none.
     pub(super) fn settle(&mut self, group: u32) {
         let Some(home) = self.homes.get(&group) else { return };
         if home.waiting.is_empty() || home.retry_at.is_some_and(|at| at > Instant::now()) {
@@ -45,7 +46,9 @@ impl Task {
         let current = home.address.clone().map(|address| Way { address, is_relayed: home.is_relayed });
         let Some(way) = current.or_else(|| self.choose(group)) else { return self.look(group) };
         let Some(home) = self.homes.get_mut(&group) else { return };
-        (home.address, home.is_relayed, home.retry_at) = (Some(way.address.clone()), way.is_relayed, None);
+        home.address = Some(way.address.clone());
+        home.is_relayed = way.is_relayed;
+        home.retry_at = None;
         let room = if way.is_relayed { self.links.room_at_relays() } else { usize::MAX };
         let waiting: Vec<u64> = home.waiting.iter().copied().take(room).collect();
         waiting.into_iter().for_each(|id| self.register(id, &way));
@@ -56,7 +59,9 @@ impl Task {
         let mut leaving = Vec::new();
         for (group, home) in self.homes.iter_mut().filter(|(_, home)| home.is_relayed) {
             if self.shared.router.detour(*group).is_none() {
-                (home.address, home.is_relayed, home.attempt) = (None, false, 0);
+                home.address = None;
+                home.is_relayed = false;
+                home.attempt = 0;
                 leaving.extend(&home.registrations);
             }
         }
@@ -93,7 +98,9 @@ impl Task {
         self.avoided.retain(|_, until| *until > now);
         let mut replicas = self.shared.router.replicas(group);
         let (detour, attempt) = (self.shared.router.detour(group), self.homes.get(&group)?.attempt);
-        if let Some(way) = detour.filter(|_| attempt as usize >= replicas.len()) {
+        if attempt as usize >= replicas.len()
+            && let Some(way) = detour
+        {
             return (!self.avoided.contains_key(&(group, way.address.clone()))).then_some(way);
         }
         if replicas.is_empty() {

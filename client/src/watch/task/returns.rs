@@ -1,7 +1,7 @@
-//! Brings watches back to the replica that they prefer, after a failure has moved them.
+//! Failback: moves watches back to their preferred replica, after a failure has moved them away.
 //!
-//! Nothing happens while all watches are where they belong. Otherwise the client asks the better nodes from time to
-//! time, and moves a few watches at once when one is ready and has not failed for a while.
+//! Nothing happens while all watches are on their preferred replicas. Otherwise the client probes the preferred nodes
+//! from time to time, and moves a few watches at once when one is ready and has not failed for a while.
 
 use super::homes::Home;
 use super::{Job, LAG_MAX_MS, Task};
@@ -34,7 +34,7 @@ impl Returns {
     }
 }
 
-/// Random, so that clients do not return at the same moment.
+/// The delay until the next check. It has jitter, so that clients do not fail back at the same moment.
 fn pause() -> Duration {
     CHECK_INTERVAL.mul_f64(rand::random_range(0.5..1.0))
 }
@@ -107,7 +107,7 @@ impl Task {
             matches!(&registration.location, Location::At { address: at, .. } if at != address);
         let home = self.homes.get(&registration.spec.group);
         if is_elsewhere && home.is_some_and(|home| home.address.as_ref() == Some(address)) {
-            // Its current node has the history, even if the next one does not.
+            // Start a new search, because the current node has the history even if the next one does not.
             registration.search = None;
             self.leave(id);
             self.register(id, &Way::direct(address.clone()));

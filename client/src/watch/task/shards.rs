@@ -8,7 +8,7 @@ use crate::group::resolver::Lookup;
 use crate::retry;
 
 impl Task {
-    /// For a registration that is on no node.
+    /// Starts to look up the shard of a registration that is on no node.
     pub(super) fn locate(&mut self, id: u64, lookup: Lookup) {
         let (Some(registration), Some(handle)) = (self.registrations.get(&id), self.handle.upgrade()) else {
             return;
@@ -21,7 +21,8 @@ impl Task {
         }));
     }
 
-    /// The registration keeps its index and generation, so the shard decides whether events are missing.
+    /// Moves a registration to the shard that was found. It keeps its index and generation, so the shard decides
+    /// whether events are missing.
     pub(super) fn located(&mut self, id: u64, found: Result<Shard, Error>) {
         let shard = match found {
             Ok(shard) => shard,

@@ -67,7 +67,7 @@ impl Group {
 }
 
 struct Driver {
-    /// `None` once it has ended.
+    /// `None` once the driver has finished.
     goal: Option<Goal>,
     /// The step that it is about to send, and the index that it has read.
     pending: Option<(Next, u64)>,
@@ -115,7 +115,7 @@ fn two_drivers_never_take_a_group_past_its_count() {
         for _ in 0..ACTIONS_MAX {
             let driver = random.below(2) as usize;
             drivers[driver].act(&mut group, &mut random);
-            // An only voter has its replacement beside it until it has handed over.
+            // A sole voter stays beside its replacement until it has handed over the leadership.
             let is_handing_over = voters == 1 && group.voters.len() == 2;
             assert!(allowed.contains(&group.voters.len()) || is_handing_over, "seed {seed}: {group:?}");
             if drivers.iter().all(|driver| driver.goal.is_none()) {

@@ -18,13 +18,15 @@ pub(super) struct Ancestor<'a> {
 }
 
 impl<'a> Ancestor<'a> {
-    /// The nearest one, which has the newest keys. Fails if a replica may have them, but cannot be copied.
+    /// Finds the nearest ancestor that has the keys of a shard, because its keys are the newest. Fails if a replica may
+    /// have them, but cannot be copied.
     pub fn of(groups: &'a [GroupInfo], entry: &Keyspace, number: u32) -> Result<Option<Ancestor<'a>>, Error> {
         let lost = entry.shard(number);
         let parent = |child: &u32| entry.parent_of(*child).map(|parent| parent.number);
         for ancestor in std::iter::successors(parent(&number), parent) {
             let group = groups.iter().find(|group| group.group_id == entry.group_id(ancestor));
-            if let Some(found) = group.map(|group| Ancestor::in_group(group, &lost)).transpose()?.flatten() {
+            let Some(group) = group else { continue };
+            if let Some(found) = Ancestor::in_group(group, &lost)? {
                 return Ok(Some(found));
             }
         }
@@ -56,7 +58,7 @@ impl<'a> Ancestor<'a> {
         Ok(None)
     }
 
-    /// About how much memory a descendant takes.
+    /// Estimates the memory that a descendant takes.
     pub fn memory_bytes_of(&self, heir: &Shard) -> u64 {
         self.leader.tree_bytes >> (heir.level - self.shard.level)
     }
