@@ -181,12 +181,12 @@ pub struct DtKvBackupStatus {
 }
 
 impl DtKvBackup {
-    /// Its phase, also before the operator has seen it.
+    /// The phase of the backup; `Pending` until the operator has written one.
     pub fn phase(&self) -> BackupPhase {
         self.status.as_ref().and_then(|status| status.phase).unwrap_or(BackupPhase::Pending)
     }
 
-    /// Whether it has completed or failed.
+    /// Whether the backup has completed or failed.
     pub fn has_ended(&self) -> bool {
         matches!(self.phase(), BackupPhase::Completed | BackupPhase::Failed)
     }
@@ -197,7 +197,7 @@ fn prunes_only_if_whole() -> Rule {
         .message("spec.keep requires a backup of all groups")
 }
 
-/// A path would be a directory of the pod, and vanish with it.
+/// Requires a bucket URL. A plain path would be a directory in the pod, and vanish with it.
 fn names_a_bucket() -> Rule {
     Rule::new("self.url.matches('^(s3|gs|az)://[^/@?#][^@?#]*$')")
         .message("url must be like s3://bucket/folder, gs://bucket/folder or az://container/folder, without credentials")

@@ -248,9 +248,12 @@ pub struct DtKvClusterSpec {
 }
 
 impl DtKvClusterSpec {
-    /// The number of nodes that the cluster should have, if it has so many now.
+    /// The number of nodes that the cluster should have, given that it has `present` now. With autoscaling, existing
+    /// nodes are kept up to `maxNodes`.
     pub fn wanted_nodes(&self, present: usize) -> u32 {
-        self.autoscale.as_ref().map_or(0, |autoscale| autoscale.max_nodes.min(present as u32)).max(self.nodes)
+        let autoscaled =
+            self.autoscale.as_ref().map_or(0, |autoscale| autoscale.max_nodes.min(present as u32));
+        autoscaled.max(self.nodes)
     }
 
     /// A specification of this version with all defaults.
@@ -300,12 +303,12 @@ impl DtKvCluster {
         self.spec.tls.as_ref().map(|tls| tls.mode).or(default).unwrap_or(TlsMode::Disabled)
     }
 
-    /// The stage of new pods.
+    /// The TLS stage that new pods get.
     pub fn tls_stage(&self) -> TlsStage {
         self.status.as_ref().and_then(|status| status.tls_stage).unwrap_or_default()
     }
 
-    /// Whether it is the temporary cluster of a restore test.
+    /// Whether this is the temporary cluster of a restore test.
     pub fn is_restore_test(&self) -> bool {
         self.metadata.owner_references.iter().flatten().any(|owner| owner.kind == "DtKvBackupSchedule")
     }

@@ -21,9 +21,9 @@ pub const SCALE_IN_BLOCKED: &str = "ScaleInBlocked";
 pub const NODE_NEEDED: &str = "NodeNeeded";
 /// The first groups were created. Never becomes false again.
 pub const BOOTSTRAPPED: &str = "Bootstrapped";
-/// No replica is damaged or disputed, and no node keeps a state set aside.
+/// No replica is damaged or disputed, and no node keeps a quarantined state.
 pub const INTACT: &str = "Intact";
-/// The specification has no mistakes.
+/// The specification has passed validation.
 pub const VALID: &str = "Valid";
 /// Nodes encrypt as specified, and their certificates can be renewed.
 pub const TLS_READY: &str = "TlsReady";
@@ -37,7 +37,7 @@ pub const TRUST_PUBLISHED: &str = "TrustPublished";
 pub const KEYSPACES_OBSERVED: &str = "KeyspacesObserved";
 /// A keyspace accepts writes that grow its data.
 pub const WITHIN_QUOTA: &str = "WithinQuota";
-/// False on a keyspace that began empty because the restore of its cluster did not bring it back. Otherwise missing.
+/// Set to false on a keyspace that began empty because it was not restored with its cluster. Missing otherwise.
 pub const RESTORED: &str = "Restored";
 
 /// A node serves; a cluster serves and matches its specification.
@@ -112,15 +112,15 @@ pub fn set(
     conditions.sort_by(|a, b| a.type_.cmp(&b.type_));
 }
 
-/// What a tool that waits for an object should make of it.
+/// The overall state of an object, for tools such as Helm and Flux that wait for it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Outlook {
-    /// The object has what it specifies.
+    /// The object matches its specification.
     Ready,
-    /// It may still get there.
+    /// The object is not ready yet, but may still become ready.
     Waiting,
-    /// It has failed.
+    /// The object will not become ready without intervention.
     Stalled,
 }
 

@@ -1,4 +1,4 @@
-//! The definitions (CRDs) and the schema of the chart's values, as generated files.
+//! Generates the CRD manifests, and the JSON schema of the Helm chart's values.
 
 use crate::{
     DtKvAccess, DtKvBackup, DtKvBackupSchedule, DtKvCluster, DtKvKeyspace, DtKvNode, DtKvRebalance,
@@ -8,11 +8,11 @@ use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::CustomRe
 use kube::CustomResourceExt;
 use serde_json::{Map, Value, json};
 
-/// A definition and the name of its file.
+/// A CRD and the name of its file.
 pub struct Definition {
-    /// Name of its file, like `dtkv.dev_dtkvclusters.yaml`.
+    /// The file name, like `dtkv.dev_dtkvclusters.yaml`.
     pub file: String,
-    /// The definition as the API server gets it.
+    /// The CRD as it is sent to the API server.
     pub value: Value,
 }
 
@@ -21,13 +21,13 @@ impl Definition {
         let file = format!("{}_{}.yaml", definition.spec.group, definition.spec.names.plural);
         let mut value = serde_json::to_value(definition)?;
         tidy(&mut value);
-        // Helm and Flux take an object without a status for ready. This generation makes them wait for the operator.
+        // Helm and Flux treat an object without a status as ready. This default makes them wait for the operator.
         let status = &mut value["spec"]["versions"][0]["schema"]["openAPIV3Schema"]["properties"]["status"];
         status["default"] = json!({"observedGeneration": -1});
         Ok(Definition { file, value })
     }
 
-    /// The definition as YAML.
+    /// The CRD as YAML.
     ///
     /// # Errors
     /// If a value cannot be written as YAML. A test checks that this does not happen.
@@ -36,7 +36,7 @@ impl Definition {
     }
 }
 
-/// All definitions, in the order of installation.
+/// All CRDs, in the order of installation.
 ///
 /// # Errors
 /// If a definition cannot be written as JSON. A test checks that this does not happen.

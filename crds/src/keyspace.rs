@@ -312,7 +312,7 @@ pub struct Allowance {
 }
 
 const LABEL: &str = "^[a-z0-9]([-a-z0-9]*[a-z0-9])?$";
-/// A rule for each item of a list would exceed the cost limit of the API server.
+/// A quantity, as a pattern. A CEL rule for each item of a list would exceed the API server's cost limit.
 const SIZE: &str = "^[0-9]+([.][0-9]+)?([KMGTP]i|[kMGTP])?$";
 
 fn one() -> u32 {
@@ -323,7 +323,7 @@ fn allowed_shards() -> u32 {
     64
 }
 
-/// With its namespace, it must fit the name of a keyspace.
+/// Limits the object's name, so that `NAMESPACE.NAME` is a valid keyspace name.
 fn name_fits() -> Rule {
     Rule::new("size(self.metadata.name) <= 63")
         .message("the name of a DtKvKeyspace must have at most 63 characters")
@@ -352,7 +352,7 @@ fn shards_have_a_depth() -> Rule {
         .field_path(".partitionDepth")
 }
 
-/// The lower limit catches 0, which nodes take as no limit, and 500m for 500M.
+/// Requires a quota of at least 1Ki. That catches 0, which nodes treat as unlimited, and the typo 500m for 500M.
 fn quota_is_a_size() -> Rule {
     Rule::new(
         "!has(self.quota) || (isQuantity(string(self.quota)) && \

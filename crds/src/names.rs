@@ -10,7 +10,8 @@ pub const LABEL_NODE_ID: &str = "dtkv.dev/node-id";
 pub const LABEL_KEYSPACE: &str = "dtkv.dev/keyspace";
 /// Annotation with the id of the store, on volume claims, because they outlive the cluster's object.
 pub const ANNOTATION_CLUSTER_ID: &str = "dtkv.dev/cluster-id";
-/// Annotation with the [`home`] of the store, on volume claims, so that copies of them are recognized elsewhere.
+/// Annotation on volume claims with the namespace and name of their cluster (see [`home`]), so that the operator
+/// recognizes claims that were copied elsewhere.
 pub const ANNOTATION_HOME: &str = "dtkv.dev/home";
 /// Annotation with the number of groups that exist, on volume claims, because they outlive the cluster's object.
 pub const ANNOTATION_GROUPS: &str = "dtkv.dev/groups";
@@ -179,12 +180,13 @@ pub fn is_own_secret(cluster: &str, name: &str) -> bool {
     is_of_node || name == ca_secret(cluster) || name == operator_secret(cluster)
 }
 
-/// Name of the cluster in which a schedule tests its backups. That of a cluster has at most 40 characters.
+/// Name of the temporary cluster in which a schedule tests its backups. The schedule's name is truncated, because a
+/// cluster name has at most 40 characters.
 pub fn restore_test(schedule: &str) -> String {
     format!("{schedule:.27}-restore-test")
 }
 
-/// Name of the keyspace of a `DtKvKeyspace`. Namespaces have no dots, so no two objects get the same.
+/// Name of the keyspace of a `DtKvKeyspace`. It is unique, because namespaces contain no dots.
 pub fn keyspace(namespace: &str, name: &str) -> String {
     format!("{namespace}.{name}")
 }
@@ -256,8 +258,8 @@ pub fn volume_labels(cluster: &str, id: u64) -> BTreeMap<String, String> {
     all
 }
 
-/// The sync options of a volume claim with the missing ones added; `None` if none is missing. Options that a user has
-/// set keep their values.
+/// Adds the options that protect a volume claim from Argo CD to its `live` sync options. Options that a user has set
+/// keep their values. Returns `None` if none was missing.
 pub fn sync_options(live: &str) -> Option<String> {
     let options = || live.split(',').map(str::trim).filter(|option| !option.is_empty());
     let name = |option: &str| option.split('=').next().unwrap_or_default().trim().to_owned();

@@ -1,4 +1,4 @@
-//! Merges `spec.podTemplate.spec` into the pods that the operator creates.
+//! Merges `spec.podTemplate.spec` into the pods that the operator creates, much like a strategic merge patch.
 
 use crate::names::{CONTAINER_NODE, VOLUME_CONFIG, VOLUME_DATA};
 use k8s_openapi::api::core::v1::PodSpec;
@@ -64,7 +64,7 @@ pub fn overlay(pod: &PodSpec, over: &Map<String, Value>) -> Result<Laid, Overlay
     Ok(Laid { spec: merged, unknown })
 }
 
-/// The first field of `over` that is not in `laid`.
+/// The path of the first field of `over` that `laid`, the merged spec after a round trip through [`PodSpec`], has lost.
 fn missing(over: &Value, laid: &Value) -> Option<String> {
     match (over, laid) {
         (Value::Object(over), Value::Object(laid)) => over.iter().find_map(|(name, value)| {
@@ -126,7 +126,7 @@ fn check_node(container: &Value) -> Result<(), String> {
     }
 }
 
-/// This field of every item of a list.
+/// The string `field` of every item of a list.
 fn texts<'a>(list: Option<&'a Value>, field: &str) -> impl Iterator<Item = &'a str> {
     let items = list.and_then(Value::as_array).into_iter().flatten();
     items.filter_map(move |item| item.get(field)?.as_str())

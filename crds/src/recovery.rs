@@ -1,4 +1,4 @@
-//! `DtKvUnsafeRecovery`: the way back for groups that have lost their quorum for good.
+//! `DtKvUnsafeRecovery`: revives groups that have lost their quorum for good, at the risk of losing data.
 
 use crate::condition::Condition;
 use crate::node::ClusterRef;

@@ -1,9 +1,12 @@
 //! Validation rules (CEL) that the API server enforces.
 //!
-//! Three pitfalls shape them. A quantity may be a number, so it is converted to a string before it is compared. A rule
-//! with `oldSelf` on an optional field does not run when the field is added or removed, so such rules belong to its
-//! parent. Rules on the status do not run when the whole status is removed, so those that protect its fields belong to
-//! the root.
+//! Three pitfalls shape the rules:
+//!
+//! - A quantity may be a number, so it is converted to a string before it is compared.
+//! - A transition rule (one with `oldSelf`) on an optional field does not run when the field is added or removed, so it
+//!   is attached to the parent.
+//! - Rules on the status do not run when the whole status is removed, so those that protect its fields are attached to
+//!   the root.
 
 use kube::core::Rule;
 
@@ -13,13 +16,13 @@ pub(crate) fn cluster_name() -> Rule {
         .message("the name of a DtKvCluster must have at most 40 characters: lower case letters, digits and '-', starting with a letter")
 }
 
-/// Excludes the names of the services and the ConfigMap of other clusters.
+/// Rejects names that could collide with the Services or the ConfigMap of another cluster.
 pub(crate) fn cluster_name_is_free() -> Rule {
     Rule::new("!self.metadata.name.endsWith('-peers') && !self.metadata.name.endsWith('-config')")
         .message("the name of a DtKvCluster must not end in -peers or -config")
 }
 
-/// A name that becomes part of the names of other objects.
+/// Restricts a name that becomes part of the names of other objects.
 pub(crate) fn name_fits(kind: &str, length_max: usize) -> Rule {
     let message = format!(
         "the name of a {kind} must have at most {length_max} characters: lower case letters, digits and '-', starting with a letter"
@@ -30,9 +33,9 @@ pub(crate) fn name_fits(kind: &str, length_max: usize) -> Rule {
     .message(message.as_str())
 }
 
-/// A cluster must not begin with parts of two backups, or empty in the place of one. So the choice of a backup is final
-/// once groups are being stored, while the way to reach it can always change. Once a cluster has its groups, a backup has
-/// no effect, so only an optional one can be chosen.
+/// Restricts changes of `spec.bootstrap`. A cluster must not start with parts of two backups, nor empty instead of with
+/// one. So the choice of backup is final once groups are being stored, though the settings for reaching it can always
+/// change. After the bootstrap a backup has no effect, so the choice can only change to none or to an optional one.
 pub(crate) fn bootstrap_stays() -> Rule {
     let (new, old) = ("self.spec.bootstrap.backup", "oldSelf.spec.bootstrap.backup");
     let is_set = |backup: &str, flag: &str| format!("(has({backup}.{flag}) && {backup}.{flag})");
@@ -99,14 +102,14 @@ pub(crate) fn stays_set(field: &str, what: &str) -> Rule {
         .field_path(format!(".{field}"))
 }
 
-/// Volumes are bound to zones, which are values of this label.
+/// Makes `topologyKey` immutable, because volumes are bound to zones, which are values of that label.
 pub(crate) fn topology_key_stays() -> Rule {
     Rule::new("self.topologyKey == oldSelf.topologyKey")
         .message("spec.placement.topologyKey cannot be changed")
         .field_path(".topologyKey")
 }
 
-/// A semantic version, because it decides which updates are possible.
+/// Requires a semantic version, because the version decides which upgrades are possible.
 pub(crate) fn version() -> Rule {
     Rule::new(
         "self.matches('^(0|[1-9][0-9]*)[.](0|[1-9][0-9]*)[.](0|[1-9][0-9]*)(-[0-9A-Za-z][0-9A-Za-z.-]*)?$')",
@@ -114,7 +117,8 @@ pub(crate) fn version() -> Rule {
     .message("spec.version must be a version like 1.2.3")
 }
 
-/// An even number tolerates no more failures than the odd one below it, and more than 7 voters gain nothing.
+/// Allows 1, 3, 5 or 7 replicas. An even number tolerates no more failures than the odd one below it, and more than 7
+/// voters gain nothing.
 pub(crate) fn replicas_odd() -> Rule {
     Rule::new("self.replicas in [1, 3, 5, 7]")
         .message("spec.groups.replicas must be 1, 3, 5 or 7")
@@ -140,14 +144,15 @@ pub(crate) fn enough_nodes() -> Rule {
         .field_path(".nodes")
 }
 
-/// The files of a node need some room.
+/// Requires enough disk space for a node's own files.
 pub(crate) fn size_enough() -> Rule {
     Rule::new("isQuantity(string(self.size)) && quantity(string(self.size)).compareTo(quantity('64Mi')) >= 0")
         .message("spec.storage.size must be a quantity of at least 64Mi, like 10Gi")
         .field_path(".size")
 }
 
-/// Volumes cannot shrink. A size that they did not reach can be set back, and any size until the cluster has groups.
+/// Forbids lowering the size, because volumes cannot shrink. Two exceptions: before the cluster has groups, and down to
+/// the actual size after an expansion that did not happen.
 pub(crate) fn size_grows() -> Rule {
     Rule::new(
         "!has(oldSelf.status) || !has(oldSelf.status.bootstrappedAt) || !isQuantity(string(self.spec.storage.size)) || \
@@ -159,21 +164,21 @@ pub(crate) fn size_grows() -> Rule {
     .field_path(".spec.storage.size")
 }
 
-/// The moves of one node count for the whole cluster.
+/// The per-node limit on moves must not exceed the cluster-wide one.
 pub(crate) fn moves_fit() -> Rule {
     Rule::new("self.maxConcurrentMovesPerNode <= self.maxConcurrentMoves")
         .message("spec.rebalance.maxConcurrentMovesPerNode must not exceed maxConcurrentMoves")
         .field_path(".maxConcurrentMovesPerNode")
 }
 
-/// Names of settings.
+/// Requires the form `section.key` for the names of settings.
 pub(crate) fn settings_named() -> Rule {
     Rule::new("self.all(name, name.matches('^[a-z]+[.][a-z_]+$'))").message(
         "names in spec.settings must have the form section.key; dtkv-node config --print-default lists them",
     )
 }
 
-/// Settings reserved for the operator.
+/// Rejects settings that are reserved for the operator.
 pub(crate) fn settings_free() -> Rule {
     Rule::new(
         "self.all(name, !name.startsWith('listen.') && !name.startsWith('cluster.') && \
@@ -182,7 +187,7 @@ pub(crate) fn settings_free() -> Rule {
     .message("node.id, node.data_dir, listen.* and cluster.* are reserved for the operator")
 }
 
-/// Labels and annotations reserved for the operator.
+/// Rejects labels and annotations that are reserved for the operator.
 pub(crate) fn pod_metadata_free() -> Rule {
     Rule::new(
         "(!has(self.metadata.labels) || self.metadata.labels.all(key, !key.startsWith('dtkv.dev/') && \
@@ -193,7 +198,7 @@ pub(crate) fn pod_metadata_free() -> Rule {
     .message("labels and annotations with the prefixes dtkv.dev/ and app.kubernetes.io/ are reserved for the operator")
 }
 
-/// Volumes reserved for the operator.
+/// Rejects volume names that are reserved for the operator.
 pub(crate) fn pod_volumes_free() -> Rule {
     Rule::new(
         "!has(self.spec) || !has(self.spec.volumes) || \
@@ -202,7 +207,7 @@ pub(crate) fn pod_volumes_free() -> Rule {
     .message("the volume names data and config are reserved for the operator")
 }
 
-/// Excludes mounts that would hide the operator's or a part of them.
+/// Rejects mounts that would shadow the operator's mounts, or a part of them.
 pub(crate) fn pod_mounts_free() -> Rule {
     Rule::new(
         "!has(self.spec) || !has(self.spec.containers) || self.spec.containers.all(container, \
@@ -231,7 +236,7 @@ pub(crate) fn replaces_older() -> Rule {
         .field_path(".replaces")
 }
 
-/// Only some modes apply to listed nodes.
+/// Requires `spec.nodes` for the modes that act on listed nodes, and forbids it for the others.
 pub(crate) fn nodes_as_mode() -> Rule {
     Rule::new("(self.mode in ['AddNodes', 'RemoveNodes']) == (size(self.nodes) > 0)")
         .message("spec.nodes must list nodes for AddNodes and RemoveNodes, and must be empty for other modes")

@@ -1,4 +1,4 @@
-//! The Helm charts, rendered by a real Helm, and their alerts, read by Prometheus; and how GitOps tools read statuses.
+//! Tests the Helm charts with a real Helm, their alerts with `promtool`, and how GitOps tools interpret statuses.
 
 mod files;
 mod gitops;

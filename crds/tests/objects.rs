@@ -1,4 +1,4 @@
-//! The definitions as they are installed: their files, their rules, their examples, their size.
+//! Tests of the CRDs as installed: their files, validation rules, examples and size.
 
 mod definitions;
 mod examples;

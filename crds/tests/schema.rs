@@ -1,5 +1,4 @@
-//! What the API server does with an object besides evaluating rules: it fills in defaults and checks
-//! the structure. As much of it as our definitions use.
+//! Emulates the API server's defaulting and structural validation, as far as our CRDs use them.
 
 use dtkv_crds::{Definition, definitions};
 use kube_cel::{Validator, apply_defaults};
@@ -18,7 +17,7 @@ pub fn schema(definition: &Definition) -> &Value {
     &definition.value["spec"]["versions"][0]["schema"]["openAPIV3Schema"]
 }
 
-/// What the API server would store of `new`, written over `old`.
+/// The object that the API server would store if `new` were written over `old`.
 pub fn store(schema: &Value, old: Option<&Value>, new: &Value) -> Result<Value, String> {
     let complete = apply_defaults(schema, new);
     let mut faults = Vec::new();

@@ -1,4 +1,5 @@
-//! All calls to the API server. Each has a timeout, and writes are counted.
+//! A wrapper around the Kubernetes API client. It gives every call a timeout, counts writes, and bounds the size of
+//! list pages.
 
 mod lean;
 
@@ -24,11 +25,11 @@ const PAGE: u32 = 500;
 /// A larger page is requested again with fewer objects, so that large objects cannot exhaust the memory.
 const PAGE_BYTES_MAX: u64 = 2 << 20;
 
-/// The position in a list.
+/// The position in a paginated list.
 pub struct Cursor {
     /// Objects per page.
     limit: u32,
-    /// The token of the next page.
+    /// The `continue` token of the next page.
     next: Option<String>,
 }
 
@@ -64,7 +65,6 @@ impl<K> Kind for K where
 }
 
 impl Namespaced {
-    /// Access to `namespace`.
     pub fn new(client: Client, namespace: &str, metrics: Metrics) -> Namespaced {
         Namespaced { client, namespace: namespace.to_owned(), metrics }
     }
@@ -79,18 +79,12 @@ impl Namespaced {
     }
 
     /// Reads an object; `None` if it does not exist.
-    ///
-    /// # Errors
-    /// When the API server refuses or does not answer.
     pub async fn get<K: Kind>(&self, name: &str) -> Result<Option<K>, Failure> {
         let doing = doing::<K>("get", name);
         timed(&doing, self.api::<K>().get_opt(name)).await
     }
 
     /// Reads the JSON at `directory/name` on the API server.
-    ///
-    /// # Errors
-    /// When the API server refuses or does not answer.
     pub async fn document(&self, directory: &str, name: &str) -> Result<Value, Failure> {
         let call = async {
             let request = Request::new(directory).get(name, &GetParams::default());
@@ -100,18 +94,12 @@ impl Namespaced {
     }
 
     /// Reads all objects with these labels, without a cache.
-    ///
-    /// # Errors
-    /// When the API server refuses or does not answer.
     pub async fn list<K: Kind>(&self, labels: &str) -> Result<Vec<K>, Failure> {
         self.list_as(labels, Some).await
     }
 
-    /// Reads all objects of a kind that users create, as [`Lean`] ones. Leaves out those that are invalid, that are being
-    /// deleted, or that are not wanted.
-    ///
-    /// # Errors
-    /// When the API server refuses or does not answer.
+    /// Lists a kind that users create, parsed through [`Lean`] to bound memory. Skips objects that are invalid, are
+    /// being deleted, or fail `is_wanted`.
     pub async fn list_lean<K: Kind>(&self, is_wanted: impl Fn(&K) -> bool) -> Result<Vec<K>, Failure> {
         let is_kept = |object: &K| object.meta().deletion_timestamp.is_none() && is_wanted(object);
         self.list_as("", |object: Lean<K>| object.parse().filter(is_kept)).await
@@ -133,10 +121,7 @@ impl Namespaced {
         }
     }
 
-    /// Reads the page at the cursor, and advances it. An empty namespace means all.
-    ///
-    /// # Errors
-    /// When the API server refuses or does not answer.
+    /// Reads the page at the cursor, and advances the cursor. An empty namespace means all namespaces.
     pub async fn page<K: Kind>(&self, labels: &str, cursor: &mut Cursor) -> Result<Vec<K>, Failure> {
         let doing = doing::<K>("list", labels);
         loop {
@@ -148,7 +133,8 @@ impl Namespaced {
         }
     }
 
-    /// `None` if the page is too large. One object never is, because the API server limits its size.
+    /// Reads one page, or returns `None` if it reaches `PAGE_BYTES_MAX`. A page of one object is always accepted,
+    /// because the API server limits an object's size.
     async fn small_page<K: Kind>(
         &self,
         labels: &str,
@@ -169,19 +155,13 @@ impl Namespaced {
     }
 
     /// Creates an object; `None` if the name exists already.
-    ///
-    /// # Errors
-    /// When the API server refuses or does not answer.
     pub async fn create<K: Kind + Serialize>(&self, object: &K) -> Result<Option<K>, Failure> {
         let doing = doing::<K>("create", &object.name_any());
         let text = serde_json::to_value(object);
         self.create_from(&text.map_err(|error| Failure::api(doing, kube::Error::SerdeError(error)))?).await
     }
 
-    /// Creates an object that may have fields that its type lacks; `None` if the name exists already.
-    ///
-    /// # Errors
-    /// When the API server refuses or does not answer.
+    /// Creates an object from JSON, which may have fields that the Rust type lacks; `None` if the name exists already.
     pub async fn create_from<K: Kind>(&self, object: &Value) -> Result<Option<K>, Failure> {
         match self.post::<K>(object, false).await {
             Ok(made) => {
@@ -193,10 +173,7 @@ impl Namespaced {
         }
     }
 
-    /// Lets the API server check an object without creating it. It refuses unknown fields.
-    ///
-    /// # Errors
-    /// When the API server refuses or does not answer.
+    /// Creates an object in a server-side dry run, with strict field validation.
     pub async fn rehearse<K: Kind>(&self, object: &Value) -> Result<(), Failure> {
         self.post::<K>(object, true).await.map(drop)
     }
@@ -211,7 +188,7 @@ impl Namespaced {
             let request = Request::new(path).create(&params, object.to_string().into_bytes());
             let mut request = request.map_err(kube::Error::BuildRequest)?;
             if is_rehearsal {
-                // `PostParams` has no such field.
+                // `PostParams` has no option for field validation.
                 let strict = format!("{}&fieldValidation=Strict", request.uri());
                 *request.uri_mut() =
                     strict.parse().map_err(|error| kube::Error::HttpError(From::from(error)))?;
@@ -221,10 +198,7 @@ impl Namespaced {
         timed(&doing, call).await
     }
 
-    /// Applies an object (server-side apply).
-    ///
-    /// # Errors
-    /// When the API server refuses or does not answer.
+    /// Applies an object with server-side apply, overriding conflicts.
     pub async fn apply<K: Kind + Serialize>(&self, object: &K) -> Result<K, Failure> {
         let name = object.name_any();
         let doing = doing::<K>("apply", &name);
@@ -235,10 +209,7 @@ impl Namespaced {
         Ok(applied)
     }
 
-    /// Changes single fields of an object.
-    ///
-    /// # Errors
-    /// When the API server refuses or does not answer.
+    /// Changes single fields of an object with a merge patch.
     pub async fn merge<K: Kind>(&self, name: &str, change: &Value) -> Result<K, Failure> {
         let doing = doing::<K>("patch", name);
         let params = PatchParams { field_manager: Some(names::MANAGER.to_owned()), ..PatchParams::default() };
@@ -248,10 +219,8 @@ impl Namespaced {
         Ok(patched)
     }
 
-    /// Applies the part of a status that `manager` owns. With a version, this fails if the object has changed since.
-    ///
-    /// # Errors
-    /// When the API server refuses or does not answer.
+    /// Applies the part of a status that the field manager `manager` owns. Given a resource version, this fails if the
+    /// object has changed since.
     pub async fn apply_status<K: Kind>(
         &self,
         name: &str,
@@ -277,9 +246,6 @@ impl Namespaced {
     }
 
     /// Deletes an object if it still has this uid. Succeeds if it does not exist.
-    ///
-    /// # Errors
-    /// When the API server refuses or does not answer.
     pub async fn delete<K: Kind>(&self, name: &str, uid: Option<&str>) -> Result<(), Failure> {
         let preconditions =
             uid.map(|uid| Preconditions { uid: Some(uid.to_owned()), resource_version: None });
@@ -287,9 +253,6 @@ impl Namespaced {
     }
 
     /// Deletes an object unless it has changed since it was read.
-    ///
-    /// # Errors
-    /// When the API server refuses or does not answer.
     pub async fn delete_unchanged<K: Kind>(&self, object: &K) -> Result<(), Failure> {
         let seen = Preconditions { uid: object.uid(), resource_version: object.resource_version() };
         self.delete_if::<K>(&object.name_any(), Some(seen)).await

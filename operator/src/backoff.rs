@@ -1,4 +1,4 @@
-//! Back-off for each object, which kube lacks.
+//! Exponential backoff with jitter for each object, which kube-rs does not provide.
 
 use parking_lot::Mutex;
 use std::collections::HashMap;
@@ -6,8 +6,8 @@ use std::hash::Hash;
 use std::time::Duration;
 
 const FIRST: Duration = Duration::from_secs(1);
-/// Longest delay. It is short because no event reports that the cause is repaired, and because some requests to the
-/// store expire and must be renewed (an eviction of leaders after 5 min).
+/// The maximum delay. It is short because no event reports that the cause of a failure is fixed, and because some
+/// requests to the store expire and must be renewed (a leader eviction after 5 min).
 pub const LONGEST: Duration = Duration::from_secs(60);
 
 /// Counts the consecutive failures of each object.
@@ -37,8 +37,8 @@ impl<K: Eq + Hash> Backoff<K> {
     }
 }
 
-/// Doubles with each failure, from 1 s to 1 min. `jitter` (0 to 1) subtracts up to a quarter, so that objects that
-/// failed together are not retried together.
+/// The delay after so many consecutive failures. It doubles from 1 s to 1 min. `jitter` (0 to 1) subtracts up to a
+/// quarter, so that objects that failed together are not retried together.
 pub fn delay(failures: u32, jitter: f64) -> Duration {
     let doubled = FIRST.saturating_mul(1u32.checked_shl(failures.saturating_sub(1)).unwrap_or(u32::MAX));
     doubled.min(LONGEST).mul_f64(1.0 - 0.25 * jitter.clamp(0.0, 1.0))

@@ -19,7 +19,7 @@ use dtkv_crds::DtKvBackup;
 use jiff::Timestamp;
 use kube::{Resource, ResourceExt};
 
-/// The first version of the nodes with backups.
+/// The first node version that supports backups.
 pub const SINCE: (u64, u64) = (0, 20);
 
 /// Warnings in the message of a completed backup, which its schedule then shows too.
@@ -50,7 +50,7 @@ fn owns(owner: &impl Resource, object: &impl Resource) -> bool {
     crate::cluster::apply::controller(object).is_some_and(|uid| owner.meta().uid.as_deref() == Some(uid))
 }
 
-/// In whole seconds, as the API server stores times.
+/// The current time in whole seconds, as the API server stores times.
 fn now() -> Timestamp {
     Timestamp::from_second(Timestamp::now().as_second()).unwrap_or_default()
 }

@@ -1,4 +1,5 @@
-//! The controller of `DtKvCluster`: reads Kubernetes and the store for the decisions, and carries them out.
+//! Reconciles `DtKvCluster` objects: observes Kubernetes and the store for the decision logic, and carries out its
+//! steps.
 
 pub mod addition;
 pub mod apply;

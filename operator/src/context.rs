@@ -20,21 +20,18 @@ use parking_lot::Mutex;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use tokio_util::sync::CancellationToken;
 
-/// State that all reconciles of one leadership share.
+/// State that all reconciles share while this process is the leader.
 pub struct Context {
-    /// Client of the API server.
     pub client: Client,
     /// Connections to store nodes.
     pub stores: Stores,
-    /// The operator's own metrics.
     pub metrics: Metrics,
     /// State behind `/readyz`.
     pub readiness: Readiness,
-    /// Publishes events.
     pub events: Events,
     /// Known machines and volumes.
     pub machines: Machines,
-    /// Back-off, by uid of the cluster's object.
+    /// Backoff of failed reconciles, by uid of the cluster's object.
     pub backoff: Backoff<String>,
     /// Where the process aborts, in tests.
     pub failpoints: Failpoints,
@@ -50,32 +47,32 @@ pub struct Context {
     pub pod_users: Mutex<PodUsers>,
     /// Cancelled when another operator has taken over.
     pub step_down: CancellationToken,
-    /// What this process remembers of clusters, by the uid of their object.
+    /// The in-memory state of each cluster, by the uid of its object.
     pub clusters: Mutex<HashMap<String, Remembered>>,
 }
 
-/// What this process remembers of a cluster while it leads. Losing it costs time, never safety.
+/// The soft state of one cluster, kept in memory while this process is the leader. Losing it costs time, never safety.
 #[derive(Clone, Debug, Default)]
 pub struct Remembered {
     /// Namespace and name of the object.
     pub of: (String, String),
-    /// Memory of the decisions.
+    /// State that the decision logic carries from one reconcile to the next.
     pub memory: Memory,
-    /// The epoch of this leadership, once it is recorded.
+    /// This operator's fencing epoch for the cluster, once it is recorded in the status.
     pub epoch: Option<u64>,
     /// Whether an operation was running in the last reconcile.
     pub is_busy: bool,
     /// Consecutive reconciles that could not read the cluster.
     pub unseen: u32,
-    /// What the API server refused recently.
+    /// Requests that the API server has refused recently.
     pub refusals: Refusals,
     /// The API server's verdict on the pod template, with the revision that it applies to.
     pub template: Option<(String, Result<(), String>)>,
-    /// What the nodes that answered in the last reconcile had loaded.
+    /// The certificates and rules that each node reported as loaded in the last reconcile.
     pub loaded: BTreeMap<NodeId, Loaded>,
-    /// The memory of the nodes; `None` until they have been asked.
+    /// The memory usage of the nodes; `None` until they have been asked.
     pub footprints: Option<BTreeMap<NodeId, Footprint>>,
-    /// What was recently written for `DtKvKeyspace` objects.
+    /// The cache of recent writes for `DtKvKeyspace` objects.
     pub keyspaces: Reported,
     /// The CAs of the certificates in Secrets.
     pub authorities: BTreeSet<String>,
@@ -86,12 +83,12 @@ pub struct Remembered {
 }
 
 impl Context {
-    /// A copy of what is remembered of a cluster.
+    /// A copy of a cluster's in-memory state.
     pub fn remembered(&self, uid: &str) -> Remembered {
         self.clusters.lock().get(uid).cloned().unwrap_or_default()
     }
 
-    /// Changes what is remembered of a cluster.
+    /// Changes a cluster's in-memory state, under the lock.
     pub fn remember<T>(&self, uid: &str, change: impl FnOnce(&mut Remembered) -> T) -> T {
         change(self.clusters.lock().entry(uid.to_owned()).or_default())
     }

@@ -34,7 +34,8 @@ const DISCOVERY_TIMEOUT: Duration = Duration::from_secs(10);
 const MISSING_POLL: Duration = Duration::from_secs(5);
 const PRESENT_POLL: Duration = Duration::from_secs(60);
 
-/// Reconciles the clusters of a namespace, or of all if it is `None`, until `stop`. Running reconciles are finished.
+/// Reconciles the clusters of a namespace, or of all if it is `None`, until `stop`. Running reconciles are allowed to
+/// finish.
 pub async fn run(
     context: Arc<Context>,
     namespace: Option<String>,
@@ -50,7 +51,8 @@ pub async fn run(
     loop {
         tokio::select! {
             () = watch(context.clone(), &access, namespace, concurrency, stop.clone()) => return,
-            // All watches restart and every cluster is reconciled. No reconcile is interrupted, because none could run.
+            // Access is back: restart all watches, which reconciles every cluster. That interrupts no reconcile,
+            // because none could run.
             () = access.regained() => {}
         }
     }
@@ -70,7 +72,7 @@ async fn watch(
     let config = Config::default().concurrency(concurrency).debounce(DEBOUNCE);
     let mut complained: Option<Instant> = None;
     let mut controller = Controller::new(clusters, watched());
-    // Older definitions and roles lack these kinds, and a failing watch would delay all others. Without the watch, the
+    // Older CRDs and RBAC roles lack these kinds, and a failing watch would delay all others. Without the watch, the
     // periodic reconcile finds changes.
     let grants = api::<Named<DtKvAccess>>(&client, namespace);
     if is_served(&grants).await {
@@ -123,7 +125,8 @@ async fn watch(
         .await;
 }
 
-/// Adds a watch for the keyspaces of the clusters in `namespace`: in all namespaces if the operator may, or else in that.
+/// Adds a watch for the keyspaces of the clusters in `namespace`. It covers all namespaces if the operator has the
+/// permission, and otherwise only `namespace`.
 async fn with_keyspaces(
     controller: Controller<Watched>,
     client: &Client,
@@ -140,7 +143,7 @@ async fn with_keyspaces(
     controller
 }
 
-/// Objects without an allowance cause no reconcile.
+/// Maps a keyspace object to its cluster. Objects without an allowance trigger no reconcile.
 fn of_keyspace(object: &Named<DtKvKeyspace>, clusters: &Store<Watched>) -> Option<ObjectRef<Watched>> {
     let own = object.namespace()?;
     let reference = &object.spec.cluster_ref;
@@ -156,7 +159,7 @@ pub(crate) fn watched() -> watcher::Config {
     watcher::Config::default().page_size(WATCH_PAGE)
 }
 
-/// The back-off of the watches.
+/// A constant backoff with jitter, for watches.
 pub(crate) struct Constant;
 
 impl Iterator for Constant {

@@ -11,7 +11,7 @@ pub enum Failure {
     /// The API server refused, or could not be reached.
     #[error("{doing}: {}", message(error))]
     Api {
-        /// What was being done.
+        /// The action that failed.
         doing: String,
         /// Error of the client library.
         error: Box<kube::Error>,
@@ -19,7 +19,7 @@ pub enum Failure {
     /// The API server did not answer in time; the outcome of a write is unknown.
     #[error("{doing}: the API server did not answer within {limit:?}; the outcome is unknown")]
     TimedOut {
-        /// What was being done.
+        /// The action that failed.
         doing: String,
         /// Timeout of the call.
         limit: Duration,
@@ -27,7 +27,7 @@ pub enum Failure {
     /// A store node refused, or could not be reached.
     #[error("{doing}: {error}")]
     Store {
-        /// What was being done.
+        /// The action that failed.
         doing: String,
         /// Error of the client library.
         error: dtkv_client::Error,
@@ -35,7 +35,7 @@ pub enum Failure {
     /// One of the operator's own objects cannot be parsed. Nothing is done, because its content is unknown.
     #[error("cannot parse {object}: {problem}")]
     Unreadable {
-        /// The object.
+        /// Kind and name of the object.
         object: String,
         /// Message of the parser.
         problem: String,
@@ -117,7 +117,7 @@ impl Failure {
         is_of_server && !self.is_harmless()
     }
 
-    /// Whether the next attempt will fail too, until a user changes a role, a policy or the definitions.
+    /// Whether retries will fail too, until a user changes an RBAC role, a policy or the CRDs.
     pub fn is_denial(&self) -> bool {
         match self {
             Failure::Api { error, .. } => matches!(code(error), Some(403 | 422)),
@@ -134,7 +134,7 @@ impl Failure {
         matches!(&**error, kube::Error::Api(status) if status.code == 403 && is_of_role(&status.message))
     }
 
-    /// The commands that give the user whom the API server has refused a role with these options.
+    /// The `kubectl` commands that create a role with these options, and bind it to the user that this failure names.
     pub fn granting(&self, namespace: &str, role: &str, options: &str) -> String {
         let text = self.to_string();
         let user =
@@ -143,13 +143,13 @@ impl Failure {
         format!("{create} role {role} {options} && {create} rolebinding {role} --role={role} --user={user}")
     }
 
-    /// Whether this is normal: another writer was faster, or something else has to happen first.
+    /// Whether this failure is expected: another writer was faster, or something else has to happen first.
     pub fn is_harmless(&self) -> bool {
         matches!(self.reason(), "conflict" | "outdated" | "waiting")
     }
 }
 
-/// Runs a reconcile so that a panic fails only its object, which is retried like after any other failure.
+/// Catches a panic in a reconcile, so that it fails only its own object, which is retried as after any other failure.
 ///
 /// # Errors
 /// The failure of the reconcile, or [`Failure::Panicked`].

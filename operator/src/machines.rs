@@ -1,6 +1,5 @@
-//! What the operator knows about machines (Kubernetes nodes), storage classes and persistent volumes. These objects are
-//! cluster-wide, and the operator may lack the permission to read them: then they are unknown, which is distinct from
-//! absent.
+//! A cache of machines (Kubernetes nodes), storage classes and persistent volumes. These objects are cluster-scoped,
+//! and the operator may lack the permission to read them. They then count as unknown, which is distinct from absent.
 
 mod absence;
 mod affinity;
@@ -28,7 +27,7 @@ use volumes::Volumes;
 /// Timeout of one request to the API server.
 const TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Cached knowledge about machines and volumes. Cheap to clone.
+/// A handle to the cache of machines and volumes. Cheap to clone.
 #[derive(Clone)]
 pub struct Machines(Arc<Inner>);
 
@@ -40,23 +39,21 @@ struct Inner {
     losses: Sender<()>,
 }
 
-/// A machine.
+/// The state of a machine.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Machine {
-    /// It exists.
+    /// The machine's `Node` object exists.
     There {
-        /// Whether it is cordoned.
         cordoned: bool,
-        /// Whether Kubernetes hears from it.
+        /// Whether Kubernetes receives the machine's heartbeats.
         is_heard: bool,
-        /// Its zone.
         zone: Option<String>,
     },
-    /// It has no object, but may only be registering again. Its pods may still run.
+    /// The machine has no object, but may only be registering again. Its pods may still run.
     Missing {
-        /// Whether it was cordoned.
+        /// Whether the machine was cordoned when last seen.
         cordoned: bool,
-        /// Its last zone, as long as it is remembered.
+        /// The machine's last zone, as long as it is cached.
         zone: Option<String>,
     },
     /// The API server has had no such object for 40 s.
@@ -74,13 +71,12 @@ impl Machines {
         machines
     }
 
-    /// Knows no machines until [`Machines::keep`] runs.
+    /// An empty cache, which knows no machines until [`Machines::keep`] runs.
     pub(crate) fn unwatched(client: Client) -> Machines {
         let (known, volumes, losses) = Default::default();
         Machines(Arc::new(Inner { client, known, volumes, losses }))
     }
 
-    /// The state of a machine.
     pub fn get(&self, name: &str, topology_key: &str) -> Machine {
         self.0.known.lock().machine(name, topology_key, Instant::now())
     }

@@ -25,9 +25,9 @@ pub struct Metrics {
     refused_namespaces: IntGaugeVec,
     /// Finished reconciles.
     pub reconciles: IntCounter,
-    /// Their duration.
+    /// The duration of reconciles.
     pub reconcile_seconds: Histogram,
-    /// Those of backup schedules.
+    /// The metrics of backup schedules.
     pub schedules: schedules::Schedules,
     failures: IntCounterVec,
     last_success: IntGaugeVec,
@@ -147,7 +147,8 @@ impl Default for Metrics {
 }
 
 impl Metrics {
-    /// Creates the counters with 0. Prometheus' `increase` misses the first count of a counter that appears with it.
+    /// Initializes the counters to 0. Otherwise Prometheus' `increase` would miss the first increment, with which a
+    /// counter appears.
     fn begin(&self) {
         for reason in Failure::REASONS {
             self.failures.with_label_values(&[reason]);
@@ -167,7 +168,7 @@ impl Metrics {
         self.refused_namespaces.with_label_values(&[namespace]).set(is_refused.into());
     }
 
-    /// Starts the clock for a new cluster, so that one that never succeeds is noticed.
+    /// Initializes the last-success time of a new cluster, so that an alert fires even if no reconcile ever succeeds.
     pub fn attended(&self, namespace: &str, cluster: &str) {
         self.succeeded(namespace, cluster);
     }

@@ -1,5 +1,5 @@
-//! Decisions about TLS, certificates and tokens. They are pure, and follow what nodes have loaded, not what Secrets
-//! hold. `cluster::security` carries them out.
+//! Pure decisions about TLS, certificates and tokens. They are based on the files that nodes have loaded, not on the
+//! content of Secrets. `cluster::security` carries them out.
 
 pub mod issuers;
 pub mod leaf;
@@ -8,5 +8,4 @@ pub mod stage;
 pub mod token;
 pub mod trust;
 
-/// One day.
 pub const DAY: dtkv_operator_decide::observed::Seconds = 86_400;

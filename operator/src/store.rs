@@ -1,4 +1,4 @@
-//! Connections to store nodes, one for each, at the current address of its pod.
+//! The connection pool for store nodes: one connection for each node, to the current address of its pod.
 
 use crate::metrics::Metrics;
 use dtkv_client::admin::{Admin, NodeAdmin};
@@ -14,7 +14,7 @@ use std::time::Duration;
 pub const CLIENT_PORT: u16 = 9332;
 /// A node that does not answer within this time counts as silent.
 pub const ASK_TIMEOUT: Duration = Duration::from_secs(3);
-/// For calls that change something. The store's own deadlines are shorter.
+/// Timeout of calls that change something. The store's own deadlines are shorter.
 pub const CHANGE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Identifies a node: the uid of the cluster's object, and the node's id.
@@ -24,7 +24,7 @@ type Key = (String, u64);
 pub struct Stores {
     metrics: Metrics,
     connections: Mutex<HashMap<Key, Connection>>,
-    /// By the uid of the cluster's object.
+    /// The TLS settings of each cluster, by the uid of its object.
     tls: Mutex<HashMap<String, Tls>>,
 }
 
@@ -73,8 +73,8 @@ impl Stores {
         self.tls.lock().remove(cluster);
     }
 
-    /// Calls to a node at `host:port`. Their timeout is [`ASK_TIMEOUT`], or [`CHANGE_TIMEOUT`] with an epoch. Only
-    /// people pin leaders, so these transfers do not.
+    /// An admin client for the node at `address` (`host:port`). Its timeout is [`ASK_TIMEOUT`], or [`CHANGE_TIMEOUT`]
+    /// with an epoch. Its leader transfers do not pin the new leader, because only users pin leaders.
     ///
     /// # Errors
     /// If the address is invalid, or the node has TLS and the operator no credentials.
@@ -91,12 +91,13 @@ impl Stores {
             None => admin.with_timeout(ASK_TIMEOUT),
         };
         let calls = admin.node(endpoint.as_str());
-        // Without TLS, another pod may have the address by now. A round of questions includes the node's identity.
+        // Without TLS, another pod may have the address by now, so changes name the expected node. Queries need not: an
+        // observation checks the node's identity itself.
         Ok(if epoch.is_some() { calls.expecting(node) } else { calls })
     }
 
-    /// With TLS, the endpoint is the node's identity, so that no other pod can answer at its address. It is never
-    /// called in plaintext.
+    /// The endpoint and the pooled client of a node. With TLS, the endpoint is the node's identity, so that no other
+    /// pod can answer at its address. A node with TLS is never called in plaintext.
     fn admin(&self, cluster: &str, node: u64, address: &str) -> Result<(String, Admin), Error> {
         let (scheme, endpoint, credentials) =
             match self.tls.lock().get(cluster).filter(|tls| tls.nodes.contains(&node)) {
@@ -128,7 +129,7 @@ impl Stores {
         Ok((endpoint, admin))
     }
 
-    /// Calls to the nodes of a cluster that its last reconcile has asked.
+    /// Admin clients for the nodes of a cluster that its last reconcile has queried.
     pub fn connected(&self, cluster: &str) -> Vec<NodeAdmin> {
         let connections = self.connections.lock();
         let ours = connections.iter().filter(|((of, _), _)| of == cluster);
@@ -140,10 +141,7 @@ impl Stores {
         self.connections.lock().retain(|(of, node), _| of != cluster || keep(*node));
     }
 
-    /// Makes a call and counts its outcome.
-    ///
-    /// # Errors
-    /// As the call.
+    /// Awaits a call, and counts its outcome in the metrics.
     pub async fn count<T>(
         &self,
         method: &str,

@@ -1,4 +1,5 @@
-//! Dashboards and alerts of users find the operator's metrics in every later release, and a page lists them.
+//! Checks that every metric of an earlier release still exists, for users' dashboards and alerts, and that the
+//! documentation lists the metrics.
 
 use dtkv_checker::reference;
 use dtkv_checker::released::{check, metrics};
@@ -7,7 +8,7 @@ use dtkv_operator::metrics::Metrics;
 #[test]
 fn the_operator_has_the_metrics_that_it_had() {
     let all = Metrics::default();
-    // A metric with labels is there once it has values for them.
+    // A metric with labels appears only once it has a value.
     all.failed("reason");
     all.refused_namespace("namespace", true);
     all.succeeded("namespace", "cluster");

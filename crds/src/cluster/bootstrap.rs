@@ -40,7 +40,7 @@ fn names_a_backup() -> Rule {
         .message("spec.bootstrap.backup.id must be latest, CLUSTER_ID/latest or CLUSTER_ID/BACKUP_ID")
 }
 
-/// With a mistyped id, a cluster would start empty beside its backups.
+/// Allows `optional` only with `id: latest`. With a mistyped id, the cluster would start empty although backups exist.
 fn optional_is_latest() -> Rule {
     Rule::new("!has(self.optional) || !self.optional || self.id == 'latest'")
         .message("spec.bootstrap.backup.optional requires id: latest")

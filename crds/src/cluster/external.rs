@@ -19,7 +19,7 @@ pub enum ExternalType {
 }
 
 impl ExternalType {
-    /// As Services name it.
+    /// The value for a Service's `spec.type`.
     pub fn as_str(self) -> &'static str {
         match self {
             ExternalType::NodePort => "NodePort",
@@ -39,7 +39,7 @@ pub enum TrafficPolicy {
 }
 
 impl TrafficPolicy {
-    /// As Services name it.
+    /// The value for a Service's `spec.externalTrafficPolicy`.
     pub fn as_str(self) -> &'static str {
         match self {
             TrafficPolicy::Cluster => "Cluster",
@@ -125,7 +125,7 @@ pub struct ExternalStatus {
     pub waiting_for: Option<String>,
 }
 
-/// Each node needs its own host name.
+/// Requires `{node}` in the template, because each node needs its own host name.
 fn host_template() -> Rule {
     Rule::new(
         "!has(self.hostTemplate) || \
@@ -137,7 +137,7 @@ fn host_template() -> Rule {
     .field_path(".hostTemplate")
 }
 
-/// Services of type NodePort have neither field.
+/// Allows the load balancer fields only with that type, because NodePort Services have neither.
 fn load_balancer_fields() -> Rule {
     Rule::new(
         "self.type == 'LoadBalancer' || (!has(self.loadBalancerClass) && \

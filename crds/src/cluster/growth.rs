@@ -1,4 +1,4 @@
-//! When a cluster gets more shards and more nodes by itself.
+//! Automatic growth: node autoscaling and shard splits.
 
 use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
 use kube::core::Rule;
@@ -21,7 +21,7 @@ pub struct Autoscale {
 }
 
 impl Autoscale {
-    /// The field of that name, or its default.
+    /// `machineWaitSeconds`, or its default of 900.
     pub fn machine_wait_seconds(&self) -> u32 {
         self.machine_wait_seconds.unwrap_or(900)
     }

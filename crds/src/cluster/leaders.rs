@@ -1,4 +1,4 @@
-//! Where the leaders of a cluster belong.
+//! Leader placement by zone and node priorities.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};

@@ -20,7 +20,7 @@ pub enum PullPolicy {
 }
 
 impl PullPolicy {
-    /// The value in a pod.
+    /// The value for a container's `imagePullPolicy`.
     pub fn as_str(self) -> &'static str {
         match self {
             PullPolicy::Always => "Always",

@@ -53,7 +53,8 @@ impl TlsStage {
         TlsStage::ALL.into_iter().find(|stage| stage.setting() == value).unwrap_or_default()
     }
 
-    /// The stage of a node's pod. It is in the environment, which cannot be changed as an annotation can.
+    /// The TLS stage of a node's pod. It is read from the container's environment, which is immutable, unlike an
+    /// annotation.
     pub fn of_pod(pod: &Pod) -> TlsStage {
         let containers = pod.spec.iter().flat_map(|spec| &spec.containers);
         let node = containers.filter(|container| container.name == names::CONTAINER_NODE);
@@ -218,7 +219,7 @@ pub struct Oidc {
 }
 
 impl Access {
-    /// Rules apply in this mode.
+    /// Access control in this mode, without an OpenID Connect provider.
     pub fn new(mode: AccessMode) -> Access {
         Access { mode, oidc: None }
     }

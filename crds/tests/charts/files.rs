@@ -1,4 +1,4 @@
-//! What the charts hold of other files, and what they name that is defined elsewhere.
+//! Checks the charts' copies of other files, and their references to names that are defined elsewhere.
 
 use super::helm::{chart, root};
 use dtkv_crds::{chart_values, definitions};
@@ -37,7 +37,7 @@ fn sources(directory: &Path, all: &mut String) {
     }
 }
 
-/// Names of metrics, without what Prometheus adds to those of a histogram.
+/// The metric names in `text`, without the suffixes that Prometheus adds for histograms.
 fn metrics(text: &str) -> BTreeSet<String> {
     let is_part = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit() || c == '_';
     let words =

@@ -1,5 +1,5 @@
-//! What GitOps tools make of the status of each kind: Flux and Helm by the library kstatus, and Argo CD by the Lua in
-//! `gitops.md`.
+//! Checks how GitOps tools assess the health of each kind: Flux and Helm with the kstatus library, and Argo CD with the
+//! Lua script in `gitops.md`.
 
 use super::tools::find;
 use crate::schema::schema;
@@ -56,7 +56,7 @@ fn common_statuses() -> Vec<(Value, &'static str, &'static str)> {
     ]
 }
 
-/// The status in a phase, with the same verdicts.
+/// A status in the given phase, with the verdicts of kstatus and Argo CD.
 fn in_phase(phase: &str) -> (Value, &'static str, &'static str) {
     let (kstatus, argo) = match phase {
         "Completed" | "Stopped" => ("Current", "Healthy"),
@@ -98,11 +98,11 @@ fn cases() -> Vec<Case> {
     cases
 }
 
-/// A program, or None after a line that says why the test is skipped.
+/// Finds a program. If it is missing, prints why the test is skipped and returns `None`.
 fn find_or_skip(program: &str, test: &str) -> Option<PathBuf> {
     let path = find(program);
     if path.is_none() {
-        // The macros would hide this line, because the test passes.
+        // Write directly: the test harness captures `eprintln!` and hides it for passing tests.
         writeln!(std::io::stderr(), "skipped: {test}: {program} is not installed").expect("written");
     }
     path

@@ -1,4 +1,4 @@
-//! What the charts render, compared with files; `DTKV_UPDATE_GOLDEN=1` writes them.
+//! Compares the rendered charts with golden files. `DTKV_UPDATE_GOLDEN=1` rewrites them.
 
 use super::helm::{chart, objects, of_kind, run, template, value_files};
 use crate::schema::{definition, schema, store};
@@ -12,7 +12,7 @@ const CHARTS: [&str; 2] = ["dtkv-cluster", "dtkv-operator"];
 const COPIES: [(&str, &str); 2] =
     [("templates/dashboard.yaml", "\ndata:\n"), ("templates/prometheusrule.yaml", "\nspec:\n")];
 
-/// Without the definitions, the dashboard and the alerts, which have files and tests of their own.
+/// Removes the CRDs, the dashboard and the alerts, which have their own files and tests.
 fn without_copies(rendered: &str) -> String {
     let documents =
         rendered.split("---\n").filter(|document| !document.contains("kind: CustomResourceDefinition"));

@@ -1,4 +1,4 @@
-//! Running Helm.
+//! Helpers that run Helm.
 
 use super::oldest::OLDEST;
 use super::tools::find;
@@ -28,7 +28,7 @@ fn program() -> &'static Path {
     })
 }
 
-/// What Helm prints, or what it complains of.
+/// Runs Helm, and returns its output or its error message.
 pub fn run(arguments: &[&str]) -> Result<String, String> {
     let output = Command::new(program()).args(arguments).output().expect("Helm runs");
     let text = |bytes: Vec<u8>| String::from_utf8(bytes).expect("text");
@@ -43,7 +43,7 @@ pub fn template(name: &str, values: &Path) -> Result<String, String> {
     render(&chart(name), &["--values", values.to_str().expect("text")])
 }
 
-/// The same of any chart, with further arguments.
+/// Renders the chart in any directory, with extra arguments.
 pub fn render(chart: &Path, arguments: &[&str]) -> Result<String, String> {
     let version = format!("{OLDEST}.0");
     let chart = chart.to_str().expect("text");
@@ -51,18 +51,17 @@ pub fn render(chart: &Path, arguments: &[&str]) -> Result<String, String> {
     run(&[&all[..], arguments].concat())
 }
 
-/// The objects of rendered text.
+/// Parses rendered YAML into objects.
 pub fn objects(rendered: &str) -> Vec<Value> {
     let all: Vec<Value> = serde_saphyr::from_multiple(rendered).expect("YAML");
     all.into_iter().filter(|object| !object.is_null()).collect()
 }
 
-/// Those of one kind.
 pub fn of_kind(objects: &[Value], kind: &str) -> Vec<Value> {
     objects.iter().filter(|object| object["kind"] == kind).cloned().collect()
 }
 
-/// The files of a chart with values to render it with.
+/// The values files with which a chart is tested.
 pub fn value_files(name: &str) -> Vec<PathBuf> {
     let entries = std::fs::read_dir(chart(name).join("tests/values")).expect("directory");
     let mut files: Vec<PathBuf> = entries.map(|entry| entry.expect("entry").path()).collect();

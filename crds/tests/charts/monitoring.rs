@@ -8,11 +8,11 @@ use std::io::Write;
 use std::path::Path;
 use std::process::Command;
 
-/// Runs `promtool` on a file. It comes with Prometheus: where it is not, nothing is checked.
+/// Runs `promtool` on a file. Skips the check if Prometheus is not installed.
 fn promtool(command: &str, file: &Path) {
     let Some(program) = find("promtool") else {
         let why = "there is no promtool here; e2e/kubernetes/install.sh has it";
-        // What is printed by the macros is not shown of a test that passes.
+        // Write directly: the test harness captures `eprintln!` and hides it for passing tests.
         writeln!(std::io::stderr(), "skipped: {command} rules {}: {why}", file.display()).expect("written");
         return;
     };
@@ -48,7 +48,7 @@ fn prometheus_understands_every_query_of_the_dashboard() {
     queries(&dashboard, &mut found);
     assert!(found.len() > 20, "{found:?}");
     let rule = |(n, query): (usize, &String)| {
-        // Grafana puts a time in its place.
+        // Grafana would replace `$__rate_interval` with a duration.
         json!({ "record": format!("query_{n}"), "expr": query.replace("$__rate_interval", "5m") })
     };
     let rules: Vec<Value> = found.iter().enumerate().map(rule).collect();
@@ -88,7 +88,7 @@ fn metrics_are_collected_from_the_pods_that_there_are() {
         assert_eq!(monitor["spec"]["podMetricsEndpoints"][0]["port"], "http");
     }
     assert_eq!(operator["spec"]["containers"][0]["ports"][0]["name"], "http");
-    // Alerts and dashboard name clusters and nodes by these.
+    // The alerts and the dashboard identify clusters and nodes by these labels.
     let relabelings = monitors[1]["spec"]["podMetricsEndpoints"][0]["relabelings"].to_string();
     for label in [names::LABEL_CLUSTER, names::LABEL_NODE_ID] {
         let source = format!("__meta_kubernetes_pod_label_{}", label.replace(['.', '/', '-'], "_"));

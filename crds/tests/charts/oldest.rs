@@ -1,5 +1,5 @@
-//! The oldest Kubernetes that DtKV runs on. The types that it is built with are of a newer one, so what is newer than
-//! the oldest is named here.
+//! Checks compatibility with the oldest supported Kubernetes. The linked API types come from a newer version, so the
+//! fields that were added since are listed here.
 
 use super::helm::{chart, objects, root, template, value_files};
 use dtkv_crds::definitions;
@@ -13,10 +13,10 @@ use serde::de::DeserializeOwned;
 use serde_json::Value;
 use std::collections::BTreeSet;
 
-/// Both charts name it too.
+/// The oldest supported version, which both charts also declare.
 pub const OLDEST: &str = "1.30";
 
-/// Fields that came after it, up to the version whose types are linked, and the version that they came with.
+/// Fields added after `OLDEST`, up to the version of the linked types, each with the version that introduced it.
 const LATER: [(&str, &str); 11] = [
     ("volumes[].image", "1.31"),
     ("claims[].request", "1.31"),
@@ -31,8 +31,8 @@ const LATER: [(&str, &str); 11] = [
     ("lifecycle.stopSignal", "1.33"),
 ];
 
-/// Functions that rules of definitions may call there. The API server takes only those that the version before its
-/// own knows too.
+/// CEL functions that CRD rules may call on `OLDEST`. An API server accepts only functions that its previous version
+/// knows too.
 const FUNCTIONS: [&str; 12] = [
     "all",
     "compareTo",
@@ -69,7 +69,7 @@ fn fields_of(object: &Value) -> BTreeSet<String> {
     found
 }
 
-/// All that the charts render and the operator makes, without what is defined by others.
+/// All objects that the charts render and the operator creates, except third-party kinds.
 fn shipped() -> Vec<Value> {
     let mut all = Vec::new();
     for name in ["dtkv-cluster", "dtkv-operator"] {
@@ -138,7 +138,7 @@ fn no_field_is_misspelt() {
             "RoleBinding" => unknown::<RoleBinding>(&object),
             "Service" => unknown::<Service>(&object),
             "ServiceAccount" => unknown::<ServiceAccount>(&object),
-            // Made from its type.
+            // Generated from its Rust type.
             "CustomResourceDefinition" => continue,
             kind => panic!("{kind} is not expected"),
         };

@@ -1,4 +1,4 @@
-//! The charts as parts of another chart, and on Kubernetes clusters with rules of their own.
+//! Tests the charts as subcharts of a parent chart, and under the policies of restricted Kubernetes clusters.
 
 use super::helm::{chart, objects, of_kind, render, template};
 use serde_json::{Value, json};
@@ -75,7 +75,7 @@ fn values_of_the_earlier_charts_mean_the_same() {
     };
     let (reused, mut defaults) =
         (rendered("dtkv-operator", "reused.yaml"), rendered("dtkv-operator", "defaults.yaml"));
-    // Not asked for by them: it keeps the operator off Windows machines.
+    // The earlier values lack the node selector, which keeps the operator off Windows machines.
     for object in &mut defaults {
         if let Some(pod) = object.pointer_mut("/spec/template/spec").and_then(Value::as_object_mut) {
             assert_eq!(pod.remove("nodeSelector"), Some(json!({ "kubernetes.io/os": "linux" })));

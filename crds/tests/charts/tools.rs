@@ -1,4 +1,4 @@
-//! Finding the programs that the charts are tested with.
+//! Finds the external programs that the chart tests need.
 
 use std::path::{Path, PathBuf};
 

@@ -1,4 +1,4 @@
-//! Values that are refused before anything reaches a Kubernetes cluster.
+//! Checks that Helm rejects invalid values before anything reaches a Kubernetes cluster.
 
 use super::helm::template;
 use std::io::Write;

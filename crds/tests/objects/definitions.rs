@@ -1,10 +1,10 @@
-//! The files that hold the definitions.
+//! Checks the generated CRD files.
 
 use dtkv_crds::{Definition, definitions};
 use serde_json::{Value, json};
 use std::path::{Path, PathBuf};
 
-/// Some tools keep a copy in an annotation, which ends at 256 KiB.
+/// Some tools keep a copy of a CRD in an annotation, which is limited to 256 KiB.
 const FILE_BYTES_MAX: usize = 200_000;
 
 fn directory() -> PathBuf {
@@ -59,7 +59,7 @@ fn every_field_is_explained() {
         walk(&format!("{kind}.spec"), &schema["properties"]["spec"], &mut bare);
         walk(&format!("{kind}.status"), &schema["properties"]["status"], &mut bare);
     }
-    // What is Kubernetes' own is explained by Kubernetes.
+    // Kubernetes documents its own types.
     let foreign = [".affinity.", ".resources.", ".imagePullSecrets[]"];
     bare.retain(|path| !foreign.iter().any(|part| path.contains(part)));
     assert!(bare.is_empty(), "{bare:#?}");
@@ -82,7 +82,7 @@ fn no_status_field_is_required_and_every_list_has_an_end() {
         let status =
             &definition.value["spec"]["versions"][0]["schema"]["openAPIV3Schema"]["properties"]["status"];
         assert!(status["required"].is_null(), "{}: {}", definition.file, status["required"]);
-        // Only what lets tools wait for the operator: a default never hides what was not seen.
+        // The only default makes tools wait for the operator. Any other could pass for an observation.
         assert_eq!(status["default"], json!({ "observedGeneration": -1 }), "{}", definition.file);
         assert!(status["properties"]["conditions"].is_object(), "{}", definition.file);
         let mut endless = Vec::new();

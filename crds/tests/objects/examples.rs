@@ -1,4 +1,4 @@
-//! The examples: each is accepted as it is, and one names every field.
+//! Checks that every example is accepted unchanged, and that one of them uses every field.
 
 use crate::schema::{definition, schema, store};
 use dtkv_crds::{
@@ -31,8 +31,8 @@ fn example(name: &str) -> Value {
     examples().into_iter().find(|(found, _)| found == name).expect("example").1
 }
 
-/// The examples of every release: objects that users have. The folder of a release has only those that were new in it, or
-/// had changed in more than the version.
+/// Users may still have the examples of any release. The folder of a release holds only the examples that were new in
+/// it, or had changed in more than the version.
 #[test]
 fn objects_of_earlier_releases_are_accepted() {
     let released = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/released");
@@ -49,7 +49,7 @@ fn every_example_is_accepted() {
     accept(examples());
 }
 
-/// The README creates the first, and `keyspace.yaml` sends its reader to the second.
+/// The README creates the minimal cluster, and `keyspace.yaml` then points its reader to the shared one.
 #[test]
 fn the_shared_cluster_can_replace_the_minimal_one() {
     let definition = definition("DtKvCluster");
@@ -57,7 +57,8 @@ fn the_shared_cluster_can_replace_the_minimal_one() {
     store(schema(&definition), Some(&old), &example("shared.yaml")).expect("accepted as a change");
 }
 
-/// Its groups and volumes are smaller, so it would be refused as a change of the README's cluster.
+/// The growing cluster has fewer groups and smaller volumes, so it would be refused as a change of the README's
+/// cluster.
 #[test]
 fn the_growing_cluster_can_run_beside_the_minimal_one() {
     assert_ne!(example("growing.yaml")["metadata"]["name"], example("minimal.yaml")["metadata"]["name"]);

@@ -1,5 +1,5 @@
-//! Every rule, on creations and changes, accepted and refused. The cases are in files, so that a
-//! real API server can be given the same ones.
+//! Tests every validation rule with accepted and refused creations and updates. The cases are in files, so that they
+//! can also run against a real API server.
 
 use crate::schema::{definition, schema, store};
 use serde::Deserialize;
@@ -41,7 +41,7 @@ fn patched(base: &Value, patch: &Value) -> Value {
     Value::Object(fields)
 }
 
-/// What went otherwise than the case says, and the refusal if there was one.
+/// Runs a case, and returns the refusal if there was one. Fails if the outcome is not the expected one.
 fn run(case: &Case, base: &Value, schema: &Value) -> Result<Option<String>, String> {
     let written = case.old.as_ref().map(|old| patched(base, old));
     let stored = written.as_ref().map(|old| store(schema, None, old)).transpose();

@@ -1,9 +1,9 @@
-//! The largest statuses there can be.
+//! Checks the size of the largest possible statuses.
 
 use crate::schema::{definition, schema};
 use serde_json::{Map, Value, json};
 
-/// etcd takes 1.5 MiB in a request, and a status is written often.
+/// Far below etcd's limit of 1.5 MiB per request, because a status is written often.
 const STATUS_BYTES_MAX: usize = 64 * 1024;
 
 /// The largest value that fits a schema. Maps and open objects are not expected in a status.
@@ -31,7 +31,7 @@ fn largest(schema: &Value) -> Value {
     }
 }
 
-/// A condition of the greatest size: its type and reason are words.
+/// A condition of maximum size. Its type and reason are single words.
 fn condition() -> Value {
     json!({
         "type": "PlacementSatisfied", "status": "Unknown", "reason": "x".repeat(40), "message": "x".repeat(512),

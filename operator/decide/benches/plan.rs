@@ -1,4 +1,4 @@
-//! How long a plan takes, and how far it is from the fewest moves possible. Prints a table.
+//! Measures how long a plan takes, and how far it is from the fewest moves possible. Prints a table.
 
 use dtkv_operator_decide::observed::{LayoutNode, NodeId};
 use dtkv_operator_decide::placement::{
@@ -21,7 +21,7 @@ fn main() {
     }
 }
 
-/// The most shards that a cluster can have, after it has doubled.
+/// Plans for a cluster with the maximum number of shards, after its nodes have doubled.
 fn keyspaces(nodes: u64, shards: u32) {
     let mut picture = picture(nodes / 2, nodes, 4_096, 3);
     picture.groups.iter_mut().for_each(|(id, group)| group.keyspace = Some((id - 1) / shards));
@@ -61,7 +61,7 @@ fn leaders(nodes: u64, groups: u32) {
     println!("| {nodes} | {groups} | leaders, all with the lowest id | {time:.1?} | {transfers} | {least} |");
 }
 
-/// What nodes have beyond the mean has to move, whatever the plan.
+/// A lower bound for the moves of any plan: the replicas that nodes have beyond the mean.
 fn fewest(picture: &Picture) -> usize {
     let total: usize = picture.groups.values().map(|group| group.voters.len()).sum();
     let mean = total.div_ceil(picture.sites.len());

@@ -1,5 +1,5 @@
-//! The conditions of a cluster. Those that say whether it is well follow from one [`Summary`], so they cannot contradict
-//! each other. Without evidence, a condition is `Unknown`.
+//! The status conditions of a cluster. The conditions about its health all derive from one [`Summary`], so they cannot
+//! contradict each other. Without evidence, a condition is `Unknown`.
 
 mod intact;
 mod layout;
@@ -18,7 +18,7 @@ use crate::observed::Cause;
 /// Maximum length of a message, in characters.
 const MESSAGE_MAX: usize = 512;
 
-/// All of them, always in the same order.
+/// Computes all conditions, always in the same order.
 pub fn all(draft: &Draft, summary: &Summary, counts: &GroupCounts) -> Vec<Condition> {
     let mut all = vec![
         summary.ready.clone(),
@@ -96,22 +96,23 @@ fn degraded(draft: &Draft, summary: &Summary) -> Condition {
     }
 }
 
-/// Tools may roll back or uninstall on this condition, so it waits for a stall unless the specification is invalid. It is
-/// left out rather than false, because the plugin of 0.25.0 takes every false condition that it does not know for a fault.
+/// The condition `Stalled`. Tools may roll back or uninstall on it, so it is set only after a real stall, or for an
+/// invalid specification. It is omitted rather than false, because the plugin of 0.25.0 treats every unknown false
+/// condition as a fault.
 fn stalled(draft: &Draft, summary: &Summary) -> Option<Condition> {
     let obstacles = &draft.cluster().obstacles;
-    let Cause { reason, message } =
-        match obstacles.spec_error.as_ref().filter(|_| !obstacles.is_spec_unchecked) {
-            Some(spec_error) => Cause::new(summary::INVALID, spec_error),
-            None if summary.is_stalled => {
-                let minutes = STALLED_AFTER / 60;
-                Cause::new(
-                    summary.ready.reason,
-                    format!("no progress for {minutes} minutes: {}", summary.ready.message),
-                )
-            }
-            None => return None,
-        };
+    let spec_error = if obstacles.is_spec_unchecked { None } else { obstacles.spec_error.as_ref() };
+    let Cause { reason, message } = match spec_error {
+        Some(spec_error) => Cause::new(summary::INVALID, spec_error),
+        None if summary.is_stalled => {
+            let minutes = STALLED_AFTER / 60;
+            Cause::new(
+                summary.ready.reason,
+                format!("no progress for {minutes} minutes: {}", summary.ready.message),
+            )
+        }
+        None => return None,
+    };
     Some(condition("Stalled", Truth::True, reason, message))
 }
 

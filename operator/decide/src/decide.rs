@@ -80,15 +80,15 @@ const ALL: &[Phase] = &[Recovery, Bootstrap, Leaderless, Normal];
 /// When an operation runs in its phases, and which others wait for it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Runs {
-    /// Always, and nothing below runs until it is idle.
+    /// Always runs, and no operation below runs until this one is idle.
     First,
-    /// Always, and nothing waits for it.
+    /// Always runs, and no other operation waits for it.
     Always,
-    /// Always. While it works, those below wait that run `InTurn` or `AtRest`.
+    /// Always runs. While it works, the `InTurn` and `AtRest` operations below wait.
     Beside,
-    /// While none above works. While it works, those below wait that run `InTurn` or `AtRest`.
+    /// Runs only while no operation above works. While it works, the `InTurn` and `AtRest` operations below wait.
     InTurn,
-    /// The same, but only while no group changes its members.
+    /// Like `InTurn`, but also runs only while no group changes its members.
     AtRest,
 }
 

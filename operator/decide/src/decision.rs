@@ -11,7 +11,6 @@ use std::collections::BTreeMap;
 /// The outcome of [`crate::decide::decide`].
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Decision {
-    /// The current operation.
     pub operation: Option<Operation>,
     /// Steps to take now, in this order.
     pub steps: Vec<Step>,
@@ -27,7 +26,6 @@ pub struct Decision {
     pub moves: Vec<MoveStatus>,
     /// The state of every node that has an object.
     pub nodes: BTreeMap<NodeId, NodeStatus>,
-    /// The health of the groups.
     pub groups: GroupCounts,
     /// The new status of every rebalance object.
     pub rebalances: BTreeMap<String, RebalanceStatus>,
@@ -35,16 +33,16 @@ pub struct Decision {
     pub recoveries: BTreeMap<String, RecoveryStatus>,
     /// Why a keyspace is not yet ready or destroyed, by name.
     pub keyspaces: BTreeMap<String, String>,
-    /// For the next call.
+    /// The state to pass to the next reconcile.
     pub memory: Memory,
 }
 
 /// The current operation, as `status.operation` shows it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Operation {
-    /// Its kind, which scripts may parse.
+    /// Scripts may parse this.
     pub kind: OperationKind,
-    /// Its current step, in a few words.
+    /// The current step, in a few words.
     pub step: String,
     /// What has to happen before the next step; empty if it does not wait.
     pub waiting_for: String,
@@ -143,7 +141,7 @@ pub enum ProblemKind {
 }
 
 impl ProblemKind {
-    /// The reason of its event.
+    /// The reason of the problem's event.
     pub fn reason(self) -> &'static str {
         match self {
             ProblemKind::AllVolumesLost => "AllVolumesLost",
@@ -182,11 +180,9 @@ pub struct Condition {
 /// The value of a condition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Truth {
-    /// Yes.
     True,
-    /// No.
     False,
-    /// It cannot be determined.
+    /// The operator cannot determine the value.
     Unknown,
 }
 
@@ -204,17 +200,13 @@ pub struct Event {
 /// A move in progress.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct MoveStatus {
-    /// The group.
     pub group: GroupId,
     /// The node that gets a replica; none if the group only shrinks.
     pub add: Option<NodeId>,
     /// The node that loses its replica; none if the group only grows.
     pub remove: Option<NodeId>,
-    /// Its progress.
     pub phase: MovePhase,
-    /// Why.
     pub reason: MoveReason,
-    /// Since when.
     pub since: Seconds,
 }
 
@@ -234,34 +226,33 @@ pub enum MovePhase {
 /// A node, for its status.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct NodeStatus {
-    /// Its state.
     pub state: NodeState,
-    /// Groups in which it is a voter.
+    /// Number of groups in which the node is a voter.
     pub voters: u32,
-    /// Groups in which it is a learner.
+    /// Number of groups in which the node is a learner.
     pub learners: u32,
-    /// Groups that it leads.
+    /// Number of groups that the node leads.
     pub leaders: u32,
 }
 
 /// The state of a node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum NodeState {
-    /// It has not joined the cluster yet.
+    /// The node has not joined the cluster yet.
     Joining,
-    /// Its pod is ready, and it answers.
+    /// The pod is ready, and the node answers.
     Serving,
-    /// Its replicas are being moved away.
+    /// The node's replicas are being moved away.
     Draining,
-    /// It has no replicas, and is removed or stays drained.
+    /// The node has no replicas, and is removed or stays drained.
     Drained,
-    /// It does not answer.
+    /// The node does not answer.
     Down,
-    /// Its disk is lost.
+    /// The node's disk is lost.
     Lost,
 }
 
-/// The health of the groups.
+/// The numbers of groups by health.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct GroupCounts {
     /// All specified groups, the catalog and the shards.
@@ -274,6 +265,6 @@ pub struct GroupCounts {
     pub without_quorum: u32,
     /// With zones that break the placement rule.
     pub misplaced: u32,
-    /// Ids of those that are not fully replicated, at most 32.
+    /// Ids of the groups that are not fully replicated, at most 32.
     pub unhealthy: Vec<GroupId>,
 }

@@ -16,17 +16,17 @@ use std::collections::BTreeMap;
 pub struct Draft<'a> {
     /// Facts about the observed cluster.
     pub facts: &'a Facts<'a>,
-    /// For the next reconcile.
+    /// The state to pass to the next reconcile.
     pub memory: Memory,
     /// Steps that passed all invariants.
     pub steps: Vec<Step>,
-    /// Steps that would have broken one.
+    /// Steps that would have broken an invariant.
     pub refused: Vec<(Step, Violation)>,
-    /// For the users of the cluster.
+    /// Kubernetes events for the users of the cluster.
     pub events: Vec<Event>,
     /// Problems that only the user can resolve, for the conditions.
     pub problems: BTreeMap<ProblemKind, String>,
-    /// Moves that would balance the replicas, if that was computed.
+    /// The number of moves that would balance the replicas, if that was computed.
     pub unbalanced: Option<u32>,
     /// Whether the cluster needs another node.
     pub room: Room,
@@ -45,7 +45,7 @@ pub struct Draft<'a> {
 /// Whether the nodes that have joined are enough for the data.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Room {
-    /// It was not checked, or the sizes of some groups are unknown.
+    /// The capacity was not checked, or the sizes of some groups are unknown.
     Unknown,
     /// Another node would not help.
     Enough,
@@ -54,7 +54,6 @@ pub enum Room {
 }
 
 impl<'a> Draft<'a> {
-    /// An empty one.
     pub fn new(facts: &'a Facts<'a>) -> Draft<'a> {
         let mut memory = facts.cluster.memory.clone();
         if facts.is_unstable() {
@@ -80,16 +79,16 @@ impl<'a> Draft<'a> {
         }
     }
 
-    /// The cluster.
     pub fn cluster(&self) -> &'a Cluster {
         self.facts.cluster
     }
 
-    /// Adds a step, unless it would break an invariant.
+    /// Adds a step, unless it would break an invariant. Returns whether it was added.
     pub fn take(&mut self, step: Step) -> bool {
         match invariant::check(self.cluster(), &self.steps, &step) {
             Ok(()) => {
-                // If a quota refuses the claim or the pod of a node, no later step for that node is taken.
+                // Drop the creation of this node's claim and pod. If a quota refused either, the executor would skip
+                // all later steps for the node, including this one.
                 if let Step::SetOffline { node, offline: true } = step {
                     self.steps
                         .retain(|it| *it != Step::CreateVolume { node } && *it != Step::CreatePod { node });
@@ -104,7 +103,7 @@ impl<'a> Draft<'a> {
         }
     }
 
-    /// Adds the only step of an operation, and returns the state.
+    /// Adds the only step of an operation. The operation is then working, or blocked if an invariant forbids the step.
     pub fn begin(&mut self, kind: OperationKind, text: impl Into<String>, step: Step) -> OperationState {
         if self.take(step) {
             OperationState::working(kind, text)
@@ -113,7 +112,7 @@ impl<'a> Draft<'a> {
         }
     }
 
-    /// Notes the state of an operation. If `holds`, less urgent ones wait while it works.
+    /// Records the state of an operation. If `holds` is set, less urgent operations wait while it works.
     pub fn record(&mut self, state: OperationState, holds: bool) {
         match state {
             OperationState::Idle => {}
@@ -167,22 +166,22 @@ impl<'a> Draft<'a> {
         self.problems.entry(problem).or_insert(text);
     }
 
-    /// Notes work that is due but cannot begin. It holds up nothing, and is reported only if that lasts.
+    /// Records work that is due but cannot begin. It blocks nothing, and is reported only if it stalls.
     pub fn postpone(&mut self, work: impl Into<String>, waiting_for: &str) {
         self.postponed.get_or_insert_with(|| format!("{}; waiting for {waiting_for}", work.into()));
     }
 
-    /// Notes what a keyspace waits for.
+    /// Records what a keyspace waits for.
     pub fn keyspace_waits(&mut self, name: &str, what: &str) {
         self.keyspaces.insert(name.to_owned(), format!("waiting for {what}"));
     }
 
-    /// The planner's board, with everything that was decided so far.
+    /// A planner for the cluster as it will be after all moves that are decided so far.
     pub fn board(&self) -> Board {
-        Board::new(&self.facts.settled(&self.memory))
+        Board::new(&self.facts.after_moves(&self.memory))
     }
 
-    /// The first activity, and when it last made progress.
+    /// The first working or blocked operation, with the time of its last progress.
     pub fn operation(&mut self) -> Option<Operation> {
         let Some(Activity { kind, step, waiting_for }) = self.activity.take() else {
             self.memory.waiting = None;

@@ -1,5 +1,5 @@
-//! The operator's epoch: a number in every change that the operator sends to the store. Nodes refuse a lower number
-//! than they have seen.
+//! The operator's epoch, a fencing token. Every change that the operator sends to the store carries it, and nodes
+//! refuse a lower epoch than the highest that they have seen.
 //!
 //! Each leadership takes a new epoch for each cluster before its first change: one more than the highest in the status
 //! or on any node that answers. It is written to the status first, and only if the object has not changed since it was
@@ -41,11 +41,11 @@ fn has_served(node: &Node, is_memory_lost: bool) -> bool {
 /// How our epoch compares with those on the nodes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Standing {
-    /// No node has seen a higher one.
+    /// No node has seen a higher epoch.
     Highest,
-    /// A node has seen this higher one, from before the object was created again. A new epoch is needed.
+    /// A node has seen this higher epoch, from before the object was created again. A new epoch is needed.
     Outdated(u64),
-    /// A node has seen this higher one, from another operator that has taken over.
+    /// A node has seen this higher epoch, from another operator that has taken over.
     Superseded(u64),
 }
 

@@ -17,7 +17,6 @@ use std::collections::{BTreeMap, BTreeSet};
 
 /// An observed cluster and its facts.
 pub struct Facts<'a> {
-    /// The cluster.
     pub cluster: &'a Cluster,
     /// Nodes that have an object and were not removed.
     pub nodes: BTreeMap<NodeId, NodeFacts>,
@@ -34,34 +33,33 @@ pub struct Facts<'a> {
 /// Facts about one node.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct NodeFacts {
-    /// It answered, belongs to this cluster, and has the recorded disk.
+    /// The node has answered, belongs to this cluster, and has the recorded disk.
     pub joined: bool,
-    /// It has joined, and its pod is ready.
+    /// The node has joined, and its pod is ready.
     pub serving: bool,
-    /// Its disk is lost, or is not the recorded one.
+    /// The node's disk is lost, or is not the recorded one.
     pub lost: bool,
-    /// It never was a member of a group, and its disk is not recorded.
+    /// The node was never a member of a group, and its disk is not recorded.
     pub blank: bool,
-    /// It has never joined, so no group waits for it. Unlike `blank`, this trusts a record that may be out of date, so no
-    /// volume is deleted on its word.
+    /// The node has never joined, so no group waits for it. Unlike `blank`, this trusts a record that may be out of
+    /// date, so it never justifies deleting a volume.
     pub new: bool,
-    /// It is to have no replicas.
+    /// The node is being drained of its replicas, or has been.
     pub offline: bool,
-    /// It is to be removed, not only drained.
+    /// The node is to be removed, not only drained.
     pub departing: bool,
-    /// The machine of its pod is cordoned.
+    /// The machine of the node's pod is cordoned.
     pub cordoned: bool,
 }
 
 impl NodeFacts {
-    /// Whether it should serve and does not. A node that never had a replica does not count.
+    /// Whether the node should serve and does not. A node that has never joined does not count.
     pub fn is_down(&self) -> bool {
         !self.serving && !self.new
     }
 }
 
 impl<'a> Facts<'a> {
-    /// Derives them.
     pub fn of(cluster: &'a Cluster) -> Facts<'a> {
         let groups: BTreeMap<GroupId, GroupFacts<'a>> =
             cluster.maintained().into_iter().map(|id| (id, GroupFacts::of(cluster, id))).collect();
@@ -117,7 +115,8 @@ impl<'a> Facts<'a> {
         self.groups.values().any(|group| group.health != Health::Healthy) || self.down().next().is_some()
     }
 
-    /// Whether a fault may be under way. An unloaded voter is none: it can last, and other groups must still move.
+    /// Whether a fault may be in progress. An unloaded voter does not count: that state can last, and other groups must
+    /// still be able to move.
     pub fn is_unstable(&self) -> bool {
         let is_stable = |group: &GroupFacts| {
             group.leader.is_some_and(|leader| leader.config.voters.iter().all(|node| group.counts(*node)))
@@ -125,7 +124,7 @@ impl<'a> Facts<'a> {
         !self.groups.values().all(is_stable) || self.down().next().is_some()
     }
 
-    /// Whether most of the other nodes answer. Otherwise the operator itself may be cut off.
+    /// Whether a majority of the nodes other than `but` answer. Otherwise the operator itself may be partitioned.
     pub fn most_answer(&self, but: NodeId) -> bool {
         let counts = |id: &NodeId| {
             let object = self.cluster.nodes[id].object.as_ref();
@@ -143,7 +142,7 @@ impl<'a> Facts<'a> {
         self.groups.iter().filter(|(_, group)| group.leader.is_none()).map(|(id, group)| (*id, group.health))
     }
 
-    /// Whether a group without a confirmed leader may well serve, on nodes that only the operator cannot ask.
+    /// Whether a group without a confirmed leader may well be serving, on nodes that only the operator cannot reach.
     pub fn may_serve_unheard(&self, id: GroupId) -> bool {
         let (group, nodes) = (&self.groups[&id], &self.cluster.nodes);
         let replicas = group.group.iter().flat_map(|group| group.replicas.values());
@@ -165,7 +164,7 @@ impl<'a> Facts<'a> {
         !self.is_catalog_unknown() && self.groups.values().all(|group| group.leader.is_some())
     }
 
-    /// Whether a group has no leader for another reason than memory, so that it may need every node as it is.
+    /// Whether a group has no leader for a reason other than memory. It may then need every node as it is.
     pub fn is_frozen(&self) -> bool {
         let unread = self.is_catalog_unknown().then_some(CATALOG_GROUP);
         let mut ids = self.without_leader().map(|(id, _)| id).chain(unread);
@@ -199,7 +198,7 @@ fn node_facts(cluster: &Cluster, id: NodeId, node: &Node, is_named: bool) -> Nod
         (Some(recorded), Some(store)) => *recorded != store.incarnation,
         _ => false,
     };
-    // Other nodes know a node only after it has joined: this one has lost its data.
+    // Other nodes know a node only after it has joined. If such a node has no cluster id, it has lost its data.
     let forgetful = store.is_some_and(|store| store.cluster_id.is_none())
         && (is_known_to_others(cluster, id) || is_expected_to_have_data(node));
     let lost = other_disk || forgetful || is_volume_lost(node);
@@ -231,7 +230,7 @@ fn is_known_to_others(cluster: &Cluster, id: NodeId) -> bool {
     cluster.nodes.values().filter_map(|node| node.store.answer()).any(|store| store.knows.contains(&id))
 }
 
-/// Whether only its claim says what a node had, and that does not rule out groups.
+/// Whether an adopted node may have had replicas: its disk is not recorded, and its claim does not rule out groups.
 fn is_expected_to_have_data(node: &Node) -> bool {
     node.object.as_ref().is_some_and(|object| object.adopted && object.recorded.incarnation.is_none())
         && node.volume.as_ref().is_some_and(|volume| volume.groups > 0 || volume.is_unnoted)

@@ -1,4 +1,4 @@
-//! How much memory nodes need. Under a lower limit, a node cannot load all its replicas.
+//! Whether the data of the nodes fits into a memory limit. Under too low a limit, a node cannot load all its replicas.
 
 use crate::observed::{Cluster, NodeId};
 use crate::quantity;
@@ -6,28 +6,28 @@ use dtkv_contract::capacity;
 use dtkv_planner::room::memory_for_data;
 use std::collections::BTreeMap;
 
-/// Advice is a multiple of this, so that it does not change with every write.
+/// A recommended limit is a multiple of this, so that it does not change with every write.
 const ADVICE_STEP: u64 = 64 << 20;
 
 /// The memory of a node, in bytes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Footprint {
-    /// What its process uses, or would with all replicas loaded.
+    /// The memory that the process uses, or would use with all replicas loaded.
     pub used: u64,
-    /// The part of that which holds keys and values.
+    /// The part of `used` that holds keys and values.
     pub data: u64,
-    /// What it may use; `None` without a limit.
+    /// `None` if the node has no limit.
     pub limit: Option<u64>,
 }
 
 impl Footprint {
-    /// What it has left; `None` without a limit.
+    /// The free memory; `None` without a limit.
     pub fn free(&self) -> Option<u64> {
         self.limit.map(|limit| limit.saturating_sub(self.used))
     }
 
-    /// Whether it would still accept writes under this limit. Buffers and caches shrink with the limit, so it is enough
-    /// that a plan would put as much data on an empty node.
+    /// Whether the node would still accept writes under this limit. Buffers and caches shrink with the limit, so it is
+    /// enough that the planner would put as much data on an empty node.
     pub fn fits_into(&self, limit: u64) -> bool {
         let fits_as_it_is = self.used.saturating_add(capacity::memory_reserve(limit)) <= limit;
         fits_as_it_is || self.data < memory_for_data(limit)
@@ -50,8 +50,8 @@ pub fn footprints(cluster: &Cluster, before: &BTreeMap<NodeId, Footprint>) -> BT
     known.collect()
 }
 
-/// Why nodes must not be restarted with this memory limit, and what to do. It is never too low for a node that already
-/// runs within it.
+/// If nodes must not be restarted with this memory limit, explains why and what to do. Only nodes whose limit would be
+/// lowered count.
 pub fn too_low(limit: u64, footprints: &BTreeMap<NodeId, Footprint>) -> Option<String> {
     let lowered = footprints.values().filter(|footprint| footprint.limit.is_none_or(|now| limit < now));
     let needed = lowered.filter(|footprint| !footprint.fits_into(limit)).map(Footprint::needed).max()?;

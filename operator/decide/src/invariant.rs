@@ -1,5 +1,6 @@
-//! The invariants of every step, by number. A draft accepts no step that breaks one. The checks read the raw
-//! observation and share only types and limits with the operations, so that they do not repeat a mistake made there.
+//! The safety invariants that every step must keep, by number. A draft accepts no step that breaks one. The checks read
+//! the raw observation and share only types and limits with the operations, so that they do not repeat a mistake made
+//! there.
 
 mod copies;
 mod failures;
@@ -13,7 +14,7 @@ use crate::observed::{Cluster, Leader, NodeId};
 use crate::step::Step;
 use std::fmt;
 
-/// One check, of the cluster, the earlier steps of the same decision, and the new step.
+/// One check. Its arguments are the cluster, the earlier steps of the same decision, and the new step.
 pub type Check = fn(&Cluster, &[Step], &Step) -> Result<(), Violation>;
 
 /// All checks, by number.
@@ -71,7 +72,6 @@ fn ensure(holds: bool, invariant: Invariant, why: impl FnOnce() -> String) -> Re
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{invariant} would be broken: {why}")]
 pub struct Violation {
-    /// Its number.
     pub invariant: Invariant,
     /// The step and the reason.
     pub why: String,
@@ -80,7 +80,7 @@ pub struct Violation {
 /// The invariants. The store also enforces those marked S.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Invariant {
-    /// S: the members of a group change once at a time, and the moves of each node and of the cluster are limited.
+    /// S: a group has one membership change at a time, and the moves of each node and of the cluster are limited.
     I1,
     /// S: no step leaves a group without a majority of healthy voters, and no restart begins while a group on the
     /// node has another unhealthy voter.

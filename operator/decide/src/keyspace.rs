@@ -9,12 +9,11 @@ use std::collections::{BTreeMap, BTreeSet};
 /// The catalog, as the operator observes it.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub enum Catalog {
-    /// No node that answers knows of one.
+    /// No node that answers knows of a catalog.
     #[default]
     Absent,
-    /// There is one, and it may have any entries.
+    /// A catalog exists but could not be read, so it may have any entries.
     Unreadable,
-    /// Its content.
     Read {
         /// By name.
         entries: BTreeMap<String, Keyspace>,
@@ -26,7 +25,8 @@ pub enum Catalog {
 }
 
 impl Catalog {
-    /// `is_known`: a node knows of the catalog, or has a replica of it or of a shard.
+    /// Classifies the result of reading the catalog. `is_known` says whether a node knows of the catalog, or has a
+    /// replica of it or of a shard.
     pub fn new(is_known: bool, read: Option<ListKeyspacesResponse>) -> Catalog {
         match read {
             _ if !is_known => Catalog::Absent,
@@ -74,22 +74,22 @@ impl Catalog {
     }
 }
 
-/// A `DtKvKeyspace` within its allowance.
+/// The desired state of a keyspace: its `DtKvKeyspace`, limited by its namespace's allowance.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Wanted {
-    /// Counts only for a new keyspace.
+    /// Applies only to a new keyspace.
     pub partition_depth: u32,
-    /// The least number.
+    /// The minimum number of shards.
     pub shards: u32,
-    /// Shards split by themselves up to this number; 0 = never.
+    /// Shards split automatically up to this number; 0 = never.
     pub max_shards: u32,
-    /// Its namespace may have no shards beyond the least numbers.
+    /// Whether the allowance of the namespace permits no shards beyond the minimum numbers.
     pub is_allowance_spent: bool,
     /// 0 = no limit.
     pub quota_bytes: u64,
     /// None leaves the history as it is; an age of 0 turns it off.
     pub history: Option<HistoryLimits>,
-    /// `spec.destroy` names it.
+    /// Whether `spec.destroy` names the keyspace.
     pub destroy: bool,
 }
 
@@ -103,7 +103,6 @@ pub struct Rates {
 }
 
 impl Rates {
-    /// No limits.
     pub const NONE: Rates = Rates { operations: 0, bytes: 0 };
 }
 
@@ -116,9 +115,9 @@ impl From<&RateLimits> for Rates {
 /// A compare-and-swap of one entry of the catalog.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Change {
-    /// The entry that it was decided on; `None` for a free name.
+    /// The expected entry; `None` for a free name.
     pub before: Option<Keyspace>,
-    /// `None` frees the name.
+    /// The new entry; `None` frees the name.
     pub after: Option<Keyspace>,
 }
 
@@ -130,13 +129,14 @@ impl Change {
         self.after.as_ref().or(self.before.as_ref()).map_or("", |entry| &entry.name)
     }
 
-    /// The number that it takes. That must be above the last one of the catalog, and replaces it.
+    /// The keyspace number that the change allocates, if any. It must be above the catalog's last number, and replaces
+    /// that.
     pub fn new_number(&self) -> Option<u32> {
         let number = |entry: &Option<Keyspace>| entry.as_ref().map(|entry| entry.number);
         number(&self.after).filter(|new| Some(*new) != number(&self.before))
     }
 
-    /// The name of its step.
+    /// The name of the step that makes this change.
     pub(crate) fn verb(&self) -> &'static str {
         let quota = |entry: &Option<Keyspace>| entry.as_ref().map(|entry| entry.quota_bytes);
         let history = |entry: &Option<Keyspace>| entry.as_ref().map(|entry| entry.history);
@@ -157,7 +157,7 @@ impl Change {
 }
 
 impl Group {
-    /// The keyspace of a shard that was defined. Before that, it takes no keys.
+    /// The keyspace of a shard, once the shard is defined. An undefined shard takes no keys.
     pub fn keyspace(&self) -> Option<&String> {
         self.replicas.values().find_map(|replica| replica.keyspace.as_ref())
     }
@@ -177,7 +177,10 @@ impl Cluster {
 
     /// The number of a shard's keyspace.
     pub(crate) fn keyspace_number(&self, id: GroupId) -> Option<u32> {
-        numbers_of(id).filter(|_| !self.is_numbered(id)).map(|(keyspace, _)| keyspace)
+        if self.is_numbered(id) {
+            return None;
+        }
+        numbers_of(id).map(|(keyspace, _)| keyspace)
     }
 
     /// Whether `spec.destroy` names a keyspace.
@@ -191,12 +194,12 @@ impl Cluster {
         high.filter(|(id, _)| !self.is_numbered(*id))
     }
 
-    /// Those of one entry, also one that a split is creating.
+    /// The reported shards of one entry, including one that a split is creating.
     pub(crate) fn shards_of(&self, entry: &Keyspace) -> impl Iterator<Item = (GroupId, &Group)> + use<'_> {
         self.groups.range(entry.reserved_group_ids()).map(|(id, group)| (*id, group))
     }
 
-    /// Those that belong to no entry that was read.
+    /// The reported shards that belong to no entry that was read.
     pub(crate) fn strays(&self) -> impl Iterator<Item = (GroupId, &Group)> {
         let numbers: BTreeSet<Option<u32>> = self.catalog.entries().map(|entry| Some(entry.number)).collect();
         self.shards().filter(move |(id, _)| !numbers.contains(&self.keyspace_number(*id)))

@@ -1,4 +1,4 @@
-//! Notes that an operator keeps from one reconcile to the next. They can be lost at any time, which causes a delay
+//! Soft state that an operator keeps from one reconcile to the next. It can be lost at any time, which causes a delay
 //! but never a wrong step.
 
 use crate::observed::{GroupId, NodeId, Seconds};
@@ -6,7 +6,7 @@ use dtkv_client::v1::Headroom;
 use dtkv_planner::{FailedLearners, membership};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Kept by the caller between two calls of [`crate::decide::decide`], which returns the new one.
+/// The caller keeps this between two calls of [`crate::decide::decide`], which returns the updated version.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Memory {
     /// Moves in progress, by group.
@@ -46,7 +46,7 @@ pub struct Memory {
 pub struct Progress {
     /// Hashes of the last states that the work has reached, the newest last.
     pub reached: Vec<u64>,
-    /// When it reached the newest.
+    /// When the work reached the newest state.
     pub since: Seconds,
     /// The condition `Stalled` is not set before this time, because the cluster was ready or nothing worked on it.
     pub grace_until: Seconds,
@@ -55,16 +55,15 @@ pub struct Progress {
 /// Why a new node gets no pod.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Withdrawal {
-    /// Its pod could take the machine or the quota of a voter.
+    /// The node's pod could take the machine or the quota that a voter needs.
     ForVoter {
-        /// The voter.
         voter: NodeId,
-        /// It lasts at least until then.
+        /// The withdrawal lasts at least until this time.
         until: Seconds,
     },
-    /// Its pod has waited too long for a machine.
+    /// The node's pod has waited too long for a machine.
     NoMachine {
-        /// From then on it is tried again, if it is needed.
+        /// From this time on the pod is tried again, if the node is still needed.
         until: Seconds,
     },
 }
@@ -72,15 +71,14 @@ pub enum Withdrawal {
 /// Zones that were tried for a pod that finds no machine.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Tries {
-    /// Number of tries.
     pub count: u32,
-    /// Time of the last one.
+    /// Time of the last try.
     pub last: Seconds,
-    /// Zones without a machine for it, in the current round.
+    /// The zones that had no machine for the pod, in the current round.
     pub zones: BTreeSet<String>,
 }
 
-/// A move of one replica.
+/// The record of one replica's move in progress.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct MoveNote {
     /// The node that gets a replica.
@@ -89,7 +87,7 @@ pub struct MoveNote {
     pub remove: Option<NodeId>,
     /// The reason, which decides whether the move is still needed.
     pub reason: MoveReason,
-    /// When it began.
+    /// When the move began.
     pub since: Seconds,
     /// The number of voters that the group has afterwards.
     pub voters: usize,

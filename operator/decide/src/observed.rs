@@ -39,16 +39,16 @@ pub const CONTACT_MS: u64 = health::WAIT_MS_MAX;
 /// After this many consecutive nodes that were created and removed without ever having served, no more are created.
 pub const FAILED_NODES_MAX: usize = 3;
 
-/// One cluster.
+/// One observation of a cluster: the whole input of a decision.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Cluster {
     /// Name of the object.
     pub name: String,
     /// The specification.
     pub policy: Policy,
-    /// It increases with every edit of the specification.
+    /// The object's `metadata.generation`, which increases with every edit of the specification.
     pub generation: i64,
-    /// What stands in the way outside of the store.
+    /// Problems outside of the store.
     pub obstacles: Obstacles,
     /// The object is being deleted.
     pub deleting: bool,
@@ -72,18 +72,19 @@ pub struct Cluster {
     pub scheduling: Scheduling,
     /// The rebalance objects of this cluster, by name.
     pub rebalances: BTreeMap<String, Rebalance>,
-    /// Its recovery objects, by name.
+    /// The recovery objects of this cluster, by name.
     pub recoveries: BTreeMap<String, Recovery>,
     /// `None` unless the specification names a backup to begin with.
     pub restore: Option<Restore>,
-    /// Notes of this operator's earlier reconciles. Losing them costs time, never safety.
+    /// Soft state from this operator's earlier reconciles. Losing it costs time, never safety.
     pub memory: Memory,
     /// The time of the observation.
     pub now: Seconds,
 }
 
 impl Cluster {
-    /// Whether the pause is what stops the operator. The policy of a cluster that never had a valid one is paused too.
+    /// Whether `spec.paused` stops the operator. `policy.paused` alone does not show that, because it is also set for a
+    /// cluster that never had a valid specification.
     pub fn is_paused_by_user(&self) -> bool {
         self.policy.paused && self.obstacles.hold.is_none()
     }
@@ -100,16 +101,17 @@ pub struct Scheduling {
     pub are_pods_pinned: bool,
 }
 
-/// What the cluster's status records permanently.
+/// The permanent record in the cluster's status.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Identity {
     /// Set once.
     pub cluster_id: Option<String>,
-    /// Every group of the first layout had a leader.
+    /// Whether every group of the first layout has had a leader.
     pub bootstrapped: bool,
     /// The lowest id that no node has had.
     pub next_node_id: NodeId,
-    /// Groups `1..=groups` exist and are never bootstrapped again. Before `bootstrapped`, volumes have noted them.
+    /// Groups `1..=groups` exist and are never bootstrapped again. Before `bootstrapped`, the number comes from the
+    /// annotations of volume claims.
     pub groups: u32,
     /// The layout whose groups are being created now.
     pub layout: Option<LayoutRecord>,
@@ -122,15 +124,15 @@ pub struct Identity {
 /// the same layout.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LayoutRecord {
-    /// The first group of it.
+    /// The id of the layout's first group.
     pub first: GroupId,
-    /// The last group of it.
+    /// The id of its last group.
     pub last: GroupId,
     /// Voters of each group.
     pub replicas: u32,
     /// The zone rule at that time.
     pub rule: ZoneRule,
-    /// The nodes that take them, with their zones and loads at that time.
+    /// The nodes that take the groups, with their zones and loads at that time.
     pub nodes: Vec<LayoutNode>,
     /// Hash of the resulting layout. If a later result differs, nothing is created.
     pub hash: String,
@@ -139,13 +141,11 @@ pub struct LayoutRecord {
 /// A node of a layout.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct LayoutNode {
-    /// The node.
     pub node: NodeId,
-    /// Its zone.
     pub zone: Option<String>,
-    /// Replicas that it had before.
+    /// Number of replicas that the node had before the layout.
     pub replicas: u32,
-    /// Groups that it led before.
+    /// Number of groups that the node led before the layout.
     pub leaders: u32,
 }
 
@@ -154,16 +154,15 @@ pub struct LayoutNode {
 pub struct Node {
     /// The `DtKvNode` object, whose spec holds the desired state of the node.
     pub object: Option<NodeObject>,
-    /// Its pod.
     pub pod: Option<Pod>,
-    /// Its volume claim.
+    /// The PersistentVolumeClaim.
     pub volume: Option<Volume>,
-    /// The answer of its process.
+    /// The answer of the node's process.
     pub store: Reach<Store>,
 }
 
 impl Node {
-    /// Whether its pod is ready, and only the operator gets no answer.
+    /// Whether the node's pod is ready although the operator gets no answer, so that only the operator may be cut off.
     pub fn is_unheard(&self) -> bool {
         let is_ready = self.pod.as_ref().is_some_and(|pod| pod.ready_since.is_some() && !pod.terminating);
         is_ready && self.store.answer().is_none()
@@ -181,19 +180,21 @@ pub struct NodeObject {
     pub evict_leaders: bool,
     /// The node that this one replaces, because it is lost or has an earlier storage class.
     pub replaces: Option<NodeId>,
-    /// `None` if it was found, or an operator up to 0.25.0 has created it.
+    /// Why the operator has created the node. `None` if the node was adopted, or an operator up to 0.25.0 has created
+    /// it.
     pub addition: Option<Addition>,
-    /// It was found, or made for a volume that was found, so the node may have replicas that no status records.
+    /// Whether the object was found, or made for a volume that was found. The node may then have replicas that no
+    /// status records.
     pub adopted: bool,
     /// An annotation asks to drain the node and to keep it in the cluster.
     pub drain_requested: bool,
     /// An annotation asks to remove this node first when the cluster shrinks.
     pub remove_first: bool,
-    /// It was created for the current specification, and the node has never had a serving replica.
+    /// Whether the node was created for the current specification, and has never had a serving replica.
     pub never_served: bool,
     /// The object is being deleted.
     pub deleting: bool,
-    /// Written once.
+    /// The identity of the node's disk, which is written once.
     pub recorded: Recorded,
 }
 
@@ -206,47 +207,45 @@ pub struct Recorded {
     pub incarnation: Option<String>,
 }
 
-/// A pod.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Pod {
-    /// Guard of every deletion.
+    /// The precondition of every deletion.
     pub uid: String,
-    /// Identifies the template that it was created from.
+    /// Identifies the template that the pod was created from.
     pub revision: String,
-    /// When it was created.
     pub created: Seconds,
-    /// Since when it is ready.
+    /// Since when the pod is ready; `None` while it is not.
     pub ready_since: Option<Seconds>,
-    /// When it became unready; `None` while it is ready.
+    /// When the pod became unready; `None` while it is ready.
     pub unready_since: Option<Seconds>,
-    /// Whether its process runs.
     pub process: Process,
-    /// It is being deleted.
+    /// The pod is being deleted.
     pub terminating: bool,
-    /// It has ended, and Kubernetes will not restart it.
+    /// The pod has ended, and Kubernetes will not restart it.
     pub finished: bool,
-    /// Its machine is cordoned.
+    /// The pod's machine is cordoned.
     pub cordoned: bool,
-    /// Its machine no longer exists.
+    /// The pod's machine no longer exists.
     pub machine_gone: bool,
-    /// Zone of its machine.
+    /// The zone of the pod's machine.
     pub zone: Option<String>,
-    /// The only zone that it may run in.
+    /// The only zone that the pod may run in.
     pub pinned_to: Option<String>,
-    /// When it began to wait for a machine. `None` for a pod that has one.
+    /// When the pod began to wait for a machine. `None` for a pod that has one.
     pub unplaced_since: Option<Seconds>,
-    /// When its process last ended, if it was killed for memory.
+    /// When the process last ended, if it was OOM-killed.
     pub oom_killed_at: Option<Seconds>,
-    /// Why the API server would refuse the pod that replaces this one. It is asked only when a restart is due.
+    /// Why the API server would refuse the pod that replaces this one. The operator asks that only when a restart is
+    /// due.
     pub successor_refusal: Option<String>,
 }
 
 /// The state of a pod's process, as its machine reports it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Process {
-    /// It runs, ready or not.
+    /// The process runs, ready or not.
     Runs,
-    /// It does not run: the pod waits for a machine, an image or a volume, or crashes repeatedly.
+    /// No process runs: the pod waits for a machine, an image or a volume, or crashes repeatedly.
     Absent,
     /// Kubernetes has no contact with the machine. It reports the pod as not ready, but the process may serve.
     #[default]
@@ -256,44 +255,43 @@ pub enum Process {
 /// A volume claim.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Volume {
-    /// Guard of every deletion.
+    /// The precondition of every deletion.
     pub uid: String,
-    /// The cluster that it was created for.
+    /// The cluster that the claim was created for.
     pub cluster_id: Option<String>,
     /// The namespace and name of that cluster, if they are not those of this one.
     pub copied_from: Option<String>,
-    /// How many groups that cluster is known to have; 0 without such a note.
+    /// The number of groups that this cluster is known to have, from an annotation; 0 without one.
     pub groups: u32,
-    /// It has no such note, not even of 0: a person or an earlier operator has made it.
+    /// The claim lacks that annotation, because a person or an earlier operator has made it.
     pub is_unnoted: bool,
-    /// Its node was removed: it is kept for the user and never used again.
+    /// The claim's node was removed. The claim is kept for the user and never used again.
     pub retired: bool,
     /// The claim is lost, or its disk belongs to a machine that no longer exists.
     pub lost: bool,
-    /// It is being deleted.
+    /// The claim is being deleted.
     pub terminating: bool,
-    /// Its size in bytes; 0 while unknown.
+    /// The size in bytes; 0 while unknown.
     pub capacity: u64,
     /// Requested bytes.
     pub requested: u64,
-    /// Its storage class lets it grow.
+    /// The storage class lets the volume grow.
     pub expandable: bool,
-    /// The one zone that it is bound to.
+    /// The one zone that the volume is bound to.
     pub zone: Option<String>,
-    /// Zones in which it can be used; empty if all, or if they are unknown.
+    /// Zones in which the volume can be used; empty if all, or if they are unknown.
     pub zones: BTreeSet<String>,
-    /// Whether it is bound.
     pub binding: Binding,
     /// The user has edited `spec.storage` in a way that this claim cannot follow.
     pub is_outdated: bool,
-    /// The operator has made it, and it never had a volume.
+    /// The operator has made the claim, and it never had a volume.
     pub is_unused: bool,
     /// A copy of [`NodeObject::replaces`] that outlives the object.
     pub replaces: Option<NodeId>,
 }
 
 impl Volume {
-    /// Whether it asks for storage that the user has corrected since, and has no data.
+    /// Whether the claim asks for storage that the user has corrected since, and has no data.
     pub fn is_mistaken(&self) -> bool {
         self.is_outdated && self.is_unused
     }
@@ -302,19 +300,18 @@ impl Volume {
 /// Whether a volume claim has a disk.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Binding {
-    /// It waits for a pod, or its state is unknown.
+    /// The claim waits for a pod, or its state is unknown.
     #[default]
     Open,
-    /// It will be bound without a pod.
+    /// The claim will be bound without a pod.
     Awaited,
-    /// It is bound, and its zones are known.
+    /// The claim is bound, and its zones are known.
     Bound,
 }
 
 /// The result of a request to a node. `Silent` is distinct from an empty answer: unknown is not absent.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub enum Reach<T> {
-    /// The answer.
     Answered(T),
     /// No answer, or no address to ask.
     #[default]
@@ -334,73 +331,73 @@ impl<T> Reach<T> {
 /// The state that a store process reports.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Store {
-    /// `None` before it joined a cluster.
+    /// `None` before the node has joined a cluster.
     pub cluster_id: Option<String>,
-    /// Its own id.
     pub node_id: NodeId,
-    /// Random id of its disk, new with every empty one.
+    /// Random id of the node's disk, new with every empty one.
     pub incarnation: String,
     /// Version of the binary.
     pub version: String,
-    /// The data format that it writes.
+    /// The data format that the node writes.
     pub data_format: u32,
-    /// Where a new shard may begin; 0 for an earlier release.
+    /// The log index at which a new shard may begin; 0 for an earlier release.
     pub next_first_index: u64,
     /// False for releases up to 0.25.0.
     pub enforces_rate_limits: bool,
-    /// The highest operator epoch that it has seen.
+    /// The highest operator epoch that the node has seen.
     pub epoch: u64,
-    /// It takes no new replicas.
+    /// The node takes no new replicas.
     pub draining: bool,
-    /// It hands its leaderships over and takes none.
+    /// The node hands its leaderships over and takes none.
     pub evicting: bool,
-    /// One of its leaders could not commit a moment ago. The cause may show only when it leads.
+    /// A leader on this node has recently resigned because it could not commit. The cause may show only while the node
+    /// leads.
     pub resigned: bool,
-    /// Replicas that it has, running or not.
+    /// Number of replicas, running or not.
     pub replicas: u32,
-    /// Groups that it leads.
+    /// Number of groups that the node leads.
     pub leaders: u32,
-    /// Free bytes of its disk; 0 while unknown.
+    /// Free bytes of the disk; 0 while unknown.
     pub disk_free: u64,
-    /// Its disk is nearly full, so it refuses writes that need more space.
+    /// The disk is nearly full, so the node refuses writes that need more space.
     pub disk_low: bool,
-    /// How many more bytes of replicas it can take.
+    /// How many more bytes of replicas the node can take.
     pub headroom: Headroom,
-    /// Its memory.
+    /// The node's memory use and limit.
     pub footprint: Footprint,
-    /// What splits depend on.
+    /// The figures that decisions on splits use.
     pub usage: NodeUsage,
-    /// Its memory is nearly full, so it refuses writes that need more.
+    /// The memory is nearly full, so the node refuses writes that need more.
     pub memory_low: bool,
-    /// States of replicas that it has replaced, and keeps until the user removes them.
+    /// Number of quarantined replica states, which the node has replaced and keeps until the user removes them.
     pub states_set_aside: u32,
-    /// A restore has recorded on it that all groups of the backup are in the cluster.
+    /// A restore has recorded on this node that all groups of the backup are in the cluster.
     pub is_restored: bool,
-    /// Other nodes whose addresses it knows.
+    /// Other nodes whose addresses this node knows.
     pub knows: BTreeSet<NodeId>,
-    /// Those of them that it is connected to.
+    /// The nodes in `knows` that this node is connected to.
     pub reaches: BTreeSet<NodeId>,
-    /// Removed nodes that it never talks to again.
+    /// Removed nodes that this node never talks to again.
     pub tombstones: BTreeSet<NodeId>,
-    /// Its records of the numbered groups that were created or destroyed by hand, on any node.
+    /// The node's records of the numbered groups that were created or destroyed by hand, on any node.
     pub records: BTreeMap<GroupId, GroupRecord>,
-    /// Its certificates and access rules.
+    /// The certificates and access rules that the node has loaded.
     pub loaded: Box<Loaded>,
 }
 
 /// A node's record of a group. Of two records, the greater one counts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct GroupRecord {
-    /// It increases with every change.
+    /// Increases with every change.
     pub revision: u32,
     /// The group was not destroyed.
     pub exists: bool,
 }
 
-/// One group.
+/// One group, as the nodes report it.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Group {
-    /// The answer of its leader, which a quorum has confirmed during this observation. `None` without such a leader.
+    /// The answer of the leader, which a quorum has confirmed during this observation. `None` without such a leader.
     pub leader: Option<Leader>,
     /// The replica of each node that reports one. A node that answered and is not in here has none.
     pub replicas: BTreeMap<NodeId, Replica>,
@@ -434,14 +431,14 @@ impl Group {
         self.replicas.get(&node).is_some_and(|replica| replica.is_unloaded)
     }
 
-    /// Whether it fits into the memory of none of its voters. Only their restart with a higher limit can help it.
+    /// Whether the group fits into the memory of none of its voters. Only a restart with a higher limit can help then.
     pub fn fits_nowhere(&self) -> bool {
         let voters = self.config().map(|config| &config.voters).filter(|voters| !voters.is_empty());
         voters.is_some_and(|voters| voters.iter().all(|node| self.is_unloaded(*node)))
     }
 
-    /// Whether the state on a node may be wrong. In a dispute that is true of all: a move would copy one of the states
-    /// and give it a majority, or destroy the right one.
+    /// Whether the state on a node may be wrong. In a disputed group that is true of every node: a move would copy one
+    /// of the states and give it a majority, or destroy the right one.
     pub fn doubts(&self, node: NodeId) -> bool {
         self.is_disputed() || self.replicas.get(&node).is_some_and(|replica| replica.doubt.is_some())
     }
@@ -450,9 +447,8 @@ impl Group {
 /// The members of a group.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Config {
-    /// Its log index; the guard of the next change.
+    /// The log index of this configuration; the precondition of the next change.
     pub index: u64,
-    /// It is committed.
     pub committed: bool,
     /// Voters; in a joint configuration the new ones.
     pub voters: BTreeSet<NodeId>,
@@ -474,28 +470,27 @@ impl Config {
 pub struct Leader {
     /// The node that leads.
     pub node: NodeId,
-    /// The term in which it leads.
     pub term: u64,
-    /// Its configuration.
     pub config: Config,
     /// The last committed index.
     pub commit: u64,
     /// Progress of every other member.
     pub peers: BTreeMap<NodeId, Peer>,
-    /// A person has chosen it, so it does not move for balance or priorities.
+    /// A person has pinned the leader, so it does not move for balance or priorities.
     pub is_pinned: bool,
     /// Bytes of the tree and of the log.
     pub bytes: u64,
     /// Bytes of the tree, which every replica keeps in memory.
     pub tree_bytes: u64,
-    /// What its split depends on, if it is a shard.
+    /// The figures that decisions on splits use, if the group is a shard.
     pub usage: ShardUsage,
-    /// Keys and directories.
+    /// Number of keys and directories.
     pub keys: u64,
 }
 
 impl Leader {
-    /// The index that a healthy voter has at least. A few entries can hold all the data, so it must have begun.
+    /// The lowest match index of a healthy voter. It is at least 1 once anything is committed, because a few entries
+    /// can hold all the data.
     pub fn index_needed(&self) -> u64 {
         self.commit.min(1).max(self.commit.saturating_sub(CAUGHT_UP_ENTRIES))
     }
@@ -504,11 +499,11 @@ impl Leader {
 /// Another member, as the leader sees it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Peer {
-    /// The last index that it has.
+    /// Raft's match index: the last entry that the member has.
     pub matched: u64,
     /// Milliseconds since the last contact with its node; `u64::MAX` if there was none.
     pub contact_ms: u64,
-    /// The leader is sending it a snapshot.
+    /// The leader is sending the member a snapshot.
     pub gets_snapshot: bool,
     /// The bytes of that snapshot that have been sent; nodes up to 0.25.0 report none.
     pub snapshot_sent: Option<u64>,
@@ -517,25 +512,25 @@ pub struct Peer {
 /// A node's replica of a group.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Replica {
-    /// The configuration that it knows.
+    /// The configuration that the replica knows.
     pub config: Config,
-    /// The node that it follows.
+    /// The node that the replica follows.
     pub leader: Option<NodeId>,
-    /// It serves.
+    /// The replica can serve requests.
     pub ready: bool,
-    /// Why it is not healthy: it has stopped, its disk went back in time, or it is unloaded.
+    /// Why the replica is not healthy: it has stopped, its disk was rolled back, or it is unloaded.
     pub failure: Option<String>,
-    /// It does not fit into the memory of its node, but votes and stores the log.
+    /// The replica does not fit into the memory of its node, but votes and stores the log.
     pub is_unloaded: bool,
-    /// Why its state may be wrong, if anything was found.
+    /// Why the replica's state may be wrong, if a check has found anything.
     pub doubt: Option<Doubt>,
-    /// The end of its log.
+    /// The end of the log.
     pub end: LogEnd,
-    /// The last index that it has applied.
+    /// The last applied index.
     pub applied: u64,
     /// The keyspace of a shard, once this replica has its definition.
     pub keyspace: Option<String>,
-    /// How its generation began.
+    /// How the replica's generation began.
     pub origin: Origin,
     /// Bytes of the tree and of the log.
     pub bytes: u64,
@@ -544,7 +539,7 @@ pub struct Replica {
 }
 
 impl Replica {
-    /// Whether it has neither members nor an entry, as after a failed attempt to add it to its group.
+    /// Whether the replica has neither members nor an entry, as after a failed attempt to add it to its group.
     pub fn is_blank(&self) -> bool {
         self.config.voters.is_empty() && self.end.index == 0
     }
@@ -553,7 +548,7 @@ impl Replica {
 /// The result of a check of a replica's state.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Doubt {
-    /// It is wrong, for this reason. The replica votes, and copies the state of another by itself.
+    /// The state is wrong, for this reason. The replica votes, and copies the state of another by itself.
     Damaged(String),
     /// The replicas differ, and only the user can decide which one is right.
     Disputed,

@@ -1,5 +1,5 @@
-//! Mistakes that the simulation plants in the operator, to prove that it finds them. Outside unit tests, `has` is the
-//! constant `false`.
+//! Mutation testing: bugs that the simulation plants in the operator, to prove that it finds them. Outside unit tests,
+//! `has` is the constant `false`.
 
 /// A mistake that a developer could make.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -13,7 +13,7 @@ pub struct Policy {
     pub nodes: u32,
     /// The operator adds nodes up to this number if they are needed, and keeps them.
     pub max_nodes: Option<u32>,
-    /// How long the pod of such a node waits for a machine, and how long it is then withdrawn.
+    /// How long the pod of an autoscaled node waits for a machine, and how long it is then withdrawn.
     pub machine_wait: Seconds,
     /// When a shard splits by itself.
     pub splits: SplitRule,
@@ -33,7 +33,7 @@ pub struct Policy {
     pub allowed_zones: BTreeSet<String>,
     /// When replicas and leaderships move for balance, and how many at a time.
     pub rebalance: RebalancePolicy,
-    /// Where leaders belong.
+    /// The priorities that decide which nodes lead.
     pub priorities: Priorities,
     /// How nodes restart with a new revision.
     pub upgrade: UpgradePolicy,
@@ -112,9 +112,9 @@ impl Default for RebalancePolicy {
 /// Groups prefer to be led by nodes with a higher priority.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Priorities {
-    /// Of the nodes in a zone.
+    /// By zone, for all its nodes.
     pub zones: BTreeMap<String, u32>,
-    /// Of single nodes, whatever their zone.
+    /// By node. These override the priority of the zone.
     pub nodes: BTreeMap<NodeId, u32>,
 }
 
@@ -137,7 +137,7 @@ pub struct UpgradePolicy {
     pub min_ready: Seconds,
     /// How long a node may take to hand its leaderships over.
     pub eviction_timeout: Seconds,
-    /// Whether it restarts after that time although it still leads groups.
+    /// Whether the node restarts after `eviction_timeout` although it still leads groups.
     pub proceed_with_leaders: bool,
     /// The roll-out stops when this many nodes have the new revision.
     pub max_nodes: Option<u32>,
@@ -161,12 +161,12 @@ impl Default for UpgradePolicy {
 /// Which nodes the operator replaces.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Default)]
 pub enum ReplaceRule {
-    /// None.
+    /// No node.
     Never,
-    /// Those that have lost their volume.
+    /// Nodes that have lost their volume.
     #[default]
     WhenVolumeLost,
-    /// Also those that have been down for [`RecoveryPolicy::node_down`].
+    /// Also nodes that have been down for [`RecoveryPolicy::node_down`].
     WhenDown,
 }
 

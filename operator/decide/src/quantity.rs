@@ -17,7 +17,7 @@ const SUFFIXES: [(&str, f64); 14] = [
     ("", 1.0),
 ];
 
-/// The value of a quantity like `10Gi`, `1500m` or `1e3`; `None` when it is none.
+/// The value of a quantity like `10Gi`, `1500m` or `1e3`; `None` if the text is invalid.
 pub fn parse(text: &str) -> Option<f64> {
     let text = text.trim();
     let (digits, factor) = SUFFIXES.iter().find_map(|(suffix, factor)| {
@@ -28,7 +28,7 @@ pub fn parse(text: &str) -> Option<f64> {
     value.is_finite().then_some(value)
 }
 
-/// A quantity of bytes, rounded up; `None` when it is none or negative.
+/// A quantity of bytes, rounded up; `None` if the text is invalid or negative.
 pub fn bytes(text: &str) -> Option<u64> {
     let value = parse(text)?.ceil();
     (0.0..=9e18).contains(&value).then_some(value as u64)
@@ -44,11 +44,11 @@ pub fn of_bytes(bytes: u64) -> String {
     }
 }
 
-/// A measured size for a status, roughly. It stays as `shown` until it differs by more than an eighth, so that the status
-/// is not written all the time.
+/// A measured size for a status, rounded and with hysteresis. It stays as `shown` until it differs by more than an
+/// eighth, so that the status is not written all the time.
 pub fn steady(shown: Option<&str>, measured: u64) -> String {
     let known = shown.and_then(bytes).filter(|known| known.abs_diff(measured) <= known / 8);
-    // Only the four highest bits.
+    // Keep only the four most significant bits.
     let shift = 60_u32.saturating_sub(measured.leading_zeros());
     of_bytes(known.unwrap_or(measured >> shift << shift))
 }

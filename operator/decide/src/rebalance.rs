@@ -5,21 +5,19 @@ use crate::observed::{GroupId, NodeId, Seconds};
 /// A `DtKvRebalance` object.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Rebalance {
-    /// When it was created; older ones run first.
+    /// When the object was created; older ones run first.
     pub created: Seconds,
-    /// What it may move.
     pub mode: Scope,
     /// The nodes that the mode refers to; empty for all.
     pub nodes: Vec<NodeId>,
-    /// It runs without approval.
+    /// The rebalance runs without approval.
     pub automatic: bool,
     /// Hash of the approved proposal.
     pub approved: Option<String>,
-    /// It is to stop.
+    /// The user has asked to stop the rebalance.
     pub stop: bool,
     /// Moves at a time; by default as many as the cluster's specification allows.
     pub moves: Option<u32>,
-    /// Its current status.
     pub status: RebalanceStatus,
 }
 
@@ -47,13 +45,13 @@ pub enum Phase {
     Pending,
     /// A proposal waits for its approval.
     ProposalReady,
-    /// It is being carried out.
+    /// The approved proposal is being carried out.
     Running,
-    /// The user has stopped it.
+    /// The user has stopped the rebalance.
     Stopped,
     /// Nothing is left to move.
     Completed,
-    /// It cannot be done.
+    /// The rebalance cannot be done.
     Failed,
 }
 
@@ -67,15 +65,13 @@ impl Phase {
 /// The status of a rebalance.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct RebalanceStatus {
-    /// Its progress.
     pub phase: Phase,
-    /// The plan.
     pub proposal: Option<Proposal>,
     /// Moves and transfers that have begun.
     pub done: u32,
     /// Moves and transfers of the proposal that runs.
     pub total: u32,
-    /// Why it failed, or what it waits for.
+    /// Why the rebalance has failed, or what it waits for.
     pub message: String,
 }
 
@@ -103,11 +99,8 @@ pub struct Proposal {
 /// A replica or a leadership that moves from one node to another.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Planned {
-    /// The group.
     pub group: GroupId,
-    /// The node that loses it.
     pub from: NodeId,
-    /// The node that gets it.
     pub to: NodeId,
     /// Only the leadership moves.
     pub leader_only: bool,

@@ -4,10 +4,10 @@ use crate::observed::{GroupId, LogEnd, NodeId};
 use dtkv_client::admin::revival;
 use dtkv_client::v1::GroupStatus;
 
-/// Most groups in one proposal, so that it fits into a status.
+/// Maximum number of groups in one proposal, so that it fits into a status.
 const GROUPS_MAX: usize = 1_000;
 
-/// One object.
+/// A `DtKvUnsafeRecovery` object.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Recovery {
     /// The nodes that the user has named as lost.
@@ -16,18 +16,17 @@ pub struct Recovery {
     pub approved: Option<String>,
     /// The proposal for the replicas of this observation. It is valid only if all other nodes have answered.
     pub current: Proposal,
-    /// Its stored status.
+    /// The status as it is stored in the object.
     pub status: RecoveryStatus,
 }
 
 /// The status of a recovery.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct RecoveryStatus {
-    /// Its phase.
     pub phase: Phase,
-    /// Empty while it is pending. Once it runs, this is the approved one.
+    /// Empty while the recovery is pending. Once the recovery runs, this is the approved proposal.
     pub proposal: Proposal,
-    /// The result, or what it is waiting for.
+    /// The result, or what the recovery is waiting for.
     pub message: String,
 }
 
@@ -39,9 +38,9 @@ pub enum Phase {
     Pending,
     /// The proposal is waiting for approval.
     ProposalReady,
-    /// It is being carried out.
+    /// The approved proposal is being carried out.
     Running,
-    /// All its groups serve again.
+    /// All groups of the proposal serve again.
     Completed,
 }
 
@@ -54,12 +53,12 @@ pub struct Proposal {
     pub revivals: Vec<Revival>,
 }
 
-/// How one group continues.
+/// The revival of one group.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Revival {
-    /// The replica that it continues from.
+    /// The replica that the group continues from.
     pub source: Source,
-    /// The consequences, in words.
+    /// The data that the revival gives up, in words.
     pub given_up: String,
     /// A node has reported the new generation.
     pub is_done: bool,
@@ -68,16 +67,13 @@ pub struct Revival {
 /// A surviving replica. Its node refuses the revival if any of this has changed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Source {
-    /// Its group.
     pub group: GroupId,
-    /// Its node.
     pub node: NodeId,
-    /// Its last entry.
     pub end: LogEnd,
 }
 
 impl Proposal {
-    /// The same proposal as that of `dtkv group revive`. `time` formats ms since the Unix epoch.
+    /// Computes the proposal, in the same way as `dtkv group revive`. `time` formats ms since the Unix epoch.
     pub fn new(
         cluster_id: &str,
         lost: &[NodeId],
@@ -95,7 +91,7 @@ impl Proposal {
         Proposal { hash: proposal.hash(), revivals: proposal.revivals.iter().map(plain).collect() }
     }
 
-    /// Whether it revives a group from this replica.
+    /// Whether the proposal revives a group from this replica.
     pub fn has(&self, source: &Source) -> bool {
         self.revivals.iter().any(|revival| revival.source == *source)
     }

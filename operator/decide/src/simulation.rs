@@ -1,5 +1,6 @@
-//! A model of Kubernetes and of the store, in which the operator runs against random faults and changes of the
-//! specification. The model knows the true state, and judges the operator's steps by that, not by its observations.
+//! Model-based testing of the operator. It runs against a model of Kubernetes and of the store, under random faults and
+//! changes of the specification. The model knows the true state, and checks the operator's steps against that, not
+//! against the operator's observations.
 
 mod conditions;
 mod disasters;

@@ -1,5 +1,5 @@
-//! Everything that the operator can do. A step carries its guards, such as the uid of a pod or the index of a
-//! configuration; the executor adds the operator's epoch. Every step may be repeated.
+//! Everything that the operator can do. A step carries its guards (preconditions), such as the uid of a pod or the
+//! index of a configuration; the executor adds the operator's epoch. Every step is idempotent.
 
 use crate::keyspace::Change;
 use crate::observed::{Addition, GroupId, LayoutRecord, NodeId};
@@ -19,7 +19,8 @@ pub enum Step {
     RecordClusterId {
         /// An id that was found on volumes or nodes; otherwise a random one is made.
         adopt: Option<String>,
-        /// The groups that those volumes note. They are recorded with the id, so they are never created again.
+        /// The number of groups in the annotations of those volumes. It is recorded with the id, so they are never
+        /// created again.
         groups: u32,
     },
     /// Raises the next node id of the status, which never decreases.
@@ -49,11 +50,10 @@ pub enum Step {
     CreateNode {
         /// The new id.
         node: NodeId,
-        /// The zone that it is pinned to.
+        /// The zone that the node is pinned to.
         zone: Option<String>,
-        /// The node that it replaces.
+        /// The node that the new one replaces.
         replaces: Option<NodeId>,
-        /// Its record.
         addition: Addition,
     },
     /// Creates the object of a node whose volume was found, and marks it as adopted.
@@ -64,32 +64,19 @@ pub enum Step {
         zone: Option<String>,
     },
     /// Creates the volume claim of a node that never had one.
-    CreateVolume {
-        /// The node.
-        node: NodeId,
-    },
+    CreateVolume { node: NodeId },
     /// Writes the volume's uid into the node's status, once.
     RecordVolume {
-        /// The node.
         node: NodeId,
         /// Uid of the claim.
         uid: String,
     },
     /// Records that the node may join, and then writes the disk's incarnation into its status, once.
-    RecordIncarnation {
-        /// The node.
-        node: NodeId,
-        /// Of the disk.
-        incarnation: String,
-    },
+    RecordIncarnation { node: NodeId, incarnation: String },
     /// Creates the node's pod from the current template.
-    CreatePod {
-        /// The node.
-        node: NodeId,
-    },
+    CreatePod { node: NodeId },
     /// Deletes the pod, if it still has this uid.
     DeletePod {
-        /// The node.
         node: NodeId,
         /// Uid of the pod.
         uid: String,
@@ -98,52 +85,35 @@ pub enum Step {
     },
     /// Requests a larger volume.
     ExpandVolume {
-        /// The node.
         node: NodeId,
         /// The new size.
         bytes: u64,
     },
     /// Marks the volume of a removed node, so that it is never used again.
     RetireVolume {
-        /// The node.
         node: NodeId,
         /// Uid of the claim.
         uid: String,
     },
     /// Deletes the volume claim, if it still has this uid.
     DeleteVolume {
-        /// The node.
         node: NodeId,
         /// Uid of the claim.
         uid: String,
     },
     /// Deletes the object of a node without a pod and without a volume in use. If the node was created for the current
     /// specification and never served, that is recorded first.
-    DeleteNode {
-        /// The node.
-        node: NodeId,
-    },
+    DeleteNode { node: NodeId },
     /// Sets or clears `spec.offline` of a node: it is to have no replicas.
-    SetOffline {
-        /// The node.
-        node: NodeId,
-        /// The new value.
-        offline: bool,
-    },
+    SetOffline { node: NodeId, offline: bool },
     /// Writes the zone of a node that has none yet, or that cannot run in its current one.
     SetZone {
-        /// The node.
         node: NodeId,
         /// The zone of its volume or of its machine, or a new one for an empty node.
         zone: String,
     },
     /// Sets or clears `spec.evictLeaders` of a node: it is to lead no group.
-    SetEvictLeaders {
-        /// The node.
-        node: NodeId,
-        /// The new value.
-        evict: bool,
-    },
+    SetEvictLeaders { node: NodeId, evict: bool },
 
     /// Makes an empty node a part of the cluster (`JoinCluster`).
     Join {
@@ -161,20 +131,18 @@ pub enum Step {
     Bootstrap {
         /// The node that is called; one of the members.
         node: NodeId,
-        /// The group.
         group: GroupId,
         /// All first voters.
         members: BTreeSet<NodeId>,
         /// The first leader; one of the members.
         preferred_leader: NodeId,
-        /// Of the group's layout; the node refuses another one.
+        /// The hash of the group's layout. A node that has a replica refuses any other.
         layout_hash: String,
     },
     /// Adds a learner (`AddLearner`).
     AddLearner {
-        /// The group.
         group: GroupId,
-        /// Its leader, which is called.
+        /// The group's leader, which is called.
         leader: NodeId,
         /// The new learner.
         node: NodeId,
@@ -183,9 +151,8 @@ pub enum Step {
     },
     /// Changes the members in one joint change (`ChangeMembership`).
     ChangeMembership {
-        /// The group.
         group: GroupId,
-        /// Its leader, which is called.
+        /// The group's leader, which is called.
         leader: NodeId,
         /// The configuration that this was decided on.
         config_index: u64,
@@ -196,9 +163,8 @@ pub enum Step {
     },
     /// Hands leadership over (`TransferLeader`).
     TransferLeader {
-        /// The group.
         group: GroupId,
-        /// Its leader, which is called.
+        /// The group's leader, which is called.
         leader: NodeId,
         /// The new leader.
         to: NodeId,
@@ -221,9 +187,8 @@ pub enum Step {
     DestroyReplica {
         /// The node that is called.
         node: NodeId,
-        /// The group.
         group: GroupId,
-        /// A committed configuration that does not name the node.
+        /// The index of a committed configuration that does not name the node.
         removed_at: u64,
     },
     /// Gives a node a tombstone of a lost one that may still be a member of groups (`TombstoneLost`).
@@ -246,9 +211,8 @@ pub enum Step {
     DestroyGeneration {
         /// The node that is called.
         node: NodeId,
-        /// The group.
         group: GroupId,
-        /// The node destroys no replica of another one.
+        /// The node destroys no replica of another generation.
         generation: u64,
     },
     /// Gives a node a tombstone of a removed one, so that it never talks to it again (`Tombstone`).
@@ -272,23 +236,21 @@ pub enum Step {
         node: NodeId,
         /// The name of the keyspace.
         name: String,
-        /// The new limits. Their number keeps them from applying to a later keyspace of that name.
+        /// The new limits. They carry the keyspace's number, so they never apply to a later keyspace of that name.
         limits: RateLimits,
     },
     /// Makes a new group a shard (`DefineShard`).
     DefineShard {
-        /// The group.
         group: GroupId,
-        /// Its leader, which is called.
+        /// The group's leader, which is called.
         leader: NodeId,
-        /// What it becomes.
         shard: Shard,
     },
     /// Destroys a node's replica of a shard, although it is a member (`DestroyGroup`).
     DestroyShard {
         /// The node that is called.
         node: NodeId,
-        /// The shard. No other one ever has its id.
+        /// The shard. Its id is never reused.
         group: GroupId,
     },
 }
@@ -296,15 +258,15 @@ pub enum Step {
 /// Why a pod is deleted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum PodDeletion {
-    /// To replace it with one of the current template.
+    /// To replace the pod with one of the current template.
     Restart,
-    /// Its node is removed.
+    /// The pod's node is removed.
     Removal,
-    /// It has ended, or its machine is gone: it only prevents the creation of a new one.
+    /// The pod has ended, or its machine is gone, so it only prevents the creation of a new one.
     Finished,
-    /// It waits for a machine in a zone that is no longer its node's.
+    /// The pod waits for a machine in a zone that is no longer its node's.
     Misplaced,
-    /// Its node has never joined, and gives way to a voter or has waited too long for a machine.
+    /// The pod's node has never joined, and is preempted for a voter or has waited too long for a machine.
     Withdrawn,
 }
 
@@ -313,14 +275,11 @@ pub enum PodDeletion {
 pub enum Subject {
     /// The cluster as a whole. If such a step fails, all later ones are skipped.
     Cluster,
-    /// A node.
     Node(NodeId),
-    /// A group.
     Group(GroupId),
 }
 
 impl Step {
-    /// The subject of this step.
     pub fn subject(&self) -> Subject {
         match self {
             Step::RecordClusterId { .. }

@@ -1,5 +1,5 @@
-//! Objects without the parts whose size no definition limits. An object can have a megabyte of labels, which take many
-//! times as much memory once they are parsed. The types here skip them unparsed.
+//! Memory-bounded parsing of objects. No CRD limits the size of metadata: an object can have a megabyte of labels,
+//! which take many times as much memory once parsed. The types here skip such parts without parsing them.
 
 use dtkv_crds::GROUP;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{ObjectMeta, OwnerReference, Time};
@@ -11,19 +11,18 @@ use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::marker::PhantomData;
 
-/// Most annotations that an object keeps.
+/// Maximum number of annotations that are kept.
 const ANNOTATIONS_MAX: usize = 16;
-/// The longest value among them, in bytes.
+/// Annotations with longer values are dropped.
 const ANNOTATION_BYTES_MAX: usize = 1_024;
 
-/// An object of the kind `K`, whose metadata has no labels, only our own annotations,
-/// and no owner but its controller.
+/// An object of kind `K` with reduced metadata: no labels, only DtKV's own annotations, and only the controller among
+/// its owners.
 #[derive(Clone, Debug, Deserialize)]
 #[serde(bound = "Spec: DeserializeOwned + Default, Status: DeserializeOwned + Default")]
 pub struct Lean<K, Spec = Value, Status = Value> {
     #[serde(deserialize_with = "metadata")]
     metadata: ObjectMeta,
-    /// The specification.
     #[serde(default)]
     pub spec: Spec,
     #[serde(default)]
@@ -32,7 +31,7 @@ pub struct Lean<K, Spec = Value, Status = Value> {
     kind: PhantomData<K>,
 }
 
-/// What a watch needs of an object: its name, and how it relates to a cluster.
+/// An object reduced to the parts that a watch needs: its name, and its references to a cluster.
 pub type Named<K> = Lean<K, Relations, IgnoredAny>;
 
 /// The fields of any specification that relate objects to clusters.
@@ -48,14 +47,12 @@ pub struct Relations {
 /// A name, a namespace, or both.
 #[derive(Clone, Debug, Default, Deserialize)]
 pub struct Reference {
-    /// The name.
     pub name: Option<String>,
-    /// The namespace.
     pub namespace: Option<String>,
 }
 
 impl<K: DeserializeOwned> Lean<K> {
-    /// The object; `None` if it is not a valid `K`.
+    /// Converts to the full type; `None` if this is not a valid `K`.
     pub fn parse(self) -> Option<K> {
         let object = json!({"metadata": self.metadata, "spec": self.spec, "status": self.status});
         serde_json::from_value(object).ok()

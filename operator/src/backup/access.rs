@@ -1,4 +1,5 @@
-//! The rights of the pods. They are ordinary `DtKvAccess` objects, which users can see and the audit log names.
+//! Grants backup and restore pods their rights in the store. The grants are ordinary `DtKvAccess` objects, so users can
+//! see them and the audit log names them.
 
 use super::{created, owns};
 use crate::api::Namespaced;
@@ -9,13 +10,13 @@ use jiff::{SignedDuration, Timestamp};
 use kube::{Resource, ResourceExt};
 use serde_json::{Value, json};
 
-/// After this time, a node that has not loaded the rules is down. It must not prevent a backup.
+/// How long to wait for all nodes to load the rules. A node that takes longer is presumably down, and must not block a
+/// backup.
 const LOADING: SignedDuration = SignedDuration::from_mins(2);
 
-/// Annotation with the time at which an object of an earlier version got its rule for keyspaces.
+/// Annotation with the time at which a `DtKvAccess` from an earlier operator version got its rule for keyspaces.
 const EXTENDED_AT: &str = "dtkv.dev/extended-at";
 
-/// What a pod is for.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Purpose {
     Backup,
@@ -23,13 +24,13 @@ pub enum Purpose {
 }
 
 impl Purpose {
-    /// Name of the object and of its Secret.
+    /// Name of the `DtKvAccess` and of its Secret.
     pub fn access(self, cluster: &DtKvCluster) -> String {
         format!("{}-dtkv-{}", cluster.name_any(), if self == Purpose::Backup { "backup" } else { "restore" })
     }
 
-    /// Whether the pod gets the operator's certificate instead. Nodes ignore all rules while access is off, and with
-    /// TLS they then let no client operate the cluster.
+    /// Whether the pod gets the operator's certificate instead of its own. While access control is off, nodes ignore
+    /// all rules, and with TLS they then refuse admin calls from every client.
     pub fn acts_as_operator(self, cluster: &DtKvCluster) -> bool {
         self == Purpose::Restore && cluster.access_mode() == AccessMode::Off
     }
@@ -46,12 +47,12 @@ impl Purpose {
     }
 }
 
-/// Whether all nodes accept TLS. Before that, they all accept plaintext.
+/// Whether all nodes accept TLS. At earlier stages, they all accept plaintext.
 pub fn has_tls(cluster: &DtKvCluster) -> bool {
     cluster.tls_stage() >= TlsStage::Peers
 }
 
-/// Creates the object, and fails with `Waiting` until it is in force.
+/// Creates the pod's `DtKvAccess`, and fails with `Waiting` until the nodes have loaded it.
 pub async fn grant(api: &Namespaced, cluster: &DtKvCluster, purpose: Purpose) -> Result<(), Failure> {
     if !has_tls(cluster) {
         return Ok(());
@@ -83,15 +84,17 @@ pub async fn grant(api: &Namespaced, cluster: &DtKvCluster, purpose: Purpose) ->
     let has_keyspaces = |access: &DtKvAccess| access.spec.allow.iter().any(|it| it.keyspaces.is_some());
     if keyspaces::are_supported(cluster) && !has_keyspaces(&live) {
         let change = json!({"metadata": {"annotations": {EXTENDED_AT: Timestamp::now().to_string()}}, "spec": purpose.spec(cluster)});
-        // An older role or definition must not stop backups. The pod fails if there is a keyspace that it may not read.
+        // An older RBAC role or CRD must not stop backups. The pod fails if there is a keyspace that it may not read.
         match api.merge(&name, &change).await {
             Ok(changed) if has_keyspaces(&changed) => return waiting("not loaded yet"),
             Err(failure) if !failure.is_denial() => return Err(failure),
             _ => {}
         }
     }
-    let extended =
-        live.annotations().get(EXTENDED_AT).filter(|_| has_keyspaces(&live)).and_then(|at| at.parse().ok());
+    let extended = match live.annotations().get(EXTENDED_AT) {
+        Some(at) if has_keyspaces(&live) => at.parse().ok(),
+        _ => None,
+    };
     let is_late = Timestamp::now().duration_since(extended.unwrap_or(created(&live))) >= LOADING;
     let status = live.status.as_ref().filter(|it| it.observed_generation == live.metadata.generation);
     match status.and_then(|status| condition::get(&status.conditions, condition::READY)) {

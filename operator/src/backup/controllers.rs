@@ -1,5 +1,5 @@
-//! The controllers of `DtKvBackup` and `DtKvBackupSchedule`. They are apart from that of clusters, so that a backup
-//! reports a missing cluster, and no repair waits for a backup.
+//! The controllers of `DtKvBackup` and `DtKvBackupSchedule`. They are separate from the cluster controller, so that a
+//! backup can report a missing cluster, and no repair waits for a backup.
 
 use super::{run, schedule};
 use crate::api::{Kind, Named, Namespaced};
@@ -17,9 +17,9 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio_util::sync::CancellationToken;
 
-/// Interval between reconciles while a backup or a test has not ended.
+/// Requeue interval while a backup or a restore test is running.
 pub(super) const BUSY: Duration = Duration::from_secs(2);
-/// Pause after a failure, and between checks for kinds that older definitions or roles lack.
+/// Delay after a failure, and between checks for kinds that older CRDs or RBAC roles lack.
 const RETRY: Duration = Duration::from_secs(15);
 
 /// Reconciles the objects of a namespace, or of all if it is `None`, until `stop`.
@@ -30,7 +30,7 @@ pub async fn run(context: Arc<Context>, namespace: Option<String>, stop: Cancell
         context.metrics.schedules.forget(&gone.namespace.unwrap_or_default(), &gone.name)
     };
     let schedules = control::<DtKvBackupSchedule, _>(&context, namespace, &stop, schedule::reconcile, forget);
-    // Unless the operator stops, the end of one must show as the end of this function.
+    // If one controller ends outside a shutdown, return at once, so that the caller notices.
     let (mut backups, mut schedules) = (pin!(backups), pin!(schedules));
     tokio::select! {
         () = &mut backups => if stop.is_cancelled() { schedules.await },
@@ -38,8 +38,8 @@ pub async fn run(context: Arc<Context>, namespace: Option<String>, stop: Cancell
     }
 }
 
-/// Reconciles one object at a time, as read from the API server and not from the watch. So two backups of a cluster
-/// never begin together.
+/// Runs the controller of one kind. It reconciles one object at a time, and reads it from the API server instead of the
+/// watch cache. So two backups of a cluster never start together.
 async fn control<
     K: Kind + Send + Sync + 'static,
     F: Future<Output = Result<Action, Failure>> + Send + 'static,
@@ -62,7 +62,7 @@ async fn control<
         let outcome =
             match api.get::<K>(&seen.name_any()).await?.filter(|it| it.meta().deletion_timestamp.is_none()) {
                 Some(live) => contain(Box::pin(reconcile(api, context.clone(), live))).await,
-                // The next turn reports that it is gone.
+                // The next reconcile reports that the object is gone.
                 None => Ok(Action::requeue(RETRY)),
             };
         if let Err(failure) = &outcome {

@@ -1,4 +1,4 @@
-//! The times of a schedule, in the format of a Kubernetes CronJob.
+//! Parses cron schedules in the format of a Kubernetes CronJob, and translates them for `jiff_cron`.
 
 use jiff::Timestamp;
 use jiff::tz::TimeZone;
@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 
 const WEEKDAYS: [&str; 7] = ["sun", "mon", "tue", "wed", "thu", "fri", "sat"];
 
-/// Fires whenever one of its schedules does.
+/// The union of one or more `jiff_cron` schedules, in a time zone.
 pub struct Cron(Vec<jiff_cron::Schedule>, TimeZone);
 
 impl Cron {
@@ -20,7 +20,7 @@ impl Cron {
         })
     }
 
-    /// The first planned time after this one.
+    /// The first scheduled time after `time`.
     pub fn after(&self, time: Timestamp) -> Option<Timestamp> {
         let next = |schedule: &jiff_cron::Schedule| {
             schedule
@@ -32,7 +32,7 @@ impl Cron {
     }
 }
 
-/// The text in the format of the library.
+/// Translates a five-field cron expression into `jiff_cron` expressions. Other text, like `@daily`, is passed through.
 fn lines(text: &str) -> Option<Vec<String>> {
     let [minute, hour, day, month, weekday] = text.split_whitespace().collect::<Vec<_>>()[..] else {
         return Some(vec![text.to_owned()]);
@@ -43,11 +43,11 @@ fn lines(text: &str) -> Option<Vec<String>> {
     if is_any(day) || is_any(weekday) {
         return Some(vec![line(day, &weekdays)]);
     }
-    // Cron takes the days that match either field, and the library those that match both.
+    // Cron fires on days that match either field, but `jiff_cron` only on those that match both. So use two schedules.
     Some(vec![line(day, "*"), line("*", &weekdays)])
 }
 
-/// Lists the days one by one. Sunday is 0 or 7 for cron, and 1 for the library.
+/// Expands the weekday field into a list of days. Sunday is 0 or 7 for cron, but 1 for `jiff_cron`.
 fn weekdays(field: &str) -> Option<String> {
     let mut days = BTreeSet::new();
     for item in field.split(',') {

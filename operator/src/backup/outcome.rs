@@ -1,4 +1,4 @@
-//! What has become of a pod that runs `dtkv backup`. Pure.
+//! Derives the outcome of a pod that runs `dtkv backup` from its status. Pure.
 
 use super::pod::CONTAINER;
 use crate::cluster::problems::pod::of_pod;
@@ -6,29 +6,31 @@ use jiff::Timestamp;
 use k8s_openapi::api::core::v1::{ContainerStateTerminated, ContainerStatus, Pod};
 use serde_json::Value;
 
-/// Attempts after which a failure that may pass is reported like one that will not.
+/// After this many attempts, a transient failure is reported as a permanent one.
 pub const ATTEMPTS: u32 = 4;
-/// The exit code after a backup that is not whole, or could not prune. Another attempt would only add another backup.
+/// The exit code of a backup that is incomplete or could not prune. It counts as a success, because a retry would only
+/// add another backup.
 const WITH_WARNING: i32 = 5;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Outcome {
-    /// Its process has not started, perhaps because of this.
+    /// The process has not started yet; with the reason, if one is known.
     Starting(Option<String>),
     Running,
-    /// With the result as JSON.
+    /// The process succeeded; with its result as JSON.
     Succeeded(String),
-    /// It is final if another attempt would fail too.
+    /// The process failed. `is_final` means that there should be no further attempt.
     Failed {
         why: String,
         is_final: bool,
     },
-    /// It was deleted or evicted.
+    /// The pod was deleted or evicted.
     Gone(String),
 }
 
 impl Outcome {
-    /// The container decides, because an injected sidecar keeps the pod running.
+    /// Evaluates the state of the backup container, not the pod's phase, because an injected sidecar keeps the pod
+    /// running.
     pub fn of(pod: Option<&Pod>, now: Timestamp) -> Outcome {
         let deleted = || Outcome::Gone("its pod was deleted".to_owned());
         let Some(pod) = pod else { return deleted() };
@@ -36,7 +38,8 @@ impl Outcome {
         let ours = status.container_statuses.into_iter().flatten().find(|it| it.name == CONTAINER);
         let ContainerStatus { state, last_state, restart_count, .. } = ours.unwrap_or_default();
         let (state, last) = (state.unwrap_or_default(), last_state.unwrap_or_default());
-        match state.terminated.or(last.terminated).filter(|_| state.running.is_none()) {
+        let terminated = if state.running.is_none() { state.terminated.or(last.terminated) } else { None };
+        match terminated {
             Some(end) if matches!(end.exit_code, 0 | WITH_WARNING) => {
                 Outcome::Succeeded(end.message.unwrap_or_default())
             }

@@ -13,23 +13,24 @@ use std::fmt::Display;
 pub const CONTAINER: &str = "backup";
 const CREDENTIALS: &str = "/var/run/secrets/dtkv";
 const KEY: &str = "/var/run/secrets/dtkv-backup";
-/// A pod that hangs would hold up all later backups.
+/// The deadline of a backup pod. A hung pod would block all later backups.
 pub const BACKUP_SECONDS_MAX: u32 = 12 * 3_600;
 
-/// The input for the pods of one cluster.
+/// Builds the backup and restore pods of one cluster.
 pub struct Pods<'a> {
     pub cluster: &'a DtKvCluster,
     pub node_image: &'a str,
     pub are_users_assigned: bool,
 }
 
-/// A name that no pod of a deleted owner with the same name has, whose result would be mistaken.
+/// A pod name that includes part of the owner's uid. Otherwise a pod left by a deleted owner of the same name could be
+/// mistaken for ours.
 pub fn name(owner: &impl Resource, part: &str) -> String {
     format!("{}-{:.5}-{part}", owner.name_any(), owner.uid().unwrap_or_default())
 }
 
 impl Pods<'_> {
-    /// One attempt of a backup.
+    /// The pod for one attempt of a backup.
     pub fn backup(&self, name: &str, backup: &DtKvBackup) -> Value {
         let (spec, keep) = (&backup.spec, backup.spec.keep.unwrap_or_default());
         let ids: Vec<String> = spec.groups.iter().map(u32::to_string).collect();
@@ -50,7 +51,8 @@ impl Pods<'_> {
             self.pod(name, backup, Purpose::Backup, &spec.to, arguments("create", &spec.to.url, options));
         pod["spec"]["restartPolicy"] = json!("Never");
         pod["spec"]["activeDeadlineSeconds"] = json!(BACKUP_SECONDS_MAX);
-        // The status shows an error only when a pod has ended, so only the last attempt waits for minutes.
+        // The status shows an error only after a pod has ended. So early attempts fail fast, and only the last one
+        // waits minutes for the bucket.
         let earlier = backup.status.as_ref().and_then(|status| status.attempts).unwrap_or_default();
         if earlier + 1 < ATTEMPTS {
             wait_for_bucket(&mut pod, "5s");
@@ -58,7 +60,8 @@ impl Pods<'_> {
         pod
     }
 
-    /// The restore of a new cluster. The kubelet repeats it, so it continues once a bucket or a Secret is repaired.
+    /// The pod that restores a new cluster. The kubelet restarts it on failure, so it continues once a bucket or a
+    /// Secret is fixed.
     pub fn restore(&self, source: &BackupSource) -> Value {
         let url = format!("{}/{}", source.from.url.trim_end_matches('/'), source.id);
         let count = option("group-count", Some(self.cluster.spec.groups.count));
@@ -70,7 +73,8 @@ impl Pods<'_> {
         let mut pod =
             self.pod(&name(self.cluster, "restore"), self.cluster, Purpose::Restore, &source.from, arguments);
         pod["spec"]["restartPolicy"] = json!("OnFailure");
-        // A test ends with its first reported failure, and nobody waits for it.
+        // A restore test fails at the first reported error, and no user waits for it, so it can wait longer for the
+        // bucket.
         if self.cluster.is_restore_test() {
             wait_for_bucket(&mut pod, "5m");
         } else {
@@ -130,7 +134,7 @@ impl Pods<'_> {
                 "affinity": {"nodeAffinity": spec.placement.affinity.as_ref().map(|it| &it.node_affinity)},
                 "tolerations": spec.placement.tolerations,
                 "securityContext": pod_security(self.are_users_assigned),
-                // It may be killed at any moment.
+                // The process is safe to kill at any moment.
                 "terminationGracePeriodSeconds": 1,
             },
         })
@@ -143,19 +147,21 @@ impl Pods<'_> {
     }
 }
 
-/// For a bucket that has not answered yet.
+/// Sets how long the pod waits for a bucket that has not answered yet.
 fn wait_for_bucket(pod: &mut Value, time: &str) {
     set_variable(pod, "DTKV_BACKUP_WAIT", time);
 }
 
-/// Lets a restore report the nodes that it needs, before it changes anything. A restore test cannot get more nodes.
+/// Makes a restore report how many nodes it needs before it changes anything. Not for restore tests, which cannot get
+/// more nodes.
 fn ask_for_size(pod: &mut Value, spec: &DtKvClusterSpec) {
     let most = spec.nodes.max(spec.autoscale.as_ref().map_or(0, |autoscale| autoscale.max_nodes));
     set_variable(pod, "DTKV_RESTORE_REPLICAS", &spec.groups.replicas.to_string());
     set_variable(pod, "DTKV_RESTORE_NODES_MAX", &most.to_string());
 }
 
-/// Earlier releases ignore a variable, but would refuse an option.
+/// Passes a setting as an environment variable, because earlier releases ignore unknown variables but refuse unknown
+/// options.
 fn set_variable(pod: &mut Value, name: &str, value: &str) {
     if let Some(variables) = pod["spec"]["containers"][0]["env"].as_array_mut() {
         variables.push(json!({"name": name, "value": value}));
@@ -171,7 +177,7 @@ fn options_of(location: &BackupLocation) -> impl Iterator<Item = String> {
         option("key-file", location.key_secret_name.as_ref().map(|_| format!("{KEY}/key"))),
         option("result-file", Some("/dev/termination-log")),
     ];
-    // Kubernetes would replace $(NAME) by a value from the Secret.
+    // Escape `$`, or Kubernetes would expand `$(NAME)` to a value from the Secret.
     all.into_iter().flatten().map(|option| option.replace('$', "$$"))
 }
 

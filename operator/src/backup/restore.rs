@@ -1,4 +1,4 @@
-//! The pod that restores the backup of a new cluster. The decisions of the cluster start and end it.
+//! Manages the pod that restores a new cluster from a backup. Steps of the cluster's reconcile start and end it.
 
 use super::access::{self, Purpose};
 use super::outcome::Outcome;
@@ -14,10 +14,7 @@ use k8s_openapi::api::core::v1::Pod;
 use kube::ResourceExt;
 use xxhash_rust::xxh3::xxh3_64;
 
-/// Reads the state of the pod; `None` if the cluster names no backup, or has its groups.
-///
-/// # Errors
-/// When the API server refuses or does not answer.
+/// Reads the state of the restore pod. Returns `None` if the cluster names no backup, or is already bootstrapped.
 pub async fn read(api: &Namespaced, cluster: &DtKvCluster) -> Result<Option<Restore>, Failure> {
     if cluster.spec.bootstrap.is_none()
         || cluster.status.as_ref().is_some_and(|it| it.bootstrapped_at.is_some())
@@ -26,7 +23,8 @@ pub async fn read(api: &Namespaced, cluster: &DtKvCluster) -> Result<Option<Rest
     }
     let name = pod::name(cluster, "restore");
     let Some(pod) = api.get::<Pod>(&name).await? else { return Ok(Some(Restore::Idle)) };
-    // Neither the work of this pod nor its finding that the location is empty applies to the corrected specification.
+    // `spec.bootstrap` has changed since the pod was created, so its result no longer applies, not even "the location
+    // is empty".
     if pod.annotations().get(SOURCE).is_some_and(|its| *its != source(cluster)) {
         return Ok(Some(Restore::Idle));
     }
@@ -34,7 +32,7 @@ pub async fn read(api: &Namespaced, cluster: &DtKvCluster) -> Result<Option<Rest
     Ok(Some(match Outcome::of(Some(&pod), Timestamp::now()) {
         Outcome::Running => Restore::Running(None),
         Outcome::Succeeded(result) if has_found_none(&result) => Restore::NoBackup,
-        // Other resources or replicas need another number of nodes.
+        // Use the result only for the current generation: other resources or replicas need another number of nodes.
         Outcome::Succeeded(result) if !is_outdated(&pod, cluster) => {
             nodes_needed(&result).map_or(Restore::Idle, Restore::NeedsNodes)
         }
@@ -46,7 +44,8 @@ pub async fn read(api: &Namespaced, cluster: &DtKvCluster) -> Result<Option<Rest
     }))
 }
 
-/// The state of a pod among these that was left when a cluster without groups lost its `spec.bootstrap`.
+/// Returns `Restore::Cancelled` if `spec.bootstrap` was removed before the bootstrap, and the restore pod is still
+/// among `pods`.
 pub fn cancelled(cluster: &DtKvCluster, pods: &[Pod]) -> Option<Restore> {
     let is_new = cluster.status.as_ref().is_none_or(|status| status.bootstrapped_at.is_none());
     let name = pod::name(cluster, "restore");
@@ -62,12 +61,12 @@ fn source(cluster: &DtKvCluster) -> String {
     format!("{:016x}", xxh3_64(&text))
 }
 
-/// Whether `dtkv backup restore --if-exists` has read that the location is empty.
+/// Whether `dtkv backup restore --if-exists` reported that the location is empty.
 fn has_found_none(result: &str) -> bool {
     serde_json::from_str::<serde_json::Value>(result).is_ok_and(|result| result["no_backup"] == true)
 }
 
-/// The size that `dtkv backup restore` has asked for instead of restoring.
+/// The number of nodes that `dtkv backup restore` has asked for instead of restoring.
 fn nodes_needed(result: &str) -> Option<NodesNeeded> {
     let result: serde_json::Value = serde_json::from_str(result).ok()?;
     let number = |name: &str| u32::try_from(result["nodes_needed"][name].as_u64()?).ok();
@@ -77,15 +76,16 @@ fn nodes_needed(result: &str) -> Option<NodesNeeded> {
 /// Annotation on the pod with the generation of the cluster that it was made for.
 const GENERATION: &str = "dtkv.dev/generation";
 
-/// A new specification may resolve a failure, by more groups or a later version.
+/// Whether the pod was created for an earlier generation of the cluster. A new spec may fix a failure, for example with
+/// more groups or a later version.
 fn is_outdated(pod: &Pod, cluster: &DtKvCluster) -> bool {
     pod.annotations().get(GENERATION).and_then(|text| text.parse().ok()) != cluster.metadata.generation
 }
 
-/// Creates the pod. It always has the same name, so an earlier one has to be gone first.
+/// Creates the restore pod. Its name is fixed, so an earlier pod is deleted first.
 ///
 /// # Errors
-/// `Waiting` until its rights are in force.
+/// `Waiting` until the nodes have loaded the pod's access rules, and while an earlier pod is being deleted.
 pub async fn start(api: &Namespaced, context: &Context, cluster: &DtKvCluster) -> Result<(), Failure> {
     let Some(bootstrap) = &cluster.spec.bootstrap else { return Ok(()) };
     if !Purpose::Restore.acts_as_operator(cluster) {
@@ -107,10 +107,7 @@ pub async fn start(api: &Namespaced, context: &Context, cluster: &DtKvCluster) -
     )))
 }
 
-/// Deletes the pod, and withdraws its right to operate the cluster.
-///
-/// # Errors
-/// When the API server refuses or does not answer.
+/// Deletes the restore pod, and revokes its right to operate the cluster.
 pub async fn end(api: &Namespaced, cluster: &DtKvCluster) -> Result<(), Failure> {
     api.delete::<Pod>(&pod::name(cluster, "restore"), None).await?;
     let name = Purpose::Restore.access(cluster);

@@ -1,4 +1,4 @@
-//! Tests the newest backup of a schedule in the way that a user would restore it: by a new `DtKvCluster`.
+//! Restore tests: restores the newest backup of a schedule into a temporary `DtKvCluster`, as a user would.
 
 mod plan;
 
@@ -17,7 +17,8 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use kube::{Resource, ResourceExt};
 use serde_json::json;
 
-/// Takes the next step. The cluster of a test is deleted only by a later reconcile, when its result is stored.
+/// Advances the schedule's restore test by one step. The temporary cluster is deleted only in a later reconcile, once
+/// the result is stored.
 pub async fn advance(
     api: &Namespaced,
     context: &Context,
@@ -32,7 +33,9 @@ pub async fn advance(
     if status.testing.is_some() {
         let Some(verdict) = plan::verdict(test.as_ref(), now) else { return Ok(()) };
         let tested = backups.iter().find(|backup| backup.metadata.name == status.testing);
-        if let Some(backup) = tested.filter(|_| verdict.is_ok()) {
+        if verdict.is_ok()
+            && let Some(backup) = tested
+        {
             let restored = json!({"restoredAt": Time(now)});
             api.apply_status::<DtKvBackup>(&backup.name_any(), names::MANAGER_IDENTITY, None, &restored)
                 .await?;
@@ -58,11 +61,12 @@ pub async fn advance(
 
 async fn begin(api: &Namespaced, test: &DtKvCluster) -> Result<(), Failure> {
     let name = test.name_any();
-    // Long names of schedules are cut, so two of them may have to take turns.
+    // Long schedule names are truncated, so two schedules may have to share the name of the test cluster.
     if api.get::<DtKvCluster>(&name).await?.is_some_and(|other| other.is_restore_test()) {
         return Err(Failure::Waiting(format!("another schedule tests its backup in the cluster {name}")));
     }
-    // The test would adopt the retained volumes of a user's cluster, pass with their data, and delete them.
+    // Check for leftover volumes. The test would adopt the retained volumes of a user's cluster, pass with their data,
+    // and then delete them.
     let volumes = api.list::<PersistentVolumeClaim>(&format!("{}={name}", names::LABEL_CLUSTER)).await?;
     if volumes.iter().any(|volume| volume.metadata.deletion_timestamp.is_some()) {
         return Err(Failure::Waiting("the volume of an earlier test is being deleted".to_owned()));

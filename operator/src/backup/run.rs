@@ -1,5 +1,5 @@
-//! One reconcile of a `DtKvBackup`. A pod is created before the status names it, and its name follows from the status,
-//! so an operator that dies between the two leaves no second pod.
+//! Reconciles a `DtKvBackup`. The pod is created before the status records it, under a name derived from the status. So
+//! if the operator crashes between the two, the next one finds that pod and creates no second one.
 
 pub mod copies;
 mod progress;
@@ -35,10 +35,14 @@ pub async fn reconcile(
     let mut useless_pod = None;
     if status.phase.is_none() && copies::is_copy(&backup) {
         progress::end(&mut status, BackupPhase::Failed, copies::NOT_RUN, now);
-    } else if let Some(name) = status.pod.clone().filter(|_| backup.phase() == BackupPhase::Running) {
+    } else if backup.phase() == BackupPhase::Running
+        && let Some(name) = status.pod.clone()
+    {
         let outcome = Outcome::of(api.get::<Pod>(&name).await?.as_ref(), now);
-        // A pod that has failed stays for its log.
-        useless_pod = Some(name).filter(|_| !matches!(outcome, Outcome::Failed { .. }));
+        // Keep a failed pod for its log.
+        if !matches!(outcome, Outcome::Failed { .. }) {
+            useless_pod = Some(name);
+        }
         progress::follow(&mut status, outcome, now);
     } else if progress::has_paused(&status, context.grace_limit, now) {
         let name = pod::name(&backup, &format!("try{}", status.attempts.unwrap_or_default() + 1));
@@ -59,7 +63,9 @@ pub async fn reconcile(
         let is_warning = written.phase() == BackupPhase::Failed || super::has_warning(&written);
         context.events.publish(&backup.object_ref(&()), is_warning, &reason, &note).await;
     }
-    if let Some(name) = useless_pod.filter(|_| written.phase() != BackupPhase::Running) {
+    if written.phase() != BackupPhase::Running
+        && let Some(name) = useless_pod
+    {
         api.delete::<Pod>(&name, None).await?;
     }
     Ok(Action::requeue(BUSY))

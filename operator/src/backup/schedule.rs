@@ -1,4 +1,4 @@
-//! One reconcile of a `DtKvBackupSchedule`.
+//! Reconciles a `DtKvBackupSchedule`: creates due backups, advances the restore test, and deletes old backup objects.
 
 mod plan;
 
@@ -28,7 +28,7 @@ pub async fn reconcile(
     let (spec, now) = (&schedule.spec, super::now());
     let cron = Cron::parse(&spec.schedule, spec.time_zone.as_deref());
     let mut status = schedule.status.clone().unwrap_or_default();
-    // First, so that alerts also fire while every reconcile fails.
+    // Update the metrics first, so that alerts fire even if every reconcile fails.
     measure(&context, &schedule, &status, cron.as_ref().ok());
     let mut backups = super::of_cluster(&api, &spec.cluster_ref.name).await?;
     backups.retain(|backup| owns(&schedule, backup));
@@ -38,7 +38,7 @@ pub async fn reconcile(
     let next = |status: &_| plan::next(&schedule, status, cron.as_ref().ok()?);
     if let Some(planned) = next(&status).filter(|planned| *planned <= now && status.active.is_none()) {
         let backup = plan::backup(&schedule, &status, planned);
-        // If it exists, an operator has died here, and it is this very run.
+        // If the backup already exists, an earlier operator created it for this very run and then crashed.
         api.create(&backup).await?;
         context.failpoints.pass("after", "ScheduleBackup");
         (status.active, status.last_scheduled_at) = (backup.metadata.name, Some(Time(now)));
@@ -52,8 +52,11 @@ pub async fn reconcile(
     if schedule.status.as_ref() != Some(&status) {
         write_declared(&api, &schedule, &status).await?;
     }
-    for old in plan::expired(spec.keep, &backups, now).into_iter().filter(|_| status.testing.is_none()) {
-        api.delete::<DtKvBackup>(&old.name_any(), old.uid().as_deref()).await?;
+    let expired = plan::expired(spec.keep, &backups, now);
+    if status.testing.is_none() {
+        for old in expired {
+            api.delete::<DtKvBackup>(&old.name_any(), old.uid().as_deref()).await?;
+        }
     }
     let rest = status.next_at.map_or(IDLE, |next| next.0.duration_since(now).unsigned_abs().min(IDLE));
     Ok(Action::requeue(if status.active.is_some() || status.testing.is_some() { BUSY } else { rest }))

@@ -8,10 +8,11 @@ use dtkv_operator_decide::policy::Policy;
 
 /// The reason of the event.
 pub const REASON: &str = "NoBackupSchedule";
-/// Time that Git gets to apply the schedule after the cluster.
+/// How long GitOps tools get to apply the schedule after the cluster.
 const GRACE: Seconds = 60;
 
-/// The warning for a cluster. There is none if the schedules cannot be read.
+/// The warning for a cluster whose bootstrap location has no schedule. Returns `None` too if the schedules cannot be
+/// read.
 pub async fn warning(api: &Namespaced, cluster: &DtKvCluster, policy: &Policy) -> Option<String> {
     let source = &cluster.spec.bootstrap.as_ref()?.backup;
     // A copy reads the location of its original, whose schedule may be anywhere.
@@ -32,7 +33,7 @@ pub async fn warning(api: &Namespaced, cluster: &DtKvCluster, policy: &Policy) -
     ))
 }
 
-/// The server and the folder. Credentials may differ between reader and writer.
+/// The endpoint and URL of a location. Credentials are ignored, because those of reader and writer may differ.
 fn address(location: &BackupLocation) -> (&str, &str) {
     let endpoint = location.endpoint.as_deref().unwrap_or_default();
     (endpoint.trim_end_matches('/'), location.url.trim_end_matches('/'))

@@ -1,5 +1,5 @@
-//! The record of why the operator created a node, as annotations of the node's object. Unlike a status, these survive a
-//! backup of Kubernetes objects.
+//! Records why the operator created a node, in annotations of the `DtKvNode`. Unlike a status, annotations survive a
+//! backup and restore of Kubernetes objects.
 
 use dtkv_crds::{DtKvNode, names};
 use dtkv_operator_decide::observed::{AddedFor, Addition};

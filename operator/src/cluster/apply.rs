@@ -1,5 +1,5 @@
-//! Keeps services, configuration, disruption budget and the metadata of all other objects as wanted, independently of
-//! any operation. Each object is read and compared first, so that an unchanged one is not written.
+//! Keeps Services, configuration, the disruption budget and the metadata of all other objects in their desired state,
+//! independently of any operation. Each object is read and compared first, so that an unchanged one is not written.
 
 mod evictable;
 mod in_place;
@@ -44,10 +44,7 @@ pub async fn apply(
     peers.and(client).and(config).and(metadata)
 }
 
-/// Applies the disruption budget of the decision, or deletes it if there is none.
-///
-/// # Errors
-/// As [`apply`].
+/// Applies the PodDisruptionBudget that the decision asks for, or deletes it if the decision has none.
 pub async fn disruption_budget(
     api: &Namespaced,
     blueprint: &Blueprint<'_>,
@@ -70,9 +67,8 @@ pub async fn disruption_budget(
     }
 }
 
-/// How many pods Kubernetes considers healthy. It may notice later than the operator that a pod is not ready any more.
-/// Therefore, while a group is incomplete, the budget covers all pods that Kubernetes counts; otherwise it would allow
-/// one eviction too many.
+/// How many pods Kubernetes considers healthy. Kubernetes may notice later than the operator that a pod is no longer
+/// ready. So while a group is unhealthy, the budget must cover all these pods, or it would allow one eviction too many.
 fn counted_as_healthy(live: Option<&PodDisruptionBudget>) -> u32 {
     let healthy = live.and_then(|live| live.status.as_ref()).map_or(0, |status| status.current_healthy);
     u32::try_from(healthy).unwrap_or(0)
@@ -91,8 +87,8 @@ async fn ensure<K: Kind + Serialize>(api: &Namespaced, objects: &Objects, wanted
     ensure_with(api, objects, wanted, live.as_ref(), true).await.map(drop)
 }
 
-/// Applies the object if it differs, and returns the result. `is_equal` decides if the API server does not report which
-/// fields belong to the operator.
+/// Applies `wanted` if it differs from `live`, and returns the applied object. Fields that the operator no longer wants
+/// are found through `managedFields`; if those are missing, the caller's `is_equal` is used instead.
 pub(super) async fn ensure_with<K: Kind + Serialize>(
     api: &Namespaced,
     objects: &Objects,
@@ -110,8 +106,8 @@ pub(super) async fn ensure_with<K: Kind + Serialize>(
     api.apply(wanted).await.map(Some)
 }
 
-/// Refuses an object with our name that belongs to someone else. One of a deleted cluster will disappear soon; any
-/// other needs a decision by the user.
+/// Refuses to touch an object that has our name but another owner. If it belongs to a deleted cluster, it will soon be
+/// garbage-collected; otherwise the user must decide.
 fn check_owner<K: Resource<DynamicType = ()>>(live: &K, objects: &Objects) -> Result<(), Failure> {
     let owner = controller(live);
     let is_of_cluster = live.labels().get(names::LABEL_CLUSTER) == Some(&objects.cluster.name_any());
@@ -141,14 +137,14 @@ pub(super) fn json(object: &impl Serialize) -> Value {
     serde_json::to_value(object).unwrap_or_default()
 }
 
-/// Whether `live` has all fields of `wanted` with the same values. It may have more, like defaults and additions of
-/// others.
+/// Whether `wanted` is a subset of `live`. `live` may have more fields, such as defaults and additions by other
+/// controllers.
 pub(super) fn is_part_of(wanted: &Value, live: &Value) -> bool {
     match (wanted, live) {
         (Value::Object(wanted), Value::Object(live)) => {
             wanted.iter().all(|(name, value)| live.get(name).is_some_and(|live| is_part_of(value, live)))
         }
-        // Others may add items to such a list, and the API server keeps them.
+        // A list keyed by name: other managers may add items, and the API server keeps them.
         (Value::Array(wanted), Value::Array(live)) if wanted.iter().all(|item| item["name"].is_string()) => {
             wanted.iter().all(|wanted| live.iter().any(|live| is_part_of(wanted, live)))
         }

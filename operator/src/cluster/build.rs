@@ -1,4 +1,4 @@
-//! Builds all objects of a cluster from its specification and its record of TLS. Pure.
+//! Builds all Kubernetes objects of a cluster from its specification and its recorded TLS stage. Pure.
 
 mod defaults;
 pub mod pod;
@@ -25,10 +25,11 @@ use serde_json::Value;
 use std::collections::BTreeMap;
 use xxhash_rust::xxh3::xxh3_128;
 
-/// The key of the last valid specification in the ConfigMap, which applies while the user's is invalid.
+/// The ConfigMap key of the last valid specification, which the operator falls back to while the current one is
+/// invalid.
 pub const SPECIFICATION: &str = "specification.json";
 
-/// The input for all objects of one cluster.
+/// Builds the desired objects of one cluster.
 #[derive(Clone)]
 pub struct Blueprint<'a> {
     cluster: &'a DtKvCluster,
@@ -62,10 +63,12 @@ impl<'a> Blueprint<'a> {
         Blueprint { are_users_assigned, ..self }
     }
 
-    /// A hash of the specification for pods. A pod with another revision is restarted. Therefore the hash covers only
-    /// what the user wrote, not what this code adds: an upgrade of the operator or another default image restarts
-    /// nothing, and reaches a pod when it is next created. A new field of the specification may be included only if it
-    /// is set.
+    /// The hash of the pod-related parts of the specification, like a StatefulSet's revision. A pod with another
+    /// revision is restarted.
+    ///
+    /// The hash covers only the user's input, not the defaults that this code adds. So an operator upgrade or another
+    /// default image restarts nothing, and reaches a pod only when it is next created. For the same reason, a new field
+    /// may enter the hash only if it is set.
     pub fn revision(&self) -> String {
         let spec = &self.cluster.spec;
         let placement = &spec.placement;
@@ -83,7 +86,7 @@ impl<'a> Blueprint<'a> {
             text(&spec.pod_template),
         ];
         let mut all = inputs.join("\n");
-        // Pods only need a port for it; its other fields do not concern them.
+        // Only the presence of `spec.external` affects pods: they get another port.
         if spec.external.is_some() {
             all.push_str("\nexternal");
         }
@@ -161,7 +164,7 @@ impl<'a> Blueprint<'a> {
         object
     }
 
-    /// A node's volume claim, marked with the id and the home of the store.
+    /// A node's volume claim, annotated with the cluster's id, namespace and name.
     pub fn volume(&self, node: NodeId, cluster_id: &str) -> PersistentVolumeClaim {
         let storage = &self.cluster.spec.storage;
         let bytes = quantity::bytes(&storage.size.0).unwrap_or_default();
@@ -177,7 +180,7 @@ impl<'a> Blueprint<'a> {
         let options = (names::ANNOTATION_SYNC_OPTIONS, names::sync_options("").unwrap_or_default());
         let default = self.cluster.status.as_ref().and_then(|status| status.tls_default);
         let tls = default.map(|mode| (names::ANNOTATION_TLS_DEFAULT, format!("{mode:?}")));
-        // A claim without this note may be one that a person has made for a disk with data.
+        // Mark the claim as empty. One without this annotation may have been created by hand for a disk with data.
         let groups = (names::ANNOTATION_GROUPS, "0".to_owned());
         let annotations = [id, home, groups, options].into_iter().chain(tls);
         let metadata = ObjectMeta {
@@ -201,12 +204,12 @@ impl<'a> Blueprint<'a> {
 
     fn config(&self) -> String {
         let (spec, mut settings) = (&self.cluster.spec, self.cluster.spec.settings.clone());
-        // It is not part of the revision: it is there from the first pod on, and only until the cluster has groups.
+        // This setting is not part of the revision: it is set from the first pod on, and only until the bootstrap.
         let is_new = self.cluster.status.as_ref().is_none_or(|status| status.bootstrapped_at.is_none());
         if is_new && spec.bootstrap.as_ref().is_some_and(|bootstrap| !bootstrap.backup.copy) {
             settings.insert("node.awaits_restore".to_owned(), "true".to_owned());
         }
-        // In a pod, the rights of Kubernetes guard loopback. All versions with TLS know this setting.
+        // In a pod, Kubernetes RBAC guards access to loopback. All versions with TLS know this setting.
         if self.tls().is_some() {
             settings.entry("access.loopback_operates".to_owned()).or_insert_with(|| "true".to_owned());
         }
@@ -243,7 +246,7 @@ fn text(value: &impl Serialize) -> String {
     serde_json::to_string(value).unwrap_or_default()
 }
 
-/// 16 hex digits.
+/// A hash as 16 hex digits.
 fn hash(bytes: &[u8]) -> String {
     format!("{:032x}", xxh3_128(bytes)).split_off(16)
 }

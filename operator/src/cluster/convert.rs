@@ -1,4 +1,4 @@
-//! Converts between Kubernetes objects and the plain data of decisions.
+//! Converts between Kubernetes objects and the plain data types of `dtkv_operator_decide`.
 
 use dtkv_crds::{Approval, DtKvRebalance, Enforcement, RebalanceKind, RebalancePhase, condition};
 use dtkv_operator_decide::decide::progress::RESUMED_GRACE;
@@ -28,7 +28,6 @@ pub fn layout(layout: &dtkv_crds::Layout) -> LayoutRecord {
     }
 }
 
-/// Converts how strictly replicas are spread over zones.
 pub fn zone_rule(enforcement: Enforcement) -> ZoneRule {
     match enforcement {
         Enforcement::Preferred => ZoneRule::Preferred,
@@ -57,7 +56,7 @@ pub fn layout_object(layout: &LayoutRecord) -> dtkv_crds::Layout {
     }
 }
 
-/// Converts a time; Kubernetes also stores whole seconds.
+/// Converts Unix seconds to a Kubernetes time.
 pub fn time(seconds: Seconds) -> Option<Time> {
     Timestamp::from_second(i64::try_from(seconds).ok()?).ok().map(Time)
 }
@@ -207,7 +206,7 @@ pub fn operation_object(operation: &Operation) -> dtkv_crds::Operation {
     }
 }
 
-/// Converts the progress of work.
+/// Converts the progress of unfinished work for the status.
 pub fn progress_object(progress: &Progress) -> Option<dtkv_crds::WorkProgress> {
     Some(dtkv_crds::WorkProgress {
         state: format!("{:016x}", progress.reached.last()?),
@@ -221,13 +220,12 @@ pub fn progress(cluster: &dtkv_crds::DtKvCluster, now: Seconds) -> Option<Progre
     let progress = status.progress.as_ref()?;
     let reached = vec![u64::from_str_radix(&progress.state, 16).ok()?];
     let since = Seconds::try_from(progress.since.0.as_second()).ok()?;
-    // The work may have stood still only because no operator ran.
+    // Grant a grace period: the work may have stalled only because no operator was running.
     let grace_until =
         if condition::is_true(&status.conditions, condition::STALLED) { 0 } else { now + RESUMED_GRACE };
     Some(Progress { reached, since, grace_until })
 }
 
-/// Converts the state of a node.
 pub fn node_state(state: NodeState) -> dtkv_crds::NodeState {
     match state {
         NodeState::Joining => dtkv_crds::NodeState::Joining,

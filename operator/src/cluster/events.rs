@@ -10,19 +10,19 @@ use std::time::{Duration, Instant};
 
 const TIMEOUT: Duration = Duration::from_secs(5);
 const NOTE_BYTES_MAX: usize = 1_000;
-/// An event that still applies is repeated after this time.
+/// An identical event is published again only after this time.
 const REMINDER: Duration = Duration::from_secs(3_600);
-/// Most events to remember.
+/// Maximum size of the deduplication cache.
 const REMEMBERED_MAX: usize = 10_000;
 
-/// Publishes events, but not the same one twice within an hour. The process has one instance.
+/// Publishes events, and suppresses duplicates for an hour. The process has one instance.
 pub struct Events {
     recorder: Recorder,
     metrics: Metrics,
     said: Mutex<HashMap<Said, Instant>>,
 }
 
-/// Identifies an event; two with equal fields are the same.
+/// The key by which events are deduplicated.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 struct Said {
     uid: String,
@@ -51,7 +51,8 @@ impl Events {
         let event = Event {
             type_: if is_warning { EventType::Warning } else { EventType::Normal },
             reason: said.reason.clone(),
-            // Kubernetes merges events with the same reason and action and keeps the first note.
+            // Make the action unique per note: Kubernetes merges events with the same reason and action, and keeps only
+            // the first note.
             action: format!(
                 "{}-{:08x}",
                 cut(reason, 100),
@@ -79,7 +80,7 @@ impl Events {
     }
 }
 
-/// The beginning of a text with at most `bytes_max` bytes, cut between characters.
+/// Truncates a text to at most `bytes_max` bytes, at a character boundary.
 pub fn cut(text: &str, bytes_max: usize) -> &str {
     if text.len() <= bytes_max {
         return text;

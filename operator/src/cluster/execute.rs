@@ -1,6 +1,8 @@
-//! Carries out the steps of a decision. Each step names the state that it was decided on (the uid of a pod, the index
-//! of a configuration), and every change of the store carries the operator's epoch. If the state has changed since, the
-//! step does nothing.
+//! Executes the steps of a decision.
+//!
+//! The state may change between decision and execution. So each step carries a precondition (the uid of a pod, the
+//! index of a Raft configuration), and every change of the store carries the operator's epoch as a fencing token. A
+//! stale step does nothing.
 
 pub mod admission;
 mod cluster_id;
@@ -29,7 +31,7 @@ use serde::Serialize;
 use serde_json::json;
 use std::collections::BTreeMap;
 
-/// Subjects to process at the same time.
+/// Maximum number of subjects whose steps run concurrently.
 const AT_ONCE: usize = 16;
 
 /// Carries out the steps of one decision.
@@ -46,7 +48,6 @@ pub struct Executor<'a> {
     earlier_placements: BTreeMap<NodeId, Placement>,
 }
 
-/// The result of the steps.
 #[derive(Debug, Default)]
 pub struct StepResults {
     /// Number of successful steps.
@@ -56,7 +57,7 @@ pub struct StepResults {
 }
 
 impl<'a> Executor<'a> {
-    /// `objects` are those that the decision was made on.
+    /// `objects` are the objects on which the decision was based.
     pub fn new(
         context: &'a Context,
         api: &'a Namespaced,
@@ -214,7 +215,7 @@ impl<'a> Executor<'a> {
         self.epoch.clone().map_err(Failure::Waiting)
     }
 
-    /// Carries out an irreversible step only if this operator has an epoch, which proves that it is in charge.
+    /// Runs an irreversible step only if this operator holds an epoch, which proves that it is the leader.
     async fn in_charge(&self, step: impl Future<Output = Result<(), Failure>>) -> Result<(), Failure> {
         self.epoch()?;
         step.await
@@ -344,8 +345,8 @@ impl StepResults {
     }
 }
 
-/// Splits the steps into batches. A step for the cluster is a batch of its own; the steps between two of them can run
-/// in parallel.
+/// Splits the steps into batches. A cluster-wide step is a barrier and forms its own batch; the steps between two
+/// barriers can run concurrently.
 fn batches(steps: &[Step]) -> Vec<&[Step]> {
     let is_cluster = |step: &Step| step.subject() == Subject::Cluster;
     steps.chunk_by(|a, b| !is_cluster(a) && !is_cluster(b)).collect()

@@ -1,8 +1,8 @@
-//! Access for clients outside the Kubernetes cluster: a Service for each node and one for the first connection, and
-//! their addresses. Every node must know all addresses to redirect clients.
+//! Access for clients outside the Kubernetes cluster: a Service for each node, a bootstrap Service for the first
+//! connection, and their addresses. Every node must know all addresses, so that it can redirect clients.
 //!
-//! No decision depends on this. It does not touch anything that has data, and can be repeated in any order. Nodes
-//! refuse addresses from an operator that was replaced.
+//! No decision depends on this module. Its work is idempotent and touches nothing that holds data. Nodes refuse
+//! addresses from an operator with a stale epoch.
 
 pub mod address;
 mod publish;
@@ -19,7 +19,7 @@ use dtkv_crds::{DtKvCluster, DtKvNode, ExternalStatus, shortened};
 use dtkv_operator_decide::observed::NodeId;
 use std::collections::BTreeMap;
 
-/// The first version of the nodes with a port for external clients.
+/// The first node version with a port for external clients.
 const SINCE: (u64, u64) = (0, 4);
 
 /// The current state of external access.
@@ -29,7 +29,7 @@ pub struct External {
     pub endpoints: Vec<String>,
     /// The address of each node.
     pub nodes: BTreeMap<NodeId, String>,
-    /// What is still missing.
+    /// Messages about anything that is not in place yet.
     pub missing: Vec<String>,
     /// Whether Services may exist.
     pub is_there: bool,
@@ -58,8 +58,8 @@ impl External {
     }
 }
 
-/// Applies the Services and finds their addresses. Refusals are added to `refusals`; then the last known addresses
-/// stay.
+/// Applies the Services and finds their addresses. After a refusal, which is added to `refusals`, the last known
+/// addresses stay.
 pub async fn keep(api: &Namespaced, machines: &Machines, objects: &mut Objects, refusals: &mut Refusals) {
     let Some(wanted) = objects.cluster.spec.external.clone() else {
         if objects.external.is_there
@@ -85,8 +85,8 @@ pub async fn keep(api: &Namespaced, machines: &Machines, objects: &mut Objects, 
     objects.external = external;
 }
 
-/// Reports `spec.external` if the version is too old for it. If the image has its own tag, `spec.version` does not
-/// decide what runs, so it is not checked.
+/// Rejects `spec.external` if the node version is too old for it. An image with its own tag is not checked, because
+/// `spec.version` then does not determine what runs.
 pub fn spec_errors(cluster: &DtKvCluster, repository: &str) -> Vec<String> {
     let version = &cluster.spec.version;
     let is_tag = cluster.spec.image(repository).ends_with(&format!(":{version}"));

@@ -1,5 +1,5 @@
-//! The fields of the status that are set once or only grow. Every write requires the version of the object that was
-//! read, so that only one of two operators succeeds.
+//! The permanent record of a cluster: the status fields that are set once or only grow. Every write is a
+//! compare-and-swap on the object's resource version, so of two operators only one succeeds.
 
 use super::convert;
 use crate::api::Namespaced;
@@ -11,7 +11,8 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use kube::ResourceExt;
 use serde::Serialize;
 
-/// The permanent part of a cluster's status. It is applied as a whole, because a missing field would be removed.
+/// The permanent part of a cluster's status. It is always applied as a whole, because server-side apply would remove an
+/// omitted field.
 #[derive(Clone, Debug, Default, PartialEq, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Kept {
@@ -39,7 +40,7 @@ pub struct Kept {
     /// Set once, with the id.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub tls_default: Option<TlsMode>,
-    /// Recorded before a pod gets it.
+    /// Recorded before any pod is created with it.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub tls_stage: Option<TlsStage>,
 }
@@ -58,12 +59,13 @@ pub fn recorded(cluster: &DtKvCluster) -> Identity {
     }
 }
 
-/// The copy of `groupsMade` on a volume claim; 0 without one.
+/// The copy of `status.groupsMade` in an annotation of a volume claim; 0 if there is none.
 pub fn noted_groups(claim: &PersistentVolumeClaim) -> u32 {
     claim.annotations().get(names::ANNOTATION_GROUPS).and_then(|text| text.parse().ok()).unwrap_or_default()
 }
 
-/// Whether a volume claim is retired. Every value but `false` counts, because earlier operators took any.
+/// Whether a volume claim is retired. Every value of the annotation except `false` counts, because earlier operators
+/// accepted any.
 pub fn is_retired(claim: &PersistentVolumeClaim) -> bool {
     claim
         .annotations()
@@ -71,12 +73,13 @@ pub fn is_retired(claim: &PersistentVolumeClaim) -> bool {
         .is_some_and(|value| !value.eq_ignore_ascii_case("false"))
 }
 
-/// The home of this cluster, as its volume claims record it.
+/// The namespace and name of this cluster, as its volume claims record them.
 pub fn home(cluster: &DtKvCluster) -> String {
     names::home(&cluster.name_any(), &cluster.namespace().unwrap_or_default())
 }
 
-/// The home on a volume claim, if it is another than `home`. Claims of operators up to 0.24.0 have none.
+/// The namespace and name that a volume claim records, if they differ from `home`, which means that the claim was
+/// copied. Claims of operators up to 0.24.0 record none.
 pub fn copied_from(claim: &PersistentVolumeClaim, home: &str) -> Option<String> {
     claim.annotations().get(names::ANNOTATION_HOME).filter(|noted| *noted != home).cloned()
 }
@@ -101,7 +104,7 @@ impl Kept {
     /// Sets the id of the store.
     ///
     /// # Errors
-    /// If it has another one.
+    /// If the cluster already has another id.
     pub fn record_cluster_id(&mut self, id: &str) -> Result<(), Failure> {
         match &self.cluster_id {
             Some(known) if known != id => {
@@ -154,7 +157,7 @@ impl Kept {
             Some(other) if *other != wanted => {
                 Err(Failure::Outdated(format!("groups {} to {} are being created", other.first, other.last)))
             }
-            // An operator that was replaced may still have the layout of groups that another one has created.
+            // A deposed operator may still hold the layout of groups that its successor has already created.
             _ if self.groups_made.unwrap_or_default() + 1 != layout.first => {
                 let made = self.groups_made.unwrap_or_default();
                 Err(Failure::Outdated(format!(
@@ -199,7 +202,7 @@ pub async fn change(
     let name = cluster.name_any();
     let written: DtKvCluster =
         api.apply_status(&name, names::MANAGER_IDENTITY, Some(&version), &after).await?;
-    // Keeps the specification that applies, which may be older than the user's.
+    // Keep the effective spec, which is the last valid one if the user's is invalid.
     *cluster = DtKvCluster { spec: cluster.spec.clone(), ..written };
     Ok(())
 }

@@ -1,4 +1,5 @@
-//! The `DtKvKeyspace` objects of a cluster. Teams write them, so no failure to read or serve one fails a reconcile.
+//! Reads, admits and reports on the `DtKvKeyspace` objects of a cluster. Tenants write these objects, so a failure to
+//! read or serve one never fails the cluster's reconcile.
 
 mod admit;
 mod config_map;
@@ -23,15 +24,15 @@ use futures::{StreamExt, stream};
 use kube::ResourceExt;
 use std::collections::BTreeMap;
 
-/// The first version of the nodes with keyspaces. Earlier ones refuse an access file that names one.
+/// The first node version with keyspaces. Earlier nodes refuse an access file that names a keyspace.
 pub const SINCE: (u64, u64) = (0, 22);
 /// The message for objects that need later nodes.
 pub const TOO_OLD: &str = "keyspaces require 0.22.0 or later on all nodes; raise spec.version of the cluster";
 /// Objects per request.
 const PAGE: u32 = 64;
-/// Most objects in one namespace.
+/// Maximum number of objects in one namespace.
 const OBJECTS_MAX: usize = 256;
-/// Namespaces to read at the same time.
+/// Maximum number of namespaces that are read concurrently.
 const AT_ONCE: usize = 4;
 
 /// The reason and message of a condition.
@@ -40,28 +41,28 @@ type Finding = (&'static str, String);
 /// The objects in the allowed namespaces, and what the last observation of the store means for them.
 #[derive(Default)]
 pub struct Keyspaces {
-    /// The oldest first, so that a new one displaces no other.
+    /// Sorted by age, the oldest first, so that a new object displaces no other in admission.
     pub objects: Vec<DtKvKeyspace>,
-    /// The namespaces whose objects are unknown.
+    /// The namespaces whose objects could not be read.
     pub unread: BTreeMap<String, Failure>,
     lacks_definition: bool,
     /// Bytes by group id.
     sizes: admit::Sizes,
     histories: history::Histories,
-    /// A shard is about to apply new limits of its history, which its object waits for.
+    /// Whether a shard has yet to apply new history limits, for which its object is waiting.
     pub awaits_history: bool,
     /// Why an object does not get what it specifies, by the name of its keyspace.
     refused: BTreeMap<String, Finding>,
 }
 
-/// Whether neither the specification nor the status names nodes without keyspaces.
+/// Whether both the specified and the running version support keyspaces.
 pub fn are_supported(cluster: &DtKvCluster) -> bool {
     let running = cluster.status.as_ref().and_then(|status| status.version.as_deref());
     is_at_least(&cluster.spec, SINCE) && running.is_none_or(|version| is_version_at_least(version, SINCE))
 }
 
 impl Keyspaces {
-    /// Reads each allowed namespace by itself, so that none can hide the objects of another.
+    /// Lists each allowed namespace separately, so that one tenant's objects cannot hide another's.
     pub async fn read(api: &Namespaced, cluster: &DtKvCluster) -> Keyspaces {
         let own = &(cluster.namespace().unwrap_or_default(), cluster.name_any());
         let namespaces = cluster.spec.keyspaces.iter().map(|it| it.namespace.clone());
@@ -79,7 +80,8 @@ impl Keyspaces {
         all
     }
 
-    /// Returns what the decisions may create, change and destroy, and the rate limits that they are to set.
+    /// Runs admission. Returns the keyspaces that the decision may create, change or destroy, and the rate limits that
+    /// it should set.
     pub fn admit(
         &mut self,
         allowances: &[Allowance],
@@ -145,7 +147,7 @@ async fn objects_in(api: Namespaced, cluster: &(String, String)) -> Result<Vec<D
     }
 }
 
-/// A size for people.
+/// Formats a size with a binary suffix, like `1.5Gi`.
 fn size(bytes: u64) -> String {
     let units = [("Ti", 1_u64 << 40), ("Gi", 1 << 30), ("Mi", 1 << 20), ("Ki", 1 << 10)];
     let (suffix, unit) = units.into_iter().find(|(_, unit)| bytes >= *unit).unwrap_or(("", 1));

@@ -1,5 +1,5 @@
-//! Recognizes nodes that never served the specification that they were created for. They are counted when they are
-//! removed.
+//! Recognizes nodes that never served under the specification that they were created for. The operator counts them when
+//! it removes them, to stop creating nodes that keep failing.
 
 use dtkv_crds::{DtKvCluster, DtKvNode, condition};
 use kube::ResourceExt;

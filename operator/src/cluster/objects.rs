@@ -1,6 +1,6 @@
-//! Reads the objects of one cluster directly from the API server, because caches lag behind. One list by label for each
-//! kind finds most of them. Users may remove labels, so missing objects are also read by name, and belong to the
-//! cluster if their owner does.
+//! Reads the objects of one cluster directly from the API server, because a watch cache may be stale. One list by label
+//! for each kind finds most of them. Users may remove labels, so missing objects are also read by name, and belong to
+//! the cluster if their owner does.
 
 use super::apply::controller;
 use super::build::pod::USER;
@@ -17,33 +17,29 @@ use kube::core::DeserializeGuard;
 use kube::{Resource, ResourceExt};
 use std::collections::BTreeMap;
 
-/// Objects to read by name at the same time.
+/// Maximum number of concurrent reads by name.
 const AT_ONCE: usize = 16;
 
 /// The objects of one cluster.
 pub struct Objects {
-    /// The cluster itself.
     pub cluster: DtKvCluster,
-    /// Its nodes.
     pub nodes: BTreeMap<NodeId, DtKvNode>,
-    /// Their pods.
     pub pods: BTreeMap<NodeId, Pod>,
-    /// Their volume claims.
+    /// The volume claims of the nodes.
     pub volumes: BTreeMap<NodeId, PersistentVolumeClaim>,
-    /// Claims with the names of its volumes, but without its label or a cluster id. They are never changed, because
-    /// they may belong to another application, and are read only until the cluster has a node.
+    /// Claims that are named like the cluster's, but have neither its label nor a cluster id. They may belong to
+    /// another application, so they are never changed. They are read only until the cluster has a node.
     pub unmarked_volumes: BTreeMap<NodeId, PersistentVolumeClaim>,
     /// The default storage class, if the specification names none and it is known.
     pub default_class: Option<String>,
-    /// Its service for clients.
+    /// The Service for clients.
     pub service: Option<Service>,
     /// The rebalances of the cluster, by name.
     pub rebalances: BTreeMap<String, DtKvRebalance>,
-    /// The keyspaces that teams have specified for it.
+    /// The `DtKvKeyspace` objects that refer to the cluster.
     pub keyspaces: Keyspaces,
-    /// Its recoveries.
     pub recoveries: Vec<DtKvUnsafeRecovery>,
-    /// The pod that restores its backup, if it waits for one.
+    /// The state of the restore pod, if the cluster is waiting for a restore.
     pub restore: Option<Restore>,
     /// Access for clients outside the Kubernetes cluster.
     pub external: External,
@@ -58,7 +54,7 @@ impl Objects {
         let name = cluster.name_any();
         let labels = format!("{}={name}", names::LABEL_CLUSTER);
         let service = names::client_service(&name);
-        // First, because it may be slow, and decisions need a recent view of the pods.
+        // Read the keyspaces first: that may be slow, and decisions need a recent view of the pods.
         let keyspaces = Keyspaces::read(api, &cluster).await;
         let (nodes, pods, volumes, rebalances, service, recoveries, restore) = tokio::try_join!(
             api.list::<DeserializeGuard<DtKvNode>>(&labels),
@@ -95,8 +91,8 @@ impl Objects {
         Ok(objects)
     }
 
-    /// Waits until Kubernetes has deleted the volume claims that a deleted cluster with the same name owns. This
-    /// cluster must not use them.
+    /// Fails with `Waiting` until Kubernetes has garbage-collected the volume claims owned by a deleted cluster of the
+    /// same name. This cluster must not use them.
     fn check_volumes(&self) -> Result<(), Failure> {
         let is_left = |claim: &&PersistentVolumeClaim| {
             let mut owners = claim.owner_references().iter();
@@ -111,7 +107,7 @@ impl Objects {
         }
     }
 
-    /// Whether nodes may lack the label: the status has counted more, or a pod or volume has no node.
+    /// Whether the list by label may have missed nodes: the status counts more, or a pod or volume has no node.
     fn lack_nodes(&self) -> bool {
         let status = self.cluster.status.as_ref();
         let counted = status.and_then(|status| status.nodes).unwrap_or_default();
@@ -133,8 +129,8 @@ impl Objects {
         Ok(())
     }
 
-    /// A volume claim usually has no owner. It belongs to the cluster if it has the id of the store, or if the status
-    /// of its node names it.
+    /// Reads missing volume claims by name. A claim usually has no owner, so it belongs to the cluster if it has the
+    /// cluster's id, or if the status of its node names it.
     async fn find_volumes(&mut self, api: &Namespaced, cluster: &str) -> Result<(), Failure> {
         let missing = self.nodes.keys().filter(|id| !self.volumes.contains_key(id));
         let found = by_name(api, missing.map(|id| (*id, names::volume(cluster, *id))).collect()).await?;
@@ -147,8 +143,8 @@ impl Objects {
         Ok(())
     }
 
-    /// Before its first node, a cluster looks at all claims of the namespace. One that a person has made may lack the
-    /// label, and still have data.
+    /// Searches all claims of the namespace, as long as the cluster has not had a node. A claim created by hand may
+    /// lack the label and still have data.
     async fn find_earlier_volumes(&mut self, api: &Namespaced, cluster: &str) -> Result<(), Failure> {
         if self.cluster.status.as_ref().is_some_and(|status| status.next_node_id.is_some()) {
             return Ok(());
@@ -169,7 +165,8 @@ impl Objects {
         id.is_some() && claim.annotations().get(names::ANNOTATION_CLUSTER_ID) == id
     }
 
-    /// Whether any volume claim is in use. Then a node without an owner, as restored by a tool, may have had data.
+    /// Whether any volume claim is in use. If so, a node without an owner, as a backup tool restores it, may have had
+    /// data.
     pub fn has_volumes(&self) -> bool {
         self.volumes.values().any(|claim| !is_retired(claim))
     }
@@ -211,7 +208,7 @@ async fn by_name<K: Kind>(
     Ok(found.into_iter().flatten().collect())
 }
 
-/// The nodes of one cluster, by their names, because another cluster's node may have its label by mistake.
+/// Selects the nodes of one cluster by name, because another cluster's node may have the label by mistake.
 fn nodes_of(
     cluster: &str,
     nodes: Vec<DeserializeGuard<DtKvNode>>,
@@ -229,7 +226,7 @@ fn readable<K: Resource<DynamicType = ()>>(guard: DeserializeGuard<K>) -> Result
     })
 }
 
-/// The volume claims of one cluster, by their names, because one that a person has made may lack the label of its node.
+/// Selects the volume claims of one cluster by name, because a claim created by hand may lack the label of its node.
 fn volumes_of(cluster: &str, claims: Vec<PersistentVolumeClaim>) -> BTreeMap<NodeId, PersistentVolumeClaim> {
     let id = |claim: &PersistentVolumeClaim| names::node_id(cluster, claim.name_any().strip_prefix("data-")?);
     claims.into_iter().filter_map(|claim| Some((id(&claim)?, claim))).collect()

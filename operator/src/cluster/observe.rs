@@ -1,4 +1,5 @@
-//! Observes a cluster, as input for the decisions.
+//! Builds the cluster snapshot that the decision logic takes as input, from Kubernetes objects and the answers of the
+//! nodes.
 
 mod ask;
 mod pod;
@@ -24,7 +25,8 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use kube::ResourceExt;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Observes a cluster whose objects were just read; `confirm` as in `ask`.
+/// Observes a cluster whose objects were just read. With `confirm`, every leader must confirm its leadership with a
+/// quorum.
 pub async fn observe(
     context: &Context,
     objects: &mut Objects,
@@ -82,13 +84,16 @@ pub async fn observe(
 /// The addresses of all nodes with a running process.
 pub fn addresses(objects: &Objects) -> BTreeMap<NodeId, String> {
     let address = |pod: &KubePod| {
-        let status = pod.status.as_ref().filter(|_| !pod::is_finished(pod))?;
+        if pod::is_finished(pod) {
+            return None;
+        }
+        let status = pod.status.as_ref()?;
         Some(store::address(status.pod_ip.as_deref().filter(|ip| !ip.is_empty())?))
     };
     objects.pods.iter().filter_map(|(node, pod)| Some((*node, address(pod)?))).collect()
 }
 
-/// The time as decisions count it.
+/// The current time in Unix seconds, the unit of the decision logic.
 pub fn seconds_now() -> Seconds {
     Seconds::try_from(jiff::Timestamp::now().as_second()).unwrap_or_default()
 }

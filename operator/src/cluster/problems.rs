@@ -1,5 +1,5 @@
-//! Problems that only Kubernetes knows: requests that the API server refuses (`api_server`), pods that do not run
-//! (`pod`, collected by `nodes`) and volumes that do not grow. This file hands them to the decision, for its conditions.
+//! Collects problems that only Kubernetes knows about, for the cluster's conditions: requests that the API server
+//! refuses (`api_server`), pods that do not run (`pod`, aggregated by `nodes`), and volumes that do not grow.
 
 pub mod api_server;
 pub mod nodes;
@@ -13,7 +13,7 @@ use dtkv_operator_decide::observed::{Cause, Cluster, Obstacles};
 use k8s_openapi::api::core::v1::PersistentVolumeClaim;
 use nodes::NodeProblems;
 
-/// The obstacles of an observed cluster, with what Kubernetes reports now.
+/// The obstacles of an observed cluster, updated with the problems that Kubernetes reports now.
 pub fn obstacles(
     objects: &Objects,
     observed: &Cluster,
@@ -21,9 +21,11 @@ pub fn obstacles(
     of_nodes: &NodeProblems,
 ) -> Obstacles {
     let small = objects.volumes.iter().filter_map(|(node, claim)| {
+        let why = resize_error(claim)?;
         // The error does not matter once the volume has the specified size.
-        let why = resize_error(claim)
-            .filter(|_| capacity(claim).is_none_or(|has| has < observed.policy.volume_bytes))?;
+        if capacity(claim).is_some_and(|has| has >= observed.policy.volume_bytes) {
+            return None;
+        }
         Some(Cause::new("VolumeResizeFailed", format!("the volume of node {node} does not grow: {why}")))
     });
     Obstacles {

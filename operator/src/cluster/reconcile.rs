@@ -35,9 +35,9 @@ use kube::runtime::controller::Action;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-/// The store sends no events, so the cluster is reconciled this often while an operation runs, ...
+/// Requeue interval while an operation runs. The operator must poll, because the store sends no events.
 const BUSY: Duration = Duration::from_secs(2);
-/// ... and this often otherwise.
+/// Requeue interval of an idle cluster.
 const IDLE: Duration = Duration::from_secs(15);
 /// Delay after a successful step, because its effects are visible immediately or soon.
 const STEPPED: Duration = Duration::from_millis(300);
@@ -48,7 +48,7 @@ pub type Watched = Named<DtKvCluster>;
 /// Reconciles a cluster and returns when to do so again.
 ///
 /// # Errors
-/// If the reconcile failed. It is retried with a growing delay.
+/// If the reconcile failed. It is retried with exponential backoff.
 pub async fn reconcile(object: Arc<Watched>, context: Arc<Context>) -> Result<Action, Failure> {
     let begun = Instant::now();
     let name = object.name_any();
@@ -89,7 +89,7 @@ struct Assessment {
     wanted: Wanted,
     observed: Cluster,
     decision: Decision,
-    /// The epoch of this leadership, or why it has none.
+    /// This operator's fencing epoch for the cluster, or why it has none.
     epoch: Result<u64, String>,
     refusals: Refusals,
     security: Security,
@@ -143,10 +143,13 @@ impl Reconcile<'_> {
         let mut refusals = if policy.paused { refusals.while_paused() } else { refusals };
         let security =
             security::keep(&self.api, self.context, &mut objects, &mut refusals, policy.paused).await?;
-        // The status must not show `Retain` as observed while the volumes would go. Unless the cluster is paused, `apply`
-        // reports a refusal, and repairs continue.
-        retained
-            .or_else(|failure| if failure.is_refusal() && !policy.paused { Ok(()) } else { Err(failure) })?;
+        // The status must not show `Retain` as observed while the volumes would still be deleted with the cluster. But
+        // a refusal need not end the reconcile of an unpaused cluster: `apply` reports it, and repairs continue.
+        if let Err(failure) = retained
+            && (policy.paused || !failure.is_refusal())
+        {
+            return Err(failure);
+        }
         // The TLS stage may have changed, and with it the revision.
         wanted.cluster.status.clone_from(&objects.cluster.status);
         let blueprint = Blueprint::new(&wanted.cluster, &self.context.node_image);
@@ -161,7 +164,7 @@ impl Reconcile<'_> {
                 let applied = apply::apply(&self.api, &blueprint, &mut objects);
                 let kept = refusals.attempt(ApiRequest::Objects, applied).await;
                 external::keep(&self.api, &self.context.machines, &mut objects, &mut refusals).await;
-                // Saved now, because the next steps may fail and refused requests must keep their delay.
+                // Save the refusals now, so that they keep their backoff even if the rest of the reconcile fails.
                 self.context.remember(objects.uid(), |remembered| remembered.refusals = refusals.clone());
                 kept
             }
@@ -176,7 +179,7 @@ impl Reconcile<'_> {
             _ => None,
         };
         let certificates =
-            Report::new(&security, self.context, &objects).obstacle().filter(|_| !security.has_stage);
+            if security.has_stage { None } else { Report::new(&security, self.context, &objects).obstacle() };
         let hold = certificates.map(|why| format!("certificates: {why}")).or(hold);
         let obstacles = Obstacles {
             hold,
@@ -197,7 +200,7 @@ impl Reconcile<'_> {
             true => StepResults::default(),
             false => self.carry_out(&mut assessment).await,
         };
-        // Remembered first, because the report may fail and operations that have started must not be forgotten.
+        // Save the state first: the report may fail, and operations that have started must not be forgotten.
         let next = self.remember(&assessment, &outcome);
         self.report(&mut assessment, &outcome).await?;
         if assessment.refusals.is_empty() {
@@ -221,7 +224,7 @@ impl Reconcile<'_> {
         outcome
     }
 
-    /// The input for new pods, with what this Kubernetes cluster demands of them.
+    /// The blueprint for new pods, with the IP family and user ids that this Kubernetes cluster requires.
     fn blueprint<'c>(&self, cluster: &'c DtKvCluster, objects: &Objects) -> Blueprint<'c> {
         let pod_users = *self.context.pod_users.lock();
         Blueprint::new(cluster, &self.context.node_image)
@@ -229,7 +232,7 @@ impl Reconcile<'_> {
             .with_assigned_users(pod_users.are_assigned(objects.have_fixed_user()))
     }
 
-    /// Waits until Kubernetes has deleted the nodes of a deleted cluster with the same name.
+    /// Fails with `Waiting` until Kubernetes has garbage-collected the nodes of a deleted cluster of the same name.
     fn check_owners(&self, objects: &Objects) -> Result<(), Failure> {
         let is_foreign = |node: &&dtkv_crds::DtKvNode| {
             apply::controller(*node).is_some_and(|owner| owner != objects.uid())
@@ -243,8 +246,8 @@ impl Reconcile<'_> {
         }
     }
 
-    /// Decides on the next steps. Steps are only carried out on a confirmed observation: if there are any, the leaders
-    /// are asked again and must contact a quorum first.
+    /// Decides on the next steps. Steps run only on a confirmed observation: if an unconfirmed one yields any, the
+    /// cluster is observed again, with every leader contacting a quorum.
     async fn decide(
         &self,
         objects: &mut Objects,
@@ -296,7 +299,8 @@ impl Reconcile<'_> {
         Ok(decide(observed))
     }
 
-    /// The epoch of this leadership, which is taken if it has none yet, or why it cannot have one.
+    /// This operator's fencing epoch for the cluster. Takes and records a new one if it has none or its own is
+    /// outdated, and steps down if another operator has taken over. The inner error says why no epoch can be taken yet.
     async fn epoch(&self, objects: &mut Objects, observed: &Cluster) -> Result<Result<u64, String>, Failure> {
         let uid = objects.uid().to_owned();
         let recorded = identity::Kept::of(&objects.cluster).operator_epoch;

@@ -9,10 +9,7 @@ use dtkv_operator_decide::observed::LogEnd;
 use dtkv_operator_decide::recovery::{Phase, Proposal, Recovery, RecoveryStatus, Revival, Source};
 use jiff::Timestamp;
 
-/// The objects of a cluster. There are none with older definitions or an older role.
-///
-/// # Errors
-/// When the API server fails.
+/// Lists the recoveries of a cluster. With older CRDs or an older RBAC role, there are none.
 pub async fn list(api: &Namespaced, cluster: &str) -> Result<Vec<DtKvUnsafeRecovery>, Failure> {
     match api.list_lean(|it: &DtKvUnsafeRecovery| it.spec.cluster_ref.name == cluster).await {
         Err(Failure::Api { error, .. }) if is_not_found(&error) => Ok(Vec::new()),
@@ -21,7 +18,8 @@ pub async fn list(api: &Namespaced, cluster: &str) -> Result<Vec<DtKvUnsafeRecov
     }
 }
 
-/// An object, with the proposal for the replicas that the nodes have just reported.
+/// Converts a recovery for the decision logic, with a fresh proposal from the replicas that the nodes have just
+/// reported.
 pub fn observe(object: &DtKvUnsafeRecovery, cluster_id: &str, replicas: &[GroupStatus]) -> Recovery {
     let status = object.status.clone().unwrap_or_default();
     let revival = |it: GroupRevival| {
@@ -49,10 +47,8 @@ pub fn observe(object: &DtKvUnsafeRecovery, cluster_id: &str, replicas: &[GroupS
     Recovery { current: Proposal::new(cluster_id, &lost, replicas, time), lost, approved, status }
 }
 
-/// Writes a status that has changed, unless the object has: the user may have withdrawn the approval.
-///
-/// # Errors
-/// When the API server refuses or does not answer.
+/// Writes the status if it has changed. The write is conditional on the object's version, because the user may have
+/// withdrawn the approval.
 pub async fn write(
     api: &Namespaced,
     object: &DtKvUnsafeRecovery,
@@ -92,7 +88,7 @@ pub async fn write(
 
 fn group(Revival { source, given_up, is_done }: &Revival) -> GroupRevival {
     let mut group = GroupRevival::default();
-    // A generation has 64 bits, and the numbers of Kubernetes are signed.
+    // The generation is a string, because it needs 64 unsigned bits and Kubernetes integers are signed.
     (group.group, group.node, group.generation) =
         (source.group, source.node, source.end.generation.to_string());
     (group.last_term, group.last_index) = (source.end.term, source.end.index);

@@ -1,5 +1,5 @@
-//! Keeps the certificates, the access rules and the TLS stage of a cluster. It runs before the nodes are asked, with
-//! their answers of the last reconcile, so expired certificates are replaced although no node can answer.
+//! Maintains the certificates, the access rules and the TLS stage of a cluster. This runs before the nodes are queried,
+//! using their answers from the last reconcile. So expired certificates are replaced even when no node can answer.
 
 mod access;
 mod authority;
@@ -48,14 +48,14 @@ use serde_json::json;
 /// Annotation on pods with a hash of their certificates and rules.
 const FILES: &str = "dtkv.dev/files";
 
-/// What one reconcile has found and written.
+/// The results of the security part of one reconcile.
 #[derive(Default)]
 pub struct Security {
     certificates: Certificates,
     rules: Rules,
     /// Why the CA would be deleted with the cluster.
     unretained: Option<Failure>,
-    /// Whether the stage of new pods is known. Until then none may be created.
+    /// Whether the TLS stage of new pods is known. Until it is, no pod may be created.
     pub has_stage: bool,
 }
 
@@ -72,7 +72,8 @@ impl Security {
             && self.unrenewed().next().is_none()
     }
 
-    /// The failure that `TlsReady` reports. That of a client stops nothing else, and counts once it needs a person.
+    /// The failure that `TlsReady` reports. A client's failure blocks nothing else, and counts only once it needs a
+    /// person.
     fn reported(&self) -> Option<&Failure> {
         let mut all = self.failure().into_iter().chain(self.unrenewed());
         all.find(|failure| !failure.is_harmless()).or(self.failure())
@@ -80,16 +81,15 @@ impl Security {
 
     /// Why pods with TLS may lack files, or keep outdated ones.
     fn failure(&self) -> Option<&Failure> {
-        self.certificates.failure.as_ref().or(self
-            .rules
-            .failure
-            .as_ref()
-            .filter(|_| self.rules.file.is_none()))
+        if self.certificates.failure.is_some() {
+            return self.certificates.failure.as_ref();
+        }
+        if self.rules.file.is_none() { self.rules.failure.as_ref() } else { None }
     }
 }
 
-/// Writes certificates and rules, and records the stage of new pods. A pause stops only the latter: certificates would
-/// expire, and rights could not be withdrawn.
+/// Writes certificates and rules, and records the TLS stage of new pods. Pausing a cluster stops only the stage from
+/// advancing. Otherwise certificates would expire, and rights could not be revoked.
 ///
 /// # Errors
 /// If the stage cannot be recorded. Other failures become conditions, so that the cluster is still repaired.

@@ -1,5 +1,5 @@
-//! Chooses the specification that applies: the user's, or the last valid one while the user's is invalid. So the
-//! operator can still repair the cluster if the user makes a mistake.
+//! Chooses the effective specification: the user's, or the last known good one while the user's is invalid. So the
+//! operator can still repair the cluster after a user's mistake.
 
 mod memory_limit;
 pub mod template;
@@ -15,11 +15,11 @@ use dtkv_operator_decide::policy::Policy;
 use k8s_openapi::api::core::v1::ConfigMap;
 use kube::ResourceExt;
 
-/// The specification that applies.
+/// The effective specification.
 pub struct Wanted {
-    /// The cluster's object with the specification that applies.
+    /// The cluster's object with the effective specification.
     pub cluster: DtKvCluster,
-    /// The policy for it.
+    /// The policy derived from that specification.
     pub policy: Policy,
     /// What is wrong with the user's specification.
     pub spec_error: Option<String>,
@@ -28,13 +28,13 @@ pub struct Wanted {
 }
 
 impl Wanted {
-    /// Whether the user's specification only waits for a check, and may well be valid.
+    /// Whether the user's specification is only waiting for a check, and may well be valid.
     pub fn is_unchecked(&self) -> bool {
         self.spec_error.as_ref().is_some_and(|spec_error| spec_error.ends_with(memory_limit::UNCHECKED))
     }
 }
 
-/// Chooses the specification that applies.
+/// Chooses the effective specification.
 ///
 /// # Errors
 /// If the last valid specification cannot be read.
@@ -79,8 +79,8 @@ fn policy(cluster: &DtKvCluster, node_image: &str) -> Result<Policy, Vec<String>
     }
 }
 
-/// The object with the last valid specification, which is stored in the ConfigMap. `paused`, the allowances and a
-/// `Retain` always come from the user's.
+/// The cluster with its last valid specification, which is stored in the ConfigMap. `paused`, the allowances and any
+/// `Retain` policy always come from the user's current one.
 async fn last_valid(api: &Namespaced, live: &DtKvCluster) -> Result<Option<DtKvCluster>, Failure> {
     let config = api.get::<ConfigMap>(&names::config(&live.name_any())).await?;
     let ours = config.filter(|config| apply::controller(config) == live.metadata.uid.as_deref());

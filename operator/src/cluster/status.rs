@@ -1,5 +1,5 @@
-//! Writes the status of a cluster, its nodes and its rebalances, but only if it has changed. Times in it change only
-//! with the facts that they belong to.
+//! Writes the status of a cluster, its nodes and its rebalances, but only if it has changed. A timestamp in a status
+//! changes only together with the fact that it describes, so an idle cluster causes no writes.
 
 mod node;
 
@@ -60,7 +60,7 @@ pub struct Findings<'a> {
     pub of_nodes: &'a NodeProblems,
 }
 
-/// Writes every status that has changed. `refusals` remembers fields that older definitions lack.
+/// Writes every status that has changed. `refusals` remembers the fields that older CRDs lack.
 ///
 /// # Errors
 /// The first failure, after all have been tried.
@@ -95,10 +95,7 @@ pub async fn write_all(
     outcome
 }
 
-/// Writes the status of a cluster if it has changed.
-///
-/// # Errors
-/// When the API server refuses or does not answer.
+/// Writes the status of a cluster if it has changed. Retries without the fields that an older CRD lacks.
 pub async fn write_cluster(
     api: &Namespaced,
     cluster: &DtKvCluster,
@@ -129,17 +126,15 @@ fn without_refused(status: &Value, failure: &Failure) -> Option<Value> {
     Some(without(status, &undeclared(&failure.to_string()))).filter(|rest| rest != status)
 }
 
-/// Fields of a status that older definitions lack. The API server refuses the whole status because of one such field,
-/// and stops looking there, so the next attempt may be refused for another.
+/// The status fields that an error message names as missing from the CRD. The API server refuses the whole status at
+/// the first such field, so the next attempt may be refused for another.
 pub(super) fn undeclared(answer: &str) -> Vec<&str> {
     let refused = answer.split(".status.").skip(1).filter(|rest| rest.contains(": field not declared"));
     refused.filter_map(|rest| rest.split([':', '.', '[']).next()).collect()
 }
 
-/// Writes the status of an object that still has this version. Leaves out the fields that older definitions lack.
-///
-/// # Errors
-/// When the API server refuses or does not answer.
+/// Writes the status of an object, provided that its resource version is unchanged. Leaves out the fields that older
+/// CRDs lack.
 pub async fn write_declared<K: crate::api::Kind>(
     api: &Namespaced,
     object: &K,
@@ -247,7 +242,8 @@ pub fn cluster_status(
     }
 }
 
-/// The backup that a cluster has a part of. It stays as `shown` while the nodes with that part are silent.
+/// The backup of which a new cluster already holds a part. Once in the status (`shown`), it stays, even while the nodes
+/// with that part are silent.
 fn restoring_from(observed: &Cluster, shown: Option<String>) -> Option<String> {
     if observed.identity.bootstrapped {
         return None;
@@ -320,7 +316,7 @@ pub fn unseen_status(object: &DtKvCluster, why: &str, now: Timestamp) -> DtKvClu
     for kind in NEED_OBSERVATION {
         condition::set(&mut status.conditions, kind, Status::Unknown, NOT_OBSERVED, why, generation, now);
     }
-    // No observation leaves this one unknown, so its time is that of the first failure.
+    // A successful observation never leaves `Progressing` unknown, so its transition time is that of the first failure.
     let since =
         condition::get(&status.conditions, condition::PROGRESSING).map(|it| it.last_transition_time.0);
     if since.is_some_and(|since| now.as_second() - since.as_second() >= STALLED_AFTER as i64) {

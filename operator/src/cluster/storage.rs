@@ -1,8 +1,8 @@
-//! Notices edits of `spec.storage`.
+//! Detects edits of `spec.storage`, by comparing it with a last-applied record on each volume claim.
 //!
-//! The class of a claim cannot show an edit: the default class may have changed, or the claim was adopted. So each claim
-//! has an annotation with the storage that was specified when the operator made it or first saw it. Unlike the status,
-//! that outlives the cluster's object.
+//! A claim's own storage class cannot show an edit: the default class may have changed, or the claim was adopted. So
+//! each claim has an annotation with the storage that was specified when the operator created or first saw it. Unlike
+//! the status, the annotation outlives the cluster's object.
 
 use super::identity::noted_groups;
 use super::objects::Objects;
@@ -21,17 +21,18 @@ const BIND_COMPLETED: &str = "pv.kubernetes.io/bind-completed";
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Record {
-    /// Uid of the cluster's object. Another object with another class has adopted the claim, which is no edit.
+    /// Uid of the cluster's object. If another object with another class adopts the claim, that is not an edit.
     owner: String,
     /// The class that was specified; empty for the default.
     class: String,
-    /// The class that an edit has asked for since. An object that is created again with it continues the change.
+    /// The class that a later edit has asked for. If the cluster's object is recreated with this class, the migration
+    /// continues.
     #[serde(skip_serializing_if = "Option::is_none")]
     next: Option<String>,
     /// The size that was specified, if the operator has made the claim.
     #[serde(skip_serializing_if = "Option::is_none")]
     bytes: Option<u64>,
-    /// The node that the node of this claim was created to replace.
+    /// The id of the node that this claim's node replaces.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub replaces: Option<NodeId>,
     /// The last placement that was specified together with `class`.
@@ -58,7 +59,8 @@ impl Record {
         serde_json::to_string(self).unwrap_or_default()
     }
 
-    /// The record that a claim should have now. Decisions use this one, so they do not depend on its being written.
+    /// The record that a claim should have now. Decisions use this result, so they do not depend on whether the
+    /// annotation could be written.
     fn updated(claim: &PersistentVolumeClaim, cluster: &DtKvCluster, default_class: Option<&str>) -> Record {
         let fresh = Record::new(cluster);
         let text = claim.annotations().get(names::ANNOTATION_STORAGE);
@@ -66,7 +68,7 @@ impl Record {
             // Only the operator writes this number, on the claims that it makes.
             let is_own =
                 claim.annotations().get(names::ANNOTATION_GROUPS).is_some_and(|groups| groups == "0");
-            return Record { bytes: fresh.bytes.filter(|_| is_own), ..fresh };
+            return Record { bytes: if is_own { fresh.bytes } else { None }, ..fresh };
         };
         let actual = claim.spec.as_ref().and_then(|spec| spec.storage_class_name.as_deref());
         let wanted = cluster.spec.storage.storage_class_name.as_deref().or(default_class);
@@ -87,16 +89,15 @@ impl Record {
 
 /// A claim, compared with the specification.
 pub struct Claim {
-    /// The record that it should have.
+    /// The record that the claim should have.
     pub record: Record,
-    /// An edit asks for another class, or for another size than a new cluster's claim still waits for.
+    /// Whether an edit asks for another class, or for another size while a new cluster's claim has no volume yet.
     pub is_outdated: bool,
-    /// The operator has made it, and it never had a volume.
+    /// Whether the operator created the claim, and it never had a volume.
     pub is_unused: bool,
 }
 
 impl Claim {
-    /// Compares a claim of this cluster.
     pub fn of(claim: &PersistentVolumeClaim, objects: &Objects) -> Claim {
         let record = Record::updated(claim, &objects.cluster, objects.default_class.as_deref());
         let is_unused = record.is_unused(claim);
@@ -112,12 +113,12 @@ pub fn earlier_placements(objects: &Objects) -> BTreeMap<NodeId, Placement> {
     let earlier = |claim: &PersistentVolumeClaim| {
         let record = Claim::of(claim, objects).record;
         let awaits_replacement = record.next.is_some() && noted_groups(claim) > 0;
-        record.placement.filter(|_| awaits_replacement)
+        if awaits_replacement { record.placement } else { None }
     };
     objects.volumes.iter().filter_map(|(id, claim)| Some((*id, earlier(claim)?))).collect()
 }
 
-/// Whether a claim has or had a volume, or names the data that it is to get.
+/// Whether a claim has or had a volume, or names a source of data.
 fn may_have_data(claim: &PersistentVolumeClaim) -> bool {
     let names_data = claim.spec.as_ref().is_some_and(|spec| {
         spec.volume_name.as_ref().is_some_and(|name| !name.is_empty())
@@ -137,8 +138,8 @@ mod tests {
     use dtkv_crds::DtKvClusterSpec;
     use serde_json::json;
 
-    /// Whether a bound claim of the class `standard` is to be replaced, after these objects have had it in turn. Each
-    /// has a uid, its class, and the default class of that time.
+    /// Whether a bound claim of the class `standard` must be replaced, after these cluster objects have owned it in
+    /// turn. Each entry has a uid, the specified class, and the default class at that time.
     fn is_replaced(history: &[(&str, Option<&str>, &str)]) -> bool {
         let claim = json!({"spec": {"storageClassName": "standard", "volumeName": "v"}});
         let mut claim: PersistentVolumeClaim = serde_json::from_value(claim).expect("a claim");

@@ -1,6 +1,6 @@
-//! Detects that the clusters of a namespace cannot be read, and that they can be read again. The permission disappears
-//! with a deleted namespace, the kinds with their definitions. No event reports that they are back, and the delay
-//! between failed reconciles grows.
+//! Detects when the clusters of a namespace become unreadable, and when they are readable again. The RBAC permission
+//! disappears with a deleted namespace, and the kinds with their CRDs. No event reports that they are back, and the
+//! backoff of failed reconciles keeps growing, so this module polls.
 
 use crate::cluster::reconcile::Watched;
 use crate::metrics::Metrics;
@@ -37,12 +37,12 @@ impl PermissionCheck {
         PermissionCheck { clusters, namespace, metrics, doubts: Notify::new() }
     }
 
-    /// Reports a failure that may have this cause.
+    /// Reports a failure that a lost permission may have caused, which triggers a check.
     pub fn doubt(&self) {
         self.doubts.notify_one();
     }
 
-    /// Checks the access after each reported failure. Returns when it was lost and is back.
+    /// Checks the access after each reported failure. Returns once access was lost and has been regained.
     pub async fn regained(&self) {
         loop {
             self.doubts.notified().await;

@@ -1,5 +1,5 @@
-//! Decides when a missing machine counts as gone. Its object may be missing only briefly, because a machine that
-//! registers again deletes and creates it, and a watch may lag behind.
+//! A failure detector that decides when a missing machine counts as gone. Its object may be missing only briefly,
+//! because a machine that registers again deletes and recreates it, and a watch may lag behind.
 
 use super::known::Seen;
 use std::collections::BTreeMap;
@@ -7,11 +7,12 @@ use std::time::{Duration, Instant};
 
 /// How long a machine has to be missing. Kubernetes waits equally long before it deletes the pods of such a machine.
 pub const GONE_AFTER: Duration = Duration::from_secs(40);
-/// How often to ask the API server for a missing machine, ...
+/// How often to poll the API server for a missing machine.
 const ASK_EVERY: Duration = Duration::from_secs(10);
-/// ... and for one that counts as gone.
+/// How often to poll for a machine that already counts as gone.
 const ASK_SELDOM: Duration = Duration::from_secs(60);
-/// How long to search after the last request. Longer than the longest pause between two reconciles.
+/// How long to keep polling after a reconcile last asked about the machine. Longer than the longest interval between
+/// two reconciles.
 const WANTED_FOR: Duration = Duration::from_secs(120);
 
 /// The label with a machine's hostname, which may differ from the name of its object.
@@ -23,12 +24,7 @@ pub enum Sought {
     /// Identified by the name of its object.
     Named(String),
     /// Identified by a label with a unique value for each machine.
-    Labelled {
-        /// The label.
-        key: String,
-        /// Its value.
-        value: String,
-    },
+    Labelled { key: String, value: String },
 }
 
 impl Sought {
@@ -39,8 +35,8 @@ impl Sought {
         }
     }
 
-    /// Whether this is the machine. A storage driver adds its label some time after the machine has registered, so a
-    /// machine with that name or hostname counts too.
+    /// Whether `machine` is the one sought. A storage driver adds its label some time after the machine has registered,
+    /// so a machine with that name or hostname counts too.
     pub fn is(&self, machine: &Seen) -> bool {
         match self {
             Sought::Named(name) => machine.name == *name,
@@ -56,11 +52,11 @@ impl Sought {
 pub struct Absence(BTreeMap<Sought, Missing>);
 
 struct Missing {
-    /// When it was last needed.
+    /// When a reconcile last asked about the machine.
     wanted: Instant,
     /// When the API server was last asked.
     answered: Option<Instant>,
-    /// Since when it has always answered that the machine does not exist.
+    /// Since when the API server has consistently answered that the machine does not exist.
     since: Option<Instant>,
 }
 
@@ -72,7 +68,7 @@ impl Missing {
 }
 
 impl Absence {
-    /// Whether a machine that is missing in the watch counts as gone. From now on, the API server is asked for it.
+    /// Whether a machine that is missing in the watch counts as gone. Also starts polling the API server for it.
     pub fn is_gone(&mut self, sought: &Sought, now: Instant) -> bool {
         let new = || Missing { wanted: now, answered: None, since: None };
         let missing = self.0.entry(sought.clone()).or_insert_with(new);

@@ -83,7 +83,8 @@ pub fn allowed(required: &NodeSelector, key: &str) -> BTreeSet<String> {
 }
 
 fn listed(wanted: &NodeSelectorRequirement) -> impl Iterator<Item = &String> {
-    wanted.values.iter().flatten().filter(|_| wanted.operator == "In")
+    let values = if wanted.operator == "In" { wanted.values.as_ref() } else { None };
+    values.into_iter().flatten()
 }
 
 /// The union over all terms; empty if one of them contributes nothing.

@@ -13,12 +13,12 @@ const IS_DEFAULT: [&str; 2] =
 /// A storage class.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Class {
-    /// Its name, if it exists.
+    /// The name of the class, if it exists.
     pub name: Option<String>,
     /// Whether its volumes can grow.
     pub is_expandable: bool,
-    /// Whether a volume is created with its claim, in a place that the storage driver chooses. Otherwise it is created
-    /// where its pod can run.
+    /// Whether the binding mode is `Immediate`: a volume is created with its claim, in a place that the storage driver
+    /// chooses. Otherwise it is created where its pod can run.
     pub binds_at_once: bool,
     /// Machines that can use its volumes; `None` means all. The scheduler checks this only if volumes wait for their
     /// pods.
@@ -26,7 +26,6 @@ pub struct Class {
 }
 
 impl Class {
-    /// Reads the object.
     pub fn of(class: StorageClass) -> Class {
         let binds_at_once = class.volume_binding_mode.as_deref() != Some("WaitForFirstConsumer");
         let terms = class.allowed_topologies.filter(|terms| !terms.is_empty() && !binds_at_once);

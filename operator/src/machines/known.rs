@@ -1,4 +1,4 @@
-//! What the watch of machines has reported so far. Pure: the time is a parameter.
+//! The cache of machines that the watch fills, like the store of an informer. Pure: the time is a parameter.
 
 use super::Machine;
 use super::absence::{Absence, GONE_AFTER, HOSTNAME, Sought};
@@ -14,7 +14,7 @@ const AREAS: [&str; 2] = ["topology.kubernetes.io/zone", "topology.kubernetes.io
 /// Labels that always identify single machines. Those of other storage drivers are recognized by their values.
 const SINGLE: [&str; 4] = [HOSTNAME, "openebs.io/nodeid", "openebs.io/nodename", "topology.topolvm.io/node"];
 
-/// How long a machine is remembered after the watch has lost it. Longer than the search for it takes.
+/// How long a machine stays cached after it has disappeared from the watch. Longer than it takes to declare it gone.
 const REMEMBERED_FOR: Duration = Duration::from_secs(80);
 
 /// The fields of a machine's object that the operator uses.
@@ -46,7 +46,7 @@ impl Seen {
         }
     }
 
-    /// Whether this is the name or the hostname of the machine.
+    /// Whether `name` is the machine's name or hostname.
     pub fn is_called(&self, name: &String) -> bool {
         self.name == *name || self.labels.get(HOSTNAME) == Some(name)
     }
@@ -60,13 +60,13 @@ fn address(node: &Node) -> Option<String> {
     Some(found.address.clone())
 }
 
-/// Kubernetes sets the condition `Ready` of a silent machine to `Unknown`.
+/// Whether Kubernetes receives the machine's heartbeats. Otherwise it sets the condition `Ready` to `Unknown`.
 fn is_heard(node: &Node) -> bool {
     let conditions = node.status.iter().flat_map(|status| status.conditions.iter().flatten());
     conditions.into_iter().any(|condition| condition.type_ == "Ready" && condition.status != "Unknown")
 }
 
-/// All machines, past and present.
+/// All existing machines, and those that disappeared recently.
 #[derive(Default)]
 pub struct Known {
     /// Machines in the watch, by name.
@@ -147,7 +147,6 @@ impl Known {
         self.there.values().chain(left.map(|(_, machine)| machine))
     }
 
-    /// The state of a machine.
     pub fn machine(&mut self, name: &str, topology_key: &str, now: Instant) -> Machine {
         let zone = |machine: &Seen| machine.labels.get(topology_key).cloned();
         if let Some(machine) = self.there.get(name) {
@@ -164,7 +163,6 @@ impl Known {
         Machine::Missing { cordoned: last.is_some_and(|machine| machine.cordoned), zone: last.and_then(zone) }
     }
 
-    /// The address of a machine.
     pub fn address(&self, name: &str) -> Option<String> {
         self.there.get(name)?.address.clone()
     }

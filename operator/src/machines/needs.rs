@@ -1,5 +1,5 @@
-//! The requirements of a pod for its machine, evaluated as the scheduler does. Other pods are ignored: this is about
-//! where a pod can ever run, not about free room.
+//! The requirements of a pod for its machine, evaluated as the scheduler does. Other pods are ignored: the question is
+//! where a pod can ever run, not where capacity is free now.
 
 use super::affinity;
 use super::known::Seen;
@@ -15,7 +15,6 @@ const SYSTEM: &str = "kubernetes.io/os";
 /// Amounts by resource name.
 pub type Amounts = BTreeMap<String, f64>;
 
-/// The requirements of a pod for its machine.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Needs {
     selector: BTreeMap<String, String>,
@@ -61,8 +60,8 @@ impl Needs {
     }
 }
 
-/// The requests of a pod, never more than the scheduler counts: containers and sidecars run together, other init
-/// containers before them one at a time.
+/// The effective requests of a pod, never more than the scheduler counts. Containers and sidecars run together; other
+/// init containers run before them, one at a time.
 fn requests(pod: &PodSpec) -> Amounts {
     let is_sidecar = |container: &&Container| container.restart_policy.as_deref() == Some("Always");
     let (sidecars, first): (Vec<&Container>, Vec<&Container>) =
@@ -80,7 +79,7 @@ fn requests(pod: &PodSpec) -> Amounts {
     all
 }
 
-/// Kubernetes uses the limit as the request if there is none.
+/// The requests of a container. Kubernetes uses the limit as the request if there is none.
 fn asked_by(container: &Container) -> Amounts {
     let resources = container.resources.clone().unwrap_or_default();
     let mut all = amounts(resources.limits.as_ref());
@@ -88,7 +87,7 @@ fn asked_by(container: &Container) -> Amounts {
     all
 }
 
-/// Ignores quantities that cannot be parsed.
+/// Parses quantities, and skips invalid ones.
 pub fn amounts(quantities: Option<&BTreeMap<String, Quantity>>) -> Amounts {
     let amount = |(name, amount): (&String, &Quantity)| Some((name.clone(), quantity::parse(&amount.0)?));
     quantities.into_iter().flatten().filter_map(amount).collect()

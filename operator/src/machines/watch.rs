@@ -28,7 +28,7 @@ impl Machines {
         tokio::join!(self.follow(), asks);
     }
 
-    /// Lists all machines again whenever the watch fails, because it may have missed events.
+    /// Watches machines, and relists them all whenever the watch fails, because it may have missed events.
     async fn follow(&self) {
         let mut failures = 0;
         loop {
@@ -103,7 +103,8 @@ impl Machines {
     }
 }
 
-/// Only a refused list counts: if only the watch is refused, the operator can still read machines.
+/// Whether the operator may not read machines. Only a refused list counts: if just the watch is refused, listing still
+/// works.
 fn is_forbidden(error: &watcher::Error) -> bool {
     matches!(error, watcher::Error::InitialListFailed(kube::Error::Api(refusal)) if refusal.code == 403)
 }

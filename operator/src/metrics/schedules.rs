@@ -9,11 +9,11 @@ pub struct Values {
     pub created: i64,
     /// When a backup last completed.
     pub last_success: i64,
-    /// When two planned times will have passed without another success.
+    /// When two scheduled times will have passed without another success.
     pub overdue: i64,
     /// When a restore test last passed.
     pub restored: i64,
-    /// Whether the latest one has failed.
+    /// Whether the latest restore test has failed.
     pub has_failed_test: bool,
 }
 

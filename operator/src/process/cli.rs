@@ -29,7 +29,7 @@ pub struct Cli {
 }
 
 impl Cli {
-    /// Reads the command line and the environment. Exits if they have a mistake.
+    /// Parses the command line and the environment. Exits if they are invalid.
     pub fn read() -> Cli {
         let grammar = Cli::command().mut_subcommands(|command| command.mut_args(without_empty_variable));
         Cli::from_arg_matches(&grammar.get_matches()).unwrap_or_else(|error| error.exit())
@@ -154,7 +154,7 @@ pub struct Options {
     pub failpoints: Failpoints,
 }
 
-/// All mistakes in the options.
+/// All errors in the options.
 #[derive(Debug, PartialEq, Eq)]
 pub struct OptionErrors(Vec<String>);
 
@@ -169,10 +169,7 @@ impl fmt::Display for OptionErrors {
 impl std::error::Error for OptionErrors {}
 
 impl RunArgs {
-    /// Checks the options; `die_at` is the value of [`failpoint::VARIABLE`].
-    ///
-    /// # Errors
-    /// All mistakes together.
+    /// Validates the options, and reports all errors together. `die_at` is the value of [`failpoint::VARIABLE`].
     pub fn check(self, die_at: &str) -> Result<Options, OptionErrors> {
         let mut errors = Vec::new();
         let namespaces = self.check_namespaces(&mut errors);
@@ -184,15 +181,17 @@ impl RunArgs {
         }
         name(&mut errors, "--lease-name", &self.lease_name);
         let http = value(&mut errors, "--http", &self.http, "IP:PORT, like 0.0.0.0:8080");
-        let concurrency = value(&mut errors, "--concurrency", &self.concurrency, "a number from 1 to 1000")
-            .filter(|n: &u16| {
-                (1..=1_000).contains(n) || reject(&mut errors, "--concurrency must be 1 to 1000")
-            });
+        let concurrency: Option<u16> =
+            value(&mut errors, "--concurrency", &self.concurrency, "a number from 1 to 1000");
+        if concurrency.is_some_and(|n| !(1..=1_000).contains(&n)) {
+            errors.push("--concurrency must be 1 to 1000".to_owned());
+        }
         let user_ids = value(&mut errors, "--user-ids", &self.user_ids, "auto, fixed or assigned");
-        let ca_overlap = value(&mut errors, "--ca-overlap", &self.ca_overlap, "a time like 90s, 30m or 24h")
-            .filter(|time: &SignedDuration| {
-                !time.is_negative() || reject(&mut errors, "--ca-overlap must not be negative")
-            });
+        let ca_overlap: Option<SignedDuration> =
+            value(&mut errors, "--ca-overlap", &self.ca_overlap, "a time like 90s, 30m or 24h");
+        if ca_overlap.is_some_and(|time| time.is_negative()) {
+            errors.push("--ca-overlap must not be negative".to_owned());
+        }
         if let Some(domain) =
             self.cluster_domain.as_ref().filter(|it| !it.split('.').all(dtkv_credentials::names::is_label))
         {
@@ -251,11 +250,6 @@ impl RunArgs {
         }
         if self.all_namespaces { Namespaces::All } else { Namespaces::Named(named) }
     }
-}
-
-fn reject(errors: &mut Vec<String>, text: &str) -> bool {
-    errors.push(text.to_owned());
-    false
 }
 
 fn value<T: std::str::FromStr>(

@@ -8,7 +8,7 @@ pub fn detect() -> String {
     searched(&resolver).unwrap_or("cluster.local").to_owned()
 }
 
-/// The search path of a pod begins with `NAMESPACE.svc.DOMAIN svc.DOMAIN`.
+/// Extracts the domain from `resolv.conf`. The search path of a pod begins with `NAMESPACE.svc.DOMAIN svc.DOMAIN`.
 fn searched(resolver: &str) -> Option<&str> {
     let path = resolver.lines().find_map(|line| line.strip_prefix("search"))?;
     let domain = path.split_whitespace().nth(1)?.strip_prefix("svc.")?.trim_end_matches('.');

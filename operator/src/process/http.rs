@@ -13,7 +13,7 @@ use std::sync::Arc;
 use tokio::net::TcpListener;
 use tokio_util::sync::CancellationToken;
 
-/// All addresses of the Kubernetes cluster's IP family, because probes use it.
+/// The wildcard address of the Kubernetes cluster's IP family, which the kubelet's probes use.
 pub fn any_address() -> &'static str {
     any_address_beside(&std::env::var("KUBERNETES_SERVICE_HOST").unwrap_or_default())
 }
@@ -23,7 +23,7 @@ fn any_address_beside(service: &str) -> &'static str {
     if service.contains(':') { "[::]:8080" } else { "0.0.0.0:8080" }
 }
 
-/// Why this process cannot work, by subject. It is ready if there is no entry; a standby process is ready too.
+/// The reasons why this process cannot work, by subject. The process is ready if there are none, even on standby.
 #[derive(Clone, Default)]
 pub struct Readiness(Arc<Mutex<BTreeMap<String, String>>>);
 

@@ -13,7 +13,7 @@ use kube::api::{Api, PostParams};
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// The Lease, and the times of the election.
+/// The name of the Lease, and the timing of the election.
 #[derive(Clone, Debug)]
 pub struct Options {
     /// Namespace of the Lease.
@@ -33,7 +33,7 @@ pub struct Options {
 }
 
 impl Options {
-    /// The usual times of 15 s, 10 s and 2 s, and 5 s for a request.
+    /// The usual timing: a Lease of 15 s, a renew deadline of 10 s, retries every 2 s, and 5 s for a request.
     pub fn new(namespace: &str, name: &str, identity: &str) -> Options {
         Options {
             namespace: namespace.to_owned(),
@@ -50,13 +50,13 @@ impl Options {
 /// The state of the Lease for a candidate.
 #[derive(Clone, Debug, PartialEq, Eq)]
 enum Verdict {
-    /// It does not exist; the candidate can create it.
+    /// The Lease does not exist; the candidate can create it.
     Absent,
-    /// This process holds it.
+    /// This process holds the Lease.
     Mine,
-    /// It was released or has expired; the candidate can replace it.
+    /// The Lease was released or has expired; the candidate can replace it.
     Free,
-    /// Another process holds it.
+    /// Another process holds the Lease.
     Held {
         /// Identity of that process.
         by: String,
@@ -79,7 +79,7 @@ fn evaluate(lease: Option<&LeaseSpec>, unchanged: Duration, identity: &str) -> V
     }
 }
 
-/// A candidate, which becomes the holder.
+/// This process's side of the election, first as a candidate and then as the holder.
 pub struct Election {
     leases: Api<Lease>,
     options: Options,
@@ -147,7 +147,8 @@ impl Election {
         Ok(verdict)
     }
 
-    /// Remembers the Lease. Its expiry is measured from its last change.
+    /// Records the Lease as just read or written. Its expiry is measured from when this process first saw its last
+    /// change.
     fn look(&mut self, found: Option<Lease>) {
         let beat =
             |lease: &Lease| lease.spec.as_ref().map(|s| (s.holder_identity.clone(), s.renew_time.clone()));

@@ -1,4 +1,5 @@
-//! Supervises the loops of the process, so that none dies unnoticed. The caller exits then, and another process takes over.
+//! Supervises the long-running tasks of the process, so that none dies unnoticed. If one ends, the caller exits and
+//! another process takes over.
 
 use anyhow::anyhow;
 use futures::FutureExt;

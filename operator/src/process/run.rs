@@ -20,7 +20,7 @@ use tokio::net::TcpListener;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio_util::sync::CancellationToken;
 
-/// For a connection to the API server.
+/// Timeout for connecting to the API server.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 /// Time to finish running reconciles at shutdown.
 const GRACE: Duration = Duration::from_secs(25);
@@ -128,7 +128,7 @@ async fn lead(
         finish(&mut work, election, &metrics).await?;
         election.release().await;
     } else {
-        // This process must not change anything more. Nodes refuse requests that are already sent, by their epoch.
+        // This process must change nothing more. Requests that are already in flight are fenced by their epoch.
         work.abort();
     }
     outcome

@@ -1,5 +1,6 @@
-//! Whose ServiceAccount tokens are accepted. When the issuer of the Kubernetes cluster changes, pods still have tokens
-//! of the previous one. Keys that an issuer withdraws are dropped at once.
+//! Decides which issuers' ServiceAccount tokens are accepted. When the issuer of the Kubernetes cluster changes, pods
+//! still have tokens of the previous one, so both are accepted for an overlap period. Keys that an issuer withdraws are
+//! dropped at once.
 
 use dtkv_credentials::access_file::Issuer;
 use dtkv_operator_decide::observed::Seconds;
@@ -20,7 +21,7 @@ pub fn advance(
     accepted.retain(|issuer| issuer.url != current.url && now < until(&issuer.url));
     *replaced = accepted.iter().map(|issuer| (issuer.url.clone(), until(&issuer.url))).collect();
     accepted.push(current);
-    // During the change, API servers name either of them.
+    // Sort for a stable result: during the change, different API servers report different issuers.
     accepted.sort_by(|a, b| a.url.cmp(&b.url));
 }
 

@@ -1,4 +1,4 @@
-//! When the certificate of a node, a client or the operator is renewed.
+//! Decides when to renew a leaf certificate: that of a node, a client or the operator.
 
 use super::DAY;
 use dtkv_operator_decide::observed::Seconds;
@@ -6,31 +6,28 @@ use std::collections::BTreeSet;
 
 /// How long a certificate is valid.
 pub const LIFETIME: Seconds = 30 * DAY;
-/// It is renewed with this much left, so that a failure is noticed long before it matters.
+/// A certificate is renewed with this much time left, so that a failure is noticed long before it matters.
 pub const RENEW_BEFORE: Seconds = 20 * DAY;
-/// With this much left, it does not wait for everybody to trust a new CA.
+/// With this much time left, a certificate is renewed even if the new CA is not trusted everywhere yet.
 pub const URGENT: Seconds = 3 * DAY;
 
-/// A certificate that is valid, trusted and fits its key.
+/// A certificate that is valid, trusted and matches its key.
 #[derive(Clone, Debug)]
 pub struct Leaf {
-    /// Its own fingerprint.
     pub fingerprint: String,
-    /// The fingerprint of its CA.
+    /// The fingerprint of the issuing CA.
     pub issuer: String,
-    /// Its DNS names and IP addresses.
+    /// The subject alternative names: DNS names and IP addresses.
     pub names: BTreeSet<String>,
-    /// When it expires.
     pub expires: Seconds,
 }
 
 /// The CA that would sign.
 pub struct Signer<'a> {
-    /// Its fingerprint.
     pub fingerprint: &'a str,
-    /// When it expires, and with it all that it signs.
+    /// When the CA expires, and with it every certificate that it signs.
     pub expires: Seconds,
-    /// Whether all nodes and clients trust it.
+    /// Whether all nodes and clients trust the CA.
     pub is_established: bool,
 }
 

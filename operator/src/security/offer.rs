@@ -1,5 +1,5 @@
-//! When the operator asks cert-manager for another certificate, and how long a certificate in use can wait for its
-//! successor.
+//! Decides when the operator asks cert-manager to reissue a certificate (with exponential backoff), and how long a
+//! certificate in use can wait for its successor.
 
 use super::leaf::URGENT;
 use dtkv_operator_decide::observed::Seconds;
@@ -9,36 +9,36 @@ use serde::{Deserialize, Serialize};
 pub const PATIENCE: Seconds = 300;
 const PAUSE_MIN: Seconds = 30;
 const PAUSE_MAX: Seconds = 3_600;
-/// Several reconciles of an idle cluster.
+/// The smallest margin before expiry: several reconciles of an idle cluster.
 const MARGIN_MIN: Seconds = 60;
 
-/// The time in which a certificate and all its CAs are valid.
+/// The period in which a certificate and all its CAs are valid.
 #[derive(Clone, Copy, Debug)]
 pub struct Term {
     /// When the certificate becomes valid.
     pub begins: Seconds,
-    /// When the first of them expires.
+    /// When the certificate or one of its CAs first expires.
     pub ends: Seconds,
 }
 
 impl Term {
-    /// Whether the certificate can no longer wait until everybody trusts a new CA. The issuer chooses the lifetime.
+    /// Whether the certificate can no longer wait until a new CA is trusted everywhere. The margin is relative, because
+    /// the issuer chooses the lifetime.
     pub fn is_nearly_over(self, now: Seconds) -> bool {
         let margin = (self.ends.saturating_sub(self.begins) / 6).clamp(MARGIN_MIN, URGENT);
         self.ends < now + margin
     }
 }
 
-/// When the operator has asked for a certificate since the last one that was satisfactory.
+/// The times of the first and the latest request for reissuance since the last satisfactory certificate.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Requests {
-    /// The first time.
     pub first: Seconds,
-    /// The latest time.
     pub last: Seconds,
 }
 
-/// The record with a request at `now`, if one is due. The pauses double, and shrink again before the certificate `ends`.
+/// The updated record if another request is due at `now`. The delay doubles with each request, and shrinks again as the
+/// certificate's expiry (`ends`) nears.
 pub fn next_request(earlier: Option<Requests>, ends: Option<Seconds>, now: Seconds) -> Option<Requests> {
     let Some(Requests { first, last }) = earlier else { return Some(Requests { first: now, last: now }) };
     let room = ends.map_or(PAUSE_MAX, |ends| ends.saturating_sub(last) / 4);

@@ -1,19 +1,19 @@
-//! The way from plaintext to TLS and back. Nodes must be able to talk to each other at every moment, and clients are
-//! not locked out while they are still seen.
+//! The state machine for a rolling migration from plaintext to TLS and back. Nodes must be able to talk to each other
+//! at every moment, and active clients must not be locked out.
 
 use dtkv_crds::TlsStage::{self, Mixed, Plaintext, Required};
 use dtkv_operator_decide::observed::{Clients, Loaded, Seconds};
 use std::collections::BTreeSet;
 
-/// A way to connect is closed when no client has used it for this long.
+/// Plaintext or TLS is turned off only after no client has used it for this long.
 pub const QUIET: Seconds = 600;
 
 /// A node of the cluster.
 #[derive(Clone, Debug, Default)]
 pub struct Member {
-    /// The stage of its pod, if it has one.
+    /// The stage of the node's pod, if it has one.
     pub pod: Option<TlsStage>,
-    /// Its answer.
+    /// The node's last report, if it answered.
     pub loaded: Option<Loaded>,
 }
 
@@ -35,7 +35,7 @@ pub fn found(members: &[Member]) -> Option<TlsStage> {
 /// The stage for new pods. With `is_forced`, clients are not waited for.
 ///
 /// # Errors
-/// Why it stays at `current`.
+/// Why the stage stays at `current`.
 pub fn next(
     current: TlsStage,
     target: TlsStage,
@@ -62,7 +62,8 @@ pub fn next(
     }
 }
 
-/// A silent node may have clients.
+/// Returns `target` once no node has recently seen a client of the kind that `of` selects. A silent node may have such
+/// clients, so it blocks the change.
 fn quiet(members: &[Member], target: TlsStage, of: fn(&Loaded) -> &Clients) -> Result<TlsStage, Wait> {
     let open = members.iter().filter(|member| member.pod != Some(target));
     let clients = open.map(|member| member.loaded.as_ref().map(of));

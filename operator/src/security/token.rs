@@ -1,5 +1,5 @@
-//! Replaces a static token without a gap: nodes accept the new one before clients get it, and the old one for a while
-//! after.
+//! Rotates a static token without downtime: nodes accept the new token before clients get it, and the old one for an
+//! overlap period afterwards.
 
 use dtkv_credentials::token::hash;
 use dtkv_operator_decide::observed::Seconds;
@@ -8,14 +8,14 @@ use dtkv_operator_decide::observed::Seconds;
 pub struct Tokens {
     /// The token that clients get.
     pub current: String,
-    /// Its successor, which nodes are loading.
+    /// The successor of `current`, which nodes are still loading.
     pub next: Option<String>,
-    /// The hash of its predecessor, and until when that is accepted.
+    /// The hash of the previous token, and until when it is accepted.
     pub previous: Option<(String, Seconds)>,
 }
 
 impl Tokens {
-    /// Takes the next step. `is_loaded` returns whether all nodes accept a hash.
+    /// Advances the rotation by one step. `is_loaded` returns whether all nodes accept a hash.
     pub fn advance(&mut self, is_loaded: impl Fn(&str) -> bool, now: Seconds, overlap: Seconds) {
         self.previous.take_if(|(_, until)| now >= *until);
         if let Some(next) = self.next.take_if(|next| is_loaded(&hash(next))) {

@@ -1,28 +1,28 @@
-//! Which CAs are trusted, and which may sign. A new CA is trusted everywhere before it signs, and an old one stays
-//! until nothing uses it. The same steps apply wherever the new CA comes from.
+//! The state machine of CA rotation: which CAs are trusted, and which may sign. A new CA is trusted everywhere before
+//! it signs, and an old one stays trusted until nothing uses it. The same steps apply wherever the new CA comes from.
 
 use dtkv_operator_decide::observed::{Loaded, Seconds};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// How far a trusted CA is in its life.
+/// The rotation phase of a trusted CA.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub enum Phase {
-    /// Trusted since this time; it does not sign yet.
+    /// The CA has been trusted since this time, but does not sign yet.
     Announced(Seconds),
-    /// It signs.
+    /// The CA signs new certificates.
     Signing,
-    /// It has a successor, and may still be in use.
+    /// The CA has a successor, but its certificates may still be in use.
     Replaced,
-    /// Not in use since this time.
+    /// No certificate of the CA has been in use since this time.
     Unused(Seconds),
 }
 
 /// The trusted CAs, by fingerprint.
 pub type Phases = BTreeMap<String, Phase>;
 
-/// What the next step depends on.
+/// The input of one rotation step.
 pub struct Situation<'a> {
     /// The CAs that should sign, at least one.
     pub wanted: &'a BTreeSet<String>,
@@ -30,13 +30,12 @@ pub struct Situation<'a> {
     pub in_secrets: &'a BTreeSet<String>,
     /// The answers of the nodes that have a pod with TLS.
     pub nodes: &'a [Option<Loaded>],
-    /// The current time.
     pub now: Seconds,
-    /// Time that clients get for each step, because nobody knows what they have loaded.
+    /// Time that clients get for each step, because the operator cannot see which CAs they have loaded.
     pub overlap: Seconds,
 }
 
-/// The next step. `trusted` has no expired CAs, so nothing waits for those.
+/// The phases after the next rotation step. `trusted` has no expired CAs, so the rotation never waits for one.
 pub fn advance(trusted: &Phases, situation: &Situation<'_>) -> Phases {
     let Situation { wanted, in_secrets, nodes, now, overlap } = *situation;
     let all_nodes = |test: &dyn Fn(&Loaded) -> bool| nodes.iter().all(|node| node.as_ref().is_some_and(test));

@@ -1,4 +1,4 @@
-//! The condition `Intact`: no replica that answers is damaged or disputed, and no state is set aside.
+//! The condition `Intact`: no replica that answers is damaged or disputed, and no node has a quarantined state.
 
 use super::{condition, is_silent};
 use crate::decision::{Condition, Truth};
@@ -61,7 +61,7 @@ pub(super) fn fault(draft: &Draft) -> Option<Found> {
     Some(("ReplicasDamaged", message))
 }
 
-/// The nodes of each generation of the first group that has several.
+/// Names the nodes of each generation, for the first group that has rival generations.
 fn rivals(draft: &Draft) -> String {
     let group = draft.cluster().groups.values().find(|group| group.has_rivals());
     let mut sides: BTreeMap<u64, Vec<NodeId>> = BTreeMap::new();

@@ -98,7 +98,7 @@ pub(super) fn node_needed(draft: &Draft) -> Condition {
     says(Truth::True, reason, format!("{why}; {advice}"))
 }
 
-/// How far a new node has come.
+/// Describes what a new node is waiting for.
 fn arrival(draft: &Draft, id: NodeId) -> String {
     let zone = draft.facts.zone_of(id).map(|zone| format!(" in zone {zone}")).unwrap_or_default();
     match draft.memory.withdrawn.get(&id) {

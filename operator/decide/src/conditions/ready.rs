@@ -58,7 +58,7 @@ fn as_specified(draft: &Draft) -> String {
     message
 }
 
-/// One full voter stops the writes of its group.
+/// Whether every group refuses writes. One full voter is enough to stop the writes of its group.
 fn refuses_writes(draft: &Draft) -> bool {
     let picture = &draft.facts.picture;
     let is_full = |node: &NodeId| picture.sites.get(node).is_some_and(|site| site.is_full);
@@ -122,7 +122,8 @@ fn groups(draft: &Draft) -> Option<Unfinished> {
     (!others.is_empty()).then(|| ("ChangingReplicas", text()))
 }
 
-/// Whether enough pods have the latest revision, unless the user restarts them.
+/// Reports an unfinished rollout. Outdated pods do not count if the user restarts them, or if enough are updated for
+/// `upgrade.max_nodes`.
 fn pods(draft: &Draft) -> Option<Unfinished> {
     let policy = &draft.cluster().policy;
     let revision = |id: &NodeId| draft.cluster().nodes[id].pod.as_ref().map(|pod| &pod.revision);

@@ -14,26 +14,29 @@ const REFUSED: &str = "Refused";
 
 /// The state of a cluster after a decision.
 pub struct Summary {
-    /// Whether it serves.
+    /// The condition `Available`: whether the cluster serves.
     pub(super) available: Condition,
-    /// Whether it also is as specified.
+    /// The condition `Ready`: whether the cluster also is as specified.
     pub(super) ready: Condition,
-    /// What is wrong with it, the most serious first.
+    /// The cluster's faults, the most serious first.
     pub(super) faults: Vec<Cause>,
-    /// What the operator does.
+    /// The current operation.
     pub operation: Option<Operation>,
-    /// It has been without readiness and without progress for long.
+    /// Whether the cluster has neither been ready nor made progress for a long time.
     pub is_stalled: bool,
 }
 
 impl Summary {
-    /// Whether it is stalled depends on earlier reconciles, and is left to the caller.
+    /// Summarizes a finished draft. The caller sets `is_stalled`, which depends on earlier reconciles.
     pub fn of(draft: &Draft, mut operation: Option<Operation>, counts: &GroupCounts) -> Summary {
         let (obstacles, is_paused) = (&draft.cluster().obstacles, draft.cluster().policy.paused);
         let available = available(draft, operation.as_ref(), counts);
         let ready = with_obstacles(draft, ready::ready(draft, &available));
-        let waiting = operation.as_mut().filter(|operation| !operation.waiting_for.is_empty() && !is_paused);
-        if let Some((operation, pods)) = waiting.zip(obstacles.pods.as_ref()) {
+        if let Some(operation) = operation.as_mut()
+            && !operation.waiting_for.is_empty()
+            && !is_paused
+            && let Some(pods) = obstacles.pods.as_ref()
+        {
             operation.waiting_for = format!("{}; {pods}", operation.waiting_for);
         }
         let refusals = obstacles.refusals.iter().map(|message| Cause::new(REFUSED, message));
@@ -45,7 +48,7 @@ impl Summary {
         Summary { available, ready, faults, operation, is_stalled: false }
     }
 
-    /// Why it is not known to be ready.
+    /// The message of `Ready`, unless that condition is true.
     pub fn unready(&self) -> Option<&str> {
         (self.ready.status != Truth::True).then_some(&self.ready.message)
     }
@@ -91,8 +94,8 @@ fn available(draft: &Draft, operation: Option<&Operation>, counts: &GroupCounts)
     says(Truth::True, "AllGroupsHaveQuorum", message)
 }
 
-/// A cluster is not ready while its specification is invalid or its services are refused. The message of one that is not
-/// ready has every obstacle.
+/// Adds the obstacles from Kubernetes to the condition `Ready`. An invalid specification or refused Services make it
+/// false, and its message then lists every obstacle.
 fn with_obstacles(draft: &Draft, ready: Condition) -> Condition {
     let obstacles = &draft.cluster().obstacles;
     let (status, reason) = match (ready.status, &obstacles.spec_error) {
@@ -101,10 +104,11 @@ fn with_obstacles(draft: &Draft, ready: Condition) -> Condition {
         (Truth::True, None) => return ready,
         (status, _) => (status, ready.reason),
     };
-    let own = [Some(&ready.message), obstacles.pods.as_ref()]
-        .into_iter()
-        .flatten()
-        .filter(|_| ready.status != Truth::True);
+    let mut own: Vec<&String> = Vec::new();
+    if ready.status != Truth::True {
+        own.push(&ready.message);
+        own.extend(obstacles.pods.as_ref());
+    }
     let messages: Vec<&str> =
         obstacles.spec_error.iter().chain(&obstacles.refusals).chain(own).map(String::as_str).collect();
     condition(ready.kind, status, reason, messages.join("; "))
@@ -134,7 +138,8 @@ fn fault(draft: &Draft, counts: &GroupCounts) -> Option<Cause> {
         .or_else(|| problem(ProblemKind::ForeignVolumes))
 }
 
-/// A node whose pod is ready may well serve, although the operator cannot ask it.
+/// Reports nodes that are down. A node whose pod is ready is reported as silent instead: it may well serve, although
+/// the operator cannot reach it.
 fn down(draft: &Draft) -> Option<Cause> {
     // A node with a tombstone is meant to stop.
     let faulty = draft.facts.down().filter(|id| !draft.facts.has_tombstone(*id) && !is_starting(draft, *id));

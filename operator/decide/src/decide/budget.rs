@@ -1,15 +1,15 @@
-//! The disruption budget. Kubernetes applies it without the operator, so it must also be right after a pod has become
-//! ready.
+//! The PodDisruptionBudget. Kubernetes enforces it without the operator, so it must stay correct when a pod becomes
+//! ready between two reconciles.
 
 use crate::facts::{Facts, GroupFacts};
 use crate::observed::NodeId;
 use crate::planted::{Mistake, has};
 
-/// How many pods must stay ready after an eviction: all but one while the cluster is whole, and otherwise all. `None`
-/// for a cluster of one node, which could otherwise never be evicted.
+/// The budget's `minAvailable`: all pods but one while the cluster is fully replicated, and otherwise all. `None` for a
+/// cluster of one node, which could otherwise never be evicted.
 ///
-/// If all that is missing is one pod that is not ready, the number is all but one as well. That prevents the eviction
-/// of the others, but not of that one.
+/// If the only fault is one pod that is not ready, the number is all but one as well. That prevents the eviction of the
+/// other pods, but not of that one.
 ///
 /// The number does not depend on which pods exist at the moment: until an evicted pod is back, no other one may be
 /// evicted, even if the operator does not run.
@@ -32,7 +32,7 @@ pub fn min_available(facts: &Facts) -> Option<u32> {
     Some(facts.nodes.keys().filter(may_get_ready).count() as u32)
 }
 
-/// Whether all nodes serve and all groups are fully replicated, or will be once this node is back.
+/// Whether all nodes serve and all groups are fully replicated, or will be once the node `away` is back.
 fn is_whole_but_for(facts: &Facts, away: Option<NodeId>) -> bool {
     let cluster = facts.cluster;
     let is_whole = |group: &GroupFacts| {

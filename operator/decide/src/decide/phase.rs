@@ -1,14 +1,13 @@
-//! The phase of a cluster, on which its operations depend.
+//! The phase of a cluster, which determines the operations that run.
 
 use crate::facts::Facts;
 use crate::ops::shared::groups;
 
-/// The phase that a cluster is in.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Phase {
-    /// The record of its groups was lost, and nodes have or may have some.
+    /// The record of the cluster's groups was lost, and nodes have or may have some.
     Recovery,
-    /// Its first groups do not exist yet.
+    /// The first groups do not exist yet.
     Bootstrap,
     /// Some group has no confirmed leader and may need every node: no move begins and nothing is removed. Moves continue
     /// and nodes restart only if all such groups lack nothing but memory.

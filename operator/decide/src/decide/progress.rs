@@ -1,4 +1,4 @@
-//! Notices work that makes no progress.
+//! Detects stalled operations, including livelocks.
 //!
 //! Steps and their texts cannot show progress: an operation may repeat a step, or go in a circle. So work has made
 //! progress when the cluster is in a state that it has not been in during this work.
@@ -19,14 +19,18 @@ pub const RESUMED_GRACE: Seconds = 120;
 /// How many states are remembered.
 const REACHED_MAX: usize = 64;
 
-/// Notes the progress of the current work, and raises a problem if there has been none for long. `unready` says what the
-/// cluster waits for, which counts as work too. Returns whether it has been without both readiness and progress that long.
+/// Records the progress of the current work, and raises a problem if there has been none for a long time. `unready`
+/// says why the cluster is not ready; waiting for that counts as work too. Returns whether the cluster has also been
+/// unready for that long.
 pub(crate) fn watch(draft: &mut Draft, operation: Option<&Operation>, unready: Option<&str>) -> bool {
     let cluster = draft.cluster();
     let work = operation.map(describe).or_else(|| draft.postponed.take()).or(unready.map(str::to_owned));
-    let Some(work) = work.filter(|_| !cluster.policy.paused) else {
-        draft.memory.progress = None;
-        return false;
+    let work = match work {
+        Some(work) if !cluster.policy.paused => work,
+        _ => {
+            draft.memory.progress = None;
+            return false;
+        }
     };
     let kind = operation.map(|operation| operation.kind);
     let state = state(draft.facts, kind);
@@ -51,7 +55,8 @@ pub(crate) fn watch(draft: &mut Draft, operation: Option<&Operation>, unready: O
     cluster.now >= grace_until
 }
 
-/// A large group may take longer than the deadline. Its copy has limits of its own, and fails without progress.
+/// Whether a restore or a move is still copying data. A large group may take longer than the deadline, but its copy has
+/// its own timeouts, and fails without progress.
 fn is_copying(draft: &Draft, deadline: Seconds) -> bool {
     let cluster = draft.cluster();
     let is_in_time = |note: &MoveNote| {
@@ -60,8 +65,8 @@ fn is_copying(draft: &Draft, deadline: Seconds) -> bool {
     cluster.restore == Some(Restore::Running(None)) || draft.memory.moves.values().any(is_in_time)
 }
 
-/// A hash of what is specified, and of what work achieves. It leaves out whatever also changes by failed attempts,
-/// faults and writes: learners, readiness, indexes.
+/// A hash of the specification and of the results of work. It leaves out the state that also changes through failed
+/// attempts, faults and writes: learners, readiness, indexes.
 fn state(facts: &Facts, kind: Option<OperationKind>) -> u64 {
     let (cluster, mut hasher) = (facts.cluster, DefaultHasher::new());
     let (policy, identity) = (&cluster.policy, &cluster.identity);
@@ -72,12 +77,12 @@ fn state(facts: &Facts, kind: Option<OperationKind>) -> u64 {
         let object = node.object.as_ref().map(|it| (it.offline, it.evict_leaders, &it.recorded.incarnation));
         // The pod of a new node also comes and goes while it finds no machine.
         let is_new = facts.nodes.get(id).is_some_and(|node| node.new);
-        let revision = node.pod.as_ref().filter(|_| !is_new).map(|pod| &pod.revision);
+        let revision = if is_new { None } else { node.pod.as_ref().map(|pod| &pod.revision) };
         (id, object, revision, node.volume.as_ref().map(|volume| volume.capacity)).hash(&mut hasher);
     }
     let moves_leaders = kind == Some(OperationKind::Leaders);
     for (id, group) in &cluster.groups {
-        let leader = group.leader.as_ref().filter(|_| moves_leaders).map(|leader| leader.node);
+        let leader = if moves_leaders { group.leader.as_ref().map(|leader| leader.node) } else { None };
         (id, group.config().map(|config| &config.voters), leader).hash(&mut hasher);
     }
     for entry in cluster.catalog.entries() {

@@ -11,7 +11,7 @@ use std::collections::BTreeMap;
 /// Maximum number of unhealthy groups that the status names.
 const NAMED: usize = 32;
 
-/// Makes the decision.
+/// Turns a finished draft into the decision.
 pub fn conclude(mut draft: Draft) -> Decision {
     let groups = count_groups(&draft);
     let operation = draft.operation();

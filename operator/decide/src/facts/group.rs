@@ -7,9 +7,8 @@ use std::collections::BTreeSet;
 pub struct GroupFacts<'a> {
     /// The observation; `None` if no node reported the group.
     pub group: Option<&'a Group>,
-    /// Its leader, if a quorum has confirmed it.
+    /// The leader, if a quorum has confirmed it.
     pub leader: Option<&'a Leader>,
-    /// Its health.
     pub health: Health,
     /// Voters that are in contact with the leader, have nearly all of its log, and whose state is not in doubt.
     pub healthy: BTreeSet<NodeId>,
@@ -20,7 +19,7 @@ pub struct GroupFacts<'a> {
 pub enum Health {
     /// All voters are healthy.
     Healthy,
-    /// It serves, but a voter is unhealthy.
+    /// The group serves, but a voter is unhealthy.
     Degraded,
     /// A majority answers, but no leader is confirmed, as during an election.
     Leaderless,
@@ -53,29 +52,29 @@ impl<'a> GroupFacts<'a> {
         self.group?.config()
     }
 
-    /// Whether it has fewer voters than this, as after a restore or a revival.
+    /// Whether the group has fewer than `replicas` voters, as after a restore or a revival.
     pub fn has_fewer_voters(&self, replicas: u32) -> bool {
         self.leader.is_some_and(|leader| leader.config.voters.len() < replicas as usize)
     }
 
-    /// Whether it has this many voters or more, and all are healthy.
+    /// Whether the group has at least `replicas` voters, and all are healthy.
     pub fn is_fully_replicated(&self, replicas: u32) -> bool {
         self.health == Health::Healthy && !self.has_fewer_voters(replicas)
     }
 
-    /// Whether it is known to have no keys.
+    /// Whether the group is known to have no keys.
     pub fn is_empty(&self) -> bool {
         self.leader.is_some_and(|leader| leader.keys == 0)
     }
 
-    /// Whether its members are not changing.
+    /// Whether the group has a leader, and no membership change is in progress.
     pub fn is_at_rest(&self) -> bool {
         self.leader.is_some_and(|leader| {
             leader.config.committed && leader.config.outgoing.is_empty() && leader.config.learners.is_empty()
         })
     }
 
-    /// Whether its replicas differ without a majority that agrees.
+    /// Whether the replicas differ without a majority that agrees.
     pub fn is_disputed(&self) -> bool {
         self.group.is_some_and(Group::is_disputed)
     }
@@ -126,7 +125,7 @@ fn is_healthy(cluster: &Cluster, group: &Group, leader: &Leader, node: NodeId) -
     let store = cluster.nodes.get(&node).map(|node| &node.store);
     let has_replica = match (store, group.replicas.get(&node)) {
         (_, Some(replica)) => replica.failure.is_none(),
-        // It answered and has none.
+        // The node has answered, and has no replica.
         (Some(Reach::Answered(_)), None) => false,
         (_, None) => true,
     };

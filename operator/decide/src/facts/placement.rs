@@ -1,4 +1,4 @@
-//! The input of the planner.
+//! Builds the planner's input from the facts.
 
 use super::{Facts, GroupFacts, Health, NodeFacts};
 use crate::memory::Memory;
@@ -8,16 +8,17 @@ use crate::policy::RebalanceMode;
 use dtkv_client::v1::{Headroom, Keyspace};
 use std::collections::BTreeSet;
 
-/// Headroom varies all the time. Plans follow a rise only if it exceeds this fraction, and this many bytes.
+/// Headroom varies all the time. Plans follow a rise only if it exceeds the headroom divided by this, and
+/// `HYSTERESIS_BYTES_MIN`.
 const HYSTERESIS_DIVISOR: u64 = 32;
 const HYSTERESIS_BYTES_MIN: u64 = 4 << 20;
 
-/// A replica on its way: the group, the node that it leaves, and the node that gets it.
+/// A move in progress: the group, the node that loses its replica, and the node that gets one.
 type Moving = (GroupId, Option<NodeId>, NodeId);
 
 impl Facts<'_> {
     /// The planner's input, in which moves in progress count as finished.
-    pub fn settled(&self, memory: &Memory) -> Picture {
+    pub fn after_moves(&self, memory: &Memory) -> Picture {
         let mut picture = self.picture.clone();
         memory.failed_learners.exclude_from(&mut picture);
         for (id, from, to) in self.moving(memory) {
@@ -27,8 +28,8 @@ impl Facts<'_> {
         picture
     }
 
-    /// The input for repairs. They may use up a node's headroom, so sizes are exact, and a replica that is leaving a node
-    /// frees nothing yet.
+    /// The planner's input for repairs. Repairs may use up a node's headroom, so sizes are exact, and a replica that is
+    /// leaving a node frees nothing yet.
     pub fn for_repairs(&self, memory: &Memory) -> Picture {
         let mut picture = self.picture.clone();
         memory.failed_learners.exclude_from(&mut picture);
@@ -40,7 +41,7 @@ impl Facts<'_> {
         picture
     }
 
-    /// A learner whose purpose is unknown counts as another voter.
+    /// The moves in progress. A learner whose purpose is unknown counts as an additional voter.
     fn moving(&self, memory: &Memory) -> Vec<Moving> {
         let known = memory.moves.iter().map(|(id, note)| (*id, note.remove, note.add));
         let others = self.picture.groups.iter().filter(|(id, _)| !memory.moves.contains_key(id));
@@ -50,7 +51,7 @@ impl Facts<'_> {
 
     pub(super) fn draw(&self) -> Picture {
         let policy = &self.cluster.policy;
-        // Another leader would begin the copy again.
+        // A shard that is splitting must not move, because a new leader would begin the copy again.
         let parent = |entry: &Keyspace| Some(entry.group_id(entry.parent_of(entry.split()?.shard)?.number));
         let splitting: BTreeSet<GroupId> = self.cluster.catalog.entries().filter_map(parent).collect();
         let placed = |(&id, group)| (id, self.placed(id, group, splitting.contains(&id)));
@@ -105,7 +106,8 @@ impl Facts<'_> {
         }
     }
 
-    /// A silent node keeps its last headroom. One that has never answered may have any.
+    /// The headroom of a node, with hysteresis. A silent node keeps its last value, and one that has never answered
+    /// counts as unlimited.
     fn headroom(&self, id: NodeId) -> Headroom {
         let before = self.cluster.memory.headroom.get(&id).copied().unwrap_or_default();
         let Some(store) = self.cluster.nodes[&id].store.answer() else { return before };
@@ -128,7 +130,7 @@ fn steady(before: Option<u64>, now: Option<u64>) -> Option<u64> {
     before.filter(|before| (now.saturating_sub(tolerance)..=now).contains(before)).or(Some(now))
 }
 
-/// Rounds to three binary digits, so that a plan does not change with every write.
+/// Rounds down to three significant bits, so that a plan does not change with every write.
 fn rounded(bytes: u64) -> u64 {
     let shift = (u64::BITS - bytes.leading_zeros()).saturating_sub(3);
     bytes >> shift << shift

@@ -5,7 +5,7 @@ use crate::observed::{AddedFor, Addition, NodeId, Restore};
 use std::collections::BTreeSet;
 
 impl Facts<'_> {
-    /// The number of nodes that the cluster should have. A change of the storage class needs one more for a time.
+    /// The number of nodes that the cluster should have. A change of the storage class temporarily needs one more.
     pub fn wanted_nodes(&self) -> usize {
         self.autoscaled_nodes().max(self.cluster.policy.nodes as usize)
             + usize::from(self.class_swap().is_some())
@@ -27,14 +27,14 @@ impl Facts<'_> {
         kept.max(self.nodes_for_restore())
     }
 
-    /// The size that `spec.autoscale` grants to a restore which has asked for nodes; otherwise 0. The records of those
-    /// nodes keep it when the pod is gone.
+    /// The size that `spec.autoscale` grants to a restore which has asked for nodes; otherwise 0. After the restore's
+    /// pod is gone, the records of the added nodes preserve that size.
     pub fn nodes_for_restore(&self) -> usize {
         let Some(Restore::NeedsNodes(needed)) = self.cluster.restore else { return 0 };
         self.cluster.policy.max_nodes.and_then(|most| needed.within(most)).unwrap_or(0) as usize
     }
 
-    /// The record of a node that is created now, and that does not raise the number of nodes for good.
+    /// The record for a node that is created now, without permanently raising the autoscaled number of nodes.
     pub fn addition_for(&self, reason: AddedFor) -> Addition {
         Addition { reason, autoscaled_nodes: self.autoscaled_nodes() as u32, has_joined: false }
     }
@@ -44,7 +44,7 @@ impl Facts<'_> {
         self.staying().filter(|id| self.nodes[id].new).collect()
     }
 
-    /// The nodes whose pods give way to those of voters: the new ones, also while they are being removed.
+    /// The nodes whose pods may be preempted for those of voters: all new nodes, even while they are being removed.
     pub fn yielding_nodes(&self) -> Vec<NodeId> {
         self.nodes.iter().filter(|(_, node)| node.new).map(|(id, _)| *id).collect()
     }

@@ -1,4 +1,5 @@
-//! The progress of a change of the storage class. It follows from the claims, so it outlives the status.
+//! The progress of a change of the storage class. It is derived from the volume claims, so it survives the loss of the
+//! status.
 
 use super::Facts;
 use crate::observed::NodeId;
@@ -30,8 +31,8 @@ impl Facts<'_> {
         replaced.filter(|old| self.nodes.contains_key(old))
     }
 
-    /// An old node whose drain has not begun, and the extra node that was created to replace it. The edit may have been
-    /// taken back since, even before the extra node got a claim.
+    /// The current replacement, as (old, new): an old node whose drain has not begun, and the extra node that was
+    /// created for it. The edit may have been reverted since, even before the extra node got a claim.
     pub fn class_swap(&self) -> Option<(NodeId, NodeId)> {
         let mut extras = self.nodes.iter().filter(|(_, node)| !node.offline);
         extras.find_map(|(&new, node)| {

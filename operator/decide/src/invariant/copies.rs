@@ -4,7 +4,7 @@ use super::{Invariant, Violation, ensure, has_tombstone};
 use crate::observed::{Cluster, Node, NodeId, Volume};
 use crate::step::Step;
 
-/// I21.
+/// I21: nothing removes or hides what may be the last copy of a group.
 pub fn last_copy_stays(cluster: &Cluster, _: &[Step], step: &Step) -> Result<(), Violation> {
     let says = |holds, why: &str| ensure(holds, Invariant::I21, || format!("{step}: {why}"));
     match step {
@@ -23,7 +23,7 @@ pub fn last_copy_stays(cluster: &Cluster, _: &[Step], step: &Step) -> Result<(),
             let generation = |node: NodeId| group.replicas.get(&node).map_or(0, |it| it.end.generation);
             let (its, leading) =
                 (generation(*node), group.leader.as_ref().map_or(0, |it| generation(it.node)));
-            // Nodes before 0.20.0 report none.
+            // Nodes before 0.20.0 report generation 0.
             says(its == leading || its == 0 || leading == 0, "the replica is of another generation")
         }
         Step::DeleteVolume { node, .. } => {
@@ -46,7 +46,7 @@ pub fn last_copy_stays(cluster: &Cluster, _: &[Step], step: &Step) -> Result<(),
     }
 }
 
-/// Whether a node has a volume that was found, and does not answer.
+/// Whether a node has an adopted volume that may have data, and does not answer.
 fn is_unheard(node: &Node) -> bool {
     let is_found = node.object.as_ref().is_none_or(|object| object.adopted);
     let is_kept = |volume: &Volume| volume.cluster_id.is_some() && !volume.retired && !volume.terminating;

@@ -5,7 +5,7 @@ use crate::observed::{Cluster, FAILED_NODES_MAX, Node, NodeId};
 use crate::step::Step;
 use std::collections::BTreeSet;
 
-/// I16.
+/// I16: the operator does not keep creating nodes that never serve.
 pub fn failing_nodes_are_limited(cluster: &Cluster, _: &[Step], step: &Step) -> Result<(), Violation> {
     let Step::CreateNode { .. } = step else { return Ok(()) };
     let is_given_up =

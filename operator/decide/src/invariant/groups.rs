@@ -20,7 +20,8 @@ fn follows(leader: &Leader, node: NodeId) -> bool {
     peer.is_some_and(|peer| peer.contact_ms <= CONTACT_MS && peer.matched >= leader.index_needed())
 }
 
-/// Whether a learner has stored and applied the entry that added it. A short log can hold much data.
+/// Whether a learner has stored and applied the entry that added it. A small lag is not enough, because a short log can
+/// hold much data.
 fn is_loaded(cluster: &Cluster, id: GroupId, leader: &Leader, node: NodeId) -> bool {
     let replica = cluster.groups.get(&id).and_then(|group| group.replicas.get(&node));
     leader.peers.get(&node).is_some_and(|peer| peer.matched >= leader.config.index)
@@ -51,7 +52,7 @@ fn counting(cluster: &Cluster, id: GroupId, nodes: &BTreeSet<NodeId>) -> BTreeSe
     nodes.iter().copied().filter(only_votes).chain(healthy(cluster, id, nodes)).collect()
 }
 
-/// I1.
+/// I1: a group has one membership change at a time, and moves are limited.
 pub fn one_change_at_a_time(cluster: &Cluster, before: &[Step], step: &Step) -> Result<(), Violation> {
     let says = |holds, why: &str| ensure(holds, Invariant::I1, || format!("{step}: {why}"));
     let (id, index) = match step {
@@ -93,7 +94,7 @@ pub fn one_change_at_a_time(cluster: &Cluster, before: &[Step], step: &Step) -> 
     }
 }
 
-/// Learners of the whole cluster, and of one node.
+/// Checks the limits for concurrent moves, in the whole cluster and to one node.
 fn within_bounds(cluster: &Cluster, before: &[Step], step: &Step, node: NodeId) -> Result<(), Violation> {
     let asked = cluster.rebalances.values().filter_map(|rebalance| rebalance.moves).max();
     let most = cluster.policy.rebalance.moves.max(asked.unwrap_or_default()).max(1) as usize;
@@ -109,7 +110,7 @@ fn within_bounds(cluster: &Cluster, before: &[Step], step: &Step, node: NodeId) 
     ensure(here < per_node, Invariant::I1, || format!("{step}: node {node} takes {here} replicas already"))
 }
 
-/// I2.
+/// I2: every group keeps a majority of healthy voters.
 pub fn majority_stays(cluster: &Cluster, _: &[Step], step: &Step) -> Result<(), Violation> {
     let says = |holds, why: String| ensure(holds, Invariant::I2, || format!("{step}: {why}"));
     match step {
@@ -146,8 +147,8 @@ pub fn majority_stays(cluster: &Cluster, _: &[Step], step: &Step) -> Result<(), 
     }
 }
 
-/// Whether a group can serve without a node, or already does. A group with this one voter cannot, which the user has
-/// accepted.
+/// Checks that a group can serve while a node restarts, or already serves without it. A group with a single voter
+/// cannot, which the user has accepted.
 fn without(cluster: &Cluster, group: GroupId, node: NodeId, step: &Step) -> Result<(), Violation> {
     if cluster.groups.get(&group).is_some_and(Group::fits_nowhere) {
         return Ok(());
@@ -172,7 +173,7 @@ fn without(cluster: &Cluster, group: GroupId, node: NodeId, step: &Step) -> Resu
     })
 }
 
-/// I8.
+/// I8: only a group's confirmed leader changes it.
 pub fn only_by_the_leader(cluster: &Cluster, _: &[Step], step: &Step) -> Result<(), Violation> {
     let (group, asked) = match step {
         Step::AddLearner { group, leader, .. }

@@ -14,7 +14,7 @@ fn entry_of(cluster: &Cluster, group: GroupId) -> Option<&Keyspace> {
     cluster.catalog.entries().find(|entry| entry.reserved_group_ids().contains(&group))
 }
 
-/// I19.
+/// I19: a shard that may have keys is destroyed, and a history is changed, only as a user has asked.
 pub fn destroyed_on_request(cluster: &Cluster, _: &[Step], step: &Step) -> Result<(), Violation> {
     let says = |holds, why: &str| ensure(holds, Invariant::I19, || format!("{step}: {why}"));
     match step {
@@ -52,7 +52,7 @@ pub fn destroyed_on_request(cluster: &Cluster, _: &[Step], step: &Step) -> Resul
     }
 }
 
-/// I20.
+/// I20: there is one catalog, and no empty catalog or keyspace replaces an existing one or a backup.
 pub fn created_once(cluster: &Cluster, _: &[Step], step: &Step) -> Result<(), Violation> {
     let says = |holds, why: &str| ensure(holds, Invariant::I20, || format!("{step}: {why}"));
     let is_new = |entry: &Keyspace| entry.state() == State::Creating && entry.backup.is_empty();

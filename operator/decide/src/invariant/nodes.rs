@@ -9,18 +9,18 @@ fn object_is_offline(node: &Node) -> bool {
     node.object.as_ref().is_some_and(|object| object.offline)
 }
 
-/// Whether Kubernetes reports its pod as ready.
+/// Whether Kubernetes reports the node's pod as ready.
 fn runs(node: &Node) -> bool {
     node.pod.as_ref().is_some_and(|pod| pod.ready_since.is_some() && !pod.terminating)
 }
 
-/// Whether its process may run, even if Kubernetes reports its pod as not ready.
+/// Whether the node's process may be running, even if Kubernetes reports its pod as not ready.
 pub(super) fn may_serve(node: &Node) -> bool {
     let may = node.pod.as_ref().is_some_and(|pod| !pod.terminating && pod.process != Process::Absent);
     may || runs(node)
 }
 
-/// Whether its disk is lost or is not the recorded one.
+/// Whether the node's disk is lost or is not the recorded one.
 fn has_lost_its_disk(node: &Node) -> bool {
     let Some(object) = &node.object else { return false };
     let recorded = &object.recorded;
@@ -36,7 +36,7 @@ fn has_lost_its_disk(node: &Node) -> bool {
     other || gone
 }
 
-/// Whether it was ever part of the cluster, and was not given up after the loss of its disk.
+/// Whether a node was ever part of the cluster, and was not given up after the loss of its disk.
 fn counts(node: &Node) -> bool {
     let recorded = node.object.as_ref().is_some_and(|object| object.recorded.incarnation.is_some());
     let retired = node.volume.as_ref().is_some_and(|volume| volume.retired);
@@ -49,7 +49,7 @@ pub(super) fn may_hide_replicas(cluster: &Cluster) -> bool {
     silent.any(|(id, node)| counts(node) && !has_lost_its_disk(node) && !has_tombstone(cluster, *id))
 }
 
-/// I3.
+/// I3: one node restarts at a time, and only the pods of nodes that never joined are withdrawn.
 pub fn one_node_down(cluster: &Cluster, before: &[Step], step: &Step) -> Result<(), Violation> {
     if let Step::DeletePod { node, why: PodDeletion::Withdrawn, .. } = step {
         return ensure(has_never_joined(cluster, *node), Invariant::I3, || {
@@ -77,7 +77,7 @@ fn has_never_joined(cluster: &Cluster, id: NodeId) -> bool {
         && !leaders(cluster).any(|leader| leader.config.names(id))
 }
 
-/// All groups have a confirmed leader, and the node is a member of none.
+/// Checks that all groups have a confirmed leader, and that the node is a member of none.
 fn named_nowhere(cluster: &Cluster, node: NodeId, step: &Step) -> Result<(), Violation> {
     let says = |holds, group: GroupId, why: &str| {
         ensure(holds, Invariant::I4, || format!("{step}: group {group} {why}"))
@@ -93,7 +93,7 @@ fn named_nowhere(cluster: &Cluster, node: NodeId, step: &Step) -> Result<(), Vio
     ensure(cluster.identity.layout.is_none(), Invariant::I4, || format!("{step}: groups are being created"))
 }
 
-/// I4.
+/// I4: a node is removed only after it has left all groups and has no replica.
 pub fn removed_only_when_empty(cluster: &Cluster, _: &[Step], step: &Step) -> Result<(), Violation> {
     let says = |holds, why: &str| ensure(holds, Invariant::I4, || format!("{step}: {why}"));
     let (id, is_early) = match step {
@@ -130,12 +130,13 @@ pub fn removed_only_when_empty(cluster: &Cluster, _: &[Step], step: &Step) -> Re
     says(has_nothing(cluster, id, node), "it may still have replicas")
 }
 
-/// Whether it reports no replica, has lost its disk, never had a replica, was down for as long as the user's rule
-/// demands, or has a tombstone, which it got only because it was empty.
+/// Whether a node can be treated as empty: it reports no replica, has lost its disk, never had a replica, was down for
+/// as long as the user's policy demands, or has a tombstone, which it got only because it was empty.
 fn has_nothing(cluster: &Cluster, id: NodeId, node: &Node) -> bool {
     let Some(object) = &node.object else { return false };
     let recorded = &object.recorded;
-    if let Some(store) = node.store.answer().filter(|_| !has_lost_its_disk(node))
+    if let Some(store) = node.store.answer()
+        && !has_lost_its_disk(node)
         && store.node_id == id
         && recorded.incarnation.as_ref().is_none_or(|known| *known == store.incarnation)
     {
@@ -148,7 +149,7 @@ fn has_nothing(cluster: &Cluster, id: NodeId, node: &Node) -> bool {
     has_lost_its_disk(node) || blank || away || has_tombstone(cluster, id)
 }
 
-/// I7.
+/// I7: nothing is removed while most other nodes do not answer.
 pub fn unknown_is_not_absent(cluster: &Cluster, _: &[Step], step: &Step) -> Result<(), Violation> {
     let about = match step {
         Step::Tombstone { dead, .. } => *dead,
@@ -178,7 +179,7 @@ pub fn unknown_is_not_absent(cluster: &Cluster, _: &[Step], step: &Step) -> Resu
     })
 }
 
-/// I9.
+/// I9: every step names the object or the configuration that it was decided on.
 pub fn names_its_object(cluster: &Cluster, _: &[Step], step: &Step) -> Result<(), Violation> {
     let says = |holds| ensure(holds, Invariant::I9, || format!("{step}: it was decided on something else"));
     match step {
@@ -215,7 +216,8 @@ pub fn names_its_object(cluster: &Cluster, _: &[Step], step: &Step) -> Result<()
     }
 }
 
-/// A bound volume decides. Otherwise a node gets the zone that it runs in, once, and a new one may start in any zone.
+/// Whether a node may be assigned this zone. A bound volume decides. Otherwise a node without a zone gets the one that
+/// its pod runs in, and a new node may start in any zone that its volume allows.
 fn is_zone_for(node: &Node, zone: &String) -> bool {
     let Some(object) = &node.object else { return false };
     let volume = node.volume.as_ref();
@@ -229,7 +231,7 @@ fn is_zone_for(node: &Node, zone: &String) -> bool {
     is_new && volume.is_none_or(|volume| volume.zones.is_empty() || volume.zones.contains(zone))
 }
 
-/// I11.
+/// I11: no node restarts while a replica moves.
 pub fn one_operation_at_a_time(cluster: &Cluster, before: &[Step], step: &Step) -> Result<(), Violation> {
     let says = |holds, why: &str| ensure(holds, Invariant::I11, || format!("{step}: {why}"));
     let restarts = |step: &Step| match step {
@@ -249,7 +251,7 @@ pub fn one_operation_at_a_time(cluster: &Cluster, before: &[Step], step: &Step) 
     says(!adds(step) || !before.iter().any(restarts), "a node is restarted at the same time")
 }
 
-/// I12.
+/// I12: a pod of the current revision is not restarted.
 pub fn same_revision_same_pod(cluster: &Cluster, _: &[Step], step: &Step) -> Result<(), Violation> {
     let Step::DeletePod { node, why: PodDeletion::Restart, .. } = step else { return Ok(()) };
     let pod = cluster.nodes.get(node).and_then(|node| node.pod.as_ref());

@@ -6,7 +6,7 @@ use crate::step::Step;
 use dtkv_client::keyspace::CATALOG_GROUP;
 use std::collections::BTreeSet;
 
-/// I5.
+/// I5: node ids are never reused, and a node never returns with an empty disk.
 pub fn ids_and_disks_are_used_once(cluster: &Cluster, before: &[Step], step: &Step) -> Result<(), Violation> {
     let says = |holds, why: &str| ensure(holds, Invariant::I5, || format!("{step}: {why}"));
     let id = match step {
@@ -37,7 +37,7 @@ pub fn ids_and_disks_are_used_once(cluster: &Cluster, before: &[Step], step: &St
         }
         _ => return Ok(()),
     };
-    // An object for the remains of a removed node lets its removal finish.
+    // A removed node may be adopted, because its remains need an object for the removal to finish.
     let adopts = matches!(step, Step::AdoptNode { .. });
     says(adopts || !has_tombstone(cluster, id), "the node was removed")?;
     match cluster.nodes.get(&id) {
@@ -46,7 +46,7 @@ pub fn ids_and_disks_are_used_once(cluster: &Cluster, before: &[Step], step: &St
     }
 }
 
-/// Whether the disk is the one that the node has always had.
+/// Checks that a step leaves a node with the disk that it has always had.
 fn disk(id: NodeId, node: &Node, before: &[Step], step: &Step) -> Result<(), Violation> {
     let says = |holds, why: &str| ensure(holds, Invariant::I5, || format!("{step}: {why}"));
     let recorded = node.object.as_ref().map(|object| &object.recorded);
@@ -94,7 +94,7 @@ fn disk(id: NodeId, node: &Node, before: &[Step], step: &Step) -> Result<(), Vio
     }
 }
 
-/// I6.
+/// I6: a cluster and each of its groups are created at most once.
 pub fn bootstrapped_once(cluster: &Cluster, _: &[Step], step: &Step) -> Result<(), Violation> {
     let says = |holds, why: &str| ensure(holds, Invariant::I6, || format!("{step}: {why}"));
     let identity = &cluster.identity;
@@ -150,7 +150,7 @@ fn in_layout(layout: &LayoutRecord, members: &BTreeSet<NodeId>) -> bool {
     members.len() == layout.replicas as usize && members.iter().all(known)
 }
 
-/// Whether all replicas that know their members know these.
+/// Whether all existing replicas of a group agree with these members, or know none yet.
 fn same_members(cluster: &Cluster, group: u32, members: &BTreeSet<NodeId>) -> bool {
     let Some(group) = cluster.groups.get(&group) else { return true };
     group.replicas.iter().all(|(node, replica)| {
@@ -159,7 +159,8 @@ fn same_members(cluster: &Cluster, group: u32, members: &BTreeSet<NodeId>) -> bo
     })
 }
 
-/// I10. No step writes the spec of a `DtKvCluster`. A new step has to be added here, which is a reminder.
+/// I10: no step writes the spec of a `DtKvCluster`. The match is exhaustive, so that the author of a new step has to
+/// consider this.
 pub fn spec_is_not_written(_: &Cluster, _: &[Step], step: &Step) -> Result<(), Violation> {
     match step {
         Step::RecordClusterId { .. }
@@ -203,7 +204,7 @@ pub fn spec_is_not_written(_: &Cluster, _: &[Step], step: &Step) -> Result<(), V
     }
 }
 
-/// I13.
+/// I13: an operator changes nothing once another one has a higher epoch.
 pub fn only_by_the_operator_in_charge(cluster: &Cluster, _: &[Step], step: &Step) -> Result<(), Violation> {
     let highest =
         cluster.nodes.values().filter_map(|node| node.store.answer()).map(|store| store.epoch).max();
@@ -216,7 +217,7 @@ pub fn only_by_the_operator_in_charge(cluster: &Cluster, _: &[Step], step: &Step
     })
 }
 
-/// I14.
+/// I14: calls to the store carry the guards by which it can refuse them.
 pub fn store_can_refuse(cluster: &Cluster, _: &[Step], step: &Step) -> Result<(), Violation> {
     let guarded = match step {
         // The first configuration of a group has index 0. With that guard, a node destroys only a blank replica.
@@ -230,7 +231,7 @@ pub fn store_can_refuse(cluster: &Cluster, _: &[Step], step: &Step) -> Result<()
     ensure(guarded, Invariant::I14, || format!("{step}: it has no guard"))
 }
 
-/// I15.
+/// I15: a cluster that is being deleted gets no steps.
 pub fn nothing_while_deleting(cluster: &Cluster, _: &[Step], step: &Step) -> Result<(), Violation> {
     ensure(!cluster.deleting, Invariant::I15, || format!("{step}: the cluster is being deleted"))
 }

@@ -6,7 +6,7 @@ use crate::recovery::{Phase, Recovery};
 use crate::step::Step;
 use dtkv_client::keyspace::CATALOG_GROUP;
 
-/// I17.
+/// I17: a cluster begins with all of its backup or not at all, and no backup is restored over other data.
 pub fn restored_whole(cluster: &Cluster, _: &[Step], step: &Step) -> Result<(), Violation> {
     let says = |holds, why: &str| ensure(holds, Invariant::I17, || format!("{step}: {why}"));
     let is_awaited = || {
@@ -29,7 +29,7 @@ pub fn restored_whole(cluster: &Cluster, _: &[Step], step: &Step) -> Result<(), 
     }
 }
 
-/// I18.
+/// I18: a group is revived only as a user has approved, from its newest replica.
 pub fn revived_as_approved(cluster: &Cluster, before: &[Step], step: &Step) -> Result<(), Violation> {
     let says = |holds, why: &str| ensure(holds, Invariant::I18, || format!("{step}: {why}"));
     let mut approved = cluster.recoveries.values().filter(|Recovery { approved, status, .. }| {

@@ -1,35 +1,34 @@
-//! What a node reports about its certificates, access rules and clients.
+//! The certificates, access rules and clients that a node reports.
 
 use super::Seconds;
 
-/// What a node has loaded. Certificates and files are named by their SHA-256.
+/// The security settings that a node has loaded. Certificates and files are identified by their SHA-256.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Loaded {
-    /// Its own certificate; empty without one.
+    /// The node's own certificate; empty without one.
     pub certificate: String,
     /// The CA of that certificate.
     pub issuer: String,
-    /// The CAs that it trusts.
+    /// The trusted CAs.
     pub authorities: Vec<String>,
-    /// Why it does not use the current certificate files.
+    /// Why the node does not use the current certificate files.
     pub tls_problem: Option<String>,
-    /// Its access file.
     pub access_file: String,
-    /// Why it does not use the current access file.
+    /// Why the node does not use the current access file.
     pub access_problem: Option<String>,
-    /// Whether it accepts an access file with a provider, users and groups.
+    /// Whether the node accepts an access file with an OIDC provider, users and groups.
     pub supports_oidc: bool,
-    /// Its clients without TLS.
+    /// The clients without TLS.
     pub plaintext: Clients,
-    /// Its clients with TLS.
+    /// The clients with TLS.
     pub encrypted: Clients,
 }
 
-/// The clients of a node that connect in one way.
+/// The clients of a node that use one kind of transport.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Clients {
     /// Time without a connection; 0 while one is open.
     pub idle: Seconds,
-    /// Addresses of some that are connected, or else of the last one.
+    /// Addresses of some connected clients, or else of the last one.
     pub addresses: Vec<String>,
 }

@@ -7,14 +7,12 @@ use std::collections::BTreeSet;
 /// Each election adds an entry to the log of an unused group. A longer log than this may have writes.
 const ELECTIONS_MAX: u64 = 64;
 
-/// The last entry of a replica's log. Only those of the same generation can be compared.
+/// The last entry of a replica's log. Log ends of different generations cannot be compared.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct LogEnd {
-    /// Every restore and revival begins a new one. Nodes before 0.20.0 report 0.
+    /// Every restore and revival begins a new generation. Nodes before 0.20.0 report 0.
     pub generation: u64,
-    /// The term of the entry.
     pub term: u64,
-    /// Its index.
     pub index: u64,
 }
 
@@ -30,18 +28,18 @@ pub enum Origin {
     Revival(u64),
 }
 
-/// The pod that restores the backup of a new cluster.
+/// The state of the pod that restores the backup of a new cluster.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Restore {
-    /// There is none, or it will not run again.
+    /// There is no pod, or it will not run again.
     Idle,
-    /// It runs, or waits for this.
+    /// The pod runs. If there is a text, the pod waits, and the text says for what.
     Running(Option<String>),
     /// The backup is optional, and the pod has read that its location is empty.
     NoBackup,
-    /// It has restored nothing, because the cluster should first get more nodes.
+    /// The pod has restored nothing, because the cluster should first get more nodes.
     NeedsNodes(NodesNeeded),
-    /// It has failed for this reason, and tries again after a pause.
+    /// The pod has failed for this reason, and retries after a back-off.
     Failing(String),
     /// The specification names no backup any more, but the pod could still create groups.
     Cancelled,
@@ -50,9 +48,9 @@ pub enum Restore {
 /// The number of nodes for all replicas of a backup.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct NodesNeeded {
-    /// Not even one replica of each fits on fewer.
+    /// The minimum on which one replica of each group fits.
     pub least: u32,
-    /// So many leave room for writes.
+    /// The number that also leaves headroom for writes.
     pub wanted: u32,
 }
 
@@ -76,15 +74,16 @@ impl Cluster {
 }
 
 impl Group {
-    /// Whether it has replicas of several generations, none of which has replaced the other. Each may be the last copy
-    /// of its data.
+    /// Whether the group has replicas of several generations, none of which has replaced the other. Each may be the
+    /// last copy of its data.
     pub fn has_rivals(&self) -> bool {
         let mut known = self.replicas.values().map(|it| it.end.generation).filter(|it| *it != 0);
         let first = known.next();
         known.any(|other| Some(other) != first) && !has(Mistake::GenerationsMixed)
     }
 
-    /// Whether the generation that serves has replaced this one. Beside a rival, it is unknown which one is wanted.
+    /// Whether the serving generation has replaced `generation`. False while there are rivals, because it is then
+    /// unknown which one is wanted.
     pub fn has_superseded(&self, generation: u64) -> bool {
         let is_successor = |replica: &Replica| replica.origin == Origin::Revival(generation);
         self.leader.is_some() && !self.has_rivals() && self.replicas.values().any(is_successor)
@@ -99,21 +98,21 @@ impl Group {
 }
 
 impl Replica {
-    /// Whether it is as a restore leaves it: from a backup, and without other members.
+    /// Whether the replica is as a restore leaves it: from a backup, and without other members.
     pub fn is_seed(&self) -> bool {
         matches!(self.origin, Origin::Backup(_))
             && self.config.voters.len() <= 1
             && self.config.learners.is_empty()
     }
 
-    /// Whether its group could continue from it.
+    /// Whether a revival could continue from this replica.
     pub fn is_usable(&self) -> bool {
         !self.config.voters.is_empty()
             && self.failure.is_none()
             && !matches!(self.doubt, Some(Doubt::Damaged(_)))
     }
 
-    /// Whether it shows that its shard never took a key.
+    /// Whether the replica proves that its shard never took a key.
     pub fn is_unused(&self) -> bool {
         self.keyspace.is_none()
             && self.failure.is_none()

@@ -6,11 +6,11 @@ use crate::decision::{OperationKind, ProblemKind};
 #[must_use]
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum OperationState {
-    /// It has nothing to do, or only upkeep that no other operation has to wait for.
+    /// The operation has nothing to do, or only upkeep that no other one has to wait for.
     Idle,
-    /// It changes the cluster, or waits for its own change to take effect. Less urgent operations wait.
+    /// The operation changes the cluster, or waits for its own change to take effect. Less urgent ones wait.
     Working(Activity),
-    /// It waits for something else. Less urgent operations run meanwhile.
+    /// The operation waits for something else. Less urgent ones run meanwhile.
     Blocked(Activity),
     /// Only the user can help. Events and conditions report that, and less urgent operations run meanwhile.
     NeedsUser(ProblemKind, String),
@@ -28,12 +28,12 @@ pub struct Activity {
 }
 
 impl OperationState {
-    /// It takes this step now.
+    /// The operation takes this step now.
     pub fn working(kind: OperationKind, step: impl Into<String>) -> OperationState {
         OperationState::waiting(kind, step, "")
     }
 
-    /// It has begun, and waits for its own change to take effect.
+    /// The operation has begun, and waits for its own change to take effect.
     pub fn waiting(
         kind: OperationKind,
         step: impl Into<String>,
@@ -42,7 +42,7 @@ impl OperationState {
         OperationState::Working(Activity { kind, step: step.into(), waiting_for: waiting_for.into() })
     }
 
-    /// It cannot take this step before something else has happened.
+    /// The operation cannot take this step before something else has happened.
     pub fn blocked(
         kind: OperationKind,
         step: impl Into<String>,

@@ -15,11 +15,10 @@ pub enum InitialError {
         "the placement rule does not allow {replicas} replicas on {nodes} nodes in {zones} zones; add nodes or zones, or specify fewer replicas"
     )]
     NoRoom {
-        /// Voters of a group.
         replicas: u32,
-        /// Nodes that can take them.
+        /// Number of nodes that can take replicas.
         nodes: usize,
-        /// Zones of these.
+        /// Number of zones of those nodes.
         zones: usize,
     },
     /// The layout is not the one that was recorded.
@@ -105,7 +104,8 @@ fn zone_cap(zones: &BTreeMap<NodeId, &str>, replicas: usize, rule: ZoneRule) -> 
     zone_limit(&sites, rule, replicas)
 }
 
-/// Among equals, the first choice rotates, so that the same nodes do not always share groups.
+/// Chooses the least loaded nodes for one group. Among equals, the first choice rotates, so that the same nodes do not
+/// always share groups.
 fn choose(
     loads: &BTreeMap<NodeId, NodeLoad>,
     zones: &BTreeMap<NodeId, &str>,

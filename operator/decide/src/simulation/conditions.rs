@@ -1,4 +1,4 @@
-//! Holds the conditions of every decision against the true state, and against each other.
+//! Checks the conditions of every decision against the true state, and against each other.
 
 use super::world::World;
 use crate::decision::{Decision, Truth};
@@ -6,7 +6,7 @@ use crate::observed::{GroupId, NodeId};
 use dtkv_client::keyspace::CATALOG_GROUP;
 
 impl World {
-    /// Notes every condition that is untrue.
+    /// Records a violation for every condition that is untrue.
     pub fn check_conditions(&mut self, decision: &Decision) {
         let find = |kind: &str| decision.conditions.iter().find(|condition| condition.kind == kind);
         let is = |kind: &str, status: Truth| find(kind).is_some_and(|condition| condition.status == status);

@@ -14,11 +14,11 @@ use std::collections::BTreeMap;
 #[derive(Clone, Debug)]
 pub struct Backup {
     pub groups: u32,
-    /// Of its keyspace; 0 without one.
+    /// Number of shards of the backup's keyspace; 0 without one.
     pub shards: u32,
     /// The restore fails at this group.
     pub damaged: Option<GroupId>,
-    /// `None` if it fits on any number of nodes.
+    /// The nodes that the restore needs; `None` if it fits on any number.
     pub needs: Option<NodesNeeded>,
     pub pod: Restore,
 }
@@ -131,7 +131,7 @@ fn status(node_id: NodeId, (&group_id, replica): (&GroupId, &DiskReplica)) -> Gr
     }
 }
 
-/// Reconciles with faults that pass by themselves, and with operators that die between any two steps.
+/// A random history with transient faults, and with operators that die between any two steps.
 pub fn turmoil(world: &mut World) -> Vec<super::Event> {
     use super::Event::{KillPod, OperatorDies, StaleOperator, Unreachable, Wait};
     let event = |_| match (world.dice(10), world.dice(256) as u8) {

@@ -7,7 +7,7 @@ use crate::observed::{GroupId, NodeId};
 #[derive(Clone, Debug, Default)]
 pub struct Budget {
     min_available: Option<u32>,
-    /// Nothing has happened since then.
+    /// Nothing has happened since the operator wrote the budget.
     pub is_fresh: bool,
 }
 
@@ -19,14 +19,15 @@ impl World {
         }
     }
 
-    /// The probe of a pod fails until its node has joined.
+    /// Whether a pod is ready. The readiness probe fails until the node has joined.
     fn is_ready(&self, node: NodeId) -> bool {
         let is_new =
             self.objects.get(&node).is_some_and(|object| object.addition.is_some_and(|it| !it.has_joined));
         !is_new && self.pods.get(&node).is_some_and(|pod| pod.ready_since.is_some() && !pod.terminating)
     }
 
-    /// A pod that is not ready may be evicted if enough others are ready (`IfHealthyBudget`).
+    /// Whether the budget allows an eviction. A pod that is not ready may be evicted if enough others are ready
+    /// (`IfHealthyBudget`).
     fn is_granted(&self, node: NodeId) -> bool {
         let Some(least) = self.budget.min_available else { return true };
         let ready = self.pods.keys().filter(|id| self.is_ready(**id)).count();

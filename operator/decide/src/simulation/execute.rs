@@ -1,4 +1,4 @@
-//! Carries out steps as the operator's executor does, and notes those that were wrong.
+//! Carries out steps as the operator's executor does, and records a violation for each unsafe one.
 
 use super::store::StepResult;
 use super::world::World;
@@ -201,7 +201,7 @@ impl World {
         Ok(())
     }
 
-    /// No group may lose its majority by a restart, unless it has one voter.
+    /// Checks that no group loses its majority by a restart, unless it has only one voter.
     fn judge_restart(&mut self, node: NodeId) {
         for id in self.in_use().map(|(id, _)| *id).collect::<Vec<_>>() {
             let voters = self.groups[&id].config.voters.clone();

@@ -6,22 +6,26 @@ use crate::policy::{RebalanceMode, ReplaceRule, ZoneRule};
 use crate::rebalance::{Rebalance, Scope};
 use proptest::prelude::*;
 
-/// One event. Its numbers choose among the existing nodes, zones and so on.
+/// One event. Its numbers choose among the existing nodes, zones and so on, or give a duration.
 #[derive(Clone, Debug)]
 pub enum Event {
     Wait(u8),
     KillPod(u8),
     Evict(u8),
+    /// The node's pod does not get ready.
     Sick(u8, u8),
+    /// The other nodes cannot reach the node.
     Cut(u8, u8),
+    /// The operator cannot reach the node.
     Unreachable(u8, u8),
     /// Kubernetes loses contact with a machine, whose process continues or not.
     Apart(u8, u8, bool),
     /// A machine is dead forever, and its object remains.
     Dead(u8),
+    /// The operator cannot reach any node.
     Blackout(u8),
     ZoneDown(u8, u8),
-    /// No machine has room for another pod.
+    /// No machine has capacity for another pod.
     Full(u8),
     /// No machine of a zone takes another pod.
     Closed(u8, u8),
@@ -41,7 +45,7 @@ pub enum Event {
     Recreate,
     /// All objects are deleted, and a tool restores them without their status.
     Reimport,
-    /// Some machines are away for a time with their disks; all of them for an even number.
+    /// Some machines disappear for a time with their disks; all of them if the first number is even.
     Away(u8, u8),
     Nodes(u8),
     Replicas(u8),
@@ -59,7 +63,7 @@ pub enum Event {
     /// The object of a keyspace is written, with a size.
     Keyspace(u8, u8),
     DestroyKeyspace(u8),
-    /// Only its object is deleted.
+    /// The object of a keyspace is deleted, without `spec.destroy`.
     AbandonKeyspace(u8),
     CatalogUnreadable(u8),
     /// Every group gets a long log.
@@ -118,9 +122,9 @@ pub fn event() -> impl Strategy<Value = Event> {
 /// How a disk is lost.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Loss {
-    /// Kubernetes knows.
+    /// Kubernetes reports the volume as lost.
     Told,
-    /// An empty disk takes its place.
+    /// An empty disk replaces it, and Kubernetes does not notice.
     Silent,
     /// A user deletes the claim, which remains as long as its pod.
     Claim,
@@ -291,7 +295,7 @@ impl World {
         if self.groups.is_empty() || !comes_again || any_lost {
             return false;
         }
-        // The operator keeps this note outside of its decisions.
+        // The operator writes this annotation outside of its decisions.
         self.volumes.values_mut().for_each(|volume| volume.groups = volume.groups.max(self.identity.groups));
         self.identity = Identity::default();
         self.objects.keys().copied().collect::<Vec<_>>().into_iter().for_each(|node| self.lose_object(node));

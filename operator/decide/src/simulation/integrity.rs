@@ -1,4 +1,4 @@
-//! What the operator does while replicas are damaged or disputed, and while nodes keep states set aside.
+//! Tests the operator while replicas are damaged or disputed, and while nodes have quarantined states.
 
 use super::{Operator, World, assert_wanted, events, message, policy, settle, settled};
 use crate::decision::{Decision, Truth};

@@ -39,7 +39,7 @@ impl World {
             .insert(name.into(), Wanted { partition_depth: 1, shards, quota_bytes, ..Wanted::default() });
     }
 
-    /// None: the object does not specify the history. 0: it no longer does.
+    /// Sets the history of a keyspace's object. `None` leaves it unspecified, and an age of 0 turns it off.
     pub fn want_history(&mut self, name: &str, age_ms: Option<u64>) {
         let history = age_ms.map(|age_ms| HistoryLimits { age_ms, size_bytes: 0 });
         self.keyspaces.wanted.entry(name.into()).or_default().history = history;
@@ -107,7 +107,7 @@ impl World {
         Catalog::new(is_known, read)
     }
 
-    /// A write of keys, which carries no epoch.
+    /// Changes the catalog. That is a write of keys, so it carries no epoch.
     pub fn change_catalog(&mut self, node: NodeId, change: &Change) -> StepResult {
         let name = change.name();
         let is_current = self.keyspaces.entries.get(name) == change.before.as_ref()
@@ -161,7 +161,7 @@ impl World {
         Ok(())
     }
 
-    /// Whether a group needs its quorum. From the first definition on, a keyspace cannot begin again elsewhere.
+    /// Whether a group needs its quorum. Once its first shard is defined, a keyspace cannot begin again on other nodes.
     pub fn is_needed(&self, id: GroupId) -> bool {
         let entry = self.keyspaces.entries.values().find(|entry| entry.group_ids().contains(&id));
         let has_begun = |entry: &Keyspace| {

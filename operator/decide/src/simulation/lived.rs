@@ -1,4 +1,4 @@
-//! Clusters that have lived: they have long logs, keyspaces, and data that takes memory.
+//! Aged clusters, with long logs, keyspaces, and data that takes memory.
 
 mod tests;
 
@@ -10,7 +10,7 @@ use crate::policy::Policy;
 use dtkv_client::v1::Headroom;
 use dtkv_contract::capacity;
 
-/// What a process takes besides its data.
+/// The memory that a process uses besides its data.
 const PROCESS_BYTES: u64 = 88 << 20;
 
 impl World {
@@ -63,7 +63,7 @@ impl World {
         }
     }
 
-    /// Whether it has touched its reserve, and so refuses writes.
+    /// Whether a node has used some of its memory reserve, and so refuses writes.
     pub fn lacks_memory(&self, node: NodeId) -> bool {
         let is_low = |limit| PROCESS_BYTES + self.data_bytes(node) + capacity::memory_reserve(limit) > limit;
         self.limit_of(node).is_some_and(is_low)

@@ -1,5 +1,5 @@
-//! Machines that are away with their disks, objects that lose their status, and the rule that holds through both: no
-//! step removes or hides the last copy of a group.
+//! Machines that disappear with their disks, objects that lose their status, and the invariant that holds through both:
+//! no step removes or hides the last copy of a group.
 
 mod tests;
 
@@ -20,7 +20,7 @@ pub struct Away {
 }
 
 impl World {
-    /// An odd `choice` has a bit for each node; an even one takes all.
+    /// Takes machines away until `until`. An odd `choice` is a bit mask of nodes; an even one takes all.
     pub fn take_away(&mut self, choice: u8, until: Seconds) {
         if !self.identity.bootstrapped || self.identity.layout.is_some() {
             return;
@@ -55,7 +55,8 @@ impl World {
         self.miss_machines();
     }
 
-    /// The operator marks node objects without an owner as adopted, outside of its decisions.
+    /// Restores the node objects without their status. They then have no owner, so the operator marks them as adopted,
+    /// outside of its decisions.
     pub fn reimport(&mut self) {
         let objects = self.objects.clone();
         if !self.recreate() {
@@ -65,7 +66,8 @@ impl World {
         self.objects = objects.into_iter().map(|(id, object)| (id, restored(object))).collect();
     }
 
-    /// Carries out a step, and notes if it has cost the last copy of a group, or gives empty groups a used id.
+    /// Carries out a step, and records a violation if it has cost the last copy of a group, or gives empty groups a
+    /// used cluster id.
     pub fn judge_copies(
         &mut self,
         step: &Step,

@@ -8,7 +8,7 @@ use crate::observed::{NodeId, Process, Seconds};
 #[derive(Clone, Debug)]
 pub struct Apart {
     pub until: Seconds,
-    /// Its process runs, and the other nodes can reach it.
+    /// The process runs, and the other nodes can reach it.
     serves: bool,
 }
 
@@ -19,7 +19,7 @@ impl World {
         self.apart.insert(node, Apart { until, serves });
     }
 
-    /// Whether its process runs with its disk.
+    /// Whether a node's process runs with its disk.
     pub fn runs(&self, node: NodeId) -> bool {
         let pod = self.pods.get(&node);
         let runs = match self.apart.get(&node) {
@@ -31,9 +31,9 @@ impl World {
 
     /// Deletes a pod, which remains until its machine confirms that.
     pub fn end_pod(&mut self, node: NodeId) {
-        match self.pods.get_mut(&node).filter(|_| self.apart.contains_key(&node)) {
-            Some(pod) => (pod.terminating, pod.ready_since) = (true, None),
-            None => drop(self.pods.remove(&node)),
+        match self.pods.get_mut(&node) {
+            Some(pod) if self.apart.contains_key(&node) => (pod.terminating, pod.ready_since) = (true, None),
+            _ => drop(self.pods.remove(&node)),
         }
     }
 
@@ -55,12 +55,13 @@ impl World {
         }
     }
 
-    /// Marks the pod of such a machine as not ready. Returns whether it is one.
+    /// If a node's machine is out of contact, marks its pod as not ready and returns true.
     pub fn is_unheard(&mut self, node: NodeId) -> bool {
         let now = self.now;
-        let Some(pod) = self.pods.get_mut(&node).filter(|_| self.apart.contains_key(&node)) else {
+        if !self.apart.contains_key(&node) {
             return false;
-        };
+        }
+        let Some(pod) = self.pods.get_mut(&node) else { return false };
         pod.process = Process::Unknown;
         if pod.ready_since.take().is_some() {
             pod.unready_since = Some(now);

@@ -63,7 +63,7 @@ impl Operator {
         decision
     }
 
-    /// It dies after some steps, and another one starts without its memory.
+    /// Kills the operator after some steps of a decision, and starts another one without its memory.
     fn die(&mut self, world: &mut World, choice: u8) {
         let steps = self.decide(world).steps;
         let most = usize::from(choice) % (steps.len() + 1);
@@ -138,7 +138,7 @@ pub fn settle(world: &mut World, operator: &mut Operator) -> usize {
     panic!("no rest after {ROUNDS} rounds: {:?} {:?} {:?}", last.operation, last.steps, last.conditions);
 }
 
-/// Everything is as specified.
+/// Asserts that everything is as specified.
 pub fn assert_wanted(world: &World, operator: &mut Operator) {
     let policy = &world.policy;
     let decision = operator.decide(&mut world.clone());
@@ -183,7 +183,7 @@ pub fn assert_wanted(world: &World, operator: &mut Operator) {
     }
 }
 
-/// No node has far more replicas than another, unless zones require it.
+/// Asserts that no node has far more replicas than another. Skips clusters with several zones, which may require that.
 fn assert_spread(world: &World, members: &BTreeSet<u64>) {
     let zones: BTreeSet<_> = world.objects.values().map(|object| object.zone.clone()).collect();
     if zones.len() != 1 {
@@ -213,7 +213,7 @@ pub fn settled(policy: Policy) -> (World, Operator) {
     (world, operator)
 }
 
-/// A few reconciles, and the reasons of their events.
+/// Runs a few reconciles, and returns the reasons of their events.
 pub fn events(world: &mut World, operator: &mut Operator, rounds: usize) -> Vec<&'static str> {
     let mut reasons = Vec::new();
     for _ in 0..rounds {

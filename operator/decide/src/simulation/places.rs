@@ -1,4 +1,4 @@
-//! The zones of machines, pods and volumes, and the room on machines.
+//! The model of scheduling: the zones of machines, pods and volumes, and the capacity of machines.
 
 use super::world::World;
 use crate::observed::{
@@ -12,15 +12,15 @@ pub enum Disks {
     /// Volumes can be used in every zone.
     #[default]
     Anywhere,
-    /// They are bound to the zone of their first pod.
+    /// Volumes are bound to the zone of their first pod.
     WithPods,
-    /// They are bound at once, to a zone that depends on the number in their name.
+    /// Volumes are bound immediately, to a zone that depends on the number in their name.
     ByNumber,
-    /// They are bound at once, and can be used in every zone.
+    /// Volumes are bound immediately, and can be used in every zone.
     AtOnce,
-    /// They are bound at once, all to the first zone.
+    /// Volumes are bound immediately, all to the first zone.
     Together,
-    /// They are bound at once, and can be used in the first two zones.
+    /// Volumes are bound immediately, and can be used in the first two zones.
     InTwoZones,
 }
 
@@ -34,7 +34,7 @@ impl Disks {
 #[derive(Clone, Debug, Default)]
 pub struct Places {
     pub disks: Disks,
-    /// No machine has room for another pod until then.
+    /// No machine has capacity for another pod until then.
     pub full: Seconds,
     /// No machine of these zones takes another pod until then.
     pub closed: BTreeMap<String, Seconds>,
@@ -42,7 +42,7 @@ pub struct Places {
     pub machines: BTreeMap<String, usize>,
     /// A quota for the number of pods.
     pub quota: Option<usize>,
-    /// The storage driver has no room for another volume until then.
+    /// The storage driver has no capacity for another volume until then.
     pub exhausted: Seconds,
     /// The operator may not read machines until then.
     pub unreadable: Seconds,
@@ -90,7 +90,7 @@ impl World {
         }
     }
 
-    /// Every waiting pod gets a machine, if one has room. The one that has waited longest comes first.
+    /// Schedules every pending pod for which a machine has capacity. The one that has waited longest comes first.
     pub fn place_pods(&mut self) {
         if self.now < self.places.full {
             return;
@@ -104,7 +104,7 @@ impl World {
             let Some(pod) = self.pods.get_mut(&node) else { continue };
             (pod.zone, pod.unplaced_since) = (zone.clone(), None);
             let follows = self.places.disks == Disks::WithPods;
-            if let Some(volume) = self.volumes.get_mut(&node).filter(|_| follows) {
+            if follows && let Some(volume) = self.volumes.get_mut(&node) {
                 bind(volume, zone.into_iter().collect());
             }
         }
@@ -140,14 +140,14 @@ impl World {
         self.places.quota.is_some_and(|quota| self.pods.len() >= quota)
     }
 
-    /// What the operator has heard from the API server.
+    /// The refusals that the operator gets from the API server.
     pub fn obstacles(&self) -> Obstacles {
         let lacks_pod = self.objects.keys().any(|node| !self.pods.contains_key(node));
         let refusals = (lacks_pod && self.is_quota_used_up()).then(|| "exceeded quota".to_owned());
         Obstacles { refusals: refusals.into_iter().collect(), ..Obstacles::default() }
     }
 
-    /// What the operator knows, apart from zones.
+    /// The facts about scheduling that the operator observes, apart from zones.
     pub fn scheduling(&self) -> Scheduling {
         let is_free = |volume: &Volume| volume.binding == Binding::Bound && volume.zones.is_empty();
         Scheduling {
@@ -202,7 +202,7 @@ impl World {
         self.identity.failed.clear();
     }
 
-    /// The operator creates nodes only if they are needed, and stops if none of them serves.
+    /// Checks that the operator creates nodes only if they are needed, and stops if none of them serves.
     pub fn check_new_node(&mut self, node: NodeId, reason: AddedFor) {
         let is_gone = |node: &&NodeId| !self.objects.contains_key(*node);
         let failed = self.places.tried.iter().filter(is_gone).count();
@@ -261,6 +261,6 @@ impl World {
 
 fn bind(volume: &mut Volume, zones: BTreeSet<String>) {
     volume.binding = Binding::Bound;
-    volume.zone = zones.first().filter(|_| zones.len() == 1).cloned();
+    volume.zone = if zones.len() == 1 { zones.first().cloned() } else { None };
     volume.zones = zones;
 }

@@ -13,7 +13,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 const MIB: u64 = 1 << 20;
 
-/// What a user or the data does to a cluster.
+/// A change that a user or the growth of the data causes.
 #[derive(Clone, Debug)]
 enum Change {
     Restart,

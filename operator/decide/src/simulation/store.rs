@@ -1,4 +1,4 @@
-//! The store: elections, replication, and administrative calls that it refuses like the real one.
+//! The model of the store: elections, replication, and administrative calls, which it refuses as the real store does.
 
 use super::world::{DiskReplica, Truth, World};
 use crate::observed::{Config, GroupId, NodeId};
@@ -31,7 +31,7 @@ impl World {
         self.pins.retain(|id, node| self.groups[id].leader == Some(*node));
     }
 
-    /// The group commits so much without this node that it needs a snapshot.
+    /// Commits so many entries without this node that it needs a snapshot.
     pub fn fall_behind(&mut self, node: NodeId, id: GroupId) {
         let before = self.groups[&id].commit;
         self.groups.entry(id).or_default().commit += 2 * LOG_KEPT;
@@ -225,7 +225,9 @@ impl World {
             truth.config = Config { index: 1, committed: true, voters: members.clone(), ..Config::default() };
             (truth.commit, truth.bytes) = (1, bytes);
             let config = truth.config.clone();
-            if let Some(disk) = self.disk_mut(node).filter(|_| group >= CATALOG_GROUP) {
+            if group >= CATALOG_GROUP
+                && let Some(disk) = self.disk_mut(node)
+            {
                 disk.replicas.entry(group).or_default().config = config;
             }
         }

@@ -1,4 +1,4 @@
-//! A record of the operator's steps, to find wrong ones.
+//! Records the effects of the operator's steps over a whole run, to detect violations that span several steps.
 
 use crate::observed::{GroupId, NodeId, Pod};
 use std::collections::{BTreeMap, BTreeSet};
@@ -43,7 +43,7 @@ impl History {
         self.claim(known == incarnation, || format!("node {node} came back with an empty disk"));
     }
 
-    /// Whether its disk is the one that it joined with, if it did.
+    /// Whether a node has the disk that it joined with, or has never joined.
     pub fn is_first_disk(&self, node: NodeId, incarnation: &str) -> bool {
         self.incarnations.get(&node).is_none_or(|known| known == incarnation)
     }

@@ -1,4 +1,4 @@
-//! Objects, disks, groups and time.
+//! The state of the model: Kubernetes objects, disks, groups and time.
 
 use crate::memory::Memory;
 use crate::observed::{
@@ -37,7 +37,7 @@ pub struct DiskReplica {
     pub config: Config,
     pub matched: u64,
     pub doubt: Option<Doubt>,
-    /// How often its group had been revived when it was created.
+    /// How often the group had been revived when this replica was created.
     pub revivals: u64,
     pub origin: Origin,
 }
@@ -50,11 +50,11 @@ pub struct Truth {
     pub commit: u64,
     pub revivals: u64,
     pub bytes: u64,
-    /// How often its leader has changed.
+    /// How often the leader has changed.
     pub elections: u32,
-    /// Of a shard that was defined.
+    /// The keyspace, if the group is a shard that was defined.
     pub keyspace: Option<String>,
-    /// A shard that has not served yet, or that a user has given up.
+    /// Whether the group is a shard that has not served yet, or that a user has given up, so that its data may be lost.
     pub is_spare: bool,
 }
 
@@ -149,6 +149,7 @@ impl World {
         }
     }
 
+    /// A random number below `sides`, by SplitMix64.
     pub fn dice(&mut self, sides: u64) -> u64 {
         self.random = self.random.wrapping_add(0x9e37_79b9_7f4a_7c15);
         let mut mixed = self.random;
@@ -162,12 +163,12 @@ impl World {
         format!("{prefix}-{}", self.serial)
     }
 
-    /// Whether the other nodes can reach it.
+    /// Whether the other nodes can reach a node.
     pub fn lives(&self, node: NodeId) -> bool {
         self.runs(node) && !self.cut.contains_key(&node)
     }
 
-    /// Whether the operator can reach it.
+    /// Whether the operator can reach a node.
     pub fn answers(&self, node: NodeId) -> bool {
         let hidden = self.unreachable.contains_key(&node) || self.apart.contains_key(&node);
         self.runs(node) && !hidden && self.now >= self.blackout
@@ -210,7 +211,7 @@ impl World {
         live.len() > truth.config.voters.len() / 2 && (outgoing.is_empty() || old > outgoing.len() / 2)
     }
 
-    /// Time passes.
+    /// Advances the time, and lets Kubernetes and the store work.
     pub fn tick(&mut self, seconds: Seconds) {
         self.now += seconds;
         let now = self.now;
@@ -290,7 +291,7 @@ impl World {
         })
     }
 
-    /// Whether a node has met its tombstone on another one, and so hides its replicas.
+    /// Whether a node has learned of its tombstone from another one, and so hides its replicas.
     fn knows_its_removal(&self, node: NodeId) -> bool {
         let has_tombstone =
             |other: &NodeId| self.disk(*other).is_some_and(|disk| disk.tombstones.contains(&node));
@@ -310,7 +311,8 @@ impl World {
     }
 
     fn observe_node(&self, id: NodeId) -> Node {
-        let store = match self.disk(id).filter(|_| self.answers(id)) {
+        let reported_disk = if self.answers(id) { self.disk(id) } else { None };
+        let store = match reported_disk {
             Some(disk) => Reach::Answered(Store {
                 cluster_id: disk.cluster_id.clone(),
                 node_id: id,
@@ -375,7 +377,7 @@ impl World {
                     bytes: 0,
                     tree_bytes: self.loaded_bytes(node, id),
                     applied: if is_unloaded { 0 } else { replica.matched },
-                    keyspace: self.groups[&id].keyspace.clone().filter(|_| replica.matched > 0),
+                    keyspace: if replica.matched > 0 { self.groups[&id].keyspace.clone() } else { None },
                     end,
                     origin,
                 },

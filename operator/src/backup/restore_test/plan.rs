@@ -1,4 +1,4 @@
-//! When a backup is tested, in which cluster, and with which result. Pure.
+//! Decides when a restore test is due, builds its cluster, and evaluates the result. Pure.
 
 use crate::backup::created;
 use dtkv_crds::{
@@ -12,7 +12,8 @@ use kube::{Resource, ResourceExt};
 /// A test that takes longer has failed.
 const DURATION_MAX: SignedDuration = SignedDuration::from_hours(6);
 
-/// The backup to test now. After a failure, the next backup is tested, but at most one in an hour.
+/// The backup to test now, if a test is due. After a failed test, the next backup is tested early, but at most one an
+/// hour.
 pub fn due<'a>(
     schedule: &DtKvBackupSchedule,
     status: &DtKvBackupScheduleStatus,
@@ -28,10 +29,14 @@ pub fn due<'a>(
     let is_time = status.last_restore_test_at.as_ref().is_none_or(|last| now >= last.0 + pause);
     // An active backup may prune the newest one.
     let is_free = status.active.is_none() && !schedule.spec.suspended;
-    backups.iter().rfind(|backup| backup.phase() == BackupPhase::Completed).filter(|_| is_time && is_free)
+    if !is_time || !is_free {
+        return None;
+    }
+    backups.iter().rfind(|backup| backup.phase() == BackupPhase::Completed)
 }
 
-/// A cluster of one node that runs where the original does. If that has TLS, no client may use the copy.
+/// Builds the test cluster: one node, with the original's placement. If the original has TLS, the copy refuses all
+/// clients.
 pub fn cluster(schedule: &DtKvBackupSchedule, original: &DtKvCluster, backup: &DtKvBackup) -> DtKvCluster {
     let (from, test) = (original.spec.clone(), schedule.spec.restore_test.clone().unwrap_or_default());
     let (made, has_tls) =
@@ -72,7 +77,7 @@ pub fn verdict(test: Option<&DtKvCluster>, now: Timestamp) -> Option<Result<(), 
     let ready = condition::get(&status.conditions, condition::READY);
     let (reason, message) = ready.map_or(("", ""), |ready| (&ready.reason, &ready.message));
     match reason {
-        // The API server has dropped the field, so the cluster begins empty.
+        // An outdated CRD made the API server drop the field, so the cluster starts empty.
         _ if test.spec.bootstrap.is_none() => {
             Some(Err("the definition of DtKvCluster is too old; apply that of this release".to_owned()))
         }
@@ -83,8 +88,8 @@ pub fn verdict(test: Option<&DtKvCluster>, now: Timestamp) -> Option<Result<(), 
     }
 }
 
-/// When a backup of this very store last passed a test. On the nodes of a successor with the same name, such a record
-/// would mean that its own restore has ended.
+/// When a backup with this cluster's id last passed a restore test. Backups of an earlier cluster of the same name do
+/// not count: on the new cluster's nodes, such a record would mean that their own restore has finished.
 pub fn restored_at_ms(cluster: &DtKvCluster, backups: &[DtKvBackup]) -> Option<u64> {
     let folder = format!("{}/", cluster.status.as_ref()?.cluster_id.as_ref()?);
     let all = backups.iter().filter_map(|backup| backup.status.as_ref());

@@ -1,4 +1,4 @@
-//! When a backup begins, and how its status follows its pod. Pure.
+//! The state machine of a backup: when it starts, and how its status follows its pod. Pure.
 
 use crate::backup::outcome::{ATTEMPTS, Outcome};
 use crate::backup::pod::BACKUP_SECONDS_MAX;
@@ -13,11 +13,11 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use kube::ResourceExt;
 use serde::Deserialize;
 
-/// A backup waits this long for a rollout or for moves, and then begins in spite of them.
+/// How long a backup waits for a rollout or for replica moves before it starts anyway.
 const COURTESY: SignedDuration = SignedDuration::from_hours(1);
-/// One that cannot begin for this long fails, so that its schedule reports it.
+/// A backup that cannot start for this long fails, so that its schedule reports it.
 const PENDING_MAX: SignedDuration = SignedDuration::from_hours(2);
-/// The same for a pod whose process does not start.
+/// A backup also fails if its pod's process does not start within this time.
 const STARTING_MAX: SignedDuration = SignedDuration::from_mins(15);
 /// Seconds between two attempts.
 const PAUSE: u64 = 30;
@@ -35,7 +35,7 @@ struct Created {
     not_whole: Option<String>,
 }
 
-/// Why a backup does not begin now. `all` are those of its cluster, the oldest first.
+/// Why a backup cannot start now. `all` are the backups of its cluster, the oldest first.
 pub fn obstacle(
     backup: &DtKvBackup,
     cluster: &DtKvCluster,
@@ -58,7 +58,7 @@ pub fn obstacle(
     }
 }
 
-/// Whether the pause after a failed attempt is over.
+/// Whether the retry delay after a failed attempt is over.
 pub fn has_paused(status: &DtKvBackupStatus, grace_limit: Option<u64>, now: Timestamp) -> bool {
     let pause = std::time::Duration::from_secs(grace_limit.map_or(PAUSE, |limit| limit.min(PAUSE)));
     status.ended_at.as_ref().is_none_or(|ended| now >= ended.0 + pause)
@@ -88,7 +88,7 @@ pub fn follow(status: &mut DtKvBackupStatus, outcome: Outcome, now: Timestamp) {
                 format!("its pod does not start: {}", why.as_deref().unwrap_or("Kubernetes gives no reason"));
             if is_late { end(status, Failed, &text, now) } else { set(status, Running, &text) }
         }
-        // The kubelet ends it too, unless its machine is dead.
+        // The kubelet enforces this deadline too, unless its machine is dead.
         Outcome::Running if has_taken(SignedDuration::from_secs(BACKUP_SECONDS_MAX.into())) => {
             end(status, Failed, "its pod has not ended in time; check its machine, or raise the rate", now);
         }

@@ -1,4 +1,5 @@
-//! Which backups a schedule creates and forgets. Pure. Lists of backups are its own, the oldest first.
+//! Decides which backup objects a schedule creates and deletes. Pure. Every list of backups holds the schedule's own,
+//! the oldest first.
 
 use crate::backup::cron::Cron;
 use crate::backup::run::copies::PLANNED;
@@ -10,12 +11,13 @@ use dtkv_crds::{
 use jiff::{SignedDuration, Timestamp};
 use kube::{Resource, ResourceExt};
 
-/// Most objects of completed backups. The bucket may have more.
+/// How many objects of completed backups are kept. The bucket may hold more backups.
 const COMPLETED_MAX: usize = 50;
-/// Most objects of failed ones.
+/// How many objects of failed backups are kept.
 const FAILED_MAX: usize = 3;
 
-/// Counts the active backup once it has ended. One that is not whole is no success, so that the alert fires if that lasts.
+/// Records the result of the active backup once it has ended. An incomplete backup counts as a failure, so that the
+/// alert fires if that persists.
 pub fn count(status: &mut Status, backups: &[DtKvBackup]) {
     match backups.iter().find(|backup| backup.metadata.name == status.active) {
         Some(active) if !active.has_ended() => return,
@@ -29,8 +31,9 @@ pub fn count(status: &mut Status, backups: &[DtKvBackup]) {
     status.active = None;
 }
 
-/// The first planned time without a backup. The very first is at once, so that wrong credentials show while the user
-/// still watches. So is the first after a change that may have removed the cause of a failure.
+/// The first scheduled time that has no backup yet; `None` while suspended. The very first backup is due at once, so
+/// that wrong credentials show while the user is still watching. After a failure, a change of the spec also makes a
+/// backup due at once, because it may have fixed the cause.
 pub fn next(schedule: &DtKvBackupSchedule, status: &Status, cron: &Cron) -> Option<Timestamp> {
     let has_failed = status.failures_in_row.is_some_and(|failures| failures > 0);
     let has_changed = status.observed_generation != schedule.metadata.generation;
@@ -39,13 +42,17 @@ pub fn next(schedule: &DtKvBackupSchedule, status: &Status, cron: &Cron) -> Opti
         Some(last) if has_failed && has_changed => Some(last.0 + SignedDuration::from_secs(1)),
         Some(last) => cron.after(last.0),
     };
-    next.filter(|_| !schedule.spec.suspended)
+    if schedule.spec.suspended { None } else { next }
 }
 
-/// The second planned time after the last success. An invalid schedule is overdue at once.
+/// When the schedule becomes overdue: at the second scheduled time after the last success, or at once if it is invalid.
 pub fn overdue(schedule: &DtKvBackupSchedule, status: &Status, cron: Option<&Cron>) -> Option<Timestamp> {
     let last = status.last_success_at.as_ref().map_or(created(schedule), |last| last.0);
-    (!schedule.spec.suspended).then(|| cron.and_then(|cron| cron.after(cron.after(last)?)).unwrap_or(last))
+    if schedule.spec.suspended {
+        return None;
+    }
+    let second_time = cron.and_then(|cron| cron.after(cron.after(last)?));
+    Some(second_time.unwrap_or(last))
 }
 
 /// The backup for a planned time.
@@ -55,8 +62,8 @@ pub fn backup(schedule: &DtKvBackupSchedule, status: &Status, planned: Timestamp
     backup.metadata.labels = Some(names::cluster_labels(&from.cluster_ref.name));
     backup.owner_references_mut().extend(schedule.controller_owner_ref(&()));
     (backup.spec.cluster_ref, backup.spec.to, backup.spec.rate) = (from.cluster_ref, from.to, from.rate);
-    // It could remove the backup that is being tested.
-    backup.spec.keep = from.keep.filter(|_| status.testing.is_none());
+    // Do not prune during a restore test: that could remove the backup under test.
+    backup.spec.keep = if status.testing.is_none() { from.keep } else { None };
     backup
 }
 
@@ -77,8 +84,8 @@ pub fn set_conditions(schedule: &DtKvBackupSchedule, status: &mut Status, is_val
     let generation = schedule.metadata.generation;
     let message = status.message.as_deref().unwrap_or_default();
     condition::set_outlook(&mut status.conditions, outlook, reason, message, generation, now);
-    let failed_test =
-        status.last_restore_test_error.as_deref().filter(|_| schedule.spec.restore_test.is_some());
+    let has_tests = schedule.spec.restore_test.is_some();
+    let failed_test = if has_tests { status.last_restore_test_error.as_deref() } else { None };
     let (is_degraded, reason, message) = match failed_test {
         _ if has_failed => (true, "BackupFailed", message),
         Some(why) => (true, "RestoreTestFailed", why),
@@ -87,7 +94,7 @@ pub fn set_conditions(schedule: &DtKvBackupSchedule, status: &mut Status, is_val
     condition::set(&mut status.conditions, DEGRADED, is_degraded.into(), reason, message, generation, now);
 }
 
-/// Why the latest backup has failed, waits, or has not pruned.
+/// The message of the latest backup, if that backup failed, is pending, or completed with a warning.
 pub fn trouble(backups: &[DtKvBackup]) -> Option<String> {
     let latest = backups.last()?;
     let message = latest.status.as_ref()?.message.as_ref()?;
@@ -96,7 +103,7 @@ pub fn trouble(backups: &[DtKvBackup]) -> Option<String> {
     is_trouble.then(|| format!("{}: {message}", latest.name_any()))
 }
 
-/// The objects to delete: those whose data the rules do not keep, and those that are too many.
+/// The backup objects to delete: those whose data the retention rules no longer keep, and those beyond the limits.
 pub fn expired(keep: Option<Keep>, backups: &[DtKvBackup], now: Timestamp) -> Vec<&DtKvBackup> {
     let newest_first = |phase| backups.iter().rev().filter(move |backup| backup.phase() == phase);
     let is_kept = |rank: usize, backup: &DtKvBackup| {

@@ -17,7 +17,7 @@ use std::collections::BTreeSet;
 const AT_ONCE: usize = 16;
 const SAFE_TO_EVICT: &str = "cluster-autoscaler.kubernetes.io/safe-to-evict";
 
-/// Marks the pods whose volume can be used on another machine. An existing value stays.
+/// Annotates as safe to evict the pods whose volume can attach to another machine. An existing value stays.
 pub(super) async fn keep(
     api: &Namespaced,
     machines: &Machines,

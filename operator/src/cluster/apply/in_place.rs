@@ -1,4 +1,4 @@
-//! Changes existing objects.
+//! Patches the existing objects of nodes, with optimistic concurrency control.
 
 use crate::api::{Kind, Namespaced};
 use crate::failure::Failure;
@@ -7,12 +7,12 @@ use kube::ResourceExt;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 
-/// Changes objects that have not changed since they were read, unless they are being deleted. Updates `objects`, so
-/// that later decisions see the result.
+/// Applies the merge patch that `wanted` returns to each object that is not being deleted, provided that its resource
+/// version is unchanged. Updates `objects`, so that later decisions see the result.
 ///
 /// # Errors
-/// The first failure, after all have been tried. If something else reverts the change immediately, like the
-/// webhook of a policy, it counts as refused; otherwise the operator would repeat it forever.
+/// The first failure, after all objects have been tried. A change that is reverted at once, as by a mutating webhook,
+/// counts as refused; otherwise the operator would repeat it forever.
 pub(super) async fn change<K: Kind>(
     api: &Namespaced,
     objects: &mut BTreeMap<NodeId, K>,
@@ -20,8 +20,10 @@ pub(super) async fn change<K: Kind>(
 ) -> Result<(), Failure> {
     let mut outcome = Ok(());
     for (id, object) in objects {
-        let is_deleting = object.meta().deletion_timestamp.is_some();
-        let Some(mut change) = wanted(*id, object).filter(|_| !is_deleting) else { continue };
+        if object.meta().deletion_timestamp.is_some() {
+            continue;
+        }
+        let Some(mut change) = wanted(*id, object) else { continue };
         change["metadata"]["resourceVersion"] = json!(object.resource_version());
         let (kind, name) = (K::kind(&()), object.name_any());
         let changed = match api.merge::<K>(&name, &change).await {

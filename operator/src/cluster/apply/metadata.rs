@@ -1,5 +1,5 @@
-//! Keeps the labels and owners of nodes and volume claims, and on the latter the number of groups, the home of the
-//! store and the record of the specified storage.
+//! Maintains the labels and owners of nodes and volume claims. Also maintains the claims' annotations: the number of
+//! groups, the cluster's namespace and name, and the specified storage.
 
 use super::super::build::Blueprint;
 use super::super::identity::{self, noted_groups};
@@ -32,7 +32,7 @@ pub(super) async fn keep(
         objects.volumes.iter().map(|(id, claim)| (*id, Claim::of(claim, objects))).collect();
     let nodes = in_place::change(api, &mut objects.nodes, |id, node| {
         let mut change = labels(node, &cluster, id);
-        // The operator would wait for the answer of an adopted node, which one without a volume never gives.
+        // Do not mark a node without a volume as adopted: the operator would wait forever for its answer.
         let is_empty = claims.get(&id).is_some_and(|claim| claim.is_outdated && claim.is_unused)
             && objects.volumes.get(&id).is_some_and(|claim| noted_groups(claim) == 0);
         if is_empty && node.annotations().contains_key(names::ANNOTATION_ADOPTED) {
@@ -51,7 +51,7 @@ pub(super) async fn keep(
     let home = identity::home(&objects.cluster);
     let volumes = in_place::change(api, &mut objects.volumes, |id, claim| {
         let mut change = labels(claim, &cluster, id);
-        // The claim of another store keeps its notes, and does not go with this cluster.
+        // The claim of another store keeps its annotations, and must not be deleted with this cluster.
         let noted_id = claim.annotations().get(names::ANNOTATION_CLUSTER_ID);
         let is_ours = noted_id.is_none_or(|id| cluster_id.as_ref() == Some(id))
             && identity::copied_from(claim, &home).is_none();
@@ -70,7 +70,8 @@ pub(super) async fn keep(
         if is_ours && !notes.is_empty() {
             change.insert("annotations".to_owned(), Value::Object(notes));
         }
-        if let Some(owners) = owners(claim, &uid, blueprint.volume_owners().filter(|_| is_ours)) {
+        let wanted_owners = if is_ours { blueprint.volume_owners() } else { None };
+        if let Some(owners) = owners(claim, &uid, wanted_owners) {
             change.insert("ownerReferences".to_owned(), json!(owners));
         }
         of_metadata(change)
@@ -78,8 +79,8 @@ pub(super) async fn keep(
     nodes.and(volumes.await)
 }
 
-/// Takes the cluster off the owners of its volume claims if they are to outlive it. That is always safe, so it also
-/// happens while the cluster is paused.
+/// With `whenDeleted: Retain`, removes the cluster from the owners of its volume claims. That is always safe, so it
+/// also happens while the cluster is paused.
 ///
 /// # Errors
 /// The first failure, after all have been tried.
@@ -94,7 +95,7 @@ pub async fn retain_volumes(api: &Namespaced, objects: &mut Objects) -> Result<(
     volumes.await
 }
 
-/// The labels that an object lacks and that selectors need, as a change of its metadata.
+/// A metadata patch that adds the selector labels that an object lacks.
 pub(super) fn labels<K: Resource>(object: &K, cluster: &str, id: NodeId) -> Map<String, Value> {
     let mut wanted = names::selected_labels(cluster, id);
     wanted.retain(|name, value| object.labels().get(name) != Some(value));
@@ -104,7 +105,7 @@ pub(super) fn labels<K: Resource>(object: &K, cluster: &str, id: NodeId) -> Map<
     }
 }
 
-/// The change of the whole object; `None` if there is nothing to change.
+/// Wraps a metadata patch into a patch of the whole object; `None` if it is empty.
 pub(super) fn of_metadata(change: Map<String, Value>) -> Option<Value> {
     (!change.is_empty()).then(|| json!({"metadata": change}))
 }

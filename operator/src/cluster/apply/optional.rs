@@ -40,8 +40,9 @@ pub async fn keep(
     }
 }
 
-/// Argo CD would delete claims of earlier operators, because they have its label but no owner. This adds the annotation
-/// and removes the label once; a label that another tool adds later stays.
+/// A patch that protects a claim from being pruned by Argo CD. Claims of earlier operators have Argo CD's tracking
+/// label but no owner. The patch adds the sync options and removes that label, only once; if another tool adds the
+/// label later, it stays.
 fn shield(claim: &PersistentVolumeClaim, removes_label: bool) -> Option<Value> {
     let live = claim.annotations().get(names::ANNOTATION_SYNC_OPTIONS);
     let options = names::sync_options(live.map_or("", String::as_str))?;

@@ -1,4 +1,5 @@
-//! Finds the fields of an object that belong to the operator, which the API server records for each field manager.
+//! Compares the operator's `managedFields` entry with a desired object, to find fields that server-side apply should
+//! remove.
 
 use dtkv_crds::names;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;

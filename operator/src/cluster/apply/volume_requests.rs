@@ -13,7 +13,7 @@ use kube::ResourceExt;
 use serde_json::json;
 use std::collections::BTreeMap;
 
-/// How far a request must stay above the size of the volume. Drivers round up to their own unit.
+/// The margin by which a request must stay above the size of the volume. Drivers round up to their own unit.
 const STEP: u64 = 1 << 20;
 
 /// Lowers requests to the wanted size, or as far as Kubernetes allows.
@@ -40,7 +40,10 @@ pub async fn lower(api: &Namespaced, objects: &mut Objects, wanted: u64) -> Resu
 }
 
 fn lowered(claim: &PersistentVolumeClaim, wanted: u64) -> Option<u64> {
-    resize_error(claim).filter(|_| claim.metadata.deletion_timestamp.is_none())?;
+    resize_error(claim)?;
+    if claim.metadata.deletion_timestamp.is_some() {
+        return None;
+    }
     let requests = claim.spec.as_ref()?.resources.as_ref()?.requests.as_ref();
     let (requested, has) = (storage(requests)?, capacity(claim)?);
     let bytes = wanted.max(has + STEP);

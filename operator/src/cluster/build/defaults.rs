@@ -42,9 +42,13 @@ impl Blueprint<'_> {
             && !containers.filter(|container| is_node(container)).any(names_resources)
     }
 
-    /// The pod without the default requests, which a quota or limit of the namespace may forbid; `None` if it has none.
+    /// Removes the default requests from a pod, because a quota or LimitRange of the namespace may forbid them. Returns
+    /// `None` if the pod has no default requests.
     pub fn without_own_requests(&self, mut pod: Value) -> Option<Value> {
-        let containers = pod["spec"]["containers"].as_array_mut().filter(|_| self.has_own_requests())?;
+        let containers = pod["spec"]["containers"].as_array_mut()?;
+        if !self.has_own_requests() {
+            return None;
+        }
         let node = containers.iter_mut().find(|container| is_node(container))?;
         node.as_object_mut()?.remove("resources")?;
         Some(pod)

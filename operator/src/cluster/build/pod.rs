@@ -26,7 +26,8 @@ pub const USER: i64 = 65_532;
 const GRACE_SECONDS: i64 = 120;
 
 impl Blueprint<'_> {
-    /// The pod of a node, as JSON because the user's template may have fields that the linked types lack.
+    /// The pod of a node. It is JSON, because the user's template may have fields that our version of the API types
+    /// lacks.
     pub fn pod(&self, object: &DtKvNode) -> Value {
         let node = object.spec.node_id;
         let extra = &self.cluster.spec.pod_template.metadata;
@@ -43,7 +44,7 @@ impl Blueprint<'_> {
             ..ObjectMeta::default()
         };
         let spec = self.pod_spec(node, object.spec.zone.as_deref());
-        // A template that does not fit has been refused by validation.
+        // Validation has already refused a template that cannot be merged.
         let laid = self.template().and_then(|over| dtkv_crds::overlay(&spec, over).ok());
         let mut pod = json!(Pod { metadata, spec: Some(spec), status: None });
         if let Some(laid) = laid {
@@ -52,7 +53,7 @@ impl Blueprint<'_> {
         pod
     }
 
-    /// The pod of a node with another placement than the specified one, and with the revision of that.
+    /// The pod of a node as it would be with `placement` in the specification, including the revision.
     pub fn pod_with_placement(&self, object: &DtKvNode, placement: &Placement) -> Value {
         let mut cluster = self.cluster.clone();
         cluster.spec.placement = placement.clone();
@@ -60,7 +61,7 @@ impl Blueprint<'_> {
         blueprint.pod(object)
     }
 
-    /// The first field of the user's template that the linked types lack.
+    /// The first field of the user's template that our version of the API types lacks.
     pub fn unknown_field(&self) -> Option<String> {
         dtkv_crds::overlay(&PodSpec::default(), self.template()?).ok()?.unknown
     }
@@ -120,11 +121,11 @@ impl Blueprint<'_> {
             resources: self.resources(),
             volume_mounts: Some(mounts),
             security_context: Some(container_security()),
-            // Allows an hour, because the port is served only after recovery.
+            // Allow an hour for startup, because the node serves this port only after crash recovery.
             startup_probe: Some(probe("/healthz", 2, 1_800)),
             liveness_probe: Some(probe("/healthz", 10, 6)),
-            // The disruption budget must not count a pod that returns with an empty disk, and the Service must keep
-            // the pods of a stopped shard. Nodes up to 0.24.0 ignore the query.
+            // `joined`: the disruption budget must not count a pod that returns with an empty disk. `serving`: the
+            // Service must keep the pods of a stopped shard. Nodes up to 0.24.0 ignore the query.
             readiness_probe: Some(probe("/readyz?joined&serving", 2, 2)),
             termination_message_policy: Some("FallbackToLogsOnError".to_owned()),
             ..Container::default()
@@ -186,7 +187,7 @@ pub fn config_key_of(pod: &Pod) -> Option<&str> {
     Some(config.items.as_ref()?.first()?.key.as_str())
 }
 
-/// Adds a requirement to every term, because one matching term is enough.
+/// Adds a requirement to a node affinity. Terms are ORed, so it goes into every term.
 fn pin(affinity: &mut NodeAffinity, requirement: &NodeSelectorRequirement) {
     let required: &mut NodeSelector =
         affinity.required_during_scheduling_ignored_during_execution.get_or_insert_default();

@@ -1,4 +1,5 @@
-//! What a node gets for TLS. Without TLS it gets nothing, so its pod is the same as under earlier operators.
+//! The TLS environment and volume of a node's pod. Without TLS nothing is added, so the pod is the same as under
+//! earlier operators.
 
 use super::Blueprint;
 use dtkv_crds::TlsStage;
@@ -15,7 +16,8 @@ impl Blueprint<'_> {
         Some(self.cluster.tls_stage()).filter(|stage| *stage != TlsStage::Plaintext)
     }
 
-    /// Nodes read the access file in every mode, so that a change of the mode restarts none.
+    /// The environment for TLS. It names the access file in every access mode, so that a change of the mode restarts no
+    /// node.
     pub(super) fn tls_environment(&self) -> Vec<(&'static str, String)> {
         let Some(stage) = self.tls() else { return Vec::new() };
         vec![
@@ -27,7 +29,7 @@ impl Blueprint<'_> {
         ]
     }
 
-    /// One volume, so that the kubelet replaces all files in one step.
+    /// One projected volume for certificate, CAs and access rules, so that the kubelet updates all files atomically.
     pub(super) fn tls_volume(&self, node: NodeId) -> Option<Volume> {
         self.tls()?;
         let file = |key: &str| KeyToPath { key: key.to_owned(), path: key.to_owned(), mode: None };

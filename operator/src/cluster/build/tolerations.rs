@@ -3,8 +3,8 @@
 use super::Blueprint;
 use k8s_openapi::api::core::v1::Toleration;
 
-/// Taints of machines that are silent or report not ready. By default, Kubernetes deletes the pods there after five
-/// minutes. They may still serve, and several would be deleted at once.
+/// Taints that pods tolerate forever. By default, Kubernetes evicts pods from an unreachable or unready machine after
+/// five minutes. But those pods may still serve, and several would be deleted at once.
 const ENDURED: [&str; 2] = ["node.kubernetes.io/unreachable", "node.kubernetes.io/not-ready"];
 
 /// The user's tolerations and the operator's.
@@ -24,8 +24,9 @@ fn added(users: &[Toleration]) -> impl Iterator<Item = Toleration> {
 }
 
 impl Blueprint<'_> {
-    /// The tolerations of a running pod with the operator's added; `None` if it has them. Kubernetes adds tolerations
-    /// of five minutes to pods that lack them; of an existing toleration only the time can be changed.
+    /// The tolerations of a running pod with the operator's added; `None` if nothing changes. Kubernetes gives pods
+    /// five-minute tolerations by default. An existing toleration cannot be removed, so its time limit is cleared
+    /// instead.
     pub fn tolerations_added(&self, live: &[Toleration]) -> Option<Vec<Toleration>> {
         let spec = &self.cluster.spec;
         // The template's tolerations replace all others.
@@ -37,8 +38,12 @@ impl Blueprint<'_> {
             let is_same = |other: &&mut Toleration| {
                 (&other.key, &other.operator, &other.effect) == (&ours.key, &ours.operator, &ours.effect)
             };
-            let timed = all.iter_mut().filter(is_same).map(|same| same.toleration_seconds = None).count();
-            if timed == 0 {
+            let mut is_present = false;
+            for same in all.iter_mut().filter(is_same) {
+                same.toleration_seconds = None;
+                is_present = true;
+            }
+            if !is_present {
                 all.push(ours);
             }
         }

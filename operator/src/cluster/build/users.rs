@@ -69,7 +69,8 @@ impl UserIds {
     }
 }
 
-/// Asks the API server until it answers: a pod that is created on a guess may be refused.
+/// Whether the API server has OpenShift's API group. Retries until it answers, because a pod created on a guess may be
+/// refused.
 async fn is_openshift(client: &Client) -> bool {
     loop {
         match tokio::time::timeout(TIMEOUT, client.list_api_groups()).await {

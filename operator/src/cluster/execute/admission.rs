@@ -1,5 +1,6 @@
-//! A pod that is deleted for a restart costs a replica until its successor runs. So the operator first creates the
-//! successor in a server-side dry run, which passes validation, webhooks, policies and quotas.
+//! A preflight check for restarts. Deleting a pod costs a replica until its successor runs, which is forever if
+//! admission refuses the successor. So the operator first creates the successor in a server-side dry run, which goes
+//! through validation, webhooks, policies and quotas.
 
 mod defaults;
 mod quota;
@@ -16,7 +17,7 @@ use dtkv_operator_decide::step::{PodDeletion, Step};
 use k8s_openapi::api::core::v1::{LimitRange, Pod, ResourceQuota};
 use serde_json::Value;
 
-/// Part of the refusal by a webhook with side effects. It says nothing about a real request.
+/// Part of the error from a webhook that has side effects. Such a refusal says nothing about a real request.
 const NO_DRY_RUN: &str = "does not support dry run";
 
 /// The node whose restart these steps begin or carry out.
@@ -28,8 +29,8 @@ pub fn restarting(steps: &[Step]) -> Option<NodeId> {
     })
 }
 
-/// Why the API server would refuse the next pod of a node, even after the present one is gone. So are those of
-/// the `new_nodes`, which give way to it.
+/// Why the API server would refuse the next pod of `node`, even after its current pod is deleted. The pods of
+/// `new_nodes` count as deleted too, because they are withdrawn before a restart.
 ///
 /// # Errors
 /// When the API server does not answer.
@@ -62,9 +63,9 @@ async fn refusal_of_both(
     gone: &[&Pod],
 ) -> Result<Option<Failure>, Failure> {
     let Some(refusal) = dry_run(api, &new, gone).await? else { return Ok(None) };
-    match blueprint.without_own_requests(new).filter(|_| refusal.is_denial()) {
-        Some(plain) => Ok(dry_run(api, &plain, gone).await?.and(Some(refusal))),
-        None => Ok(Some(refusal)),
+    match blueprint.without_own_requests(new) {
+        Some(plain) if refusal.is_denial() => Ok(dry_run(api, &plain, gone).await?.and(Some(refusal))),
+        _ => Ok(Some(refusal)),
     }
 }
 
@@ -78,7 +79,7 @@ async fn dry_run(api: &Namespaced, new: &Value, gone: &[&Pod]) -> Result<Option<
     }
 }
 
-/// The refusal by a quota that the API server has not named, because it stops at the first full one.
+/// Checks all quotas from their status, because the API server stops at the first one that is exceeded.
 async fn other_quotas(api: &Namespaced, new: &Value, gone: &[&Pod]) -> Result<Option<Failure>, Failure> {
     let quotas: Vec<ResourceQuota> = list_if_permitted(api).await?;
     let ranges: Vec<LimitRange> = list_if_permitted(api).await?;
@@ -87,7 +88,8 @@ async fn other_quotas(api: &Namespaced, new: &Value, gone: &[&Pod]) -> Result<Op
     Ok(shortage.map(Failure::OverQuota))
 }
 
-/// A role that was written for an earlier release must not stop rollouts.
+/// Lists a kind, and treats a denial as an empty list: an RBAC role written for an earlier release must not stop
+/// rollouts.
 async fn list_if_permitted<K: Kind>(api: &Namespaced) -> Result<Vec<K>, Failure> {
     match api.list("").await {
         Err(failure) if failure.is_denial() => Ok(Vec::new()),
@@ -95,8 +97,8 @@ async fn list_if_permitted<K: Kind>(api: &Namespaced) -> Result<Vec<K>, Failure>
     }
 }
 
-/// Whether a refusal would remain without the pods that are `gone` by then; `None` if the API server has not checked the new one. It checks
-/// quotas after all other rules, and the name last.
+/// Whether a refusal would persist once the pods in `gone` are deleted; `None` if the API server has not evaluated the
+/// new pod. The API server checks quotas after all other rules, and name conflicts last.
 fn is_lasting(failure: &Failure, gone: &[&Pod]) -> Option<bool> {
     let Failure::Api { error, .. } = failure else { return None };
     let kube::Error::Api(status) = &**error else { return None };

@@ -9,7 +9,8 @@ use dtkv_crds::{DtKvCluster, TlsMode, names};
 use kube::ResourceExt;
 
 impl Executor<'_> {
-    /// `adopt` is the id on existing volumes. Such a cluster keeps the default that it had, and its `groups`.
+    /// Records a new cluster id, or `adopt`, the id found on existing volumes. An adopted cluster keeps its earlier TLS
+    /// default and its number of `groups`.
     pub(super) async fn record_cluster_id(
         &self,
         adopt: Option<&str>,
@@ -30,7 +31,7 @@ impl Executor<'_> {
             }
         };
         match identity::change(self.api, cluster, record(default)).await {
-            // Older definitions know nothing of TLS.
+            // Older CRDs have no TLS fields.
             Err(failure) if !undeclared(&failure.to_string()).is_empty() => {
                 identity::change(self.api, cluster, record(None)).await
             }

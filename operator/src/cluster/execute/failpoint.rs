@@ -1,4 +1,5 @@
-//! Aborts the process at a chosen point, so that tests can show that it may fail anywhere.
+//! Failpoints: aborts the process at a chosen point, so that tests can show that the operator survives a crash
+//! anywhere.
 
 use parking_lot::Mutex;
 
@@ -10,7 +11,7 @@ pub const VARIABLE: &str = "DTKV_OPERATOR_DIE_AT";
 struct DieAt {
     /// `before-CreatePod`, `after-Bootstrap`, ..., or `any`.
     name: String,
-    /// 1 is the first time that it is reached.
+    /// Abort when the boundary is reached for the nth time, counting from 1.
     nth: u64,
 }
 
@@ -26,7 +27,7 @@ impl Failpoints {
     /// Parses `name` or `name:nth`, for example `before-CreatePod:2` or `any:17`.
     ///
     /// # Errors
-    /// The expected format.
+    /// A message that describes the expected format.
     pub fn parse(text: &str) -> Result<Failpoints, String> {
         let text = text.trim();
         if text.is_empty() {

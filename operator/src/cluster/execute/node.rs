@@ -9,8 +9,8 @@ use kube::ResourceExt;
 use serde_json::json;
 
 impl Executor<'_> {
-    /// Deletes a node's object. A node that never served is counted first, so that no later operator creates such nodes
-    /// forever.
+    /// Deletes a `DtKvNode`. A node that never served is first recorded as failed, so that the operator does not keep
+    /// creating such nodes forever.
     pub(super) async fn delete_node(&self, node: NodeId, cluster: &mut DtKvCluster) -> Result<(), Failure> {
         let object = self.node(node)?;
         if let Some(generation) = never_served::failed_for(&object, cluster) {
@@ -18,13 +18,14 @@ impl Executor<'_> {
                 kept.record_failed(node, generation);
                 Ok(())
             };
-            // Older definitions lack the field for it. Then the node stays and counts by its presence.
+            // This fails if an older CRD lacks the field. The node then stays, and counts as failed by its presence.
             identity::change(self.api, cluster, record).await?;
         }
         self.api.delete::<DtKvNode>(&object.name_any(), object.metadata.uid.as_deref()).await
     }
 
-    /// The annotation comes first, so that a node that says it has never joined cannot have.
+    /// Records the incarnation of a node's disk. The `joined` annotation is set first, so a node whose annotation is
+    /// still `false` has certainly never joined.
     pub(super) async fn record_incarnation(&self, node: NodeId, incarnation: &str) -> Result<(), Failure> {
         let object = self.node(node)?;
         if addition::read(&object).is_some_and(|addition| !addition.has_joined) {
@@ -36,7 +37,7 @@ impl Executor<'_> {
         self.record_in_node(node, None, Some(incarnation)).await
     }
 
-    /// Sets or changes the zone of a node. Older definitions forbid one or the other; then the node stays unchanged.
+    /// Sets or changes the zone of a node. Older CRDs forbid one or the other; the node then stays unchanged.
     pub(super) async fn set_zone(&self, node: NodeId, zone: &str) -> Result<(), Failure> {
         self.set(node, json!({"zone": zone}))
             .await

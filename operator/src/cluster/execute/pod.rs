@@ -25,8 +25,8 @@ impl Executor<'_> {
     }
 }
 
-/// The pod without the default requests, if its volume may bind it to one machine. If that machine had no room for
-/// them, the node could not return.
+/// Removes the default requests from a pod if its volume may pin it to one machine. If that machine lacked the capacity
+/// for them, the node could not return.
 pub(super) async fn for_volume(
     machines: &Machines,
     blueprint: &Blueprint<'_>,
@@ -64,7 +64,7 @@ mod tests {
     use kube::client::Body;
     use serde_json::json;
 
-    /// An API server whose quota has room for pods without requests only.
+    /// An API server whose quota admits only pods without requests.
     fn full() -> Namespaced {
         let service = tower::service_fn(|request: Request<Body>| async {
             let body = request.into_body().collect_bytes().await.map_err(std::io::Error::other)?;
@@ -89,7 +89,7 @@ mod tests {
         };
         let made = make(&cluster).await.expect("made").expect("a new one");
         assert_eq!(made.spec.expect("a specification").containers[0].resources, None);
-        // What the user asks for is not left out.
+        // The user's own requests are never removed.
         let requests = json!({"requests": {"memory": "1Gi"}});
         cluster.spec.resources = serde_json::from_value::<ResourceRequirements>(requests).expect("resources");
         let refusal = make(&cluster).await.expect_err("refused");

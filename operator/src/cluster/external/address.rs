@@ -10,19 +10,19 @@ use k8s_openapi::api::core::v1::{Pod, Service};
 use kube::ResourceExt;
 use std::collections::BTreeMap;
 
-/// Most addresses for the first connection.
+/// Maximum number of addresses for the first connection.
 const ENDPOINTS_MAX: usize = 3;
 
 /// The port of the Services.
 pub fn port(wanted: &Wanted) -> u16 {
     match wanted.type_ {
         ExternalType::LoadBalancer => wanted.port.unwrap_or(names::PORT_CLIENT),
-        // Here `port` is the port on the machines.
+        // With NodePort, `wanted.port` is the node port, not the Service's own.
         ExternalType::NodePort => names::PORT_CLIENT,
     }
 }
 
-/// The input for the addresses.
+/// Derives the external addresses from Services, pods and machines.
 pub(super) struct Addresses<'a> {
     pub wanted: &'a Wanted,
     pub objects: &'a Objects,
@@ -89,7 +89,7 @@ impl Addresses<'_> {
         Some(join(&host, port(self.wanted)))
     }
 
-    /// The port of a node's Service on the node's machine. A node without a pod keeps its last address.
+    /// The address of a node's NodePort Service on the node's machine. A node without a pod keeps its last address.
     fn on_machine(&self, id: NodeId, service: &Service, missing: &mut Vec<String>) -> Option<String> {
         let pod = self.objects.pods.get(&id).and_then(|pod| pod.spec.as_ref());
         let machine = pod.and_then(|spec| spec.node_name.as_deref());
@@ -114,7 +114,8 @@ impl Addresses<'_> {
         address
     }
 
-    /// Addresses for the first connection: its port is open on every machine, and the machines of the nodes are known.
+    /// The addresses of the bootstrap NodePort Service. Its port is open on every machine, so any machine of a node
+    /// will do.
     fn on_machines(&self, service: &Service, nodes: &BTreeMap<NodeId, String>) -> Vec<String> {
         let Some(port) = node_port(service) else { return Vec::new() };
         if let Some(host) = self.wanted.host(&self.cluster()) {

@@ -7,11 +7,11 @@ use dtkv_client::v1::ExternalAddress;
 use dtkv_operator_decide::observed::{Cluster, NodeId};
 use futures::{StreamExt, stream};
 
-/// Nodes to ask at the same time.
+/// Maximum number of nodes that are called concurrently.
 const AT_ONCE: usize = 64;
 
-/// Compares the addresses that each node has, and corrects them. If that fails, the node is reported as missing and the
-/// next reconcile tries again.
+/// Compares each node's list of external addresses with the desired one, and corrects it. A node where that fails is
+/// reported in `missing`, and the next reconcile tries again.
 pub async fn publish(
     context: &Context,
     objects: &mut Objects,

@@ -14,7 +14,7 @@ use kube::{Resource, ResourceExt};
 use std::collections::BTreeMap;
 use xxhash_rust::xxh3::xxh3_64;
 
-/// Services to process at the same time.
+/// Maximum number of Services that are applied concurrently.
 const AT_ONCE: usize = 16;
 
 /// The Services as they are in the API server.
@@ -73,10 +73,7 @@ async fn ensure_one(api: &Namespaced, wanted: Service) -> Result<Service, Failur
     if is_part_of(&json(&wanted), &json(&live)) { Ok(live) } else { api.apply(&wanted).await }
 }
 
-/// Deletes the Services. The one for the first connection is last, because it shows that others may exist.
-///
-/// # Errors
-/// When the API server refuses or does not answer.
+/// Deletes the Services. The bootstrap Service goes last, because its presence shows that others may exist.
 pub async fn remove(api: &Namespaced, objects: &Objects) -> Result<(), Failure> {
     let cluster = objects.cluster.name_any();
     for (id, node) in &objects.nodes {
@@ -94,7 +91,7 @@ async fn remove_one(api: &Namespaced, name: &str, owner: Option<&str>) -> Result
     }
 }
 
-/// The Service for the first connection. It leads to any ready node.
+/// The bootstrap Service, for a client's first connection. It selects any ready node.
 pub(super) fn first(cluster: &DtKvCluster, wanted: &External) -> Service {
     let name = cluster.name_any();
     let metadata = ObjectMeta {
@@ -102,7 +99,7 @@ pub(super) fn first(cluster: &DtKvCluster, wanted: &External) -> Service {
         labels: Some(names::cluster_labels(&name)),
         ..metadata(cluster, wanted.annotations(&name), cluster.controller_owner_ref(&()))
     };
-    let node_port = wanted.port.filter(|_| wanted.type_ == ExternalType::NodePort);
+    let node_port = if wanted.type_ == ExternalType::NodePort { wanted.port } else { None };
     let spec = ServiceSpec {
         selector: Some(names::node_selector(&name)),
         ports: Some(vec![port(wanted, node_port)]),

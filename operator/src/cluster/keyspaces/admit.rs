@@ -1,7 +1,7 @@
-//! Decides which objects fit the allowance of their namespace. Pure.
+//! Admission control: decides which `DtKvKeyspace` objects fit the allowance of their namespace. Pure.
 //!
-//! Only the catalog records what was granted. So data counts without its object, and room is free only after the
-//! catalog has changed.
+//! The catalog is the only record of granted capacity. So a keyspace counts against the allowance even without its
+//! object, and capacity is freed only once the catalog has changed.
 
 #[cfg(test)]
 mod tests;
@@ -22,7 +22,7 @@ use std::collections::BTreeMap;
 pub struct Sizes(BTreeMap<GroupId, u64>);
 
 impl Sizes {
-    /// The largest replica counts, because a new one is still empty.
+    /// Takes the size of each shard's largest replica, because a new replica is still empty.
     pub fn of(replicas: &[GroupStatus]) -> Sizes {
         let mut sizes = Sizes::default();
         for replica in replicas.iter().filter(|replica| replica.of_keyspaces) {
@@ -37,14 +37,14 @@ impl Sizes {
     }
 }
 
-/// Both by the name of the keyspace.
+/// The result of admission, by keyspace name.
 #[derive(Default)]
 pub struct Admitted {
     pub wanted: BTreeMap<String, Wanted>,
     pub refused: BTreeMap<String, Finding>,
 }
 
-/// What some keyspaces take together.
+/// The resources that a set of keyspaces uses.
 #[derive(Clone, Copy, Default)]
 struct Taken {
     keyspaces: usize,
@@ -111,7 +111,8 @@ pub fn admit(
     admitted
 }
 
-/// Usage counts too, or a team could fill a keyspace, lower its quota, and create the next.
+/// The bytes that a keyspace counts against the allowance: the larger of quota and usage. Otherwise a tenant could fill
+/// a keyspace, lower its quota, and create the next one.
 fn charge(entry: &Keyspace, sizes: &Sizes) -> u64 {
     entry.quota_bytes.max(sizes.used(entry))
 }
@@ -137,7 +138,8 @@ fn wish(object: &DtKvKeyspace) -> Result<Wanted, Finding> {
     })
 }
 
-/// An empty keyspace must not take the place of one that the object has had, unless `spec.destroy` has named that.
+/// Refuses an object whose keyspace has vanished from the catalog, so that an empty one does not silently replace it.
+/// `spec.destroy` lifts this check.
 fn check_not_lost(object: &DtKvKeyspace, catalog: &Catalog) -> Result<(), Finding> {
     let had_one = object.status.as_ref().is_some_and(|status| status.shards.is_some());
     if !had_one || object.asks_to_destroy() || catalog.entry(&object.keyspace()).is_some() {
@@ -149,7 +151,7 @@ fn check_not_lost(object: &DtKvKeyspace, catalog: &Catalog) -> Result<(), Findin
     Err((LOST, message.to_owned()))
 }
 
-/// What a wish takes beyond that which its keyspace has.
+/// The additional resources that `wanted` needs beyond those of its existing keyspace.
 fn growth(
     wanted: &Wanted,
     entry: Option<&Keyspace>,

@@ -14,7 +14,7 @@ use std::collections::BTreeMap;
 /// Values by key; `None` for a key that must not exist.
 pub type Data = BTreeMap<&'static str, Option<String>>;
 
-/// The keys are names of environment variables and of files at once.
+/// The content of the ConfigMap. Its keys serve both as environment variables and as file names.
 pub fn data(object: &DtKvKeyspace, trust: [(&'static str, Option<&str>); 2]) -> Data {
     let (namespace, cluster) = object.cluster();
     let mut data = Data::from([
@@ -26,7 +26,8 @@ pub fn data(object: &DtKvKeyspace, trust: [(&'static str, Option<&str>); 2]) -> 
     data
 }
 
-/// Creates or updates the ConfigMap. It does not use apply, which would take over one that appears meanwhile.
+/// Creates or updates the ConfigMap. Avoids server-side apply, which would take over a foreign ConfigMap that appears
+/// meanwhile.
 pub async fn keep(api: &Namespaced, object: &DtKvKeyspace, data: &Data) -> Result<(), Failure> {
     let (own, name) = (object.name_any(), names::keyspace_config(&object.name_any()));
     let Some(live) = api.get::<ConfigMap>(&name).await? else {
@@ -41,9 +42,12 @@ pub async fn keep(api: &Namespaced, object: &DtKvKeyspace, data: &Data) -> Resul
         let made = api.create_from::<ConfigMap>(&map).await?;
         return made.map(drop).ok_or_else(|| Failure::Outdated(format!("ConfigMap {name} already exists")));
     };
-    // Tools that restore objects remove their owners.
-    let has_label = live.labels().get(names::LABEL_KEYSPACE) == Some(&own);
-    if !controller(&live).map_or(has_label, |uid| object.metadata.uid.as_deref() == Some(uid)) {
+    let is_ours = match controller(&live) {
+        Some(uid) => object.metadata.uid.as_deref() == Some(uid),
+        // Tools that restore objects remove their owners.
+        None => live.labels().get(names::LABEL_KEYSPACE) == Some(&own),
+    };
+    if !is_ours {
         return Err(Failure::Foreign(format!(
             "ConfigMap {name} does not belong to this object; delete or rename the ConfigMap"
         )));

@@ -1,4 +1,4 @@
-//! What `spec.history` asks for, and what the status shows of a history. Pure.
+//! Parses `spec.history`, and computes the history's status. Pure.
 //!
 //! An object without the field leaves the history alone, so that no adoption, restore, misspelt field or rollback of a
 //! manifest erases it.
@@ -18,7 +18,7 @@ use jiff::Timestamp;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use std::collections::BTreeMap;
 
-/// The limits that an object asks for; None if the history is to stay as it is.
+/// The history limits that an object specifies; `None` if the history is to stay as it is.
 pub fn wish(object: &DtKvKeyspace) -> Result<Option<HistoryLimits>, Finding> {
     let invalid =
         || (INVALID, "spec.history needs an age like 90d, and its size is from 64Ki to 1Gi".to_owned());
@@ -41,7 +41,7 @@ fn shown(object: &DtKvKeyspace) -> Option<&KeyspaceHistoryStatus> {
     object.status.as_ref()?.history.as_ref()
 }
 
-/// What the leaders of shards report; None for one that keeps no history.
+/// The history status that each shard's leader reports; `None` for a shard that keeps no history.
 #[derive(Default)]
 pub struct Histories(BTreeMap<GroupId, Option<HistoryStatus>>);
 
@@ -60,8 +60,8 @@ impl Histories {
         self.0.range(entry.group_ids()).any(|(_, history)| history.and_then(|it| it.limits) != wanted)
     }
 
-    /// The next status. Small changes of the figures are left out, so that it is not written all the time, and so are all
-    /// without `updates_usage`.
+    /// The next history status. To avoid constant writes, the figures ignore small changes, and once set they change
+    /// only if `updates_usage` is true.
     pub fn status(
         &self,
         object: &DtKvKeyspace,
@@ -88,7 +88,7 @@ fn set_figures(status: &mut KeyspaceHistoryStatus, view: &HistoryView, now: Time
     if status.used_bytes.abs_diff(view.used_bytes) > status.used_bytes / 32 {
         status.used_bytes = view.used_bytes;
     }
-    // A status has whole seconds, and the one before the horizon cannot be read.
+    // A status has whole seconds. Round up, because times before the horizon cannot be read.
     let horizon = view.horizon_ms.div_ceil(1_000) as i64;
     let is_close =
         |shown: &Time| shown.0.as_second().abs_diff(horizon) <= now.as_second().abs_diff(horizon) / 32;

@@ -1,7 +1,7 @@
-//! The rate limits that follow from objects and allowances, and what the status shows of them. Pure.
+//! Computes the rate limits of keyspaces from their objects and allowances, and reports them in the status. Pure.
 //!
-//! A team must not escape its maximum by deleting its object or having it refused. So the maximum applies to every
-//! keyspace of the namespace, whatever admission decides.
+//! A tenant must not escape its maximum by deleting its object or getting it refused. So the maximum applies to every
+//! keyspace of the namespace, regardless of admission.
 
 #[cfg(test)]
 mod tests;
@@ -19,7 +19,7 @@ use std::collections::BTreeMap;
 /// The message for a keyspace with limits that a node would ignore.
 pub const TOO_OLD: &str = "this keyspace or its allowance has rate limits, which nodes up to 0.25.0 do not enforce; ask the \
                            cluster's owner to raise spec.version, or wait for the upgrade to finish";
-/// Catches 0, which nodes take as no limit, and a forgotten unit.
+/// The lowest valid byte rate. It catches 0, which nodes treat as unlimited, and a forgotten unit.
 const BYTES_MIN: u64 = 1 << 10;
 
 /// The rate limits of an allowance.
@@ -75,7 +75,8 @@ fn specified(object: &DtKvKeyspace) -> Result<Rates, Finding> {
     parse("spec.rateLimits", object.spec.rate_limits.as_ref()).map_err(|why| (INVALID, why))
 }
 
-/// Checks that an object gets the limits that it specifies. No limit stands in the way of destroying a keyspace.
+/// Checks that an object's rate limits are valid and within its allowance. An object that destroys its keyspace always
+/// passes.
 pub fn check(object: &DtKvKeyspace, allowance: &Allowance) -> Result<(), Finding> {
     if object.asks_to_destroy() {
         return Ok(());
@@ -98,8 +99,8 @@ pub fn check(object: &DtKvKeyspace, allowance: &Allowance) -> Result<(), Finding
     Ok(())
 }
 
-/// The limits that the keyspaces of the allowed namespaces are to have, by name. Without a valid object, a keyspace keeps its
-/// limits up to the maximum. An invalid allowance changes none.
+/// The desired rate limits of all keyspaces in the allowed namespaces, by name. A keyspace without a valid object keeps
+/// its current limits, capped at the maximum. Keyspaces with an invalid allowance are left unchanged.
 pub fn wanted(
     objects: &[DtKvKeyspace],
     allowances: &[Allowance],

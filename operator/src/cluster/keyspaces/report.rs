@@ -17,37 +17,37 @@ use kube::{Resource, ResourceExt};
 use std::collections::{BTreeMap, BTreeSet};
 use xxhash_rust::xxh3::xxh3_64;
 
-/// Objects to serve at the same time.
+/// Maximum number of objects that are processed concurrently.
 const AT_ONCE: usize = 16;
-/// Least time between two updates of the usage, each of which causes another reconcile.
+/// Minimum time between two updates of the usage, because each status write triggers another reconcile.
 const USAGE_INTERVAL: Seconds = 10;
 /// Time after which unchanged ConfigMaps are read again.
 const CHECK_INTERVAL: Seconds = 60;
 /// The message while no cause of a wait is known.
 const WAITING: &str = "waiting for the cluster";
 
-/// What spares the API server a request for each keyspace in each reconcile.
+/// A cache across reconciles, which avoids an API request for each keyspace in each reconcile.
 #[derive(Clone, Debug, Default)]
 pub struct Reported {
     usage_at: Seconds,
     checked_at: Seconds,
-    /// Hashes of the ConfigMaps that were correct since then.
+    /// Hashes of the ConfigMaps that were verified since `checked_at`.
     config_maps: BTreeSet<u64>,
 }
 
-/// The result of a reconcile.
+/// The results of a reconcile, from which the keyspace reports are written.
 pub struct Report<'a> {
-    /// Remembers [`Reported`].
+    /// Holds the [`Reported`] cache.
     pub context: &'a Context,
     /// The objects of the cluster.
     pub objects: &'a Objects,
-    /// Its catalog and shards.
+    /// The observed cluster, with its catalog and shards.
     pub observed: &'a Cluster,
-    /// What the decisions wait for, by keyspace.
+    /// What the operator is waiting for, by keyspace.
     pub waits: &'a BTreeMap<String, String>,
     /// Whether the cluster is paused, or has work that has not stalled.
     pub is_wait_expected: bool,
-    /// Its rules and CAs.
+    /// The cluster's access rules and CAs.
     pub security: ForKeyspaces<'a>,
 }
 
@@ -77,8 +77,10 @@ impl Report<'_> {
         match self.observed.catalog.entry(&keyspace) {
             Some(entry) if entry.state() == State::Destroying => status::clear_figures(&mut wanted),
             Some(entry) => {
-                let shown = wanted.used_bytes.filter(|_| !updates_usage);
-                let used = shown.unwrap_or_else(|| self.objects.keyspaces.sizes.used(entry));
+                let used = match wanted.used_bytes {
+                    Some(shown) if !updates_usage => shown,
+                    _ => self.objects.keyspaces.sizes.used(entry),
+                };
                 status::set_figures(&mut wanted, entry, used, self.serving(entry));
                 let histories = &self.objects.keyspaces.histories;
                 wanted.history = histories.status(object, entry, updates_usage, Timestamp::now());
@@ -90,7 +92,8 @@ impl Report<'_> {
         }
         self.report_restore(object, &mut wanted).await;
         let mut ready = self.check_store(object).and_then(|()| self.check_rules(object));
-        // New pods wait for the ConfigMap. Running ones need new CAs, whatever else is wrong.
+        // New pods wait for the ConfigMap, so create it only when ready. Once it exists, always update it: running pods
+        // need new CAs.
         if ready.is_ok() || wanted.config_map.is_some() {
             match self.publish(&api, object).await {
                 Ok(()) => wanted.config_map = Some(names::keyspace_config(&object.name_any())),
@@ -106,10 +109,12 @@ impl Report<'_> {
         }
     }
 
-    /// The event is about the cluster, because the operator may not write events in the namespaces of teams.
+    /// Warns if a keyspace was missing from the restored backup. The event goes to the cluster's object, because the
+    /// operator may not write events in tenants' namespaces.
     async fn report_restore(&self, object: &DtKvKeyspace, status: &mut DtKvKeyspaceStatus) {
         let cluster = &self.objects.cluster;
-        let warning = restored::warning(object, cluster, self.observed).filter(|_| self.knows_catalog());
+        let warning =
+            if self.knows_catalog() { restored::warning(object, cluster, self.observed) } else { None };
         restored::set(status, object, self.observed, warning.as_deref());
         if let Some(warning) = warning {
             let about = cluster.object_ref(&());
@@ -117,7 +122,8 @@ impl Report<'_> {
         }
     }
 
-    /// A silent node, or a backup that is being restored, may have a catalog that no other node knows.
+    /// Whether the observed catalog, or its absence, can be trusted. A silent node, or a backup that is being restored,
+    /// may have a catalog that no other node knows.
     fn knows_catalog(&self) -> bool {
         let mut nodes = self.observed.nodes.values().filter(|node| node.object.is_some());
         self.observed.identity.bootstrapped
@@ -136,7 +142,8 @@ impl Report<'_> {
             .sum()
     }
 
-    /// Whether the catalog or a shard lacks the limits of the object. Pods wait for them, so that every write is recorded.
+    /// Whether the catalog or a shard has yet to apply the object's history limits. Pods wait for that, so that every
+    /// write is recorded.
     fn lacks_history(&self, entry: &Keyspace) -> bool {
         let wanted = self.observed.keyspaces.get(&entry.name).and_then(|wanted| wanted.history);
         wanted.is_some() && (wanted != entry.history || self.objects.keyspaces.histories.lag_behind(entry))
@@ -191,7 +198,8 @@ impl Report<'_> {
         })
     }
 
-    /// Once the rules of a generation are loaded, those of other teams do not make the object wait again.
+    /// Checks that the nodes have loaded the access rules. Once they have for this generation, changes by other tenants
+    /// do not make the object unready again.
     fn check_rules(&self, object: &DtKvKeyspace) -> Result<(), Finding> {
         let ready = object.status.as_ref().and_then(|it| condition::get(&it.conditions, condition::READY));
         let were_loaded = ready.is_some_and(|it| {
@@ -235,8 +243,9 @@ impl Report<'_> {
     }
 }
 
-/// The entry keeps the last decision on a split, which may be about an earlier specification. So a present obstacle
-/// comes first. Nodes finish a split that has begun, whatever the operator waits for.
+/// Explains why a keyspace has fewer shards than specified. A running split comes first, because nodes finish it
+/// regardless of the operator. Next is a current obstacle, because the entry's last split decision may refer to an
+/// earlier specification.
 fn too_few_shards(entry: &Keyspace, wanted: u32, obstacle: Option<&str>) -> Finding {
     let (reason, why) = match (entry.split(), obstacle, entry.growth_note()) {
         (Some(_), _, growth) => ("Splitting", growth.unwrap_or_default()),

@@ -1,7 +1,7 @@
 //! Finds the keyspaces that the restore of a cluster did not bring back. Pure.
 //!
-//! Git and Velero restore an object without its status, so it cannot be distinguished from that of a new keyspace.
-//! Refusing it would block every first deployment. So its keyspace is created, with a warning that stays in its status.
+//! GitOps tools and Velero restore an object without its status, so it looks like that of a new keyspace. Refusing it
+//! would block every first deployment. So the keyspace is created empty, with a warning that stays in its status.
 
 use dtkv_client::v1::keyspace::State;
 use dtkv_crds::condition::{self, RESTORED, Status};
@@ -12,7 +12,7 @@ use kube::ResourceExt;
 
 /// The reason of the condition and of the event.
 pub const NOT_RESTORED: &str = "KeyspaceNotRestored";
-/// An object that is created this long after the restore counts as new.
+/// An object that is created more than this long after the restore counts as new.
 const RECOVERY_PERIOD: SignedDuration = SignedDuration::from_hours(24);
 
 /// The warning for an object whose keyspace is about to begin empty in a restored cluster.

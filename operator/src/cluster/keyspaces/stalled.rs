@@ -1,8 +1,8 @@
 //! The condition `Stalled` of a `DtKvKeyspace`. Pure.
 //!
-//! Tools may roll back or uninstall on it, and Git may bring a missing cluster or allowance a moment later. So only an
-//! invalid specification stalls at once, and any other cause after a timeout. The time of the condition is the start of
-//! that timeout, which therefore survives a restart of the operator.
+//! Deployment tools may roll back or uninstall when `Stalled` is true, and GitOps may deliver a missing cluster or
+//! allowance a moment later. So only an invalid specification stalls at once, and any other cause after a timeout. The
+//! timeout starts at the condition's `lastTransitionTime`, so it survives a restart of the operator.
 
 use super::Finding;
 use super::status::{DESTROYED, INVALID, SERVING, UNKNOWN};
@@ -12,12 +12,13 @@ use dtkv_operator_decide::decide::progress::STALLED_AFTER;
 use dtkv_operator_decide::decision::{Decision, Truth};
 use jiff::Timestamp;
 
-/// The reason while the timeout does not run.
+/// The reason while the timeout is suspended, because the cluster is expected to be busy.
 const WAITING_FOR_CLUSTER: &str = "WaitingForCluster";
-/// The owner of the cluster has set a limit that the object exceeds. Only a higher one in the same sync ends that unasked.
+/// The reason if the object exceeds its allowance. That resolves by itself only if the same GitOps sync raises the
+/// allowance, so its timeout is short.
 const EXCEEDED: &str = "AllowanceExceeded";
 const EXCEEDED_SECONDS_MAX: i64 = 10;
-/// The reasons of `Ready` that the work of the cluster may end. A restore, an upgrade or a split can take hours.
+/// The reasons of `Ready` that the cluster's own work may resolve. A restore, an upgrade or a split can take hours.
 const ENDED_BY_CLUSTER: [&str; 11] = [
     UNKNOWN,
     "ChangingHistory",

@@ -8,16 +8,16 @@ use jiff::Timestamp;
 
 /// The reason for which `Ready` is unknown.
 pub const UNKNOWN: &str = "CatalogUnknown";
-/// The reason of an object whose keyspace is gone. Its figures stay, as the record that it had one.
+/// The reason if an object's keyspace has vanished. Its figures stay in the status, as evidence that it had one.
 pub const LOST: &str = "KeyspaceLost";
-/// The reason for which it is true.
+/// The reason for which `Ready` is true.
 pub const SERVING: &str = "Serving";
 /// The reason of an object whose `spec.destroy` has been carried out.
 pub const DESTROYED: &str = "Destroyed";
-/// The reason for a mistake in the object itself.
+/// The reason if the object itself is invalid.
 pub const INVALID: &str = "Invalid";
 
-/// The last status, for the current generation.
+/// The object's current status, with `observedGeneration` and the keyspace name brought up to date.
 pub fn of(object: &DtKvKeyspace) -> DtKvKeyspaceStatus {
     let mut status = object.status.clone().unwrap_or_default();
     (status.observed_generation, status.keyspace) = (object.metadata.generation, Some(object.keyspace()));
@@ -47,7 +47,8 @@ pub fn clear_figures(status: &mut DtKvKeyspaceStatus) {
     status.conditions.retain(|it| it.type_ != WITHIN_QUOTA);
 }
 
-/// Small changes of the usage are left out, so that the status is not written all the time.
+/// Sets usage, quota and shard counts. Ignores small changes of the usage, so that the status is not written all the
+/// time.
 pub fn set_figures(status: &mut DtKvKeyspaceStatus, entry: &Keyspace, measured: u64, serving: u32) {
     status.growth = entry.growth_note();
     let quota = Some(entry.quota_bytes).filter(|quota| *quota > 0);

@@ -1,5 +1,5 @@
-//! Writes the status of the `DtKvKeyspace` objects that no cluster reads. It runs apart from all reconciles, so a
-//! namespace without an allowance cannot delay one.
+//! Writes the status of orphaned `DtKvKeyspace` objects, which no cluster's reconcile reads. This loop is separate from
+//! the reconciles, so a namespace without an allowance cannot delay them.
 
 use super::{Finding, PAGE, status};
 use crate::api::{Cursor, Lean, Named, Namespaced};
@@ -12,19 +12,19 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 const INTERVAL: Duration = Duration::from_secs(10);
-/// Time that another operator gets to write the first status.
+/// How long another operator gets to write an object's first status.
 const UNCLAIMED: SignedDuration = SignedDuration::from_mins(1);
-/// The reason of an object for which none has.
+/// The reason of an object that no operator has claimed.
 const NOT_MANAGED: &str = "NotManaged";
 
 /// The allowances of clusters by namespace and name; `None` if there is no such cluster.
 type Clusters = BTreeMap<(String, String), Option<Vec<Allowance>>>;
 
-/// Never returns. `managed` has the namespaces of this operator, or `None` for all.
+/// Reports on orphaned objects forever. `managed` lists this operator's namespaces; `None` stands for all.
 pub async fn keep_reporting(context: &Context, managed: &[Option<String>]) {
     let api = Namespaced::new(context.client.clone(), "", context.metrics.clone());
     loop {
-        // Clusters report a missing definition or permission.
+        // Ignore errors: the clusters' own conditions report a missing CRD or permission.
         if report(&api, managed).await.is_err_and(|failure| failure.is_denial()) {
             for namespace in managed.iter().flatten() {
                 let _ = report(&api.within(namespace), managed).await;
@@ -93,7 +93,7 @@ async fn finding(
 async fn write(api: &Namespaced, object: &DtKvKeyspace, finding: Finding) {
     let mut wanted = status::of(object);
     wanted.enforced = None;
-    // They show that the object has had a keyspace, in case its cluster comes back empty.
+    // Keep `shards` as evidence that the object has had a keyspace, in case its cluster comes back empty.
     let shards = wanted.shards;
     status::clear_figures(&mut wanted);
     wanted.shards = shards;
@@ -101,7 +101,8 @@ async fn write(api: &Namespaced, object: &DtKvKeyspace, finding: Finding) {
     if object.status.as_ref() == Some(&wanted) {
         return;
     }
-    // With its version, because the cluster may have appeared and reported meanwhile.
+    // Write conditionally on the resource version, because the cluster may have appeared and written a status
+    // meanwhile.
     let (api, version) = (api.within(&object.namespace().unwrap_or_default()), object.resource_version());
     let written = api
         .apply_status::<Named<DtKvKeyspace>>(

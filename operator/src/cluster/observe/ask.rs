@@ -16,7 +16,7 @@ use dtkv_operator_decide::ops::shards_to_confirm;
 use futures::{StreamExt, stream};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Parallel requests for one cluster.
+/// Maximum number of concurrent requests for one cluster.
 const AT_ONCE: usize = 64;
 
 /// The answers of the nodes.
@@ -38,8 +38,8 @@ struct NodeAnswer {
     nodes: ListNodesResponse,
 }
 
-/// Asks all nodes, by id and address. With `confirm`, every leader contacts a quorum before it answers, which wakes
-/// sleeping groups. Otherwise a leader counts as confirmed if it has heard from a quorum recently.
+/// Queries all nodes, by id and address. With `confirm`, every leader contacts a quorum before it answers, which wakes
+/// quiescent groups. Otherwise a leader counts as confirmed if it has heard from a quorum recently.
 pub async fn ask(
     stores: &Stores,
     cluster: &str,
@@ -79,7 +79,8 @@ pub async fn ask(
     add_reported_commits(&mut leaders, &answers.replicas);
     for (group, status) in leaders {
         let mut leader = leader(&status);
-        // The leader still hears the node of a starved voter, but cannot commit with it.
+        // The leader still hears from a starved voter's node, but cannot commit with that voter. Treat it as
+        // unreachable.
         for (_, peer) in leader.peers.iter_mut().filter(|(node, _)| starved.contains(&(group, **node))) {
             peer.contact_ms = u64::MAX;
         }
@@ -88,15 +89,15 @@ pub async fn ask(
     if let Some(any) = knows_catalog {
         let leader =
             answers.groups.get(&CATALOG_GROUP).and_then(|group| nodes.get(&group.leader.as_ref()?.node));
-        // Without a leader, the copy of a node may be of any age.
+        // Without a known leader, ask for a confirmed read, because a node's local copy may be arbitrarily stale.
         let call = leader.unwrap_or(&nodes[&any]).list_keyspaces(confirm || leader.is_none());
         answers.catalog = Catalog::new(true, stores.count("ListKeyspaces", call).await.ok());
     }
     answers
 }
 
-/// Adds the samples that splits depend on to an observation without confirmation. Asking for one wakes the shard, so
-/// only keyspaces that need a split are asked. A leader that does not answer leaves its shard without a sample.
+/// Adds the usage samples that split decisions need to an unconfirmed observation. Sampling wakes a quiescent shard, so
+/// only keyspaces that need a split are asked. A shard whose leader does not answer gets no sample.
 pub async fn add_samples(
     stores: &Stores,
     uid: &str,
@@ -121,7 +122,8 @@ pub async fn add_samples(
     }
 }
 
-/// The replica of each group that leads in the highest term. A replaced generation may have had higher ones.
+/// For each group, the replica that claims leadership in the highest term. Ignores replicas of a replaced generation,
+/// whose terms may be higher.
 fn claims(answers: &Answers) -> BTreeMap<GroupId, GroupStatus> {
     let mut claims: BTreeMap<GroupId, GroupStatus> = BTreeMap::new();
     for status in answers.replicas.iter().filter(|status| status.role() == Role::Leader) {
@@ -147,8 +149,8 @@ async fn ask_node(stores: &Stores, id: NodeId, node: &NodeAdmin) -> Option<NodeA
     let groups = stores.count("ListGroups", with_shards.list_groups());
     let nodes = stores.count("ListNodes", node.list_nodes());
     let (groups, nodes) = futures::future::try_join(groups, nodes).await.ok()?;
-    // The replicas of a node that shuts down look failed, and a recovery would pass over their data. The stop may have
-    // begun after the first question.
+    // The replicas of a node that is shutting down look failed, and a recovery would then ignore their data. The
+    // shutdown may have begun after the first request, so ask again.
     if groups.groups.iter().any(|status| !status.failure.is_empty()) {
         let health = stores.count("Identity", node.identity()).await.ok()?.health;
         if health.is_some_and(|health| health.stopping) {
@@ -176,8 +178,9 @@ async fn leaders(
     stream::iter(questions).buffer_unordered(AT_ONCE).filter_map(|answer| async { answer }).collect().await
 }
 
-/// A leader of 0.24.0 or earlier that was just woken reports followers without entries. A follower in the same term has
-/// the leader's log as far as it knows it to be committed.
+/// Raises the leaders' `match_index` of each follower to the commit index that the follower reports. A leader of 0.24.0
+/// or earlier that was just woken reports its followers as having no entries. This is safe because, in the same term, a
+/// follower's committed log matches the leader's.
 fn add_reported_commits(leaders: &mut BTreeMap<GroupId, GroupStatus>, replicas: &[GroupStatus]) {
     for replica in replicas.iter().filter(|replica| !replica.gone_back) {
         let Some(leader) = leaders.get_mut(&replica.group_id) else { continue };

@@ -52,7 +52,10 @@ fn oom_killed_at(pod: &KubePod) -> Option<Seconds> {
     let node = containers.find(|container| container.name == names::CONTAINER_NODE)?;
     let ended =
         [&node.state, &node.last_state].into_iter().flatten().find_map(|state| state.terminated.as_ref())?;
-    ended.finished_at.as_ref().filter(|_| ended.reason.as_deref() == Some("OOMKilled")).map(seconds)
+    if ended.reason.as_deref() != Some("OOMKilled") {
+        return None;
+    }
+    ended.finished_at.as_ref().map(seconds)
 }
 
 fn condition<'a>(pod: &'a KubePod, kind: &str) -> Option<&'a PodCondition> {
@@ -68,7 +71,7 @@ fn pinned_to(pod: &KubePod, topology_key: &str) -> Option<String> {
     let affinity = pod.spec.as_ref()?.affinity.as_ref()?.node_affinity.as_ref()?;
     let required = affinity.required_during_scheduling_ignored_during_execution.as_ref()?;
     let zones = machines::allowed(required, topology_key);
-    zones.first().filter(|_| zones.len() == 1).cloned()
+    if zones.len() == 1 { zones.first().cloned() } else { None }
 }
 
 /// Since when the scheduler has found no machine for the pod. Excludes pods that it has not tried yet or that

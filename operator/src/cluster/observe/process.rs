@@ -1,11 +1,10 @@
-//! Finds out whether the process of a pod runs, if its machine reports.
+//! Determines whether the process of a pod is running. That is unknown while its machine does not report.
 
 use crate::machines::Machine;
 use dtkv_crds::names;
 use dtkv_operator_decide::observed::Process;
 use k8s_openapi::api::core::v1::Pod;
 
-/// The state of the process of a pod.
 pub fn process(pod: &Pod, is_ready: bool, machine: &Machine) -> Process {
     let is_placed =
         pod.spec.as_ref().and_then(|spec| spec.node_name.as_deref()).is_some_and(|at| !at.is_empty());

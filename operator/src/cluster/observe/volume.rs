@@ -58,7 +58,7 @@ async fn view(
     let retired = identity::is_retired(claim);
     // A volume in use exists, even if the labels of its machine have changed. The machine of a retired volume does not
     // matter.
-    let sought = affinity.as_ref().filter(|_| !retired && !is_in_use);
+    let sought = if retired || is_in_use { None } else { affinity.as_ref() };
     let is_claim_lost = status.phase.as_deref() == Some("Lost");
     let (zone, zones) = match &affinity {
         Some(affinity) => zones(machines.zones_of(affinity, topology_key)),
@@ -89,7 +89,8 @@ async fn view(
 /// The zone of a volume if it has exactly one, and all its zones if each of its machines has one.
 fn zones(found: BTreeSet<Option<String>>) -> (Option<String>, BTreeSet<String>) {
     let all: BTreeSet<String> = found.iter().cloned().collect::<Option<_>>().unwrap_or_default();
-    (all.first().filter(|_| all.len() == 1).cloned(), all)
+    let only = if all.len() == 1 { all.first().cloned() } else { None };
+    (only, all)
 }
 
 #[cfg(test)]

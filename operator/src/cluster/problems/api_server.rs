@@ -1,5 +1,5 @@
-//! Recent refusals of the API server. Each request is retried separately with a growing delay, and does not delay
-//! anything else.
+//! Tracks requests that the API server has refused. Each request has its own exponential backoff, so that one refusal
+//! does not delay anything else.
 
 use crate::backoff;
 use crate::failure::Failure;
@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::time::{Duration, Instant};
 
-/// Interval between retries of something that a cluster can do without.
+/// Retry interval for optional requests that were denied.
 const SELDOM: Duration = Duration::from_secs(600);
 
 /// A request to the API server.
@@ -30,7 +30,7 @@ pub enum ApiRequest {
     Budget,
     /// Lower requests of volume claims whose volumes could not grow.
     LowerRequests,
-    /// Fields of the status that earlier definitions lack.
+    /// Fields of the status that earlier CRDs lack.
     NewFields,
     /// Services for clients outside the Kubernetes cluster.
     External,
@@ -56,9 +56,9 @@ impl fmt::Display for ApiRequest {
 }
 
 impl ApiRequest {
-    /// Whether a cluster can do without it. These requests only matter if a machine fails or a tool prunes objects, and
-    /// they are refused by earlier roles (changes of pods), earlier Kubernetes versions (lower volume requests) and
-    /// earlier definitions (new fields).
+    /// Whether a cluster can do without this request. These requests matter only if a machine fails or a tool prunes
+    /// objects. They are refused by earlier RBAC roles (changes of pods), earlier Kubernetes versions (lower volume
+    /// requests) and earlier CRDs (new fields).
     fn is_dispensable(&self) -> bool {
         use ApiRequest::{Evictable, LowerRequests, NewFields, Refresh, SyncOptions, Tolerations};
         matches!(self, Tolerations | Evictable | Refresh | SyncOptions | LowerRequests | NewFields)
@@ -77,12 +77,12 @@ struct Refusal {
 pub struct Refusals(BTreeMap<ApiRequest, Refusal>);
 
 impl Refusals {
-    /// Whether there are no refusals that matter.
+    /// Whether there are no refusals, apart from those of optional requests.
     pub fn is_empty(&self) -> bool {
         self.0.keys().all(ApiRequest::is_dispensable)
     }
 
-    /// Records a failure if the API server caused it.
+    /// Records a failure and starts its backoff, if the API server refused the request.
     pub fn note(&mut self, asked: ApiRequest, failure: &Failure, now: Instant) {
         if !failure.is_refusal() {
             return;
@@ -90,16 +90,16 @@ impl Refusals {
         let failures = self.0.get(&asked).map_or(0, |refusal| refusal.failures).saturating_add(1);
         let is_seldom = asked.is_dispensable() && (failure.is_denial() || asked == ApiRequest::NewFields);
         let delay = if is_seldom { SELDOM } else { backoff::delay(failures, rand::random()) };
-        // Each answer names only one of the fields that the definitions lack.
-        let earlier = self.held(&asked, now).filter(|_| asked == ApiRequest::NewFields);
+        // Each refusal names only one of the fields that the CRD lacks, so accumulate the messages.
+        let earlier = if asked == ApiRequest::NewFields { self.held(&asked, now) } else { None };
         let why = format!("{}{failure}", earlier.unwrap_or_default());
         self.0.insert(asked, Refusal { failures, until: now + delay, why });
     }
 
-    /// Does the work, unless it was refused recently and its delay has not passed.
+    /// Runs `work`, unless the request is still backing off from a refusal.
     ///
     /// # Errors
-    /// The refusal.
+    /// The message of the new failure, or of the earlier refusal.
     pub async fn attempt(
         &mut self,
         asked: ApiRequest,
@@ -113,24 +113,24 @@ impl Refusals {
             return Ok(());
         };
         let is_news = !asked.is_dispensable() || !self.0.contains_key(&asked);
-        match failure.is_not_permitted() {
-            _ if !is_news => {}
-            true => {
-                tracing::warn!(%asked, %failure, "cannot update; the role in the operator's chart permits it")
+        if is_news {
+            if failure.is_not_permitted() {
+                tracing::warn!(%asked, %failure, "cannot update; the role in the operator's chart permits it");
+            } else {
+                tracing::warn!(%asked, %failure, "cannot update");
             }
-            false => tracing::warn!(%asked, %failure, "cannot update"),
         }
         self.note(asked, &failure, Instant::now());
         Err(failure.to_string())
     }
 
-    /// The last refusal of a request whose delay has not passed.
+    /// The message of a request's last refusal, while the request is backing off.
     pub fn held(&self, asked: &ApiRequest, now: Instant) -> Option<&str> {
         self.0.get(asked).filter(|refusal| now < refusal.until).map(|refusal| refusal.why.as_str())
     }
 
-    /// The steps to carry out now. A delayed step also delays later steps for the same subject, as if it had failed.
-    /// Forgets refusals of steps that are no longer wanted.
+    /// Removes the steps that are backing off. Such a step also holds back later steps for the same subject, as if it
+    /// had failed. Forgets refusals of steps that are no longer wanted.
     pub fn pass(&mut self, steps: Vec<Step>, now: Instant) -> Vec<Step> {
         let wanted: BTreeSet<ApiRequest> = steps.iter().map(ApiRequest::from).collect();
         self.0.retain(|asked, _| !matches!(asked, ApiRequest::Step(_)) || wanted.contains(asked));
@@ -144,13 +144,13 @@ impl Refusals {
         steps.into_iter().filter(|step| is_free(step)).collect()
     }
 
-    /// Ends all delays.
+    /// Ends every backoff.
     #[cfg(test)]
     pub fn expire(&mut self) {
         self.0.values_mut().for_each(|refusal| refusal.until = Instant::now());
     }
 
-    /// Time until the next delay ends. Delays that have passed do not count.
+    /// Time until the next pending backoff ends.
     pub fn next(&self, now: Instant) -> Option<Duration> {
         self.0.values().filter_map(|refusal| refusal.until.checked_duration_since(now)).min()
     }
@@ -166,7 +166,7 @@ impl Refusals {
         self
     }
 
-    /// All repeated refusals that matter, as text.
+    /// The messages of all required requests that were refused more than once.
     pub fn lasting(&self) -> impl Iterator<Item = String> {
         self.0.keys().filter(|asked| !asked.is_dispensable()).filter_map(|asked| self.lasting_of(asked))
     }

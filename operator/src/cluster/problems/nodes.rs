@@ -11,7 +11,7 @@ use jiff::Timestamp;
 use k8s_openapi::api::core::v1::Pod as KubePod;
 use std::collections::BTreeMap;
 
-/// Shorter problems are normal, because nodes start and restart.
+/// A problem counts as persistent after this time. Shorter ones are normal, because nodes start and restart.
 const LASTING: Seconds = 60;
 /// Maximum number of different problems in a status.
 const NAMED_MAX: usize = 3;
@@ -32,14 +32,11 @@ impl NodeProblems {
         let found = |(id, node): (&NodeId, &Node)| {
             let (pod, claim, object) = (objects.pods.get(id), objects.volumes.get(id), objects.nodes.get(id));
             let is_moved = observed.memory.unplaced.contains_key(id);
+            let awaits_pod = pod.is_none() && wants_pod(*id, node, &observed.memory);
             let problem = pod
                 .and_then(|pod| pod::of_pod(pod, claim, now))
-                .or_else(|| object.filter(|_| is_moved).and_then(between_places))
-                .or_else(|| {
-                    claim
-                        .filter(|_| pod.is_none() && wants_pod(*id, node, &observed.memory))
-                        .and_then(pod::of_claim)
-                })
+                .or_else(|| if is_moved { object.and_then(between_places) } else { None })
+                .or_else(|| if awaits_pod { claim.and_then(pod::of_claim) } else { None })
                 .or_else(|| silent_machine(pod?, node))
                 .or_else(|| full(node))?;
             let problem = object.map_or(problem.clone(), |object| steady(problem, object, node));
@@ -68,7 +65,7 @@ impl NodeProblems {
         (!texts.is_empty()).then(|| texts.join("; "))
     }
 
-    /// The problems that last, each with its nodes.
+    /// The persistent problems, each with its nodes.
     pub fn lasting(&self) -> impl Iterator<Item = Cause> {
         grouped(self.0.iter().filter(|(_, found)| found.is_lasting))
     }
@@ -91,25 +88,29 @@ fn grouped<'a>(all: impl Iterator<Item = (&'a NodeId, &'a Found)>) -> impl Itera
     texts.into_iter()
 }
 
-/// The claim of any other node may be pending only because it has no pod.
+/// Whether the node should get a pod. The claim of any other node may be pending merely because it has no pod.
 fn wants_pod(id: NodeId, node: &Node, memory: &Memory) -> bool {
     let stays = node.object.as_ref().is_some_and(|object| !object.offline && !object.deleting);
     stays && !memory.withdrawn.contains_key(&id)
 }
 
-/// An empty node that fits on no machine moves from zone to zone. Between two pods, the problem of the last one still
-/// applies.
+/// The last scheduling problem of a node that is being relocated. An empty node that fits on no machine moves from zone
+/// to zone, and between two pods the problem of the previous one still applies.
 fn between_places(object: &DtKvNode) -> Option<Cause> {
     let known = condition::get(&object.status.as_ref()?.conditions, condition::READY)?;
     let is_same = known.reason == pod::UNSCHEDULABLE;
     is_same.then(|| Cause { reason: pod::UNSCHEDULABLE, message: known.message.clone() })
 }
 
-/// If a machine is silent, Kubernetes does not update the state of its containers, so the pod itself shows no problem.
+/// Reports a machine that has stopped reporting. Kubernetes then does not update the state of its containers, so the
+/// pod itself shows no problem.
 fn silent_machine(pod: &KubePod, node: &Node) -> Option<Cause> {
     let view =
         node.pod.as_ref().filter(|view| view.process == Process::Unknown && view.ready_since.is_none())?;
-    let machine = pod.spec.as_ref()?.node_name.as_ref().filter(|_| !view.terminating)?;
+    if view.terminating {
+        return None;
+    }
+    let machine = pod.spec.as_ref()?.node_name.as_ref()?;
     Some(Cause {
         reason: "MachineSilent",
         message: format!(
@@ -136,13 +137,14 @@ fn full(node: &Node) -> Option<Cause> {
     Some(Cause { reason, message: message.to_owned() })
 }
 
-/// Keeps the text of a problem as long as pod and problem are the same, so that the status does not change all the
-/// time: logs may contain ports or durations, and not every report of a failed pull has the cause. The scheduler's
-/// message is stable.
+/// Keeps the previous message while the pod and the problem are the same, so that the status does not flap: logs may
+/// contain ports or durations, and not every report of a failed pull has the cause. The scheduler's message is stable
+/// anyway.
 fn steady(new: Cause, object: &DtKvNode, node: &Node) -> Cause {
-    let Some(status) = object.status.as_ref().filter(|_| new.reason != pod::UNSCHEDULABLE) else {
+    if new.reason == pod::UNSCHEDULABLE {
         return new;
-    };
+    }
+    let Some(status) = object.status.as_ref() else { return new };
     let is_same_pod = status.pod_uid.as_ref() == node.pod.as_ref().map(|pod| &pod.uid);
     let known = condition::get(&status.conditions, condition::READY);
     let known = known.filter(|known| is_same_pod && known.reason == new.reason);

@@ -1,12 +1,12 @@
-//! Reports kills for memory, also those from which a node recovers at once. Kubernetes only remembers the last end of a
-//! process, so the node's condition keeps the record.
+//! Reports OOM kills, including those from which a node recovers at once. Kubernetes remembers only a container's last
+//! termination, so the node's condition keeps the record.
 
 use dtkv_crds::condition::{self, Condition, Status};
 use dtkv_crds::{DtKvNode, DtKvNodeStatus};
 use dtkv_operator_decide::observed::Node;
 use jiff::Timestamp;
 
-/// The report of a kill that the node's status does not have yet.
+/// The message for an OOM kill that the node's status does not show yet.
 pub fn unrecorded(object: &DtKvNode, node: &Node) -> Option<String> {
     let at = Timestamp::from_second(node.pod.as_ref()?.oom_killed_at?.try_into().ok()?).ok()?;
     let message = format!(

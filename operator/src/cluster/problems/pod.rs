@@ -11,16 +11,19 @@ use kube::ResourceExt;
 
 /// The reason if no machine fits.
 pub const UNSCHEDULABLE: &str = "Unschedulable";
-/// Longest quotation from messages of others, in bytes.
+/// Maximum length of a message quoted from another component, in bytes.
 const QUOTED_MAX: usize = 240;
 /// Volumes, images and network of a pod are usually ready within this time after scheduling.
 const SET_UP_SECONDS: i64 = 60;
-/// Beginnings of the parts of the scheduler's message that do not explain the reason.
+/// The scheduler's message is cut off at any of these phrases, because the rest does not explain the cause.
 const SCHEDULER_ASIDES: [&str; 2] = [" no new claims to deallocate", " preemption:"];
 
 /// The problem of a pod, if it has one; `claim` is its volume claim.
 pub fn of_pod(pod: &Pod, claim: Option<&PersistentVolumeClaim>, now: Timestamp) -> Option<Cause> {
-    let status = pod.status.as_ref().filter(|_| pod.metadata.deletion_timestamp.is_none())?;
+    if pod.metadata.deletion_timestamp.is_some() {
+        return None;
+    }
+    let status = pod.status.as_ref()?;
     if status.phase.as_deref() == Some("Failed") {
         let reason = if status.reason.as_deref() == Some("Evicted") { "Evicted" } else { "PodFailed" };
         let why = status.message.as_ref().or(status.reason.as_ref());
@@ -69,7 +72,8 @@ fn unscheduled(scheduled: &PodCondition, claim: Option<&PersistentVolumeClaim>) 
     Cause::new(UNSCHEDULABLE, message)
 }
 
-/// Problems with volumes or the network are only reported in events, so this refers to them.
+/// Reports a pod that is stuck in setup. Kubernetes reports problems with volumes or the network only in events, so the
+/// message points there.
 fn not_set_up(pod: &Pod, status: &PodStatus, scheduled: &PodCondition, now: Timestamp) -> Option<Cause> {
     let since = scheduled.last_transition_time.as_ref()?.0.as_second();
     let mut containers = status.container_statuses.iter().flatten();

@@ -32,7 +32,7 @@ impl Reconcile<'_> {
         let Assessment { objects, wanted, observed, decision, refusals, security, .. } = assessment;
         let now = Timestamp::now();
         let of_nodes = NodeProblems::of(objects, observed, now);
-        // The steps may have met or ended a refusal.
+        // Executing the steps may have caused or cleared a refusal, so recompute the conditions.
         let obstacles = problems::obstacles(objects, observed, refusals, &of_nodes);
         if obstacles != observed.obstacles {
             observed.obstacles = obstacles;
@@ -102,8 +102,8 @@ impl Reconcile<'_> {
         let uid = live.uid().unwrap_or_default();
         let times = self.context.remember(&uid, |remembered| {
             remembered.unseen = remembered.unseen.saturating_add(1);
-            if let Some(progress) =
-                remembered.memory.progress.as_mut().filter(|_| remembered.unseen >= UNSEEN)
+            if remembered.unseen >= UNSEEN
+                && let Some(progress) = remembered.memory.progress.as_mut()
             {
                 progress.grace_until = progress.grace_until.max(observe::seconds_now() + RESUMED_GRACE);
             }
@@ -124,8 +124,8 @@ impl Reconcile<'_> {
         }
     }
 
-    /// Reports an object that cannot be parsed as a `DtKvCluster`. The schema prevents that, unless the object is
-    /// older.
+    /// Reports an object that cannot be parsed as a `DtKvCluster`. The schema prevents that, unless the object predates
+    /// the schema.
     pub(super) async fn unreadable(&self, invalid: &InvalidObject) -> Result<Action, Failure> {
         tracing::warn!(
             cluster = self.name,

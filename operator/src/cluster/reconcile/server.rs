@@ -1,5 +1,6 @@
-//! An API server in memory with the features that the operator needs: versions, labels, field managers of a status,
-//! refusals. Cluster-wide kinds are forbidden. Watches end immediately, so that everything is listed again.
+//! An in-memory fake of the API server for tests, with the features that the operator needs: resource versions, label
+//! selectors, field managers of a status, and refusals. Cluster-scoped kinds are forbidden. Watches end immediately,
+//! which forces a relist.
 
 use http::{Method, Request, Response, StatusCode};
 use kube::client::Body;
@@ -11,7 +12,7 @@ use serde_json::{Map, Value, json};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-/// Cheap to clone.
+/// A handle to the fake server. Cheap to clone.
 #[derive(Clone, Default)]
 pub struct Server(Arc<Mutex<State>>);
 
@@ -26,11 +27,11 @@ struct State {
     refused: Vec<(Method, String)>,
     /// A kind whose objects never change, as if a policy reverted all changes.
     unchanging: Option<String>,
-    /// Status fields that the definitions lack.
+    /// Status fields that the CRDs lack.
     undeclared: Vec<String>,
     /// Answers for paths outside namespaces.
     documents: BTreeMap<String, Value>,
-    /// Plurals of kinds without a definition.
+    /// Plurals of kinds without a CRD.
     undefined: Vec<String>,
     /// Method and path of all requests, in order.
     call: Vec<String>,
@@ -39,7 +40,7 @@ struct State {
 struct Call {
     method: Method,
     address: String,
-    /// Empty in shop, otherwise `NAMESPACE/`.
+    /// The prefix of object keys: empty in the namespace `shop`, otherwise `NAMESPACE/`.
     elsewhere: String,
     plural: String,
     name: Option<String>,
@@ -105,7 +106,7 @@ impl Server {
         self.0.lock().unchanging = Some(K::plural(&()).into_owned());
     }
 
-    /// Removes this status field from the definitions, as in earlier versions.
+    /// Removes this status field from the CRDs, as in earlier versions.
     pub fn lack(&self, field: &str) {
         self.0.lock().undeclared.push(field.to_owned());
     }
@@ -165,7 +166,9 @@ impl State {
         self.call.push(format!("{} {path}", call.method));
         let is_refused =
             |(method, part): &(Method, String)| *method == call.method && call.address.contains(part);
-        if let Some(document) = self.documents.get(path).filter(|_| !self.refused.iter().any(is_refused)) {
+        if !self.refused.iter().any(is_refused)
+            && let Some(document) = self.documents.get(path)
+        {
             return Ok(document.clone());
         }
         if self.undefined.contains(&call.plural) {
@@ -253,7 +256,7 @@ impl State {
         if !call.is_status {
             if self.unchanging.as_ref() != Some(&key.0) {
                 merge(&mut object, body);
-                // An apply removes the files that it leaves out.
+                // Server-side apply removes the keys that it omits.
                 if call.is_apply && body["data"].is_object() {
                     object["data"] = body["data"].clone();
                 }
@@ -266,7 +269,7 @@ impl State {
         let manager = call.address.split("fieldManager=").nth(1).unwrap_or_default();
         let manager = manager.split('&').next().unwrap_or_default().to_owned();
         let new: Map<String, Value> = body["status"].as_object().cloned().unwrap_or_default();
-        // Like the real one, it names only the first.
+        // Like a real API server, name only the first undeclared field.
         if let Some(field) = new.keys().find(|field| self.undeclared.contains(field)) {
             let why = format!(".status.{field}: field not declared in schema");
             return Err(refusal(StatusCode::INTERNAL_SERVER_ERROR, &why));

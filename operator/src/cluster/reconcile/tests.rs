@@ -166,7 +166,7 @@ async fn a_foreign_object_with_one_of_our_names_is_reported() {
     assert_eq!(server.get::<Service>("orders").expect("stays").spec, None);
 }
 
-/// Ends the delays of refused requests.
+/// Ends the backoff of refused requests.
 fn again_at_once(context: &Context) {
     context.remember("c-uid", |remembered| remembered.refusals.expire());
 }

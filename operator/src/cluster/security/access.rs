@@ -1,5 +1,5 @@
-//! Makes the access file from the `DtKvAccess` and `DtKvKeyspace` objects of a cluster. What cannot be read stays as it
-//! is in the file, so a failure of the API server revokes no rights.
+//! Generates the nodes' access file from the `DtKvAccess` and `DtKvKeyspace` objects of a cluster. Rules whose objects
+//! cannot be read stay unchanged, so a failure of the API server revokes no rights.
 
 use super::certificates::Certificates;
 use super::grant::Grant;
@@ -23,10 +23,11 @@ use std::collections::{BTreeMap, BTreeSet};
 
 /// A ConfigMap holds 1 MiB; the rest is for the issuers' keys.
 const RULES_BYTES_MAX: usize = 900 << 10;
-/// The key of the [`Record`]. It is not part of the file, because nodes refuse unknown fields.
+/// The ConfigMap key of the [`Record`]. The record is separate from the access file, because nodes refuse unknown
+/// fields.
 const RECORD: &str = "record.json";
 
-/// What another operator needs to continue.
+/// State that must survive a restart of the operator.
 #[derive(Default, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 struct Record {
@@ -41,11 +42,11 @@ struct Record {
 pub struct Rules {
     /// The hash of the file in the ConfigMap.
     pub file: Option<String>,
-    /// Whether that file refuses all clients without credentials.
+    /// Whether the file refuses all clients without credentials.
     pub needs_identity: bool,
-    /// Whether it refuses what no rule allows.
+    /// Whether the file is enforced, so that calls without a matching rule are refused.
     pub is_enforced: bool,
-    /// Whether it is enforced and has no rule.
+    /// Whether the file is enforced and has no rule.
     pub admits_nobody: bool,
     pub grants: Vec<Grant>,
     pub left_out_of_keyspaces: keyspace_rules::LeftOut,
@@ -82,7 +83,7 @@ impl Rules {
         let text = file(map.as_ref(), ACCESS_FILE);
         let (mut live, hash) = (AccessFile::parse(text).ok(), fingerprint(text.as_bytes()));
         let mut record: Record = serde_json::from_str(file(map.as_ref(), RECORD)).unwrap_or_default();
-        // They become parts of URLs.
+        // Validate the namespaces, because they become parts of URLs.
         record.published_in.retain(|namespace| is_label(namespace));
         let of_keyspaces =
             live.as_mut().map(|it| it.allow.split_off(it.allow.len().saturating_sub(record.keyspace_rules)));
@@ -100,7 +101,7 @@ impl Rules {
                 self.grants = stream::iter(grants).buffered(AT_ONCE).collect().await;
                 (self.combine(), self.grants.iter().flat_map(Grant::namespaces).collect())
             }
-            // An empty file would withdraw all tokens.
+            // An empty file would revoke all tokens.
             Err(failure) if live.is_none() && !failure.is_denial() => return Err(failure),
             Err(failure) => {
                 self.failure = Some(failure);
@@ -109,7 +110,7 @@ impl Rules {
         };
         wanted.oidc = provider.into_iter().collect();
         if wanted.oidc.is_empty() {
-            // Rules that could not be read again may still name some.
+            // Rules carried over from the live file may still name users or groups.
             people::remove_from(&mut wanted.allow);
         }
         record.keyspace_rules = self.add_keyspaces(keeper, &mut wanted, of_keyspaces.unwrap_or_default());
@@ -141,7 +142,8 @@ impl Rules {
         Ok(())
     }
 
-    /// Gives teams the room that the cluster's owner leaves, and returns the number of their rules.
+    /// Appends the tenants' keyspace rules within the space that the `DtKvAccess` rules leave. Returns the number of
+    /// rules added.
     fn add_keyspaces(&mut self, keeper: &Keeper<'_>, file: &mut AccessFile, live: Vec<Rule>) -> usize {
         if !keyspace_rules::are_readable(keeper.objects) {
             return 0;
@@ -186,7 +188,7 @@ impl Rules {
     }
 }
 
-/// Translates the objects, and leaves out those for which the file has no room.
+/// Translates the objects into grants, and refuses those that would exceed the size limit of the file.
 fn fitting(objects: Vec<DtKvAccess>, keeper: &Keeper<'_>, no_people: Option<&Obstacle>) -> Vec<Grant> {
     let mut room = RULES_BYTES_MAX;
     let fit = |object: DtKvAccess| {
@@ -202,10 +204,10 @@ fn fitting(objects: Vec<DtKvAccess>, keeper: &Keeper<'_>, no_people: Option<&Obs
     objects.into_iter().map(fit).collect()
 }
 
-/// The objects of a cluster, the oldest first, so that a new one displaces no other.
+/// The `DtKvAccess` objects of a cluster, the oldest first, so that a new one displaces no other.
 pub async fn list(api: &Namespaced, cluster: &str) -> Result<Vec<DtKvAccess>, Failure> {
     let mut ours = match api.list_lean(|it: &DtKvAccess| it.spec.cluster_ref.name == cluster).await {
-        // The definition is not installed.
+        // The CRD is not installed.
         Err(Failure::Api { error, .. }) if is_not_found(&error) => Vec::new(),
         all => all?,
     };

@@ -17,7 +17,7 @@ use std::time::{Duration, SystemTime};
 
 const LIFETIME: Duration = Duration::from_secs(5 * 365 * DAY);
 const REPLACE_BEFORE: Seconds = 365 * DAY;
-/// The keys of the CA that signs until everybody trusts the current one.
+/// The Secret keys of the previous CA, which keeps signing until all nodes and clients trust the current one.
 const PREVIOUS: [&str; 2] = ["previous.crt", "previous.key"];
 
 pub struct Authorities {
@@ -105,7 +105,7 @@ async fn own(keeper: &Keeper<'_>, trust: &Trust) -> Result<Authorities, Failure>
     let was_lost = current.is_none() && !trust.pem.is_empty();
     let signs = current.as_ref().is_some_and(|ca| trust.signs(ca.certificate()));
     let (current, previous) = match current {
-        Some(ca) if !is_requested && left(&ca) >= REPLACE_BEFORE => (ca, previous.filter(|_| !signs)),
+        Some(ca) if !is_requested && left(&ca) >= REPLACE_BEFORE => (ca, if signs { None } else { previous }),
         old => (
             Authority::create(&keeper.cluster_id, SystemTime::now(), LIFETIME)?,
             if signs { old } else { previous },

@@ -12,7 +12,7 @@ use serde_json::json;
 use std::collections::{BTreeMap, BTreeSet};
 
 const MANAGED_BY: &str = "app.kubernetes.io/managed-by";
-/// The limit of one key, so that no cluster takes the room of the others.
+/// The size limit of one key, so that no cluster can fill the shared ConfigMap.
 const BYTES_MAX: usize = 32 << 10;
 
 /// Sets the cluster's keys in these namespaces, or removes them if `trust` is `None`. Returns the failures by namespace.
@@ -42,8 +42,8 @@ async fn set_in(keeper: &Keeper<'_>, namespace: &str, trust: Option<&Trust>) -> 
     let live = match api.get::<ConfigMap>(CA_BUNDLES).await? {
         Some(live) => live,
         None if trust.is_none() => return Ok(()),
-        // A role that is limited to one name permits creation only by apply. That has no key, because the apply of
-        // another cluster would remove it.
+        // A role that is limited to one resource name permits creation only by server-side apply. Apply an empty
+        // ConfigMap, because another cluster's apply would remove any key applied here.
         None => {
             let mut empty = ConfigMap::default();
             empty.metadata.name = Some(CA_BUNDLES.to_owned());

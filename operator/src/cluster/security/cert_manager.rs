@@ -1,4 +1,4 @@
-//! The `Certificate` objects, by which cert-manager issues certificates with the operator's names and times.
+//! Manages cert-manager `Certificate` objects, which request certificates with the operator's names and lifetimes.
 
 mod progress;
 
@@ -19,7 +19,8 @@ use serde_json::{Value, json};
 use std::net::IpAddr;
 
 pub const GROUP: &str = "cert-manager.io";
-/// cert-manager sets this annotation on its Secrets. Earlier operators let it write those that pods mount.
+/// The annotation that cert-manager sets on its Secrets. Earlier operators let cert-manager write directly to the
+/// Secrets that pods mount.
 pub const MANAGED: &str = "cert-manager.io/certificate-name";
 const COMMON_NAME_BYTES_MAX: usize = 64;
 
@@ -57,7 +58,7 @@ impl k8s_openapi::Metadata for Certificate {
 /// The holder's `Certificate`, which has the name of its Secret.
 pub async fn find(keeper: &Keeper<'_>, holder: &Holder) -> Result<Option<Certificate>, Failure> {
     let live = match keeper.api.get::<Certificate>(&holder.secret).await {
-        // The definition is not installed.
+        // The CRD is not installed.
         Err(Failure::Api { error, .. }) if is_not_found(&error) => None,
         live => live?,
     };
@@ -74,7 +75,8 @@ pub async fn ensure(
 ) -> Result<Certificate, Failure> {
     let mut spec = spec(keeper, issuer, holder);
     if let Some(live) = live {
-        // A request without a common name that has been issued stays so, because a policy may permit nothing else.
+        // If a certificate was issued without a common name, do not add one: the issuer's policy may permit nothing
+        // else.
         let was_issued = ["notAfter", "revision"].iter().any(|field| !live.status[field].is_null());
         if was_issued
             && live.spec["issuerRef"] == spec["issuerRef"]
@@ -126,7 +128,8 @@ fn spec(keeper: &Keeper<'_>, issuer: &IssuerRef, holder: &Holder) -> Value {
     spec
 }
 
-/// Vault and Venafi demand a common name. Some issuers copy it to the DNS names, so a shortened one is no identity.
+/// The common name for an identity, which Vault and Venafi require. A name that is too long is replaced by a hash. Some
+/// issuers copy the common name to the DNS names, so the replacement must not be a valid identity.
 fn common_name(identity: String) -> String {
     match identity.len() <= COMMON_NAME_BYTES_MAX {
         true => identity,
@@ -134,14 +137,15 @@ fn common_name(identity: String) -> String {
     }
 }
 
-/// Ends what cert-manager does for a holder, even if it has issued nothing yet. Each operator looks once.
+/// Stops cert-manager from managing a holder's certificate, even if it has issued nothing yet. Each operator process
+/// checks for leftovers only once.
 pub async fn release(keeper: &Keeper<'_>, holder: &Holder, in_use: &mut Stored) -> Result<(), Failure> {
     let is_managed = in_use.annotation(MANAGED).is_some();
     if !is_managed && keeper.issuance(|known| known.is_released) {
         return Ok(());
     }
     let live = match find(keeper, holder).await {
-        // Then the operator has not created it.
+        // Without this permission, the operator cannot have created a `Certificate`.
         Err(failure) if failure.is_denial() && !is_managed => return Ok(()),
         live => live?,
     };

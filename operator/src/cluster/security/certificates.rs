@@ -21,7 +21,7 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, SystemTime};
 
-/// Longer than the pause between two reconciles of an idle cluster.
+/// A window that is longer than the interval between two reconciles of an idle cluster.
 const SOON: Seconds = 20;
 
 #[derive(Default)]
@@ -49,7 +49,8 @@ struct Files {
     offer: Option<Offer>,
 }
 
-/// Keeps the trusted CAs and the certificates of nodes and operator. Those that cannot be renewed are still used.
+/// Maintains the trust bundle and the certificates of nodes and operator. Certificates that cannot be renewed stay in
+/// use.
 pub async fn keep(keeper: &Keeper<'_>) -> Certificates {
     let mut all = Certificates::default();
     let Some(trust) = all.note(Trust::read(keeper).await) else { return all };
@@ -97,7 +98,7 @@ pub async fn keep(keeper: &Keeper<'_>) -> Certificates {
 }
 
 impl Files {
-    /// The Secret in use is returned even if cert-manager cannot be asked.
+    /// Reads a holder's Secrets. The Secret in use is returned even if the lookup of cert-manager's objects fails.
     async fn read(keeper: &Keeper<'_>, holder: Holder) -> (Option<Files>, Result<(), Failure>) {
         let mut files = match holder.read(keeper).await {
             Ok(in_use) => Files { holder, in_use, offer: None },
@@ -115,7 +116,7 @@ impl Certificates {
         self.leaves.get(&names::node_secret(cluster, id))
     }
 
-    /// Keeps the certificate of a client. Returns it if it works, and whether it is up to date.
+    /// Maintains the certificate of a client. Returns the certificate if it is usable, and the result of its renewal.
     pub async fn keep_client(
         &self,
         keeper: &Keeper<'_>,
@@ -133,7 +134,7 @@ impl Certificates {
         }
     }
 
-    /// The CAs above a certificate, including those above the one that nodes trust.
+    /// The chain of CAs above a certificate, up to the root, even beyond the CA that nodes trust.
     fn links(&self, credentials: &Credentials) -> Vec<Certificate> {
         let mut links: Vec<Certificate> =
             credentials.path().unwrap_or_default().into_iter().skip(1).collect();
@@ -150,7 +151,8 @@ impl Certificates {
         outcome.map_err(keep).ok()
     }
 
-    /// A CA is kept for signing only after it has been published.
+    /// Publishes the operator's signing CA in the trust bundle. The CA becomes available for signing only after that
+    /// has succeeded.
     async fn trust_authority(&mut self, keeper: &Keeper<'_>) -> Result<(), Failure> {
         let authorities = Authorities::keep(keeper, &self.trust).await?;
         let ca = authorities.current.certificate();
@@ -205,7 +207,8 @@ impl Certificates {
             self.sign(keeper, authorities, holder, stored).await?;
         }
         match offer {
-            // While the issuer is not trusted, the offers for nodes show whether it has another CA.
+            // While the issuer is not trusted, only nodes request certificates from it. Those show whether it has
+            // another CA.
             Some(_) if self.authorities.is_some() && !matches!(holder.name.role, Role::Node(_)) => Ok(()),
             Some(offer) => offer.take(keeper, self, holder, stored).await,
             // A client must follow the CAs of the nodes even if its certificate cannot be renewed.
@@ -261,7 +264,7 @@ impl Certificates {
         }
     }
 
-    /// Checks a certificate as its holder will.
+    /// Validates a certificate in the same way as its holder will.
     pub fn usable(&self, holder: &Holder, pair: Option<Pair>) -> Result<(Leaf, Credentials), Failure> {
         let check = || {
             let missing = || Failure::Unusable("it has no certificate yet".to_owned());

@@ -8,15 +8,15 @@ use crate::cluster::specification::validate::is_at_least;
 use dtkv_crds::{AccessMode, DtKvCluster, DtKvClusterSpec, TlsMode, names};
 use kube::ResourceExt;
 
-/// The first version of the nodes with TLS. Earlier ones refuse its settings.
+/// The first node version with TLS. Earlier nodes refuse the TLS settings.
 const SINCE: (u64, u64) = (0, 8);
 
-/// Whether neither the version nor the tag of the image names nodes without TLS.
+/// Whether both the version and the image tag support TLS.
 pub fn has_tls(spec: &DtKvClusterSpec) -> bool {
     is_at_least(spec, SINCE)
 }
 
-/// All mistakes that the specification itself shows.
+/// The errors in `spec.tls` and `spec.access` that can be found without reading other objects.
 pub fn spec_errors(cluster: &DtKvCluster) -> Vec<String> {
     let (spec, mut spec_errors) = (&cluster.spec, Vec::new());
     let is_new = cluster.status.as_ref().is_none_or(|status| status.cluster_id.is_none());

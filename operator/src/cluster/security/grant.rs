@@ -1,5 +1,5 @@
-//! The part of one `DtKvAccess` in the access file, and its Secrets. An item with a mistake is left out, and the others
-//! stay in force.
+//! Translates one `DtKvAccess` into its part of the access file, and maintains its Secrets. An invalid item is left
+//! out, and the others stay in force.
 
 use super::certificates::Certificates;
 use super::holder::Holder;
@@ -14,15 +14,15 @@ use dtkv_credentials::access_file::{AccessFile, Hashes};
 use serde_json::json;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// The longest name of a token, with three hashes.
+/// The size of a token's entry in the file, with the longest name and three hashes.
 const TOKEN_BYTES_MAX: usize = 400;
 
 pub struct Grant {
     pub object: DtKvAccess,
     pub part: AccessFile,
-    /// What is not in the file, as reasons and messages.
+    /// The items that were left out of the file, as reasons and messages.
     pub left_out: Vec<(&'static str, String)>,
-    /// Why the rest may not work yet.
+    /// Why the remaining items may not work yet.
     pub obstacle: Option<(&'static str, String)>,
     /// Why one of its certificates is not up to date.
     pub unrenewed: Option<Failure>,
@@ -68,7 +68,10 @@ impl Grant {
                 (Err(why), _) => grant.left_out.push(("Invalid", format!("spec.who[{at}]: {why}"))),
             }
         }
-        for (at, allow) in object.spec.allow.iter().enumerate().filter(|_| !grant.who.is_empty()) {
+        if grant.who.is_empty() {
+            return grant;
+        }
+        for (at, allow) in object.spec.allow.iter().enumerate() {
             match rules::rule(grant.who.values().cloned().collect(), allow) {
                 Ok(rule) if rule.keyspaces.is_some() && !knows_keyspaces => {
                     grant.left_out.push(("NodesTooOld", format!("spec.allow[{at}]: {TOO_OLD}")));
@@ -80,7 +83,7 @@ impl Grant {
         grant
     }
 
-    /// The most room that it will need in the ConfigMap, which also records its namespaces.
+    /// An upper bound on the grant's size in the ConfigMap, which also records its namespaces.
     pub fn bytes(&self) -> usize {
         let tokens = self.object.spec.who.iter().filter(|who| who.token.is_some()).count();
         self.part.render().len() + tokens * TOKEN_BYTES_MAX + json!(self.namespaces()).to_string().len()
@@ -94,7 +97,7 @@ impl Grant {
             .collect()
     }
 
-    /// Why it does not work as specified, as a reason and a message.
+    /// Why the grant does not work as specified, as a reason and a message.
     pub fn problem(&self) -> Option<(&'static str, String)> {
         let Some((reason, _)) = self.left_out.first() else { return self.obstacle.clone() };
         let all: Vec<&str> = self.left_out.iter().map(|(_, why)| why.as_str()).collect();
@@ -102,7 +105,7 @@ impl Grant {
         Some((reason, format!("{extent}: {}", all.join("; "))))
     }
 
-    /// Keeps its Secrets, and leaves out the clients that cannot have theirs.
+    /// Maintains the grant's Secrets, and leaves out the clients that cannot get theirs.
     pub async fn with_secrets(
         mut self,
         keeper: &Keeper<'_>,
@@ -141,7 +144,7 @@ impl Grant {
     ) -> Result<(), Failure> {
         let (leaf, renewed) = certificates.keep_client(keeper, holder).await;
         let Some(leaf) = leaf else { return renewed };
-        // Its CA must stay trusted, above all if the certificate cannot be renewed.
+        // The issuing CA must stay trusted, especially if the certificate cannot be renewed.
         self.authorities.push(leaf.issuer);
         let Err(failure) = renewed else { return Ok(()) };
         if !failure.is_harmless() {

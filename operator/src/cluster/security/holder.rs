@@ -1,4 +1,5 @@
-//! The holders of certificates, and their names.
+//! The holders of certificates (nodes, the operator and clients), and the subject alternative names that each one
+//! needs.
 
 use super::keeper::{Keeper, owner};
 use super::secret::{self, Stored};
@@ -12,7 +13,7 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::OwnerReference;
 use std::collections::BTreeSet;
 use std::net::IpAddr;
 
-/// The end of the name of a Secret that cert-manager writes.
+/// The suffix of the name of a Secret that cert-manager writes.
 pub const ISSUED: &str = ".dtkv-issued";
 
 pub struct Holder {
@@ -74,20 +75,23 @@ impl Holder {
         format!("{}{ISSUED}", self.secret)
     }
 
-    /// Reads that Secret. cert-manager can be configured to be its controller, and there can be only one.
+    /// Reads the Secret that cert-manager writes. Our owner reference is not a controller, because an object has only
+    /// one, and cert-manager can be configured to be it.
     pub async fn read_issued(&self, keeper: &Keeper<'_>) -> Result<Stored, Failure> {
         let owner = OwnerReference { controller: None, block_owner_deletion: None, ..self.owner.clone() };
         Stored::read(keeper, &self.issued_secret(), secret::TLS, owner).await
     }
 
-    /// The files with CAs in its Secret. That of a client is its whole directory of credentials; the others have none.
+    /// The CA files of the holder's Secret. Only a client gets them, because its Secret is its whole credentials
+    /// directory.
     pub fn trusted_files<'a>(&self, trust: &'a Trust) -> [(&'static str, Option<&'a str>); 2] {
         let is_client = matches!(self.name.role, Role::Client(_));
-        trust.files().map(|(key, pem)| (key, pem.filter(|_| is_client)))
+        trust.files().map(|(key, pem)| (key, if is_client { pem } else { None }))
     }
 }
 
-/// The names that cannot wait. Only they are a reason to use a CA that some do not trust yet.
+/// The names that a certificate must have at once. Only these justify issuing with a CA that is not yet trusted
+/// everywhere.
 pub fn urgent_names(keeper: &Keeper<'_>, holder: &Holder) -> BTreeSet<String> {
     let mut names = match holder.name.role {
         Role::Node(id) => needed_hosts(keeper, id),
@@ -98,7 +102,7 @@ pub fn urgent_names(keeper: &Keeper<'_>, holder: &Holder) -> BTreeSet<String> {
     names
 }
 
-/// The names of a node that are advertised or that the user has asked for. Its others are conveniences.
+/// The names that a node advertises, or that the user has asked for. Its other names are conveniences.
 pub fn needed_hosts(keeper: &Keeper<'_>, id: NodeId) -> BTreeSet<String> {
     let Keeper { name, namespace, objects, .. } = keeper;
     let external = objects.external.nodes.get(&id).into_iter().chain(&objects.external.endpoints);
@@ -113,7 +117,7 @@ pub fn is_free(host: &str) -> bool {
     check_host(host).is_ok() && !canonical(host).ends_with(".dtkv.internal")
 }
 
-/// As it is read back from a certificate.
+/// Normalizes a host to the form in which it is read back from a certificate.
 pub fn canonical(host: &str) -> String {
     host.parse().map_or_else(|_| host.trim_end_matches('.').to_ascii_lowercase(), |ip: IpAddr| ip.to_string())
 }

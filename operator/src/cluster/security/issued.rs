@@ -1,4 +1,4 @@
-//! Checks a certificate that cert-manager has issued, as its holder will.
+//! Validates a certificate that cert-manager has issued, in the same way as its holder will.
 
 use super::holder::{Holder, needed_hosts};
 use super::keeper::{Keeper, seconds};
@@ -13,13 +13,13 @@ use dtkv_credentials::{CA, CERTIFICATE, ClientCertificate, Credentials, Problem}
 use dtkv_operator_decide::observed::Seconds;
 use std::time::SystemTime;
 
-/// A certificate that works for everybody who trusts its CAs.
+/// A validated certificate, which works for every peer that trusts its CAs.
 pub struct Issued {
     pub pair: Pair,
     /// The CAs in its `ca.crt` that have not expired.
     pub cas: Vec<Certificate>,
     pub term: Term,
-    /// When the first CA above it expires.
+    /// The earliest expiry among the CAs in its chain.
     pub ca_ends: Seconds,
 }
 
@@ -68,7 +68,7 @@ fn verify(
     Ok(Issued { pair, cas: super::trust::valid(keeper, ca), term: term(&path), ca_ends: end(&path[1..]) })
 }
 
-/// The term of a certificate, which is followed by its CAs.
+/// The validity period of a chain, leaf first. It ends when the first certificate of the chain expires.
 pub fn term(path: &[Certificate]) -> Term {
     Term { begins: path.first().map_or(0, |own| seconds(own.not_before)), ends: end(path) }
 }

@@ -9,7 +9,8 @@ use serde_json::{Value, json};
 
 const READ_EVERY: Seconds = 60;
 
-/// The issuer of the Kubernetes cluster. Only the API server is asked, wherever the issuer's URL leads.
+/// The ServiceAccount token issuer of the Kubernetes cluster, cached for a minute. The keys come from the API server,
+/// never from the issuer's URL.
 pub async fn read(keeper: &Keeper<'_>) -> Result<Issuer, Failure> {
     let (context, uid) = (keeper.context, keeper.objects.uid());
     if let Some((read_at, issuer)) = context.remember(uid, |known| known.token_issuer.clone())
@@ -20,7 +21,7 @@ pub async fn read(keeper: &Keeper<'_>) -> Result<Issuer, Failure> {
     let configuration = keeper.api.document("/.well-known", "openid-configuration").await?;
     let mut keys =
         keeper.api.document("/openid/v1", "jwks").await?["keys"].as_array().cloned().unwrap_or_default();
-    let Some(url) = configuration["issuer"].as_str().filter(|_| !keys.is_empty()) else {
+    let Some(url) = (if keys.is_empty() { None } else { configuration["issuer"].as_str() }) else {
         return Err(Failure::Unusable(
             "the API server publishes no keys for ServiceAccount tokens; use certificates or static tokens"
                 .to_owned(),

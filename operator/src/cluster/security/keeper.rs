@@ -1,4 +1,4 @@
-//! State that the parts of `security` share during one reconcile.
+//! The context that the parts of `security` share during one reconcile, and helpers for its Secrets and ConfigMaps.
 
 use crate::api::Namespaced;
 use crate::cluster::apply;
@@ -13,25 +13,26 @@ use kube::{Resource, ResourceExt};
 use std::collections::BTreeMap;
 use std::time::{SystemTime, UNIX_EPOCH};
 
-/// Secrets to read or write at the same time.
+/// Maximum number of Secrets that are read or written concurrently.
 pub const AT_ONCE: usize = 16;
 
 /// The nodes whose pods have TLS, with their last answers.
 pub type LoadedByNode = BTreeMap<NodeId, Option<Loaded>>;
 
-/// How long a cluster is reconciled often after a request to cert-manager, which the operator does not watch.
+/// For this long after a request to cert-manager, the cluster is reconciled often, because the operator does not watch
+/// cert-manager's objects.
 const EXPECTED_WITHIN: Seconds = 60;
 
-/// What the operator remembers about the source of a cluster's certificates.
+/// In-memory state about the source of a cluster's certificates, kept across reconciles.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Issuance {
     /// Until when a new certificate is likely to appear or to become usable.
     pub expects_until: Seconds,
     /// Whether cert-manager has used a CA that nodes do not trust.
     pub has_unknown_ca: bool,
-    /// Whether the operator's own CA exists beside the issuer.
+    /// Whether the operator's fallback CA exists in addition to the issuer.
     pub has_reserve: bool,
-    /// Whether no `Certificate` is left of an earlier `issuerRef`.
+    /// Whether all `Certificate` objects of an earlier `issuerRef` have been deleted.
     pub is_released: bool,
     /// Whether the rules refuse every client.
     pub admits_nobody: bool,
@@ -64,7 +65,7 @@ impl<'a> Keeper<'a> {
         }
     }
 
-    /// Reads or changes what is remembered.
+    /// Reads or changes the cluster's [`Issuance`] state.
     pub fn issuance<T>(&self, change: impl FnOnce(&mut Issuance) -> T) -> T {
         self.context.remember(self.objects.uid(), |known| change(&mut known.issuance))
     }

@@ -10,19 +10,20 @@ use dtkv_credentials::access_file::{AccessFile, Audit, Rule, Verb};
 use kube::ResourceExt;
 use std::collections::BTreeMap;
 
-/// The most room in the file for one namespace.
+/// Maximum size of one namespace's rules in the file.
 const NAMESPACE_BYTES_MAX: usize = 64 << 10;
 
-/// The first mistake of each object, by the name of its keyspace.
+/// The first error of each object, by the name of its keyspace.
 pub type LeftOut = BTreeMap<String, String>;
 
-/// Whether all nodes accept rules for keyspaces. Their last known versions count, so a silent node withdraws no rights.
+/// Whether all nodes accept rules for keyspaces. Uses their last known versions, so that a silent node causes no rights
+/// to be revoked.
 pub fn are_readable(objects: &Objects) -> bool {
     let mut versions = objects.nodes.values().filter_map(|node| node.status.as_ref()?.version.as_deref());
     keyspaces::are_supported(&objects.cluster) && versions.all(|it| is_version_at_least(it, keyspaces::SINCE))
 }
 
-/// The rules that fit into `room` bytes. Namespaces that could not be read keep theirs from `live`.
+/// The rules that fit into `room` bytes. Namespaces that could not be read keep their rules from `live`.
 pub fn rules(keyspaces: &Keyspaces, live: Vec<Rule>, mut room: usize) -> (Vec<Rule>, LeftOut) {
     let (mut wanted, mut left_out) = (live, LeftOut::new());
     wanted.retain(|rule| keyspaces.unread.contains_key(namespace(rule)));
@@ -41,7 +42,7 @@ pub fn rules(keyspaces: &Keyspaces, live: Vec<Rule>, mut room: usize) -> (Vec<Ru
         let bytes = AccessFile { allow: vec![rule.clone()], ..AccessFile::default() }.render().len();
         namespaces.entry(namespace(&rule).to_owned()).or_default().push((bytes, rule));
     }
-    // The smallest come first, and the others share what they leave.
+    // Max-min fairness: serve the smallest namespaces first, and let the others share the space that is left.
     let mut namespaces: Vec<_> = namespaces.into_values().collect();
     namespaces.sort_by_cached_key(|rules| rules.iter().map(|(bytes, _)| bytes).sum::<usize>());
     let mut fitting = Vec::new();

@@ -1,4 +1,5 @@
-//! Records the stage of new pods. It is part of their revision, so the ordinary rolling update does the rest.
+//! Migrates a cluster between TLS modes by recording the TLS stage of new pods. The stage is part of the pod revision,
+//! so the ordinary rolling update does the rest.
 
 use super::Security;
 use super::keeper::LoadedByNode;
@@ -20,18 +21,19 @@ pub fn members(objects: &Objects, answers: &LoadedByNode) -> Vec<Member> {
     ids.into_iter().map(member).collect()
 }
 
-/// Whether some pod has no TLS yet, and so no access file. Its node would refuse all clients while another enforces.
+/// Whether some pod has no TLS yet, and so no access file. Its node would refuse all clients if another node enforced
+/// rules.
 pub fn lacks_rules(objects: &Objects) -> bool {
     let mut stages = objects.pods.values().map(TlsStage::of_pod);
     objects.cluster.tls_stage() <= TlsStage::Mixed && stages.any(|stage| stage == TlsStage::Plaintext)
 }
 
-/// Whether the user has chosen the mode, or relies on it.
+/// Whether the user has chosen the TLS mode, or depends on TLS by enabling access control.
 pub fn is_specified(cluster: &DtKvCluster) -> bool {
     cluster.spec.tls.is_some() || cluster.access_mode() != AccessMode::Off
 }
 
-/// The annotation that ends the wait for clients.
+/// The annotation with which a user skips the wait for clients to migrate.
 pub fn annotation(cluster: &DtKvCluster) -> &'static str {
     match cluster.tls_mode() {
         TlsMode::Disabled => names::ANNOTATION_REFUSE_TLS,
@@ -46,12 +48,12 @@ pub fn next(
     security: &Security,
 ) -> Result<TlsStage, Wait> {
     let is_forced = cluster.annotations().get(annotation(cluster)).is_some_and(|value| value == "true");
-    // Plaintext clients have no identity, so such rules have cut them off already.
+    // Do not wait for plaintext clients if the rules require an identity: they have none, so they are cut off already.
     let is_pointless = security.rules.needs_identity;
     stage::next(current, cluster.tls_mode().into(), members, is_forced || is_pointless)
 }
 
-/// Takes the next step, and returns whether the cluster has a stage.
+/// Advances the TLS stage by at most one step. Returns whether the stage is known.
 pub async fn advance(
     api: &Namespaced,
     cluster: &mut DtKvCluster,
@@ -63,13 +65,13 @@ pub async fn advance(
         kept.tls_stage.or(stage::found(members)).or(kept.bootstrapped_at.map(|_| TlsStage::Plaintext));
     let stage = match (current, security.failure()) {
         (None, None) => cluster.tls_mode().into(),
-        // A manifest without TLS must work with a role without Secrets.
+        // A manifest that does not ask for TLS must work even if the operator's role has no access to Secrets.
         (None, Some(failure)) if failure.is_denial() && !is_specified(cluster) => TlsStage::Plaintext,
         (None, Some(_)) => return Ok(false),
         (Some(TlsStage::Plaintext), Some(_)) => TlsStage::Plaintext,
         (Some(current), _) => next(cluster, current, members, security).unwrap_or(current),
     };
-    // A cluster that never had TLS gets no record, because older definitions lack the field.
+    // A cluster that never had TLS gets no record, because older CRDs lack the field.
     if stage != cluster.tls_stage() {
         let record = |kept: &mut Kept| {
             kept.tls_stage = Some(stage);

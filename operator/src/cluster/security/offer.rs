@@ -1,5 +1,6 @@
-//! cert-manager writes into Secrets that no pod mounts. The operator copies a certificate from there to its holder's
-//! Secret when it works, and when those who verify it trust its CA.
+//! Stages certificates from cert-manager, so that a bad one never reaches a pod. cert-manager writes into Secrets that
+//! no pod mounts. The operator copies such an offered certificate to its holder's Secret once it is valid and its
+//! verifiers trust its CA.
 
 use super::cert_manager;
 use super::certificates::Certificates;
@@ -21,12 +22,12 @@ use serde_json::json;
 
 /// Annotation on cert-manager's Secret with the [`Requests`].
 pub const REQUESTS: &str = "dtkv.dev/requests";
-/// cert-manager issues a certificate again if this annotation of its Secret names another issuer, and then corrects it.
-/// Unlike `cmctl renew`, that needs no permission for the status of a `Certificate`.
+/// cert-manager reissues a certificate if this annotation of its Secret names another issuer, and then corrects the
+/// annotation. Unlike `cmctl renew`, this trick needs no permission for the status of a `Certificate`.
 const ISSUER: &str = "cert-manager.io/issuer-name";
 const NO_ISSUER: &str = "dtkv.dev/renewal-requested";
 
-/// What cert-manager has for one holder.
+/// The certificate that cert-manager has staged for one holder.
 pub struct Offer {
     /// cert-manager's Secret.
     pub stored: Stored,
@@ -37,18 +38,20 @@ pub struct Offer {
 }
 
 impl Offer {
-    /// Keeps the holder's `Certificate`, and reads its result.
+    /// Applies the holder's `Certificate`, and reads the staged result.
     pub async fn fetch(keeper: &Keeper<'_>, issuer: &IssuerRef, holder: &Holder) -> Result<Offer, Failure> {
         let live = cert_manager::find(keeper, holder).await?;
         let mut stored = holder.read_issued(keeper).await?;
-        // cert-manager would leave its Secret behind, and OpenShift demands `delete` to add an owner later.
+        // Create the Secret ourselves, with an owner. cert-manager would leave its own behind, and OpenShift requires
+        // the `delete` permission to add an owner later.
         let data = if stored.exists() { &[] } else { BLANK };
         stored.write(keeper, data, &[]).await?;
         let live = cert_manager::ensure(keeper, issuer, holder, live).await?;
         let requests: Option<Requests> =
             stored.annotation(REQUESTS).and_then(|text| serde_json::from_str(text).ok());
         let asked = requests.map(|it| it.last);
-        let unanswered = asked.filter(|_| stored.annotation(ISSUER) == Some(NO_ISSUER));
+        let is_pending = stored.annotation(ISSUER) == Some(NO_ISSUER);
+        let unanswered = if is_pending { asked } else { None };
         let progress = match live.progress(unanswered, keeper.now) {
             // A renewal that the operator has just asked for changes no condition.
             Err(Failure::Waiting(_)) if asked.is_some_and(|at| keeper.now.abs_diff(at) <= PATIENCE) => Ok(()),
@@ -57,7 +60,8 @@ impl Offer {
         Ok(Offer { issued: Issued::check(keeper, holder, &stored), stored, progress, requests })
     }
 
-    /// Updates the holder's Secret, and asks for a better certificate if there may be one.
+    /// Copies the staged certificate to the holder's Secret if it is acceptable, and requests reissuance if a better
+    /// one may be available.
     pub async fn take(
         mut self,
         keeper: &Keeper<'_>,
@@ -92,7 +96,7 @@ impl Offer {
         self.progress.and(self.issued.map(drop)).and(verdict)
     }
 
-    /// Whether a certificate of a trusted CA takes the place of the current one now.
+    /// Whether a staged certificate of a trusted CA should replace the current one now.
     fn replaces(
         &self,
         keeper: &Keeper<'_>,
@@ -116,14 +120,16 @@ impl Offer {
         }
         let is_loaded =
             |node: &Option<Loaded>| node.as_ref().is_some_and(|it| it.authorities.contains(&leaf.issuer));
-        // Only nodes verify the others, so those need not wait for clients.
+        // Only nodes verify the certificates of the operator and of clients, so these can switch as soon as all nodes
+        // have loaded the CA.
         let is_trusted = leaf.issuer == old.issuer
             || certificates.trust.phases.get(&leaf.issuer) == Some(&Phase::Signing)
             || (!matches!(holder.name.role, Role::Node(_)) && keeper.nodes.values().all(is_loaded));
         Ok(is_trusted && (lasts_longer || self.progress.is_ok()))
     }
 
-    /// A CA is trusted only when it has signed a working certificate for a node, so the nodes ask for theirs.
+    /// Records that cert-manager has used an untrusted CA. A CA becomes trusted only by signing a valid node
+    /// certificate, so this makes the nodes request reissuance.
     fn unknown_ca(&self, keeper: &Keeper<'_>, holder: &Holder) -> Failure {
         keeper.issuance(|known| known.has_unknown_ca = true);
         let why =
@@ -153,11 +159,15 @@ impl Offer {
             }
         };
         // cert-manager may have written the Secret meanwhile.
-        written.or_else(|failure| if failure.is_harmless() { Ok(()) } else { Err(failure) })
+        match written {
+            Err(failure) if !failure.is_harmless() => Err(failure),
+            _ => Ok(()),
+        }
     }
 }
 
-/// Whether the issuer has another CA by now, or should have one. cert-manager renews no certificate for that.
+/// Whether the issuer has rotated its CA by now, or should have. cert-manager does not reissue certificates for that
+/// reason.
 fn may_have_successor(keeper: &Keeper<'_>, trust: &Trust, issued: &Issued, leaf: &Leaf) -> bool {
     let lacks = |fingerprint: &String| issued.cas.iter().all(|ca| ca.fingerprint != *fingerprint);
     let is_replaced = matches!(trust.phases.get(&leaf.issuer), Some(Phase::Replaced | Phase::Unused(_)));

@@ -1,6 +1,7 @@
 //! Translates `spec.access.oidc` into the access file. Pure.
 //!
-//! Nodes up to 0.25.0 refuse a whole file that has a provider, a user or a group, so these wait until all nodes know them.
+//! Nodes up to 0.25.0 refuse a whole file that names a provider, a user or a group. So these are written only once all
+//! nodes support them.
 
 use super::keeper::LoadedByNode;
 use super::rules;
@@ -9,7 +10,7 @@ use dtkv_credentials::access_file::{AccessFile, Rule};
 use dtkv_credentials::oidc::{self, Provider};
 use dtkv_operator_decide::draft::nodes;
 
-/// The name of the provider in identities, which histories keep.
+/// The provider's name in identities. Keyspace histories store these identities.
 pub const PROVIDER: &str = "oidc";
 
 /// Why the file cannot name people, as a reason and a message.
@@ -19,7 +20,7 @@ pub fn specified(cluster: &DtKvCluster) -> Option<&Oidc> {
     cluster.spec.access.as_ref()?.oidc.as_ref()
 }
 
-/// The section for the field, or its mistake.
+/// The provider section of the access file for `spec.access.oidc`, or the error in that field.
 pub fn provider(spec: &Oidc) -> Result<Provider, String> {
     let provider = Provider {
         name: PROVIDER.to_owned(),
@@ -41,7 +42,7 @@ pub fn provider(spec: &Oidc) -> Result<Provider, String> {
     provider.check().map(|()| provider).map_err(|problem| problem.0)
 }
 
-/// The section to write. Once `live` has one, neither a silent node nor a mistake in the field withdraws it.
+/// The provider section to write. Once the `live` file has one, neither a silent node nor an invalid field removes it.
 pub fn wanted(
     cluster: &DtKvCluster,
     loaded: &LoadedByNode,

@@ -38,14 +38,14 @@ pub struct ForKeyspaces<'a> {
     pub is_enforced: Option<bool>,
     /// Why a node that answers may refuse clients that have rights.
     pub not_loaded: Option<String>,
-    /// The mistakes in rules, by keyspace.
+    /// The errors in rules, by keyspace.
     pub left_out: &'a BTreeMap<String, String>,
     /// The files with CAs, without content if clients must not use TLS; `None` if they are unknown.
     pub trust: Option<[(&'static str, Option<&'a str>); 2]>,
 }
 
 impl<'a> Report<'a> {
-    /// Uses the answers that `context` remembers.
+    /// Creates a report from the nodes' last answers, as cached in `context`.
     pub fn new(security: &'a Security, context: &Context, objects: &'a Objects) -> Self {
         let expects_until = context.remember(objects.uid(), |known| known.issuance.expects_until);
         let is_expecting = seconds(SystemTime::now()) < expects_until;
@@ -66,7 +66,7 @@ impl<'a> Report<'a> {
         self.is_expecting || willing.any(|(id, node)| lacks_rules(node) || self.lacks_certificates(id, node))
     }
 
-    /// The part that concerns keyspaces.
+    /// The security state that the reports on keyspaces need.
     pub fn for_keyspaces(&self) -> ForKeyspaces<'a> {
         let (cluster, rules, trust) =
             (&self.objects.cluster, &self.security.rules, &self.security.certificates.trust);
@@ -79,14 +79,17 @@ impl<'a> Report<'a> {
             _ => stages.all(|stage| stage != TlsStage::Plaintext),
         };
         let is_known = self.security.has_stage && !(uses_tls && trust.phases.is_empty());
+        let not_loaded = match (enforces, is_behind) {
+            (false, _) => None,
+            (true, true) => Some(self.access().2),
+            (true, false) => rules.lacks_issuer.clone(),
+        };
+        let files = trust.files().map(|(key, pem)| (key, if uses_tls { pem } else { None }));
         ForKeyspaces {
             is_enforced: (rules.file.is_some() || !enforces).then_some(rules.is_enforced),
-            not_loaded: is_behind
-                .then(|| self.access().2)
-                .or(rules.lacks_issuer.clone())
-                .filter(|_| enforces),
+            not_loaded,
             left_out: &rules.left_out_of_keyspaces,
-            trust: is_known.then(|| trust.files().map(|(key, pem)| (key, pem.filter(|_| uses_tls)))),
+            trust: is_known.then_some(files),
         }
     }
 
@@ -173,10 +176,14 @@ impl<'a> Report<'a> {
         outcome
     }
 
-    /// It is no part of `Ready`, because applications may get the CAs in another way.
+    /// The condition `TrustPublished` of a grant. It is separate from `Ready`, because applications may get the CAs in
+    /// another way.
     fn published(&self, grant: &Grant) -> Option<Verdict> {
         let (namespaces, cluster) = (grant.namespaces(), &self.objects.cluster);
-        let failures = self.security.rules.unpublished.as_ref().filter(|_| !namespaces.is_empty())?;
+        if namespaces.is_empty() {
+            return None;
+        }
+        let failures = self.security.rules.unpublished.as_ref()?;
         if let Some((namespace, failure)) = failures.iter().find(|(it, _)| namespaces.contains(*it)) {
             let (reason, message) = bundles::explain(namespace, failure);
             return Some((false, reason, message));

@@ -1,5 +1,6 @@
-//! The operator's own CA while cert-manager issues. Nothing can be revoked, so after a theft the issuer's CA must not
-//! be trusted until the stolen certificates have expired. Meanwhile the operator's CA signs.
+//! The operator's fallback CA, for clusters whose certificates come from cert-manager. Certificates cannot be revoked.
+//! So after a key is stolen, nodes must distrust the issuer's CA until the stolen certificates have expired, and the
+//! fallback CA signs meanwhile.
 
 use super::authority::Authorities;
 use super::keeper::{Keeper, owner, seconds};
@@ -12,9 +13,9 @@ use dtkv_credentials::CERTIFICATE;
 use dtkv_credentials::inspect::Certificate;
 use jiff::Timestamp;
 
-/// The key in the Secret of the CA with the certificates that were in use, and their intermediate CAs.
+/// The key in the CA's Secret that holds the withdrawn certificates and their intermediate CAs.
 const WITHDRAWN: &str = "withdrawn.crt";
-/// Annotation on that Secret with the time when the last of them expires.
+/// Annotation on the CA's Secret with the time at which the last withdrawn certificate expires.
 const UNTIL: &str = "dtkv.dev/withdrawn-until";
 
 /// Certificates that nodes must refuse.
@@ -24,8 +25,8 @@ pub struct Withdrawn {
 }
 
 impl Withdrawn {
-    /// Reads the record. It withdraws the certificates in these Secrets if the user has deleted both the CA and the
-    /// trusted CAs of a running cluster.
+    /// Reads the record of withdrawn certificates. If the user has deleted both the CA and the trust bundle of a
+    /// running cluster, first withdraws the certificates in `secrets`.
     pub async fn keep(
         keeper: &Keeper<'_>,
         trust: &Trust,
@@ -45,7 +46,7 @@ impl Withdrawn {
         Ok(until.filter(|until| *until > Timestamp::now()).map(|until| Withdrawn { links, until }))
     }
 
-    /// Refuses CAs with which nodes would accept one of them again.
+    /// Refuses CAs with which nodes would accept a withdrawn certificate again.
     pub fn check(&self, cas: &[Certificate]) -> Result<(), Failure> {
         let Some(ca) = cas.iter().find(|ca| self.links.iter().any(|link| link.is_signed_by(ca))) else {
             return Ok(());
@@ -68,8 +69,8 @@ async fn withdraw(keeper: &Keeper<'_>, stored: &mut Stored, secrets: &[&Stored])
     stored.write(keeper, &[BLANK, &[(WITHDRAWN, Some(&links))]].concat(), &[(UNTIL, Some(&until))]).await
 }
 
-/// Creates the CA, so that the loss of the trusted CAs alone withdraws nothing. Each operator does so once: it must not
-/// race with a user who deletes both, nor with an issuer whose CA has the same name.
+/// Creates the fallback CA, so that losing only the trust bundle withdraws nothing. Each operator process tries only
+/// once: it must not race with a user who deletes both, nor with an issuer whose CA Secret has the same name.
 pub async fn prepare(keeper: &Keeper<'_>, trust: &Trust) -> Result<(), Failure> {
     if keeper.issuance(|known| known.has_reserve) {
         return Ok(());

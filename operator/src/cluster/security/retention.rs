@@ -10,14 +10,15 @@ use k8s_openapi::api::core::v1::{ConfigMap, Secret};
 use kube::{Resource, ResourceExt};
 use serde_json::json;
 
-/// The operator's CA is not kept while it is only a reserve beside cert-manager.
+/// Adds the claims as owners of the CA, the trust bundle and the access file. A CA that is only a fallback for
+/// cert-manager is not retained.
 pub async fn keep(keeper: &Keeper<'_>, is_reserve: bool) -> Result<(), Failure> {
     let ca = names::ca_secret(&keeper.name);
     if keeper.tls.ca_secret_name.as_ref() != Some(&ca) && !is_reserve {
         share::<Secret>(keeper, &ca).await?;
     }
     share::<ConfigMap>(keeper, &names::trust(&keeper.name)).await?;
-    // It records which tokens are in force, and where the CAs are published.
+    // This ConfigMap records which tokens are in force, and where the CAs are published.
     share::<ConfigMap>(keeper, &names::access(&keeper.name)).await
 }
 

@@ -17,7 +17,7 @@ pub fn mode(mode: AccessMode) -> Mode {
     }
 }
 
-/// The identity of an item of `who`, or its mistake.
+/// The identity that an item of `who` names, or why the item is invalid.
 pub fn identity(access: &DtKvAccess, who: &Who, cluster_id: &str) -> Result<String, String> {
     let name = |ClientSecret { secret_name: name, .. }: &ClientSecret| {
         if names::is_own_secret(&access.spec.cluster_ref.name, name) || name.ends_with(ISSUED) {
@@ -60,7 +60,7 @@ fn group(name: &str) -> Result<String, String> {
     check_characters("group", name).map(|()| oidc::group(PROVIDER, name))
 }
 
-/// The identity of a ServiceAccount, or its mistake.
+/// The identity of a ServiceAccount, or why its name is invalid.
 pub fn service_account(namespace: &str, name: &str) -> Result<String, String> {
     let is_allowed = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit() || "-.".contains(c);
     if !is_label(namespace) || name.is_empty() || !name.chars().all(is_allowed) {
@@ -69,7 +69,7 @@ pub fn service_account(namespace: &str, name: &str) -> Result<String, String> {
     Ok(format!("sa:{namespace}/{name}"))
 }
 
-/// The rule for an item of `allow`, or its mistake.
+/// The rule for an item of `allow`, or why the item is invalid.
 pub fn rule(who: Vec<String>, allow: &Allow) -> Result<Rule, String> {
     let verb = |verb: &dtkv_crds::Verb| match verb {
         dtkv_crds::Verb::Read => Verb::Read,
@@ -97,7 +97,8 @@ pub fn checked(rule: Rule) -> Result<Rule, String> {
     rule.check().map(|()| rule).map_err(|problem| problem.0)
 }
 
-/// The API server reads an applied object as YAML, which refuses or changes some characters. That would break the whole file.
+/// Rejects characters that YAML refuses or changes. The API server parses an applied object as YAML, so one such
+/// character would break the whole file.
 pub fn check_characters(field: &str, text: &str) -> Result<(), String> {
     let is_unsafe =
         |it: &char| matches!(it, '\u{80}'..='\u{9f}' | '\u{2028}' | '\u{2029}' | '\u{fffe}' | '\u{ffff}');

@@ -20,7 +20,7 @@ pub type Changes<'a> = &'a [(&'a str, Option<&'a str>)];
 
 /// The keys of a certificate and its private key.
 pub const PAIR: [&str; 2] = [CERTIFICATE, KEY];
-/// No certificate. The type [`TLS`] demands both keys.
+/// The data of a Secret without a certificate. The type [`TLS`] requires both keys to exist.
 pub const BLANK: Changes<'static> = &[(CERTIFICATE, Some("")), (KEY, Some(""))];
 
 /// A Secret, which may not exist yet. It has no `Debug`, to keep it out of logs.
@@ -76,17 +76,21 @@ impl Stored {
         Ok(())
     }
 
-    /// Writes what differs. It fails if the Secret has changed since it was read, so two operators never make two CAs.
+    /// Writes the keys and annotations that differ. This is a compare-and-swap on the resource version, so two
+    /// operators never create two CAs.
     pub async fn write(
         &mut self,
         keeper: &Keeper<'_>,
         data: Changes<'_>,
         annotations: Changes<'_>,
     ) -> Result<(), Failure> {
-        // OpenShift demands `delete` to change owners, and a renewal must not depend on that.
-        self.adopt(keeper)
-            .await
-            .or_else(|failure| if failure.is_denial() { Ok(()) } else { Err(failure) })?;
+        // Ignore a denial: OpenShift requires the `delete` permission to change owners, and a renewal must not depend
+        // on that.
+        if let Err(failure) = self.adopt(keeper).await
+            && !failure.is_denial()
+        {
+            return Err(failure);
+        }
         let mut change = json!({});
         for (key, value) in data.iter().filter(|(key, value)| self.text(key) != *value) {
             change["data"][key] = json!(value.map(|text| ByteString(text.into())));

@@ -1,4 +1,4 @@
-//! The Secrets with static tokens.
+//! Creates and rotates the static tokens in clients' Secrets.
 
 use super::keeper::{Keeper, owner};
 use super::secret::{OPAQUE, Stored};
@@ -40,9 +40,9 @@ pub async fn keep(
     accepted: Accepted<'_>,
 ) -> Result<Vec<String>, Failure> {
     let mut stored = Stored::read(keeper, name, OPAQUE, owner(access)).await?;
-    // A token that has left the rules may have leaked, so it never returns.
+    // A token that was removed from the rules may have leaked, so it is never accepted again.
     let is_withdrawn = accepted.file.is_some() && accepted.hashes(name).is_empty();
-    let text = |key| stored.text(key).filter(|_| !is_withdrawn);
+    let text = |key| if is_withdrawn { None } else { stored.text(key) };
     let read = |key| Some(text(key)?.trim().to_owned()).filter(|token| static_name(token) == Some(name));
     let request = access.annotations().get(ANNOTATION_ROTATE_TOKENS).map(String::as_str);
     let is_requested =
@@ -63,7 +63,9 @@ pub async fn keep(
         (NEXT, tokens.next.as_deref()),
         (PREVIOUS, previous.as_deref()),
     ];
-    data.extend(trust.files().into_iter().filter(|_| !trust.pem.is_empty()));
+    if !trust.pem.is_empty() {
+        data.extend(trust.files());
+    }
     stored.write(keeper, &data, &[(ANNOTATION_ROTATE_TOKENS, request)]).await?;
     Ok(tokens.hashes())
 }

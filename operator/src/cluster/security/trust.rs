@@ -1,4 +1,4 @@
-//! The ConfigMap with the trusted CAs.
+//! The trust bundle: the ConfigMap with the CAs that nodes and clients trust, and the rotation phase of each.
 
 use super::keeper::{Keeper, file, seconds};
 use crate::failure::Failure;
@@ -11,21 +11,21 @@ use k8s_openapi::api::core::v1::ConfigMap;
 use serde_json::json;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// The key with the phase of each CA, from which another operator continues.
+/// The key with the phase of each CA, so that a rotation survives a restart of the operator.
 const PHASES: &str = "phases.json";
 
 /// The key with the [`Parents`], because the Secret of a replaced CA may be gone.
 const PARENTS: &str = "parents.json";
 
-/// The CAs above each trusted one up to its root, in PEM and by the fingerprint of the trusted one.
+/// For each trusted CA, by fingerprint, the chain above it up to its root, in PEM.
 pub type Parents = BTreeMap<String, Vec<String>>;
 
 #[derive(Default)]
 pub struct Trust {
     /// The content of `ca.crt`.
     pub pem: String,
-    /// The same with the parents of intermediate CAs, without which OpenSSL refuses a chain. It is not the default,
-    /// because every other CA below them could then make nodes.
+    /// `pem` plus the parents of intermediate CAs, without which OpenSSL refuses a chain. This is not the default,
+    /// because every other CA below those parents could then issue node certificates.
     pub with_roots: String,
     /// The CAs in `ca.crt` that have not expired.
     pub phases: Phases,
@@ -44,7 +44,7 @@ impl Trust {
         Ok(Trust { with_roots: with_parents(&pem, &parents), pem, phases, parents, live })
     }
 
-    /// Takes the next step towards trusting only these CAs.
+    /// Advances the CA rotation by one step towards trusting only the `wanted` CAs.
     pub async fn advance(
         &mut self,
         keeper: &Keeper<'_>,
@@ -94,7 +94,7 @@ impl Trust {
         [(CA, Some(&self.pem)), (CA_WITH_ROOTS, Some(&self.with_roots))]
     }
 
-    /// The CAs that are trusted but not established yet, each with the time since when.
+    /// The CAs that are in the bundle but do not sign yet, each with the time at which it was added.
     pub fn announced(&self) -> impl Iterator<Item = (&String, Seconds)> {
         self.phases.iter().filter_map(|(ca, phase)| match phase {
             Phase::Announced(since) => Some((ca, *since)),

@@ -64,7 +64,7 @@ pub fn of_ca(security: &Security) -> Vec<Warning> {
     all
 }
 
-/// The objects whose rules are not all in the file, with the mistake of the first.
+/// A warning that names the `DtKvAccess` objects whose rules are not all in the file, with the error of the first.
 pub fn left_out(security: &Security) -> Option<Warning> {
     let faulty = || security.rules.grants.iter().filter(|grant| !grant.left_out.is_empty());
     let (_, first) = faulty().next()?.problem()?;

@@ -1,5 +1,5 @@
-//! Holds back a memory limit that the data of the nodes does not fit into. Such a specification counts as invalid, so
-//! that a pod that is deleted meanwhile comes back with the old limit.
+//! Refuses to lower the memory limit below the size of the nodes' data. Such a specification counts as invalid, so that
+//! a pod that is deleted meanwhile comes back with the old limit.
 
 use super::last_valid;
 use crate::api::Namespaced;
@@ -10,11 +10,11 @@ use dtkv_operator_decide::{footprint, quantity};
 use kube::ResourceExt;
 use serde_json::Value;
 
-/// The first reconcile of an operator knows no sizes yet.
+/// The message in an operator's first reconcile, which knows no sizes yet.
 pub const UNCHECKED: &str =
     "the lower memory limit waits until the operator has asked the nodes for their size";
 
-/// Why the specification must not lower the limit, if it does so.
+/// The error if the specification lowers the limit and the data may not fit.
 ///
 /// # Errors
 /// If the last valid specification cannot be read.

@@ -1,5 +1,6 @@
-//! Checks fields of `podTemplate.spec` that the linked types lack. They are typos or belong to a newer Kubernetes
-//! version. The operator asks the API server, once for each specification, before it deletes any pod.
+//! Checks fields of `podTemplate.spec` that our version of the API types lacks. They are typos or belong to a newer
+//! Kubernetes version. The operator asks the API server in a dry run, once for each pod revision, before it deletes any
+//! pod.
 
 use crate::api::Namespaced;
 use crate::cluster::build::Blueprint;
@@ -11,12 +12,12 @@ use kube::ResourceExt;
 
 /// Prefix of the API server's list of unknown fields.
 const STRICT: &str = "strict decoding error: ";
-/// Part of its message for a value of the wrong type.
+/// Part of the API server's message for a value of the wrong type.
 const UNREADABLE: &str = "cannot be handled as a ";
 /// Codes of requests that fail before the object is parsed: the user is unknown, or the server is busy or stopping.
 pub(crate) const NOT_READ: [u16; 4] = [401, 429, 503, 504];
 
-/// Checks that pods have all fields of the template.
+/// Checks that the API server knows all fields of the template.
 ///
 /// # Errors
 /// What is wrong with the template, or why it could not be checked.
@@ -54,7 +55,9 @@ fn unknown_fields(refusal: &Failure) -> Option<Result<(), String>> {
     if let Some((_, fields)) = status.message.split_once(STRICT) {
         return Some(Err(format!("podTemplate.spec: pods have no such field: {fields}")));
     }
-    if let Some((_, why)) = status.message.split_once(UNREADABLE).filter(|_| status.code == 400) {
+    if status.code == 400
+        && let Some((_, why)) = status.message.split_once(UNREADABLE)
+    {
         return Some(Err(format!("podTemplate.spec has a value of the wrong type: {why}")));
     }
     (!NOT_READ.contains(&status.code) && !refusal.is_not_permitted()).then_some(Ok(()))

@@ -1,4 +1,5 @@
-//! Checks of a specification that the schema and its rules cannot make, and its conversion to a policy.
+//! Validates the parts of a specification that the CRD schema and its CEL rules cannot check, and converts it to a
+//! `Policy`.
 
 use crate::backup;
 use dtkv_crds::{
@@ -12,7 +13,7 @@ use dtkv_operator_decide::quantity;
 use k8s_openapi::api::core::v1::PodSpec;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// The files of a node need this much room.
+/// The disk space that a node's own files need.
 const VOLUME_BYTES_MIN: u64 = 64 << 20;
 /// Settings reserved for the operator.
 const OWN_SETTINGS: [&str; 5] = ["node.id", "node.data_dir", "tls.mode", "tls.dir", "access.file"];
@@ -22,7 +23,7 @@ const OWN_DOMAINS: [&str; 2] = ["dtkv.dev", "app.kubernetes.io"];
 /// The policy for a valid specification.
 ///
 /// # Errors
-/// All mistakes in it.
+/// All errors in the specification.
 pub fn policy(spec: &DtKvClusterSpec, revision: &str) -> Result<Policy, Vec<String>> {
     let mut spec_errors = Vec::new();
     check_size(&spec.storage.size.0, &mut spec_errors);
@@ -91,11 +92,8 @@ fn split_rule(spec: &DtKvClusterSpec) -> SplitRule {
     }
 }
 
-/// Checks that the version can follow the running one: nodes read the data of all earlier versions, but not of later
-/// ones. If the image has its own tag, `spec.version` does not decide what runs, so it is not checked.
-///
-/// # Errors
-/// If the version cannot follow the running one.
+/// Rejects downgrades: nodes read the data of all earlier versions, but not of later ones. An image with its own tag is
+/// not checked, because `spec.version` then does not determine what runs.
 pub fn version(cluster: &DtKvCluster, repository: &str) -> Result<(), Vec<String>> {
     let wanted = &cluster.spec.version;
     let running = cluster.status.as_ref().and_then(|status| status.version.as_deref());
@@ -108,19 +106,20 @@ pub fn version(cluster: &DtKvCluster, repository: &str) -> Result<(), Vec<String
     )])
 }
 
-/// Whether neither the version nor the tag of the image names nodes before this major and minor version.
+/// Whether both `spec.version` and the image tag are at least this major and minor version.
 pub fn is_at_least(spec: &DtKvClusterSpec, since: (u64, u64)) -> bool {
     let tag = spec.image.as_deref().and_then(|image| Some(image.split('@').next()?.rsplit_once(':')?.1));
     tag.into_iter().chain([spec.version.as_str()]).all(|version| is_version_at_least(version, since))
 }
 
-/// Whether a text names no earlier major and minor version.
+/// Whether `version` is at least this major and minor version. Text that is not a version passes.
 pub fn is_version_at_least(version: &str, since: (u64, u64)) -> bool {
     let mut parts = version.trim_start_matches('v').split(['.', '-']).map_while(|part| part.parse().ok());
     parts.next().zip(parts.next()).is_none_or(|version| version >= since)
 }
 
-/// Patch versions share their data format, so they may follow each other in any order.
+/// Whether `wanted` may replace `running`. Only major and minor versions are compared, because patch versions share
+/// their data format.
 fn may_follow(running: &str, wanted: &str) -> bool {
     let parts = |version: &str| -> Option<(u64, u64)> {
         let mut parts = version.split('.');
@@ -195,7 +194,7 @@ fn check_size(size: &str, spec_errors: &mut Vec<String>) {
     }
 }
 
-/// Repeats rules of the schema, because an object may be older than they are.
+/// Repeats some rules of the schema, because an object may predate them.
 fn check_counts(spec: &DtKvClusterSpec, spec_errors: &mut Vec<String>) {
     let replicas = spec.groups.replicas;
     if replicas.is_multiple_of(2) {

@@ -83,7 +83,8 @@ fn conditions(
             set(condition::READY, Status::False, reason, message)
         }
     }
-    // Never reset, because nodes that never served are counted. A node without voters does not serve clients.
+    // `Served` is never reset, because the operator counts nodes that never served. A node without voters serves no
+    // clients.
     if decided.is_some_and(|status| status.state == NodeState::Serving && status.voters > 0) {
         set(condition::SERVED, Status::True, "HasServed", "");
     }

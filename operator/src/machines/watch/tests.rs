@@ -1,4 +1,4 @@
-//! Tests with an API server in memory that only has machines and refuses every watch.
+//! Tests against an in-memory API server that has only machines, and refuses every watch.
 
 use super::super::Machine;
 use super::*;
@@ -10,7 +10,6 @@ use serde_json::{Value, json};
 use std::sync::Arc;
 use tokio_util::sync::CancellationToken;
 
-/// Cheap to clone.
 #[derive(Clone, Default)]
 struct Server(Arc<Mutex<State>>);
 

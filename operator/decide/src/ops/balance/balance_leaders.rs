@@ -12,7 +12,7 @@ use std::collections::BTreeMap;
 
 /// Maximum number of transfers that begin in one reconcile.
 pub const AT_ONCE: usize = 4;
-/// How long a group keeps its new leader.
+/// The cooldown after a transfer: a group keeps its new leader for this long.
 const REST: Seconds = 60;
 
 pub fn run(draft: &mut Draft) -> OperationState {
@@ -26,7 +26,7 @@ pub fn run(draft: &mut Draft) -> OperationState {
     carry_out(draft, &transfers)
 }
 
-/// A misspelled zone would otherwise have no effect and go unnoticed.
+/// Warns of priorities for zones without a node. A misspelled zone would otherwise have no effect and go unnoticed.
 fn warn_of_unknown_zones(draft: &mut Draft) {
     let sites = draft.facts.picture.sites.values();
     for zone in draft.cluster().policy.priorities.zones.keys() {
@@ -39,14 +39,14 @@ fn warn_of_unknown_zones(draft: &mut Draft) {
     }
 }
 
-/// Whether a group keeps its leader, because that is new or pinned.
+/// Whether a group keeps its leader, because the leader is new or pinned.
 fn stays(draft: &Draft, group: GroupId) -> bool {
     draft.memory.transfers.contains_key(&group)
         || draft.facts.groups[&group].leader.is_some_and(|leader| leader.is_pinned)
 }
 
-/// Transfers to voters with a higher priority, and off cordoned machines. They do not wait until the whole cluster is
-/// healthy, only until the new leader has been ready for as long.
+/// Plans transfers to voters with a higher priority, and off cordoned machines. These do not wait until the whole
+/// cluster has been healthy for `rebalance.calm`, only until the new leader has been ready for that long.
 fn by_priority(draft: &Draft) -> Vec<Transfer> {
     let (facts, policy) = (draft.facts, &draft.cluster().policy);
     let sites = &facts.picture.sites;
@@ -62,7 +62,8 @@ fn by_priority(draft: &Draft) -> Vec<Transfer> {
     for (&id, group) in facts.groups.iter().filter(|(id, _)| !stays(draft, **id)) {
         let Some(from) = group.leader.map(|leader| leader.node) else { continue };
         let Some(own) = sites.get(&from) else { continue };
-        // A node that has to keep leading some groups does not evict the others by itself.
+        // A cordoned node that has to keep leading some groups is not evicting, so the operator must transfer its other
+        // groups.
         let leaves = facts.nodes[&from].cordoned && !draft.memory.evicting_since.contains_key(&from);
         let is_better = |to: &NodeId| {
             let site = sites.get(to).filter(|site| site.leads);
@@ -79,7 +80,7 @@ fn by_priority(draft: &Draft) -> Vec<Transfer> {
 
 /// Plans transfers for balance, except for groups that keep their leader or whose members change.
 pub fn plan(draft: &Draft, limit: usize) -> Vec<Transfer> {
-    let mut picture = draft.facts.settled(&draft.memory);
+    let mut picture = draft.facts.after_moves(&draft.memory);
     for (id, group) in &mut picture.groups {
         group.movable &= !stays(draft, *id);
     }

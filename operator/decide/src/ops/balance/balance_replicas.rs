@@ -18,7 +18,7 @@ pub fn run(draft: &mut Draft) -> OperationState {
         note_delay(draft);
         return OperationState::Idle;
     }
-    let mut picture = draft.facts.settled(&draft.memory);
+    let mut picture = draft.facts.after_moves(&draft.memory);
     picture.by_bytes = draft.cluster().policy.rebalance.mode == RebalanceMode::Automatic;
     let mut plan = around_failed_learners(picture, |it| plan_replicas(it, &Between::default(), LOOK_AHEAD));
     if has(Mistake::BalancedForEver) {
@@ -33,13 +33,14 @@ pub fn run(draft: &mut Draft) -> OperationState {
     }
 }
 
-/// A cluster that is never healthy for long enough would never be balanced.
+/// Records balancing as postponed work. Otherwise a cluster that is never healthy for long enough would stay unbalanced
+/// without any report.
 fn note_delay(draft: &mut Draft) {
     let (facts, policy) = (draft.facts, &draft.cluster().policy);
     if policy.rebalance.mode == RebalanceMode::Manual {
         return;
     }
-    let mut picture = facts.settled(&draft.memory);
+    let mut picture = facts.after_moves(&draft.memory);
     picture.groups.values_mut().for_each(|group| group.movable = true);
     if !plan_replicas(&picture, &Between::default(), 1).moves.is_empty() {
         let calm = policy.grace(policy.rebalance.calm);
@@ -47,8 +48,8 @@ fn note_delay(draft: &mut Draft) {
     }
 }
 
-/// A plan that avoids the nodes on which learners have failed. If that leaves no move, the plan that waits for them, so
-/// that the cluster does not count as balanced.
+/// A plan that avoids the nodes on which learners have failed. If that leaves no move, returns the plan that includes
+/// those nodes, so that the cluster does not count as balanced.
 pub fn around_failed_learners(mut picture: Picture, plan: impl Fn(&Picture) -> Plan) -> Plan {
     let possible = plan(&picture);
     if !possible.moves.is_empty() || picture.groups.values().all(|group| group.excluded.is_empty()) {
@@ -61,7 +62,7 @@ pub fn around_failed_learners(mut picture: Picture, plan: impl Fn(&Picture) -> P
 /// Begins the first moves of a plan, at most this many at a time.
 pub fn carry_out(draft: &mut Draft, plan: &Plan, moves: u32) -> OperationState {
     let Some(first) = plan.moves.first() else { return OperationState::Idle };
-    if draft.facts.settled(&draft.memory).groups[&first.group].excluded.contains(&first.to) {
+    if draft.facts.after_moves(&draft.memory).groups[&first.group].excluded.contains(&first.to) {
         let waiting_for =
             format!("another attempt, because a replica on node {} did not load or catch up", first.to);
         draft.postpone("balance replicas", &waiting_for);

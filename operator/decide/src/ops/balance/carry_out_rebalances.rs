@@ -25,7 +25,7 @@ const SHOWN: usize = 32;
 const CARRY_OUT: &str = "carry out the approved rebalance";
 const MORE_URGENT: &str = "waits for more urgent operations";
 
-/// The moves that an object needs now.
+/// The moves and transfers that a rebalance object needs now.
 struct Aim {
     plan: Plan,
     transfers: Vec<Transfer>,
@@ -77,7 +77,7 @@ pub fn run(draft: &mut Draft) -> OperationState {
     state
 }
 
-/// The new status of an object. Only if `may_move`, something is moved for it.
+/// Computes the new status of a rebalance object, and begins its moves if `may_move` is set.
 fn advance(draft: &mut Draft, object: &Rebalance, may_move: bool) -> (RebalanceStatus, OperationState) {
     let status = object.status.clone();
     let rests = |phase, message| (RebalanceStatus { phase, message, ..status.clone() }, OperationState::Idle);
@@ -134,7 +134,7 @@ fn impossible(draft: &Draft, object: &Rebalance) -> Option<String> {
 }
 
 fn aim(draft: &Draft, object: &Rebalance) -> Aim {
-    let mut picture = draft.facts.settled(&draft.memory);
+    let mut picture = draft.facts.after_moves(&draft.memory);
     picture.by_bytes = true;
     let nodes: BTreeSet<NodeId> = object.nodes.iter().copied().collect();
     let some = (!nodes.is_empty()).then(|| nodes.clone());
@@ -167,7 +167,10 @@ fn away(picture: &Picture, nodes: &BTreeSet<NodeId>) -> Plan {
     let mut board = Board::new(picture);
     let mut plan = Plan { before: board.cost(), ..Plan::default() };
     for (&group, placed) in &picture.groups {
-        for &from in placed.voters.intersection(nodes).filter(|_| placed.movable) {
+        if !placed.movable {
+            continue;
+        }
+        for &from in placed.voters.intersection(nodes) {
             if let Some(to) = board.best_target(group, Some(from), |to| nodes.contains(&to)) {
                 board.apply(group, Some(from), Some(to));
                 plan.moves.push(Move { group, from, to, bytes: placed.bytes });
@@ -190,7 +193,8 @@ fn proposal(aim: &Aim) -> Proposal {
     }
 }
 
-/// A proposal begins when its current hash is approved.
+/// Computes the status of a rebalance that is not running yet. It begins when the current hash of its proposal is
+/// approved.
 fn propose(object: &Rebalance, aim: &Aim, may_move: bool) -> RebalanceStatus {
     let proposal = proposal(aim);
     // Keeps the figures while the moves are the same, so that writes to the store do not change the status.

@@ -9,7 +9,9 @@ pub fn run(draft: &mut Draft) -> OperationState {
     let cluster = draft.cluster();
     let mut epochs = cluster.nodes.values().filter_map(|node| node.store.answer()).map(|store| store.epoch);
     let newer = epochs.find(|epoch| *epoch > cluster.epoch);
-    if let Some(epoch) = newer.filter(|_| !has(Mistake::EpochIgnored)) {
+    if let Some(epoch) = newer
+        && !has(Mistake::EpochIgnored)
+    {
         let waiting_for = format!(
             "this process to end: a node has seen epoch {epoch}, and this operator has {}",
             cluster.epoch

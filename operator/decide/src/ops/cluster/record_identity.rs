@@ -31,7 +31,7 @@ pub fn run(draft: &mut Draft) -> OperationState {
             format!("a person to remove what does not belong here: {ids}"),
         );
     }
-    // Before the id: once a person has given the volumes up, the cluster gets a new one.
+    // Check this before the id is recorded: once a person has given the volumes up, the cluster gets a new id.
     if is_all_lost(draft) {
         return report_loss(draft);
     }
@@ -66,8 +66,8 @@ fn first_copy(cluster: &Cluster) -> Option<(NodeId, &str)> {
     })
 }
 
-/// A copy has the id of its original, so it would write into the same folder of backups. Its nodes would also call
-/// those of the original, whose addresses are on the volumes.
+/// Stops the operator because of a copied volume. A copy has the id of its original, so it would write into the same
+/// folder of backups. Its nodes would also call those of the original, whose addresses are on the volumes.
 fn report_copy(draft: &mut Draft, id: NodeId, original: &str) -> OperationState {
     let text = format!(
         "the volume claim of node {id} belongs to the cluster {original}, and works only under that namespace and \
@@ -99,7 +99,7 @@ fn report_unnamed(draft: &mut Draft) -> OperationState {
     )
 }
 
-/// The lowest node id above all that anything names.
+/// The lowest node id above all that any object, node or group mentions.
 fn first_free(cluster: &Cluster) -> NodeId {
     let stores = cluster.nodes.values().filter_map(|node| node.store.answer());
     let known = stores.flat_map(|store| store.knows.iter().chain(&store.tombstones));

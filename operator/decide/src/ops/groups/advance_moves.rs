@@ -1,6 +1,7 @@
-//! Takes every move one step further: the new replica learns, a joint change of the voters replaces the old one, and
-//! that is destroyed. The progress of a move is derived from the group's configuration, so a new operator resumes at
-//! the right step; the memory only records the reason of a move and its beginning.
+//! Advances every replica move by one step: the new replica catches up as a learner, a joint change of the voters
+//! replaces the old replica, and the old replica is destroyed. The progress of a move is derived from the group's
+//! configuration, so a new operator resumes at the right step; the memory only records the reason of a move and its
+//! start time.
 
 mod find;
 
@@ -80,7 +81,8 @@ fn advance(draft: &mut Draft, id: GroupId, group: &GroupFacts) {
         _ if note.reason == MoveReason::Found => remove_found(draft, id, group, &note),
         _ if !is_wanted(draft, leader, &note) => _ = give_up(draft, id, group, note.add),
         Next::Abort(Abort::Outdated) => _ = give_up(draft, id, group, note.add),
-        // Also before the learner is added: a node that keeps refusing one must not hold up the other moves to it.
+        // Applies even before the learner is added: a node that keeps refusing a learner must not block the other moves
+        // to it.
         _ if matches!(learner, Learner::CannotLoad | Learner::Stalled) => {
             fail(draft, id, group, &note, learner)
         }
@@ -111,7 +113,9 @@ fn destroy_leftovers(draft: &mut Draft, id: GroupId, group: &GroupFacts, leader:
 /// Ends a move. Balancing must not bring a replica straight back to the node that could not load it.
 fn complete(draft: &mut Draft, id: GroupId, note: &MoveNote) {
     draft.memory.moves.remove(&id);
-    if let Some(node) = note.remove.filter(|_| note.reason == MoveReason::Unloaded) {
+    if let Some(node) = note.remove
+        && note.reason == MoveReason::Unloaded
+    {
         let headroom = draft.memory.headroom.get(&node).copied().unwrap_or_default();
         back_off(draft, id, node, only_memory(headroom));
     }
@@ -139,7 +143,7 @@ fn is_wanted(draft: &Draft, leader: &Leader, note: &MoveNote) -> bool {
             MoveReason::Drain | MoveReason::Repair => {
                 note.remove.is_some_and(|remove| stays && must_go(draft, remove))
             }
-            // A voter that has been loaded again may not stay so.
+            // Go on even if an unloaded voter has been loaded again, because that may not last.
             MoveReason::Unloaded | MoveReason::Zones | MoveReason::Balance => stays && size <= replicas,
             MoveReason::Resize => size < replicas,
             MoveReason::Found => false,
@@ -156,7 +160,7 @@ fn give_up(draft: &mut Draft, id: GroupId, group: &GroupFacts, node: NodeId) -> 
     has_ended
 }
 
-/// Gives up a learner that cannot load or does not catch up, and keeps the group off its node for now.
+/// Gives up a learner that cannot load or does not catch up, and backs off from its node.
 fn fail(draft: &mut Draft, id: GroupId, group: &GroupFacts, note: &MoveNote, learner: Learner) {
     if !give_up(draft, id, group, note.add) {
         return;
@@ -173,7 +177,8 @@ fn fail(draft: &mut Draft, id: GroupId, group: &GroupFacts, note: &MoveNote, lea
     }
 }
 
-/// Whether the learner's node is down for another reason than its memory. A repair then goes on once it is back.
+/// Whether the learner's node is down for a reason other than its memory. There is no back-off then, so a repair
+/// continues once the node is back.
 fn is_outage(draft: &Draft, note: &MoveNote) -> bool {
     let pod = draft.cluster().nodes.get(&note.add).and_then(|node| node.pod.as_ref());
     let was_killed = pod.and_then(|pod| pod.oom_killed_at).is_some_and(|at| at >= note.since);
@@ -185,7 +190,7 @@ fn back_off(draft: &mut Draft, id: GroupId, node: NodeId, headroom: Headroom) {
     draft.memory.failed_learners.record(id, node, headroom, retry_at);
 }
 
-/// More disk space does not help a replica that lacks memory.
+/// The headroom to record for a replica that lacks memory. It omits the disk, because more disk space would not help.
 fn only_memory(headroom: Headroom) -> Headroom {
     Headroom { disk_bytes: None, ..headroom }
 }

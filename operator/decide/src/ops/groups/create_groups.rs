@@ -25,7 +25,7 @@ pub fn run(draft: &mut Draft) -> OperationState {
     };
     let missing: Vec<&GroupPlacement> = layout.iter().filter(|group| !is_created(draft, group)).collect();
     if missing.is_empty() {
-        // The pod that has found no backup, and its rights.
+        // Clean up the restore pod that has found no backup, and its access rights.
         if draft.cluster().restore.is_some() {
             draft.take(Step::EndRestore);
         }
@@ -38,7 +38,7 @@ pub fn run(draft: &mut Draft) -> OperationState {
     OperationState::waiting(kind, "create groups", waiting_for)
 }
 
-/// Whether it has a leader and every member has its replica, except members that will never have one.
+/// Whether a group has a leader and every member has its replica, except members that are lost or being drained.
 fn is_created(draft: &Draft, placement: &GroupPlacement) -> bool {
     let Some(group) = draft.cluster().groups.get(&placement.group_id) else { return false };
     let lacks = |node: &u64| {
@@ -48,7 +48,7 @@ fn is_created(draft: &Draft, placement: &GroupPlacement) -> bool {
     group.leader.is_some() && !placement.members.iter().any(lacks)
 }
 
-/// The first leader creates its replica last, when the others are ready to vote.
+/// Bootstraps the replicas of a group. The first leader creates its replica last, when the others are ready to vote.
 fn create(draft: &mut Draft, placement: &GroupPlacement) {
     let Some(cluster_id) = &draft.cluster().identity.cluster_id else { return };
     let joined = |node: &NodeId| draft.facts.nodes.get(node).is_some_and(|facts| facts.joined);

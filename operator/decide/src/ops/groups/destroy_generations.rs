@@ -6,7 +6,10 @@ use crate::planted::{Mistake, has};
 use crate::step::Step;
 
 pub fn run(draft: &mut Draft) -> OperationState {
-    for (&group, observed) in draft.cluster().groups.iter().filter(|_| !has(Mistake::GenerationKept)) {
+    if has(Mistake::GenerationKept) {
+        return OperationState::Idle;
+    }
+    for (&group, observed) in &draft.cluster().groups {
         for (&node, &generation) in observed.replaced.iter().filter(|(_, it)| observed.has_superseded(**it)) {
             draft.take(Step::DestroyGeneration { node, group, generation });
         }

@@ -1,5 +1,5 @@
-//! Records the groups of a cluster whose record was lost: they are those that its nodes report, or that are noted on
-//! their volumes.
+//! Recovers the number of groups after the cluster's status was lost, from the replicas that nodes report and from the
+//! annotations of their volume claims.
 
 use crate::decision::OperationKind::Bootstrap;
 use crate::draft::{Draft, nodes};
@@ -22,7 +22,7 @@ pub fn run(draft: &mut Draft) -> OperationState {
     if await_restore(draft.cluster()) || is_layout_interrupted(draft.facts) {
         return OperationState::Idle;
     }
-    // Groups that may have been lost with all their replicas must be missed, not created empty.
+    // A group that may have been lost with all its replicas must be reported as missing, not created empty.
     let groups = if may_have_lost_groups(draft) { last.max(draft.cluster().policy.groups) } else { last };
     let mut away = found::lost(draft.facts);
     // Only volumes that may come back can show whether those groups exist.
@@ -41,8 +41,9 @@ pub fn run(draft: &mut Draft) -> OperationState {
     draft.begin(Bootstrap, "record the groups that were found", Step::RecordGroups { groups })
 }
 
-/// Whether nodes may have gone with groups that are not noted. Such groups are new, and have the specified number of
-/// voters. Volumes of operators before 0.21.0 have no note, so any node that is gone may have had one for itself.
+/// Whether lost nodes may have had all replicas of a group that no claim records. Such groups are new, and have the
+/// specified number of voters. Claims of operators before 0.21.0 record no groups, so with those, any lost node may
+/// have had a group on its own.
 fn may_have_lost_groups(draft: &Draft) -> bool {
     let (facts, cluster) = (draft.facts, draft.cluster());
     let stores = cluster.nodes.values().filter_map(|node| node.store.answer());
@@ -54,8 +55,8 @@ fn may_have_lost_groups(draft: &Draft) -> bool {
     }
 }
 
-/// Whether silent nodes cannot have a later group for themselves: every group so far has a leader, and more voters than
-/// nodes are silent.
+/// Whether `last` must be the last group, because the silent nodes cannot hold all replicas of a later one: every group
+/// so far has a leader, and more voters than there are silent nodes.
 fn is_last(draft: &Draft, last: GroupId, silent: usize) -> bool {
     let leader = |id: GroupId| draft.cluster().groups.get(&id).and_then(|group| group.leader.as_ref());
     last > 0 && (1..=last).all(|id| leader(id).is_some_and(|leader| leader.config.voters.len() > silent))

@@ -58,7 +58,7 @@ fn ready(draft: &Draft) -> Vec<NodeId> {
     ready.map(|(id, _)| *id).collect()
 }
 
-/// Nodes that the layout has to wait for.
+/// What the layout has to wait for, if anything.
 fn missing(draft: &Draft, ready: &[NodeId]) -> Option<String> {
     let cluster = draft.cluster();
     let mut silent = silent_nodes(draft.facts);

@@ -1,5 +1,5 @@
-//! Begins the moves that restore redundancy, before any other: it replaces voters that are lost or unloaded, and adds
-//! missing ones. A repair may use the planner's margin, but never the reserve of a node.
+//! Begins the moves that restore redundancy, before any other move: it replaces voters that are lost or unloaded, and
+//! adds missing ones. A repair may use the planner's safety margin, but never the reserve of a node.
 
 use crate::decision::{OperationKind, ProblemKind};
 use crate::draft::{Draft, list};
@@ -25,7 +25,8 @@ pub fn run(draft: &mut Draft) -> OperationState {
         if let Some(why) = repair.obstacle(draft) {
             blocked = blocked.or(OperationState::blocked(kind, text, format!("the group, because {why}")));
         } else if board.repair_target(repair.group, repair.from, |_| false).is_some() {
-            // Even if it has to wait for other moves, no less urgent operation may begin more.
+            // The repair counts as working even while it waits for other moves, so that no less urgent operation begins
+            // more.
             working = working.or(OperationState::waiting(kind, text, "its new replica"));
             begin(draft, &mut budget, &mut board, repair);
         } else {
@@ -38,7 +39,7 @@ pub fn run(draft: &mut Draft) -> OperationState {
             }
         }
     }
-    // Moves change the figures, and may free what is missing.
+    // Report only while nothing moves, because a move may free the missing headroom.
     if draft.memory.moves.is_empty() {
         report(draft, &unplaced);
     }
@@ -58,7 +59,8 @@ fn begin(draft: &mut Draft, budget: &mut Budget, board: &mut Board, repair: Repa
     }
 }
 
-/// Restored and revived groups begin with a single copy of their data, so several of them may grow at a time.
+/// Whether a group was restored or revived. Such groups begin with a single copy of their data, so several of them may
+/// grow at a time.
 fn was_seeded(draft: &Draft, id: GroupId) -> bool {
     let mut replicas = draft.facts.groups[&id].group.into_iter().flat_map(|group| group.replicas.values());
     replicas.any(|replica| replica.origin != Origin::Empty)
@@ -76,7 +78,8 @@ fn describe(draft: &Draft, Repair { group, from, reason }: Repair) -> (Operation
     }
 }
 
-/// Whether the specified nodes cannot help. Other operations bring the missing ones, in the zones that groups need.
+/// Whether only the user can resolve a shortfall. As long as specified nodes are missing, other operations add them, in
+/// the zones that groups need.
 fn needs_user(draft: &Draft, repair: Repair, shortfall: Shortfall) -> bool {
     let is_lasting = match shortfall {
         Shortfall::Memory { .. } | Shortfall::Disk { .. } | Shortfall::Failed { .. } => true,

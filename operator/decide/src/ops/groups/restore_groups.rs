@@ -99,7 +99,7 @@ fn start(draft: &mut Draft) -> OperationState {
     draft.begin(Bootstrap, progress(draft), Step::StartRestore)
 }
 
-/// Continues the sentence about the nodes that the restore waits for.
+/// The end of the message about the nodes that the restore waits for.
 fn about_missing_nodes(draft: &Draft, wanted: usize) -> String {
     let mut unplaced = draft.facts.new_nodes();
     unplaced.retain(|id| lacks_machine(draft, *id));

@@ -12,7 +12,7 @@ use crate::planted::{Mistake, has};
 use crate::recovery::{Phase, Recovery, RecoveryStatus, Source};
 use crate::step::Step;
 
-/// Most groups that are revived in one reconcile. A node revives one at a time.
+/// Maximum number of groups that are revived in one reconcile. A node revives one at a time.
 const AT_ONCE: usize = 8;
 
 pub fn run(draft: &mut Draft) -> OperationState {
@@ -78,7 +78,7 @@ fn obstacle(facts: &Facts, lost: &[NodeId]) -> Option<String> {
     if let Some((id, _)) = replicas.find(|(_, it)| it.end.generation == 0 && it.failure.is_none()) {
         return Some(format!("node {id} is older than 0.20.0; raise spec.version, and delete its pod"));
     }
-    // One node's tombstone would end a node that only the others still reach.
+    // If any node still reaches a supposedly lost node, a tombstone would shut down a live one.
     let is_reached = |id: &NodeId| {
         let mut stores = cluster.nodes.values().filter_map(|node| node.store.answer());
         let by = stores.find(|store| store.reaches.contains(id))?.node_id;
@@ -105,7 +105,7 @@ fn why_not_lost(cluster: &Cluster, id: NodeId) -> Option<String> {
     }
 }
 
-/// The end of a message, about the groups that no recovery can revive.
+/// The end of the status message, which names the groups that no recovery can revive.
 fn beyond_help(facts: &Facts) -> String {
     let is_gone = |id: &GroupId| {
         !facts.groups[id].group.is_some_and(|it| it.replicas.values().any(|it| it.is_usable()))
@@ -161,8 +161,8 @@ fn revive(draft: &mut Draft, recovery: &Recovery, left: Vec<Source>) -> String {
     }
 }
 
-/// Gives all nodes tombstones of the lost ones, which could otherwise come back together and serve the old data. Returns
-/// whether they had them.
+/// Fences the lost nodes, which could otherwise come back together and serve the old data: gives all other nodes
+/// tombstones of them. Returns whether all tombstones were already there.
 fn shut_out(draft: &mut Draft, lost: &[NodeId]) -> bool {
     let mut is_done = true;
     for (&node, _) in draft.facts.nodes.iter().filter(|(_, node)| node.joined) {

@@ -36,7 +36,9 @@ pub fn run(draft: &mut Draft) -> OperationState {
             draft.keyspaces.insert(entry.name, why);
             continue;
         }
-        if let Some(answers) = lacking.as_ref().filter(|_| cluster.catalog.entry(&entry.name).is_none()) {
+        if let Some(answers) = &lacking
+            && cluster.catalog.entry(&entry.name).is_none()
+        {
             draft.keyspace_waits(&entry.name, answers);
             continue;
         }
@@ -64,7 +66,8 @@ pub fn run(draft: &mut Draft) -> OperationState {
     })
 }
 
-/// Whether a first member has left, a shard is incomplete, and none can have keys.
+/// Whether a keyspace that is being created needs new first members: one of them has left, a shard is incomplete, and
+/// no shard can have keys yet.
 fn is_stranded(draft: &Draft, entry: &Keyspace) -> bool {
     let cluster = draft.cluster();
     let mut members = entry.first_members.iter().flat_map(|members| &members.nodes);
@@ -80,7 +83,7 @@ fn is_stranded(draft: &Draft, entry: &Keyspace) -> bool {
 }
 
 fn picture(draft: &Draft) -> Picture {
-    let mut picture = draft.facts.settled(&draft.memory);
+    let mut picture = draft.facts.after_moves(&draft.memory);
     picture.sites.iter_mut().for_each(|(id, site)| site.open &= keeps(draft.facts, *id));
     let replicas = draft.cluster().policy.replicas as usize;
     draft.cluster().catalog.in_state(State::Creating).for_each(|entry| picture.expect(entry, replicas));

@@ -1,5 +1,5 @@
 //! Creates the catalog for the first keyspace. Nothing records its members beforehand, so its first leader gets its
-//! replica first, and names the others to the next operator.
+//! replica first. After an interruption, the next operator reads the other members from that replica.
 
 use crate::decision::OperationKind::Keyspaces;
 use crate::draft::{Draft, nodes};
@@ -18,7 +18,8 @@ pub fn run(draft: &mut Draft) -> OperationState {
     let waiting_for = match (&cluster.catalog, cluster.groups.get(&CATALOG_GROUP)) {
         _ if await_restore(cluster) => Some("the backup of the cluster to be restored".to_owned()),
         _ if !cluster.identity.bootstrapped => Some("the cluster to be created".to_owned()),
-        (Catalog::Absent, _) => missing(cluster).next().and_then(|_| begin(draft).err()),
+        (Catalog::Absent, _) if missing(cluster).next().is_some() => begin(draft).err(),
+        (Catalog::Absent, _) => None,
         (_, group) => {
             group.into_iter().for_each(|group| complete(draft, group));
             None
@@ -34,7 +35,7 @@ pub fn run(draft: &mut Draft) -> OperationState {
     }
 }
 
-/// The error is what it waits for.
+/// Bootstraps the catalog, or returns what that has to wait for.
 fn begin(draft: &mut Draft) -> Result<(), String> {
     let (facts, cluster) = (draft.facts, draft.cluster());
     if let Some((id, _)) = cluster.groups.range(CATALOG_GROUP..).next() {
@@ -60,12 +61,16 @@ fn begin(draft: &mut Draft) -> Result<(), String> {
     let is_settled = facts.all_confirmed()
         && know_each_other(cluster, &members.iter().copied().collect::<Vec<_>>())
         && !draft.steps.iter().any(|step| matches!(step, Step::SetOffline { .. } | Step::DeletePod { .. }));
-    let first = *members.first().filter(|_| is_settled).ok_or("all nodes and groups to be healthy")?;
+    let first = match members.first() {
+        Some(&first) if is_settled => first,
+        _ => return Err("all nodes and groups to be healthy".into()),
+    };
     members.iter().for_each(|node| bootstrap(draft, *node, CATALOG_GROUP, &members, first));
     Ok(())
 }
 
-/// The lowest ids that the zones allow. Loads do not count, so that two operators choose the same.
+/// The catalog's first members: the lowest ids that the zones allow. Loads do not count, so that two operators choose
+/// the same.
 fn first_members(draft: &Draft) -> Result<BTreeSet<NodeId>, String> {
     let (facts, cluster) = (draft.facts, draft.cluster());
     let has_room = |id: &NodeId| {
@@ -81,11 +86,15 @@ fn first_members(draft: &Draft) -> Result<BTreeSet<NodeId>, String> {
     Ok(layout.into_iter().flat_map(|group| group.members).collect())
 }
 
-/// Continues after an interruption. It begins with a node that has a replica, and so refuses another catalog.
+/// Continues an interrupted creation. The first step goes to a node that has a replica, because that node would refuse
+/// a different catalog.
 fn complete(draft: &mut Draft, group: &Group) {
     let known = group.config().map(|config| config.voters.clone()).filter(|voters| !voters.is_empty());
     let has_begun = known.is_some();
-    let guessed = || first_members(draft).ok().filter(|_| unheard(draft.facts).is_empty());
+    let guessed = || {
+        let members = first_members(draft).ok()?;
+        unheard(draft.facts).is_empty().then_some(members)
+    };
     let Some(members) = known.or_else(guessed) else { return };
     let is_joined = |node: &NodeId| draft.facts.nodes.get(node).is_some_and(|node| node.joined);
     let holders = members.iter().copied().filter(|node| group.replicas.contains_key(node) && is_joined(node));

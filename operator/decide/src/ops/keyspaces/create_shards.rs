@@ -18,7 +18,7 @@ pub fn run(draft: &mut Draft) -> OperationState {
                 &entry.name,
                 &format!("its restore from the backup {}; if that has stopped, run it again", entry.backup),
             );
-        // With a message, `add_keyspaces` is choosing other members.
+        // If the keyspace has a message already, `add_keyspaces` is choosing other members.
         } else if !cluster.is_condemned(&entry.name) && !draft.keyspaces.contains_key(&entry.name) {
             let waiting_for = if draft.steps.len() < most {
                 advance(draft, entry)
@@ -36,7 +36,7 @@ pub fn run(draft: &mut Draft) -> OperationState {
     state
 }
 
-/// Returns what the keyspace waits for.
+/// Takes the next steps of a keyspace's creation, and returns what it waits for.
 fn advance(draft: &mut Draft, entry: &Keyspace) -> String {
     let cluster = draft.cluster();
     let placed = entry.group_ids().zip(&entry.first_members);
@@ -47,7 +47,9 @@ fn advance(draft: &mut Draft, entry: &Keyspace) -> String {
     }
     let before = draft.steps.len();
     for (number, (id, group)) in (0..).zip(cluster.shards_of(entry)) {
-        if let Some(leader) = group.leader.as_ref().filter(|_| group.keyspace() != Some(&entry.name)) {
+        if let Some(leader) = &group.leader
+            && group.keyspace() != Some(&entry.name)
+        {
             draft.take(Step::DefineShard { group: id, leader: leader.node, shard: entry.shard(number) });
         }
     }

@@ -37,7 +37,7 @@ pub fn run(draft: &mut Draft) -> OperationState {
     state
 }
 
-/// Returns what the keyspace waits for.
+/// Takes the next steps of a keyspace's destruction, and returns what it waits for.
 fn advance(draft: &mut Draft, entry: &Keyspace) -> String {
     let (cluster, silent) = (draft.cluster(), may_return(draft.facts));
     if entry.state() != State::Destroying {
@@ -70,8 +70,9 @@ fn destroy(draft: &mut Draft, id: GroupId, group: &Group) {
     }
 }
 
-/// A new number or a late call leaves groups without an entry that were never defined. Defined ones may have keys: a
-/// revived catalog can lack its last entries.
+/// Destroys shards without a catalog entry that were never defined, which a new keyspace number or a late call leaves
+/// behind. Defined ones are only reported, unless `spec.destroy` names them: they may have keys, because a revived
+/// catalog can lack its last entries.
 fn destroy_strays(draft: &mut Draft, last_number: u32) {
     let (facts, cluster) = (draft.facts, draft.cluster());
     // A node that is starting may not have loaded the definition yet.

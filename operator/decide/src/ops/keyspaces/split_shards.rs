@@ -1,4 +1,5 @@
-//! Asks for the next split of a keyspace that needs one, or notes in its entry why there is none. The nodes do the rest.
+//! Requests the next split of a keyspace that needs one, or records in its entry why there is none. The nodes carry the
+//! split out.
 
 use crate::decision::OperationKind::Keyspaces;
 use crate::draft::Draft;

@@ -1,5 +1,5 @@
-//! Gives every node its volume, its pod, its place in the cluster and the addresses of the other nodes, and applies the
-//! node's object to its process.
+//! Gives every node its volume, its pod, its membership in the cluster and the addresses of the other nodes, and
+//! applies the node's object to its process.
 
 mod evictions;
 
@@ -13,9 +13,9 @@ use crate::quantity;
 use crate::step::{PodDeletion, Step};
 use std::collections::BTreeSet;
 
-/// How long one call keeps a node from leading.
+/// The TTL of a leader eviction: one call keeps a node from leading for this long.
 const EVICTION_TTL_MS: u64 = 300_000;
-/// How often the call is repeated.
+/// How often the eviction is renewed.
 const EVICTION_RENEWAL: Seconds = 60;
 
 pub fn run(draft: &mut Draft) -> OperationState {

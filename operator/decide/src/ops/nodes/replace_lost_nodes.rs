@@ -25,7 +25,8 @@ pub fn run(draft: &mut Draft) -> OperationState {
     draft.begin(Replace, format!("give up node {next}"), Step::SetOffline { node: next, offline: true })
 }
 
-/// Records when each node went down. A blank node does not count as down, but on a dead machine it never gets a replica.
+/// Records when each node went down. A blank node does not count as down, but is recorded if its machine is out of
+/// contact, because it would never get a replica there.
 fn note_absences(draft: &mut Draft) {
     let now = draft.cluster().now;
     for (&id, node) in &draft.facts.nodes {
@@ -41,7 +42,8 @@ fn note_absences(draft: &mut Draft) {
         }
         // The pod of a new node is not ready from its creation on, also while it waits for a machine or an image.
         let may_be_new = !draft.facts.is_named(id) && !node.offline && !node.lost;
-        let reported = pod.and_then(|pod| pod.unready_since).filter(|_| !may_be_new).unwrap_or(now);
+        let unready_since = if may_be_new { None } else { pod.and_then(|pod| pod.unready_since) };
+        let reported = unready_since.unwrap_or(now);
         let since = draft.memory.down_since.entry(id).or_insert(reported.min(now));
         *since = (*since).min(reported);
     }

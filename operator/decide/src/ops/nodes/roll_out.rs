@@ -1,5 +1,5 @@
-//! Brings a new revision to the nodes, one by one: a node hands its leaderships over, its pod is replaced, and all of
-//! its replicas have to catch up before the next node restarts.
+//! Rolling update. Brings a new revision to the nodes, one by one: a node hands its leaderships over, its pod is
+//! replaced, and all of its replicas have to catch up before the next node restarts.
 
 use crate::decision::OperationKind::RollOut;
 use crate::decision::ProblemKind;
@@ -13,7 +13,7 @@ use crate::ops::shared::pods::{awaiting_restart, is_outdated, outdated, pod, res
 use crate::planted::{Mistake, has};
 use crate::step::Step;
 
-/// After a kill for memory, a node may be killed again while it catches up. No other node restarts for this long.
+/// After an OOM kill, a node may be killed again while it catches up. No other node restarts for this long.
 const AFTER_OOM_KILL: Seconds = 60;
 
 pub fn run(draft: &mut Draft) -> OperationState {
@@ -41,7 +41,8 @@ pub fn run(draft: &mut Draft) -> OperationState {
     draft.begin(RollOut, text, Step::SetEvictLeaders { node, evict: true })
 }
 
-/// Why a working pod would have no successor. A broken one costs no replica, and may hold the quota for its successor.
+/// Why the API server would refuse the successor of a working pod. A broken pod is replaced regardless: deleting it
+/// costs no replica, and it may hold the quota that its successor needs.
 fn refusal<'a>(draft: &Draft<'a>, node: NodeId) -> Option<&'a str> {
     let answers = draft.cluster().nodes[&node].store.answer().is_some();
     let pod = pod(draft, node).filter(|pod| answers || pod.ready_since.is_some())?;
@@ -55,8 +56,9 @@ fn current(draft: &Draft) -> Option<NodeId> {
     draft.facts.nodes.keys().copied().find(begun)
 }
 
-/// First the nodes that do not serve, and then those that are short of memory: no other may restart beside them, and the
-/// new revision may be their cure. Then zone by zone, and in a zone the one that leads the fewest groups.
+/// The node to restart next. First come the nodes that do not serve, and then those that are short of memory: no other
+/// node may restart while they are unhealthy, and the new revision may cure them. The rest go zone by zone, and in a
+/// zone the one that leads the fewest groups goes first.
 fn next(draft: &Draft, outdated: &[NodeId]) -> Option<NodeId> {
     let rank = |&id: &NodeId| {
         let is_well = (
@@ -73,7 +75,8 @@ fn next(draft: &Draft, outdated: &[NodeId]) -> Option<NodeId> {
     outdated.iter().copied().min_by_key(rank)
 }
 
-/// Such a node cannot restart before the repair, which may need more memory on another node. So it comes after those.
+/// Whether a node shares a group with a lost node. It cannot restart before that group's repair, which may need more
+/// memory on another node, so the other nodes go first.
 fn shares_group_with_lost_node(draft: &Draft, node: NodeId) -> bool {
     let facts = draft.facts;
     let Some(own) = facts.hosted.get(&node) else { return false };
@@ -104,7 +107,8 @@ fn behind(draft: &Draft, node: NodeId) -> Vec<GroupId> {
     draft.facts.groups.keys().copied().filter(is_behind).collect()
 }
 
-/// Starved nodes can wait for each other for ever. Only the user may decide to interrupt groups.
+/// Reports a deadlock of starved nodes, which can wait for each other forever. Only the user may decide to interrupt
+/// groups.
 fn report_deadlock(draft: &mut Draft, outdated: &[NodeId]) {
     let starved: Vec<NodeId> = outdated.iter().copied().filter(|id| is_starved(draft, *id)).collect();
     if starved.len() > 1 {
@@ -157,9 +161,10 @@ fn unfit(draft: &Draft, node: NodeId) -> Option<String> {
     }
     let hurt = |id: &GroupId| {
         let group = &facts.groups[id];
-        let Some(leader) = group.leader.filter(|_| !group.fits_nowhere()) else {
-            return !group.fits_nowhere();
-        };
+        if group.fits_nowhere() {
+            return false;
+        }
+        let Some(leader) = group.leader else { return true };
         let voters = &leader.config.voters;
         let others = voters.iter().filter(|voter| **voter != node);
         // Unloaded replicas vote, but one of the others must serve.
@@ -175,7 +180,7 @@ fn unfit(draft: &Draft, node: NodeId) -> Option<String> {
 
 fn resume(draft: &mut Draft, node: NodeId) -> OperationState {
     match pod(draft, node) {
-        // Operators up to 0.25.0 began with such a node.
+        // Operators up to 0.25.0 began the restart of nodes that had never joined.
         _ if draft.facts.nodes[&node].new => cancel(draft, node),
         Some(pod) if !pod.terminating && is_outdated(draft, pod) => take_down(draft, node),
         Some(pod) => bring_back(draft, node, pod),
@@ -189,7 +194,7 @@ fn take_down(draft: &mut Draft, node: NodeId) -> OperationState {
         let may_repair = shares_group_with_lost_node(draft, node) && !shares_group_with_lost_node(draft, id);
         is_starved(draft, id) || was_killed(draft, id) || may_repair
     };
-    // Waiting for a node that needs the new revision to recover would never end.
+    // Let another node go first if it needs the new revision to recover. Waiting for it would never end.
     let gives_way = unfit(draft, node).is_some()
         && next(draft, &outdated(draft)).is_some_and(|first| first != node && is_short(first));
     let is_due = draft.cluster().policy.upgrade.automatic && outdated(draft).contains(&node);

@@ -1,5 +1,6 @@
-//! Takes the pod from a node that has never joined while a voter may need its machine or its quota, and after it has
-//! waited too long for a machine. Otherwise a waiting pod stays, because it makes an autoscaler add that machine.
+//! Preempts the pods of nodes that have never joined. Such a pod is deleted while a voter may need its machine or its
+//! quota, and after it has waited too long for a machine. Otherwise a pending pod stays, because it makes an autoscaler
+//! add that machine.
 
 use crate::draft::Draft;
 use crate::facts::NodeFacts;
@@ -20,7 +21,9 @@ pub fn run(draft: &mut Draft) -> OperationState {
         let unplaced_since = pod(draft, id).filter(|pod| !pod.terminating).and_then(|pod| pod.unplaced_since);
         if let Some(voter) = draft.facts.nodes.keys().copied().find(|voter| competes(draft, id, *voter)) {
             withdraw(draft, id, Withdrawal::ForVoter { voter, until: now });
-        } else if let Some(voter) = awaits_successor(draft).filter(|_| !is_successor(draft, id)) {
+        } else if let Some(voter) = awaits_successor(draft)
+            && !is_successor(draft, id)
+        {
             withdraw(draft, id, Withdrawal::ForVoter { voter, until: now + HAND_OFF });
         } else if is_optional && unplaced_since.is_some_and(|since| now >= since + wait) {
             withdraw(draft, id, Withdrawal::NoMachine { until: now + wait });
@@ -31,7 +34,8 @@ pub fn run(draft: &mut Draft) -> OperationState {
     OperationState::Idle
 }
 
-/// A lost voter that has no pod any more. Its place is kept for its successor, which restores the zones of its groups.
+/// A lost voter that has no pod any more. Its machine and quota are reserved for its successor, which restores the
+/// zones of its groups.
 fn awaits_successor(draft: &Draft) -> Option<NodeId> {
     let is_replaced = draft.cluster().policy.recovery.replace != ReplaceRule::Never;
     let awaits = |(id, node): &(&NodeId, &NodeFacts)| {
@@ -40,7 +44,8 @@ fn awaits_successor(draft: &Draft) -> Option<NodeId> {
             && draft.facts.is_named(**id)
             && pod(draft, **id).is_none_or(|pod| pod.terminating)
     };
-    draft.facts.nodes.iter().find(awaits).map(|(id, _)| *id).filter(|_| is_replaced)
+    let (id, _) = draft.facts.nodes.iter().find(awaits)?;
+    is_replaced.then_some(*id)
 }
 
 /// Whether a node was created for one that is lost, and is still needed for the repair.
@@ -51,7 +56,8 @@ fn is_successor(draft: &Draft, id: NodeId) -> bool {
         .is_some_and(|old| draft.facts.nodes[&old].offline && draft.facts.is_named(old))
 }
 
-/// Whether the pod of a new node could take the place of a voter's. One that is being replaced needs the new node more.
+/// Whether the pod of a new node could take the machine or the quota that a voter's pod needs. False for a voter that
+/// is being replaced, because its groups need the new node more.
 fn competes(draft: &Draft, new: NodeId, voter: NodeId) -> bool {
     let facts = draft.facts;
     let node = &facts.nodes[&voter];
@@ -65,7 +71,7 @@ fn competes(draft: &Draft, new: NodeId, voter: NodeId) -> bool {
     let are_apart =
         facts.cluster.scheduling.are_pods_pinned && zones.is_some_and(|(one, other)| one != other);
     match pod(draft, voter) {
-        // A quota knows no zones.
+        // Zones do not matter here, because a resource quota applies to all of them.
         None => true,
         // A pod on a machine without contact frees nothing.
         Some(pod) if pod.terminating => pod.process != Process::Unknown,

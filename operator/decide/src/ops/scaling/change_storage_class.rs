@@ -32,7 +32,7 @@ pub fn run(draft: &mut Draft) -> OperationState {
     }
 }
 
-/// An old node whose drain had begun when the edit was taken back.
+/// An old node whose drain had already begun when the edit of the storage class was reverted.
 fn drained_in_vain(draft: &Draft) -> Option<NodeId> {
     let facts = draft.facts;
     let can_stay = |id: &NodeId| {
@@ -105,8 +105,8 @@ fn add_successor(draft: &mut Draft) -> OperationState {
     draft.begin(Replace, work(old), step)
 }
 
-/// The zone of the old node, unless no machine there suits the new one and another zone is as good. A zone without
-/// machines is still chosen otherwise, because an autoscaler may add one.
+/// The zone for a successor: that of the old node, unless no machine there suits the new node and another zone is as
+/// good. If none is, the old zone stays even without machines, because an autoscaler may add one.
 fn zone_of_successor(draft: &Draft, old: NodeId) -> Option<String> {
     let own = draft.facts.zone_of(old)?;
     if draft.cluster().zones.contains(&own) {
@@ -123,7 +123,8 @@ fn zone_of_successor(draft: &Draft, old: NodeId) -> Option<String> {
     zones::emptiest(&loads, None, false).or(Some(own))
 }
 
-/// Whether groups can have as many zones with a successor in this one as with the old node, or the user asks for fewer.
+/// Whether groups can span as many zones with a successor in `zone` as with the old node, or the user has excluded the
+/// old zone.
 fn keeps_zones(draft: &Draft, old: NodeId, others: &[NodeId], zone: Option<&String>) -> bool {
     let Some(own) = draft.facts.zone_of(old) else { return true };
     let rest: BTreeSet<String> = others.iter().filter_map(|id| draft.facts.zone_of(*id)).collect();

@@ -1,4 +1,4 @@
-//! Finds out whether the nodes that have joined are enough.
+//! Checks whether the nodes that have joined have enough capacity, for the condition `NodeNeeded` and for autoscaling.
 
 use crate::draft::{Draft, Room};
 use crate::ops::OperationState;

@@ -43,14 +43,14 @@ pub fn run(draft: &mut Draft) -> OperationState {
         MoveReason::Repair => OperationKind::Replace,
         _ => OperationKind::Drain,
     };
-    // The restart with more memory must not wait for a repair that needs it ...
+    // A repair that needs more memory must not block the rollout that brings it.
     if kind == OperationKind::Replace
         && draft.memory.moves.is_empty()
         && draft.problems.contains_key(&ProblemKind::ReplicaFitsNowhere)
     {
         return OperationState::Idle;
     }
-    // ... nor for a drain whose data has grown since it began.
+    // Nor must a drain whose data has outgrown the remaining nodes since it began.
     if kind == OperationKind::Drain
         && draft.memory.moves.is_empty()
         && let Some(why) = too_little_headroom(draft, &remaining(draft).collect())
@@ -71,7 +71,7 @@ pub fn run(draft: &mut Draft) -> OperationState {
     }
 }
 
-/// Replicas that are in no configuration any more have to be destroyed, too.
+/// Waits until departing nodes have destroyed the replicas that are in no configuration any more.
 fn leftovers(draft: &Draft) -> OperationState {
     let has_some = |id: &NodeId| {
         let node = &draft.facts.nodes[id];
@@ -83,7 +83,7 @@ fn leftovers(draft: &Draft) -> OperationState {
     OperationState::waiting(OperationKind::Drain, format!("drain node {node}"), waiting_for)
 }
 
-/// First the nodes that do not serve, because their groups lack a replica.
+/// The nodes to drain. Those that do not serve come first, because their groups lack a replica.
 fn leaving(draft: &Draft) -> Vec<NodeId> {
     let facts = draft.facts;
     let mut leaving: Vec<NodeId> = facts.hosted.keys().copied().filter(|id| must_go(draft, *id)).collect();
@@ -91,13 +91,14 @@ fn leaving(draft: &Draft) -> Vec<NodeId> {
     leaving
 }
 
+/// Begins to move one group's voter off a node.
 fn empty(draft: &mut Draft, budget: &mut Budget, board: &mut Board, group: GroupId, node: NodeId) {
     let Some(leader) = draft.facts.groups[&group].leader else { return };
     let is_voter = leader.config.voters.contains(&node);
     if budget.is_spent() || !is_voter || draft.memory.moves.contains_key(&group) {
         return;
     }
-    // A group with a voter too many gives this one up without a replacement, one group at a time.
+    // A group with a surplus voter removes this one without a replacement, one group at a time.
     if leader.config.voters.len() > draft.cluster().policy.replicas as usize {
         let changes = draft.steps.iter().any(|step| matches!(step, Step::ChangeMembership { .. }));
         if !changes && draft.facts.groups[&group].is_at_rest() {

@@ -1,7 +1,8 @@
-//! Removes empty nodes, one at a time: every other node gets a tombstone of it, and then its pod and its object are
-//! deleted. If its machine is out of contact, that is no obstacle: no node talks to the removed one again. A node stays
-//! while it keeps a state set aside, or may have the last copy of a group. Its volume is deleted only while the node
-//! itself reports that it is empty, and so before its tombstones; otherwise it is retired.
+//! Removes empty nodes, one at a time: every other node gets a tombstone of the node, and then its pod and its object
+//! are deleted. Its machine may be out of contact, because no node talks to the removed one again.
+//!
+//! A node stays while it has a quarantined state, or may have the last copy of a group. Its volume is deleted only
+//! while the node itself reports that it is empty, and so before its tombstones; otherwise the volume is retired.
 
 use crate::decision::{OperationKind, ProblemKind};
 use crate::draft::{Draft, list, nodes};
@@ -43,7 +44,7 @@ pub fn run(draft: &mut Draft) -> OperationState {
     OperationState::working(kind, text)
 }
 
-/// The removal may have to wait for a node that is in no group but has not confirmed that it is empty.
+/// Reports what the removal of a node that is in no group still waits for, such as its confirmation that it is empty.
 fn wait(draft: &Draft) -> OperationState {
     let leaves = |id: &NodeId| draft.facts.nodes[id].departing && !draft.facts.is_named(*id);
     let Some(node) = draft.facts.nodes.keys().copied().find(leaves) else { return OperationState::Idle };
@@ -67,13 +68,14 @@ fn wait(draft: &Draft) -> OperationState {
     OperationState::blocked(kind(draft, node), format!("remove node {node}"), waiting_for)
 }
 
-/// Whether its volume has states that were set aside, which may be the last copy of some keys.
+/// Whether a node has quarantined states, which may be the last copy of some keys.
 fn keeps_states(draft: &Draft, id: NodeId) -> bool {
     let store = draft.cluster().nodes[&id].store.answer();
     store.is_some_and(|store| store.states_set_aside > 0) && !draft.facts.has_tombstone(id)
 }
 
-/// The groups that were made by hand and may be on its volume alone. A person who deletes the claim gives them up.
+/// The groups that were made by hand and may exist only on this node's volume. A person who deletes the claim gives
+/// them up.
 fn last_copies(draft: &Draft, id: NodeId) -> Vec<GroupId> {
     let has_volume = draft.cluster().nodes[&id].volume.as_ref().is_some_and(|volume| !volume.terminating);
     let may_have_them = has_volume && groups::absent(draft.facts).contains(&id);
@@ -121,14 +123,15 @@ fn unaware(draft: &Draft, dead: NodeId) -> Vec<NodeId> {
     counting.map(|(id, _)| *id).filter(is_unaware).collect()
 }
 
-/// Its volume, if that may be deleted: the node has never joined, or reports now that it has nothing, and was not lost.
-/// A node that meets its tombstone hides its replicas, so its report counts only while no node can have one.
+/// The node's volume, if it may be deleted: the node has never joined, or was not lost and reports now that it is
+/// empty. A node that learns of its own tombstone hides its replicas, so its report counts only while no node can have
+/// that tombstone.
 fn disposable_volume<'a>(draft: &Draft<'a>, id: NodeId) -> Option<&'a Volume> {
     let (cluster, node) = (draft.cluster(), &draft.facts.nodes[&id]);
     let stays_away = |other: &NodeId| away(draft, *other) >= cluster.policy.recovery.node_down;
     let may_hide = draft.facts.has_tombstone(id) || unheard(draft.facts).iter().any(stays_away);
     let is_ours = |store: &&Store| node.joined || !node.lost && store.cluster_id.is_none();
-    let store = cluster.nodes[&id].store.answer().filter(is_ours).filter(|_| !may_hide);
+    let store = if may_hide { None } else { cluster.nodes[&id].store.answer().filter(is_ours) };
     let has_nothing = store.is_some_and(|store| store.replicas == 0 && store.states_set_aside == 0);
     let is_empty = node.blank || has_nothing && !was_lost(draft, id);
     let volume = cluster.nodes[&id].volume.as_ref().filter(|volume| !volume.terminating)?;
@@ -144,7 +147,8 @@ fn was_lost(draft: &Draft, id: NodeId) -> bool {
     successors.any(|object| object.addition.is_none_or(|addition| addition.reason != AddedFor::StorageClass))
 }
 
-/// What the deletion of a disposable volume waits for. After the first tombstone, it could only be retired.
+/// What the deletion of a disposable volume waits for. The tombstones wait too, because after the first one the volume
+/// could only be retired.
 fn lacking_proof(draft: &Draft, id: NodeId) -> Option<String> {
     let silent = unheard(draft.facts);
     if draft.facts.nodes[&id].blank {

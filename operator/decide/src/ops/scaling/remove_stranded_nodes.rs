@@ -5,7 +5,7 @@ use crate::observed::{NodeId, Seconds};
 use crate::ops::OperationState;
 use crate::ops::shared::volumes;
 
-/// The machines of a zone may appear a little later than a volume.
+/// The grace period, because the machines of a zone may appear a little later than a volume.
 const PATIENCE: Seconds = 30;
 
 pub fn run(draft: &mut Draft) -> OperationState {

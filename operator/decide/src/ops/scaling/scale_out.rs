@@ -1,5 +1,5 @@
 //! Adds nodes while there are fewer than specified. It first keeps nodes that are being removed and could stay, and
-//! then creates new ones in the emptiest zones. With `spec.autoscale`, it also adds one when room is short.
+//! then creates new ones in the emptiest zones. With `spec.autoscale`, it also adds one when headroom is short.
 
 use crate::decision::OperationKind::{Replace, ScaleOut};
 use crate::decision::ProblemKind;
@@ -39,8 +39,8 @@ pub fn run(draft: &mut Draft) -> OperationState {
     }
 }
 
-/// Adds one node at a time, while all that stay serve and none is drained for a scale-in. A node that finds no machine
-/// holds up only those that it would make useless.
+/// Autoscaling. Adds one node at a time, while all staying nodes serve and none is drained for a scale-in. A node that
+/// finds no machine blocks only further nodes that it would make unnecessary.
 fn add_for_room(draft: &mut Draft, staying: &[NodeId]) -> OperationState {
     let is_at_rest = |(id, node): (&NodeId, &NodeFacts)| {
         node.serving != node.departing || new_nodes::lacks_machine(draft, *id)
@@ -50,7 +50,10 @@ fn add_for_room(draft: &mut Draft, staying: &[NodeId]) -> OperationState {
         && draft.facts.class_swap().is_none()
         && matches!(draft.room, Room::Short(_))
         && draft.facts.nodes.iter().all(is_at_rest);
-    let Some(lack) = may_add.then(|| room::lack(draft, &[])).flatten() else { return OperationState::Idle };
+    if !may_add {
+        return OperationState::Idle;
+    }
+    let Some(lack) = room::lack(draft, &[]) else { return OperationState::Idle };
     let state = make(draft, staying, 1, AddedFor::Headroom, lack.zone);
     if matches!(state, OperationState::Working(_)) {
         draft
@@ -94,7 +97,7 @@ fn make(
     }
     let mut loads = zones::loads(draft, staying);
     let is_unsure = staying.iter().any(|id| draft.facts.is_place_unknown(*id));
-    // Where volumes are bound at once, the node follows its volume.
+    // If volumes are bound immediately, the storage driver chooses the zone, and the node follows its volume.
     let chooses = !draft.cluster().scheduling.do_volumes_choose || has(Mistake::VolumesIgnored);
     let replaced = unreplaced(draft);
     let first = if has(Mistake::IdsReused) { 1 } else { draft.cluster().identity.next_node_id };
@@ -104,7 +107,7 @@ fn make(
         let replaces = replaced.get(turn).copied();
         let lost = replaces.and_then(|node| draft.facts.zone_of(node));
         let emptiest = || zones::emptiest(&loads, lost.as_ref(), is_unsure);
-        let zone = needed_zone.clone().or_else(emptiest).filter(|_| chooses);
+        let zone = if chooses { needed_zone.clone().or_else(emptiest) } else { None };
         if let Some(load) = zone.as_ref().and_then(|zone| loads.get_mut(zone)) {
             load.0 += 1;
         }

@@ -1,4 +1,4 @@
-//! Whether the groups fit on fewer nodes, and what is missing if a replica fits on none.
+//! Checks whether the groups fit on fewer nodes, and explains what is missing if a replica fits on none.
 
 use super::zones;
 use crate::draft::Draft;
@@ -20,11 +20,11 @@ pub fn shortage(draft: &Draft, rest: &BTreeSet<NodeId>) -> Option<String> {
     zones::too_few(draft, rest).or_else(|| too_little_headroom(draft, rest))
 }
 
-/// Tries the moves in the planner, because a sum would miss that replicas cannot be split and must keep to their zones.
-/// The text has no figure that changes with every write.
+/// Why the data does not fit on these nodes. Simulates the moves in the planner, because comparing sums would miss that
+/// replicas cannot be split and must keep to their zones. The text has no figure that changes with every write.
 pub fn too_little_headroom(draft: &Draft, rest: &BTreeSet<NodeId>) -> Option<String> {
-    let mut picture = draft.facts.settled(&draft.memory);
-    // Cordons, restarts and failed learners are no matter of headroom.
+    let mut picture = draft.facts.after_moves(&draft.memory);
+    // Ignore cordons, restarts and failed learners, which say nothing about headroom.
     picture
         .sites
         .iter_mut()

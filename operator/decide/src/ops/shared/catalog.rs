@@ -12,9 +12,9 @@ use dtkv_client::placement::{GroupPlacement, keyspace_layout_hash};
 use dtkv_client::v1::{Keyspace, keyspace::State};
 use std::collections::BTreeSet;
 
-/// An operation turns to no further keyspace once it has added this many steps in one reconcile.
+/// An operation begins no further keyspace once it has added this many steps in one reconcile.
 pub const STEPS_AT_ONCE: usize = 192;
-/// The same for changes of the catalog, which run one after the other.
+/// The limit for changes of the catalog in one reconcile. It is lower, because they run one after the other.
 pub const CHANGES_AT_ONCE: usize = 16;
 
 /// Wanted keyspaces without an entry.
@@ -49,17 +49,17 @@ pub fn change(draft: &mut Draft, before: Option<&Keyspace>, after: Option<Keyspa
     leader.is_some_and(|node| draft.take(Step::ChangeCatalog { node, change }))
 }
 
-/// The entry with the quota of its object, and with its history once the nodes can keep one. Those of an earlier release
-/// would leave the limits out of their copies of the entry.
+/// The entry with the quota of its object, and with its history once all nodes support that. Nodes of an earlier
+/// release would drop the history limits from their copies of the entry.
 pub fn with_limits(facts: &Facts, entry: &Keyspace, wanted: &Wanted) -> Keyspace {
     let joined = facts.nodes.iter().filter(|(_, node)| node.joined);
     let mut stores = joined.filter_map(|(id, _)| facts.cluster.nodes[id].store.answer());
-    let history =
-        wanted.history.filter(|_| stores.all(|store| store.usage.data_format >= HISTORY_DATA_FORMAT));
+    let supports_history = stores.all(|store| store.usage.data_format >= HISTORY_DATA_FORMAT);
+    let history = if supports_history { wanted.history } else { None };
     Keyspace { quota_bytes: wanted.quota_bytes, history: history.or(entry.history), ..entry.clone() }
 }
 
-/// Whether a node is to have replicas.
+/// Whether a node should hold replicas in the long run.
 pub fn keeps(facts: &Facts, node: NodeId) -> bool {
     facts.picture.sites.get(&node).is_some_and(|site| site.keeps) && !facts.has_tombstone(node)
 }

@@ -1,12 +1,12 @@
-//! Nodes that were created and removed without ever having served. After a few of them the operator creates no more,
-//! because each may leave a volume behind.
+//! A circuit breaker for node creation. After a few nodes were created and removed without ever having served, the
+//! operator creates no more, because each may leave a volume behind.
 
 use crate::draft::{Draft, nodes};
 use crate::observed::{FAILED_NODES_MAX, NodeId};
 use crate::planted::{Mistake, has};
 use std::collections::BTreeSet;
 
-/// Whether the cause is gone: a newer node has replicas and serves.
+/// Whether the failures are over: a node that is newer than all failed ones has replicas and serves.
 pub fn are_over(draft: &Draft, failed: &BTreeSet<NodeId>) -> bool {
     let Some(last) = failed.last() else { return false };
     let serves = |id: &NodeId| {

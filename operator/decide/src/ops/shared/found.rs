@@ -8,7 +8,7 @@ use crate::planted::{Mistake, has};
 pub const HOW_TO_GIVE_UP: &str = "delete the DtKvCluster, delete all its volume claims or annotate each with \
                                   dtkv.dev/retired=true, and apply it again";
 
-/// The number of groups that any volume of this store notes, even one that is lost or being deleted.
+/// The highest number of groups that any volume claim of this store records, even one that is lost or being deleted.
 pub fn noted_groups(cluster: &Cluster, cluster_id: &str) -> GroupId {
     let volumes = cluster.nodes.values().filter_map(|node| node.volume.as_ref());
     let its = volumes.filter(|volume| volume.cluster_id.as_deref() == Some(cluster_id));
@@ -19,12 +19,15 @@ pub fn noted_groups(cluster: &Cluster, cluster_id: &str) -> GroupId {
 /// The volume of a node without an object, if it has the id of the cluster and a pod could use it.
 pub fn adoptable<'a>(cluster: &Cluster, node: &'a Node) -> Option<&'a Volume> {
     let cluster_id = cluster.identity.cluster_id.as_ref()?;
-    let volume = node.volume.as_ref().filter(|_| node.object.is_none())?;
+    if node.object.is_some() {
+        return None;
+    }
+    let volume = node.volume.as_ref()?;
     let is_usable = !volume.retired && !volume.lost && !volume.terminating;
     (is_usable && volume.cluster_id.as_ref() == Some(cluster_id)).then_some(volume)
 }
 
-/// Found nodes whose volumes are lost. One with a tombstone has no replicas.
+/// Adopted or adoptable nodes whose volumes are lost. Skips nodes with a tombstone, which have no replicas.
 pub fn lost(facts: &Facts) -> Vec<NodeId> {
     let is_lost = |id: &NodeId, node: &Node| match (&node.object, &node.volume) {
         (Some(object), _) => object.adopted && facts.nodes.get(id).is_some_and(|node| node.lost),

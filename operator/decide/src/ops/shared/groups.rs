@@ -25,7 +25,7 @@ pub fn are_unrecorded(facts: &Facts) -> bool {
     !is_recorded && (are_noted || are_unknown || facts.cluster.groups.values().any(exists))
 }
 
-/// Found nodes that have not reported their replicas yet. One with a tombstone has none.
+/// Adopted or adoptable nodes that have not reported their replicas yet. Skips nodes with a tombstone, which have none.
 pub fn silent_nodes(facts: &Facts) -> Vec<NodeId> {
     let is_silent = |id: &NodeId| {
         let adopted = facts.cluster.nodes[id].object.as_ref().is_some_and(|object| object.adopted);
@@ -47,8 +47,7 @@ pub fn last_reported(cluster: &Cluster) -> GroupId {
     reported.map(|(id, _)| *id).max().unwrap_or_default()
 }
 
-/// The number of groups that was recorded with the id, or is noted on the volumes of nodes that have joined; 0 without
-/// such a note.
+/// The highest number of groups in the status or on the volume claims of joined nodes; 0 if none records one.
 pub fn last_noted(facts: &Facts) -> GroupId {
     let joined = facts.nodes.iter().filter(|(_, node)| node.joined);
     let noted = joined.filter_map(|(id, _)| Some(facts.cluster.nodes[id].volume.as_ref()?.groups));
@@ -103,8 +102,9 @@ pub fn absent(facts: &Facts) -> Vec<NodeId> {
     unheard(facts).into_iter().chain(lost.map(|(id, _)| *id)).collect()
 }
 
-/// The answers that a new group or keyspace has to wait for, because a minority may not know of all that exist. A node
-/// without replicas may have just been added, so it helps only to outvote a single one.
+/// What the creation of a group or keyspace has to wait for if no majority of the nodes answers, because a minority may
+/// not know of all that exist. A node without replicas may have just been added, so it counts only against a single
+/// absent node.
 pub fn lacking_majority(facts: &Facts) -> Option<String> {
     let joined = facts.nodes.iter().filter(|(_, node)| node.joined);
     let stores: Vec<&Store> = joined.filter_map(|(id, _)| facts.cluster.nodes[id].store.answer()).collect();

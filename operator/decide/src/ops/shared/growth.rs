@@ -1,4 +1,4 @@
-//! What the planner makes of the keyspaces that may get more shards.
+//! Asks the planner about the keyspaces that may get more shards.
 
 use crate::draft::Draft;
 use crate::facts::Facts;
@@ -8,7 +8,7 @@ use dtkv_client::v1::Keyspace;
 use dtkv_client::v1::keyspace::State;
 use dtkv_planner::growth::{Situation, Verdict};
 
-/// Only an object has an allowance, so no other keyspace splits.
+/// The keyspaces that may split. Only a keyspace with an object has an allowance, so no other does.
 pub fn candidates(cluster: &Cluster) -> impl Iterator<Item = (&Keyspace, &Wanted)> {
     let ready = cluster
         .catalog
@@ -22,12 +22,12 @@ pub fn candidates(cluster: &Cluster) -> impl Iterator<Item = (&Keyspace, &Wanted
     })
 }
 
-/// The cluster after the moves in progress.
+/// The input for decisions on splits: the cluster after the moves in progress.
 pub fn situation(draft: &Draft) -> Situation {
     let cluster = draft.cluster();
     let joined = draft.facts.nodes.iter().filter(|(_, node)| node.joined);
     Situation {
-        picture: draft.facts.settled(&draft.memory),
+        picture: draft.facts.after_moves(&draft.memory),
         nodes: joined
             .filter_map(|(id, _)| Some((*id, cluster.nodes[id].store.answer()?.usage.clone())))
             .collect(),
@@ -55,7 +55,8 @@ pub fn shards_to_confirm(cluster: &Cluster) -> Vec<GroupId> {
     candidates(cluster).flat_map(shards).collect()
 }
 
-/// The planner's verdict, within the allowance. That has been checked for the least number of shards.
+/// The planner's verdict, limited by the namespace's allowance. The minimum number of shards was checked against the
+/// allowance before.
 pub fn judge(situation: &Situation, entry: &Keyspace, wanted: &Wanted) -> Verdict {
     match situation.judge(&Keyspace { max_shards: wanted.max_shards, ..entry.clone() }, wanted.shards) {
         Verdict::Split(..) | Verdict::NoRoom(_) if wanted.is_allowance_spent && entry.shards >= wanted.shards => Verdict::Refuse(

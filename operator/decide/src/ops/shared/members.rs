@@ -1,5 +1,5 @@
-//! Changes of the members of one group. The planner gives each step; this module shows it the group as the operator
-//! sees it, and turns its answer into a step of the decision.
+//! Membership changes of one group. The planner computes each step; this module converts the operator's observation for
+//! it, and turns its answer into a step of the decision.
 
 use crate::draft::Draft;
 use crate::facts::GroupFacts;
@@ -49,7 +49,8 @@ pub fn take(draft: &mut Draft, id: GroupId, group: &GroupFacts, next: Next) -> b
         Next::AddLearner { node } => draft.take(Step::AddLearner { group: id, leader, node, config_index }),
         Next::ChangeMembership { voters, learners } => {
             let (voters, learners) = (BTreeSet::from_iter(voters), BTreeSet::from_iter(learners));
-            // The planner has checked a learner that it promotes, but takes the leader for healthy.
+            // The planner assumes that the leader is healthy, so count the majority again. It has checked a learner
+            // that it promotes.
             let counts = |node: &&NodeId| group.counts(**node) || config.learners.contains(node);
             let config_index = config_index + u64::from(has(Mistake::GuardMissing));
             2 * voters.iter().filter(counts).count() > voters.len()
@@ -75,7 +76,8 @@ pub fn successor(draft: &Draft, group: &GroupFacts, leader: &Leader, not: NodeId
         .max_by_key(|node| (rank(node), matched(node), std::cmp::Reverse(*node)))
 }
 
-/// The leader's status. A voter that does not help to commit counts as not heard, even if the leader hears its node.
+/// The leader's status, for the planner. A voter that does not help to commit is shown as out of contact, even if the
+/// leader hears its node.
 fn leader_status(group: &GroupFacts, leader: &Leader) -> GroupStatus {
     let config = &leader.config;
     let peer = |(&node_id, peer): (&NodeId, &Peer)| {
@@ -106,7 +108,7 @@ fn leader_status(group: &GroupFacts, leader: &Leader) -> GroupStatus {
     }
 }
 
-/// What the planner reads of a learner's own status.
+/// A learner's own status, with only the fields that the planner reads.
 fn replica_status(replica: &Replica) -> GroupStatus {
     let integrity = match replica.doubt {
         None => Integrity::Sound,

@@ -9,7 +9,7 @@ use crate::observed::{GroupId, Leader, NodeId};
 use crate::placement::membership::{Goal, Learner, Next, Progress};
 use std::collections::BTreeMap;
 
-/// Whether a node is to have no replicas: it is drained or removed, or does not exist any more.
+/// Whether all replicas must leave a node: it is drained or removed, or does not exist any more.
 pub fn must_go(draft: &Draft, node: NodeId) -> bool {
     draft.facts.nodes.get(&node).is_none_or(|facts| facts.offline)
 }
@@ -34,7 +34,7 @@ pub fn kind_of(reason: MoveReason) -> OperationKind {
     }
 }
 
-/// How many moves may still begin.
+/// The concurrency limit for moves: how many may still begin, in total and for each node.
 pub struct Budget {
     moves: u32,
     per_node: u32,
@@ -43,7 +43,7 @@ pub struct Budget {
 }
 
 impl Budget {
-    /// The number that remains beside the moves in progress.
+    /// The budget that remains of `moves` after the moves in progress.
     pub fn of(draft: &Draft, moves: u32) -> Budget {
         let per_node = draft.cluster().policy.rebalance.moves_per_node.max(1);
         let mut budget =
@@ -56,7 +56,8 @@ impl Budget {
             }
             budget.moves = budget.moves.saturating_sub(1);
             let learning = group.leader.into_iter().flat_map(|leader| leader.config.learners.iter().copied());
-            for node in learning.chain(note.map(|note| note.add).filter(|_| learners == 0)) {
+            let not_yet_added = if learners == 0 { note.map(|note| note.add) } else { None };
+            for node in learning.chain(not_yet_added) {
                 *budget.into.entry(node).or_default() += 1;
             }
             if let Some(from) = note.and_then(|note| note.remove) {
@@ -76,7 +77,7 @@ impl Budget {
         self.moves == 0
     }
 
-    /// Whether a node gets as many replicas as it may.
+    /// Whether a node has reached its limit of incoming moves.
     pub fn is_full(&self, node: NodeId) -> bool {
         self.into.get(&node).copied().unwrap_or_default() >= self.per_node
     }

@@ -1,4 +1,4 @@
-//! Nodes that have never joined. They have no data, so their pods give way to those of voters.
+//! Nodes that have never joined. They have no data, so their pods may be preempted for those of voters.
 
 use super::pods::pod;
 use crate::draft::Draft;
@@ -7,7 +7,8 @@ use crate::observed::{NodeId, Seconds};
 use crate::planted::{Mistake, has};
 use crate::step::{PodDeletion, Step};
 
-/// Pods stay away this long for a restart or a successor, which is enough for the next reconcile to see either.
+/// A pod stays withdrawn for this long for a restart or a successor, which is enough for the next reconcile to see
+/// either.
 pub const HAND_OFF: Seconds = 10;
 
 /// Whether a new node waits for a machine, or has given up waiting.
@@ -23,7 +24,7 @@ pub fn withdraw(draft: &mut Draft, id: NodeId, withdrawal: Withdrawal) -> bool {
     if is_for_voter && has(Mistake::NewNodesCompete) {
         return false;
     }
-    // A voter's restart does not shorten the pause of a node without a machine.
+    // A voter's restart does not shorten the back-off of a node without a machine.
     let known = draft.memory.withdrawn.entry(id).or_insert(withdrawal);
     if !is_for_voter || matches!(known, Withdrawal::ForVoter { .. }) {
         *known = withdrawal;
@@ -49,7 +50,7 @@ pub fn make_way_for(draft: &mut Draft, voter: NodeId) -> bool {
     is_clear && !draft.steps.iter().any(|step| matches!(step, Step::CreatePod { .. }))
 }
 
-/// Continues a sentence about a node without a pod.
+/// The reason for a withdrawal, as the end of a sentence.
 pub fn explain(withdrawal: Withdrawal) -> String {
     match withdrawal {
         Withdrawal::ForVoter { voter, .. } => format!("because node {voter} needs a machine first"),

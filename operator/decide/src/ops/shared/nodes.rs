@@ -5,7 +5,6 @@ use crate::draft::Draft;
 use crate::observed::{NodeId, NodeObject, Seconds};
 use crate::policy::ReplaceRule;
 
-/// The object of a node.
 pub fn object<'a>(draft: &Draft<'a>, id: NodeId) -> Option<&'a NodeObject> {
     draft.cluster().nodes.get(&id).and_then(|node| node.object.as_ref())
 }
@@ -29,8 +28,8 @@ pub fn is_gone(draft: &Draft, id: NodeId) -> bool {
     }
 }
 
-/// Whether a node that is to be removed could stay: it has its disk, no tombstone and no successor. One that only does
-/// not answer still has its replicas.
+/// Whether the removal of a node could be cancelled: it has its disk, no tombstone and no successor. A node that merely
+/// does not answer still has its replicas, and so could stay.
 pub fn can_stay(draft: &Draft, id: NodeId) -> bool {
     let node = &draft.facts.nodes[&id];
     let mut objects = draft.facts.nodes.keys().filter_map(|id| object(draft, *id));

@@ -6,7 +6,6 @@ use crate::observed::{NodeId, Pod};
 use crate::ops::OperationState;
 use crate::step::{PodDeletion, Step};
 
-/// The pod of a node.
 pub fn pod<'a>(draft: &Draft<'a>, node: NodeId) -> Option<&'a Pod> {
     draft.cluster().nodes[&node].pod.as_ref()
 }

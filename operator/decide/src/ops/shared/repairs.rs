@@ -14,16 +14,15 @@ use std::cmp::Reverse;
 /// A replica that a group lacks.
 #[derive(Clone, Copy, Debug)]
 pub struct Repair {
-    /// The group.
     pub group: GroupId,
-    /// The voter that it replaces; none if the group has too few.
+    /// The voter to replace; none if the group has too few.
     pub from: Option<NodeId>,
     /// `Repair`, `Unloaded` or `Resize`.
     pub reason: MoveReason,
 }
 
 impl Repair {
-    /// Why it cannot begin now on any node.
+    /// Why the repair cannot begin now on any node.
     pub fn obstacle(self, draft: &Draft) -> Option<&'static str> {
         moves::obstacle(draft, self.group, &draft.facts.groups[&self.group], self.from, self.reason)
     }
@@ -44,12 +43,13 @@ pub fn due(draft: &Draft) -> Vec<Repair> {
     due
 }
 
-/// The planner's board for repairs, with everything that was decided so far.
+/// A planner for repairs, with all moves that are decided so far.
 pub fn board(draft: &Draft) -> Board {
     Board::new(&draft.facts.for_repairs(&draft.memory))
 }
 
-/// A group with a voter too many needs none: it gives up the one that does not work.
+/// The repairs that a group needs. A group with a surplus voter needs none, because it removes the one that does not
+/// work.
 fn repairs_of(draft: &Draft, id: GroupId, group: &GroupFacts) -> Vec<Repair> {
     let replicas = draft.cluster().policy.replicas;
     let voters = group.leader.map(|leader| &leader.config.voters);

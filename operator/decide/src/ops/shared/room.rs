@@ -1,5 +1,5 @@
-//! Whether the cluster needs another node: a repair or a split fits nowhere, or memory or disk is getting full, no move
-//! helps, and another node would.
+//! Decides whether the cluster needs another node: because a repair or a split fits nowhere, or because a node's memory
+//! or disk is getting full, and only another node would help.
 
 use super::growth::{candidates, judge, situation};
 use super::pods::outdated;
@@ -14,13 +14,14 @@ use std::collections::BTreeMap;
 
 /// The need for another node.
 pub struct Lack {
-    /// A sentence that does not change with the writes.
+    /// The reason, as a sentence that does not change with the writes.
     pub why: String,
-    /// The zone in which it is known to help.
+    /// The zone in which another node is known to help.
     pub zone: Option<String>,
 }
 
-/// What the cluster lacks `without` these new nodes. Any other new node counts as room, wherever its pod is.
+/// Whether the cluster needs another node if the new nodes in `without` are left out. Any other new node counts as
+/// capacity, even if its pod has no machine.
 pub fn lack(draft: &Draft, without: &[NodeId]) -> Option<Lack> {
     if let Some(group) = repair_that_needs_node(draft, without) {
         let why = format!("group {group} lacks a replica that fits on none of the nodes");
@@ -38,7 +39,8 @@ pub fn lack(draft: &Draft, without: &[NodeId]) -> Option<Lack> {
     Some(Lack { why: format!("keyspace {name} has no room for another shard"), zone: None })
 }
 
-/// A node that takes no replicas at this moment soon does. A learner that has failed on one would fail on its like.
+/// Removes the nodes in `without`, and ignores temporary restrictions. A node that takes no replicas at this moment
+/// soon will, and a learner that has failed on one node would also fail on a new one like it.
 fn prepare(picture: &mut Picture, without: &[NodeId]) {
     picture.sites.retain(|id, _| !without.contains(id));
     picture.sites.values_mut().for_each(|site| site.open = site.keeps);
@@ -61,7 +63,8 @@ fn repair_that_needs_node(draft: &Draft, without: &[NodeId]) -> Option<GroupId> 
     before.iter().copied().find(|group| after.len() < before.len() && !after.contains(group))
 }
 
-/// The groups whose repair lacks headroom. Missing nodes and zones are specified, so `scale_out` adds them anyway.
+/// The groups whose repair lacks headroom. Missing nodes and zones do not count: they are specified, so `scale_out`
+/// adds them anyway.
 fn unplaced(picture: &Picture, members: &BTreeMap<GroupId, Members>) -> Vec<GroupId> {
     let lacks_headroom = |(need, shortfall): &(Need, Shortfall)| match need {
         Need::Reload(_) => true,
@@ -74,14 +77,16 @@ fn unplaced(picture: &Picture, members: &BTreeMap<GroupId, Members>) -> Vec<Grou
     unmet.into_iter().filter(|(_, unmet)| lacks_headroom(unmet)).map(|(group, _)| group).collect()
 }
 
-/// The cluster with the node that `scale_out` would create. That is like the newest one, unless the specification has
-/// changed: an estimate that is too high would add one useless node after the other.
+/// The cluster with the node that `scale_out` would create. That node is like the newest one, unless the specification
+/// has changed. Overestimating its size would add one useless node after another.
 fn with_new_node(draft: &Draft, picture: Picture) -> Option<Picture> {
     let policy = &draft.cluster().policy;
     let (&newest, _) = picture.sites.iter().rfind(|(_, site)| site.keeps)?;
     let mut picture = with_another(picture, newest);
     let site = picture.sites.values_mut().next_back()?;
-    if let Some(limit) = policy.memory_limit.filter(|_| outdated(draft).contains(&newest)) {
+    if let Some(limit) = policy.memory_limit
+        && outdated(draft).contains(&newest)
+    {
         site.headroom = capacity::of_empty_node(limit, policy.volume_bytes);
     }
     let staying: Vec<NodeId> = draft.facts.staying().collect();
@@ -93,7 +98,7 @@ fn with_new_node(draft: &Draft, picture: Picture) -> Option<Picture> {
 
 /// A keyspace whose next shard would fit with more nodes. Each of its replicas may need one.
 fn split_without_room<'a>(draft: &Draft<'a>, situation: &Situation) -> Option<&'a str> {
-    // While nodes leave, a split waits for their moves and not for room.
+    // While nodes leave, a split waits for their moves and not for headroom.
     if draft.facts.nodes.values().any(|node| node.departing) {
         return None;
     }

@@ -16,7 +16,7 @@ pub fn decides(draft: &Draft, id: NodeId) -> bool {
     let node = &cluster.nodes[&id];
     let lacks_zone = node.object.as_ref().is_some_and(|object| object.zone.is_none());
     let is_new = draft.facts.nodes.get(&id).is_some_and(|facts| facts.blank) && node.pod.is_none();
-    // Definitions older than the operator do not allow a zone to be set later. Then the pod runs without one.
+    // CRDs older than the operator do not allow a zone to be set later. Then the pod runs without one.
     let is_refused = draft.memory.zones.contains_key(&id);
     if !lacks_zone || !is_new || is_refused || cluster.zones.is_empty() {
         return false;
@@ -53,7 +53,7 @@ pub fn is_stranded(draft: &Draft, id: NodeId) -> bool {
 pub fn is_redundant(draft: &Draft, id: NodeId) -> bool {
     let cluster = draft.cluster();
     let bound = cluster.nodes[&id].volume.as_ref().and_then(|volume| volume.zone.clone());
-    let chosen = || draft.facts.zone_of(id).filter(|_| cluster.scheduling.do_volumes_choose);
+    let chosen = || if cluster.scheduling.do_volumes_choose { draft.facts.zone_of(id) } else { None };
     let Some(zone) = bound.or_else(chosen) else { return false };
     let is_required = cluster.policy.zones == ZoneRule::Required;
     let mut others = draft.facts.staying().filter(|other| *other != id);

@@ -6,10 +6,10 @@ use crate::planted::{Mistake, has};
 use crate::policy::ZoneRule;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// The longest pause between two tries.
+/// The longest back-off between two tries.
 const PAUSE_MAX: Seconds = 3_600;
 
-/// The pause after this many tries: four times as long after each.
+/// Exponential back-off: `first`, multiplied by four for each try.
 pub fn pause(first: Seconds, tries: u32) -> Seconds {
     (first << (2 * tries.min(16))).min(PAUSE_MAX)
 }
@@ -48,8 +48,9 @@ pub fn loads(draft: &Draft, staying: &[NodeId]) -> BTreeMap<String, (usize, u64)
     zones
 }
 
-/// The zone for another node. Among equally empty ones not the one that lost a node, because its machines may be
-/// down. While the zone of some node is unknown, it is that one, the only one that is certain to be empty.
+/// The zone for another node: the one with the fewest nodes. Among equals, avoids the zone `lost`, which has lost a
+/// node, because its machines may be down. But if the zone of some node is unknown (`is_unsure`), prefers `lost`, the
+/// only one that is certain to be empty.
 pub fn emptiest(
     loads: &BTreeMap<String, (usize, u64)>,
     lost: Option<&String>,

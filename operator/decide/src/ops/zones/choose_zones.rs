@@ -1,4 +1,4 @@
-//! Chooses a zone for new nodes whose volumes were bound at once and can be used in several.
+//! Chooses a zone for new nodes whose volumes were bound immediately and can be used in several zones.
 
 use crate::draft::Draft;
 use crate::observed::{Binding, NodeId};

@@ -11,8 +11,8 @@ use crate::planted::{Mistake, has};
 use crate::policy::ZoneRule;
 use crate::step::Step;
 
-/// Definitions older than the operator do not allow a zone to be set later. Then the operator tries again after this
-/// pause, and after longer ones.
+/// The first back-off between tries to record a zone. Tries fail as long as the CRDs are older than the operator,
+/// because those do not allow a zone to be set later.
 const AGAIN: Seconds = 60;
 
 pub fn run(draft: &mut Draft) -> OperationState {
@@ -22,7 +22,8 @@ pub fn run(draft: &mut Draft) -> OperationState {
         let object = node.object.as_ref().filter(|object| !object.deleting)?;
         let zone = match &object.zone {
             Some(given) => bound_to(node).filter(|zone| *zone != given && !has(Mistake::VolumesIgnored)),
-            None => found(cluster, node).filter(|_| are_zones_the_same(cluster)),
+            None if are_zones_the_same(cluster) => found(cluster, node),
+            None => None,
         };
         zone.filter(|zone| cluster.zones.contains(*zone))
     };
@@ -31,7 +32,10 @@ pub fn run(draft: &mut Draft) -> OperationState {
         object.is_some_and(|object| object.zone.is_none()) || missing(*id).is_some()
     });
     for (&id, facts) in &draft.facts.nodes {
-        let Some(zone) = missing(id).filter(|_| !facts.lost && !facts.departing) else { continue };
+        let Some(zone) = missing(id) else { continue };
+        if facts.lost || facts.departing {
+            continue;
+        }
         let (tries, last) = draft.memory.zones.get(&id).copied().unwrap_or_default();
         let is_due = tries == 0 || cluster.now >= last + pause(AGAIN, tries - 1);
         if is_due && draft.take(Step::SetZone { node: id, zone: zone.clone() }) {
@@ -45,7 +49,7 @@ fn bound_to(node: &Node) -> Option<&String> {
     node.volume.as_ref().and_then(|volume| volume.zone.as_ref())
 }
 
-/// The zone of its volume, or else of its running process.
+/// The zone to record for a node: that of its volume, or else that of its running pod. `None` if the two differ.
 fn found<'a>(cluster: &Cluster, node: &'a Node) -> Option<&'a String> {
     let is_adopted = node.object.as_ref().is_some_and(|object| object.adopted);
     let stays = is_adopted || cluster.policy.zones == ZoneRule::Required;
@@ -53,7 +57,9 @@ fn found<'a>(cluster: &Cluster, node: &'a Node) -> Option<&'a String> {
     let runs_in = pod.and_then(|pod| pod.zone.as_ref());
     match (bound_to(node), runs_in) {
         (Some(bound_to), Some(runs_in)) if bound_to != runs_in => None,
-        (bound_to, runs_in) => bound_to.or(runs_in.filter(|_| stays)),
+        (Some(bound_to), _) => Some(bound_to),
+        (None, runs_in) if stays => runs_in,
+        (None, _) => None,
     }
 }
 
@@ -88,7 +94,7 @@ mod tests {
             let decision = operator.reconcile(&mut world, usize::MAX);
             tries +=
                 decision.steps.iter().filter(|step| matches!(step, Step::SetZone { node: 1, .. })).count();
-            // Definitions that are older than the operator.
+            // CRDs that are older than the operator.
             world.objects.values_mut().for_each(|object| object.zone = None);
             world.tick(6);
         }
@@ -124,7 +130,7 @@ mod tests {
         world.objects.get_mut(&2).unwrap().zone = wrong.clone();
         settle(&mut world, &mut operator);
         assert_eq!((&world.objects[&2].zone, &world.pods[&2].uid), (&right, &pod));
-        // The same, with a pod that was made for the wrong zone before the operator noticed.
+        // Again, but with a pod that was made for the wrong zone before the operator noticed.
         world.objects.get_mut(&2).unwrap().zone = wrong.clone();
         world.end_pod(2);
         live_through(&mut world, &mut operator, &[Event::Wait(1)]);

@@ -1,6 +1,6 @@
-//! Moves empty nodes to another zone when no machine takes their pods, each time after a longer pause. A node that was
-//! added for the headroom of its zone stays there. Also deletes waiting pods that are pinned to another zone than their
-//! node has now, so that new ones are created.
+//! Moves empty nodes to another zone when no machine takes their pods, with exponential back-off. A node that was added
+//! for the headroom of its zone stays there. Also deletes pending pods that are pinned to another zone than their node
+//! has now, so that new ones are created.
 
 use crate::draft::Draft;
 use crate::memory::Tries;
@@ -12,9 +12,9 @@ use crate::policy::ZoneRule;
 use crate::step::{PodDeletion, Step};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// How long a pod waits for a machine in its zone, which an autoscaler may add, ...
+/// How long a pod waits for a machine in its zone, which an autoscaler may add.
 const FOR_ROOM: Seconds = 300;
-/// ... and how long in a zone where it can never run.
+/// How long a pod waits in a zone where it can never run.
 const FOR_NOTHING: Seconds = 15;
 
 pub fn run(draft: &mut Draft) -> OperationState {
@@ -27,7 +27,7 @@ pub fn run(draft: &mut Draft) -> OperationState {
     for &id in draft.facts.nodes.keys() {
         renew(draft, id);
     }
-    // One at a time: where the next one goes depends on it.
+    // Move one node at a time, because the best zone for the next one depends on this move.
     draft.facts.nodes.keys().any(|id| relocate(draft, *id));
     OperationState::Idle
 }
@@ -38,7 +38,10 @@ fn has_machine(pod: Option<&Pod>) -> bool {
 
 /// The pod of a node, if it waits for a machine, and since when.
 fn waiting<'a>(draft: &Draft<'a>, id: NodeId) -> Option<(&'a Pod, Seconds)> {
-    let pod = draft.cluster().nodes[&id].pod.as_ref().filter(|_| !draft.memory.withdrawn.contains_key(&id));
+    if draft.memory.withdrawn.contains_key(&id) {
+        return None;
+    }
+    let pod = draft.cluster().nodes[&id].pod.as_ref();
     let pod = pod.filter(|pod| !pod.terminating && pod.process == Process::Absent)?;
     Some((pod, pod.unplaced_since?))
 }
@@ -75,7 +78,7 @@ fn relocate(draft: &mut Draft, id: NodeId) -> bool {
         || helps_only_here
         || facts.departing
         || !is_free
-        // It has to take over the replicas of its zone.
+        // The successor in a change of the storage class has to take over the replicas of its zone.
         || draft.facts.class_swap().is_some_and(|(_, new)| new == id)
         || pod.pinned_to.as_ref().is_some_and(|zone| zone != current)
     {

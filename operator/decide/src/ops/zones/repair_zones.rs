@@ -15,7 +15,7 @@ pub fn run(draft: &mut Draft) -> OperationState {
     }
 }
 
-/// The same in every rebalance mode, with at most this many moves at a time.
+/// Begins the moves that repair zones, at most `moves` at a time, whatever the rebalance mode.
 pub fn repair(draft: &mut Draft, moves: u32) -> OperationState {
     let mut board = draft.board();
     let misplaced: Vec<GroupId> = board.misplaced().collect();

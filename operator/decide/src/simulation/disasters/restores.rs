@@ -38,7 +38,7 @@ fn a_restore_outlives_pods_operators_and_its_own_object() {
     }
 }
 
-/// Three nodes in three zones are to restore a backup that fits on five, and leaves room on eight.
+/// Three nodes in three zones are to restore a backup that fits on five nodes, and leaves headroom on eight.
 fn restoring_grown(max_nodes: Option<u32>) -> (World, Operator) {
     let mut world = World::new(policy(3, 7, 3), 3, 1);
     let needs = Some(NodesNeeded { least: 5, wanted: 8 });

@@ -15,7 +15,8 @@ fn state(world: &mut World, operator: &mut Operator, kind: &str) -> (Truth, &'st
     conditions.iter().find(|it| it.kind == kind).map(|it| (it.status, it.reason)).unwrap()
 }
 
-/// The status goes `seconds` after these machines. Then they return, and the cluster is the old one.
+/// The status is lost `seconds` after these machines have disappeared. Then they return, and the cluster must be the
+/// old one.
 fn lose_status(machines: u8, seconds: u64, event: &Event, is_noted: bool) {
     let (mut world, mut operator) = settled(policy(5, 1, 3));
     let id = world.identity.cluster_id.clone();

@@ -1,9 +1,9 @@
-//! The requests and limits that the API server adds to a pod before its quotas count it.
+//! Emulates the defaulting of requests and limits that the API server applies to a pod before quotas count it.
 
 use k8s_openapi::api::core::v1::LimitRange;
 use serde_json::{Value, json};
 
-/// The specification of a pod with those defaults.
+/// The pod spec with the defaults from its own limits and from the `LimitRange` objects.
 pub fn with_defaults(mut spec: Value, ranges: &[LimitRange]) -> Value {
     let items = ranges.iter().filter_map(|range| range.spec.as_ref()).flat_map(|spec| &spec.limits);
     let items: Vec<_> = items.filter(|item| item.type_ == "Container").collect();

@@ -1,5 +1,6 @@
-//! In a dry run, a `ResourceQuota` counts the old pod and its successor. This takes the old pod out of the figures.
-//! Those in a refusal are exact, but it names only the first full quota, so the others are checked from their status.
+//! Corrects quota checks in a dry run, where a `ResourceQuota` counts both the old pod and its successor, by
+//! subtracting the old pod. The figures in a refusal are exact, but it names only the first exceeded quota, so the
+//! other quotas are checked from their status.
 
 use dtkv_operator_decide::quantity;
 use k8s_openapi::api::core::v1::{Pod, ResourceQuota};
@@ -11,13 +12,13 @@ type Amount = u128;
 
 const ONE: Amount = 1_000;
 
-/// What precedes the name of the quota in a refusal.
+/// The text before the name of the quota in a refusal.
 pub const EXCEEDED: &str = "exceeded quota: ";
 
-/// Whether a refusal is that of a quota which admits the new pod once these are gone.
+/// Whether `refusal` comes from a quota that would admit the new pod once the pods in `gone` are deleted.
 pub fn suffices_without(refusal: &str, gone: &[&Pod]) -> bool {
     let Some((_, figures)) = refusal.split_once(EXCEEDED) else { return false };
-    // Without figures, a quota that fits exactly must not stop every rollout.
+    // If the figures cannot be parsed, assume a fit. A quota that fits exactly must not stop every rollout.
     let Some([requested, used, limited]) = parse(figures) else { return true };
     requested.iter().all(|(resource, more)| {
         let others = used_by_others(used.get(resource).copied(), resource, gone);
@@ -25,7 +26,7 @@ pub fn suffices_without(refusal: &str, gone: &[&Pod]) -> bool {
     })
 }
 
-/// Why a quota would refuse a pod with this specification even after those are gone.
+/// Why a quota would refuse a pod with this spec even after the pods in `gone` are deleted.
 pub fn shortage(quota: &ResourceQuota, spec: &Value, gone: &[&Pod]) -> Option<String> {
     let scopes = json!(quota.spec);
     if !applies(&scopes, spec) {

@@ -22,7 +22,7 @@ fn allowance(default: &Value, max: &Value) -> Allowance {
     serde_json::from_value(allowance).expect("valid")
 }
 
-/// 0 leaves the field out.
+/// Rate limits with this many operations a second; 0 omits the field.
 fn operations(rate: u64) -> Value {
     if rate == 0 { Value::Null } else { json!({"operationsPerSecond": rate}) }
 }

@@ -46,7 +46,10 @@ fn of(container: &ContainerStatus, may_end: bool, now: Timestamp) -> Option<Caus
     // A container also runs briefly between two crashes.
     let began = state.running.as_ref()?.started_at.as_ref()?.0.as_second();
     let is_steady = container.ready || now.as_second() >= began + STEADY_SECONDS;
-    last.filter(|_| !is_steady).map(|last| ended(container, last))
+    if is_steady {
+        return None;
+    }
+    last.map(|last| ended(container, last))
 }
 
 fn called(container: &ContainerStatus) -> String {
@@ -56,7 +59,8 @@ fn called(container: &ContainerStatus) -> String {
     }
 }
 
-/// Kubernetes alternates between two reasons, and only one of them has the cause.
+/// Reports a failed image pull. Kubernetes alternates between `ErrImagePull` and `ImagePullBackOff`, so both are
+/// normalized to one message.
 fn no_image(container: &ContainerStatus, message: &str) -> Cause {
     let image = &container.image;
     let again = format!("Back-off pulling image \"{image}\"");

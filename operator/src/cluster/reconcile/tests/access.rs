@@ -1,4 +1,4 @@
-//! Permissions and definitions that disappear and come back.
+//! RBAC permissions and CRDs that disappear and come back.
 
 use super::*;
 use tokio::time::{Instant, sleep};

@@ -1,4 +1,4 @@
-//! Objects that depend on the Kubernetes cluster, and changes of them by others.
+//! Objects that depend on the kind of Kubernetes cluster, and changes that others make to them.
 
 use super::*;
 use crate::cluster::build::pod::USER;

@@ -1,4 +1,4 @@
-//! Memory limits that are too low, and kills for memory.
+//! Memory limits that are too low, and OOM kills.
 
 use super::*;
 use dtkv_operator_decide::footprint::Footprint;

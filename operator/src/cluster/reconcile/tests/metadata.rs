@@ -35,7 +35,7 @@ fn changes_of_pods(server: &Server) -> usize {
     server.asked().iter().filter(|asked| is_change(asked)).count()
 }
 
-/// One reconcile restores the labels and does nothing else.
+/// Checks that one reconcile restores an object's labels and does nothing else.
 async fn come_back<K: Kind + Serialize>(name: &str) {
     let changes: [fn(&mut Labels); 4] = [
         |labels| drop(labels.remove(names::LABEL_CLUSTER)),

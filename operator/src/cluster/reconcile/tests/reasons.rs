@@ -77,7 +77,7 @@ async fn a_status_is_written_although_the_definitions_are_older() {
     let writes: Vec<&String> = asked.iter().filter(|asked| !asked.starts_with("GET")).collect();
     assert!(writes.is_empty(), "{writes:?}");
     assert!(context.remembered("c-uid").refusals.is_empty());
-    // A user installs the new definitions.
+    // A user installs the new CRDs.
     server.lack_nothing();
     context.remember("c-uid", |remembered| remembered.refusals.expire());
     often(&context).await;

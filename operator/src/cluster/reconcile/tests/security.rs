@@ -1,4 +1,4 @@
-//! Clusters of a version with TLS. Their pods have no process, so the tests say what the nodes have loaded.
+//! Clusters of a version with TLS. Their pods have no process, so the tests fake the nodes' reports of loaded files.
 
 mod bundles;
 mod cert_manager;

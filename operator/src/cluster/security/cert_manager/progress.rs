@@ -1,4 +1,4 @@
-//! What the status of a `Certificate` says. `Ready` alone is not enough: it stays true while renewals fail, until the
+//! Interprets the status of a `Certificate`. `Ready` alone is not enough: it stays true while renewals fail, until the
 //! certificate has expired.
 
 use super::Certificate;
@@ -10,7 +10,8 @@ use kube::ResourceExt;
 use serde_json::{Value, json};
 
 impl Certificate {
-    /// Fails unless the certificate is up to date. `unanswered` is the time of the operator's open request.
+    /// Fails unless the certificate is up to date. `unanswered` is the time of the operator's pending request for
+    /// reissuance.
     pub(in crate::cluster::security) fn progress(
         &self,
         unanswered: Option<Seconds>,
@@ -39,9 +40,9 @@ impl Certificate {
     fn is_overdue(&self, unanswered: Option<Seconds>, now: Seconds) -> bool {
         let renewal = time(&self.status["renewalTime"]);
         let issuing = self.condition("Issuing", "True").and_then(|it| time(&it["lastTransitionTime"]));
-        let created =
-            time(&json!(self.metadata.creation_timestamp)).filter(|_| self.conditions().next().is_none());
-        // A certificate for minutes must be reported before it expires too.
+        let has_conditions = self.conditions().next().is_some();
+        let created = if has_conditions { None } else { time(&json!(self.metadata.creation_timestamp)) };
+        // Shorten the timeout for short-lived certificates, so that they too are reported before they expire.
         let room =
             time(&self.status["notAfter"]).zip(renewal).map(|(end, renewal)| end.saturating_sub(renewal) / 2);
         let patience = room.map_or(PATIENCE, |room| room.min(PATIENCE));

@@ -1,4 +1,4 @@
-//! Learners whose purpose no operator remembers.
+//! Adopts or removes learners whose purpose no operator remembers.
 
 use super::FOUND_GRACE;
 use crate::draft::Draft;
@@ -7,7 +7,7 @@ use crate::memory::{MoveNote, MoveReason};
 use crate::observed::{GroupId, NodeId};
 use crate::ops::shared::moves::{must_go, new_move, reason_to_leave};
 
-/// Notes such a learner, and decides on it after a while.
+/// Records an unknown learner as a move, and decides on it after a grace period.
 pub fn note_learner(draft: &mut Draft, id: GroupId, group: &GroupFacts) {
     let Some(leader) = group.leader else { return };
     let now = draft.cluster().now;
@@ -24,8 +24,9 @@ pub fn note_learner(draft: &mut Draft, id: GroupId, group: &GroupFacts) {
     }
 }
 
-/// The learner replaces a voter that must leave its node, is unloaded, or is on a fuller node. If there is none, the move
-/// keeps its reason `Found`, and the learner is removed.
+/// Finds a purpose for an unknown learner: to replace a voter that must leave its node, to grow the group, or to
+/// replace a voter that is unloaded or on a fuller node. Without one, the move keeps its reason `Found`, and the
+/// learner is removed.
 fn settle_found(draft: &mut Draft, id: GroupId, group: &GroupFacts, add: NodeId) {
     let Some(leader) = group.leader else { return };
     draft.memory.moves.remove(&id);

@@ -4,8 +4,9 @@ use crate::facts::Facts;
 use crate::observed::{GroupId, NodeId};
 use std::collections::BTreeSet;
 
-/// The node that is about to restart, those that are drained, and those on cordoned machines, in this order, as long as
-/// every group keeps a voter that may lead. Nodes up to 0.24.0 would pass a group without one around for ever.
+/// Chooses the node that is about to restart, drained nodes, and nodes on cordoned machines, in this order, as long as
+/// every group keeps a voter that may lead. Without such a voter, nodes up to 0.24.0 would pass the leadership around
+/// forever.
 pub fn choose(facts: &Facts) -> BTreeSet<NodeId> {
     let restarts = |id: &NodeId| facts.cluster.nodes[id].object.as_ref().is_some_and(|it| it.evict_leaders);
     let mut chosen: BTreeSet<NodeId> = facts.nodes.keys().copied().filter(restarts).collect();

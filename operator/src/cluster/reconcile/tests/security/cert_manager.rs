@@ -1,4 +1,4 @@
-//! Certificates of cert-manager: what it does by itself, what it gets wrong, and changes from and to it.
+//! Certificates from cert-manager: its own renewals, its misbehaviour, and migrations from and to it.
 
 mod fake;
 
@@ -41,7 +41,7 @@ async fn started(ca: Option<&Ca>) -> (Server, Arc<Context>) {
     (server, context)
 }
 
-/// An operator for which the overlap does not end during a test.
+/// An operator whose CA overlap period does not end during a test.
 fn patient(server: &Server) -> Arc<Context> {
     let mut context = context(server.client());
     Arc::get_mut(&mut context).expect("the only reference").ca_overlap = 3_600;
@@ -74,7 +74,7 @@ fn owners(server: &Server, name: &str) -> Vec<(String, bool)> {
     live.owner_references().iter().map(|it| (it.kind.clone(), it.controller == Some(true))).collect()
 }
 
-/// Ends the pauses between the operator's requests.
+/// Ends the delay between the operator's requests for reissuance.
 fn time_passes(server: &Server) {
     for name in HOLDERS {
         let mut live: Secret = server.get(&issued(name)).expect("a Secret");

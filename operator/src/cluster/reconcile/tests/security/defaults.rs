@@ -1,4 +1,4 @@
-//! Which clusters get TLS without being asked.
+//! Which clusters get TLS by default.
 
 use super::*;
 use dtkv_crds::TlsStage::{Mixed, Peers, Plaintext, Required};

@@ -1,4 +1,4 @@
-//! Does what cert-manager does with a CA issuer. Like that, it signs whatever the CA's constraints and end are.
+//! A fake cert-manager with a CA issuer. Like the real one, it signs regardless of the CA's constraints and expiry.
 
 use super::*;
 use dtkv_credentials::issue::DAY;
@@ -10,7 +10,7 @@ const ISSUER: &str = "cert-manager.io/issuer-name";
 
 pub struct Ca {
     signer: CertifiedIssuer<'static, KeyPair>,
-    /// What follows a certificate in `tls.crt`.
+    /// The chain that follows the leaf certificate in `tls.crt`.
     chain: String,
     pub root: String,
 }
@@ -34,7 +34,7 @@ fn ca_params(subject: &str, days: u32) -> CertificateParams {
 }
 
 impl Ca {
-    /// All have the same subject, as a CA has after its renewal.
+    /// Creates a CA. All have the same subject, as a renewed CA does.
     pub fn new() -> Ca {
         Ca::with(|_| ())
     }
