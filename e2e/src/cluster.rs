@@ -141,7 +141,6 @@ impl ClusterOptions {
 /// Shortest election timeout of [`ClusterOptions::with_long_elections`].
 pub const ELECTION_MS_MIN: u64 = 3_000;
 
-/// A running cluster.
 pub struct Cluster {
     name: String,
     options: ClusterOptions,
@@ -294,7 +293,6 @@ impl Cluster {
         self.groups.clone()
     }
 
-    /// Ids of all nodes.
     pub fn node_ids(&self) -> Vec<u64> {
         self.nodes.keys().copied().collect()
     }

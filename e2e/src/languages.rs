@@ -24,7 +24,7 @@ pub enum Language {
     Go,
     /// With grpc-java.
     Java,
-    /// Its driver and examples are among the programs under test, not in a bundle.
+    /// The Rust driver and examples are among the programs under test, not in a bundle.
     Rust,
 }
 
@@ -32,7 +32,7 @@ impl Language {
     /// Every language with a bundle, once.
     pub const ALL: [Language; 3] = [Language::Python, Language::Go, Language::Java];
 
-    /// The one that `DTKV_LANGUAGE` names, or else all.
+    /// The language that `DTKV_LANGUAGE` names, or else all.
     ///
     /// # Errors
     /// When there is no such language.
@@ -69,7 +69,7 @@ impl Language {
             Language::Go => vec![format!("{home}/{name}")],
             Language::Java => vec![
                 format!("{home}/jre/bin/java"),
-                // These two save processor time, which concurrent tests need.
+                // These two options save CPU time, which concurrent tests need.
                 "-XX:TieredStopAtLevel=1".to_owned(),
                 "-XX:+UseSerialGC".to_owned(),
                 "-cp".to_owned(),

@@ -17,7 +17,7 @@ pub struct Relay {
     pub url: String,
     /// The port on 127.0.0.1.
     pub port: u64,
-    /// The secret; empty if the command has no credentials.
+    /// The relay's secret; empty if the command has no credentials.
     pub token: String,
 }
 

@@ -1,4 +1,5 @@
-//! What users rely on besides the Rust client, as the programs print it: for [`check`] and for the reference pages.
+//! Extracts the released interfaces other than the Rust client (help texts, JSON fields and settings) from the output
+//! of the programs, for [`check`] and for the reference pages.
 
 mod help;
 mod json;

@@ -23,7 +23,7 @@ pub fn program() -> Result<PathBuf> {
 
 /// A server with one empty bucket. Dropping it kills the process and removes its data.
 pub struct S3 {
-    /// Where it listens.
+    /// The address that the server listens on.
     pub address: SocketAddr,
     secret: String,
     _process: Child,
@@ -60,12 +60,12 @@ impl S3 {
         format!("http://{}", self.address)
     }
 
-    /// The environment variables with its credentials.
+    /// The environment variables with the server's credentials.
     pub fn credentials(&self) -> [(&'static str, &str); 2] {
         [("AWS_ACCESS_KEY_ID", USER), ("AWS_SECRET_ACCESS_KEY", &self.secret)]
     }
 
-    /// A folder in its bucket.
+    /// The URL of a folder in the server's bucket.
     pub fn url(&self) -> String {
         format!("s3://{BUCKET}/dtkv")
     }

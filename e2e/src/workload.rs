@@ -81,7 +81,7 @@ struct Shared {
     origin: Instant,
     stop: AtomicBool,
     pace: Pace,
-    /// Shared by the operations that are running.
+    /// Running operations hold this lock shared, and [`Workload::pause`] takes it exclusively.
     turn: tokio::sync::RwLock<()>,
     next_value: AtomicU64,
     acknowledged: AtomicU64,

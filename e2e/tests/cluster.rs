@@ -159,7 +159,7 @@ mod cluster {
         mod temp;
     }
     mod plain_client;
-    /// What a release must hold: all that users of earlier ones rely on, and no planted mistake.
+    /// Checks of a release: it keeps every interface of earlier releases, and contains no planted mistake.
     mod released {
         mod client;
         mod output;

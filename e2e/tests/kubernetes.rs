@@ -2,8 +2,8 @@
 //! that `e2e/kubernetes/install.sh` installs, unless `DTKV_KUBECONFIG` names an existing cluster.
 
 mod kubernetes {
-    /// Tests that break machines, the control plane or the custom resource definitions, which all other tests need. The
-    /// test runner recognizes them by the name of this module.
+    /// Tests that break machines, the control plane or the CRDs, which all other tests need. The test runner recognizes
+    /// them by the name of this module.
     mod alone {
         mod charts;
         mod comes_back;

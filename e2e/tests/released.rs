@@ -1,4 +1,4 @@
-//! What scripts, manifests and dashboards of users rely on is still there.
+//! Backward compatibility: every interface that users' scripts, manifests and dashboards rely on still exists.
 
 mod released {
     mod charts;

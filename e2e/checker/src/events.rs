@@ -8,12 +8,10 @@ use std::collections::{BTreeMap, BTreeSet};
 /// All acknowledged writes: keys and values by index.
 pub type Log = BTreeMap<u64, Vec<(String, String)>>;
 
-/// An event of a put.
+/// The event of a put.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Event {
-    /// The written key.
     pub key: String,
-    /// The new value.
     pub value: String,
     /// The index of the write.
     pub index: u64,

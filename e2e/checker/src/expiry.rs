@@ -4,8 +4,8 @@ use crate::promise;
 use anyhow::Result;
 use std::time::Duration;
 
-/// One read of the node: the time from sending the last renewal to the response, and the number of children, or none if
-/// the node did not exist.
+/// One read of the node: the time from sending the last renewal until the response, and the number of children (`None`
+/// if the node did not exist).
 pub type Observation = (Duration, Option<u32>);
 
 /// Observations of a temporary node after its last renewal.

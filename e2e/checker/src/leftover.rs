@@ -1,10 +1,10 @@
-//! Tolerates nodes that outlive their test.
+//! A disk-failure handler for in-process nodes that may outlive their test and its temporary directory.
 
 use std::path::Path;
 use std::time::Duration;
 
-/// Handles the failure of a disk: stops the process, unless the directory disappears because its test has ended. Threads of
-/// its nodes may write for a moment longer.
+/// Returns a handler that aborts the process on a disk failure, unless the directory disappears within 5 s. Then the
+/// test has ended, and threads of its nodes were only writing for a moment longer.
 pub fn fail_unless_gone(directory: &Path) -> impl Fn(&str) + Send + Sync + 'static {
     let directory = directory.to_owned();
     move |cause| {

@@ -1,15 +1,15 @@
-//! Helps tests prove that they find a planted mistake.
+//! Mutation testing: helps a test prove that it finds a deliberately planted bug.
 
 use proptest::strategy::Strategy;
 use proptest::test_runner::{Config, RngAlgorithm, TestCaseResult, TestError, TestRng, TestRunner};
 
-/// Whether slow tests also run with their planted mistakes, which tests the test and not the product. `e2e/test --long`
-/// asks for that by setting `DTKV_TEST_PLANTED`.
+/// Whether slow tests should also run with their planted mistakes, which checks the test rather than the product.
+/// `e2e/test --long` asks for that by setting `DTKV_TEST_PLANTED`.
 pub fn are_wanted() -> bool {
     std::env::var_os("DTKV_TEST_PLANTED").is_some()
 }
 
-/// Asserts that a property holds, and that it fails while the result of `plant` lives.
+/// Asserts that a property holds, and that it fails while the guard that `plant` returns is alive.
 pub fn assert_found<S: Strategy, Planted>(
     plant: impl FnOnce() -> Planted,
     cases: &S,

@@ -61,7 +61,8 @@ pub fn free_address() -> SocketAddr {
     (Ipv4Addr::LOCALHOST, free_ports(1).expect("a free port")[0]).into()
 }
 
-/// Does not listen, because a child that another thread is just starting would keep that socket open for a moment.
+/// Whether a port can be bound. Does not listen, because a child process that another thread is just forking would keep
+/// the socket open for a moment.
 fn is_free(port: u16) -> Result<bool> {
     let socket = TcpSocket::new_v4()?;
     socket.set_reuseaddr(true)?;

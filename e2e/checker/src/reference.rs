@@ -1,6 +1,6 @@
 //! Reference pages: an introduction that people write, and below it a part that is generated from the product.
 //!
-//! The test that can get at the facts renders them and calls [`check`]. `e2e/generate` runs all these tests.
+//! A test with access to the facts renders them and calls [`check`]. `e2e/generate` runs all these tests.
 
 mod metrics;
 
@@ -9,7 +9,7 @@ pub use metrics::{metrics, undocumented_metrics};
 use anyhow::{Context, Result, bail};
 use std::path::Path;
 
-/// When it is set, [`check`] writes the page.
+/// If this environment variable is set, [`check`] rewrites the page.
 const UPDATE: &str = "DTKV_UPDATE_GOLDEN";
 
 /// The line between the two parts of a page.

@@ -1,5 +1,5 @@
-//! What scripts, manifests and dashboards of users rely on, as it was released: a file for each interface in
-//! `e2e/tests/data/released`, with a line for each item.
+//! Backward compatibility of the interfaces that users' scripts, manifests and dashboards rely on.
+//! `e2e/tests/data/released` has a golden file for each interface, with a line for each released item.
 //!
 //! Lines are only added, by `e2e/generate --release`. The Rust client has programs instead, in `client/compatibility`.
 
@@ -14,7 +14,7 @@ use std::path::Path;
 /// If this variable is set, new lines are added to the files.
 const ADD: &str = "DTKV_ADD_RELEASED";
 
-/// Checks that an interface still has every line that was released. `is_kept` decides about those that `now` lacks.
+/// Checks that an interface still has every line that was released. `is_kept` may accept a line that `now` lacks.
 ///
 /// # Errors
 /// When a line is missing; the message shows all of them.

@@ -10,11 +10,10 @@ use std::collections::BTreeSet;
 /// An operation and the interval in which it took effect, if it did.
 #[derive(Clone, Copy, Debug)]
 pub struct Interval {
-    /// Earliest time at which it took effect.
+    /// Earliest time at which the operation took effect.
     pub from: u64,
-    /// Latest time at which it took effect; none if the outcome is unknown.
+    /// Latest time at which the operation took effect; none if the outcome is unknown.
     pub to: Option<u64>,
-    /// The request.
     pub action: Action,
     /// The result; none if the outcome is unknown.
     pub outcome: Option<Outcome>,
@@ -223,8 +222,8 @@ impl<'a> Search<'a> {
         Verdict::GaveUp
     }
 
-    /// The event to try if no order continues with this operation. A read that fits changes nothing, so then there is no
-    /// order that has it later either.
+    /// The next event to try after the search has found no order that continues with `op`. A read that matches the
+    /// state changes nothing, so if it fails here, it fails later too, and the search backtracks at once.
     fn alternative_to(&self, op: usize) -> usize {
         match self.intervals[op].outcome {
             Some(Outcome::Read { value, .. }) if value == self.state => NONE,
@@ -268,7 +267,8 @@ impl<'a> Search<'a> {
         }
     }
 
-    /// If the earlier twin is not placed yet, placing this operation would only repeat the search with the twin.
+    /// Whether the earlier twin of `op` is still unplaced. Placing `op` would then only repeat the search that places
+    /// the twin.
     fn twin_is_free(&self, op: usize) -> bool {
         self.twin[op].is_some_and(|twin| !self.unknown.contains(self.rank[twin]))
     }
@@ -301,8 +301,8 @@ fn twins(intervals: &[Interval], by_call: &[usize]) -> Vec<Option<usize>> {
     twin
 }
 
-/// Gives all writes with an unknown outcome whose value was never read or expected the same value. They are
-/// interchangeable, so this makes them twins and shortens the search.
+/// Symmetry reduction. Writes with an unknown outcome whose value was never read or expected are interchangeable, so
+/// this gives them all one value. That makes them twins, and shortens the search.
 pub fn merge_unseen(intervals: &mut [Interval]) {
     let mut seen: FxHashSet<Value> = FxHashSet::default();
     for interval in intervals.iter() {

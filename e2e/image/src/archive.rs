@@ -15,7 +15,6 @@ use std::path::Path;
 pub struct Image {
     /// Full name, like `localhost/dtkv/node:0.1.0`.
     pub reference: String,
-    /// The file tree.
     pub layer: Layer,
     /// Program and arguments that containers start.
     pub entrypoint: Vec<String>,
@@ -52,7 +51,7 @@ pub fn digest(bytes: &[u8]) -> String {
     hash.iter().fold("sha256:".to_owned(), |text, byte| format!("{text}{byte:02x}"))
 }
 
-/// The name of the processor in image manifests.
+/// The CPU architecture, as image manifests name it.
 fn architecture() -> &'static str {
     match std::env::consts::ARCH {
         "x86_64" => "amd64",

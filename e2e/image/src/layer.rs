@@ -12,20 +12,14 @@ pub const USER: u64 = 65_532;
 /// A file, directory or link in a layer.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Entry {
-    /// A directory. Its content is not part of the entry.
+    /// A directory, without its content.
     Directory {
-        /// Permissions.
         mode: u32,
         /// Id of both user and group.
         owner: u64,
     },
     /// A file owned by root.
-    File {
-        /// Permissions.
-        mode: u32,
-        /// Bytes of the file.
-        content: Vec<u8>,
-    },
+    File { mode: u32, content: Vec<u8> },
     /// A symbolic link, with its target.
     Link(String),
 }

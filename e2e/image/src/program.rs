@@ -25,7 +25,7 @@ pub fn add_program(layer: &mut Layer, program: &Path, destination: &str) -> Resu
 
 /// Whether a program has the text with which `node/base/src/planted.rs` marks its hooks.
 pub fn has_planted_mistakes(program: &[u8]) -> bool {
-    // In two parts, or this program would have it too.
+    // The text is split, so that this program does not contain it too.
     memchr::memmem::find(program, ["this program can have", "planted mistakes"].join(" ").as_bytes())
         .is_some()
 }

@@ -58,7 +58,6 @@ pub struct Recipe {
 pub struct Written {
     /// Full name of the image, with tag.
     pub reference: String,
-    /// Path of the archive.
     pub path: PathBuf,
     /// Digest of the manifest.
     pub digest: String,

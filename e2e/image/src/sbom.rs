@@ -162,7 +162,9 @@ fn of_libraries(libraries: &[PathBuf]) -> Result<Vec<Value>> {
             None => components.push(file("library")),
         }
     }
-    if let Some(Distribution { id, version }) = distribution.filter(|_| !packages.is_empty()) {
+    if let Some(Distribution { id, version }) = distribution
+        && !packages.is_empty()
+    {
         components.push(json!({ "type": "operating-system", "bom-ref": id, "name": id, "version": version }));
     }
     components.extend(packages.into_iter().map(|(Package { name, version, url }, files)| {

@@ -22,7 +22,6 @@ const LEFT_OUT: &str = "left out: ";
 /// Result of an attempt.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum TestResult {
-    /// The test succeeded.
     Passed,
     /// The test cannot run in this environment, and printed the reason.
     Skipped,
@@ -37,9 +36,7 @@ pub enum TestResult {
 /// One run of a test.
 #[derive(Clone, Debug)]
 pub struct Attempt {
-    /// Result of the run.
     pub outcome: TestResult,
-    /// Duration of the run.
     pub took: Duration,
     /// File with the output.
     pub log: PathBuf,

@@ -6,8 +6,9 @@ use super::workspace::{Package, Target};
 use anyhow::{Context, Result, ensure};
 use std::process::{Command, Stdio};
 
-/// Cargo enables the features that the selected packages ask for, so a build of one package would compile its
-/// dependencies again. The tests of this one depend on all others, and selecting it as well keeps the features the same.
+/// A package to select in every build. Cargo enables only the features that the selected packages ask for, so a build
+/// of one package would compile its dependencies again. This package's tests depend on all others, which keeps the
+/// features the same.
 const ALL_FEATURES: &str = env!("CARGO_PKG_NAME");
 
 /// Cargo, in the workspace of the working directory.

@@ -18,7 +18,7 @@ use std::path::Path;
 
 /// The entries of a package's directory that its dependents are built from.
 const SOURCES: [&str; 3] = ["src", "proto", "build.rs"];
-/// The entries that only its own tests and benchmarks use.
+/// The entries of a package's directory that only the package's tests and benchmarks use.
 const TEST_SOURCES: [&str; 3] = ["tests", "benches", "proptest-regressions"];
 
 /// A step of `e2e/test` beside the tests.

@@ -11,8 +11,8 @@ use std::path::Path;
 /// Durations of the longest tests, for the first run. Outdated names are ignored.
 const LONGEST: &str = include_str!("longest.times");
 
-/// The durations assumed for a test that has never run, in milliseconds. If it turns out to be slow, an early start
-/// saves its whole duration; if it is quick, an early start costs nothing.
+/// The durations assumed for a test that has never run, in milliseconds. They are high, because starting a slow test
+/// early saves its whole duration, and starting a quick one early costs nothing.
 const UNKNOWN_MS: u128 = 29_000;
 const UNKNOWN_LONG_MS: u128 = 200_000;
 

@@ -2,7 +2,6 @@
 
 use std::time::Duration;
 
-/// The kinds of tests.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Kind {
     /// Unit, property and simulation tests, and all others that need no cluster.

@@ -13,11 +13,9 @@ pub const LONG: &str = "::long::";
 /// A test program that cargo built.
 #[derive(Debug, PartialEq, Eq)]
 pub struct Program {
-    /// Name of its package.
     pub package: String,
     /// Name of the cargo target: a library, a program, or a file in `tests`.
     pub name: String,
-    /// Path of the executable.
     pub path: PathBuf,
     /// Directory of the package, which tests expect as working directory.
     pub directory: PathBuf,
@@ -26,11 +24,10 @@ pub struct Program {
 /// One test.
 #[derive(Clone, Debug)]
 pub struct Test {
-    /// The program that contains the test.
     pub program: Arc<Program>,
     /// Path of the test in the program, like `locks::queue`.
     pub name: String,
-    /// Determines when and how it runs.
+    /// Determines when and how the test runs.
     pub kind: Kind,
     /// Whether the test is marked as `#[ignore]`.
     pub is_ignored: bool,
@@ -53,7 +50,10 @@ pub fn parse(line: &str) -> Result<Option<Program>> {
     let message: Value =
         serde_json::from_str(line).with_context(|| format!("unexpected output of cargo: {line:.200}"))?;
     let is_test = message["reason"] == "compiler-artifact" && message["profile"]["test"] == true;
-    let Some(path) = message["executable"].as_str().filter(|_| is_test) else { return Ok(None) };
+    if !is_test {
+        return Ok(None);
+    }
+    let Some(path) = message["executable"].as_str() else { return Ok(None) };
     let manifest = message["manifest_path"].as_str().context("the program has no manifest")?;
     let directory = Path::new(manifest).parent().context("the manifest has no directory")?.to_owned();
     let name = message["target"]["name"].as_str().context("the target has no name")?.to_owned();

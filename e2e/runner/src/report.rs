@@ -11,7 +11,6 @@ const SLOWEST: usize = 20;
 /// A test and its attempts: one, or two if a busy machine may have caused the first failure.
 #[derive(Clone, Debug)]
 pub struct Run {
-    /// The test that ran.
     pub test: Test,
     /// In chronological order.
     pub attempts: Vec<Attempt>,

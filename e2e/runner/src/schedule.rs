@@ -56,7 +56,7 @@ pub async fn run(tests: &[Test], setup: &Setup) -> Result<Report> {
     Ok(report)
 }
 
-/// Stops the cluster right after its last test, because an idle Kubernetes still takes processor time.
+/// Stops the cluster right after its last test, because an idle Kubernetes still uses CPU time.
 async fn run_and_stop(kind: Kind, tests: &[Test], shared: Option<Shared>, setup: &Setup) -> Result<Report> {
     let mut report = run_kind(kind, tests, shared.as_ref(), setup).await?;
     if let Some(cluster) = shared

@@ -7,7 +7,6 @@ use std::path::{Path, PathBuf};
 
 /// What cargo reports about the workspace.
 pub struct Workspace {
-    /// Its members.
     pub packages: Vec<Package>,
     /// Cargo's target directory.
     pub target: PathBuf,
@@ -16,21 +15,19 @@ pub struct Workspace {
 /// A member of the workspace.
 #[derive(Default)]
 pub struct Package {
-    /// Its name in cargo.
     pub name: String,
-    /// Its directory, relative to the workspace.
+    /// Relative to the workspace.
     pub directory: PathBuf,
-    /// Its targets with tests.
+    /// The targets that have tests.
     pub tested: Vec<Target>,
-    /// The packages that its library, programs and build script use.
+    /// The packages that the library, the programs and the build script use.
     pub dependencies: Vec<String>,
-    /// The packages that only its tests and benchmarks use.
+    /// The packages that only tests and benchmarks use.
     pub dev_dependencies: Vec<String>,
 }
 
 /// A cargo target.
 pub enum Target {
-    /// The library of a package.
     Library,
     /// A binary.
     Program(String),
@@ -39,7 +36,7 @@ pub enum Target {
 }
 
 impl Workspace {
-    /// Asks cargo.
+    /// Runs `cargo metadata`.
     ///
     /// # Errors
     /// When cargo fails.

@@ -1,5 +1,6 @@
-//! The rules for nodes. `messages` and `waste` check everything that they send each other, and `members` each change of
-//! voters; the others look at their states once a second. The answers that clients get are checked in `clients`.
+//! The invariants of nodes. `messages` and `waste` check everything that nodes send each other, and `members` checks
+//! each change of voters. The other modules inspect the nodes' states once a second. The answers that clients get are
+//! checked in `clients`.
 
 mod bounds;
 mod clones;
@@ -32,6 +33,7 @@ pub(crate) struct Checks {
 }
 
 impl Checks {
+    /// Runs the periodic checks.
     pub fn look(&mut self, cluster: &Cluster) {
         self.replicas.look(cluster);
         let may_be_full = |(_, machine): (_, &Machine)| {
@@ -53,12 +55,12 @@ impl Checks {
         self.members.check(cluster, &self.replicas);
     }
 
-    /// What slow links and disks add to the limit of a wait that began at this time.
+    /// The extra time that slow links and disks add to the timeout of a wait that began at `since`.
     pub fn allowance(&self, since: Ms) -> Ms {
         self.owed.allowance(since)
     }
 
-    /// After all faults and calls: why the cluster has not settled yet.
+    /// Why the cluster has not converged yet, if it has not. Called after all faults and calls have ended.
     pub fn unsettled(&mut self, cluster: &Cluster) -> Option<String> {
         self.replicas.unsettled(cluster).or_else(|| bounds::unsettled(cluster, &self.replicas))
     }

@@ -1,4 +1,4 @@
-//! The programs that use the cluster, through the real client. Each records its answers, and checks them.
+//! The workloads: programs that use the cluster through the real client. Each records its answers, and checks them.
 
 mod accounts;
 pub(crate) mod admin;
@@ -39,7 +39,7 @@ use xxhash_rust::xxh3::xxh3_64_with_seed;
 /// A group is used, or left alone, for this long at a time.
 const PHASE: Ms = 25_000;
 
-/// What all clients have seen. It outlives their processes.
+/// The observations of all clients. They survive restarts of the clients' processes.
 pub(crate) struct Records {
     pub setup: Setup,
     /// Whether the groups exist, with their directories.
@@ -52,7 +52,7 @@ pub(crate) struct Records {
     pub wrong_clocks: Cell<WrongClocks>,
     /// The size of the large requests that wait for their answers, times the links that each has to cross.
     pub requested_bytes: Cell<u64>,
-    /// What a write must wait for now: the bytes that are owed on narrow links, and slow syncs.
+    /// How long a write must wait now, for the backlog on narrow links and for slow fsyncs.
     pub backlog: Cell<Ms>,
     /// When the last split of the keyspace ended.
     pub last_split_at: Cell<Ms>,
@@ -99,7 +99,8 @@ impl Records {
         })
     }
 
-    /// Counts requests as owed while they wait. They cross a link to the leader, and then one to each other replica.
+    /// Counts requests towards the backlog while they wait. They cross a link to the leader, and then one to each other
+    /// replica.
     async fn owing<T>(&self, bytes: usize, replicas: usize, requests: impl Future<Output = T>) -> T {
         let owed = (bytes * replicas) as u64;
         self.requested_bytes.update(|all| all + owed);
@@ -128,7 +129,7 @@ pub(crate) struct Program {
 }
 
 impl Program {
-    /// Must be called in its process.
+    /// Must be called in the simulated process that the program runs in.
     pub fn new(records: Rc<Records>, builder: ClientBuilder) -> Program {
         let addresses: Vec<String> =
             records.setup.configs.iter().map(|config| config.client_address()).collect();
@@ -146,7 +147,8 @@ impl Program {
         Place::new(&self.client, self.setup().keyspace.as_ref(), group)
     }
 
-    /// For one attempt of a probe. It waits for the backlog of links and disks, because a late answer counts.
+    /// The group for one attempt of a probe. Its timeout is extended by the backlog of links and disks, because a late
+    /// answer counts too.
     fn probed(&self, group: u32) -> Place {
         self.place(group).waiting_longer(self.records.backlog.get())
     }
@@ -163,7 +165,8 @@ impl Program {
         self.setup().shards().map(|id| self.place(id)).collect()
     }
 
-    /// Waits for up to this long, and then until a group is in use. None when the work is over.
+    /// Sleeps for up to `pause_max`, and then until `choose` returns a group that is in an active phase. Returns `None`
+    /// when the workload is over.
     async fn next_turn(&self, pause_max: Ms, choose: impl Fn() -> Place) -> Option<Place> {
         let mut pause = rand::random_range(0..=pause_max);
         loop {
@@ -173,8 +176,11 @@ impl Program {
                 xxh3_64_with_seed(phase.as_flattened(), self.setup().seed) % 100 < self.setup().activity
             };
             let group = (0..4).map(|_| choose()).find(is_used);
-            if group.is_some() || time::now() >= WORK_END {
-                return group.filter(|_| time::now() < WORK_END);
+            if time::now() >= WORK_END {
+                return None;
+            }
+            if group.is_some() {
+                return group;
             }
             pause = rand::random_range(100..2_000);
         }
@@ -187,7 +193,7 @@ impl Program {
     }
 }
 
-/// Notes a failure. A refusal by the store is never expected here.
+/// Traces a failure. The calls are valid, so a refusal by the store is a violation.
 fn noted<T>(what: &str, result: Result<T, Error>) -> Result<T, Error> {
     result.inspect_err(|error| match error.kind() {
         ErrorKind::Refused(_) | ErrorKind::InvalidRequest => {
@@ -197,7 +203,7 @@ fn noted<T>(what: &str, result: Result<T, Error>) -> Result<T, Error> {
     })
 }
 
-/// Runs a command, which may be killed. After a failure it pauses.
+/// Runs a command once, and sometimes kills it early. Pauses after a failure.
 async fn attempt<T>(what: &str, command: impl AsyncFn() -> anyhow::Result<T>) -> Option<T> {
     let patience = if rand::random_bool(0.3) { spread(&mut rand::rng(), 50, 3_000) } else { 40_000 };
     match tokio::time::timeout(time::ms(patience), command()).await.context("it was killed").flatten() {
@@ -259,7 +265,8 @@ pub(crate) async fn start(records: Rc<Records>, process: ProcessId) {
     }
 }
 
-/// Reads everything once more, and makes sure that the cluster still takes new data and grants locks. Must run after all other calls.
+/// Reads everything once more, and checks that the cluster still takes new data and grants locks. Must run after all
+/// other calls.
 pub(crate) async fn read_all(program: Program) {
     while program.records.admin.borrow().is_recovering || program.records.lives.borrow().is_running {
         time::sleep(200).await;

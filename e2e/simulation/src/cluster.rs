@@ -28,17 +28,17 @@ pub(crate) struct Machine {
     process: Option<Process>,
     node: Option<Rc<node::Node>>,
     pub disk: Arc<Disk>,
-    /// The faults that keep it down.
+    /// The numbers of the faults that keep the process down.
     pub holds: Vec<usize>,
-    /// The faults that pause it.
+    /// The numbers of the faults that pause the process.
     pub pauses: Vec<usize>,
-    /// The fault that has lowered its memory, and the limit.
+    /// The fault that has lowered the memory limit, and that limit.
     pub memory: Option<(usize, ByteSize)>,
     /// The group whose records a fault has changed.
     pub damaged: Option<u32>,
-    /// Whether it has started from an older copy of its disk.
+    /// Whether the disk was rolled back to an older copy.
     pub has_gone_back: bool,
-    /// The fault at whose end its wall clock is corrected.
+    /// The fault that has skewed the wall clock. The clock is corrected when it ends.
     pub wrong_clock: Option<usize>,
     /// For a clone: the fault that has created it, and its original.
     pub clone_of: Option<(usize, ProcessId)>,
@@ -75,12 +75,12 @@ impl Machine {
         self.process.is_some() && !self.holds.is_empty()
     }
 
-    /// Whether its process can do anything.
+    /// Whether the process exists and is not paused.
     pub fn is_running(&self) -> bool {
         self.process.is_some() && self.pauses.is_empty()
     }
 
-    /// Looks at its node; None while that is down, starting or paused.
+    /// Calls a function with the node's internals. Returns `None` while the node is down, starting or paused.
     pub fn inspect<T>(&self, look: impl FnOnce(&Parts) -> T) -> Option<T> {
         let process = self.process.as_ref().filter(|process| process.is_current())?;
         let parts = self.node.as_ref()?.parts.get()?;
@@ -181,9 +181,10 @@ impl Cluster {
                 }
                 machine.process = Some(process);
             }
-            let Some(process) = machine.process.as_mut().filter(|_| machine.pauses.is_empty()) else {
+            let Some(process) = machine.process.as_mut() else { continue };
+            if !machine.pauses.is_empty() {
                 continue;
-            };
+            }
             if !process.run_until(end) || machine.node.as_ref().is_some_and(|node| node.has_ended.get()) {
                 ended = ended.with(ProcessSet::of(id));
             }
@@ -224,7 +225,7 @@ impl Cluster {
         self.machine(id).node.iter().for_each(|node| node.stop.notify_one());
     }
 
-    /// Ends those faults of a machine whose numbers are chosen.
+    /// Ends the faults of a machine whose numbers satisfy `is_chosen`.
     pub fn repair(&mut self, id: ProcessId, is_chosen: impl Fn(usize) -> bool) {
         let machine = self.machine(id);
         if machine.clone_of.is_some_and(|(fault, _)| is_chosen(fault)) {

@@ -1,7 +1,8 @@
 //! Enlarges a disk in the one case in which a full group cannot be emptied otherwise.
 //!
-//! One of three voters lags, another has started from an older copy, and neither has room for a snapshot. Only the leader
-//! has the current data then, so the nodes delete nothing to make room, and the manual advises a larger disk.
+//! One of three voters lags, another has started from a rolled-back disk, and neither has the headroom for a snapshot.
+//! Only the leader has the current data then, so the nodes delete nothing to free space, and the manual advises a
+//! larger disk.
 
 use crate::checks::Replicas;
 use crate::cluster::{Cluster, Machine, Parts};
@@ -10,16 +11,19 @@ use crate::time::{self, Ms};
 use crate::trace::{self, conditions};
 use dtkv_node_base::ids::GroupId;
 
-/// Until then, the nodes may still find room by themselves.
+/// Until this time, the nodes may still free space by themselves.
 const NOT_BEFORE: Ms = FAULTS_END + 15_000;
-/// The other disks are at most four times as large.
+/// The factor by which the disk grows. The other disks are at most four times as large.
 const FACTOR: u64 = 5;
-/// No node may need more room for a snapshot than this many times its size.
+/// A node must be able to install a snapshot with this many times the snapshot's size free.
 const COPIES_MAX: u64 = 3;
 
-/// Returns what it has done, if anything.
+/// Enlarges the disk of the lagging voter if the group is stuck. Returns a description of the action, if any.
 pub(crate) fn enlarge_if_needed(cluster: &Cluster, replicas: &Replicas) -> Option<String> {
-    let group = cluster.records.setup.filled_group().filter(|_| time::tick() >= NOT_BEFORE)?;
+    let group = cluster.records.setup.filled_group()?;
+    if time::tick() < NOT_BEFORE {
+        return None;
+    }
     let is_oversized = |(_, store, ..): &Parts| store.group(GroupId(group)).is_ok_and(|it| it.is_oversized());
     let snapshot_bytes =
         replicas.of(group).map(|(_, status)| status).max_by_key(|it| it.applied_index)?.tree_bytes;

@@ -1,4 +1,5 @@
-//! Runs nodes and clients of DtKV on one thread and in simulated time, under faults that a seed chooses.
+//! Deterministic simulation testing, as in FoundationDB and TigerBeetle. Runs nodes and clients of DtKV on one thread
+//! and in simulated time, under faults that a seed chooses.
 //!
 //! | module | job |
 //! |---|---|
@@ -11,7 +12,8 @@
 //! | `nemesis` | causes and repairs faults |
 //! | `run` | one seed, from the start to the last check |
 //!
-//! The clock and the random numbers of the standard library must be replaced too, which only the program does.
+//! The clock and the random numbers of the standard library must be replaced too. The binary does that, in
+//! `driver::worker`.
 
 mod checks;
 mod clients;

@@ -1,4 +1,4 @@
-//! The machines of the simulation: what the product gets in place of an operating system.
+//! The simulated operating system: disks, the network, DNS, clocks, processes and threads.
 
 pub mod disk;
 pub(crate) mod names;
@@ -30,7 +30,7 @@ pub(crate) fn install() {
     dtkv_host::simulate(&Host);
 }
 
-/// Sets the wall clock of a machine ahead by so many ms.
+/// Skews the wall clock of a machine: it is ahead by `error` ms.
 pub(crate) fn set_clock_error(process: ProcessId, error: i64) {
     CLOCK_ERRORS.with_borrow_mut(|errors| errors[process] = error);
 }

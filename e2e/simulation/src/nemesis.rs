@@ -1,4 +1,4 @@
-//! Begins and ends the faults of a plan.
+//! The fault injector, named as in Jepsen. Begins and ends the faults of a plan.
 
 mod clones;
 mod disasters;
@@ -23,14 +23,14 @@ use rand::rngs::SmallRng;
 use rand::seq::SliceRandom;
 use std::collections::VecDeque;
 
-/// A fault waits this long for its moment, and then begins without it.
+/// A fault waits this long for its trigger event, and then begins without it.
 const WAIT_MAX: Ms = 20_000;
-/// A probe follows each fault that lasts longer.
+/// A liveness probe follows each fault that lasts longer than this.
 const PROBED_FROM: Ms = 10_000;
 /// A cluster is calm this long after its last fault.
 const CALM_AFTER: Ms = 20_000;
 
-/// When faults were last at work. Only seeds with additions keep it up to date.
+/// When faults were last active. Only seeds with additions keep this up to date.
 #[derive(Clone, Copy, Default)]
 pub(crate) struct Disturbed {
     /// When a node was last paused.
@@ -51,7 +51,7 @@ impl Disturbed {
 
 pub(crate) struct Nemesis {
     planned: VecDeque<Fault>,
-    /// Faults that are about to begin, each with the node that has had its moment.
+    /// Faults that are about to begin, each with the node on which its trigger event has occurred.
     due: Vec<(Fault, Option<ProcessId>)>,
     /// The end, number and kind of each active fault.
     active: Vec<(Ms, usize, Kind)>,
@@ -59,7 +59,7 @@ pub(crate) struct Nemesis {
     disasters: disasters::Disasters,
     clones: clones::Clones,
     last_struck: Option<ProcessId>,
-    /// What has been done.
+    /// Descriptions of the faults that were injected.
     pub done: Vec<String>,
 }
 
@@ -104,7 +104,7 @@ impl Nemesis {
         if cluster.nodes().any(|(_, machine)| !machine.pauses.is_empty()) {
             disturbed.paused_at = now;
         }
-        // The checks take a paused node for full, until they have seen it again.
+        // The checks treat a paused node as full, until they have inspected it again.
         let are_all_seen = now > FAULTS_BEGIN.max(disturbed.paused_at + 2 * checks::INTERVAL);
         let is_full = are_all_seen && !cluster.records.may_grow.get();
         if has_fault || is_full || cluster.nodes().any(|(_, machine)| !machine.is_up()) {
@@ -158,10 +158,14 @@ impl Nemesis {
             fault.begins + fault.awaits.map_or(0, |_| WAIT_MAX) <= now
                 && (may_clone || fault.kind != Kind::Clones)
         };
-        for (fault, node) in self.due.extract_if(.., begins).filter(|_| !needs_quiet) {
+        for (fault, node) in self.due.extract_if(.., begins) {
+            if needs_quiet {
+                // The fault is dropped.
+                continue;
+            }
             let mut strike = strike::Strike::new(cluster, replicas, &fault, node);
             let (group, struck) = (strike.group, strike.node);
-            // Not after every fault, which would keep groups from being parked.
+            // Probe only after long faults, because probes keep groups from becoming quiescent.
             if fault.lasts > PROBED_FROM {
                 let node = if rand::random() {
                     struck
@@ -195,8 +199,8 @@ fn repair(cluster: &mut Cluster, what: &str, is_chosen: impl Fn(usize) -> bool) 
     machines.into_iter().for_each(|id| cluster.repair(id, &is_chosen));
 }
 
-/// Repairs a bare majority of one group, and the way to one of its nodes. All other faults stay, and if it can be left out,
-/// those of the last node that was struck.
+/// Starts the liveness phase: repairs a bare majority of one group, and the link from the administrator to one of its
+/// nodes. All other faults stay. If possible, the majority leaves out the node that was struck last.
 fn freeze(cluster: &mut Cluster, replicas: &Replicas, last_struck: Option<ProcessId>) {
     let mut rng = SmallRng::seed_from_u64(cluster.records.setup.seed);
     let group = pick_group(&mut rng, cluster.records.setup.groups());

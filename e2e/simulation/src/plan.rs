@@ -18,20 +18,20 @@ use crate::time::Ms;
 use rand::rngs::SmallRng;
 use rand::{RngExt, SeedableRng};
 
-/// The cluster is set up by now, and the faults begin.
+/// The phases of a run begin at these times. By this one the cluster is set up, and the faults begin.
 pub(crate) const FAULTS_BEGIN: Ms = 15_000;
-/// The faults that are active now stay, and only one majority is repaired.
+/// The faults *freeze*: those that are active now stay, and only one majority is repaired. That majority must then make
+/// progress.
 pub(crate) const FAULTS_FREEZE: Ms = 300_000;
 /// Everything is repaired.
 pub(crate) const FAULTS_END: Ms = 330_000;
-/// The clients end their work. The run ends when the cluster has settled.
+/// The clients end their work. The run ends when the cluster has converged.
 pub(crate) const WORK_END: Ms = 360_000;
 
 /// Everything that a seed chooses.
 pub struct Plan {
-    /// The cluster and its load.
     pub setup: Setup,
-    /// In the order of their beginning.
+    /// Sorted by their start time.
     pub faults: Vec<Fault>,
 }
 
@@ -47,18 +47,18 @@ impl Plan {
     }
 }
 
-/// One of some choices.
+/// A uniformly random element.
 pub(crate) fn pick<T: Clone>(rng: &mut impl RngExt, choices: &[T]) -> T {
     choices[rng.random_range(0..choices.len())].clone()
 }
 
-/// One of some groups.
+/// A uniformly random group id.
 pub(crate) fn pick_group(rng: &mut impl RngExt, mut groups: impl Iterator<Item = u32> + Clone) -> u32 {
     let position = rng.random_range(0..groups.clone().count() as u32);
     groups.nth(position as usize).expect("it was counted")
 }
 
-/// A number for which every order of magnitude is as likely as any other.
+/// A log-uniform random number: every order of magnitude is as likely as any other.
 pub(crate) fn spread(rng: &mut impl RngExt, low: u64, high: u64) -> u64 {
     // Without floating point, whose functions differ between machines.
     let bits = rng.random_range(low.ilog2()..=high.ilog2());

@@ -33,7 +33,7 @@ pub struct Report {
     pub faults: Vec<String>,
     /// How often each rare path was taken.
     pub reached: BTreeMap<String, u64>,
-    /// The mistakes whose places the nodes have come to, by their positions in [`Mistake::ALL`].
+    /// The mistakes whose code the nodes have reached, by their positions in [`Mistake::ALL`].
     pub asked: Vec<usize>,
     /// The longest time for which a write waited although a majority could work.
     pub longest_wait: Ms,
@@ -83,7 +83,8 @@ pub fn run(plan: Plan, detail: Detail, directory: &Path) -> Report {
             FAULTS_END => cluster.administer(clients::Program::clean_up),
             READS_BEGIN => cluster.administer(|admin| {
                 let has_read = has_read.clone();
-                // If its creation has failed, no leader can help such a replica, and a person has to decide.
+                // If the creation of the spare group has failed, no leader can repair a rolled-back replica of it, and
+                // a person has to decide.
                 let is_spare_stuck =
                     checks.replicas.of(records.setup.spare_group()).any(|(_, status)| status.gone_back);
                 async move {

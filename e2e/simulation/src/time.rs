@@ -19,8 +19,8 @@ thread_local! {
     static DRIFTS: RefCell<Vec<u64>> = const { RefCell::new(Vec::new()) };
 }
 
-/// Makes the monotonic clock of each node lose so many millionths. None gains, so that a TTL is never early by the true
-/// time.
+/// Slows the monotonic clock of each node by this many ppm. No clock runs fast, so that no TTL expires early by the
+/// true time.
 pub(crate) fn set_drifts(drifts: &[u64]) {
     DRIFTS.set(drifts.to_vec());
 }
@@ -31,7 +31,7 @@ pub(crate) fn on_clock_of(process: ProcessId, at: Ms) -> Ms {
     at - at * drift.unwrap_or(0) / 1_000_000
 }
 
-/// The longest true time that the clock of any node can take for this one.
+/// The longest true duration that any node's drifting clock can measure as `time`.
 pub(crate) fn stretched(time: Ms) -> Ms {
     let drift = DRIFTS.with_borrow(|drifts| drifts.iter().copied().max());
     drift.map_or(time, |drift| time + (time * drift).div_ceil(1_000_000 - drift) + 1)

@@ -1,4 +1,5 @@
-//! The timeline of a run: its hash, the rare paths that it took, and the first violation.
+//! The timeline of a run: its hash, which checks determinism; the rare paths that it took, which measure coverage; and
+//! the first violation.
 
 pub mod conditions;
 mod log;
@@ -29,7 +30,7 @@ pub const ADMIN: ProcessId = 10;
 /// The machines on which copies of the disks of nodes may run.
 pub const CLONES: [ProcessId; 4] = [11, 12, 13, 14];
 
-/// The length of a table with a place for each process.
+/// The length of an array that is indexed by process id.
 pub(crate) const PROCESSES: usize = CLONES[CLONES.len() - 1] + 1;
 
 /// How much of the timeline is printed.
@@ -57,13 +58,13 @@ pub struct Violation {
     pub what: String,
 }
 
-/// What has been collected.
+/// The data that a run has collected.
 #[derive(Default)]
 pub(crate) struct Trace {
     pub hash: u64,
     pub counts: BTreeMap<&'static str, u64>,
     pub violation: Option<Violation>,
-    /// The rare paths that were taken since the nemesis last looked.
+    /// The rare paths that were taken since the nemesis last polled them, as triggers for faults.
     pub recent: Vec<(&'static str, ProcessId)>,
     /// The groups of which a fault has removed a record.
     pub damaged_groups: Vec<u32>,
@@ -74,9 +75,9 @@ pub(crate) struct Trace {
 thread_local! {
     static TRACE: RefCell<Trace> = RefCell::default();
     static DETAIL: Cell<Detail> = const { Cell::new(Detail::None) };
-    /// 0 outside of any process.
+    /// The running process; 0 outside of any.
     static RUNNING: Cell<ProcessId> = const { Cell::new(0) };
-    /// A process that has aborted runs until the end of the tick, and nothing counts that it does then.
+    /// A process that has aborted still runs until the end of the tick, but its violations are ignored.
     static HAS_ABORTED: Cell<bool> = const { Cell::new(false) };
 }
 
@@ -135,7 +136,7 @@ pub(crate) fn shows(detail: Detail) -> bool {
 /// Prints a line that is not part of the hash.
 pub(crate) fn print(detail: Detail, text: fmt::Arguments<'_>) {
     if shows(detail) {
-        // The reader may have seen enough.
+        // Ignore a closed pipe.
         let _ = writeln!(std::io::stdout(), "{:>10} {:<5} {text}", time::show(time::now()), name(running()));
     }
 }
@@ -145,7 +146,7 @@ pub(crate) fn reach(path: &'static str) {
     reach_on(running(), path);
 }
 
-/// Counts a condition for which no fault waits.
+/// Counts a condition, without offering it as a trigger for faults.
 pub(crate) fn count(condition: &'static str) {
     with(|trace| *trace.counts.entry(condition).or_default() += 1);
 }
@@ -156,7 +157,7 @@ pub(crate) fn reach_on(process: ProcessId, path: &'static str) {
     with(|trace| trace.recent.push((path, process)));
 }
 
-/// Ends the run after this tick.
+/// Records a violation, which ends the run after this tick. Only the first one is kept.
 pub(crate) fn violation(rule: &str, what: impl Into<String>) {
     if !HAS_ABORTED.get() && with(|trace| trace.violation.is_none()) {
         let violation = Violation { rule: rule.to_owned(), at: time::now(), what: what.into() };
@@ -165,7 +166,7 @@ pub(crate) fn violation(rule: &str, what: impl Into<String>) {
     }
 }
 
-/// Notes a violation unless a condition holds.
+/// Records a violation unless a condition holds.
 macro_rules! require {
     ($condition:expr, $rule:expr, $($what:tt)+) => {
         if !$condition {

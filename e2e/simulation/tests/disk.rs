@@ -37,7 +37,7 @@ impl Medium {
         }
     }
 
-    /// What is left after a power failure.
+    /// The medium as it is after a power failure.
     fn after_crash(&self) -> Medium {
         match self {
             Medium::Rocks(directory) => {

@@ -1,4 +1,5 @@
-//! Network faults: a small TCP proxy in front of every node's peer port and client port holds back what a [`Cut`] names.
+//! Network partitions: a small TCP proxy in front of every node's peer port and client port holds back the traffic that
+//! matches a [`Cut`].
 //!
 //! A cut behaves like a network that drops packets: connections stay open, nothing arrives, and neither side gets an
 //! error. This works with real processes and sockets, and needs no privileges.
@@ -16,7 +17,7 @@ use tokio::task::JoinSet;
 
 const BUFFER_BYTES: usize = 64 << 10;
 
-/// In place of a node id: the clients that use [`Cuts::address_map`].
+/// A pseudo node id for the clients that use [`Cuts::address_map`].
 pub const CLIENT: u64 = 0;
 
 /// A port of a node.
@@ -28,22 +29,21 @@ pub enum Port {
     Client,
 }
 
-/// The packets that are dropped: those that meet all its conditions. The default drops every packet.
+/// A filter for packets to drop: those that meet all its conditions. The default drops every packet.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Cut {
-    /// The sender.
     pub from: Option<u64>,
-    /// The receiver.
     pub to: Option<u64>,
     /// The side that opened the connection.
     pub dialled_by: Option<u64>,
-    /// The port to which it was opened.
+    /// The port that the connection was opened to.
     pub port: Option<Port>,
-    /// The smallest size. As in TCP, a packet that is dropped holds up all later ones of its connection and direction.
+    /// The smallest packet to drop. As in TCP, a dropped packet holds up all later ones of its connection and
+    /// direction.
     pub bytes_min: usize,
 }
 
-/// What the proxy has read at once.
+/// The bytes of one read of the proxy.
 #[derive(Clone, Copy, Debug)]
 struct Packet {
     from: u64,
@@ -63,7 +63,7 @@ impl Cut {
     }
 }
 
-/// What the proxies share.
+/// The state that the proxies share.
 #[derive(Debug, Default)]
 struct Shared {
     cuts: watch::Sender<Vec<Cut>>,
@@ -87,9 +87,7 @@ pub struct Cuts {
 /// A port of a node, and its proxy.
 #[derive(Clone, Copy, Debug)]
 pub struct Proxied {
-    /// Id of the node.
     pub node: u64,
-    /// Which of its ports.
     pub port: Port,
     /// The port that the proxy listens on.
     pub proxy_port: u16,
@@ -117,7 +115,7 @@ impl Cuts {
         self.shared.processes.lock().insert(node, process);
     }
 
-    /// The address map of a client that cuts apply to. Other clients always reach every node.
+    /// The address map that routes a client through the proxies. Other clients are not affected by cuts.
     pub fn address_map(&self) -> Vec<(String, String)> {
         let address = |port| format!("127.0.0.1:{port}");
         let ports = self.ports.iter().filter(|proxied| proxied.port == Port::Client);
@@ -151,7 +149,7 @@ impl Cuts {
         self.block_to(node);
     }
 
-    /// Removes all cuts. What they have held back arrives now.
+    /// Removes all cuts, and delivers the packets that they have held back.
     pub fn reconnect(&self) {
         self.shared.cuts.send_replace(Vec::new());
     }
@@ -180,7 +178,7 @@ async fn connect(near: TcpStream, proxied: Proxied, shared: Arc<Shared>) {
         Port::Peer => find_dialler(&near, proxied.proxy_port, shared.clone()).await,
         Port::Client => Some(CLIENT),
     };
-    // Without one, the connection is closed already, or not from a node of this cluster. Nodes retry.
+    // The dialler is unknown if the connection is closed already, or not from a node of this cluster. Nodes retry.
     let Some(dialled_by) = dialler else { return };
     let there = Packet { from: dialled_by, to: proxied.node, dialled_by, port: proxied.port, bytes: 0 };
     let back = Packet { from: there.to, to: there.from, ..there };
@@ -196,7 +194,8 @@ async fn connect(near: TcpStream, proxied: Proxied, shared: Arc<Shared>) {
     }
 }
 
-/// Reading `/proc` is slow on a busy machine. On a thread of the runtime, it would delay the links that are not cut.
+/// Finds the node that opened a connection. Reading `/proc` is slow on a busy machine, and on a thread of the runtime
+/// it would delay the links that are not cut.
 async fn find_dialler(near: &TcpStream, proxy_port: u16, shared: Arc<Shared>) -> Option<u64> {
     let port = near.peer_addr().ok()?.port();
     tokio::task::spawn_blocking(move || shared.owner(port, proxy_port)).await.ok()?

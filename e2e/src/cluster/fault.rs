@@ -4,7 +4,6 @@ use super::Cluster;
 use anyhow::{Result, ensure};
 use std::time::{Duration, Instant};
 
-/// A fault of a leader.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum LeaderFault {
     /// The process is killed with SIGKILL, and restarted later.
@@ -34,8 +33,8 @@ impl LeaderFault {
         }
         let mut next = cluster.leader(group).await?;
         // The old leader may have responded just before it stopped, and the others may not have noticed yet.
-        let patience = Instant::now() + Duration::from_secs(20);
-        while next == leader && Instant::now() < patience {
+        let deadline = Instant::now() + Duration::from_secs(20);
+        while next == leader && Instant::now() < deadline {
             tokio::time::sleep(Duration::from_millis(100)).await;
             next = cluster.leader(group).await?;
         }

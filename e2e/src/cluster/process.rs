@@ -281,7 +281,7 @@ impl NodeProcess {
     pub fn pause(&mut self) -> Result<()> {
         self.is_paused = true;
         self.signal(Signal::STOP)?;
-        // The other threads go on serving until the one that takes the signal gets a processor.
+        // The other threads keep serving until the one that takes the signal is scheduled.
         let until = WaitIdOptions::STOPPED | WaitIdOptions::EXITED | WaitIdOptions::NOWAIT;
         waitid(WaitId::Pid(self.running_pid()?), until).context("wait until the process has stopped")?;
         Ok(())
@@ -333,7 +333,7 @@ impl NodeProcess {
         self.status_bytes("VmRSS:")
     }
 
-    /// Its resident memory without the pages of files, which the system drops before it kills a process.
+    /// Anonymous resident memory in bytes. It excludes file-backed pages, which the kernel reclaims before an OOM kill.
     ///
     /// # Errors
     /// When it is not running.

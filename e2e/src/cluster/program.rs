@@ -13,7 +13,7 @@ const TIMEOUT: Duration = Duration::from_secs(60);
 /// Exit code and output of a program.
 #[derive(Clone, Debug)]
 pub struct Output {
-    /// None if a signal killed the program.
+    /// The exit code, or `None` if a signal killed the program.
     pub code: Option<i32>,
     /// Invalid UTF-8 is replaced.
     pub stdout: String,

@@ -18,7 +18,7 @@ const PATIENCE: Duration = Duration::from_secs(60);
 /// `anyone`, which has only the CA.
 pub struct Keys {
     directory: PathBuf,
-    /// The cluster in new certificates.
+    /// The cluster id that new certificates name.
     pub cluster_id: String,
     /// Signs new certificates.
     pub authority: Authority,
@@ -121,7 +121,7 @@ impl Cluster {
         self.keys.as_ref().expect("the test has started the cluster")
     }
 
-    /// The same, to change the CA.
+    /// Like [`Cluster::keys`], for changing the CA.
     ///
     /// # Panics
     /// For the shared cluster.
@@ -134,7 +134,7 @@ impl Cluster {
         self.credentials.as_deref()
     }
 
-    /// A builder with those credentials.
+    /// A client builder with [`Cluster::credentials`].
     pub fn builder(&self) -> ClientBuilder {
         builder(self.credentials())
     }

@@ -38,8 +38,8 @@ impl Cluster {
         Cluster::launch_shareable("shared", 1).await
     }
 
-    /// No test uses the keyspace `shared`. Creating it gives the cluster a catalog from the start, like those of users.
-    /// Otherwise it would depend on the order of the tests whether one runs beside a catalog.
+    /// Starts a cluster with a catalog, like those of users, by creating the unused keyspace `shared`. Otherwise the
+    /// order of the tests would decide whether one runs beside a catalog.
     async fn launch_shareable(name: &str, groups: u32) -> Result<Cluster> {
         let cluster = Cluster::launch(name, options(groups)).await?;
         cluster
@@ -68,7 +68,7 @@ impl Cluster {
         let client = security::builder(credentials.as_deref())
             .connect(nodes.values().map(NodeProcess::client_address))
             .await?;
-        // Not from the process id: those repeat within one run, and the groups of earlier tests remain.
+        // Random, and not from the process id: those repeat within one run, and the groups of earlier tests remain.
         let first = FIRST_GROUP + rand::random_range(0..ID_RANGES) * GROUPS_MAX;
         let cluster = Cluster {
             name: name.to_owned(),

@@ -42,7 +42,7 @@ impl Pipe {
         Ok(reply)
     }
 
-    /// Makes the call. Returns none for listings, which frames do not support.
+    /// Makes the call. Returns `None` for listings, which frames do not support.
     ///
     /// # Errors
     /// When the stream ends, or the results do not have the format that packed.md describes.

@@ -15,16 +15,16 @@ const USER: &str = "dtkv-test";
 
 /// A server with the empty bucket `backups`. Dropping it kills the process and removes its data.
 pub struct Bucket {
-    /// Its URL.
+    /// The server's URL.
     pub endpoint: String,
-    /// The environment variables with its credentials, one on each line.
+    /// The environment variables with the server's credentials, one on each line.
     pub credentials: String,
     process: Child,
     directory: TempDir,
 }
 
 impl Bucket {
-    /// Starts the server. It does not wait for it, because backups retry.
+    /// Starts the server, without waiting until it listens, because backups retry.
     ///
     /// # Errors
     /// When the cluster is not on this machine, or the server is not installed.
@@ -48,7 +48,7 @@ impl Bucket {
         })
     }
 
-    /// Suspends the server, so that no backup ends, or lets it continue.
+    /// Suspends the server, so that no backup can finish, or resumes it.
     ///
     /// # Errors
     /// When it has exited.

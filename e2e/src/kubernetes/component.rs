@@ -11,7 +11,6 @@ use std::fmt;
 pub enum Component {
     /// The database of the API server.
     Etcd,
-    /// The API server.
     ApiServer,
     /// The built-in controllers.
     ControllerManager,

@@ -58,7 +58,7 @@ pub async fn to_unix(listener: TcpListener, name: &'static str) -> Result<()> {
     }
 }
 
-/// With Nagle's algorithm, the second part of a message waits for the delayed acknowledgement of the first.
+/// Disables Nagle's algorithm, with which the second part of a message would wait for the delayed ACK of the first.
 fn send_at_once(stream: &TcpStream) {
     // Fails only if the connection is closed.
     let _ = stream.set_nodelay(true);

@@ -21,7 +21,7 @@ pub const SERVICES: &str = "10.96.0.0/16";
 /// Addresses of all pods.
 pub const PODS: &str = "10.88.0.0/16";
 
-/// Limits the load on the machine. Node numbers are also part of addresses.
+/// The most nodes of a cluster. This limits the load on the machine, and node numbers are part of addresses.
 pub const NODES_MAX: u32 = 20;
 
 /// Name of a node. Nodes are numbered from 1.
@@ -44,7 +44,7 @@ pub fn node_pods(number: u32) -> String {
 pub struct Settings {
     /// Number of nodes.
     pub nodes: u32,
-    /// Zones, assigned to the nodes in turn.
+    /// Zones, assigned to the nodes round-robin.
     pub zones: Vec<String>,
     /// Directory of the components' logs, which are kept when the cluster is removed.
     pub logs: PathBuf,
@@ -82,7 +82,7 @@ pub struct State {
 }
 
 impl State {
-    /// The directory does not need to exist.
+    /// Names a state directory, which need not exist.
     ///
     /// # Errors
     /// When the path cannot be made absolute.

@@ -1,5 +1,5 @@
-//! Makes a managed cluster look as if it had been in use. A fresh one hides faults, because a replica without any entry
-//! is hardly behind a short log, and because none of its groups sleeps.
+//! Ages a managed cluster, so that it looks as if it had been in use. A fresh cluster hides faults: its logs are so
+//! short that even an empty replica hardly lags, and none of its groups is parked.
 
 use super::managed::{LONG, Managed};
 use crate::checker::wait::poll_slowly;
@@ -11,7 +11,7 @@ use serde_json::{Value, json};
 const OBJECT: &str = "past";
 const SHARDS: u32 = 2;
 const KEYS: u64 = 1_000;
-/// A replica that lacks more entries is behind.
+/// A replica counts as behind if it lacks more entries than this.
 const LONG_LOG: u64 = 1_000;
 
 impl Managed {

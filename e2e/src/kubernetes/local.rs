@@ -17,7 +17,7 @@ use std::time::{Duration, Instant};
 pub struct Options {
     /// Number of nodes.
     pub nodes: u32,
-    /// Zones, assigned to the nodes in turn.
+    /// Zones, assigned to the nodes round-robin.
     pub zones: Vec<String>,
     /// The state directory.
     pub state: PathBuf,

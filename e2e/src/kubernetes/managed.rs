@@ -22,7 +22,8 @@ pub const LONG: Duration = Duration::from_secs(300);
 /// Name of the operator's Helm release in a test's namespace.
 pub const RELEASE: &str = "dtkv-operator";
 
-/// Shortens the operator's grace periods of up to a minute. It still observes each situation more than once.
+/// Shortens the operator's grace periods, which last up to a minute. The operator still observes each state more than
+/// once.
 pub const GRACE_LIMIT: &str = "--grace-limit=5";
 
 /// Settings of the nodes that shorten waits.
@@ -33,10 +34,10 @@ const SETTINGS: [(&str, &str); 3] = [
     ("access.reload_interval_ms", "1000"),
 ];
 
-/// Pause between two writes to a group, in ms. More writes would take processor time from the operator and Kubernetes.
+/// Pause between two writes to a group, in ms. More writes would take CPU time from the operator and Kubernetes.
 const WRITER_PAUSE_MS: &str = "100";
 
-/// Names of the custom resource definitions.
+/// Names of the CRDs.
 pub const DEFINITIONS: [&str; 8] = [
     "dtkvaccesses.dtkv.dev",
     "dtkvbackups.dtkv.dev",
@@ -68,7 +69,7 @@ pub struct Managed {
 
 impl Managed {
     /// Installs one operator pod with [`GRACE_LIMIT`]. The arguments for `helm install` may override both, with
-    /// `replicaCount` and `extraArgs`. The custom resource definitions are installed once for all tests.
+    /// `replicaCount` and `extraArgs`. The CRDs are installed once for all tests.
     ///
     /// # Errors
     /// When an installation fails.
@@ -111,7 +112,6 @@ impl Managed {
         self.namespace.helm(&all).await
     }
 
-    /// Name of the cluster.
     pub fn name(&self) -> &str {
         &self.name
     }
@@ -408,8 +408,8 @@ impl Managed {
         poll_slowly(&format!("the operator has {replicas} pods"), LONG, ask).await
     }
 
-    /// Restores the state before the first installation: no operator and no custom resource definitions. Deletes all
-    /// custom resources in the cluster, so only for tests that run alone and install the definitions themselves.
+    /// Restores the state before the first installation: no operator and no CRDs. This deletes all custom resources in
+    /// the cluster, so it is only for tests that run alone and install the CRDs themselves.
     ///
     /// # Errors
     /// When this is an existing cluster of the user, or an image cannot be built.

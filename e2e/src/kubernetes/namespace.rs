@@ -52,7 +52,8 @@ impl Namespace {
     /// # Errors
     /// When the cluster rejects it.
     pub async fn neighbour(&self, name: &str) -> Result<Namespace> {
-        // A second lock would wait behind a test that waits for the first.
+        // Takes no lock: a second read lock would queue behind an exclusive test that waits for the first, and
+        // deadlock.
         Namespace::make(name, Box::new(())).await
     }
 
@@ -165,7 +166,8 @@ impl Namespace {
         K::DynamicType: Default,
     {
         let api = self.api::<K>();
-        // The future holds several objects, and unoptimized callers reserve stack for each of their waits.
+        // Boxed, because the future holds several objects, and unoptimized callers reserve stack for each of their
+        // waits.
         let state = Box::pin(watch::until(&api, name, within, wanted)).await;
         state.with_context(|| format!("wait for {} {name}", K::kind(&K::DynamicType::default())))
     }
@@ -254,8 +256,8 @@ impl Namespace {
         self.is_finished = true;
         let all: Api<NamespaceObject> = Api::all(self.client.clone());
         all.delete(&self.name, &DeleteParams::default()).await.context("delete the namespace")?;
-        // Kubernetes begins to empty the namespace after 5 s, and a node may take another minute to stop. The next tests
-        // need the processor.
+        // Delete the pods at once, because the next tests need the CPU. Kubernetes would begin to empty the namespace
+        // after 5 s, and a node may take another minute to stop.
         let soon = DeleteParams::default().grace_period(1);
         let _ = self.api::<Pod>().delete_collection(&soon, &ListParams::default()).await;
         Ok(())

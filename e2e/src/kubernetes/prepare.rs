@@ -1,4 +1,4 @@
-//! Prepares a cluster for tests, once: loads the images of this workspace and installs the custom resource definitions.
+//! Prepares a cluster for tests, once: loads the images of this workspace and installs the CRDs.
 
 use super::managed::workspace;
 use super::shared::Kubernetes;
@@ -15,7 +15,7 @@ pub const REPOSITORY: &str = "DTKV_IMAGE_REPOSITORY";
 const TAG: &str = env!("CARGO_PKG_VERSION");
 const KINDS: [Kind; 4] = [Kind::Node, Kind::Operator, Kind::Sample, Kind::Busybox];
 
-/// The images and definitions that a cluster already has.
+/// The images and CRDs that a cluster already has.
 #[derive(Debug, Default)]
 pub struct Prepared {
     images: Mutex<Vec<Kind>>,
@@ -30,7 +30,7 @@ impl Prepared {
 }
 
 impl Kubernetes {
-    /// Loads all images and installs the definitions, for tests in other processes.
+    /// Loads all images and installs the CRDs, for tests in other processes.
     ///
     /// # Errors
     /// When a program has not been built, or the cluster rejects a definition.
@@ -41,7 +41,7 @@ impl Kubernetes {
         Ok(())
     }
 
-    /// Installs the custom resource definitions on the first call.
+    /// Installs the CRDs on the first call.
     ///
     /// # Errors
     /// When the cluster rejects them.

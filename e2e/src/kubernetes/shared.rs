@@ -57,7 +57,7 @@ impl Start {
         self
     }
 
-    /// Sets the zones, which are assigned to the nodes in turn. The default is z1, z2 and z3.
+    /// Sets the zones, which are assigned to the nodes round-robin. The default is z1, z2 and z3.
     #[must_use]
     pub fn zones<'a>(mut self, zones: impl IntoIterator<Item = &'a str>) -> Start {
         self.options.zones = zones.into_iter().map(str::to_owned).collect();

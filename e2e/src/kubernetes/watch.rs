@@ -9,10 +9,10 @@ use std::fmt::Debug;
 use std::pin::pin;
 use std::time::Duration;
 
-/// Pause after a watch has ended or failed, as it does when the API server restarts or a definition changes.
+/// Pause after a watch has ended or failed, as it does when the API server restarts or a CRD changes.
 const RETRY: Duration = Duration::from_millis(200);
 
-/// Waits until `wanted` accepts the state of an object, and returns that state. It is `None` if there is no object.
+/// Waits until `wanted` accepts the state of an object, and returns that state, which is `None` for a missing object.
 ///
 /// # Errors
 /// With the last state and the last error of the API server, when that takes too long.

@@ -1,4 +1,4 @@
-//! One address for several nodes, like a Kubernetes Service, with faults between clients and nodes.
+//! A TCP load balancer that gives several nodes one address, like a Kubernetes Service, and injects network faults.
 
 use anyhow::Result;
 use parking_lot::Mutex;
@@ -36,7 +36,7 @@ struct State {
     link: Option<Link>,
 }
 
-/// A narrow link, which the requests of all connections share.
+/// A link of limited bandwidth, which the requests of all connections share.
 struct Link {
     bytes_per_second: u32,
     free_at: Instant,
@@ -45,7 +45,7 @@ struct Link {
 impl Link {
     /// Returns when these bytes will have passed.
     fn carry(&mut self, bytes: usize) -> Instant {
-        // A timer wakes late, and that time must not be lost to the link.
+        // Allow a small burst, so that a timer that wakes late does not lower the bandwidth.
         let earliest = Instant::now() - Duration::from_millis(20);
         let time = Duration::from_secs_f64(bytes as f64 / f64::from(self.bytes_per_second));
         self.free_at = self.free_at.max(earliest) + time;
@@ -98,7 +98,7 @@ impl Balancer {
         &self.address
     }
 
-    /// Applies to open connections and to new ones.
+    /// Sets the state of the network, for open connections and for new ones.
     pub fn set(&self, network: Network) {
         self.state.lock().network = network;
     }
@@ -109,12 +109,12 @@ impl Balancer {
         state.silent_below = state.connections;
     }
 
-    /// New connections deliver nothing for this time, like a handshake over a long way.
+    /// Makes new connections deliver nothing for this time, like a handshake with a long RTT.
     pub fn delay_new_connections(&self, delay: Duration) {
         self.state.lock().opening_delay = delay;
     }
 
-    /// Limits the rate of all requests together.
+    /// Limits the total bandwidth of requests.
     pub fn narrow_to(&self, bytes_per_second: u32) {
         self.state.lock().link = Some(Link { bytes_per_second, free_at: Instant::now() });
     }

@@ -47,7 +47,7 @@ pub struct Failed {
     pub name: String,
     /// Whether the type of the error means that the call may have happened.
     pub unknown: bool,
-    /// As users see it.
+    /// The message as users see it.
     pub message: String,
 }
 
@@ -111,7 +111,6 @@ impl Driver {
         Ok(Driver { language, child, stdin: stdin.into(), stderr, inbox, next_id, _names: names })
     }
 
-    /// The language of its library.
     pub fn language(&self) -> Language {
         self.language
     }
@@ -121,7 +120,7 @@ impl Driver {
         text.replace('~', &format!("shop.{}", self.language))
     }
 
-    /// For the operations that need no object.
+    /// The receiver for operations that need no object.
     pub fn library(&self) -> Object<'_> {
         Object { driver: self, id: 0, result: Value::Null }
     }
@@ -171,12 +170,11 @@ async fn receive(stdout: ChildStdout, inbox: Arc<Mutex<Inbox>>) {
     inbox.lock().waiting.clear();
 }
 
-/// What a request has returned, such as a store, lock or watch in the driver.
+/// The result of a request, and a handle to the store, lock or watch that it created in the driver.
 pub struct Object<'a> {
     driver: &'a Driver,
     /// The id of the request.
     pub id: u64,
-    /// Its result.
     pub result: Value,
 }
 
@@ -278,12 +276,12 @@ pub struct Pending<'a> {
 }
 
 impl<'a> Pending<'a> {
-    /// Whether it has not ended yet.
+    /// Whether the operation has not ended yet.
     pub fn is_running(&self) -> bool {
         self.reply.is_empty()
     }
 
-    /// Waits for its result.
+    /// Waits for the operation's result.
     ///
     /// # Errors
     /// When it fails, or takes too long.
@@ -292,7 +290,7 @@ impl<'a> Pending<'a> {
         Ok(Object { driver: self.driver, id: self.id, result })
     }
 
-    /// Waits for its error.
+    /// Waits for the operation's error.
     ///
     /// # Errors
     /// When it succeeds, or takes too long.
@@ -303,7 +301,7 @@ impl<'a> Pending<'a> {
         }
     }
 
-    /// Waits for its result or error.
+    /// Waits for the operation's result or error.
     ///
     /// # Errors
     /// When it takes too long.

@@ -1,4 +1,4 @@
-//! The help texts of the programs, taken apart.
+//! Parses the help texts of the programs.
 
 use crate::cluster::host;
 use anyhow::{Context, Result, ensure};
@@ -11,11 +11,11 @@ pub struct Help {
     pub about: String,
     /// The ways to call the command, one on each line.
     pub usage: String,
-    /// The commands below it, without `help`.
+    /// The subcommands, without `help`.
     pub commands: Vec<Entry>,
-    /// Its positional arguments.
+    /// The positional arguments.
     pub arguments: Vec<Entry>,
-    /// Its own options.
+    /// The options of this command only.
     pub options: Vec<Entry>,
     /// The options that all commands of the program take.
     pub global_options: Vec<Entry>,
@@ -26,9 +26,9 @@ pub struct Help {
 /// A command, an argument or an option.
 #[derive(Debug)]
 pub struct Entry {
-    /// How it is written, like `-g, --group <ID>`.
+    /// The syntax, like `-g, --group <ID>`.
     pub name: String,
-    /// Its description, with remarks like `[default: 1]`. Each paragraph and each possible value is one line.
+    /// The description, with remarks like `[default: 1]`. Each paragraph and each possible value is one line.
     pub text: String,
 }
 

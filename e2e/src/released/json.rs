@@ -25,7 +25,7 @@ impl Fields {
             Value::Array(items) => items.iter().for_each(|item| self.add(&format!("{path}[]"), item)),
             Value::Object(fields) => {
                 for (name, field) in fields {
-                    // Ids of groups and nodes are no names.
+                    // The ids of groups and nodes are keys of a map, not names of fields.
                     let is_id = name.bytes().all(|byte| byte.is_ascii_digit());
                     self.add(&format!("{path}.{}", if is_id { "*" } else { name }), field);
                 }
@@ -34,13 +34,13 @@ impl Fields {
         }
     }
 
-    /// All of them.
+    /// All fields, one line each.
     pub fn lines(&self) -> &BTreeSet<String> {
         &self.0
     }
 
-    /// Whether a field that was not seen may be there all the same: it had no value, or nothing was printed that could
-    /// have it.
+    /// Whether a field that was not seen may still exist: it was null, or the output had no parent that could contain
+    /// it.
     pub fn may_have(&self, line: &str) -> bool {
         let Some((path, kind)) = line.rsplit_once(' ') else { return false };
         let has = |path: &str, kind: &str| self.0.contains(&format!("{path} {kind}"));

@@ -10,20 +10,19 @@ use std::process::Command;
 pub struct Section {
     /// Like `node`.
     pub name: String,
-    /// What its settings are about.
+    /// The section's documentation.
     pub meaning: String,
     /// In the order of the file.
     pub settings: Vec<Setting>,
 }
 
-/// A setting.
 #[derive(Debug)]
 pub struct Setting {
     /// With its section, like `node.id`.
     pub name: String,
-    /// In TOML; empty if there is none.
+    /// The default in TOML; empty if there is none.
     pub default: String,
-    /// Its documentation.
+    /// The setting's documentation.
     pub meaning: String,
 }
 

@@ -158,7 +158,10 @@ fn timed<T>(message: T) -> Request<T> {
 
 /// The typed detail of a status. Every error status from the store has one.
 fn typed(status: &Status) -> Option<Failure> {
-    Failure::decode(status.details()).ok().filter(|_| !status.details().is_empty())
+    if status.details().is_empty() {
+        return None;
+    }
+    Failure::decode(status.details()).ok()
 }
 
 #[cfg(test)]

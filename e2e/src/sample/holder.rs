@@ -10,7 +10,7 @@ const PAUSE: Duration = Duration::from_millis(200);
 /// Writes its fencing token under the lock again and again, and prints each value that its watch delivers.
 ///
 /// # Errors
-/// When the watch ends, or a token or an index goes back.
+/// When the watch ends, or a token or an index decreases.
 pub async fn hold(group: &Group, run: &str) -> Result<()> {
     let directory = super::directory(run);
     let (lock, key) = (group.lock(format!("{directory}.lock"))?, format!("{directory}.token"));

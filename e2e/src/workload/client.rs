@@ -50,7 +50,7 @@ struct Worker {
     store: Group,
     number: u32,
     rng: SmallRng,
-    /// The last value that it read or wrote, by key.
+    /// The last value that this client read or wrote, by key.
     seen: HashMap<Key, Option<Value>>,
     inserts: u64,
 }

@@ -1,13 +1,14 @@
-//! Slows the clients of a test down while the test does not need their operations.
+//! Throttles the clients of a test while the test does not need their operations.
 //!
-//! Tests wait for seconds for elections and timeouts. At full speed, their clients would take the processors from
-//! concurrent tests all that time.
+//! Tests wait for seconds for elections and timeouts. At full speed, their clients would take CPU time from concurrent
+//! tests all that time.
 
 use parking_lot::Mutex;
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
 
-/// Tests inject a fault right after they have waited for progress, and it must meet operations in flight.
+/// Clients stay at full speed for this long after [`Pace::hurry`]. Tests inject a fault right after waiting for
+/// progress, and that fault must hit operations in flight.
 const FULL_SPEED_FOR: Duration = Duration::from_millis(500);
 /// Pause between two operations of a client at other times.
 const IDLE_PAUSE: Duration = Duration::from_millis(20);
@@ -25,12 +26,12 @@ impl Pace {
         Pace { full_speed_pause, hurried_at: Mutex::new(Instant::now()) }
     }
 
-    /// Call it repeatedly while the test waits for operations.
+    /// Switches to full speed for a moment. Call this repeatedly while the test waits for operations.
     pub fn hurry(&self) {
         *self.hurried_at.lock() = Instant::now();
     }
 
-    /// A client calls it between two operations.
+    /// Sleeps between two operations of a client.
     pub async fn pause(&self) {
         let pause = self.pause_at(Instant::now());
         // Even a sleep of zero waits for the next tick of the timer.

@@ -1,4 +1,4 @@
-//! Empty values: every client can write them on request, and nothing takes them for a directory or a missing key.
+//! Empty values: every client can write them on request, and none mistakes them for a directory or a missing key.
 
 use super::backups::command::Shell;
 use super::http::curl::{Curl, JSON};
@@ -82,7 +82,7 @@ async fn watches_and_backups_keep_what_the_library_and_the_commands_store() -> R
 
     client.admin().keyspace_create(&NewKeyspace::new(&keyspace).partition_depth(2).shards(2)).await?;
     original.mkdir("dir").await?;
-    // A watch may begin on a follower, and report what that has not applied yet.
+    // Let the replicas converge, because a watch may begin on a follower and report older writes as it applies them.
     cluster.same_digest(cluster.group(), &cluster.node_ids()).await?;
     let wide = client.keyspace(&keyspace).with_timeout(PATIENCE);
     for group in [original.clone(), wide].map(Group::with_empty_values) {

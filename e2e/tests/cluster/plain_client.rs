@@ -39,7 +39,7 @@ pub fn options() -> ClusterOptions {
         .with("watch.progress_interval_ms", 200)
 }
 
-/// The same, but a node that is slow or paused is not considered lost, so the leader stays.
+/// Like [`options`], but a node that is slow or paused is not considered lost, so the leader stays.
 pub fn steady_options() -> ClusterOptions {
     options()
         .with_long_elections()
@@ -68,7 +68,7 @@ pub fn in_keyspace<T>(message: T) -> Request<T> {
     with(dtkv_client::metadata::KEYSPACE, KEYSPACE, message)
 }
 
-/// The failure of a call. Checks what Go and Python check, and the table in `kv.proto`.
+/// The failure of a call, after checking its form as Go and Python do, and against the table in `kv.proto`.
 pub fn failure<T>(result: Result<T, Status>) -> Result<Failure> {
     let status = result.err().context("the call went through")?;
     let details = tonic_types::Status::decode(status.details())?;

@@ -21,14 +21,16 @@ use std::io::Write;
 use std::path::PathBuf;
 use std::time::Duration;
 
-/// The data directories of stopped nodes, of release 0.1.0, 0.8.0, 0.9.0, 0.10.0 and 0.15.0. Each has two groups, 300 keys,
-/// some of them overwritten or removed, a temporary node, and a lock whose holder was killed. The nodes of 0.9.0 and 0.10.0
-/// were killed right after they had made the temporary node with an idempotency key, so only their logs have that write.
-/// That of 0.15.0 has a pinned session. The sixth is the same after 0.21.0 has added two nodes with labels and was killed.
-/// To that, 0.22.0 has added two keyspaces, and was killed right after it had made the second one.
-/// 0.23.0 has added an empty value before a checkpoint and one after it, and was killed.
-/// The ninth also has a restored group with an inherited lock and temporary node, and was killed after a keep-alive of both.
-/// Just before that, one of its keyspaces has split from two shards to five.
+/// The data directories of stopped nodes of earlier releases.
+///
+/// - 0.1.0, 0.8.0, 0.9.0, 0.10.0 and 0.15.0 each have two groups, 300 keys (some overwritten or removed), a temporary
+///   node, and a lock whose holder was killed. The nodes of 0.9.0 and 0.10.0 were killed right after they had made the
+///   temporary node with an idempotency key, so only their logs have that write. That of 0.15.0 has a pinned session.
+/// - The sixth is that of 0.15.0 after 0.21.0 has added two nodes with labels, and was killed.
+/// - To that, 0.22.0 has added two keyspaces, and was killed right after it had made the second one.
+/// - 0.23.0 has added an empty value before a checkpoint and one after it, and was killed.
+/// - The ninth also has a restored group with an inherited lock and temporary node, and was killed after a keep-alive
+///   of both. Just before that, one of its keyspaces has split from two shards to five.
 const FORMATS: [&[u8]; 9] = [
     include_bytes!("../data/format-1.tar.gz"),
     include_bytes!("../data/format-2.tar.gz"),
@@ -219,7 +221,7 @@ async fn a_rolling_upgrade_that_is_taken_back_and_tried_again_loses_nothing() ->
     let workload = Workload::start(&cluster, WorkloadOptions::new(cluster.groups())).await?;
     // Replicas are compared when the version changes, and that happens only with a release.
     let is_same_version = cluster.admin(1).identity().await?.version == env!("CARGO_PKG_VERSION");
-    // An upgrade can be taken back until the last node has it.
+    // An upgrade can be rolled back until the last node has it.
     for (program, nodes) in [(None, vec![1, 2]), (Some(earlier), vec![2, 1]), (None, cluster.node_ids())] {
         for node in nodes {
             workload.progress(300).await?;

@@ -12,7 +12,7 @@ const PROGRAMS: [(&[&str], &str); 4] = [
     (&["kubectl", "dtkv"], "kubectl-dtkv"),
 ];
 
-/// The commands of a line of shell, each as its words. Quotes are taken off, nothing is expanded.
+/// The commands of a line of shell, each as its words. Quotes are removed, and nothing is expanded.
 fn commands(line: &str) -> Vec<Vec<String>> {
     let (mut all, mut words) = (Vec::new(), Vec::new());
     let (mut word, mut quote) = (None::<String>, None);
@@ -38,7 +38,7 @@ fn commands(line: &str) -> Vec<Vec<String>> {
     all
 }
 
-/// The program that a command calls, and what it gets before a `--`.
+/// The program that a command calls, and its arguments before any `--`.
 fn call(words: &[String]) -> Option<(&'static str, &[String])> {
     let is_variable = |word: &&String| word.contains('=') && !word.starts_with('-');
     let words = &words[words.iter().take_while(|word| *word == "$" || is_variable(word)).count()..];

@@ -1,28 +1,25 @@
-//! All pages of the repository, and what is code in them.
+//! Reads all pages of the repository, and finds the code in them.
 
 use anyhow::{Context, Result, ensure};
 use std::fs;
 use std::path::{Path, PathBuf};
 
-/// A page.
 pub struct Page {
-    /// Where it is.
     pub path: PathBuf,
-    /// Its lines; those of code blocks are marked.
+    /// The page's lines; those of code blocks are marked.
     pub lines: Vec<Line>,
 }
 
-/// A line of a page.
 pub struct Line {
     /// Counted from 1.
     pub number: usize,
-    /// Without its end.
+    /// The text, without the line ending.
     pub text: String,
-    /// The language of the code block that it is in, which may be empty.
+    /// The language of the enclosing code block, which may be empty.
     pub block: Option<String>,
 }
 
-/// The repository.
+/// The root of the repository.
 pub fn root() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("..")
 }
@@ -65,7 +62,7 @@ fn read(path: PathBuf) -> Result<Page> {
     Ok(Page { path, lines })
 }
 
-/// What stands between backquotes in a line of text.
+/// The spans between backquotes in a line of text.
 pub fn inline_code(text: &str) -> impl Iterator<Item = &str> {
     text.split('`').skip(1).step_by(2)
 }

@@ -199,7 +199,7 @@ async fn json_of(managed: &Managed, arguments: &[&str]) -> Result<Value> {
     let said = said(managed, &[arguments, &["-o", "json"]].concat()).await?;
     let value = serde_json::from_str(&said).with_context(|| format!("{}: {said}", arguments.join(" ")))?;
     let mut name = arguments[..if arguments[0] == "rebalance" { 2 } else { 1 }].join(" ");
-    // With --wait it prints the proposal.
+    // With --wait, the command prints the proposal.
     if arguments.starts_with(&["rebalance", "create"]) && arguments.contains(&"--wait") {
         name += " --wait";
     }
@@ -405,7 +405,7 @@ async fn a_node_is_emptied_and_filled_again(managed: &Managed) -> Result<()> {
     managed.namespace.wait_for("store-4", LONG, serves).await?;
     managed.wait_settled().await?;
 
-    // A plan that is stopped stays so; the next one brings the node what it is due.
+    // A stopped plan stays stopped. The next plan gives the node its share.
     let other = json_of(managed, &["rebalance", "create", "other", "--wait"]).await?;
     let hash = other["status"]["proposal"]["hash"].as_str().context("a hash")?;
     json_of(managed, &["rebalance", "stop", "other"]).await?;
@@ -430,7 +430,7 @@ async fn the_command_line_reaches_the_store_through_it(managed: &Managed, value:
     let output = dtkv(managed, &connect(&["sh", "-c", "exit 7"])).await?;
     ensure!(output.code == Some(7), "{output:?}");
 
-    // Without a program it forwards until it is interrupted.
+    // Without a program, the command forwards until it is interrupted.
     let mut forwarding = plugin(managed, &["connect"])?.spawn().context("kubectl dtkv connect")?;
     let exports = exports(forwarding.stdout.take().context("standard output")?).await?;
     let mut get = Command::new(host::program("dtkv")?);
@@ -446,7 +446,7 @@ async fn the_command_line_reaches_the_store_through_it(managed: &Managed, value:
     Ok(())
 }
 
-/// The variables that it prints for `export`, once it forwards.
+/// The variables that the command prints for `export`, once it forwards.
 async fn exports(output: ChildStdout) -> Result<Vec<(String, String)>> {
     let mut lines = BufReader::new(output).lines();
     let mut exports = Vec::new();

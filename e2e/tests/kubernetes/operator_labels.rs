@@ -199,7 +199,7 @@ async fn typos_in_the_template_restart_nothing(managed: &Managed) -> Result<()> 
 #[tokio::test]
 async fn labels_are_restored_and_running_objects_are_updated_without_a_restart() -> Result<()> {
     let managed = Managed::install(Namespace::create("labels").await?, "store", &[]).await?;
-    // Users as OpenShift assigns them: nodes run as any.
+    // User ids as OpenShift assigns them: nodes must run as any user.
     let users = json!({"runAsUser": 1_000_650_000, "runAsGroup": 0, "fsGroup": 1_000_650_000});
     let mut spec = managed.spec(3, 2);
     spec.pod_template.spec = json!({ "securityContext": users }).as_object().cloned();

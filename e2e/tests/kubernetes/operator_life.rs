@@ -50,7 +50,7 @@ impl Process {
         Ok(Process { process: command.spawn().context("start dtkv-operator")?, log: path })
     }
 
-    /// Waits until it has reached its boundary.
+    /// Waits until the operator has reached its boundary, and crashed.
     pub async fn crash(mut self) -> Result<()> {
         let log = self.log.display().to_string();
         let status = tokio::time::timeout(LIFE, self.process.wait()).await.context(log.clone())??;

@@ -14,7 +14,7 @@ use std::collections::{BTreeMap, BTreeSet};
 /// Number of reconciles to check. A wrong node would appear after the first or second one.
 const LOOKS: u32 = 12;
 
-/// Requests more processors than any machine of the tests has.
+/// Requests more CPUs than any machine of the tests has.
 fn ask_for_too_much(spec: &mut DtKvClusterSpec) {
     spec.resources.requests = Some(BTreeMap::from([("cpu".to_owned(), Quantity("64".to_owned()))]));
 }

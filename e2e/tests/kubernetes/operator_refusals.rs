@@ -33,7 +33,7 @@ const REFUSED: &[(&str, &str)] = &[
     ("{version: 0.1.0, surprise: 1}", "surprise"),
 ];
 
-/// A change of a cluster that is there, and words of the refusal.
+/// A change to an existing cluster, and words of the refusal.
 const UNCHANGEABLE: &[(&str, &str)] = &[
     ("{version: 0.1.0, groups: {count: 3}}", "only grow"),
     ("{version: 0.1.0, groups: {count: 4}, placement: {topologyKey: rack}}", "topologyKey"),
@@ -189,7 +189,8 @@ enum Write {
     ReplaceStatus,
 }
 
-/// The objects of one kind. It sends the requests of `kubectl`, which would take far longer to start for each case.
+/// The objects of one kind. This sends the requests of `kubectl` directly, because starting it for each case is too
+/// slow.
 struct Objects {
     client: Client,
     requests: Request,
@@ -286,7 +287,7 @@ fn plain(text: &str) -> String {
     text.split_whitespace().collect::<Vec<&str>>().join(" ")
 }
 
-/// Descriptions of a part of a custom resource definition and of its fields.
+/// Descriptions of a part of a CRD and of its fields.
 fn descriptions(resource: &str, path: &[&str]) -> Result<Vec<String>> {
     let all = definitions()?;
     let is_it = |value: &Value| value["spec"]["names"]["singular"] == json!(resource);

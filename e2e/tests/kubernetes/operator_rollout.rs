@@ -78,8 +78,8 @@ async fn a_new_operator_changes_no_pod_and_does_not_write_to_an_idle_cluster() -
     let first = epoch(&settled).context("an epoch")?;
     let succeeded = managed.wait(LONG, |object| epoch(object) > Some(first)).await?;
     ensure!(uids(&managed).await? == before, "the new operator changed a pod");
-    // The operator does not write to a settled cluster. On a busy machine, a group may elect another leader; moving the
-    // leadership back changes the status once, so try again.
+    // The operator does not write to a converged cluster. On a busy machine, a group may elect another leader; moving
+    // the leadership back changes the status once, so try again.
     let mut windows = Vec::new();
     let last = loop {
         managed.wait_settled().await?;

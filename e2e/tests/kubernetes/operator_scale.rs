@@ -89,7 +89,7 @@ async fn plain_grpc(managed: &Managed) -> Result<Plain> {
 /// Deletes a pod that leads groups. The new pod has another address.
 async fn plain_grpc_outlives_a_leader(managed: &Managed) -> Result<()> {
     let plain = plain_grpc(managed).await?;
-    // The Service's own name answers where it happens to choose the leader.
+    // For some groups the Service's own name answers, because it happens to choose the leader.
     let leader = plain.answered_by.values().find(|address| **address != plain.endpoint);
     let leader =
         leader.and_then(|address| address.split('.').next()).context("no pod answered by its name")?;

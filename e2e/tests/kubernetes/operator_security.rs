@@ -22,7 +22,7 @@ pub fn trust(managed: &Managed) -> Value {
     json!({"configMap": {"name": names::trust(managed.name())}})
 }
 
-/// Waits until the cluster is settled and `TlsReady` has this reason, and a message that contains `part`.
+/// Waits until the cluster has converged and `TlsReady` has this reason, and a message that contains `part`.
 async fn wait_tls(managed: &Managed, reason: &str, part: &str) -> Result<DtKvCluster> {
     let is_reached = |object: &DtKvCluster| {
         let tls = object.status.as_ref().and_then(|it| condition::get(&it.conditions, condition::TLS_READY));
@@ -51,7 +51,7 @@ fn plugin_command(managed: &Managed, line: &str) -> Result<Command> {
     Ok(command)
 }
 
-/// Runs that command, and returns what it prints.
+/// Runs [`plugin_command`], and returns its output.
 pub async fn plugin(managed: &Managed, line: &str) -> Result<String> {
     let output = tokio::time::timeout(LONG, plugin_command(managed, line)?.output()).await??;
     ensure!(output.status.success(), "{}", String::from_utf8_lossy(&[output.stdout, output.stderr].concat()));

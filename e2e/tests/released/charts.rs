@@ -17,7 +17,7 @@ fn charts_take_the_values_that_they_took() -> Result<()> {
         let mut all = BTreeSet::new();
         for (name, field) in schema["properties"].as_object().context("a schema without values")? {
             match name.as_str() {
-                // That of the custom resource.
+                // The schema of `spec` is that of the custom resource.
                 "spec" => drop(all.insert("spec object".to_owned())),
                 name => fields(&schema, field, name, &mut all),
             }

@@ -5,21 +5,21 @@ use dtkv_client::text::count;
 use dtkv_e2e::released::{Entry, Help, check};
 use std::collections::BTreeSet;
 
-/// Nothing that takes one of several words takes this one.
+/// A value that no option with a fixed set of words accepts.
 const NO_WORD: &str = "%";
 
 fn between<'a>(text: &'a str, start: &str, end: &str) -> Option<&'a str> {
     Some(text.split_once(start)?.1.split_once(end)?.0.trim())
 }
 
-/// The words that an option or argument takes, if it does not take any.
+/// The words that an option or argument accepts, if it has a fixed set.
 fn words(program: &str, path: &[&str], option: &[&str]) -> Result<Vec<String>> {
     let refused = String::from_utf8(Help::run(program, &[path, option, &[NO_WORD]].concat())?.stderr)?;
     let words = between(&refused, "[possible values: ", "]").unwrap_or_default();
     Ok(words.split_terminator(", ").map(str::to_owned).collect())
 }
 
-/// How an option is written, in each way: by its names and by its variable. The last name is the long one.
+/// Every spelling of an option: its names and its variable. The last name is the long one.
 fn names(option: &Entry) -> (Vec<&str>, Vec<String>) {
     let names: Vec<&str> = option.name.split([' ', ',']).filter(|word| word.starts_with('-')).collect();
     let takes_value = option.name.contains(['<', '[']);
@@ -53,7 +53,7 @@ fn required_options(usage: &str) -> Vec<String> {
     sets
 }
 
-/// The least that a command needs, and each number of arguments that it takes.
+/// The required options of a command, and each number of arguments that it takes.
 fn calls(help: &Help) -> Vec<String> {
     let least = help.arguments.iter().filter(|argument| argument.name.starts_with('<')).count();
     let is_open = help.arguments.last().is_some_and(|argument| argument.name.ends_with("..."));
@@ -69,7 +69,7 @@ fn calls(help: &Help) -> Vec<String> {
 /// A program, and everything that its users type.
 struct Program {
     name: &'static str,
-    /// What every command takes.
+    /// The options that every command takes.
     common: BTreeSet<String>,
     all: BTreeSet<String>,
 }
@@ -104,14 +104,14 @@ impl Program {
         help.commands.iter().try_for_each(|command| self.add(&[path, &[&command.name]].concat()))
     }
 
-    /// The options of a command in each way, and with each word that they take.
+    /// The options of a command in each spelling, and with each word that they accept.
     fn options(&self, path: &[&str], help: &Help) -> Result<BTreeSet<String>> {
         let mut all = BTreeSet::new();
         for option in help.options.iter().chain(&help.global_options) {
             let (names, ways) = names(option);
             let name = names.last().context("an option without a name")?;
             if self.common.contains(&format!("{name} VALUE")) {
-                // To ask for its words once is enough.
+                // Query the words of a common option only once.
                 all.extend(self.common.iter().filter(|way| way.starts_with(&format!("{name} "))).cloned());
             } else if ways.iter().any(|way| way.ends_with(" VALUE")) {
                 all.extend(words(self.name, path, &[name])?.iter().map(|word| format!("{name} {word}")));
@@ -121,17 +121,17 @@ impl Program {
         Ok(all)
     }
 
-    /// Whether the program accepts what its help does not show, like the old name of a command or option.
+    /// Whether the program accepts a line that its help does not show, like the old name of a command or option.
     fn accepts(&self, line: &str) -> bool {
         let (call, arguments) = line.split_once(" with ").unwrap_or((line, ""));
         let command = format!("{} ", call.split(" -").next().unwrap_or_default());
-        // The help shows what a command takes, unless it is called by its old name.
+        // The help shows all arguments of a command, unless the command is called by its old name.
         if !arguments.is_empty() && self.all.iter().any(|shown| shown.starts_with(&command)) {
             return false;
         }
         let words: Vec<&str> = call.split(' ').skip(1).collect();
         let Ok(output) = Help::run(self.name, &words) else { return false };
-        // `VALUE` stands for one.
+        // `VALUE` is a placeholder for any value.
         let is_known =
             call.ends_with(" VALUE") && String::from_utf8_lossy(&output.stderr).contains("invalid value");
         output.status.success() || is_known

@@ -4,8 +4,8 @@ use super::{code, prose, table};
 use crate::released;
 use std::collections::BTreeMap;
 
-/// Tables of the metrics in answers for Prometheus. A section has a title and the prefixes of its metrics; each metric
-/// is in the first section that it fits.
+/// Renders the metrics of a Prometheus response as tables. A section has a title and the prefixes of its metrics; each
+/// metric goes into the first section that matches.
 pub fn metrics(text: &str, sections: &[(&str, &[&str])]) -> String {
     let facts = released::metrics(text);
     let mut help: BTreeMap<&str, &str> =

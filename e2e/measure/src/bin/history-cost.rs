@@ -83,7 +83,7 @@ async fn compare_puts(cluster: &Cluster, arguments: &Arguments) -> Result<()> {
     Ok(())
 }
 
-/// Writes so many keys in a directory, and returns the index of the last batch.
+/// Writes `count` keys in a directory, and returns the index of the last batch.
 async fn fill(store: &Group, dir: &str, count: usize) -> Result<u64> {
     let mut index = store.mkdir(dir).await?.index;
     for keys in Vec::from_iter((0..count).map(|number| format!("{dir}.key{number}"))).chunks(1_000) {

@@ -72,7 +72,7 @@ async fn main() -> Result<()> {
     cluster.finish()
 }
 
-/// Memory of nodes with a single group. The first one brings 27 MiB of tables that all groups share.
+/// Memory of nodes with a single group. The first group allocates 27 MiB of tables that all groups share.
 async fn baseline(nodes: u64) -> Result<Vec<u64>> {
     let cluster = Cluster::start("one-group", "it is the baseline", ClusterOptions::new(nodes, 1)).await?;
     cluster.wait_ready().await?;

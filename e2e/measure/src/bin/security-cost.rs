@@ -1,4 +1,4 @@
-//! Measures what TLS and rules cost, against plaintext and in turns.
+//! Measures the overhead of TLS and access rules over plaintext, in interleaved rounds.
 
 use anyhow::{Context, Result};
 use clap::Parser;
@@ -46,7 +46,7 @@ async fn compare(nodes: u64, loads: &[&str], rounds: u32) -> Result<()> {
     let rule = |prefix: &str| {
         format!("[[allow]]\nwho = ['token:bench']\nverbs = ['read', 'write']\nprefix = '{prefix}'\n")
     };
-    // The rule that fits is the last.
+    // The matching rule comes last.
     let twenty = (10..29).map(|number| rule(&format!("app{number}"))).collect::<String>() + &rule("bench");
     let variants = [("off", String::new()), ("enforce", rule("")), ("enforce", twenty)];
     for load in loads {
@@ -77,7 +77,7 @@ async fn measure(cluster: &Cluster, load: &str, options: &[&str]) -> Result<f64>
     report.pointer(field).and_then(Value::as_f64).with_context(|| format!("no {field} in {report}"))
 }
 
-/// The median, and half of the range as a part of it.
+/// Formats the median, and half of the range as a percentage of it.
 fn spread(mut values: Vec<f64>) -> String {
     values.sort_by(f64::total_cmp);
     let median = values[values.len() / 2];

@@ -17,7 +17,6 @@ const SLOW_PROGRAMS: [(&str, &str, &str); 2] = [
 
 /// A selection, for people.
 pub struct Explanation<'a> {
-    /// The selection to explain.
     pub selection: &'a Selection,
     /// All packages of the workspace.
     pub packages: &'a [Package],

@@ -52,7 +52,7 @@ pub const BY_PACKAGE: &[Rule] = &[
 pub const BY_PATH: &[Rule] = &[
     // Cargo unifies features across the workspace, and the runner starts every test.
     (&["*Cargo.toml", "e2e/runner/src/"], &[Everything]),
-    // The checks that every run has cover these, or else only `--long` does.
+    // The checks of every run cover these paths, or else only `--long` does.
     (&["*.md", "client/docs/", "node/docs/", "operator/docs/"], &[]),
     (&[".github/", ".deny.toml", "e2e/measure/", "e2e/packaging/"], &[]),
     (&["e2e/site", "e2e/docs/site/", "e2e/tools/mdbook.sh"], &[]),
@@ -95,7 +95,7 @@ pub const BY_PATH: &[Rule] = &[
     (&["e2e/tests/data/released/"], &[OPERATOR_METRICS, Tests(KUBERNETES)]),
 ];
 
-/// The effects of a package that is built again.
+/// The effects of rebuilding a package.
 pub fn for_rebuilt(package: &str) -> impl Iterator<Item = Effect> {
     let rules = BY_PACKAGE.iter().filter(move |(names, _)| names.contains(&package));
     rules.flat_map(|(_, effects)| effects.iter().copied())

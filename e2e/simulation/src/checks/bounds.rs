@@ -1,4 +1,4 @@
-//! Queues, logs and histories stay within their settings, and nothing is left over in the end.
+//! Checks that queues, logs and histories stay within their configured limits, and that nothing has leaked in the end.
 
 use super::replicas::Replicas;
 use super::shares;
@@ -14,13 +14,13 @@ use dtkv_node_base::ids::GroupId;
 use dtkv_node_engine::databases::Databases;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// The largest entry of the clients. A limit may be exceeded by one of them.
+/// The largest entry that the clients write. A limit may be exceeded by one such entry.
 const ENTRY_BYTES_MAX: usize = 128 << 10;
 /// A replica appends up to this much at once.
 const APPEND_BYTES_MAX: usize = 1 << 20;
-/// A replica that loads its state looks at the memory after this much.
+/// A replica that loads its state checks the memory after each chunk of this size.
 const LOADED_AT_ONCE: usize = 64 << 10;
-/// Gauges of a node after the last call.
+/// The highest values that these gauges of a node may have after the last call.
 const LEFT_AT_MOST: [(&str, usize); 3] = [
     ("dtkv_service_inflight_bytes", 0),
     ("dtkv_engine_queue_bytes", 0),
@@ -33,13 +33,13 @@ const PURGED_WITHIN: Ms = 40_000;
 
 #[derive(Default)]
 pub(super) struct Bounds {
-    /// For each replica that is free to purge: since when, and what it had applied then.
+    /// For each replica that may purge its log: since when, and its applied index at that time.
     purging: BTreeMap<(u32, ProcessId), (Ms, u64)>,
     /// Since when each node has been stopping.
     stopping: BTreeMap<ProcessId, Ms>,
 }
 
-/// By how much more a large request may exceed a limit.
+/// The further bytes by which a limit may be exceeded in seeds with large requests.
 fn large_request_bytes(setup: &Setup) -> usize {
     if setup.has(Addition::LargeRequests) { REQUEST_BYTES_MAX } else { 0 }
 }
@@ -48,7 +48,8 @@ pub(super) fn bytes_of(disk: &Disk, family: Family, (from, to): &KeyRange) -> us
     disk.scan(family, from, to).flatten().map(|(_, value)| value.len()).sum()
 }
 
-/// A damaged replica keeps its log, and so does a leader for a member that catches up after a snapshot.
+/// Whether a replica is expected to purge its log. A damaged or unloaded replica keeps it, and so does a leader for a
+/// member that catches up after a snapshot.
 fn may_purge(status: &GroupStatus) -> bool {
     status.integrity() != Integrity::Damaged
         && status.unloaded_bytes == 0
@@ -73,7 +74,8 @@ impl Bounds {
             let (queue_max, log_max) =
                 (setup.config(node).engine.queue_bytes_max.0, setup.config(node).raft.log_bytes_max.0);
             // The queue admits a write while it is below its limit, so it can exceed the limit by one write. In data
-            // format 1, a whole checkpoint is one write, and only the filling makes one that is larger than an append.
+            // format 1, a whole checkpoint is one write, and only the filled group has checkpoints that are larger than
+            // an append.
             let filling = setup.filled_group().and_then(|group| replicas.get(group, node));
             let write_max = APPEND_BYTES_MAX.max(filling.map_or(0, |status| status.log_bytes as usize));
             require!(
@@ -83,7 +85,10 @@ impl Bounds {
             );
             check_memory(node, machine, setup, replicas);
             shares::check(node, machine, setup, replicas);
-            for group in setup.groups().filter(|_| !machine.disk.has(|_| true)) {
+            for group in setup.groups() {
+                if machine.disk.has(|_| true) {
+                    continue;
+                }
                 let Some(status) = replicas.get(group, node).filter(|status| may_purge(status)) else {
                     continue;
                 };
@@ -121,7 +126,7 @@ fn check_memory(node: ProcessId, machine: &Machine, setup: &Setup, replicas: &Re
     );
 }
 
-/// Requests, messages and watches that nobody waits for any more.
+/// Names a gauge that shows leaked requests, messages or watches.
 fn leak_of(machine: &Machine, setup: &Setup) -> Option<String> {
     let gauges = machine.gauges();
     // Each of the two clients still has three watches, one of them on all shards.

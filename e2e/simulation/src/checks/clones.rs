@@ -1,4 +1,5 @@
-//! Clones are refused and stay passive, and every node keeps its place.
+//! Checks fencing of cloned nodes: the cluster refuses a clone, the clone then writes nothing, and the original keeps
+//! its identity.
 
 use super::owed::Owed;
 use crate::cluster::{Cluster, Machine, Parts};
@@ -9,7 +10,7 @@ use std::collections::BTreeMap;
 
 const PLACE: &str = "an original keeps its place";
 const REFUSED_WITHIN: Ms = 15_000;
-/// What a clone has begun before its refusal is written after this time.
+/// Writes that a clone began before it was fenced have finished after this time.
 const PASSIVE_AFTER: Ms = 2_000;
 
 /// The term and the last index of each replica.
@@ -32,7 +33,8 @@ fn logs_of((_, store, ..): &Parts) -> Logs {
     statuses.map(|status| (status.group_id, (status.term, status.last_index))).collect()
 }
 
-/// Holds in every seed: a restart must not be taken for a clone either.
+/// Checks that no original is fenced or has lost its address to a clone. Runs in every seed, because a restart must not
+/// be mistaken for a clone either.
 fn check_places(cluster: &Cluster) {
     let setup = &cluster.records.setup;
     for (node, machine) in cluster.nodes() {
@@ -77,7 +79,10 @@ impl Seen {
         }
         let is_passive = now > *self.refused_at.get_or_insert(now) + PASSIVE_AFTER;
         let before = std::mem::replace(&mut self.logs, machine.inspect(logs_of).unwrap_or_default());
-        for (group, log) in self.logs.iter().filter(|_| is_passive) {
+        if !is_passive {
+            return;
+        }
+        for (group, log) in self.logs.iter() {
             require!(
                 before.get(group).is_none_or(|before| before == log),
                 "a refused clone writes nothing new",

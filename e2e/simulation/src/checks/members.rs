@@ -1,5 +1,5 @@
-//! The rules for the rebalancer's changes of voters. Each change sends a joint configuration, which has the old and the
-//! new voters. Learners are checked in every tick, because a driver may promote one as soon as it is loaded.
+//! Checks the rebalancer's membership changes. Each change replicates a joint configuration, which has the old and the
+//! new voters. Learners are observed in every tick, because a driver may promote one as soon as it is loaded.
 
 use super::messages::{self, VoterChange};
 use super::replicas::Replicas;
@@ -75,7 +75,7 @@ fn check_count(change: &VoterChange, counts: &BTreeSet<usize>) {
     let VoterChange { life: (group, _), old, new, .. } = change;
     let bounds = || counts.iter().copied().chain([old.len()]);
     let (fewest, most) = (bounds().fold(usize::MAX, usize::min), bounds().fold(0, usize::max));
-    // An only voter can hand over only to a second one.
+    // A sole voter needs a second voter to hand the leadership to.
     let most = if old.len() == 1 { most.max(2) } else { most };
     let what = || format!("g{group} goes from the voters {old:?} to {new:?}; its count is one of {counts:?}");
     require!(new.len() <= most, "no group grows beyond its count", "{}", what());

@@ -1,4 +1,4 @@
-//! The rules of Raft, checked in every message between replicas.
+//! Checks the safety properties of Raft in every message between replicas.
 
 use crate::machine::disk::Disk;
 use crate::time::{self, Ms};
@@ -32,9 +32,9 @@ pub(super) struct VoterChange {
 
 #[derive(Default)]
 struct Seen {
-    /// By term.
+    /// The leader of each term.
     leaders: FxHashMap<(Life, u64), u64>,
-    /// By term and voter.
+    /// The candidate that got the vote, by term and voter.
     votes: FxHashMap<(Life, u64, u64), u64>,
     /// The hash of each entry, by term and index.
     entries: FxHashMap<(Life, u64, u64), u64>,
@@ -44,9 +44,9 @@ struct Seen {
     committed: FxHashMap<(Life, u64), u64>,
     /// By follower: the highest committed index that it has acknowledged.
     acknowledged: FxHashMap<(Life, u64), u64>,
-    /// By follower: the term of the last leader that it accepted, and until when that one may rely on it.
+    /// By follower: the term of the last leader that it accepted, and the end of that leader's lease.
     leases: FxHashMap<(Life, u64), (u64, Ms)>,
-    /// Those that have not been taken yet.
+    /// The changes that [`take_voter_changes`] has not returned yet.
     voter_changes: Vec<VoterChange>,
 }
 
@@ -160,7 +160,8 @@ pub(super) fn is_unsynced(disk: &Disk, group: GroupId, id: pb::LogId) -> bool {
     unsynced.and_then(|entry| pb::Entry::decode(record_body(&entry).ok()?).ok()?.log_id) == Some(id)
 }
 
-/// This must hold even after the voter's disk has gone back in time, or its replica was created again.
+/// Checks that a voter supports no candidate that lacks committed entries which the voter has acknowledged. This must
+/// hold even after the voter's disk was rolled back, or its replica was created again.
 fn check_candidate(life: Life, voter: u64, acknowledged: u64, last_index: u64) {
     require!(
         last_index >= acknowledged,
@@ -170,6 +171,7 @@ fn check_candidate(life: Life, voter: u64, acknowledged: u64, last_index: u64) {
     );
 }
 
+/// Wraps the inbound handler of a node, to check each Raft message and its reply.
 pub(crate) fn tap(node: Arc<dyn Inbound>, disk: Arc<Disk>) -> Arc<dyn Inbound> {
     Arc::new(Tapped(node, disk))
 }
@@ -185,7 +187,7 @@ impl Inbound for Tapped {
             "{from} has sent {message:?}"
         );
         let (mut lease, mut is_transfer) = (None, false);
-        // For entries the committed index, for a candidate the end of its log.
+        // For an append: the leader's commit index. For a vote: the end of the candidate's log.
         let index = match &message.body {
             Some(Body::Append(append)) => append.leader_commit.unwrap_or_default().index,
             Some(Body::Vote(request) | Body::PreVote(request)) => {
@@ -214,7 +216,7 @@ impl Inbound for Tapped {
         };
         show(from, &message);
         vote_in.inspect(|term| note_vote(life, *term, from.0, from.0));
-        // As of the question: the answer to later entries may overtake a vote that has waited for the disk.
+        // Read this when the request arrives: the reply to later entries may overtake a vote that waits for the disk.
         let acknowledged = SEEN.with_borrow(|seen| seen.acknowledged.get(&(life, me)).copied().unwrap_or(0));
         let (sender, disk) = (reply.clone(), self.1.clone());
         reply = reply.tapped(move |answer| {

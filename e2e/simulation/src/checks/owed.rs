@@ -1,6 +1,7 @@
-//! How much longer everything may take because links are long or narrow, or syncs are slow.
+//! Extends the timeouts of liveness checks for links with high latency or low bandwidth, and for slow fsyncs.
 //!
-//! The bytes that are owed come from what replicas lack, not from what nodes send. Otherwise waste would excuse itself.
+//! The backlog is computed from the data that replicas lack, not from the bytes that nodes send. Otherwise a node that
+//! wastes bandwidth would extend its own timeouts.
 
 use super::bounds::bytes_of;
 use super::replicas::Replicas;
@@ -13,12 +14,12 @@ use dtkv_node_base::disk_format::{self, Family};
 use dtkv_node_base::ids::GroupId;
 use std::collections::BTreeMap;
 
-/// An entry may cross a connection so many times.
+/// An entry may be sent over one connection at most this many times.
 pub(super) const CROSSINGS_MAX: u64 = 2;
-/// A wait may take so many slow syncs longer. With syncs of 1 s, a write then has 30 s.
+/// A timeout grows by this many slow fsyncs. With fsyncs of 1 s, a write then has 30 s.
 const SYNCS_PER_WAIT: u64 = 10;
-/// A write may take so many more if a member needs a snapshot: to find the end of its log, to install the snapshot, and to
-/// store the entries after it.
+/// The timeout of a write grows by this many more fsyncs if a member needs a snapshot: to find the end of its log, to
+/// install the snapshot, and to store the entries after it.
 const SYNCS_PER_SNAPSHOT: u64 = 10;
 /// A write waits for the sync that is running, and then for its own.
 const SYNCS_PER_WRITE: u64 = 2;
@@ -26,9 +27,10 @@ const SYNCS_PER_WRITE: u64 = 2;
 #[derive(Default)]
 pub(super) struct Owed {
     links: Links,
-    /// The time for slow syncs and for the bytes that were owed, at each check.
+    /// For each check: its time, and the allowance for slow fsyncs and for the backlog.
     history: Vec<(Ms, Ms)>,
-    /// By group and node: the largest state since that replica fell behind. A removal does not shrink a snapshot on its way.
+    /// By group and node: the largest state since that replica fell behind. Removing keys does not shrink a snapshot
+    /// that is already in flight.
     largest_states: BTreeMap<(u32, ProcessId), u64>,
     /// By group: when a member last needed a snapshot while syncs were slow, and their delay.
     slow_snapshots: BTreeMap<u32, (Ms, Ms)>,
@@ -58,7 +60,7 @@ impl Owed {
         let time_for = |bytes: u64, rate: Option<u64>| rate.map_or(0, |rate| bytes * 1_000 / rate);
         let mut time = time_for(cluster.records.requested_bytes.get(), self.links.bytes_per_second);
         let before = std::mem::take(&mut self.largest_states);
-        // Groups that no rule watches use the same links.
+        // Count all groups: those that no invariant covers use the same links.
         for Lack { group, from, to, entry_bytes, state_bytes, needs_snapshot } in
             replicas.groups().into_iter().flat_map(|group| lacks(cluster, replicas, group))
         {
@@ -66,32 +68,34 @@ impl Owed {
             self.largest_states.insert((group, to), largest);
             let bytes = entry_bytes + if needs_snapshot { largest } else { 0 };
             let is_clean = network::with(|network| network.rules.is_clean(from, to));
-            let rates = self.links.bytes_per_second.into_iter().chain(fault_rate.filter(|_| !is_clean));
+            let narrowed_rate = if is_clean { None } else { fault_rate };
+            let rates = self.links.bytes_per_second.into_iter().chain(narrowed_rate);
             time += time_for(bytes, rates.min());
         }
         time
     }
 
-    /// What to add to the limit of a wait that began at this time.
+    /// The time to add to the timeout of a wait that began at `since`.
     pub fn allowance(&self, since: Ms) -> Ms {
         let during = self.history.iter().rev().take_while(|(at, _)| *at >= since);
         self.links.allowance(0) + during.map(|(_, time)| *time).max().unwrap_or(0)
     }
 
-    /// The same for a write to this group.
+    /// Like [`Self::allowance`], for a write to this group, which may also wait for a snapshot.
     pub fn allowance_for_write(&self, group: u32, since: Ms) -> Ms {
         let snapshot = self.slow_snapshots.get(&group).filter(|(at, _)| *at >= since);
         self.allowance(since) + snapshot.map_or(0, |(_, sync_delay)| SYNCS_PER_SNAPSHOT * sync_delay)
     }
 }
 
-/// A leader stays while its entries move, also on a link that a fault has narrowed.
+/// The lowest bandwidth to which a fault limits a link. It counts because a leader stays in office while its entries
+/// move, even on such a link.
 fn lowest_rate_of_faults() -> Option<u64> {
     let rate = |effect| if let Effect::BytesPerSecond(rate) = effect { Some(rate) } else { None };
     network::with(|network| network.rules.active.iter().filter_map(|(.., effect)| rate(*effect)).min())
 }
 
-/// What one replica has to send to another.
+/// The data that one replica has to send to another.
 struct Lack {
     group: u32,
     from: ProcessId,
@@ -101,7 +105,7 @@ struct Lack {
     needs_snapshot: bool,
 }
 
-/// What the running members of a group need to reach its newest log, as far as it can get to them.
+/// The data that each running, reachable member of a group needs to catch up with the newest log.
 fn lacks(cluster: &Cluster, replicas: &Replicas, group: u32) -> Vec<Lack> {
     let running = || replicas.of(group).filter(|(node, _)| replicas.seen.contains(*node));
     // The leader sends from its own log, which it keeps longer than a follower does.

@@ -1,5 +1,5 @@
-//! Progress and honesty, while faults last. The simulation knows which nodes could work together, and the nodes must find
-//! that out too.
+//! Liveness and readiness while faults last. The simulation knows which nodes could form a working quorum. The cluster
+//! must then serve, and a node must not report itself ready if it cannot.
 
 use super::INTERVAL;
 use super::owed::Owed;
@@ -15,7 +15,7 @@ use std::collections::BTreeMap;
 
 /// A write succeeds within this time if a majority can work: ten times the longest election timeout.
 const WRITE_WITHIN: Ms = 20_000;
-/// After a pause in a calm cluster, no write waits longer.
+/// After a paused process resumes in a cluster without other faults, a write succeeds within this time.
 const RESUMED_WITHIN: Ms = 5_000;
 /// A replica without a quorum, or without entries, is not ready after this time.
 const REPORTED_WITHIN: Ms = 10_000;
@@ -23,19 +23,19 @@ const REPORTED_WITHIN: Ms = 10_000;
 const STALLED_FROM: Ms = 2_500;
 /// If nothing else has been wrong for [`REPORTED_WITHIN`], another node leads this much later: 5 s after the stall began.
 const REPLACED_WITHIN: Ms = 2_500;
-/// With slower syncs, a node reports its disk as late, and no leader with a fault resigns in its favour.
+/// With slower fsyncs, a node reports its disk as slow, and a faulty leader does not resign in its favour.
 const PROMPT_SYNC_MAX: Ms = 1_000;
 
 #[derive(Default)]
 pub(crate) struct Progress {
     /// For each group with a waiting probe: the majorities that can work.
     working: BTreeMap<u32, BTreeMap<ProcessSet, Working>>,
-    /// Since when a probe has waited on a node that says that it is ready.
+    /// Since when a probe has waited on a node that reports itself ready.
     claimed: BTreeMap<(u32, ProcessId), Ms>,
     /// Since when a voter has been ready although the processes of a majority are gone.
     unaware: BTreeMap<(u32, ProcessId), Ms>,
-    /// Since when a ready follower has lacked committed entries without getting any, with the end of its log and
-    /// the term of the leader. Each leader has to notice it anew.
+    /// Since when a ready follower has lacked committed entries without getting any, with the end of its log and the
+    /// term of the leader. Each new leader has to detect that again, so a new term restarts the wait.
     starving: BTreeMap<(u32, ProcessId), (Ms, [u64; 2])>,
     /// Since when a leader's disk has stalled although these other nodes could work.
     stalled: BTreeMap<(u32, ProcessId, ProcessSet), Ms>,
@@ -67,7 +67,7 @@ fn is_majority(nodes: ProcessSet, voters: ProcessSet) -> bool {
     2 * (nodes.0 & voters.0).count_ones() > voters.0.count_ones()
 }
 
-/// The slowest syncs with which nodes must serve: any, unless a node that runs has another fault.
+/// The slowest fsyncs with which nodes must still serve: unlimited, unless a link or a running node has another fault.
 fn sync_delay_max(cluster: &Cluster) -> Ms {
     let is_other = |fault| !matches!(fault, DiskFault::SlowSyncs(_));
     let has_bad_links = network::with(|network| !network.rules.active.is_empty());
@@ -76,12 +76,12 @@ fn sync_delay_max(cluster: &Cluster) -> Ms {
     if has_bad_links || has_bad_disks { PROMPT_SYNC_MAX } else { Ms::MAX }
 }
 
-/// The sets of flawless nodes with flawless links that are a quorum, and that the prober can reach.
+/// The quorums of fault-free nodes with fault-free links between them that the prober can reach.
 fn working_majorities(cluster: &Cluster, replicas: &Replicas, group: u32) -> Vec<ProcessSet> {
     let delay_max = sync_delay_max(cluster);
     let is_flaw = |fault| !matches!(fault, DiskFault::SlowSyncs(delay) if delay <= delay_max);
     let is_flawless = |(node, machine): &(ProcessId, &Machine)| {
-        let replica = replicas.get(group, *node).filter(|_| replicas.seen.contains(*node));
+        let replica = if replicas.seen.contains(*node) { replicas.get(group, *node) } else { None };
         machine.is_up()
             && machine.is_running()
             && !machine.disk.has(is_flaw)
@@ -105,7 +105,7 @@ fn working_majorities(cluster: &Cluster, replicas: &Replicas, group: u32) -> Vec
     subsets.filter(is_quorum).filter(is_connected).collect()
 }
 
-/// Whether no voter could get anything to the disks of a majority.
+/// Whether no node could replicate an entry to the disks of a majority.
 fn is_without_quorum(cluster: &Cluster, voters: ProcessSet) -> bool {
     let stalls =
         |fault| matches!(fault, DiskFault::SyncsStall(Part::Log) | DiskFault::WritesStall(Part::Log));
@@ -287,7 +287,10 @@ impl Progress {
         let is_ready = |node: &ProcessId| {
             replicas.seen.contains(*node) && replicas.get(group, *node).is_some_and(|it| it.ready)
         };
-        for node in voters.iter().filter(is_ready).filter(|_| !is_majority(running, voters)) {
+        if is_majority(running, voters) {
+            return;
+        }
+        for node in voters.iter().filter(is_ready) {
             let since = before.get(&(group, node)).copied().unwrap_or(now);
             self.unaware.insert((group, node), since);
             require!(

@@ -1,4 +1,4 @@
-//! The states of all replicas, and the rules for them.
+//! Tracks the states of all replicas, and checks their safety invariants.
 
 use super::INTERVAL;
 use super::messages::{self, Life};
@@ -20,14 +20,14 @@ use rustc_hash::FxHashMap;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
-/// A digest reads the whole state, so only every so many looks take one.
+/// A digest reads the whole state, so only one in this many checks computes it.
 const DIGEST_EVERY: u64 = 10;
 
 #[derive(Default)]
 pub(crate) struct Replicas {
-    /// By group and node. Those of a node that does not run stay as they were.
+    /// The last known status, by group and node. Stays unchanged while a node does not run.
     last: BTreeMap<(u32, ProcessId), GroupStatus>,
-    /// The nodes that were seen in the last look, and those of them that were ready.
+    /// The nodes that could be inspected in the last check; `ready` has those of them that were ready.
     pub seen: ProcessSet,
     pub ready: ProcessSet,
     /// By group: the newest configuration that is known to be committed.
@@ -39,7 +39,7 @@ pub(super) fn set_of(nodes: &[u64]) -> ProcessSet {
     nodes.iter().map(|node| *node as ProcessId).collect()
 }
 
-/// The last entry that the database of the state contains. It may reach the disk at any time.
+/// The last entry that is applied to the state database. The database may persist it at any time.
 fn stored_log_id(machine: &Machine, group: GroupId) -> Option<LogId> {
     let record = machine.disk.get(Family::State, &disk_format::progress_key(group)).ok()??;
     let stored = disk_format::decode_record::<Applied>(&record).ok()?;
@@ -47,7 +47,7 @@ fn stored_log_id(machine: &Machine, group: GroupId) -> Option<LogId> {
     let key = MetaKey::Group(group, GroupKind::Descriptor).encode();
     let descriptor: Descriptor =
         disk_format::decode_record(&machine.disk.get(Family::Meta, &key).ok()??).ok()?;
-    stored.log_id.filter(|_| stored.epoch >= descriptor.first_epoch)
+    if stored.epoch >= descriptor.first_epoch { stored.log_id } else { None }
 }
 
 impl Replicas {
@@ -180,7 +180,7 @@ impl Replicas {
         self.last.values().any(|status| status.gone_back)
     }
 
-    /// Why not all members of all groups are ready, with the same state.
+    /// Why the replicas have not converged: all members of all groups must be ready, with the same state.
     pub(super) fn unsettled(&mut self, cluster: &Cluster) -> Option<String> {
         for group in cluster.records.setup.groups() {
             let Some(leader) = self.leader(group).and_then(|node| self.get(group, node)).cloned() else {

@@ -1,4 +1,4 @@
-//! Each keyspace stays within the bounds that the manual gives for it.
+//! Checks tenant isolation: each keyspace stays within the limits that the manual gives for it.
 
 use super::replicas::Replicas;
 use crate::cluster::Machine;
@@ -7,7 +7,7 @@ use crate::trace::{ProcessId, require};
 use dtkv_client::v1::{GroupStatus, Keyspace, KeyspaceActivity};
 
 const ANSWERS_BYTES_MIN: u64 = 16 << 20;
-/// An answer is counted only once it exists.
+/// An answer is counted only once it exists, so a limit may be exceeded by one answer of this size.
 const ANSWER_BYTES_MAX: u64 = 1 << 20;
 
 pub(super) fn check(node: ProcessId, machine: &Machine, setup: &Setup, replicas: &Replicas) {
@@ -22,7 +22,8 @@ pub(super) fn check(node: ProcessId, machine: &Machine, setup: &Setup, replicas:
     });
 }
 
-/// Twice the limits leave room for the reserves, and for the writes before a node has heard of the other shards.
+/// Allows twice the limits, for the reserves and for writes that arrive before a node has learned the sizes of the
+/// other shards.
 fn check_stored(node: ProcessId, keyspace: &Keyspace, replicas: &Replicas) {
     let Keyspace { name, quota_bytes, .. } = keyspace;
     let shards = || keyspace.group_ids().filter_map(|id| replicas.get(id, node));

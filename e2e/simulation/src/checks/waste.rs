@@ -1,5 +1,6 @@
-//! Rules against waste on narrow links and with large requests. They hold while the cluster is calm: then every connection
-//! moves, and load is the only reason for a late answer.
+//! Checks against needless retransmissions and elections, on narrow links and with large requests. They apply while the
+//! cluster is *calm*, without recent faults: then every connection makes progress, and load is the only reason for a
+//! late answer.
 
 use super::messages::Life;
 use super::owed::CROSSINGS_MAX;

@@ -1,4 +1,4 @@
-//! Moves amounts between two keys in transactions, whose sum must never change.
+//! The bank workload: transactions move amounts between two keys, whose sum must never change.
 
 use super::{Place, Program};
 use crate::time::Ms;

@@ -16,20 +16,20 @@ use rand::seq::SliceRandom;
 use std::collections::BTreeSet;
 
 pub(super) const CLUSTER: &str = "simulated";
-/// A node that never starts, so nobody learns which data formats it knows.
+/// A node that never starts. Its data formats stay unknown, which keeps the cluster on the oldest format.
 const ABSENT: ProcessId = 15;
 
 #[derive(Default)]
 pub(crate) struct State {
     /// Number of tasks that are running.
     pub busy: usize,
-    /// Whether `recovery` is at work.
+    /// Whether the `recovery` workload is running.
     pub is_recovering: bool,
-    /// The nodes that it wants to be down.
+    /// The nodes that the `recovery` workload wants to be down.
     pub lost: Vec<u64>,
     /// The groups whose members are being changed.
     changing: BTreeSet<u32>,
-    /// The groups in which a change has failed, and may still happen.
+    /// The groups in which a membership change has an unknown outcome, and may still happen.
     unsure: BTreeSet<u32>,
 }
 
@@ -56,7 +56,7 @@ pub(crate) enum Task {
     SwitchFormat {
         node: ProcessId,
     },
-    /// Writes much, and removes it after some time.
+    /// Writes much data, and removes it after `lasts`.
     Import {
         group: u32,
         lasts: Ms,
@@ -138,7 +138,7 @@ impl Program {
             self.bootstrap(id, voters, "first").await?;
             self.prepare(id).await
         };
-        // Beside the others, so that additions do not make the set-up longer.
+        // Created concurrently with the other groups, so that additions do not make the set-up longer.
         let added = [
             setup.quiet_group().map(|id| (id, quiet::VOTERS.to_vec())),
             setup.lone_group().map(|(id, voter)| (id, vec![voter as u64])),
@@ -237,8 +237,8 @@ impl Program {
         ));
         let mut index = status.config_index;
         let is_new = |node: &&u64| !status.voters.contains(node) && !status.learners.contains(node);
-        if let Some(node) =
-            voters.iter().find(is_new).filter(|_| !self.records.admin.borrow().unsure.contains(&group))
+        if let Some(node) = voters.iter().find(is_new)
+            && !self.records.admin.borrow().unsure.contains(&group)
         {
             let added = admin
                 .add_learner(group, self.setup().node_address(*node as ProcessId), Some(u64::MAX), false)
@@ -262,7 +262,7 @@ impl Program {
         Ok(())
     }
 
-    /// Returns whether any node had it. Nodes that are away keep their replicas.
+    /// Destroys the spare group, and returns whether any node had it. Unreachable nodes keep their replicas.
     pub async fn destroy_spare_group(&self) -> bool {
         let id = self.setup().spare_group();
         let destroy = async |node| self.node(node).destroy_group(id, CLUSTER).await.unwrap_or(false);
@@ -280,7 +280,8 @@ impl Program {
         Ok(())
     }
 
-    /// Removes what may keep a replica from fitting into memory, and lets all nodes reach the newest format.
+    /// Removes the imports, which may keep a replica from fitting into memory, and lets all nodes reach the newest
+    /// format.
     pub async fn clean_up(self) {
         let recursive = RemoveOptions { recursive: true, ..RemoveOptions::default() };
         for group in self.setup().groups().map(|id| self.place(id)) {
@@ -293,7 +294,10 @@ impl Program {
                 time::sleep(200).await;
             }
         }
-        for node in self.setup().nodes().filter(|_| self.setup().holds_format) {
+        if !self.setup().holds_format {
+            return;
+        }
+        for node in self.setup().nodes() {
             while self.node(node).tombstone(ABSENT as u64).await.is_err() {
                 time::sleep(200).await;
             }

@@ -1,5 +1,6 @@
-//! Clients that burst, read slowly, freeze and cancel. They speak HTTP/2 themselves, so they see when a node closes their
-//! connection, and how much it holds for them. The probes show meanwhile that other connections are served.
+//! Tests backpressure, with clients that send bursts, read slowly, freeze and cancel. They speak HTTP/2 directly, so
+//! they see when a node closes their connection, and how much it buffers for them. Meanwhile, the probes show that
+//! other connections are served.
 
 use super::{Program, noted};
 use crate::machine::network;
@@ -25,7 +26,8 @@ const SMALL: Value = ("small", 15_000);
 const CALLS: usize = 600;
 const FROZEN_CONNECTIONS: usize = 5;
 const WINDOW_BYTES: u32 = 4 << 20;
-/// What the manual allows in each direction with the settings of these seeds, and a little for each connection.
+/// The bytes that the manual lets a node buffer in each direction with the settings of these seeds, plus a little for
+/// each connection.
 const HELD_BYTES_MAX: usize = 33 << 20;
 /// A reader gives up after this time.
 const READS_FOR: Ms = 12_000;
@@ -54,7 +56,7 @@ pub(super) async fn run(program: Program) {
             2 => burst.freeze_before_answers().boxed_local(),
             _ => burst.freeze_in_requests().boxed_local(),
         };
-        // A fault may keep it from connecting.
+        // A fault may keep the client from connecting.
         let _ = tokio::time::timeout(time::ms(2 * READS_FOR), work).await;
     }
 }
@@ -66,7 +68,7 @@ struct Burst<'a> {
 }
 
 impl Burst<'_> {
-    /// Asks for far more than the node may hold, and reads without a break.
+    /// Asks for far more than the node may buffer, and reads slowly but steadily.
     async fn read_slowly(&self) -> Option<()> {
         let rate = spread(&mut rand::rng(), 100_000, 10_000_000);
         trace::event(&format!("a burst of gets on n{}, read at {rate} bytes a second", self.node));
@@ -85,7 +87,8 @@ impl Burst<'_> {
         Some(())
     }
 
-    /// If the node forwards the gets, their answers cross a link from the leader, also after the reader has given up.
+    /// Adds the answers to the backlog. If the node forwards the gets, they cross a link from the leader, even after
+    /// the reader has given up.
     fn owe_answers(&self) {
         let records = self.program.records.clone();
         let on_their_way = records.setup.links.allowance(HELD_BYTES_MAX as u64);
@@ -94,7 +97,7 @@ impl Burst<'_> {
         });
     }
 
-    /// Cancels calls, and sends the requests of others that the node has ended already.
+    /// Cancels some calls, and sends late request bodies for others that the node has already ended.
     async fn cancel(&self) -> Option<()> {
         trace::event(&format!("cancelled calls and late requests on n{}", self.node));
         let mut connection = Connection::open(self.node, WINDOW_BYTES, None).await?;
@@ -118,7 +121,7 @@ impl Burst<'_> {
         Some(())
     }
 
-    /// Takes the heads of answers, which need no window, and none of their data.
+    /// Reads the response headers, which need no flow-control window, and none of the data.
     async fn freeze_before_answers(&self) -> Option<()> {
         let value = if rand::random_bool(0.7) { SMALL } else { LARGE };
         trace::event(&format!("clients of n{} freeze before answers of {} bytes", self.node, value.1));
@@ -196,7 +199,7 @@ impl Burst<'_> {
     }
 
     async fn require_open(&self, connection: &Connection, after: &str) {
-        // The fault that has closed it is noted by then.
+        // If a fault has closed the connection, it is recorded by then.
         time::sleep(200).await;
         require!(
             connection.is_open() || !self.is_calm(),

@@ -14,7 +14,7 @@ const PAUSE: Ms = 100;
 const LAST_FILL_BEGINS: Ms = FAULTS_FREEZE - 40_000;
 /// After the faults, the keys must be removed and the cluster must grow again within this time.
 const EMPTIED_WITHIN: Ms = 60_000;
-/// In a calm cluster, one of its writes succeeds within this time and that for their bytes.
+/// In a calm cluster, one of the filling's writes succeeds within this time, plus the time to transfer their bytes.
 const WRITTEN_WITHIN: Ms = 20_000;
 
 pub(super) async fn run(program: Program, group: u32) {
@@ -45,7 +45,7 @@ async fn fill(program: &Program, group: &Place, until: Ms) -> bool {
         let writes = join_all((0..at_once).map(|_| put(group)));
         let results = program.records.owing(at_once * VALUE_BYTES, VOTERS.len(), writes).await;
         let is_refused = |result: &Result<(), String>| result.as_ref().is_err_and(|it| it.contains("full"));
-        // The client has repeated each of them until its timeout.
+        // The client has retried each write until its timeout.
         if results.iter().all(is_refused) {
             trace::count(conditions::CLUSTER_FULL);
             trace::event("the cluster is full");

@@ -1,5 +1,5 @@
-//! A keyspace whose clients ask for more than it may have, and ignore refusals. `checks::shares` holds it to its bounds,
-//! and the probes show meanwhile that the others are served.
+//! A noisy neighbour: a keyspace whose clients exceed its limits, and ignore refusals. `checks::shares` checks that it
+//! stays within the limits, and the probes show meanwhile that other keyspaces are served.
 
 use super::{Program, insist};
 use crate::plan::{Addition, FAULTS_FREEZE};
@@ -18,7 +18,7 @@ const QUOTA_BYTES: u64 = 1 << 20;
 const LARGE_KEY: &str = "large";
 const LARGE_BYTES: usize = 200_000;
 const VALUE_BYTES: usize = 20_000;
-/// Of each kind, in one round.
+/// The writes of each kind in one round.
 const WRITES: usize = 30;
 const WATCHES: usize = 60;
 const CALLS: usize = 500;
@@ -43,7 +43,7 @@ pub(super) async fn run(program: Program) {
         let _ = tokio::time::timeout(time::ms(ROUND_MAX), round(&program)).await;
         time::sleep(rand::random_range(5_000..30_000)).await;
     }
-    // Its answers stay for an hour, and can fill a small disk on their own.
+    // The keyspace's deduplication cache keeps answers for an hour, and can fill a small disk on its own.
     if program.setup().has(Addition::SmallDisks) {
         let destroy = async || Ok(program.client.admin().keyspace_destroy(NAME).await?);
         insist("the destroy of the greedy keyspace", destroy).await;

@@ -1,4 +1,4 @@
-//! Gives the keyspace of the other clients a history, and compares that with what was acknowledged.
+//! Enables the history of the other workloads' keyspace, and compares reads of the past with the acknowledged writes.
 //!
 //! A *diary* is a directory with one writer, so all its states are known. Any program can then check what it reads of the
 //! past. The other clients write to the same shards, and push the horizon forward.
@@ -31,13 +31,13 @@ use writes::Writer;
 const DIRECTORY: &str = "diaries";
 /// The longest pause of a reader, and that of a writer for each shard.
 const PAUSE_MAX: Ms = 2_000;
-/// A writer is busy for so long after its shard is asked to split off.
+/// A writer writes rapidly for this long after the split that creates its shard is requested.
 const BUSY_TIME: Ms = 3_000;
 const BUSY_PAUSE_MAX: Ms = 100;
 
 type Shared<T> = Rc<RefCell<T>>;
 
-/// What is known of the past of the keyspace.
+/// The model of the keyspace's past.
 #[derive(Default)]
 pub(super) struct History {
     limits: Shared<Limits>,
@@ -74,7 +74,7 @@ pub(super) async fn administer(program: Program) {
     limits.borrow_mut().are_final = true;
 }
 
-/// Keeps one diary after the other in a partition that this shard has in the end.
+/// Writes one diary after another, in a partition that belongs to `shard` after all splits.
 async fn write(program: Program, shard: u32) {
     let keyspace = program.lasting();
     let mut partitions = (0..u32::MAX).map(|number| format!("{DIRECTORY}.{number}"));
@@ -123,7 +123,7 @@ async fn read(program: Program) {
     }
 }
 
-/// After the last call: reads every diary once more, and then lets all changes grow old.
+/// Runs after the last call: reads every diary once more, and then checks that all changes expire.
 pub(super) async fn read_all(program: &Program) {
     let limits = program.records.history.borrow().limits.clone();
     // Without memory, the catalog may refuse every change.

@@ -9,7 +9,7 @@ use dtkv_client::{Client, Error, Group, ListOptions, PutOptions, RemoveOptions};
 use rand::RngExt;
 use rand::rngs::SmallRng;
 
-/// It is removed when the faults end.
+/// The directory is removed when the faults end.
 pub(super) const DIRECTORY: &str = "imported";
 const BALLAST: &str = "ballast";
 /// The time for a large request on a local network.
@@ -52,7 +52,7 @@ pub(super) async fn import(
     group
         .remove_with(group.key(&directory), RemoveOptions { recursive: true, ..RemoveOptions::default() })
         .await?;
-    // A write that has failed may still happen.
+    // If the fill has failed, its write may still take effect after the removal, so skip the check.
     filled?;
     let key = format!("{directory}.{}", rng.random_range(0..keys));
     let found = program.answered("a read of a removed key", group.get(group.key(&key)).await)?;
@@ -60,7 +60,7 @@ pub(super) async fn import(
     Ok(())
 }
 
-/// Writes one large batch. Like another program, it has connections of its own, and allows for the links.
+/// Writes one large batch, from a client with its own connections and a timeout that allows for slow links.
 pub(super) async fn write_at_once(
     program: &Program,
     group: u32,

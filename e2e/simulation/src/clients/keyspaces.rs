@@ -1,5 +1,5 @@
-//! Creates and destroys keyspaces of one name again and again, with the code of `dtkv keyspace`, while clients that know
-//! nothing of that use the name. Commands are killed at random, and repeated.
+//! Creates and destroys a keyspace of the same name again and again, with the code of `dtkv keyspace`, while unaware
+//! clients use that name. Commands are killed at random, and retried.
 
 use super::{Program, attempt, insist};
 use crate::plan::{Addition, FAULTS_END, WORK_END, pick, spread};
@@ -14,13 +14,13 @@ pub(crate) const NAME: &str = "passing";
 #[derive(Default)]
 pub(crate) struct Lives {
     pub(super) is_running: bool,
-    /// From the success of a destroy until the next create.
+    /// Whether the name is free: from a successful destroy until the next create.
     pub is_free: bool,
     /// The last create was killed, and the destroy after it found nothing. Its write may still be committed.
     has_open_create: bool,
     /// The number of the keyspace, from the success of its create until its destroy.
     ready: Option<u32>,
-    /// The keys whose writes began and succeeded within one such time, with its number.
+    /// The keys whose writes began and succeeded while one keyspace was ready, each with that keyspace's number.
     written: BTreeMap<String, u32>,
 }
 
@@ -56,7 +56,7 @@ pub(super) async fn administer(program: Program) {
     lives.borrow_mut().is_running = false;
 }
 
-/// Returns its number; None if the command is given up.
+/// Creates the keyspace and returns its number, or `None` if the command is given up.
 async fn create(program: &Program) -> Option<u32> {
     let (depth, shards) = pick(&mut rand::rng(), &[(0, 1), (2, 1), (2, 2), (2, 2)]);
     let new = NewKeyspace::new(NAME)
@@ -65,7 +65,7 @@ async fn create(program: &Program) -> Option<u32> {
         .quota_bytes(pick(&mut rand::rng(), &[0, 1 << 30]));
     let admin = program.client.admin();
     if rand::random_bool(0.3) {
-        // About as long as it takes without faults.
+        // Kill the command after about as long as it takes without faults.
         let patience = time::ms(rand::random_range(1..60) * program.setup().tick);
         return Some(tokio::time::timeout(patience, admin.keyspace_create(&new)).await.ok()?.ok()?.0.number);
     }
@@ -96,12 +96,12 @@ pub(super) async fn work(program: Program) {
     }
 }
 
-/// Writes a new key and lists all, in any order, so that either can meet an old map.
+/// Writes a new key and lists all keys, in random order, so that either call can meet a stale shard map.
 async fn visit(program: &Program) {
     let (keyspace, lives) = (program.client.keyspace(NAME), &program.records.lives);
     for writes in pick(&mut rand::rng(), &[[true, false], [false, true]]) {
         let (life, written) = (lives.borrow().ready, lives.borrow().written.clone());
-        let lasting = || life.filter(|_| life == lives.borrow().ready);
+        let lasting = || if life == lives.borrow().ready { life } else { None };
         if writes {
             let (key, options) = (
                 format!("keys.{:016x}", rand::random::<u64>()),

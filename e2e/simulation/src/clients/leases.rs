@@ -9,7 +9,7 @@ use dtkv_client::v1::Code;
 use std::collections::BTreeMap;
 
 pub(super) const DIRECTORY: &str = "leases";
-/// Nodes need up to this long to notice an outage.
+/// Nodes need up to this long to detect an outage.
 const NOTICED_WITHIN: Ms = 4_000;
 /// After an outage, owners have at least this long for what was left of a TTL.
 const GRACE: Ms = 5_000;
@@ -20,9 +20,9 @@ pub(super) struct Lease {
     group: u32,
     /// When the last successful renewal was answered.
     renewed: Ms,
-    /// When it was sent, plus the TTL.
+    /// When that renewal was sent, plus the TTL.
     safe_until: Ms,
-    /// When an answer said that it is gone.
+    /// When an answer first said that the node has expired.
     gone: Ms,
 }
 
@@ -44,7 +44,7 @@ pub(super) async fn work(program: Program, ttl_min: Ms) {
     }
 }
 
-/// Renews it a few times, often at the last moment, and then reads it until it is gone.
+/// Renews a temporary node a few times, often at the last moment, and then polls it until it has expired.
 async fn follow(program: &Program, group: &Place, mut lease: Lease, ttl: Ms) -> Lease {
     for _ in 0..rand::random_range(0..3) {
         let ahead = if rand::random() { rand::random_range(0..ttl) } else { 0 };

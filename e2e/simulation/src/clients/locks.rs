@@ -1,4 +1,4 @@
-//! Competes for a lock, and writes under it, sometimes after the hold has ended.
+//! Competes for a lock, and makes fenced writes under it, sometimes after the lock has expired.
 
 use super::Program;
 use crate::plan::spread;
@@ -22,7 +22,7 @@ struct Grant {
     holder: ProcessId,
 }
 
-/// Records a grant when its holder lets go, or is killed.
+/// Records a grant when its holder releases the lock, or is killed.
 struct Holding<'a>(&'a Program, Grant);
 
 impl Drop for Holding<'_> {
@@ -63,10 +63,10 @@ pub(super) async fn work(program: Program) {
     }
 }
 
-/// Waits until the lock is granted, after all others have let go.
+/// Waits until the lock is granted, after all other holders have released it.
 pub(super) async fn take_once(program: &Program) {
     trace::event("waiting for the lock");
-    // This process has competed too, and a client has one object for a lock.
+    // This process has competed too, and a client allows only one object for a lock, so wait until that one is dropped.
     let lock = loop {
         match program.first_group().lock(program.first_group().key("lock")) {
             Ok(lock) => break lock,

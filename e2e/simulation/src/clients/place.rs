@@ -11,15 +11,16 @@ use crate::time::{self, Ms};
 
 /// The directory above the partitions with the registers.
 pub(super) const WIDE: &str = "wide";
-/// Of plain requests. It is also the default of the Rust client.
+/// The timeout of plain requests, which is also the default of the Rust client.
 const TIMEOUT: Ms = 5_000;
 
+/// The group that a workload uses: a numbered group, or one shard of a keyspace.
 #[derive(Clone)]
 pub(super) struct Place {
     group: Group,
     id: u32,
     plain_timeout: Ms,
-    /// Of a shard: one for the registers, and one for all other keys.
+    /// For a shard, two of its partitions: one for the registers, and one for all other keys.
     partitions: Option<Rc<[String; 2]>>,
 }
 
@@ -48,7 +49,7 @@ impl Place {
         }
     }
 
-    /// Gives all calls this much more than the default timeout.
+    /// Extends the default timeout of all calls by `more`.
     pub fn waiting_longer(self, more: Ms) -> Place {
         let timeout = TIMEOUT + more;
         Place { group: self.group.with_timeout(time::ms(timeout)), plain_timeout: timeout, ..self }
@@ -63,7 +64,7 @@ impl Place {
         self.partitions.iter().flat_map(|both| both.iter())
     }
 
-    /// The whole key.
+    /// Prefixes a key with the partition that belongs to this shard. Keys of a numbered group stay as they are.
     pub fn key(&self, key: &str) -> String {
         match self.partitions.as_deref() {
             Some([partition, _]) if key.starts_with(registers::DIRECTORY) => format!("{partition}.{key}"),

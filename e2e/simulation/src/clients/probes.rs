@@ -1,7 +1,7 @@
-//! Writes that are repeated until they succeed. The checks of progress and honesty look at how long they take.
+//! Liveness probes: writes that are retried until they succeed. `checks::progress` limits how long they may take.
 //!
-//! While a node is full they only remove, which no limit refuses. They follow each fault, and are otherwise rare, so that
-//! groups can be parked.
+//! While a node is full, probes only remove keys, which no limit refuses. A probe follows each fault. Otherwise probes
+//! are rare, so that groups can become quiescent.
 
 use super::{Program, noted};
 use crate::plan::{FAULTS_FREEZE, WORK_END, pick, pick_group};
@@ -27,7 +27,7 @@ pub(crate) struct Probes {
     pub on_quiet_group: &'static str,
     /// Since when the steady writer has waited for a success.
     pub steady_since: Option<Ms>,
-    /// It writes until this time.
+    /// The steady writer writes until this time.
     pub steady_until: Ms,
     /// Until this time, frozen clients hold a node's memory for requests, and it may refuse those of the steady writer.
     pub frozen_until: Ms,

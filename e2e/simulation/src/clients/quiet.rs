@@ -1,5 +1,5 @@
-//! Probes a group that nothing else uses. Writes confirm a leader by the way, so only a quiet group shows whether reads
-//! and TTLs work by themselves.
+//! Probes a group that nothing else uses. Writes confirm a leader as a side effect, so only a quiet group shows whether
+//! reads and TTLs work without them.
 
 use super::probes::RETRY_AFTER;
 use super::{Place, Program, noted};
@@ -13,7 +13,7 @@ use tokio::task::spawn_local;
 
 pub(super) const VOTERS: [u64; 3] = [1, 2, 3];
 const KEY: &str = "probe";
-/// Often long enough for the group to be parked.
+/// Often long enough for the group to become quiescent.
 const PAUSE_MAX: Ms = 15_000;
 const LOOK_EVERY: Ms = 1_000;
 
@@ -33,7 +33,7 @@ pub(super) async fn run(program: Program, group: u32) {
     }
 }
 
-/// Shows a probe to the rule for progress while it waits.
+/// Registers a probe with the liveness check while it waits.
 async fn watched(program: &Program, group: &Place, what: &'static str, probe: impl Future<Output = ()>) {
     let probes = &program.records.probes;
     probes.borrow_mut().of_groups.insert(group.id(), time::now());
@@ -48,7 +48,7 @@ async fn read(program: &Program, group: &Place) {
     }
 }
 
-/// For the rule that a ready node can serve.
+/// Probes one node with a linearizable read, for the invariant that a ready node can serve.
 async fn read_on(program: Program, group: Place, node: ProcessId) {
     let (probes, key) = (&program.records.probes, (group.id(), node));
     if probes.borrow().of_nodes.contains_key(&key) {
@@ -62,7 +62,8 @@ async fn read_on(program: Program, group: Place, node: ProcessId) {
     probes.borrow_mut().of_nodes.remove(&key);
 }
 
-/// Creates a temporary key, and waits until any replica has removed it. Stale reads do not help the leader with that.
+/// Creates a temporary key, and waits until any replica has removed it. Polls with stale reads, because they do not
+/// wake or confirm the leader.
 async fn expire(program: &Program, group: &Place) {
     let ttl = rand::random_range(1_000..4_000);
     let written = program.probed(group.id()).put_temp(KEY, "v", time::ms(ttl)).await;

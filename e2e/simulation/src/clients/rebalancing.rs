@@ -1,5 +1,6 @@
-//! Runs the rebalancer while nodes are drained and replica counts are requested. After the faults it must come to an end
-//! twice: first on the small nodes, where obstacles excuse a group, and then with enough memory, where nothing does.
+//! Runs the rebalancer while nodes are drained and replica counts are requested. After the faults it must converge
+//! twice: first on the small nodes, where a reported obstacle excuses a misplaced group, and then with enough memory,
+//! where nothing does.
 
 mod cargo;
 mod driver;
@@ -21,21 +22,23 @@ use tokio::time::timeout;
 const REPLICAS_DEFAULT: usize = 3;
 /// A request ends before the faults do.
 const REQUEST_TIMEOUT: Ms = 25_000;
-/// Without faults, the rebalancer ends within this time. A learner that makes no progress takes a minute of it.
+/// Without faults, the rebalancer converges within this time. That includes a minute for the timeout of a stalled
+/// learner.
 const ENDED_WITHIN: Ms = 240_000;
-/// It has ended after so many rounds in a row without work.
+/// The rebalancer has converged after this many consecutive rounds without work.
 const IDLE_ROUNDS: u32 = 3;
 const RETRY_AFTER: Ms = 500;
 
 pub(crate) struct State {
-    /// The replica counts that a group may have. A request that has failed may still be recorded, and one that only a
-    /// minority knows of may outrank a later one.
+    /// The replica counts that a group may have. There can be several: a failed request may still be recorded, and a
+    /// request that only a minority knows may outrank a later one.
     pub counts: BTreeSet<usize>,
-    /// No driver may begin its steps, because an older copy needs a quiet cluster.
+    /// Whether drivers must wait before they begin their steps, because the fault that rolls back a disk needs a quiet
+    /// cluster.
     pub must_wait: bool,
     /// All nodes are to restart with more memory.
     pub needs_memory: bool,
-    /// When it ended, or must end.
+    /// When the rebalancer has finished, or its deadline.
     pub end: Ms,
     pub(super) is_running: bool,
     /// The number of drivers that are taking steps.
@@ -64,7 +67,7 @@ enum Obstacles {
 pub(super) async fn run(program: Program) {
     let state = &program.records.rebalancing;
     state.borrow_mut().is_running = true;
-    // The cargo may need the memory to finish its keyspace.
+    // Loading the payload may need the additional memory to finish its keyspace.
     let (written, ()) = tokio::join!(Box::pin(cargo::load(&program)), async {
         follow_under_faults(&program).await;
         converge(&program, Obstacles::Excuse).await;
@@ -120,7 +123,8 @@ async fn undrain_all(program: &Program) {
     }
 }
 
-/// Only records it, so a driver without a request must find it. All nodes answer, so it outranks all earlier ones.
+/// Records a last request without taking its steps, so a driver without a request must find it. All nodes answer, so
+/// the request outranks all earlier ones.
 async fn request_last_count(program: &Program) {
     let (admin, count) = (program.client.admin(), pick(&mut rand::rng(), counts_of(program.setup())));
     let record = async || -> Result<()> {
@@ -177,12 +181,12 @@ async fn idle_round(program: &Program, driver: &mut Driver<'_>, obstacles: Obsta
     Ok(())
 }
 
-/// The child of a split is not, until the switch.
+/// Whether a group is in service. The child of a split is not until the cutover.
 fn is_defined(group: &GroupInfo) -> bool {
     group.is_numbered() || group.group_id == CATALOG_GROUP || group.shard().is_some()
 }
 
-/// Whether it has its count of voters, all loaded and on nodes that keep replicas.
+/// Whether a group has its count of voters, all loaded and on nodes that are not draining.
 fn is_placed(group: &GroupInfo, counts: &BTreeSet<usize>, keeping: &[u64]) -> bool {
     let is_loaded =
         |node: &u64| group.replicas.iter().any(|it| it.node_id == *node && it.unloaded_bytes == 0);

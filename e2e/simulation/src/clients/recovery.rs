@@ -1,5 +1,5 @@
-//! Backs a group up, takes its quorum and revives it, destroys and restores it, again and again, with the code of
-//! `dtkv backup` and `dtkv group revive`. Commands are killed at random, and repeated.
+//! Disaster recovery. Again and again, backs a group up, takes away its quorum and revives it, and destroys and
+//! restores it, with the code of `dtkv backup` and `dtkv group revive`. Commands are killed at random, and retried.
 
 pub(super) mod revival;
 
@@ -25,7 +25,7 @@ struct Recovery {
     admin: Admin,
     group: Group,
     written: RefCell<Written>,
-    /// The highest index or fencing token of the earlier generations, and of all.
+    /// The highest index or fencing token of the earlier generations. `highest` includes the current one.
     highest_before: Cell<u64>,
     highest: Cell<u64>,
 }
@@ -40,13 +40,13 @@ pub(super) async fn work(program: Program) {
         highest: Cell::default(),
     };
     program.records.admin.borrow_mut().is_recovering = true;
-    // A small node may never have room for a shard.
+    // A small node may never have the headroom for a shard.
     let has_keyspace = program.setup().has(Addition::History) && !program.setup().has_small_node;
     let keyspace = if has_keyspace { Some(Recovered::create(&program).await) } else { None };
     while revival::has_time() {
-        match keyspace.as_ref().filter(|_| rand::random_bool(0.75)) {
-            Some(keyspace) => Box::pin(keyspace.round()).await,
-            None => recovery.round().await,
+        match &keyspace {
+            Some(keyspace) if rand::random_bool(0.75) => Box::pin(keyspace.round()).await,
+            _ => recovery.round().await,
         }
         time::sleep(spread(&mut rand::rng(), 1_000, 30_000)).await;
     }
@@ -98,7 +98,8 @@ impl Recovery {
         self.highest.update(|highest| highest.max(index));
     }
 
-    /// Takes a group or the keyspace of the other clients too, for its sessions, TTLs and changes of members.
+    /// Takes a backup and verifies it. Also includes a group or the keyspace of the other workloads, to cover sessions,
+    /// TTLs and membership changes.
     async fn back_up(&self) -> Result<Backup> {
         let other = self.program.any_group();
         let acknowledged = [
@@ -169,7 +170,7 @@ impl Recovery {
         self.write().await;
     }
 
-    /// The writes up to `kept` must be there, and none after `last`. Returns whether any is gone.
+    /// Checks that all writes up to index `kept` are there, and none after `last`. Returns whether any write is gone.
     async fn check(&self, rule: &str, kept: u64, last: u64) -> bool {
         let page =
             insist("the listing", async || Ok(self.group.list("", ListOptions::default()).await?)).await;

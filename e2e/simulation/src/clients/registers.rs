@@ -17,12 +17,13 @@ const NS_PER_MS: u64 = 1_000_000;
 
 #[derive(Default)]
 pub(super) struct Registers {
-    /// By group. A call is recorded when it begins, because its client may be killed. None: it did not happen.
+    /// By group. A call is recorded when it begins, because its client may be killed. `None` marks a call that had no
+    /// effect.
     calls: BTreeMap<u32, Vec<Option<Operation>>>,
     stale_reads: Vec<StaleRead>,
     pub sightings: Vec<Sighting>,
     last_value: Value,
-    /// What a compare-and-set expects.
+    /// The last written value of each key, which the next compare-and-set expects.
     last_written: BTreeMap<(u32, Key), Value>,
 }
 
@@ -38,7 +39,7 @@ pub(super) struct Sighting {
 struct StaleRead {
     group: u32,
     index: u64,
-    /// It claims to have everything that was committed before this time.
+    /// The read claims to include everything that was committed before this time.
     complete_before: Ms,
 }
 
@@ -46,7 +47,7 @@ pub(super) fn name(group: &Place, key: Key) -> String {
     group.key(&format!("{DIRECTORY}.{key}"))
 }
 
-/// Some values do not fit into a small packet.
+/// Pads a value. Some values become too large for a small packet.
 fn encode(value: Value) -> Vec<u8> {
     format!("{value:<width$}", width = if value.is_multiple_of(23) { 2_000 } else { 20 }).into_bytes()
 }
@@ -82,14 +83,14 @@ pub(super) async fn operate(program: &Program, group: &Place, client: u32) {
     call(program, group, client, key, action).await;
 }
 
-/// Returns whether it was answered.
+/// Performs and records one call. Returns whether it was answered.
 pub(super) async fn call(program: &Program, group: &Place, client: u32, key: Key, action: Action) -> bool {
     let (id, registers) = (group.id(), &program.records.registers);
     let mut operation = Operation { client, key, action, invoked_ns: time::now() * NS_PER_MS, answer: None };
     let position = {
         let mut registers = registers.borrow_mut();
         let calls = registers.calls.entry(id).or_default();
-        calls.push(Some(operation).filter(|_| action.is_write()));
+        calls.push(action.is_write().then_some(operation));
         calls.len() - 1
     };
     let result = match action {
@@ -274,7 +275,7 @@ impl Registers {
         }
     }
 
-    /// Only the calls of one client may share a frame.
+    /// Checks that two clients never write a key at the same index. Only the calls of one client may share a frame.
     fn verify_indexes(&self, group: u32) {
         let mut writers = BTreeMap::new();
         for call in self.calls(group) {

@@ -1,4 +1,5 @@
-//! Numbers its plain writes, sends them in any order, and repeats them late and on other nodes.
+//! Checks exactly-once semantics: sends plain writes with sequence numbers in any order, and repeats them late and on
+//! other nodes.
 
 use super::{Place, Program};
 use crate::plan::{pick, spread};
@@ -38,7 +39,7 @@ pub(super) async fn work(program: Program) {
     }
 }
 
-/// The index of the write, if it has succeeded.
+/// Sends one numbered write to any node, and returns its index if it has succeeded.
 pub(super) async fn put(program: &Program, group: &Place, session: Session) -> Option<u64> {
     let request = |group_id| PutRequest {
         group_id,

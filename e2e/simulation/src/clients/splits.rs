@@ -9,11 +9,11 @@ use crate::trace::{self, require};
 use dtkv_client::v1::Session;
 use futures::future::{join_all, join3};
 
-/// A split without faults takes less.
+/// How long the keyspace is kept busy. A split without faults takes less.
 const BUSY_TIME: Ms = 5_000;
 const BUSY_PAUSE_MAX: Ms = 30;
 
-/// Whether further splits must succeed. A small node may never have room for them.
+/// Whether further splits must succeed. A small node may never have the headroom for them.
 pub(super) fn are_awaited(setup: &Setup) -> bool {
     setup.unborn.get() > 0 && (time::now() < FAULTS_END || !setup.has_small_node)
 }
@@ -37,7 +37,7 @@ pub(super) async fn run(program: Program) {
     }
 }
 
-/// Uses the keys that move, and those that stay.
+/// Loads the parent and the child of a split, so both the keys that move and those that stay.
 async fn keep_busy(program: Program, child: u32) {
     let halves = Vec::from_iter(program.setup().lineage(child).take(2).map(|id| program.place(id)));
     let operate = async |worker| {

@@ -1,12 +1,12 @@
-//! Writes steadily around each pause in the work of a thread. Its group has one voter, so no other node can hide what the
-//! pause has done to that one.
+//! Writes steadily around each stall of a background thread. The group has a single voter, so no other node can mask
+//! the effect of the stall.
 
 use super::{Program, noted};
 use crate::plan::WORK_END;
 use crate::time::{self, Ms};
 use crate::trace::{self, conditions};
 
-/// More than a checkpoint takes in one piece.
+/// More keys than a checkpoint writes in one piece.
 const KEYS: usize = 100;
 const VALUE_BYTES: usize = 1_000;
 const PAUSE: Ms = 500;

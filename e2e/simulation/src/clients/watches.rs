@@ -19,7 +19,7 @@ type LastState = (u32, Key, Cell<Option<Value>>);
 
 #[derive(Default)]
 pub(super) struct Watches {
-    /// A watch still runs while its task holds it too.
+    /// A watch is still running as long as its task holds a second reference.
     events: Vec<Rc<RefCell<Seen>>>,
     states: Vec<Weak<LastState>>,
 }
@@ -27,7 +27,7 @@ pub(super) struct Watches {
 #[derive(Default)]
 struct Seen {
     group: u32,
-    /// Each with the index after which it is complete. A new one begins when the history was lost.
+    /// Gapless runs of events, each with the index after which it is complete. A resync begins a new run.
     runs: Vec<(u64, Vec<Seeing>)>,
 }
 
@@ -45,21 +45,22 @@ impl Seen {
 
     fn add(&mut self, group: &Place, event: &Event) {
         let Some(key) = (0..KEYS).find(|key| registers::name(group, *key) == event.key) else { return };
-        let value = event.value.as_deref().filter(|_| event.kind == EventKind::Put).map(registers::decode);
+        let value =
+            if event.kind == EventKind::Put { event.value.as_deref().map(registers::decode) } else { None };
         let seeing = Seeing { index: event.index, key, value, prev_index: event.prev_index };
         self.runs.last_mut().expect("it has begun").1.push(seeing);
     }
 }
 
-/// One watch after the other. Some begin in the past, and some are read slowly.
+/// Runs one event watch after another. Some begin in the past, and some are read slowly.
 pub(super) async fn watch_events(program: Program) {
     loop {
         let group = program.any_group();
         let read = program.answered("a read before a watch", group.read(group.key(DIRECTORY)).await);
-        let from = read
-            .ok()
-            .filter(|_| rand::random())
-            .map(|read| read.index.saturating_sub(rand::random_range(0..50)));
+        let from = match read {
+            Ok(read) if rand::random::<bool>() => Some(read.index.saturating_sub(rand::random_range(0..50))),
+            _ => None,
+        };
         let builder = group.watch_events(group.key(DIRECTORY));
         let mut watch = if let Some(from) = from { builder.from(from + 1).start() } else { builder.start() };
         let Ok(begun) = noted("a watch", watch.begun().await) else {
@@ -182,7 +183,7 @@ pub(super) async fn catch_up(program: &Program) {
             let running = watches.events.iter().filter(|seen| Rc::strong_count(seen) > 1);
             running.filter(|seen| seen.borrow().group == id).map(|seen| seen.borrow().reached()).min()
         };
-        // Watches note only the changes of keys.
+        // These watches record only changes of the registers, not the creation of their directory.
         let has_changed = directory.update_index > directory.create_index;
         while let Some(reached) = slowest().filter(|at| has_changed && *at < directory.update_index) {
             trace::event(&format!("g{id}: a watch is at {reached} of {}", directory.update_index));

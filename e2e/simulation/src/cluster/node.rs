@@ -16,7 +16,7 @@ use tokio::sync::Notify;
 /// The parts of a node that has started.
 pub(crate) type Parts = (Service, Store, Transport, Engine);
 
-/// Puts a check in front of what a node receives from its peers.
+/// Wraps a node's inbound handler, to check the messages from its peers.
 pub(crate) type Tap = fn(Arc<dyn Inbound>, Arc<Disk>) -> Arc<dyn Inbound>;
 
 #[derive(Default)]
@@ -69,7 +69,7 @@ impl Node {
     }
 }
 
-/// On RocksDB, the threads of the engine do this.
+/// Monitors free disk space and reclaims it. On RocksDB, the threads of the engine do this.
 async fn watch_space(engine: Engine, disk: Arc<Disk>) {
     loop {
         time::sleep(500).await;

@@ -4,7 +4,7 @@
 use dtkv_node_base::planted::Mistake::{self, *};
 use dtkv_simulation::plan::suites;
 
-/// None if seeds should find it.
+/// Why ordinary seeds cannot find a mistake; `None` if they should.
 pub fn why_beyond_seeds(mistake: Mistake) -> Option<&'static str> {
     if suites::additions_for(mistake).is_some_and(|additions| !additions.is_empty()) {
         return Some("it needs an addition; `--planted` searches for it");
@@ -54,7 +54,7 @@ pub fn why_beyond_seeds(mistake: Mistake) -> Option<&'static str> {
     })
 }
 
-/// For a mistake that fewer than one seed in a hundred finds: what has to come together.
+/// The conditions that must coincide to expose a mistake which fewer than one seed in a hundred finds.
 pub fn why_rare(mistake: Mistake) -> Option<&'static str> {
     Some(match mistake {
         CallsTakenForAnswers | UnreachableLeaderStays => "calls that fail in one direction, even in a tunnel",

@@ -1,4 +1,4 @@
-//! Runs a seed in a process of its own. So no run depends on an earlier one, and a crash ends only that run.
+//! Runs each seed in its own process, so that no run depends on an earlier one, and a crash ends only that run.
 
 use anyhow::{Context, Result};
 use clap::ValueEnum;
@@ -35,7 +35,7 @@ impl Job {
         plan
     }
 
-    /// The options that repeat it.
+    /// The command-line options that reproduce this run.
     pub fn options(&self) -> String {
         let numbers = |faults: &Vec<usize>| faults.iter().map(usize::to_string).collect::<Vec<_>>().join(",");
         let mistakes: Vec<String> = self.mistakes.iter().map(|mistake| format!("{mistake:?}")).collect();
@@ -51,7 +51,7 @@ impl Job {
     }
 
     pub fn run(&self, detail: Detail) -> Result<Report> {
-        // Not by its path, where a new build may be by now.
+        // Use `/proc/self/exe`, because a new build may have replaced the file at this program's path.
         let mut command = Command::new(self.tuned_program.as_deref().unwrap_or("/proc/self/exe".as_ref()));
         command.args(self.options().split_whitespace()).args(["--worker", "--trace", &name_of(&detail)]);
         let output = command.stdout(Stdio::inherit()).output().context("start a process for a seed")?;
@@ -64,7 +64,7 @@ impl Job {
     }
 }
 
-/// Does work for the items on all cores, until it returns false for one.
+/// Runs `work` for the items on all cores, until it returns false for one.
 pub fn on_all_cores<T>(
     items: impl Iterator<Item = T> + Send,
     work: impl Fn(T) -> Result<bool> + Sync,

@@ -1,7 +1,7 @@
 //! Measures how many seeds it takes to find each planted mistake.
 //!
-//! The first seed runs with each mistake alone. Those that are left are rare, so later seeds run with all of them at once.
-//! If such a run fails, its mistakes are halved until one is left that breaks a rule by itself.
+//! The first seed runs with each mistake alone. The remaining mistakes are rare, so later seeds run with all of them at
+//! once. If such a run fails, bisection finds a mistake that breaks a rule by itself.
 
 use super::beyond::{why_beyond_seeds, why_rare};
 use super::job::{Job, on_all_cores};
@@ -41,13 +41,15 @@ pub fn find_planted(like: &Job) -> Result<bool> {
     Ok(has_found_all)
 }
 
-/// Prints a table in Markdown. Without names, it leaves out the mistakes beyond the seeds, and may miss rare ones.
-/// Returns whether it found all others, and no seed failed without a mistake.
+/// Searches for mistakes, and prints a table in Markdown. If none is named, searches for all that seeds can find, and
+/// tolerates missing the rare ones. Returns whether it has found all required mistakes, and no seed has failed without
+/// a mistake.
 pub fn find(like: &Job, named: &[Mistake], seeds: Range<u64>) -> Result<bool> {
     println!("| mistake | seeds | broken rule, or why none |\n|---|---|---|");
     let mut search = Search { like, first_seed: seeds.start, open: Vec::new(), passes: BTreeMap::new() };
     for &mistake in if named.is_empty() { Mistake::ALL } else { named } {
-        match why_beyond_seeds(mistake).filter(|_| named.is_empty()) {
+        let skip_reason = if named.is_empty() { why_beyond_seeds(mistake) } else { None };
+        match skip_reason {
             Some(why) => println!("| `{mistake:?}` | | {why} |"),
             None => search.open.push(mistake),
         }
@@ -89,7 +91,7 @@ impl Search<'_> {
             let failed = failures(std::mem::take(&mut jobs))?;
             self.run_without_mistakes(failed.iter().map(|(job, _)| job.seed))?;
             for (job, report) in failed.into_iter().filter(|(job, _)| self.passes[&job.seed]) {
-                // A run that has crashed does not report to which places it came.
+                // Suspect only mistakes whose code the run has reached. A run that has crashed does not report that.
                 let was_asked =
                     |it: &Mistake| report.asked.is_empty() || report.asked.contains(&(*it as usize));
                 let suspects: Vec<Mistake> = job

@@ -1,4 +1,4 @@
-//! Explains a failure, with the fewest faults that still cause it.
+//! Reports a failure, and shrinks it to the fewest faults that still cause it.
 
 use super::job::{Job, on_all_cores};
 use anyhow::Result;
@@ -8,12 +8,12 @@ use dtkv_simulation::time::show;
 use dtkv_simulation::trace::Detail;
 use parking_lot::Mutex;
 
-/// Prints nothing if no rule was broken.
+/// Prints the violation of a run, if any, and minimizes its faults if `shrinks` is set.
 pub fn explain(job: &Job, report: &Report, shrinks: bool) -> Result<()> {
     let Some(violation) = &report.violation else { return Ok(()) };
     println!("FAILED seed {} at {}: {}\n  {}", job.seed, show(violation.at), violation.rule, violation.what);
     println!("  to repeat it: e2e/simulate {}", job.options());
-    // Without a time, the run itself went wrong.
+    // A violation without a time means that the process of the run has failed.
     if !shrinks || violation.at == 0 {
         return Ok(());
     }
@@ -28,7 +28,7 @@ pub fn explain(job: &Job, report: &Report, shrinks: bool) -> Result<()> {
             found.lock().extend(fails.then_some((position, report)));
             Ok(!fails)
         })?;
-        // The first, so that the result does not depend on the number of cores.
+        // Take the first failing candidate, so that the result does not depend on the number of cores.
         let Some((position, report)) = found.into_inner().into_iter().min_by_key(|(position, _)| *position)
         else {
             return Ok(None);

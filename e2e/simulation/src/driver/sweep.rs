@@ -11,13 +11,14 @@ use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-/// One of so many seeds runs twice, and must have the same hash. The second run is never tuned.
+/// Determinism check: one in this many seeds runs twice, and must have the same hash. The second run never uses the
+/// tuned program.
 const REPEATED_ONE_IN: u64 = 32;
 /// This many seeds must take every rare path, and reach every condition of their additions.
 const SEEDS_FOR_ALL_PATHS: u64 = 100;
 const PROGRESS_SECONDS: f64 = 20.0;
 
-/// When a sweep ends, and what it must reach.
+/// When a sweep ends, and which coverage it must reach.
 #[derive(Clone, Copy)]
 pub struct Options {
     /// No seed begins after this time.
@@ -96,7 +97,7 @@ impl Totals {
     fn missed(&self, options: Options) -> Vec<&'static str> {
         let is_large = self.seeds >= SEEDS_FOR_ALL_PATHS;
         let mut required = Vec::new();
-        // These seeds neither restore nor destroy groups.
+        // Seeds with rebalancing neither restore nor destroy groups, so they cannot reach all paths.
         if is_large && !self.additions.contains_key(&Addition::Rebalancing) {
             required.extend(reach::all());
         }

@@ -1,9 +1,9 @@
-//! The process of one seed.
+//! The worker process that runs one seed, with a watchdog thread.
 //!
 //! Dependencies read the clock and ask for random numbers too: hash maps, `select!`, HTTP/2, UUIDs. So this program replaces
 //! `clock_gettime` and `getrandom` of the C library, and the product needs no seam for either.
 //!
-//! The tuned program has no atomic instructions. So the thread that watches the seed may only read what that one writes.
+//! The tuned program has no atomic instructions. So the watchdog may only read what the seed's thread writes.
 
 use super::job::Job;
 use anyhow::{Result, bail};
@@ -15,7 +15,8 @@ use rand::rngs::StdRng;
 use std::time::Duration;
 
 const STACK_BYTES: usize = 64 << 20;
-/// A tick that takes this many real seconds will never end. The checks of all histories run in the last one.
+/// A tick that takes this many real seconds counts as hung. The limit is high because the checks of all histories run
+/// in the last tick.
 const TICK_SECONDS_MAX: f64 = 60.0;
 
 pub fn run(job: Job, detail: Detail) -> Result<bool> {
@@ -36,7 +37,7 @@ pub fn run(job: Job, detail: Detail) -> Result<bool> {
         std::process::exit(0);
     })?;
     let (mut last, mut seconds) = (time::tick(), 0.0);
-    // The reader of a trace may take any time.
+    // No timeout while tracing: the reader of the output may block the run for any time.
     while (seconds < TICK_SECONDS_MAX || detail > Detail::None) && !thread.is_finished() {
         let waited = seconds_in_run_queue();
         std::thread::sleep(Duration::from_secs(1));
@@ -49,7 +50,8 @@ pub fn run(job: Job, detail: Detail) -> Result<bool> {
     bail!("a task loops or blocks at {}; --trace shows what came before", time::show(time::tick()))
 }
 
-/// How long the threads of this process have waited for a core. A busy machine must not fail a seed.
+/// How long the threads of this process have waited for a core. The watchdog subtracts that, so that a busy machine
+/// does not fail a seed.
 fn seconds_in_run_queue() -> f64 {
     let threads = std::fs::read_dir("/proc/self/task").into_iter().flatten().flatten();
     let waited = |thread: std::fs::DirEntry| {

@@ -1,4 +1,5 @@
-//! The disk of a node: two ordered maps in place of its databases. Each has its own durable prefix.
+//! The simulated disk of a node: two ordered maps in place of its RocksDB databases. Each has its own durable prefix of
+//! writes, and a crash loses some of the rest.
 
 mod database;
 mod volume;
@@ -19,9 +20,9 @@ use std::sync::Arc;
 use volume::Files;
 
 const TOTAL_BYTES: u64 = 100 << 30;
-/// Free on a full disk: less than the reserve, but enough for what the node still has to write.
+/// The free bytes of a full disk: less than the reserve, but enough for the writes that the node still has to make.
 const LOW_BYTES: u64 = 256 << 20;
-/// How often a stalled disk looks whether it may go on.
+/// How often a stalled operation polls for the end of its fault.
 const STALL_STEP: Ms = 50;
 
 /// One of the two databases.
@@ -41,7 +42,8 @@ impl Part {
 pub(crate) enum DiskFault {
     /// Each sync takes up to this much longer.
     Slow(Part, Ms),
-    /// Each sync of both databases takes this much longer. Unlike the other faults, it does not excuse the node from work.
+    /// Each fsync of both databases takes this much longer. Unlike with the other faults, the liveness checks still
+    /// expect the node to work.
     SlowSyncs(Ms),
     SyncsStall(Part),
     WritesStall(Part),
@@ -55,16 +57,16 @@ pub(crate) enum DiskFault {
 pub(crate) struct Content {
     databases: [Database; 2],
     format: u32,
-    /// None on a disk that never fills.
+    /// The model of the space that files take. `None` on a disk that never fills.
     files: Option<Files>,
 }
 
 /// A disk, which outlives the processes that use it.
 pub struct Disk {
     content: Mutex<Content>,
-    /// Each with the number of its fault.
+    /// The active faults, each with its number.
     pub(crate) faults: Mutex<Vec<(usize, DiskFault)>>,
-    /// That of the engine. A larger batch has writes that overtook others, unless it is a single one.
+    /// The engine's limit for a batch. A larger batch of several writes shows that some of them have overtaken others.
     pub(crate) batch_bytes_max: Mutex<usize>,
     sync_max: Ms,
     volume: Option<Volume>,
@@ -88,14 +90,16 @@ impl Disk {
         Disk::on(None, sync_max)
     }
 
-    /// Without a volume, the disk never fills, and bytes take no time.
+    /// An empty disk with the size and the bandwidth of `volume`. Without a volume, the disk never fills, and transfers
+    /// take no time.
     pub(crate) fn on(volume: Option<Volume>, sync_max: Ms) -> Disk {
         let content = Content { databases: Default::default(), format: 1, files: volume.map(Files::new) };
         let batch_bytes_max = Mutex::new(usize::MAX);
         Disk { content: Mutex::new(content), faults: Mutex::default(), batch_bytes_max, sync_max, volume }
     }
 
-    /// Opens the databases with this buffer for the log. The recovery writes the write-ahead file to a table.
+    /// Opens the databases, with a write buffer of this size for the log. Like RocksDB's recovery, it flushes the WAL
+    /// to a table.
     pub(crate) fn recover(&self, buffer_bytes: usize) -> io::Result<()> {
         self.files(Part::Log, |files, database| {
             files.buffer_bytes = buffer_bytes as u64;
@@ -103,7 +107,6 @@ impl Disk {
         })
     }
 
-    /// Its data format.
     pub fn format(&self) -> u32 {
         self.content.lock().format
     }
@@ -116,7 +119,7 @@ impl Disk {
         }
     }
 
-    /// What a snapshot of the volume would contain.
+    /// A crash-consistent copy, like a snapshot of the volume.
     pub(crate) fn copy(&self) -> Content {
         let mut copy = self.content.lock().clone();
         copy.crash();
@@ -127,7 +130,7 @@ impl Disk {
         *self.content.lock() = copy;
     }
 
-    /// Changes the state behind the back of the node, durably.
+    /// Corrupts the stored state durably, without the node's knowledge.
     pub(crate) fn damage(&self, op: &WriteOp) {
         self.database(Part::State, |database| {
             let sequence = database.write([op]);
@@ -146,7 +149,7 @@ impl Disk {
         self.faults.lock().iter().any(|(_, active)| fault(*active))
     }
 
-    /// What [`DiskFault::SlowSyncs`] adds to each sync.
+    /// The delay that [`DiskFault::SlowSyncs`] adds to each fsync.
     pub(crate) fn sync_delay(&self) -> Ms {
         let delay = |fault| if let DiskFault::SlowSyncs(delay) = fault { delay } else { 0 };
         self.faults.lock().iter().map(|(_, fault)| delay(*fault)).fold(0, Ms::max)
@@ -166,14 +169,14 @@ impl Disk {
         }
     }
 
-    /// Compacts both databases, as far as there is room for that.
+    /// Compacts both databases, as far as the free space allows.
     pub(crate) fn reclaim(&self) {
         for part in [Part::Log, Part::State] {
             let _ = self.files(part, |files, database| files.reclaim(part, database.live_bytes()));
         }
     }
 
-    /// Changes the files of a database, if the disk counts them.
+    /// Changes the files of a database, if the disk models them.
     fn files(
         &self,
         part: Part,
@@ -198,7 +201,7 @@ impl Disk {
         work(&mut self.content.lock().databases[part as usize])
     }
 
-    /// Waits while the disk has this fault, and may then fail.
+    /// Blocks while the disk has the fault `stall`, and then may return an injected I/O error.
     fn pass(&self, part: Part, stall: DiskFault) -> io::Result<()> {
         while self.has(|fault| fault == stall) {
             sleep(ms(STALL_STEP));
@@ -231,7 +234,8 @@ impl Databases for Disk {
         self.database(Part::of(family), |database| database.sequence)
     }
 
-    /// This disk has no memtables. The answer only lets crashes meet large writes that wait.
+    /// This disk has no write stalls. It pretends to be near one a tenth of the time, so that crashes meet large writes
+    /// that wait.
     fn is_near_write_stop(&self) -> bool {
         time::now() % 100 < 10
     }
@@ -257,7 +261,8 @@ impl Databases for Disk {
     }
 
     fn state_batch(&self, ops: &mut dyn Iterator<Item = WriteOp>) -> StateBatch<'_> {
-        // A checkpoint makes its records while they are collected here, so this is in the middle of its work.
+        // A checkpoint produces its records lazily while they are collected here, so a trap here pauses it in the
+        // middle.
         let ops: Vec<WriteOp> = ops.inspect(|_| traps::pass(Work::Checkpoint)).collect();
         Box::new(move || {
             self.pass(Part::State, DiskFault::WritesStall(Part::State))?;

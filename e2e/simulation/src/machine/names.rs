@@ -28,13 +28,13 @@ pub(super) fn resolver_of(process: ProcessId) -> Arc<Resolver> {
     RESOLVERS.with(|resolvers| resolvers.borrow_mut().entry(process).or_insert_with(new).clone())
 }
 
-/// A process that ends loses its cache.
+/// Drops the DNS cache of a process that has ended.
 pub(super) fn clear_cache(process: ProcessId) {
     RESOLVERS.with(|resolvers| resolvers.borrow_mut().remove(&process));
     network::with(|network| network.rules.resolved.retain(|[by, _]| *by != process));
 }
 
-/// Blocks, and fails with the texts of glibc.
+/// The simulated `getaddrinfo`. It blocks, and fails with the messages of glibc.
 fn lookup(name: &str) -> io::Result<Vec<SocketAddr>> {
     let node = (1..=u8::MAX.into()).find(|node| of(*node) == name).expect("the name of a node");
     let (pair, mut waited) = ([trace::running(), node], 0);

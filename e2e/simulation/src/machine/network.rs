@@ -1,4 +1,5 @@
-//! Connections in memory, which behave like TCP: ordered, with a window, and a lost packet is sent again later and later.
+//! In-memory connections that behave like TCP: ordered, with a window, and with exponential back-off for
+//! retransmissions of lost packets.
 
 mod links;
 mod rules;
@@ -23,7 +24,7 @@ use std::net::{IpAddr, SocketAddr};
 use std::task::Waker;
 use tokio::sync::mpsc;
 
-/// Linux waits this long before it sends a packet again, and then twice as long each time.
+/// The initial retransmission timeout of Linux. It doubles with each attempt.
 const RESEND_AFTER_MIN: Ms = 200;
 const RESEND_AFTER_MAX: Ms = 120_000;
 const SYN_RESEND_AFTER_MIN: Ms = 1_000;
@@ -52,18 +53,18 @@ pub(crate) struct Network {
     pub latency_max: Ms,
     pub links: Links,
     budgets: links::Budgets,
-    /// The sides of connections that have packets for a narrow link, in the order of their turns.
+    /// The round-robin queue of the connection sides that have packets for a narrow link.
     turns: VecDeque<(u64, usize)>,
     /// How many connections each process has opened to each other one.
     dialled: BTreeMap<[ProcessId; 2], u64>,
     listeners: BTreeMap<SocketAddr, Backlog>,
     connections: BTreeMap<u64, Connection>,
     opened: u64,
-    /// When to look at the first packet that a side of a connection has sent.
+    /// When to try to deliver the first packet that a side of a connection has sent, as (time, connection, side).
     due: BinaryHeap<Reverse<(Ms, u64, usize)>>,
 }
 
-/// Side 0 has dialled.
+/// A connection. Side 0 has dialled, and side 1 has accepted.
 struct Connection {
     processes: [ProcessId; 2],
     sides: [Side; 2],
@@ -71,7 +72,7 @@ struct Connection {
 
 #[derive(Default)]
 struct Side {
-    /// Packets that wait for a narrow link, each with the time that it takes afterwards.
+    /// Packets that wait for bandwidth on a narrow link, each with its latency once it is sent.
     queued: VecDeque<(Ms, Packet)>,
     awaits_turn: bool,
     /// Packets on their way to the other side, each with its earliest arrival.
@@ -80,7 +81,7 @@ struct Side {
     resend_after: Ms,
     /// When a narrow link is free again, in microseconds.
     free_at_us: u64,
-    /// What the other side has not read yet.
+    /// The bytes that the other side has not read yet.
     unread_bytes: usize,
     received: VecDeque<Bytes>,
     has_received_end: bool,
@@ -181,11 +182,12 @@ impl Network {
         }
     }
 
-    /// Lets narrow links carry the bytes of the last tick, which had this length. Connections take turns.
+    /// Transmits queued packets over narrow links, round-robin among connections, with the bandwidth of one tick of
+    /// length `tick`.
     pub fn transmit(&mut self, tick: Ms) {
         let Some(rate) = self.links.bytes_per_second else { return };
         self.budgets.refill(rate * tick / 1_000);
-        // Those that find no room are the first in the next tick.
+        // Connections that find no budget left go first in the next tick.
         let mut waiting = VecDeque::new();
         while let Some((id, side)) = self.turns.pop_front() {
             let Some(connection) = self.connections.get_mut(&id) else { continue };
@@ -223,7 +225,9 @@ impl Network {
 
     /// Delivers the packets that have arrived by the beginning of this tick.
     pub fn deliver(&mut self) {
-        while let Some(&Reverse((_, id, side))) = self.due.peek().filter(|first| first.0.0 <= time::tick()) {
+        while let Some(&Reverse((due_at, id, side))) = self.due.peek()
+            && due_at <= time::tick()
+        {
             self.due.pop();
             if let Some(again) = self.deliver_from(id, side) {
                 self.due.push(Reverse((again, id, side)));
@@ -231,7 +235,7 @@ impl Network {
         }
     }
 
-    /// Returns when to look again.
+    /// Delivers the packets of one side that are due, and returns when to try again.
     fn deliver_from(&mut self, id: u64, side: usize) -> Option<Ms> {
         let (now, connection) = (time::tick(), self.connections.get_mut(&id)?);
         let conditions = self.rules.conditions(Some(id), connection.processes, side);
@@ -263,7 +267,7 @@ impl Network {
         again
     }
 
-    /// A random open connection of a process, and who has dialled whom. New ones are more likely.
+    /// A random open connection of a process, with its (dialling, accepting) processes. Prefers the newest.
     pub fn pick(&self, process: ProcessId, rng: &mut SmallRng) -> Option<(u64, [ProcessId; 2])> {
         let open = self.connections.iter().rev().filter(|(_, connection)| {
             connection.processes.contains(&process) && connection.sides.iter().all(|side| !side.is_closed)

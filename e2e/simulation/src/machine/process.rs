@@ -1,5 +1,5 @@
-//! A process: a runtime of its own, with a paused clock. So a pause is simply a runtime that does not run, and a kill drops
-//! all its tasks, including those of libraries.
+//! A simulated process: a Tokio runtime of its own, with a paused clock. To pause the process, the simulation does not
+//! run its runtime. To kill it, the simulation drops all its tasks, including those of libraries.
 
 use crate::time::{self, Ms};
 use crate::trace::{self, ProcessId, conditions};
@@ -8,7 +8,7 @@ use tokio::runtime::{Builder, LocalOptions, LocalRuntime};
 pub(crate) struct Process {
     id: ProcessId,
     runtime: LocalRuntime,
-    /// Its clock is behind after a pause.
+    /// The time up to which the process has run. After a pause, it is behind the present.
     ran_until: Ms,
 }
 
@@ -25,7 +25,7 @@ impl Process {
         self.runtime.spawn_local(task);
     }
 
-    /// Runs it from the beginning of the tick until this time. Returns false if it has aborted.
+    /// Runs the process from the beginning of the tick until `end`. Returns false if it has aborted.
     pub fn run_until(&mut self, end: Ms) -> bool {
         let tick = end - time::tick();
         let times = [std::mem::replace(&mut self.ran_until, end), time::tick(), end];
@@ -43,18 +43,18 @@ impl Process {
         !trace::run_as(self.id, || self.runtime.block_on(run)).1
     }
 
-    /// Looks at its state between two ticks, by its own clock.
+    /// Calls a function between two ticks, in the context of the process and with its clock.
     pub fn inspect<T>(&self, look: impl FnOnce() -> T) -> T {
         let _entered = self.runtime.enter();
         trace::run_as(self.id, look).0
     }
 
-    /// Whether it has run in the last tick.
+    /// Whether the process has run in the last tick.
     pub fn is_current(&self) -> bool {
         self.ran_until == time::tick()
     }
 
-    /// Ends it at once. `parts` is what the caller holds of it.
+    /// Kills the process. `parts` are the caller's handles into it, which are dropped in its context.
     pub fn kill<T>(self, parts: T) {
         trace::run_as(self.id, || {
             trace::abort();

@@ -1,4 +1,4 @@
-//! The threads of simulated processes. Each has a stack of its own, and runs as a task until it blocks.
+//! The threads of simulated processes, as stackful coroutines. Each runs as a task until it blocks.
 
 use generator::{Generator, Gn};
 use std::cell::{Cell, RefCell};
@@ -11,14 +11,14 @@ const STACK_WORDS: usize = 128 << 10;
 
 type Work = Box<dyn FnOnce() + Send>;
 
-/// Runs one work after the other, and yields whether the present one has ended.
+/// A coroutine that runs one closure after another, and yields whether the current one has finished.
 type Stack = Generator<'static, (), bool>;
 
 thread_local! {
-    /// A new stack costs more than most work.
+    /// A pool of idle coroutines, because allocating a stack costs more than most work.
     static SPARE: ManuallyDrop<RefCell<Vec<Stack>>> = ManuallyDrop::default();
     static NEXT_WORK: Cell<Option<Work>> = const { Cell::new(None) };
-    /// Of the task whose thread is running. None while that thread is being killed.
+    /// The waker of the task whose thread is running. `None` while that thread is being killed.
     static WAKER: RefCell<Option<Waker>> = const { RefCell::new(None) };
 }
 
@@ -68,7 +68,7 @@ impl Drop for Thread {
 
 fn serve() -> bool {
     loop {
-        // The hook has reported a panic already.
+        // The panic hook has already reported any panic.
         let _ = catch_unwind(AssertUnwindSafe(NEXT_WORK.take().expect("a stack is resumed with work")));
         suspend(true);
     }

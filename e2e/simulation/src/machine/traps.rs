@@ -1,15 +1,16 @@
-//! Lets a pause begin inside the work of a thread. Work takes no time, so any other pause falls between two pieces of it.
+//! Failpoints that pause a process in the middle of a thread's work. Work takes no simulated time, so any other pause
+//! falls between two pieces of work.
 
 use crate::time::{self, Ms};
 use crate::trace::{self, ProcessId};
 use std::cell::RefCell;
 
-/// Where a thread is.
+/// The kind of place at which a trap can catch a thread.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Work {
     /// In the middle of a piece of a checkpoint, or of another write of state.
     Checkpoint,
-    /// At its start, or at a `planted::pause`.
+    /// At the start of a thread, or at a `planted::pause`.
     Other,
 }
 
@@ -17,11 +18,11 @@ pub(crate) enum Work {
 pub(crate) struct Trap {
     pub node: ProcessId,
     pub work: Work,
-    /// It waits no longer.
+    /// The trap expires at this time.
     pub until: Ms,
     /// The length of a tick.
     pub tick: Ms,
-    /// The number of its fault.
+    /// The number of the fault that has set the trap.
     pub fault: usize,
     pub lasts: Ms,
 }
@@ -40,7 +41,7 @@ pub(crate) fn take_sprung() -> Vec<Trap> {
     SPRUNG.take()
 }
 
-/// If a trap waits here, holds the calling thread until its process runs in a later tick.
+/// If a trap is set for this place, blocks the calling thread until its process runs in a later tick.
 pub(super) fn pass(work: Work) {
     if !super::threads::may_block() {
         return;

@@ -1,7 +1,8 @@
-//! Starts copies of disks beside their originals.
+//! Starts clones, nodes on copied disks, beside their originals.
 //!
-//! A clone whose original is down or cut off looks like a node that has moved, and rightly takes its place. So clones start
-//! only while nothing is wrong, and are removed if a fault comes before they are refused. After that, any fault may strike.
+//! A clone whose original is down or cut off looks like a node that has moved, and rightly takes over its identity. So
+//! clones start only while there is no fault, and are removed if a fault begins before they are fenced. After that, any
+//! fault may strike.
 
 use crate::cluster::{Cluster, Machine};
 use crate::machine::network::{self, ProcessSet};
@@ -28,7 +29,7 @@ pub(super) struct Clones {
 struct Restart {
     fault: usize,
     nodes: ProcessSet,
-    /// None once they are down.
+    /// When to kill the originals; `None` once they are down.
     down_at: Option<Ms>,
     up_at: Ms,
 }
@@ -45,7 +46,7 @@ impl Clones {
             && cluster.clones().next().is_none()
     }
 
-    /// Clones this node, and at times others. Returns what was done.
+    /// Clones this node, and sometimes others. Returns a description of the fault.
     pub fn start(&mut self, cluster: &mut Cluster, node: ProcessId, fault: &Fault) -> Option<String> {
         if !self.may_start(cluster) {
             return None;

@@ -5,7 +5,7 @@ use crate::plan::spread;
 use crate::time::{self, Ms};
 use crate::trace::{self, ProcessId, reach};
 
-/// The number under which it keeps nodes down.
+/// The fault number under which lost nodes are kept down.
 const HOLD: usize = usize::MAX;
 const STEPS: [&str; 3] = [reach::BACKUP_BEGUN, reach::SEED_BEGUN, reach::SEED_CHECKED];
 

@@ -23,7 +23,7 @@ pub(super) fn shape(node: ProcessId, nodes: ProcessSet, rng: &mut SmallRng) -> V
         6 => vec![(own.with(set(&left[1..])), set(right).with(set(&left[..1])).with(clients))],
         // A bridge: only this node reaches both sides.
         7 => vec![(set(left), set(right))],
-        // A star: it is the only one that any other reaches.
+        // A star: the other nodes reach only this one.
         8 => vec![(others, others)],
         // A chain: each reaches only its neighbours.
         9 => {

@@ -1,8 +1,9 @@
-//! Starts a node from an earlier copy of its disk.
+//! Rolls back a node's disk: restarts the node from an earlier copy.
 //!
-//! Only its peers can notice that, and only one node at a time may have forgotten what it promised. So the other faults
-//! pause from shortly before the start until the node has greeted its peers. Its loss matters most if one
-//! peer has missed the last entries and another one is down, so half of these faults arrange that.
+//! Only the node's peers can detect that, and only one node at a time may have forgotten its votes and
+//! acknowledgements. So the other faults pause from shortly before the restart until the node has greeted its peers.
+//! The rollback matters most if one peer has missed the last entries and another one is down, so half of these faults
+//! arrange that.
 
 use crate::checks::Replicas;
 use crate::cluster::Cluster;
@@ -17,7 +18,7 @@ const QUIET_AFTER: Ms = 3_000;
 /// The copy is thrown away if the cluster does not become quiet within this time.
 const WAIT_MAX: Ms = 40_000;
 
-/// The number under which it keeps nodes down. Those of other faults begin at 1.
+/// The fault number under which this module keeps nodes down. Those of planned faults begin at 1.
 const HOLD: usize = 0;
 
 enum Step {
@@ -29,7 +30,7 @@ enum Step {
 
 #[derive(Default)]
 pub(super) struct OlderCopy {
-    /// What is still to be done with which node, and when.
+    /// The pending steps, each with its time and its node.
     steps: Vec<(Ms, ProcessId, Step)>,
     /// The node, its copy, and when to restore it.
     taken: Option<(ProcessId, Content, Ms)>,
@@ -45,7 +46,8 @@ impl OlderCopy {
         })
     }
 
-    /// Returns whether no other fault may begin.
+    /// Runs the steps that are due, and schedules the rollback once the cluster is quiet. Returns true while no other
+    /// fault may begin.
     pub fn restore_if_due(&mut self, cluster: &mut Cluster, replicas: &Replicas, is_quiet: bool) -> bool {
         let now = time::tick();
         for (_, node, step) in self.steps.extract_if(.., |(at, ..)| *at <= now) {

@@ -1,4 +1,4 @@
-//! Begins one fault.
+//! Injects one fault.
 
 use super::{WAIT_MAX, links};
 use crate::checks::Replicas;
@@ -31,7 +31,8 @@ pub(super) struct Strike<'a> {
 }
 
 impl<'a> Strike<'a> {
-    /// Chooses a group and a node: mostly the one that has had the moment of the fault, or else the leader.
+    /// Chooses the group and the node to strike. Prefers the node on which the fault's trigger event has occurred
+    /// (`moment`), and then the leader.
     pub fn new(
         cluster: &'a mut Cluster,
         replicas: &'a Replicas,
@@ -45,13 +46,19 @@ impl<'a> Strike<'a> {
             pick_group(&mut rng, setup.groups())
         };
         let any = rng.random_range(1..=setup.configs.len());
-        let (moment, leader) = (moment.filter(|_| rng.random_bool(0.7)), replicas.leader(group));
-        let leader = leader.filter(|_| rng.random_bool(0.5) || fault.kind == Kind::LeaderDeath);
-        let node = moment.or(leader).unwrap_or(any);
+        let triggered = match moment {
+            Some(node) if rng.random_bool(0.7) => Some(node),
+            _ => None,
+        };
+        let leader = match replicas.leader(group) {
+            Some(node) if rng.random_bool(0.5) || fault.kind == Kind::LeaderDeath => Some(node),
+            _ => None,
+        };
+        let node = triggered.or(leader).unwrap_or(any);
         Strike { cluster, node, group, replicas, fault, rng }
     }
 
-    /// Returns what was done; None if nothing could be.
+    /// Injects the fault and returns its description, or `None` if it is not possible now.
     pub fn begin(&mut self) -> Option<String> {
         let (node, group, lasts) = (self.node, self.group, self.fault.lasts);
         let (own, all): (_, ProcessSet) =
@@ -190,8 +197,10 @@ impl<'a> Strike<'a> {
     }
 
     fn add_rules(&self, routes: &[Route], effect: Effect) -> String {
-        for route in routes.iter().filter(|_| effect == Effect::Refused) {
-            if let Route::Dialled(from, to) = route {
+        for route in routes {
+            if effect == Effect::Refused
+                && let Route::Dialled(from, to) = route
+            {
                 network::with(|network| network.reset_dialled(*from, *to));
             }
         }
@@ -214,7 +223,8 @@ impl<'a> Strike<'a> {
         self.kill(nodes, "without power")
     }
 
-    /// Only new connections need a lookup, so it also restarts some nodes. The others must dial them by their known addresses.
+    /// Injects a DNS fault. Only new connections need a lookup, so this also restarts some nodes. The other processes
+    /// must dial them at their cached addresses.
     fn disturb_lookups(&mut self, nodes: ProcessSet, effect: Effect) -> String {
         let own = ProcessSet::of(self.node);
         let everybody = nodes.with(CLIENTS.into_iter().chain([ADMIN]).collect());
@@ -230,7 +240,7 @@ impl<'a> Strike<'a> {
         format!("{processes} paused")
     }
 
-    /// Makes a pause wait for a thread, mostly on the node that gets the steady writes.
+    /// Sets a trap that pauses a node in the work of a thread, mostly on the node that gets the steady writes.
     fn set_trap(&mut self) -> Option<String> {
         let (records, &Fault { number, lasts, .. }) = (&self.cluster.records, self.fault);
         let (_, lone_voter) = records.setup.lone_group()?;
@@ -267,7 +277,8 @@ impl<'a> Strike<'a> {
         format!("the disk of {nodes}: {fault:?}")
     }
 
-    /// Removes the record of a tree node. Once in a run, so that a majority always has the right state.
+    /// Corrupts a replica by removing the record of a tree node. Happens only once in a run, so that a majority always
+    /// has the right state.
     fn damage(&mut self) -> Option<String> {
         let is_first = !self.cluster.nodes().any(|(_, machine)| machine.damaged.is_some());
         let (machine, (from, to)) =

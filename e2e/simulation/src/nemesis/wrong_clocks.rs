@@ -1,4 +1,4 @@
-//! Remembers when a wall clock was wrong, and derives what a history still promises about times.
+//! Tracks when a wall clock was wrong, and derives which guarantees about timestamps a history still gives.
 //!
 //! In a calm cluster the other nodes outvote a wrong clock. Otherwise it may *misdate* entries, until it is corrected.
 
@@ -13,13 +13,13 @@ const REMEMBERED_FOR: Ms = 15_000;
 /// A journal cannot distinguish a smaller error from the time that its group clock has lost in restarts.
 const EVIDENT_FROM: Ms = 4 * WORK_END;
 
-/// Only seeds with additions keep it up to date.
+/// The periods of clock skew. Only seeds with additions keep this up to date.
 #[derive(Clone, Copy, Default)]
 pub(crate) struct WrongClocks {
     last_wrong: Option<Ms>,
     /// The first and the last time at which a clock may have misdated entries.
     misdating: Option<(Ms, Ms)>,
-    /// The largest error of such a clock that need not be evident.
+    /// The largest error of a misdating clock that was too small for a journal to detect.
     hidden_error: Ms,
 }
 
@@ -44,7 +44,7 @@ impl WrongClocks {
         self.last_wrong.is_none()
     }
 
-    /// Whether another wrong clock would be the only one that any node knows of.
+    /// Whether all nodes have forgotten the last wrong clock, so that a new one would be the only one.
     pub(super) fn are_forgotten(self, now: Ms) -> bool {
         self.last_wrong.is_none_or(|at| at + REMEMBERED_FOR < now)
     }
@@ -59,7 +59,7 @@ impl WrongClocks {
         self.misdating.is_none_or(|(_, until)| until + MARGIN < at)
     }
 
-    /// Whether the times of changes between these two may be uncertain.
+    /// Whether the timestamps of changes between `from` and `to` may be uncertain.
     pub fn may_affect(self, from: Ms, to: Ms) -> bool {
         let is_before = self.misdating_from().is_some_and(|first| to.saturating_add(MARGIN) < first);
         self.hidden_error > 0 || !(is_before || self.are_corrected_at(from))

@@ -1,4 +1,5 @@
-//! What `--with` adds to a seed. All of it is drawn from numbers of its own, so a seed without additions keeps its course.
+//! *Additions*: the optional conditions and workloads that `--with` adds to a seed. They draw from separate random
+//! streams, so they do not change the run of a seed without them.
 
 use super::setup::lasting_keyspace;
 use super::{FAULTS_BEGIN, FAULTS_FREEZE, Fault, Kind, Setup, pick, rebalancing, spread};
@@ -13,16 +14,16 @@ use rand::seq::SliceRandom;
 use rand::{RngExt, SeedableRng};
 use std::ops::Range;
 
-/// Separates the numbers of the additions from those of the seed.
+/// Separates the random streams of the additions from that of the seed.
 const STREAM: u64 = 0xadd1_7105 << 32;
-/// Separates the choice of additions from all other numbers of the seed.
+/// Separates the choice of additions from all other random streams of the seed.
 const MIX_STREAM: u64 = 0x0313_c7ed << 32;
 const ROUND_TRIPS: [Ms; 6] = [50, 150, 250, 300, 400, 400];
 const BYTES_PER_MEGABIT: u64 = 125_000;
 /// The lowest value that nodes accept for their queues. The largest request fits.
 const QUEUE_BYTES_MIN: ByteSize = ByteSize::mib(8);
 const FEW_WATCHES: u32 = 200;
-/// The slowest clock loses so many millionths. The product asks for "nearly the same rate".
+/// The largest clock drift, in ppm. The product asks for "nearly the same rate".
 const DRIFT_MAX: u64 = 10_000;
 const GROWN_SHARDS: u32 = 8;
 const SPLIT_INTERVAL: Ms = 38_000;
@@ -63,7 +64,8 @@ pub enum Addition {
 }
 
 impl Addition {
-    /// Those that go with all others. The rebalancer needs its own sizes of memory, and may move any group.
+    /// The additions that can be combined freely. Rebalancing cannot, because it needs its own memory sizes, and may
+    /// move any group.
     fn mixable() -> Vec<Addition> {
         Addition::value_variants().iter().copied().filter(|it| *it != Addition::Rebalancing).collect()
     }
@@ -94,7 +96,7 @@ impl Addition {
         chosen
     }
 
-    /// Its own, so that it chooses the same beside other additions.
+    /// The addition's own random stream, so that it makes the same choices in any combination.
     fn rng(self, seed: u64) -> SmallRng {
         SmallRng::seed_from_u64(seed ^ STREAM ^ ((self as u64 + 1) << 56))
     }
@@ -129,7 +131,8 @@ pub(super) fn change_setup(setup: &mut Setup, additions: &[Addition]) {
     }
 }
 
-/// `usual_delay` is what a packet may take on any link. It counts towards the round trip.
+/// Spreads the processes over regions with long round trips. `usual_delay`, the latency of any link, counts towards the
+/// round trip.
 fn lengthen(links: &mut Links, usual_delay: Ms, rng: &mut SmallRng) {
     links.round_trip = pick(rng, &ROUND_TRIPS);
     links.delay = (links.round_trip / 2).saturating_sub(usual_delay);
@@ -139,7 +142,7 @@ fn lengthen(links: &mut Links, usual_delay: Ms, rng: &mut SmallRng) {
     }
 }
 
-/// In half of the seeds the disks differ so little that they are full at about the same time.
+/// Gives the nodes small disks. In half of the seeds they differ so little that they are full at about the same time.
 fn shrink_disks(setup: &mut Setup, rng: &mut SmallRng) {
     let least = rng.random_range(16 << 20..=24 << 20);
     let most = pick(rng, &[least + (64 << 10), 64 << 20]);
@@ -148,13 +151,14 @@ fn shrink_disks(setup: &mut Setup, rng: &mut SmallRng) {
         bytes_per_second: spread(rng, 5, 200) * 1_000_000,
     };
     setup.volumes = setup.nodes().map(volume).collect();
-    // The rules for progress do not allow for snapshots of a minute.
+    // The liveness checks do not allow for snapshots that take a minute.
     for config in &mut setup.configs {
         config.raft.snapshot_bytes_per_second = Config::default().raft.snapshot_bytes_per_second;
     }
 }
 
-/// Makes room for large requests. Without them, nodes get so little memory that writes soon wait for a late checkpoint.
+/// Raises the limits of memory and queues for large requests. Without large requests, nodes get so little memory that
+/// writes soon wait for a late checkpoint.
 fn fit_limits(setup: &mut Setup) {
     let has_large_requests = setup.has(Addition::LargeRequests);
     setup.has_small_node = false;
@@ -162,13 +166,16 @@ fn fit_limits(setup: &mut Setup) {
         config.node.memory_bytes = Some(ByteSize::mib(if has_large_requests { 256 } else { 16 }));
         let (engine, peers) = (&mut config.engine, &mut config.peers);
         let queues = [&mut engine.queue_bytes_max, &mut peers.queue_bytes_max, &mut peers.append_bytes_max];
-        for queue in queues.into_iter().filter(|_| has_large_requests) {
-            *queue = QUEUE_BYTES_MIN.max(*queue);
+        for queue in queues {
+            if has_large_requests {
+                *queue = QUEUE_BYTES_MIN.max(*queue);
+            }
         }
     }
 }
 
-/// Gives nodes the least memory for connections, so that few calls fill it, and room for the values that are read.
+/// Gives nodes the lowest limit for bytes in flight, so that few calls reach it, and enough memory for the values that
+/// are read.
 fn fit_bursts(setup: &mut Setup) {
     if std::mem::take(&mut setup.has_small_node) {
         setup.configs[0].node.memory_bytes = setup.configs[1].node.memory_bytes;
@@ -178,14 +185,15 @@ fn fit_bursts(setup: &mut Setup) {
     }
 }
 
-/// A sync takes only a few batches. With the smallest ones, a slow disk would write less than the light load needs.
+/// Raises the batch size. One fsync covers only a few batches, so with the smallest ones a slow disk would write less
+/// than the light load needs.
 fn fit_slow_syncs(setup: &mut Setup) {
     for config in &mut setup.configs {
         config.engine.batch_bytes_max = ByteSize(64 << 10).max(config.engine.batch_bytes_max);
     }
 }
 
-/// Gives nodes little room for calls and watches, and enough for the answers that a keyspace may remember.
+/// Gives nodes low limits for calls and watches, and enough memory for a keyspace's deduplication cache.
 fn fit_greedy(setup: &mut Setup) {
     fit_bursts(setup);
     for config in &mut setup.configs {
@@ -227,10 +235,14 @@ pub(crate) fn split_time(shard: u32) -> Ms {
     Ms::from(shard) * SPLIT_INTERVAL
 }
 
-/// Copies of some faults, which wait for the steps of the splits.
+/// Copies of some planned faults, each triggered by a step of a split.
 fn faults_in_splits(setup: &Setup, faults: &[Fault]) -> Vec<Fault> {
-    let (mut rng, mut added) = (Addition::Splits.rng(setup.seed), Vec::new());
-    for shard in (1..GROWN_SHARDS).filter(|_| setup.has(Addition::Splits)) {
+    let mut added = Vec::new();
+    if !setup.has(Addition::Splits) {
+        return added;
+    }
+    let mut rng = Addition::Splits.rng(setup.seed);
+    for shard in 1..GROWN_SHARDS {
         for _ in 0..pick(&mut rng, &[0, 0, 1, 1, 2, 3]) {
             let awaits = Some(pick(&mut rng, &conditions::SPLIT_STEPS).0);
             let Fault { kind, lasts, .. } = faults[rng.random_range(0..faults.len())];
@@ -282,13 +294,14 @@ fn faults_of(addition: Addition, setup: &Setup) -> Vec<Fault> {
     faults
 }
 
-/// Adds the faults of the additions. Most seeds also lose many others, because the new rules need calm times.
+/// Adds the faults of the additions. In most seeds, also drops many of the other faults, because the checks of
+/// additions need calm periods.
 pub(super) fn change_faults(setup: &Setup, faults: &mut Vec<Fault>) {
     if setup.additions.is_empty() {
         return;
     }
     let mut rng = SmallRng::seed_from_u64(setup.seed ^ STREAM);
-    // Few rules of these need them.
+    // The fractions of the faults to keep. Few checks of `History` and `Rebalancing` need calm periods.
     let parts = match setup.additions[..] {
         [Addition::History | Addition::Rebalancing] => [0.2, 1.0, 1.0],
         _ => [0.05, 0.2, 1.0],
@@ -299,7 +312,7 @@ pub(super) fn change_faults(setup: &Setup, faults: &mut Vec<Fault>) {
     faults.extend(in_splits);
     // The only voter of a group cannot recover from an older copy.
     faults.retain(|fault| fault.kind != Kind::OlderCopy || setup.lone_group().is_none());
-    // The history promises its times only while a single clock is wrong.
+    // The history guarantees its timestamps only while at most one clock is wrong.
     for fault in faults.iter_mut().filter(|it| it.kind == Kind::ClockJump && setup.has(Addition::History)) {
         fault.kind = Kind::WrongClock;
     }

@@ -1,5 +1,5 @@
-//! The faults of a seed. It first chooses which kinds are on and how often they strike, because a run with all of them at
-//! once mostly tests the outage.
+//! The fault schedule of a seed, by swarm testing: the seed first chooses which kinds of faults are enabled and how
+//! often they strike. A run with all of them at once would mostly test a total outage.
 
 use super::{FAULTS_BEGIN, FAULTS_END, FAULTS_FREEZE, Setup, pick, spread};
 use crate::time::Ms;
@@ -42,7 +42,7 @@ pub(crate) enum Kind {
     RecreateGroup,
     SwitchFormat,
     LessMemory,
-    /// Only as an addition, like the following.
+    /// This kind and the following ones occur only with additions.
     LargeRequest,
     PauseInWork,
     NoDial,
@@ -53,7 +53,7 @@ pub(crate) enum Kind {
     SlowLookups,
     FailingLookups,
     Clones,
-    /// A node is to have no replicas for some time.
+    /// Drains the replicas of a node for some time.
     DrainReplicas,
     RequestReplicas,
 }
@@ -104,7 +104,7 @@ const LASTING: [Kind; 9] = [
 ];
 const LASTING_BEFORE: Ms = 6_000;
 
-/// Moments that are too short to be hit by chance.
+/// The trigger events for faults: moments that are too short to be hit by chance.
 const MOMENTS: [&str; 8] = [
     reach::SNAPSHOT_BEGUN,
     reach::SNAPSHOT_BEGUN,
@@ -116,17 +116,17 @@ const MOMENTS: [&str; 8] = [
     reach::PEER_LOST,
 ];
 
-/// One fault. Whom it strikes is chosen when it begins.
+/// One planned fault. Its victims are chosen when it begins.
 #[derive(Clone, Debug)]
 pub struct Fault {
-    /// Its position in the plan, from 1.
+    /// The position in the plan, from 1.
     pub number: usize,
     pub(crate) kind: Kind,
     pub(crate) begins: Ms,
     pub(crate) lasts: Ms,
-    /// It waits for this moment, and then mostly strikes the node that has it.
+    /// The trigger event that the fault waits for. It then mostly strikes the node on which the event has occurred.
     pub(crate) awaits: Option<&'static str>,
-    /// Its own, so that it stays the same when other faults are left out.
+    /// The fault's own seed, so that it stays the same when shrinking leaves out other faults.
     pub(crate) seed: u64,
 }
 
@@ -146,7 +146,7 @@ pub(super) fn choose(setup: &Setup, rng: &mut SmallRng) -> Vec<Fault> {
     }
     let (gap, lasts_max) = (pick(rng, &[2_000, 4_000, 8_000, 16_000]), pick(rng, &[4_000, 16_000, 32_000]));
     let waiting = pick(rng, &[0.0, 0.3, 0.6]);
-    // The rules for progress and TTLs need faults that last, and that others do not cover.
+    // The checks of liveness and TTLs need faults that last long, and that others do not mask.
     let long = if gap >= 8_000 { pick(rng, &[0.0, 0.6]) } else { 0.0 };
     let (mut faults, mut begins) = (Vec::new(), FAULTS_BEGIN);
     while begins < FAULTS_FREEZE - LASTING_BEFORE {
@@ -157,7 +157,8 @@ pub(super) fn choose(setup: &Setup, rng: &mut SmallRng) -> Vec<Fault> {
             3..12 => spread(rng, 16, 1_000),
             _ => spread(rng, 1_000, lasts_max),
         };
-        let awaits = Some(pick(rng, &MOMENTS)).filter(|_| rng.random_bool(waiting));
+        let moment = pick(rng, &MOMENTS);
+        let awaits = rng.random_bool(waiting).then_some(moment);
         faults.push(Fault {
             number: faults.len() + 1,
             kind: pick(rng, &kinds),

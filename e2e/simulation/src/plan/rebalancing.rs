@@ -36,7 +36,7 @@ pub(super) fn change_setup(setup: &mut Setup, rng: &mut SmallRng) {
     setup.ballast_keys = setup.ballast_keys.min(BALLAST_KEYS_MAX);
     setup.has_small_node = true;
     setup.has_few_voters = rng.random_bool(0.25);
-    // These choose members themselves, destroy groups, or need a node that never answers.
+    // Turn off the workloads that choose members themselves, destroy groups, or need a node that never answers.
     setup.has_disasters = false;
     setup.has_passing_keyspace = false;
     setup.holds_format = false;
@@ -63,7 +63,8 @@ pub(super) fn change_faults(faults: &mut Vec<Fault>, rng: &mut SmallRng) {
     }
 }
 
-/// Strikes a node that has just got a learner. With less memory, the plan for that learner is wrong.
+/// A fault for a node that has just got a learner. If it lowers the node's memory, the plan for that learner becomes
+/// wrong.
 fn fault_for_learner(begins: Ms, rng: &mut SmallRng) -> Fault {
     let (kind, lasts) = match rng.random_bool(0.6) {
         // Longer than a driver waits for an unloaded learner.

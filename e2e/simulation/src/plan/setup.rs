@@ -30,7 +30,7 @@ pub enum Load {
 pub struct Setup {
     pub(crate) seed: u64,
     pub(crate) load: Load,
-    /// How long a process runs before the others get their turn.
+    /// The time slice: how long a process runs before the next one does.
     pub(crate) tick: Ms,
     pub(crate) latency_max: Ms,
     pub(crate) sync_max: Ms,
@@ -40,9 +40,10 @@ pub struct Setup {
     pub(crate) layout: Vec<Vec<u64>>,
     /// A keyspace that exists from the start. Its shards take the place of numbered groups.
     pub(crate) keyspace: Option<Keyspace>,
-    /// How many of its shards have yet to come from splits.
+    /// The number of the keyspace's shards that splits have yet to create.
     pub(crate) unborn: Cell<u32>,
-    /// Whether a further keyspace is created and destroyed. Without the first one, the catalog is created under faults.
+    /// Whether a further keyspace is created and destroyed. If `keyspace` is `None`, the catalog is then created under
+    /// faults.
     pub(crate) has_passing_keyspace: bool,
     /// Whether the nodes stay on the first data format until a fault releases them.
     pub(crate) holds_format: bool,
@@ -50,22 +51,22 @@ pub struct Setup {
     pub(crate) has_small_node: bool,
     /// Whether a change of members may leave one or two voters. Then no fault destroys what a disk has stored.
     pub(crate) has_few_voters: bool,
-    /// A lower limit for the sessions of a group, and for the answers in each. Not in earlier data formats, whose rules
-    /// can apply a write twice after an eviction.
+    /// A lower limit for the sessions of a group, and for the answers in each. Never set with the first data format,
+    /// whose rules can apply a write twice after an eviction.
     pub(crate) sessions_max: Option<usize>,
-    /// Whether clients use TTLs and locks, which keep a group from resting.
+    /// Whether clients use TTLs and locks, which keep a group from becoming quiescent.
     pub(crate) has_leases: bool,
-    /// Whether a further group is backed up, lost and recovered. It has one voter at times, and its indexes rely on wall
-    /// clocks, so neither disks nor clocks go back then.
+    /// Whether a further group is backed up, lost and recovered. That group sometimes has a single voter, and its
+    /// indexes rely on wall clocks, so such seeds neither roll back disks nor let clocks jump.
     pub(crate) has_disasters: bool,
-    /// The part of the time in which a group is used, in percent.
+    /// The percentage of the time in which a group is used.
     pub(crate) activity: u64,
     /// Keys that make the snapshots of the first group large.
     pub(crate) ballast_keys: usize,
     pub(crate) additions: Vec<Addition>,
-    /// The network from the time when the cluster is set up.
+    /// The properties of the links, which apply once the cluster is set up.
     pub(crate) links: Links,
-    /// How many millionths the monotonic clock of each node loses; empty without drift.
+    /// The drift of each node's monotonic clock, in ppm lost; empty without drift.
     pub(crate) drifts: Vec<u64>,
     /// The disk of each node; empty if they never fill.
     pub(crate) volumes: Vec<Volume>,
@@ -117,7 +118,11 @@ impl Setup {
             activity: pick(rng, &[40, 70, 100]),
             ballast_keys: pick(rng, &[0, 80, 300]),
             has_few_voters: rng.random_bool(0.2) && !has_small_node,
-            sessions_max: pick(rng, &[None, None, Some(2), Some(4)]).filter(|_| !holds_format),
+            sessions_max: {
+                // Always drawn, so that later choices do not depend on `holds_format`.
+                let limit = pick(rng, &[None, None, Some(2), Some(4)]);
+                if holds_format { None } else { limit }
+            },
             has_disasters: rng.random_bool(0.3) && !holds_format,
             has_small_node,
             seed,
@@ -144,7 +149,7 @@ impl Setup {
         &self.configs[node - 1]
     }
 
-    /// Also of a node that never starts.
+    /// The advertised addresses of a node. Also works for a node that never starts.
     pub(crate) fn node_address(&self, node: ProcessId) -> NodeAddress {
         let [peer_address, client_address] = [9331, 9332].map(|port| match self.has(Addition::SlowLookups) {
             true => format!("{}:{port}", names::of(node)),
@@ -197,7 +202,7 @@ impl Setup {
         self.has(Addition::SmallDisks).then(|| self.recovered_group() + 3)
     }
 
-    /// None for a client, and for a disk that never fills.
+    /// The small disk of a process; `None` for a client, and for a disk that never fills.
     pub(crate) fn volume(&self, process: ProcessId) -> Option<Volume> {
         self.volumes.get(process - 1).copied()
     }
@@ -211,7 +216,8 @@ impl Setup {
         self.keyspace.iter().flat_map(Keyspace::group_ids)
     }
 
-    /// The groups that clients use, including unborn shards. With splits, the keys of the first ones move most often.
+    /// The groups that clients use, including shards that splits have yet to create. With splits, the keys of the first
+    /// ones move most often.
     pub(crate) fn used(&self) -> impl Iterator<Item = u32> + Clone {
         let mut shards = Vec::from_iter(self.shards());
         if self.has(Addition::Splits) {
@@ -243,7 +249,7 @@ impl Setup {
         self.lineage(group).find(|id| self.is_born(*id)).expect("the first shard exists")
     }
 
-    /// The one with the lock, the repeated writes and the ballast.
+    /// The group with the lock, the repeated writes and the ballast.
     pub(crate) fn first_group(&self) -> u32 {
         self.used().next().expect("every seed has one")
     }
@@ -286,7 +292,7 @@ fn limits(rng: &mut SmallRng) -> Config {
     config.raft.park_after_ms = pick(rng, &[50, 1_000, 10_000, 10_000]);
     config.node.disk_stall_ms *= pick(rng, &[0, 1, 1, 1]);
     config.peers.snapshots_incoming_max = pick(rng, &[1, 4]);
-    // So few that no machine has to lower them.
+    // Low enough that no real machine's limit of open files lowers them.
     (config.limits.connections_max, config.peers.connections_max) = (200, 100);
     config
 }
@@ -312,9 +318,11 @@ impl fmt::Display for Setup {
         if !self.additions.is_empty() {
             write!(f, "; {}; clocks lose {:?} millionths", self.links, self.drifts)?;
         }
-        for Config { node, .. } in self.configs.iter().filter(|_| self.has(Addition::Rebalancing)) {
-            let zone = node.zone.as_deref().unwrap_or_default();
-            write!(f, "; a node with {} in {zone}", node.memory_bytes.unwrap_or(ByteSize(0)))?;
+        if self.has(Addition::Rebalancing) {
+            for Config { node, .. } in &self.configs {
+                let zone = node.zone.as_deref().unwrap_or_default();
+                write!(f, "; a node with {} in {zone}", node.memory_bytes.unwrap_or(ByteSize(0)))?;
+            }
         }
         for Volume { total_bytes, bytes_per_second } in &self.volumes {
             write!(f, "; a disk of {} KiB with {} MB/s", total_bytes >> 10, bytes_per_second / 1_000_000)?;

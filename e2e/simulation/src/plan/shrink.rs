@@ -1,8 +1,9 @@
-//! Finds the fewest faults with which a run still fails.
+//! Shrinks a failing run to its fewest faults, by delta debugging.
 
 use anyhow::Result;
 
-/// Leaves out ever smaller parts, until no single fault can go. `first_failing` tries lists of faults.
+/// Removes ever smaller chunks of the faults, until no single one can be removed. `first_failing` runs candidate lists,
+/// and returns the position of the first that still fails.
 ///
 /// # Errors
 /// Those of `first_failing`.

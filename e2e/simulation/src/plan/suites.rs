@@ -12,8 +12,8 @@ pub const REGRESSION_SEEDS: &[(u64, &[Addition])] = &[
     (7, &[Rebalancing]),
 ];
 
-/// Any change to nodes or clients gives the seeds another course, which may lack a rare condition by chance. Each of these
-/// seeds runs only while a condition of one of its additions is missing.
+/// Fallback seeds. Any change to nodes or clients changes the runs of the regression seeds, which may then miss a rare
+/// condition by chance. Each of these seeds runs only while a condition of one of its additions is missing.
 pub const SPARE_SEEDS: &[(u64, &[Addition])] = &[
     (5, &[Bursts]),
     (7, &[Bursts]),

@@ -1,4 +1,5 @@
-//! The conditions that additions are meant to cause. The rules of an addition prove nothing unless these really occur.
+//! Coverage assertions: the conditions that additions are meant to cause. The checks of an addition prove nothing
+//! unless these really occur.
 
 use crate::plan::Addition;
 

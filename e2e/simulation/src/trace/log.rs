@@ -16,9 +16,10 @@ const FORBIDDEN: [&str; 6] = [
     "malformed operations",
     "the replicas differ",
 ];
-/// Only a record that was removed from that group may cause this one.
+/// A line that only the removal of a record from the named group may cause.
 const WRONG_RECORDS: &str = "the replica keeps its old state";
-/// Likewise, if it was removed from a snapshot between its check and its installation. That stops the replica.
+/// The parts of a line that may appear only if a record was removed from a snapshot between its check and its
+/// installation. That stops the replica.
 const WRONG_SNAPSHOT: [&str; 3] = ["has stopped by itself", "when Write Snapshot", "were written"];
 const RESIGNATION: &str = "the leader resigns";
 

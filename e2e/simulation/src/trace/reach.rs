@@ -1,4 +1,4 @@
-//! The rare paths that seeds must take. A check proves nothing about a path that no run takes.
+//! Coverage assertions: the rare paths that seeds must take. A check proves nothing about a path that no run takes.
 
 pub(crate) const SNAPSHOT_BEGUN: &str = "snapshot begun";
 pub(crate) const SNAPSHOT_INSTALLED: &str = "snapshot installed";

@@ -1,4 +1,4 @@
-//! The operations that make no object.
+//! The driver's operations on keys, which leave no object such as a lock or a watch behind.
 
 use crate::output::{change, codes, leader, node};
 use crate::request::Request;

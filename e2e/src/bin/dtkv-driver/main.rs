@@ -22,15 +22,15 @@ use tokio::sync::{RwLock, watch};
 
 /// An object that several requests can use at once.
 struct Entry {
-    /// The id of the store that has made it.
+    /// The request id of the store that created the object.
     store: u64,
-    /// `None` once it is closed.
+    /// `None` once the object is closed.
     object: RwLock<Option<Object>>,
-    /// Ends the requests that wait on it.
+    /// Ends the requests that wait on the object.
     is_closing: watch::Sender<bool>,
 }
 
-/// By the id of the request that has made them.
+/// The open objects, by the id of the request that created each.
 #[derive(Default)]
 struct Objects(Mutex<BTreeMap<u64, Arc<Entry>>>);
 
@@ -102,7 +102,7 @@ impl Objects {
         self.0.lock().get(&id).cloned().with_context(|| format!("no object {id}"))
     }
 
-    /// Also closes what a store has made, as the clients of the other languages do.
+    /// Closes an object. Closing a store also closes its objects, as the clients of the other languages do.
     async fn close(&self, id: u64) -> Result<()> {
         let closed: Vec<_> =
             self.0.lock().extract_if(.., |own, entry| *own == id || entry.store == id).collect();

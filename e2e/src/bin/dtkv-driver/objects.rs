@@ -1,4 +1,4 @@
-//! Locks, registrations, elections, watches and caches: what a request makes, and the operations on it.
+//! The objects that requests create (locks, registrations, elections, watches and caches), and the operations on them.
 
 use crate::output::{self, send, text};
 use crate::request::Request;
@@ -25,10 +25,10 @@ pub enum Object {
 }
 
 impl Object {
-    /// The operations that [`Object::make`] has.
+    /// The operations that [`Object::make`] handles.
     pub const MAKERS: [&str; 6] = ["lock", "elect", "register", "cache", "observe", "watch"];
 
-    /// `None` if a lock was not granted in time.
+    /// Creates the object that a request asks for. Returns `None` if a lock was not granted in time.
     pub async fn make(request: &Request, store: &Group) -> Result<Option<Object>> {
         let Request { id, ref key, ref value, .. } = *request;
         let ttl = Duration::from_millis(request.ttl_ms);

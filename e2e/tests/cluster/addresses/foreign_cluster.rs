@@ -63,7 +63,7 @@ async fn connect(cluster: &Cluster) -> Result<Client> {
 async fn start_shell(cluster: &Cluster) -> Result<(Child, Lines<BufReader<ChildStdout>>)> {
     let mut shell = Command::new(host::program("dtkv")?);
     shell.args(["-e", &cluster.endpoints().join(","), "shell"]).kill_on_drop(true);
-    // The shell writes its history there.
+    // The shell writes its history to the home directory.
     shell.env("HOME", cluster.node(1).directory());
     shell.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
     let mut shell = shell.spawn()?;
@@ -130,7 +130,7 @@ async fn clients_continue_with_the_nodes_whose_addresses_are_not_taken_over() ->
     let client = connect(&cluster).await?;
     let group = client.group(1);
     group.put("key", "ours").await?;
-    // The watch may begin on a follower, and report what that has not applied yet.
+    // Let the replicas converge, because the watch may begin on a follower and report older writes as it applies them.
     cluster.same_digest(1, &cluster.node_ids()).await?;
     let mut events = group.watch_events("key").start();
     events.begun().await?;

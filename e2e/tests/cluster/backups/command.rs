@@ -75,7 +75,7 @@ pub async fn finish(child: Child) -> Result<Output> {
     Ok(Output { code: output.status.code(), stdout, stderr })
 }
 
-/// A value of the largest size. The system makes it faster than an unoptimized generator would.
+/// A random value of the largest size. The kernel generates it faster than an unoptimized RNG would.
 pub fn random_value() -> Result<Vec<u8>> {
     let mut value = vec![0; 1 << 20];
     File::open("/dev/urandom")?.read_exact(&mut value)?;

@@ -69,7 +69,7 @@ async fn a_backup_has_all_earlier_writes_through_lost_nodes_and_is_never_complet
     shell.fails("dtkv backup restore b/latest -g 2 --lost 2,44", 3, "n44 is not a node").await?;
     // A copy under another id does not replace g2.
     shell.fails("dtkv backup restore b/latest -g 2 --as 3 --lost 2", 1, "reports a replica of g2").await?;
-    // Nor does another group under its id.
+    // Restoring another group under the id of g2 does not replace g2 either.
     shell.fails("dtkv backup restore b/latest -g 1 --as 2 --lost 2", 1, "reports a replica of g2").await?;
     shell.run("dtkv backup restore b/latest -g 2 --lost 2").await?;
     promise!(shell.json("dtkv nodes").await?[1]["state"] == "tombstone", "n2 could come back");

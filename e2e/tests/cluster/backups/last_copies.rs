@@ -20,7 +20,7 @@ async fn the_last_copy_is_pruned_only_after_a_destroy_or_an_accepted_loss() -> R
     let destroy = |id: u32| format!("dtkv group destroy {id} --confirm {}", cluster.cluster_id());
     shell.run(&format!("dtkv keyspace create carts; dtkv keyspace create preview; {NIGHTLY}")).await?;
 
-    // The first four groups keep the backup busy, so that it comes to the others after their destroy.
+    // The first four groups keep the backup busy, so that it reaches the others only after they are destroyed.
     for id in 1..=4 {
         fill(&cluster.client().group(id), 1).await?;
     }

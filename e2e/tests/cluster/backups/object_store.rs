@@ -16,20 +16,22 @@ use tokio::net::{TcpListener, TcpStream};
 const PAGE: &str = include_str!("../../../../node/docs/recovery.md");
 const UNAVAILABLE: &[u8] = b"HTTP/1.1 503 Slow Down\r\ncontent-length: 0\r\nconnection: close\r\n\r\n";
 
-/// These requests fail in a row. They are all attempts of the first one.
+/// The numbers of the requests that fail in a row. They are all attempts of the first call.
 const OUTAGE: Range<usize> = 0..12;
 
-/// This many downloads of parts break off in the middle. That is more than the library of the store resumes by itself.
+/// This many downloads of parts break off in the middle, which is more than the object store's library resumes by
+/// itself.
 const BROKEN_DOWNLOADS: usize = 7;
 
-/// What the relay has seen.
+/// Counters of the requests that the relay has seen.
 #[derive(Default)]
 struct Counts {
     requests: AtomicUsize,
     downloads: AtomicUsize,
 }
 
-/// Passes one request on. Of every six, one fails before the server has it, and one afterwards. Early on, all do.
+/// Relays one request. Of every six, one fails before the server has it, and one afterwards. During [`OUTAGE`], all
+/// fail.
 async fn relay(client: TcpStream, server: SocketAddr, counts: Arc<Counts>) -> Result<()> {
     let number = counts.requests.fetch_add(1, Ordering::Relaxed);
     let (mut client, mut head) = (BufReader::new(client), String::new());
@@ -55,7 +57,7 @@ async fn relay(client: TcpStream, server: SocketAddr, counts: Arc<Counts>) -> Re
     Ok(client.write_all(&answer).await?)
 }
 
-/// Returns the endpoint of a server that fails every third request, and what it has seen.
+/// Returns the endpoint of a server that fails every third request, and its counters.
 async fn unreliable(server: SocketAddr) -> Result<(String, Arc<Counts>)> {
     let (listener, counts) = (TcpListener::bind("127.0.0.1:0").await?, Arc::<Counts>::default());
     let answer = (format!("http://{}", listener.local_addr()?), counts.clone());
@@ -113,7 +115,7 @@ async fn without_credentials_nobody_is_asked_for_any() -> Result<()> {
     let cluster = Cluster::share("no-credentials", 1).await?;
     let (mut shell, listener) = (Shell::new(&cluster)?, std::net::TcpListener::bind("127.0.0.1:0")?);
     let (address, url) = (listener.local_addr()?.to_string(), format!("http://{}", listener.local_addr()?));
-    // Whatever the command might ask is this listener.
+    // Point every metadata server that the command might ask at this listener.
     ["GCE_METADATA_HOST", "GCE_METADATA_ROOT", "GCE_METADATA_IP"]
         .into_iter()
         .for_each(|name| shell.set(name, &address));

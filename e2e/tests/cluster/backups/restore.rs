@@ -89,7 +89,7 @@ async fn running_clients_go_on_in_a_restored_cluster() -> Result<()> {
     let released = service.lock("released")?;
     released.try_lock(HOUR, Duration::ZERO).await?.context("the lock is free")?;
 
-    // What is acknowledged after a backup is lost, and no history could go on then.
+    // Pause the workload: writes after the backup will be lost, which would break its history for the checker.
     let pause = workload.pause().await;
     shell.run("dtkv backup create b").await?;
     released.unlock().await?;
@@ -137,7 +137,8 @@ async fn running_clients_go_on_in_a_restored_cluster() -> Result<()> {
     promise!(numbered(&cluster, 1, 0).await? == first, "a write was applied twice");
     promise!(numbered(&cluster, 2, generation).await?.0 == Code::SessionExpired, "a lost write came back");
 
-    // A second restore of the same backup is above the first one, and a copy leaves the clients alone.
+    // A second restore of the same backup gets higher indexes than the first, and restoring a copy does not affect
+    // clients.
     lose_everything(&mut cluster).await?;
     shell.run("dtkv backup restore b/latest --copy").await?;
     promise!(
@@ -150,7 +151,7 @@ async fn running_clients_go_on_in_a_restored_cluster() -> Result<()> {
         "a copy serves old clients"
     );
 
-    // In parts, the clients wait until the cluster has all groups, or a person does without the rest.
+    // During a restore in parts, clients wait until the cluster has all groups, or a person gives up the rest.
     let old_client = cluster.builder().cluster_id(cluster.cluster_id());
     lose_everything(&mut cluster).await?;
     ensure!(shell.json("dtkv backup restore b/latest -g 1").await?["lacking"]["groups"][0] == 2);
@@ -291,7 +292,7 @@ async fn backups_of_format_1_are_restored_and_put_back_and_bad_ones_change_nothi
     }
     promise!(cluster.same_digest(2, &[1]).await?.digest == SECOND, "g2 differs");
     shell.fails("dtkv backup restore encrypted/latest --key-file key", 1, "has another g1").await?;
-    // It must not create empty groups beside the restored ones.
+    // The command must not create empty groups beside the restored ones.
     shell
         .run("dtkv cluster init --groups 2; dtkv put user.alice changed; dtkv rm user.bytes user.empty")
         .await?;

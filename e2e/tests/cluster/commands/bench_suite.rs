@@ -38,7 +38,8 @@ async fn suite_compares_two_programs_and_leaves_nothing() -> Result<()> {
     let line: Vec<&str> = line.into_iter().chain(options.split(' ')).collect();
     let place = [("TMPDIR", directory.path())];
     let output = run_program_with(&host::program("dtkv")?, &line, "", WITHIN, &place).await?;
-    // All programs are of one build. Unless it is optimized, dtkv warns of itself, and once of each node program.
+    // All programs come from one build. Unless it is optimized, dtkv warns about itself, and once about each node
+    // program.
     let warnings = output.stderr.matches("dtkv-node is not optimized").count();
     ensure!(warnings == 2 * output.stderr.matches("dtkv is not optimized").count(), "{output:?}");
     let report: Value = serde_json::from_str(&output.success()?)?;

@@ -11,7 +11,7 @@ use std::time::Duration;
 use tempfile::TempDir;
 
 const PATIENCE: Duration = Duration::from_secs(90);
-/// The least that a benchmark takes.
+/// The options for the shortest benchmark.
 const BRIEF: &str = "-d 200ms -w 100ms -q";
 
 struct User {
@@ -44,7 +44,8 @@ impl User {
         Ok(serde_json::from_str(&printed)?)
     }
 
-    /// Repeats a command that a busy machine can fail: nodes still start, or a brief benchmark gets no answer.
+    /// Retries a command that can fail on a busy machine, because nodes are still starting or a brief benchmark gets no
+    /// answer.
     async fn soon(&self, who: &str, line: &str) -> Result<Value> {
         wait_until(line, PATIENCE, async || Ok(self.done(who, line).await)).await
     }
@@ -148,6 +149,6 @@ async fn a_cluster_to_try_out_prints_its_credentials() -> Result<()> {
     .await?;
     user.done(&who, "put hello world").await?;
     user.fails("", "get hello", 3, "this port wants TLS").await?;
-    // Its own nodes speak plaintext, whatever is exported.
+    // The suite's own nodes speak plaintext, whatever credentials are exported.
     user.soon(&who, &format!("bench suite --only 1-group --rounds 1 {BRIEF}")).await.map(drop)
 }

@@ -145,7 +145,7 @@ async fn a_template_reads_an_earlier_moment() -> Result<()> {
     cluster.finish()
 }
 
-/// Each command leaves an orphan, and waits until that has been collected.
+/// Each command leaves an orphan process, and waits until that has been reaped.
 const AS_PROCESS_1: &str = r#"
 alone="unshare --map-root-user --pid --fork --mount-proc --kill-child"
 orphan='id=$(sleep 0.1 >/dev/null & echo $!); while test -e /proc/$id; do sleep 0.02; done'

@@ -53,7 +53,7 @@ fn save_template(shell: &Shell, text: &str) -> Result<()> {
     Ok(fs::write(shell.path("template/nginx.conf.j2"), text)?)
 }
 
-/// After SIGKILL, its workers would keep running.
+/// A running nginx. It must not be stopped with SIGKILL, which would leave its workers running.
 struct Nginx(Child);
 
 impl Drop for Nginx {

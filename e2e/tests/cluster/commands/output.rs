@@ -149,7 +149,7 @@ async fn output_for_programs_is_json() -> Result<()> {
         let all: Vec<&str> = ["-g", one, "-o", "json"].iter().chain(arguments).copied().collect();
         let run = async || Ok(cluster.dtkv(&all).await?.success());
         let stdout = match arguments {
-            // It fails while the new group of another test elects its leader.
+            // Retry, because the status fails while the new group of another test elects its leader.
             ["status"] => wait_until("a clean status", PATIENCE, run).await?,
             _ => run().await?.with_context(|| format!("{arguments:?}"))?,
         };

@@ -20,7 +20,7 @@ use tokio::time::sleep;
 
 const VALUE_BYTES: usize = 128 << 10;
 const AT_ONCE: usize = 8;
-/// A disk counts as full when it has been low for this long. Until then, compactions may free more.
+/// A disk counts as full when its free space has been low for this long. Until then, compactions may free more.
 const FULL_FOR: Duration = Duration::from_secs(3);
 const WITHIN: Duration = Duration::from_secs(120);
 
@@ -28,7 +28,7 @@ const WITHIN: Duration = Duration::from_secs(120);
 struct Volume(TempDir);
 
 impl Volume {
-    /// One for each command, which mounts it at `disk`; None if this process may not mount any.
+    /// Mounts a volume with each command, which mounts at `disk`. Returns `None` if this process may not mount.
     fn mount_all<const N: usize>(commands: [&str; N]) -> Option<Vec<Volume>> {
         host::needs("root, to mount file systems");
         let mount = |command: &str| {
@@ -67,7 +67,7 @@ async fn let_n1_lead(cluster: &Cluster) -> Result<()> {
         .map(drop)
 }
 
-/// Writes until `is_done` with the MiB that were stored, and with the refusal if the disk is full.
+/// Writes until `is_done` returns true. It gets the MiB stored so far, and the refusal if the disk is full.
 async fn fill(cluster: &mut Cluster, is_done: impl Fn(usize, Option<&Failure>) -> bool) -> Result<()> {
     let (mut sent, mut stored, mut stored_at) = (0, 0, Instant::now());
     loop {
@@ -101,7 +101,7 @@ fn names_full_disk(refusal: &Failure) -> bool {
     is_definite && refusal.message.contains("the disk of n2 is nearly full")
 }
 
-/// n1 leads while keys are written. n2 has the least room, of which the data must get at least `usable_mib`.
+/// n1 leads while keys are written. n2 has the smallest disk, of which the data must get at least `usable_mib`.
 async fn fill_restart_and_empty(name: &str, commands: [&str; 3], usable_mib: usize) -> Result<()> {
     let Some(volumes) = Volume::mount_all(commands) else { return Ok(()) };
     let options = ClusterOptions::keyspace(3, 1).in_plaintext();

@@ -1,5 +1,5 @@
-//! The records of a stopped node are changed through RocksDB, so that its checksums are right. The replicas have to
-//! find the damage themselves.
+//! Replicas must detect silent corruption. The tests change the records of a stopped node through RocksDB, so that its
+//! checksums stay valid.
 
 use anyhow::{Context, Result, ensure};
 use dtkv_client::v1::Integrity;
@@ -70,8 +70,8 @@ async fn append(cluster: &mut Cluster, node: u64, key: &str, text: &str) -> Resu
     state.edit(&state_key(cluster, progress.epoch, key), |record| Some([record, text.as_bytes()].concat()))
 }
 
-/// Stops a node and loses keys as 0.9.0 could, which kept neither figures nor the verdict of a comparison. That release
-/// had only numbered groups.
+/// Stops a node and loses keys as 0.9.0 could, which stored neither figures nor the verdict of a comparison. That
+/// release had only numbered groups.
 async fn lose_unnoticed(cluster: &mut Cluster, node: u64, keys: &[&str]) -> Result<()> {
     let (state, progress) = stop_and_open(cluster, node).await?;
     for key in keys {
@@ -101,7 +101,7 @@ async fn start(name: &str, options: ClusterOptions) -> Result<Cluster> {
     Ok(cluster)
 }
 
-/// Waits until every replica is ready with this integrity, and the nodes keep this many states set aside.
+/// Waits until every replica is ready with this integrity, and the nodes keep this many quarantined states.
 async fn wait_for(cluster: &Cluster, integrity: Integrity, set_aside: [u32; 3]) -> Result<()> {
     wait_until(&format!("{integrity:?} replicas, and {set_aside:?} states set aside"), PATIENCE, async || {
         for (node, wanted) in NODES.into_iter().zip(set_aside) {
@@ -126,7 +126,7 @@ async fn status_warns(cluster: &Cluster, text: &str) -> Result<()> {
     Ok(())
 }
 
-/// The name of the one state that a node has set aside, and its keys and values, like `a=1 b=2`.
+/// The name of the one state that a node has quarantined, and its keys and values, like `a=1 b=2`.
 async fn set_aside(cluster: &Cluster, node: u64) -> Result<(String, String)> {
     let states: Vec<Value> = serde_json::from_str(&dtkv(cluster, "set-aside ls -o json").await?)?;
     let state = states.iter().find(|state| state["node_id"] == node).context("no state")?;

@@ -91,7 +91,7 @@ async fn a_node_with_an_empty_disk_gets_no_vote_under_its_old_id() -> Result<()>
     let _ = cluster.admin(victim).join_cluster(&id, known.to_vec()).await;
     tokio::time::sleep(Duration::from_secs(6)).await;
     let status = cluster.status(other, cluster.group()).await?;
-    // It may still report the old leader, but neither of the two nodes may become leader.
+    // The node may still report the old leader, but neither of the two nodes may become leader.
     let leads = [other, victim].contains(&status.leader_id);
     promise!(!leads, "a quorum was formed with an empty disk: {status:?}");
     let read = group.clone().with_timeout(Duration::from_secs(1)).get("key").await;

@@ -14,7 +14,7 @@ use std::time::{Duration, Instant};
 use tokio::time::timeout;
 use tonic::Request;
 
-/// More than the 5 s that are promised, for a busy machine, and less than it takes to close a silent peer connection.
+/// Above the promised 5 s, to allow for a busy machine, but below the timeout of a silent peer connection.
 const DELAY_MAX: Duration = Duration::from_secs(9);
 
 /// One shard on three of four nodes. The token `app` may write the keys below `app`.
@@ -46,7 +46,8 @@ fn put(key: &str, bytes: usize) -> Request<PutRequest> {
 }
 
 impl Stage {
-    /// Writes a new key through a node, without a sequence, so that a second application would show. Returns its index.
+    /// Writes a new key through a node, and returns its index. The write has no sequence number, so applying it twice
+    /// would show.
     async fn write(&self, node: u64, key: &str, bytes: usize) -> Result<u64> {
         let mut kv = callers::kv(&self.cluster, node, "app").await?;
         let (request, began) = (put(key, bytes), Instant::now());
@@ -57,7 +58,8 @@ impl Stage {
         Ok(written.index)
     }
 
-    /// A write within a ping interval of the last answer is sent without a probe, and its outcome would be unknown.
+    /// Waits until writes are preceded by a probe. Within a ping interval of the last answer they are not, and their
+    /// outcome would be unknown.
     async fn let_lanes_idle(&self) {
         tokio::time::sleep(Duration::from_millis(350)).await;
     }
@@ -84,7 +86,7 @@ async fn nodes_relay_calls_around_broken_links_with_the_rights_of_the_caller() -
     stage.let_lanes_idle().await;
     tokio::try_join!(stage.write(outsider, "app.large", 100_000), stage.write(near, "app.not_dialled", 1))?;
 
-    // The only way is outsider, near, far, leader.
+    // The only remaining path is outsider, near, far, leader.
     cuts.sever(near, leader);
     cuts.sever(outsider, leader);
     cuts.sever(outsider, far);

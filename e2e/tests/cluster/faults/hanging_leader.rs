@@ -14,7 +14,7 @@ const PATIENCE: Duration = Duration::from_secs(30);
 /// A client looks for another leader after 1 s, and closes a silent connection after 5 s.
 const DELAY_MAX: Duration = Duration::from_secs(3);
 
-/// Writes and reads until it is told to stop. Returns the longest time of a call.
+/// Writes and reads until `is_over` is set. Returns the longest duration of a call.
 fn work(group: Group, key: String, is_over: &Arc<AtomicBool>) -> JoinHandle<Result<Duration>> {
     let is_over = is_over.clone();
     let group = group.with_timeout(PATIENCE * 2);

@@ -130,8 +130,8 @@ async fn replaces_leader(name: &str, cut: impl Fn(u64) -> Cut) -> Result<()> {
     verify(cluster, workload).await
 }
 
-/// The followers get its heartbeats, but it never gets their responses, so it must not acknowledge anything. There is
-/// no guarantee how long this takes to resolve.
+/// The followers get the leader's heartbeats, but the leader never gets their responses, so it must not acknowledge
+/// anything. There is no guarantee how long this takes to resolve.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_leader_that_cannot_receive_acknowledges_nothing_and_recovers() -> Result<()> {
     let (cluster, workload) = start("leader-cannot-receive").await?;

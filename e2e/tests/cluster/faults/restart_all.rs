@@ -17,7 +17,8 @@ async fn acknowledged_writes_survive_when_all_nodes_are_killed_at_once() -> Resu
         cluster.kill_all()?;
         ensure!(cluster.running().count() == 0, "a node survived");
         if round == 0 {
-            // After a quick restart, retries learn the outcome of every call. These calls never do.
+            // Wait until the calls time out, so that some outcomes stay unknown. After a quick restart, retries would
+            // learn all.
             tokio::time::sleep(timeout).await;
         }
         cluster.restart_all().await?;

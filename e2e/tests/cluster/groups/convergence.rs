@@ -10,7 +10,7 @@ use dtkv_e2e::cluster::{Cluster, ClusterOptions};
 
 /// Shard 0 of the first keyspace.
 const SHARD: u32 = 1_000_001_000;
-/// A node with this limit cannot load so much data.
+/// A memory limit with which a node cannot load the test's data.
 const SMALL_MEMORY: &str = "96MiB";
 const DATA_MIB: usize = 80;
 
@@ -30,7 +30,7 @@ async fn voters(cluster: &Cluster, id: u32) -> Result<Vec<u64>> {
     Ok(cluster.client().admin().group_status(id, true).await?.voters)
 }
 
-/// Waits until the groups from this id on have so many voters that serve, and no other replica.
+/// Waits until the groups from this id on have `copies` voters that serve, and no other replica.
 async fn wait_for_copies(cluster: &Cluster, first: u32, copies: usize) -> Result<()> {
     wait_until("the replicas of each group", PATIENCE, async || {
         for group in groups(cluster).await?.iter().filter(|group| group.group_id >= first) {
@@ -65,7 +65,7 @@ async fn only_a_request_changes_a_replica_count() -> Result<()> {
     shell.fails("dtkv cluster rebalance -y", 1, "cannot leave n2").await?;
     shell.run("dtkv node remove 2 -y").await?;
 
-    // The request counts, although it is for all the nodes that there are.
+    // The requested count is recorded, although it equals the number of nodes.
     shell.run("dtkv cluster rebalance --replicas 1 -y").await?;
     add(&mut cluster, &shell, &[3]).await?;
     let said = shell.run("dtkv cluster rebalance -y").await?;
@@ -87,7 +87,7 @@ async fn only_a_request_changes_a_replica_count() -> Result<()> {
     shell.run("dtkv cluster rebalance -y").await?;
     wait_for_copies(&cluster, 1, 3).await?;
 
-    // Neither does a number for one shard.
+    // A count for a single shard does not lower it either.
     let said = shell
         .run(&format!("dtkv group change {SHARD} --voters 1 2>&1; dtkv group grow {SHARD} -r 1"))
         .await?;
@@ -192,7 +192,7 @@ async fn a_replica_goes_only_where_it_fits_and_an_unloaded_one_moves() -> Result
     promise!(added.is_err() && status.voters == [1, 4] && status.learners.is_empty(), "{status:?}");
     ensure!(cluster.status(2, SHARD).await.is_err(), "n2 keeps the replica that it cannot load");
 
-    // So may a person.
+    // A person may also choose a node without asking the planner.
     shell.fails(&format!("dtkv group add-learner {SHARD} 2"), 4, "n2 does not fit into memory").await?;
     shell.fails(&format!("dtkv group change {SHARD} --voters 2,4"), 1, "n2 does not fit into memory").await?;
     promise!(voters(&cluster, SHARD).await? == [1, 4], "an unloaded learner has replaced a voter");

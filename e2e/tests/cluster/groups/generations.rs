@@ -1,4 +1,4 @@
-//! Two generations of one group id, as a minority leaves them that has created a group again.
+//! Two generations of one group id, as they remain after a minority of nodes has created a group again.
 
 use crate::cluster::backups::command::Shell;
 use anyhow::{Context, Result, ensure};

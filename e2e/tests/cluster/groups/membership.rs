@@ -150,7 +150,7 @@ async fn interrupt_change(cluster: &mut Cluster, group: u32) -> Result<(Vec<u64>
     let (leader, follower) = (cluster.leader(group).await?, cluster.follower(group).await?);
     let (voters, third) = (vec![leader, follower], 1 + 2 + 3 - leader - follower);
     let (admin, index) = (cluster.client().admin(), config_index(cluster, group).await?);
-    // It cannot commit without the follower, so the leader never appends the final configuration.
+    // The change cannot commit without the follower, so the leader never appends the final configuration.
     cluster.node_mut(follower).pause()?;
     let is_joint = wait_until("the joint configuration", Duration::from_secs(20), async || {
         Ok(!cluster.status(third, group).await?.outgoing_voters.is_empty())

@@ -65,7 +65,7 @@ async fn one_node_becomes_three_then_five_and_three_again() -> Result<()> {
     let fourth = cluster.client().admin().with_shards().node(cluster.node(4).client_address());
     wait_until("a first move", PATIENCE, async || Ok(!fourth.list_groups().await?.groups.is_empty())).await?;
     interrupted.kill().await?;
-    // The nodes may still be busy with its last calls.
+    // The nodes may still be busy with the command's last calls.
     wait_until("the rest", PATIENCE, async || {
         Ok(shell.run("dtkv cluster rebalance -y").await? == "nothing to move\n")
     })

@@ -120,7 +120,7 @@ async fn without_a_quorum_every_timeout_has_details_and_an_honest_outcome() -> R
         Ok(if bytes > 7e6 { Ok(()) } else { Err(bytes) })
     })
     .await?;
-    // The node must not retry what the leader had when it died. A retry would end as a definite failure.
+    // The node must not retry the calls that the leader had when it died. A retry would end as a definite failure.
     cluster.node_mut(leader).kill()?;
     while let Some(written) = writes.next().await {
         let lost = failure(written)?;

@@ -76,7 +76,7 @@ async fn answers_unary_calls(cluster: &Cluster, node: u64) -> Result<()> {
         ($call:ident, $($request:tt)*) => { kv.$call(request!($($request)*)).await?.into_inner() };
     }
     ensure!(call!(mkdir, MkdirRequest { key: dir() }).code() == Code::Success);
-    // Identity and sequence travel along: the leader knows the write when it comes again.
+    // Identity and sequence number are forwarded too, so the leader deduplicates the repeated write.
     let numbered = v1::PutRequest { session: session(node, 1), ttl_ms: Some(600_000), ..put("d.k") };
     let first = kv.put(numbered.clone()).await?.into_inner();
     ensure!(first.code() == Code::Success && leader.put(numbered).await?.into_inner() == first);
@@ -109,7 +109,7 @@ async fn answers_unary_calls(cluster: &Cluster, node: u64) -> Result<()> {
     Ok(())
 }
 
-/// On a busy machine, a follower may lag and forward the reads. So this goes on until it has answered enough itself.
+/// Reads until a follower has answered enough reads itself. On a busy machine, it may lag and forward some.
 async fn follower_reads_see_every_write(cluster: &Cluster) -> Result<()> {
     let (node, began) = (cluster.follower(1).await?, Instant::now());
     let (mut follower, mut leader) = (kv(cluster, node), kv(cluster, cluster.leader(1).await?));
@@ -169,7 +169,7 @@ async fn reports_the_grant_of_a_lock(cluster: &Cluster, node: u64) -> Result<()>
     tokio::time::timeout(PATIENCE, wait).await?
 }
 
-/// The index of a missing key grows with every write beside it. That must not make a response each time.
+/// The index of a missing key grows with every write to other keys. That must not cause a response each time.
 async fn stays_quiet_about_a_missing_key(cluster: &Cluster, node: u64) -> Result<()> {
     let (kv, key, began) = (kv(cluster, node), format!("missing{node}"), Instant::now());
     let keys = vec![v1::WatchedKey { key: key.clone().into(), index: None }];

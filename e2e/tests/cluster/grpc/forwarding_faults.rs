@@ -21,7 +21,7 @@ async fn writes_happen_at_most_once_and_reads_and_watches_continue_while_leaders
     let kv = kv(&cluster, outsider(&cluster).await?);
     let mut watch = kv.clone().watch_events(everything(None)).await?.into_inner();
     let (acknowledged, is_over) = (Cell::new(0), Cell::new(false));
-    // Without sequences, so that a write which the node repeats has a second event.
+    // Without sequence numbers, so that a write which the node repeats shows as a second event.
     let write = async |writer: u32| {
         let (mut kv, mut indexes) = (kv.clone(), Vec::new());
         while !is_over.get() {

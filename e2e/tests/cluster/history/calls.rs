@@ -183,7 +183,8 @@ async fn rules_hold_for_the_past_and_a_forgotten_value_stays_forgotten() -> Resu
     refused(store.get_at("shop.password", leaked).await, NoHistory, "\"shop.password\"")?;
     refused(store.plan_rollback("shop", leaked).await, NoHistory, "\"shop.password\"")?;
     promise!(listed.len() == 2 && changes(&store, "shop.password").await? == listed);
-    // The digest itself may have changed, because the journal records the time that a restart has lost.
+    // Compare only the replicas: the digest itself may have changed, because the journal records the time that a
+    // restart lost.
     cluster.same_digest(shard, &[1, 2, 3]).await?;
     cluster.finish()
 }

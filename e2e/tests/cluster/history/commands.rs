@@ -23,7 +23,7 @@ pub(super) async fn finish(cluster: Cluster, shell: Shell) -> Result<()> {
     cluster.finish()
 }
 
-/// Runs a command at a terminal. When it asks, runs `meanwhile`, and then answers.
+/// Runs a command at a terminal. When the command asks its question, runs `meanwhile`, and then answers.
 fn answering(command: &str, meanwhile: &str, answer: &str) -> String {
     format!(
         r#": >asked; code=0

@@ -111,7 +111,7 @@ async fn fill(carts: &Group, value: &str) -> Result<()> {
     Ok(())
 }
 
-/// The value of each cart at a moment; None if its shard refuses that.
+/// The value of each cart at a moment, or `None` if its shard refuses the read.
 async fn values_at(carts: &Group, moment: Moment) -> Result<Vec<Option<String>>> {
     let mut values = Vec::new();
     for number in 0..CARTS {
@@ -163,7 +163,7 @@ async fn a_history_outlives_a_split_a_restart_restores_and_the_loss_of_its_entry
         promise!(repaired == entry.history, "the repair has set {repaired:?}");
     }
 
-    // The backup is from before the split. Only the lost shard goes back to it.
+    // The backup is from before the split. Only the lost shard is rolled back to it.
     cluster.admin(1).destroy_group(entry.group_id(1), cluster.cluster_id()).await?;
     shell.run("dtkv backup restore b/latest -K carts").await?;
     let is_kept = |key: &[u8]| entry.shard_of(key) == Some(0);

@@ -30,12 +30,12 @@ pub struct HttpResponse {
 }
 
 impl Curl {
-    /// In plaintext.
+    /// A caller that uses plaintext.
     pub async fn new(cluster: &Cluster, node: u64) -> Result<Curl> {
         Curl::open(cluster, format!("http://{}", cluster.node(node).client_address()), String::new()).await
     }
 
-    /// In TLS, where curl chooses HTTP/2.
+    /// A caller that uses TLS, with which curl chooses HTTP/2.
     pub async fn with_tls(cluster: &Cluster, node: u64) -> Result<Curl> {
         let options = format!("--cacert {:?}", cluster.credentials().context("no CA")?.join("ca.crt"));
         Curl::open(cluster, format!("https://{}", cluster.node(node).client_address()), options).await
@@ -47,12 +47,12 @@ impl Curl {
         Ok(Curl { contract: Contract(curl.expect("", "/v1/openapi.json", 200).await?.json), ..curl })
     }
 
-    /// With more options for every call.
+    /// A copy that adds these options to every call.
     pub fn with(&self, options: &str) -> Curl {
         Curl { options: format!("{} {options}", self.options), ..self.clone() }
     }
 
-    /// With relative paths in this keyspace.
+    /// A copy whose relative paths are in this keyspace.
     pub fn within(&self, keyspace: &str) -> Curl {
         Curl { base: format!("/v1/keyspaces/{keyspace}"), ..self.clone() }
     }
@@ -117,7 +117,7 @@ impl Curl {
 }
 
 impl HttpResponse {
-    /// Empty if it is absent.
+    /// The value of a header; empty if it is absent.
     pub fn header(&self, name: &str) -> &str {
         self.headers[name][0].as_str().unwrap_or_default()
     }

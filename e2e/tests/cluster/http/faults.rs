@@ -36,7 +36,7 @@ async fn write_all(cluster: &Cluster, node: u64) -> Result<Vec<String>> {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_write_with_a_key_happens_once_across_nodes_leaders_and_restarts() -> Result<()> {
     let mut cluster = Cluster::start("http-once", "it kills nodes", ClusterOptions::new(3, 1)).await?;
-    // It has no replica.
+    // The new node has no replica.
     cluster.add_node(4).await?;
     let first = write_all(&cluster, 4).await?;
     for node in 1..=3 {
@@ -73,7 +73,7 @@ async fn errors_and_the_status_say_what_has_happened() -> Result<()> {
     shows("/v1/status", r#""problems":[]"#).await?;
     shows("/v1/status", r#""temporary":1"#).await?;
     shows("/v1/history", "write_p99_ms").await?;
-    // A forwarded write counts only where it has entered.
+    // A forwarded write is counted only by the node that received it from the client.
     ensure!(
         !other.expect("", &format!("/v1/history?node={leader}"), 200).await?.text().contains("write_p99_ms")
     );

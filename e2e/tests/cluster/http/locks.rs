@@ -17,7 +17,7 @@ async fn until_waiting(curl: &Curl, count: usize) -> Result<()> {
     .await
 }
 
-/// Joins the queue of the lock `l` at this place.
+/// Joins the queue of the lock `l` at this position.
 pub async fn join(curl: &Curl, place: usize) -> Result<Running> {
     let request = curl.start("-X POST", &format!("locks/l?owner=w{place}&wait=2m&hold=1h"))?;
     until_waiting(curl, place).await.map(|()| request)
@@ -82,7 +82,7 @@ async fn a_waiter_whose_machine_vanishes_loses_its_place_and_watches_see_only_th
     // Some clients send a line end after a request.
     socket.write_all(b"\r\n")?;
     until_waiting(&curl, 1).await?;
-    // The program "return 0", with which this socket drops all packets.
+    // The BPF program "return 0", with which this socket drops all packets.
     socket2::SockRef::from(&socket).attach_filter(&[socket2::SockFilter::new(6, 0, 0, 0)])?;
     until_waiting(&curl, 0).await?;
     for (event, kind, ticket, token) in [

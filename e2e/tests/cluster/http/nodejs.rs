@@ -10,7 +10,7 @@ use std::path::Path;
 const PAGE: &str = include_str!("../../../../client/docs/nodejs.md");
 const MODULE: &str = include_str!("../../../../client/examples/nodejs/dtkv.mjs");
 
-/// What the page is too short to show: renewals, losses, and names that need escaping.
+/// Tests of the parts that the page is too short to show: renewals, losses, and names that need escaping.
 const MORE: &str = r#"
 import assert from "node:assert/strict";
 import { once } from "node:events";

@@ -1,4 +1,4 @@
-//! Heartbeats, renewals, and who is behind an owner.
+//! Keep-alives, renewals, and the identity behind an owner.
 
 use super::curl::{Curl, JSON};
 use anyhow::{Result, ensure};

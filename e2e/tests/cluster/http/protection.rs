@@ -1,4 +1,4 @@
-//! TLS, rights, and pages of other sites.
+//! TLS, rights, and protection against cross-origin requests.
 
 use super::curl::Curl;
 use crate::cluster::plain_client::put;
@@ -93,7 +93,7 @@ fn grpc_message(request: &PutRequest) -> Vec<u8> {
 
 #[tokio::test]
 async fn a_foreign_page_cannot_write_by_any_name_or_protocol() -> Result<()> {
-    // Its nodes have kv.example in access.browser_hosts.
+    // The shared cluster's nodes have kv.example in access.browser_hosts.
     let cluster = Cluster::share("http-origins", 1).await?;
     // A page may send a gRPC message with the content type of a form.
     let file = tempfile::NamedTempFile::new()?;

@@ -114,7 +114,7 @@ async fn a_client_that_has_finished_sending_gets_its_answer() -> Result<()> {
         socket.write_all(format!("\r\n{head}\r\n\r\n{body}").as_bytes()).await?;
         socket.shutdown().await?;
         socket.read_to_string(&mut answer).await?;
-        // A busy machine may miss the grace.
+        // A busy machine may miss the grace period.
         ensure!(
             answer.starts_with(&format!("HTTP/1.1 {status}")) || answer.contains("keep it open"),
             "{answer:?}"

@@ -45,7 +45,7 @@ pub async fn wait_healthy(shell: &Shell) -> Result<String> {
         .await
 }
 
-/// Leaves what an interrupted create leaves.
+/// Creates the partial state that an interrupted create leaves.
 pub async fn begin_create(cluster: &Cluster, name: &str, nodes: &[u64]) -> Result<Keyspace> {
     let number = admin(cluster).keyspaces(true).await?.last_number + 1;
     let first_members = vec![FirstMembers { nodes: nodes.to_vec() }];

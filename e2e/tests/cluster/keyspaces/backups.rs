@@ -1,4 +1,4 @@
-//! Keyspaces in backups: none is left out in silence, and a restore brings back keys, settings and numbers.
+//! Keyspaces in backups: none is silently left out, and a restore brings back keys, settings and numbers.
 
 use super::admin::{admin, shards, wait_healthy};
 use crate::cluster::backups::command::Shell;
@@ -64,7 +64,7 @@ async fn keyspaces_are_backed_up_restored_and_put_back() -> Result<()> {
         )
         .await?;
 
-    // Only a lost shard goes back to the backup.
+    // Only a lost shard is rolled back to the backup.
     let carts = &catalog.keyspaces[0];
     shell.fails("dtkv backup restore b/latest -K carts", 1, "has a keyspace carts").await?;
     shell.run("dtkv -K carts put cart.newer 1").await?;
@@ -99,7 +99,7 @@ async fn keyspaces_are_backed_up_restored_and_put_back() -> Result<()> {
         .await?;
     ensure!(shell.run("dtkv -K carts get cart.old.pen; dtkv -K config get cart.7.book").await? == "7\n7\n");
 
-    // Under another name, no index or token of the backup is valid, and what was temporary stays so.
+    // Under another name, no index or token of the backup is valid, and temporary nodes stay temporary.
     shell
         .run("dtkv -K carts mkdir cart.guest --ttl 1h --owner app; dtkv -K carts put cart.guest.pen 1")
         .await?;
@@ -136,7 +136,7 @@ async fn keyspaces_are_backed_up_restored_and_put_back() -> Result<()> {
     let through = admin(&old);
     let opened = Catalog::open(&through).await?;
     opened.swap(Some(monday), Some(&begun)).await?;
-    // The copies of the catalog may be a second old otherwise.
+    // Publish now, or the nodes' copies of the catalog may be a second old.
     opened.publish().await;
     ensure!(
         shell.json("dtkv backup restore one/latest -K carts --as monday").await?["restored_earlier"] == 4
@@ -162,7 +162,7 @@ async fn keyspaces_are_backed_up_restored_and_put_back() -> Result<()> {
         .await?;
     shell.fails("dtkv backup create b", 3, "being restored").await?;
     shell.run("dtkv backup restore b/latest --replicas 3").await?;
-    // As if it had been interrupted after it had created the shards.
+    // As if the restore had been interrupted after it had created the shards.
     Catalog::open(&admin(&new)).await?.swap(Some(carts), Some(&begun)).await?;
     shell.run("dtkv keyspace repair").await?;
     promise!(admin(&new).keyspaces(true).await?.keyspaces.contains(&begun), "a repair has ended the restore");

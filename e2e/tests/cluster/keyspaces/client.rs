@@ -43,12 +43,12 @@ async fn next(watch: &mut EventWatch) -> Result<Change> {
     Ok(timeout(PATIENCE, watch.next()).await.context("no change")??)
 }
 
-/// Takes so many events, each for one of the keys that are still expected.
+/// Takes `count` events, each for one of the keys that are still expected.
 async fn take(watch: &mut EventWatch, count: usize, expected: &mut BTreeSet<String>) -> Result<()> {
     let left = expected.len() - count;
     while expected.len() > left {
         let Change::Event(event) = next(watch).await? else { bail!("events are missing") };
-        // A replica that lags may repeat what the first state has included.
+        // A lagging replica may repeat a change that the first state already included.
         let is_in_state = event.key == "cart.first";
         promise!(is_in_state || expected.remove(str::from_utf8(&event.key)?), "repeated: {event:?}");
     }
@@ -124,7 +124,7 @@ async fn wide_watches_survive_slow_callers_lost_nodes_and_a_new_keyspace() -> Re
         Cluster::start("keyspace-watch", "the test kills a node", ClusterOptions::new(3, 1)).await?;
     let (name, store) = create(&cluster, 4).await?;
     store.put("cart.first", "v").await?;
-    // Its only endpoint answers first, and so serves the watch.
+    // The client's only endpoint answers first, and so serves the watch.
     let watching = cluster.builder().connect([cluster.node(1).client_address()]).await?.keyspace(&name);
     let mut watch = watching.watch_events("cart").with_state().start();
     ensure!(matches!(next(&mut watch).await?, Change::Resynced(state) if state.nodes.len() == 2));

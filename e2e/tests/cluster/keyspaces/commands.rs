@@ -46,7 +46,7 @@ async fn commands_span_shards_or_explain_partitions() -> Result<()> {
 
     let remove = "dtkv lock -p order.eu.1.lock -- sh -c 'dtkv rm -r order.eu.1 --guard $DTKV_GUARD'";
     prints(&format!("{remove} && dtkv ls order"), "order.eu.1 removed").await?;
-    // Each waiter loses its place with the directory.
+    // Removing the directory also removes each waiter from the queue.
     let in_turn = "dtkv lock -p order.eu.1.lock --wait 60s -- sh -c 'sleep 0.3; dtkv rm -r order.eu.1 --guard $DTKV_GUARD'";
     prints(&format!("({in_turn} & {in_turn} & {in_turn}; wait) | wc -l"), "3").await?;
 

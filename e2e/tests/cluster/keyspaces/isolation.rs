@@ -1,4 +1,4 @@
-//! What keeps working beside a full quota or a stopped group.
+//! Isolation: other calls keep working beside a full quota or a stopped group.
 
 use crate::cluster::http::curl::Curl;
 use anyhow::{Context, Result, ensure};

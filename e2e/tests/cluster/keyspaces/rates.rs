@@ -1,4 +1,4 @@
-//! Rate limits. A slow machine may stay below a limit, so no rate is checked from below.
+//! Rate limits. A slow machine may stay below a limit, so the tests check no lower bound of a rate.
 
 use crate::cluster::backups::command::{Shell, finish};
 use crate::cluster::plain_client::with;
@@ -15,9 +15,9 @@ use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::{Duration, Instant};
 
-/// In operations a second.
+/// The rate limit, in operations a second.
 const LIMIT: u64 = 100;
-/// Their backlog takes longer than [`HOLD`], so a renewal must not queue behind it.
+/// The backlog of this many callers takes longer than [`HOLD`], so a renewal must not queue behind it.
 const CALLERS: u64 = 3 * LIMIT;
 const HOLD: Duration = Duration::from_secs(2);
 const OWNER: [u8; 16] = 0x4444_4444_4444_4444_8444_4444_4444_4444_u128.to_be_bytes();
@@ -48,7 +48,7 @@ async fn status_at_limit(shell: &Shell, name: &str) -> Result<Value> {
     .await
 }
 
-/// Keeps the keyspace at its limit on one node for two holds, and checks that the limit is shown and kept.
+/// Keeps the keyspace at its limit on one node for twice [`HOLD`], and checks that the limit is shown and enforced.
 async fn saturate(cluster: &Cluster, name: &str, node: u64) -> Result<()> {
     let (kv, written) = (&cluster.kv(node).await?, &AtomicU64::new(0));
     let caller = |number: u64| async move {
@@ -78,7 +78,8 @@ async fn saturate(cluster: &Cluster, name: &str, node: u64) -> Result<()> {
     }
 }
 
-/// Runs a build of `dtkv-saturate` at the limit for two holds, and checks that it keeps both its lock and the limit.
+/// Runs a build of `dtkv-saturate` at the limit for twice [`HOLD`], and checks that it keeps its lock and obeys the
+/// limit.
 pub async fn saturate_with_library(cluster: &Cluster, name: &str, program: &Path) -> Result<()> {
     let mut shell = Shell::new(cluster)?;
     shell.set("PROGRAM", program);
@@ -120,7 +121,7 @@ async fn try_lock(cluster: &Cluster, name: &str, node: u64) -> Result<u64> {
     Ok(answer.fencing_token)
 }
 
-/// Returns only if a renewal fails.
+/// Renews a lock forever, and returns only if a renewal fails.
 async fn keep_lock(cluster: &Cluster, name: &str, node: u64, token: u64) -> Result<()> {
     loop {
         tokio::time::sleep(HOLD / 6).await;

@@ -18,7 +18,7 @@ use std::cell::Cell;
 use std::time::{Duration, Instant};
 
 const PARTITIONS: usize = 24;
-/// It has the only replica of the catalog, and no other.
+/// The node with the only replica of the catalog, and no other replica.
 const CATALOG_NODE: u64 = 5;
 pub const COPY: &str = "copying to a new shard";
 pub const SWITCH: &str = "switched to a new shard";
@@ -32,7 +32,7 @@ enum Victim {
     Catalog,
 }
 
-/// What is killed in each split, with the driver, and at which line of the log.
+/// The victim that is killed in each split, together with the driver, and the log line at which that happens.
 const KILLS: [(Victim, &str); 7] = [
     (Victim::OnlyTheDriver, COPY),
     (Victim::ParentLeader, COPY),
@@ -152,7 +152,7 @@ async fn grow(cluster: &mut Cluster, shell: &Shell, done: &Cell<u64>) -> Result<
         )
         .await?;
         cluster.restart_all().await?;
-        // On a slow machine, the nodes may have undone it.
+        // Retry, because on a slow machine the nodes may have undone the split.
         wait_until("the split", PATIENCE, async || Ok(Some(shell.run(&command).await?))).await?;
     }
     Ok(())
@@ -165,7 +165,7 @@ async fn a_keyspace_that_splits_under_faults_behaves_like_one_shard() -> Result<
     shell
         .run("for name in grown single; do dtkv keyspace create $name --partition-depth 2 --quota 1GiB; done")
         .await?;
-    // So that a copy takes several pieces.
+    // Add enough data that a copy takes several pieces.
     shell.run("seq 20000 | sed 's/.*/put ballast.& &/' | dtkv -K grown batch -q").await?;
     cluster.add_node(CATALOG_NODE).await?;
     let index = admin.add_learner(CATALOG_GROUP, cluster.address(CATALOG_NODE), None, true).await?;
@@ -290,7 +290,7 @@ async fn an_outage_before_a_split_counts_against_the_ttls_of_neither_half() -> R
     cluster.node_mut(1).pause()?;
     tokio::time::sleep(TTL).await;
     cluster.node_mut(1).resume()?;
-    // It moves the clock of the group past the deadlines.
+    // This write moves the group clock past the deadlines.
     store.put("permanent", "v").await?;
 
     admin(&cluster).keyspace_set_shards("sessions", 2, |_| ()).await?;

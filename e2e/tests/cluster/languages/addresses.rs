@@ -1,4 +1,4 @@
-//! What stands behind the addresses of a client changes: nodes hang, and the whole cluster is restored.
+//! Clients keep working while the nodes behind their addresses change: nodes hang, and the whole cluster is restored.
 
 use super::owners::wait_entries;
 use super::scenario::{self, App, STALL, each};
@@ -13,12 +13,12 @@ use futures::future::try_join_all;
 use serde_json::json;
 use std::time::{Duration, Instant};
 
-/// Compose makes names with underscores.
+/// A host name with underscores, as Docker Compose creates them.
 const NAME: &str = "shop_dtkv_1";
 const ADDRESSES: [&str; 3] = ["127.0.0.2", "127.0.0.3", "127.0.0.4"];
 /// More than twice the watches that a library puts on one connection at first.
 const WAITERS: usize = 150;
-/// A waiter renews its place, and may watch again, three times in this time.
+/// Within this TTL, a waiter renews its entry in the queue three times, and may watch again each time.
 const WAITER_TTL: Duration = Duration::from_secs(6);
 /// Outlasts a restore, so that only a rewrite can replace the value of the backup.
 const REGISTRATION_TTL_MS: u64 = 12_000;
@@ -27,7 +27,7 @@ async fn put(store: &Object<'_>) -> Result<()> {
     store.call("put", json!({ "key": "~.reached", "value": "1" })).await.map(drop)
 }
 
-/// Each address hangs in turn, so the one that a library prefers does too.
+/// The addresses hang one after another, so that the one that a library prefers hangs too.
 async fn a_name_with_a_hanging_address(app: &App, cluster: &Cluster) -> Result<()> {
     let port = free_ports(1)?[0];
     let listen = async |host| Balancer::start_at(&format!("{host}:{port}"), cluster.endpoints()).await;

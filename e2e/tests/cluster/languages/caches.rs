@@ -14,7 +14,7 @@ use serde_json::json;
 use std::cell::Cell;
 use std::time::Instant;
 
-/// Together they fill more than one page of a listing, and more than one response of a watch.
+/// This many keys fill more than one page of a listing, and more than one response of a watch.
 const KEYS: usize = 1_000;
 const VALUE_BYTES: usize = 1_200;
 /// A directory above the partitions, and the partition in it.
@@ -54,7 +54,7 @@ async fn whole_writes(apps: &[App], stores: &[Object<'_>], group: &Group) -> Res
         for round in (1..).take_while(|_| !is_done.get()) {
             let began = Instant::now();
             write_all(group, round).await?;
-            // Leaves the readers their share of a busy machine.
+            // Leave the readers their share of a busy machine's CPU.
             tokio::time::sleep(began.elapsed()).await;
         }
         anyhow::Ok(())

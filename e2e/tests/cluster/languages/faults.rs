@@ -135,7 +135,7 @@ async fn inject_faults(cluster: &mut Cluster, all: &[Clients<'_>], load: &Worklo
     break_connections(all, load).await?;
     for fault in [LeaderFault::Kill, LeaderFault::Pause, LeaderFault::Kill] {
         let leader = fault.begin(cluster, 1).await?;
-        // Like a Service. Calls on the open connections have to notice it themselves.
+        // Route around the leader, as a Service would. Calls on open connections have to notice the fault themselves.
         let others = cluster.running().filter(|node| *node != leader);
         let others = Vec::from_iter(others.map(|node| cluster.node(node).client_address()));
         all.iter().for_each(|clients| clients.app.balancer.lead_to(others.clone()));

@@ -41,7 +41,7 @@ async fn new_values(app: &App, cluster: &Cluster) -> Result<()> {
         .await?;
     registration.send("set", json!({ "value": "" })).await?.failure().await?;
 
-    // After a loss, it returns with the new value.
+    // After a loss, the registration returns with the new value.
     let owner = group.get(&key).await?.and_then(|node| node.owner).context("no owner")?;
     let owner = owner.iter().map(|byte| format!("{byte:02x}")).collect::<Vec<_>>().concat();
     cluster.dtkv(&["-K", PARTS, "drop-owner", &owner]).await?.success()?;

@@ -1,4 +1,4 @@
-//! What only the library for Go has.
+//! Features that only the library for Go has.
 
 use anyhow::{Context, Result, ensure};
 use dtkv_checker::ports::free_ports;

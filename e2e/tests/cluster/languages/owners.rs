@@ -12,7 +12,7 @@ use rustix::process::Signal;
 use serde_json::{Value, json};
 use std::time::Instant;
 
-/// So long that no expiry or renewal helps a test along.
+/// A TTL so long that no expiry or renewal can make a test pass by accident.
 const LONG_MS: u64 = 600_000;
 
 /// The temporary nodes in a directory: the queue of a lock, or the registered services.
@@ -184,7 +184,7 @@ async fn wait_and_give_up(app: &App, group: &Group) -> Result<()> {
     owner.store.close().await
 }
 
-/// Two candidates of each language lead in turn, and all languages see who leads.
+/// Two candidates of each language lead one after another, and all languages see who leads.
 async fn elect_in_turn(apps: &[App], group: &Group) -> Result<()> {
     const KEY: &str = "shop.all.election";
     let connect = async |app| App::connect(app, json!({ "keyspace": PARTS })).await;

@@ -8,7 +8,7 @@ use dtkv_e2e::languages::{Language, Process, projects};
 use futures::{StreamExt, TryStreamExt, stream};
 
 const CHECKS: [&str; 5] = ["Celery", "Gunicorn", "Interrupts", "Versions", "Forks"];
-/// They mostly wait.
+/// How many checks run concurrently. They mostly wait.
 const AT_ONCE: usize = 3;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -33,14 +33,15 @@ async fn short_timeouts(app: &App, cluster: &Cluster) -> Result<()> {
 }
 
 async fn an_empty_node(app: &App, cluster: &Cluster) -> Result<()> {
-    // Only the first connection leads to it. If they took turns, a library that opens two at once could always miss.
+    // Only the first connection leads to that node. With round-robin, a library that opens two at once could always
+    // miss.
     let mut nodes = vec![cluster.node(1).client_address(); 100];
     nodes[0] = cluster.node(EMPTY_NODE).client_address();
     for mut options in [json!({ "group": 1 }), json!({ "keyspace": TREE })] {
         for op in ["put", "cache"] {
             let balancer = Balancer::start(nodes.clone()).await?;
             options["addresses"] = match app.is_rust() {
-                // This client takes an IP address for one node.
+                // This client assumes that an IP address is a single node, so give it a name.
                 true => json!([balancer.address().replace("127.0.0.1", "localhost")]),
                 false => json!([balancer.address()]),
             };
@@ -75,7 +76,7 @@ async fn many_watches(app: &App) -> Result<()> {
     store.close().await
 }
 
-/// The link needs 6 s for all values. If they went at once, each would exceed the time of an attempt, and go again.
+/// The link needs 6 s for all values. If they were sent at once, each request would time out and be sent again.
 async fn a_narrow_link(app: &App, cluster: &Cluster) -> Result<()> {
     const VALUES: usize = 24;
     let balancer = Balancer::start(vec![cluster.node(1).client_address()]).await?;

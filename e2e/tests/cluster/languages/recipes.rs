@@ -15,7 +15,7 @@ use std::time::Duration;
 
 const KEYSPACE: &str = "recipes";
 const CONTENDERS: usize = 16;
-/// Each round kills one node and so many contenders, which are replaced.
+/// Each round kills one node and this many contenders, which are replaced.
 const KILLED_IN_A_ROUND: usize = 3;
 const PERMITS: usize = 4;
 const JOB_INTERVAL: Duration = Duration::from_millis(50);
@@ -25,7 +25,7 @@ struct Contenders {
     command: String,
     endpoints: String,
     running: Vec<Process>,
-    /// What the killed ones have printed.
+    /// The output of the killed contenders.
     earlier_lines: Vec<String>,
     killed: usize,
 }

@@ -1,4 +1,4 @@
-//! What only the library for Rust has.
+//! Features that only the library for Rust has.
 
 use crate::cluster::backups::command::Shell;
 use anyhow::{Context, Result, ensure};

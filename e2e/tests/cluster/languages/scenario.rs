@@ -52,7 +52,7 @@ pub async fn cluster_with(part: &str, options: ClusterOptions) -> Result<Cluster
     Ok(cluster)
 }
 
-/// A process with one of the libraries, and its own way to the nodes.
+/// A process with one of the libraries, and its own balancer in front of the nodes.
 pub struct App {
     pub driver: Driver,
     pub balancer: Balancer,
@@ -97,7 +97,7 @@ impl App {
 
     /// The request `connect`. The options name a keyspace or group, and override the defaults.
     pub fn options(&self, options: Value) -> Value {
-        // Calls last longer than the test waits, so it notices if a library retries a permanent failure.
+        // The timeout is longer than the test waits, so that the test notices if a library retries a permanent failure.
         let mut all =
             json!({ "addresses": [self.balancer.address()], "timeout_ms": 2_000 * PATIENCE.as_secs() });
         if let Some(credentials) = &self.credentials {
@@ -112,7 +112,7 @@ impl App {
         all
     }
 
-    /// Adds to the options that a client reaches the cluster only through a balancer in front of this node.
+    /// Extends the options, so that a client reaches the cluster only through a balancer in front of this node.
     pub fn only_through(&self, balancer: &Balancer, node: &str, mut options: Value) -> Value {
         options["addresses"] = json!([balancer.address()]);
         if self.is_rust() {
@@ -129,7 +129,7 @@ impl App {
         self.driver.library().call("connect", self.options(options)).await
     }
 
-    /// A store of group 1 whose calls give up soon. It has written, so it has a connection and a session.
+    /// A store of group 1 with a short timeout. It has already written, so it has a connection and a session.
     pub async fn impatient(&self) -> Result<Object<'_>> {
         let connect = async || self.connect(json!({ "group": 1, "timeout_ms": 2_000 })).await.map(Some);
         let store = wait_until("a connection", PATIENCE, connect).await?;

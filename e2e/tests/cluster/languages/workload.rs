@@ -1,4 +1,4 @@
-//! What the applications do during faults, and the records for the checkers. Every call must succeed.
+//! The applications' workload during faults, and its records for the checkers. Every call must succeed.
 
 use anyhow::{Context, Result};
 use dtkv_e2e::checker::events::Log;

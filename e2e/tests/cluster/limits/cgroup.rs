@@ -1,4 +1,4 @@
-//! Nodes in real cgroups with different limits, where the system kills a node that takes too much.
+//! Nodes in real cgroups with different memory limits, where the OOM killer ends a node that uses too much.
 
 use crate::cluster::plain_client::{self, in_keyspace};
 use anyhow::{Context, Result, ensure};
@@ -26,7 +26,7 @@ struct Cgroup {
 }
 
 impl Cgroup {
-    /// One for each node; None if this process may not create any.
+    /// Creates a cgroup for each node. Returns `None` if this process may not create cgroups.
     fn create_all(nodes: u64) -> Option<Vec<Cgroup>> {
         host::needs("root, to create cgroups");
         let created = (0..nodes).map(|_| Cgroup::create()).collect::<Result<_>>();
@@ -136,7 +136,8 @@ async fn no_node_is_killed_and_the_smallest_is_emptied_without_a_restart() -> Re
     let written = fill(&cluster, "first", 3).await?;
     ensure!(written * VALUE_BYTES > 16 << 20, "only {written} values were stored");
 
-    // The groups outgrow n3 while it is away. n2 has room for that however much its buffers take on a busy machine.
+    // The groups outgrow n3 while it is away. n2 has the headroom for that, however large its buffers get on a busy
+    // machine.
     cluster.node_mut(3).kill()?;
     let mut more = 0;
     wait_until("the data exceeds the limit of n3", WITHIN, async || {
@@ -149,7 +150,7 @@ async fn no_node_is_killed_and_the_smallest_is_emptied_without_a_restart() -> Re
     cgroups[2].start(&mut cluster, 3, SMALLEST_MIB).await?;
     wait_until("n3 reports what does not fit", WITHIN, async || Ok(caught_up(&cluster).await? > 0)).await?;
 
-    // It starts with more data than fits, and with a log of large entries after its checkpoints.
+    // The node starts with more data than fits, and with a log of large entries after its checkpoints.
     cluster.node_mut(3).kill()?;
     cgroups[2].start(&mut cluster, 3, 128).await?;
     wait_until("n3 reports what does not fit", WITHIN, async || Ok(caught_up(&cluster).await? > 0)).await?;
@@ -176,7 +177,7 @@ async fn a_full_leader_sends_snapshots_of_many_groups_with_large_values() -> Res
     cgroups[0].start(&mut cluster, 2, 320).await?;
     cluster.wait_ready().await?;
     cluster.node_mut(3).kill()?;
-    // Half of it in one group, so that one snapshot is long as well.
+    // Put half of the data in one group, so that one snapshot is large as well.
     let value = Bytes::from(vec![b'v'; 1_000_000]);
     for (number, group) in
         [cluster.groups().repeat(3), vec![cluster.group(); 72]].concat().into_iter().enumerate()
@@ -202,7 +203,7 @@ async fn a_full_leader_sends_snapshots_of_many_groups_with_large_values() -> Res
     cluster.finish()
 }
 
-/// Each stream once kept a buffer for its largest request and its largest response.
+/// Guards against streams that each keep a buffer for their largest request and their largest response.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn hundreds_of_clients_with_large_values_do_not_kill_a_node() -> Result<()> {
     let Some(cgroups) = Cgroup::create_all(1) else { return Ok(()) };

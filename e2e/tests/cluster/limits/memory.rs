@@ -32,7 +32,7 @@ async fn a_node_with_full_memory_refuses_growth_until_keys_are_removed() -> Resu
             Ok(_) => written += 1,
             Err(status) => {
                 let failure = Failure::decode(status.details()).with_context(|| format!("{status:?}"))?;
-                // The node may have room again when its buffers have drained.
+                // The node may have headroom again when its buffers have drained.
                 if !failure.message.contains("wait for the disk")
                     && cluster.admin(1).identity().await?.memory_low
                     && cluster.metric(1, "dtkv_memory_low").await? == 1.0

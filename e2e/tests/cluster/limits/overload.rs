@@ -1,4 +1,5 @@
-//! Requests beyond a node's limits are rejected early, with a time to wait, and do not increase its memory.
+//! Load shedding: requests beyond a node's limits are rejected early, with a time to wait, and do not increase its
+//! memory.
 
 use crate::cluster::plain_client::in_keyspace;
 use anyhow::{Context, Result, ensure};

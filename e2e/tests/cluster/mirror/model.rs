@@ -25,7 +25,7 @@ const OPTIONS: &str = "--hold 2s";
 #[derive(Clone, Copy, Debug, PartialEq)]
 enum Fault {
     KillMirror,
-    /// A second one takes over, and the first one returns.
+    /// Pauses the mirror. A second one takes over, and the first one returns.
     PauseMirror,
     /// No mirror runs until the event history of the source has lost its cursor.
     ExpireCursor,
@@ -47,7 +47,7 @@ const FAULTS: [Fault; 8] = [
     Fault::WriteToTarget,
 ];
 
-/// Few names, so that keys often change their kind. Most are in the mirrored directory.
+/// Draws from few names, so that keys often change their kind. Most are in the mirrored directory.
 fn random_key(rng: &mut SmallRng, dir: &str) -> String {
     let mut segments = vec![if rng.random_bool(0.9) { dir } else { "b" }];
     segments.retain(|segment| !segment.is_empty());
@@ -112,7 +112,7 @@ impl Run<'_> {
         let (mut rng, left) = (SmallRng::seed_from_u64(self.rng.random()), Cell::new(usize::MAX));
         let writer = async {
             while left.replace(left.get().saturating_sub(1)) > 0 {
-                // The store refuses many of them.
+                // The store refuses many of these random writes.
                 let _ = match rng.random_bool(0.8) {
                     true => write_permanent(&store, &mut rng, dir).await,
                     false => write_temporary(&store, &mut rng, dir).await,
@@ -185,7 +185,7 @@ impl Run<'_> {
     async fn split(&mut self, side: usize) -> Result<()> {
         self.shards[side] += 1;
         let admin = self.clusters[side].client().admin().with_change_timeout(PATIENCE);
-        // A node that has just been restarted can make it fail.
+        // A node that has just been restarted can make the split fail.
         let split =
             async || Ok(admin.keyspace_set_shards(&self.name, self.shards[side], |_| {}).await.map(drop)?);
         wait_until("a split", PATIENCE, split).await

@@ -76,7 +76,7 @@ async fn other_keys_and_another_source_need_the_flag() -> Result<()> {
     cluster.finish()
 }
 
-/// Its shards keep their generations.
+/// On an older copy of the disk, the source's shards keep their generations.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_source_on_an_older_copy_of_its_disk_counts_as_restored() -> Result<()> {
     let mut old = Cluster::start("mirror-older", "it replaces a disk", ClusterOptions::new(1, 1)).await?;
@@ -137,7 +137,7 @@ async fn a_mirror_whose_state_is_removed_neither_follows_nor_compares() -> Resul
             (create(&cluster, &names[0], 0, 1).await?, create(&cluster, &names[1], 0, 1).await?);
         let shell = shell(&cluster, &names[0], &cluster, &names[1])?;
         if is_comparing {
-            // This holds the mirror up at the first of three pages.
+            // This temporary node blocks the mirror at the first of three pages.
             target.put_temp("a", "in the way", 10 * PATIENCE).await?;
             source.batch_put(["a", "b", "c"].map(|key| (key, vec![b'v'; 600 << 10]))).await?;
         }

@@ -16,7 +16,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 use tokio::process::Child;
 
-/// A directory has no value.
+/// The values of a tree by key, with `None` for a directory.
 pub type Tree = BTreeMap<Bytes, Option<Bytes>>;
 
 pub fn with_parents() -> PutOptions {
@@ -118,14 +118,14 @@ impl Mirror {
         Ok(())
     }
 
-    /// The most memory that it has had at once, in MiB.
+    /// The mirror's peak memory, in MiB.
     pub fn peak_mib(&self) -> Result<u64> {
         let status = std::fs::read_to_string(format!("/proc/{}/status", self.child.id().context("a pid")?))?;
         let line = status.lines().find_map(|line| line.strip_prefix("VmHWM:")).context("VmHWM")?;
         Ok(line.trim().trim_end_matches(" kB").parse::<u64>()? >> 10)
     }
 
-    /// Requires that it exits with this code and these words.
+    /// Requires that the mirror exits with this code and these words.
     pub async fn exits(mut self, code: i32, words: &str) -> Result<()> {
         let status = tokio::time::timeout(PATIENCE, self.child.wait()).await;
         let status = status.with_context(|| format!("the mirror still runs:\n{}", self.log()))??;

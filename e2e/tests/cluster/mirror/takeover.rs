@@ -1,4 +1,4 @@
-//! A mirror that is paused with a write on its way, while another one takes over.
+//! Fencing: a mirror is paused with a write in flight, while another one takes over.
 
 use super::sites::{Mirror, assert_equal, create, shell, wait_equal, with_parents};
 use anyhow::{Result, ensure};

@@ -1,4 +1,4 @@
-//! What arrives in the target, and how.
+//! Which writes arrive in the target of a mirror, and in which form.
 
 use super::sites::{Mirror, assert_equal, create, shell, tree, wait_equal, with_parents};
 use crate::cluster::backups::command::random_value;
@@ -168,7 +168,7 @@ async fn a_value_that_becomes_a_directory_during_a_comparison_keeps_its_keys() -
 mod long {
     use super::*;
 
-    /// The peak memory of a mirror that copies so many values of 1 MiB.
+    /// The peak memory of a mirror that copies this many values of 1 MiB.
     async fn peak_mib(cluster: &Cluster, values: usize) -> Result<u64> {
         let (names, [source, target]) = pair(cluster, 1, [1, 2]).await?;
         let value = random_value()?;

@@ -81,8 +81,8 @@ async fn a_queue_is_served_in_order_while_its_leaders_fail() -> Result<()> {
     cluster.finish()
 }
 
-/// Adds clients to the queue, each after the previous one has its place, and keeps the queue filled. Returns the
-/// fencing tokens in the order of the queue.
+/// Adds clients to the queue, each after the previous one is queued, and keeps the queue filled. Returns the fencing
+/// tokens in the order of the queue.
 async fn queue_up(
     group: Group,
     endpoints: Vec<String>,

@@ -1,4 +1,4 @@
-//! What scripts and dashboards of users read: the JSON that `dtkv` prints, and the metrics of nodes.
+//! The outputs that users' scripts and dashboards read: the JSON that `dtkv` prints, and the metrics of nodes.
 
 use anyhow::{Context, Result, ensure};
 use dtkv_client::v1::failure::Reason;
@@ -12,12 +12,12 @@ use std::time::Duration;
 use tokio::net::TcpStream;
 
 const OWNER: &str = "000102030405060708090a0b0c0d0e0f";
-/// Temporary, for a long time.
+/// The options for a temporary node with a long TTL.
 const OWNED: &[&str] = &["--ttl", "1h", "--owner", OWNER];
-/// The least that a benchmark takes.
+/// The options for the shortest benchmark.
 const BRIEF: &[&str] = &["-d", "200ms", "-w", "100ms", "-q"];
 
-/// Commands that print JSON: the name of each, its other arguments, and what it reads.
+/// Commands that print JSON: the name of each, its other arguments, and its standard input.
 const COMMANDS: &[(&str, &[&[&str]], &str)] = &[
     // This comes first, because it moves the nodes on to the newest data format, which labels need.
     ("keyspace create", &[&["listed", "--quota", "1GiB"]], ""),
@@ -65,7 +65,7 @@ const COMMANDS: &[(&str, &[&[&str]], &str)] = &[
     ("cluster external-addresses", &[&["1=a:1", "2=b:1", "3=c:1"]], ""),
     ("cluster external-addresses", &[], ""),
     ("cluster init", &[&["--groups", "1"]], ""),
-    // The benchmark has left no room for the first events.
+    // The benchmark has evicted the first events from the history.
     ("watch", &[&["d", "-E", "--from", "1", "-n", "1"]], ""),
 ];
 
@@ -106,7 +106,7 @@ async fn all_metrics(cluster: &Cluster) -> Result<String> {
     Ok(all)
 }
 
-/// Causes the first event of the metrics that appear only with it.
+/// Triggers the metrics that appear only after their first event.
 async fn use_every_metric(cluster: &mut Cluster) -> Result<()> {
     let get = Call::Get { key: String::new() };
     let refused = Pipe::open(cluster.kv(1).await?).await?.call(99, &get).await?;

@@ -36,7 +36,7 @@ pub fn bearer(cluster: &Cluster, name: &str) -> Result<String> {
     Ok(format!("Bearer {}", Files::read(&cluster.keys().path(name))?.token.context("no token")?))
 }
 
-/// Sends a token, and asks for what clients in other languages get.
+/// An interceptor that sends a token, and asks for the behaviour that clients in other languages get.
 #[derive(Clone)]
 pub struct Bearer(MetadataValue<Ascii>);
 

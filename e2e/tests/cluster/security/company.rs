@@ -28,7 +28,7 @@ fn ca(subject: &str, end: SystemTime) -> Result<CertificateParams> {
     Ok(params)
 }
 
-/// The certificate is followed by the chain of the CA. Without a CA it signs itself.
+/// Signs a certificate, and appends the CA's chain. Without a CA, the certificate is self-signed.
 fn sign(params: CertificateParams, ca: Option<&Pair>) -> Result<Pair> {
     let key = KeyPair::generate()?;
     let certificate = match ca {

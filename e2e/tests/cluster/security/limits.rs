@@ -36,7 +36,7 @@ async fn an_identity_cannot_take_the_connections_of_others() -> Result<()> {
     wait_until("a free connection", PATIENCE, async || Ok(kv(&cluster, 1, "a").await?.put(put("k")).await))
         .await?;
 
-    // A certificate counts without a call.
+    // A connection with a certificate counts against its identity even before its first call.
     let certified = keys.issue("c", Role::Client("c".to_owned()))?;
     let connect = async || cluster.channel_with(1, Some(&certified)).await;
     let _idle = [connect().await?, connect().await?, cluster.channel(1).await?, cluster.channel(1).await?];
@@ -74,7 +74,7 @@ async fn a_caller_gets_little_time_and_few_bytes_before_it_is_known() -> Result<
         socket.write_all(&[0x16]).await?;
         unfinished.push(socket);
     }
-    // Each is closed or reset.
+    // Each connection is closed or reset.
     let _ = timeout(PATIENCE, silent.read_to_end(&mut Vec::new())).await?;
     wait_until("refused handshakes", PATIENCE, async || {
         let count = async |why| {

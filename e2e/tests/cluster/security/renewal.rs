@@ -41,7 +41,7 @@ async fn certificates_and_cas_are_replaced_under_load_without_a_failure_or_an_el
         seconds.map_or((Duration::from_millis(RELOAD_MS), 1), |s| (Duration::from_secs(s), 5));
     let options = ClusterOptions::new(3, 2).with_rules().with_long_elections();
     let mut cluster = Cluster::start("tls-renewal", "the test replaces its CA", options).await?;
-    // Without numbers, a write on a connection that is cut would fail.
+    // Without sequence numbers, a write on a connection that is cut would fail.
     let load = WorkloadOptions { timeout: PATIENCE, ..WorkloadOptions::new(cluster.groups()) };
     let workload =
         Workload::start_with(|| cluster.builder().exactly_once(false), cluster.endpoints(), load).await?;

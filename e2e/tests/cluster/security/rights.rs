@@ -127,7 +127,7 @@ async fn every_call_through_every_node_is_held_against_key_guard_and_owner() -> 
         );
     }
 
-    // A node with laxer rules does not lend its own rights to its callers.
+    // A node with laxer rules must not be a confused deputy: it does not lend its own rights to its callers.
     let lax = cluster.keys().path("lax.toml");
     write_file(&lax, &allowing(""), false)?;
     cluster.node(outsider).set("access.file", lax)?;

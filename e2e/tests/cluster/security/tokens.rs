@@ -39,7 +39,7 @@ impl Issuer {
         format!("[[issuer]]\nurl = 'https://api.example'\naudience = 'orders'\nkeys = '{keys}'\n")
     }
 
-    /// A good token, except for one claim.
+    /// A token that is valid except for one claim.
     fn token(&self, claim: &str, value: impl Into<Value>) -> String {
         let subject = "system:serviceaccount:shop:cart";
         let mut claims =

@@ -49,7 +49,7 @@ async fn a_node_with_other_rules_is_reported_and_one_without_serves_no_keys() ->
     is_reported(&cluster, "no access.file").await?;
     refused(kv(&cluster, 3, "app").await?.put(put("k")).await, GroupNotReady, "has no access rules")?;
     Curl::with_tls(&cluster, 3).await?.expect("", "/v1/health", 503).await?;
-    // It may hand the group back before the transfer is confirmed.
+    // Node 3 may hand the group back before the transfer is confirmed.
     cluster.dtkv(&["group", "transfer", "1", "--to", "3"]).await?;
     app.put("k", "secret").await?;
 

@@ -1,4 +1,4 @@
-//! Watches on a numbered group lose, repeat and reorder no events while every node is killed in turn.
+//! Watches on a numbered group lose, repeat and reorder no events while the nodes are killed one after another.
 
 use super::recording::{Writer, all_events, all_states, end};
 use anyhow::{Result, ensure};

@@ -9,7 +9,7 @@ use dtkv_e2e::checker::wait::PATIENCE;
 use dtkv_e2e::cluster::{Cluster, ClusterOptions};
 use std::time::Duration;
 
-/// Enough for a few dozen events.
+/// The size of the event history: enough for a few dozen events.
 const HISTORY: &str = "\"4KiB\"";
 /// More changes than a client buffers.
 const UNTAKEN: usize = 3_000;

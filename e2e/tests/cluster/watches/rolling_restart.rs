@@ -20,7 +20,7 @@ const CLIENTS: usize = 24;
 const RETURN_MAX: Duration = Duration::from_secs(180);
 /// Well below the second after which a client leaves a node that has not confirmed a new watch.
 const CLOCK_STEP: Duration = Duration::from_millis(200);
-/// The nodes' clocks are not advanced, so at the default interval the clients would take them for silent.
+/// A long interval, because the nodes' clocks are not advanced. At the default, the clients would consider them silent.
 const PROGRESS_INTERVAL_MS: u64 = 60_000;
 
 /// The number of watches on each node.

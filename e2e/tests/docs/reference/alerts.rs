@@ -27,7 +27,7 @@ struct Rule {
 }
 
 impl Rule {
-    /// With `{pod}` in place of `{{ $labels.pod }}`.
+    /// An annotation, with `{pod}` in place of `{{ $labels.pod }}`.
     fn annotation(&self, name: &str) -> String {
         prose(&self.annotations[name].replace("{{ $labels.", "{").replace("{{ $", "{").replace(" }}", "}"))
     }

@@ -1,4 +1,4 @@
-//! The fields of the custom resources, from their definitions.
+//! The fields of the custom resources, from their CRDs.
 
 use anyhow::Result;
 use dtkv_e2e::checker::reference::{check, code, prose, table};

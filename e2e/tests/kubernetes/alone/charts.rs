@@ -1,5 +1,5 @@
-//! The life cycle of the charts as users run it with Helm, including the custom resource definitions: installation,
-//! upgrades, removal and reinstallation.
+//! The life cycle of the charts as users run it with Helm, including the CRDs: installation, upgrades, removal and
+//! reinstallation.
 
 mod earlier;
 
@@ -17,7 +17,7 @@ async fn kubectl_definitions(managed: &Managed, verb: &[&str], arguments: &[&str
     managed.namespace.kubectl(&[verb, &["crd"], &DEFINITIONS, arguments].concat()).await
 }
 
-/// Uids of the objects that must not be replaced: definitions, cluster and pods.
+/// Uids of the objects that must not be replaced: CRDs, cluster and pods.
 async fn uids(managed: &Managed) -> Result<BTreeMap<String, String>> {
     let jsonpath = r#"jsonpath={range .items[*]}{.metadata.name} {.metadata.uid}{"\n"}{end}"#;
     let definitions = kubectl_definitions(managed, &["get"], &["-o", jsonpath]).await?;
@@ -44,7 +44,7 @@ async fn uninstall_operator(managed: &Managed) -> Result<()> {
     operators(managed, 0).await
 }
 
-/// Makes the definitions look as if `kubectl` had applied those of an older version.
+/// Makes the CRDs look as if `kubectl` had applied those of an older version.
 async fn hand_definitions_to_kubectl(managed: &Managed) -> Result<()> {
     let annotations = ["meta.helm.sh/release-name-", "meta.helm.sh/release-namespace-"];
     kubectl_definitions(managed, &["annotate"], &annotations).await?;

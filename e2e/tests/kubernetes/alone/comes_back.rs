@@ -1,5 +1,5 @@
-//! Custom resource definitions and permissions are deleted and restored while the operator runs. It then reconciles
-//! clusters within seconds.
+//! CRDs and permissions are deleted and restored while the operator runs. The operator then reconciles clusters within
+//! seconds.
 
 use anyhow::{Context, Result, ensure};
 use dtkv_crds::DtKvCluster;
@@ -10,7 +10,7 @@ use kube::api::PostParams;
 use kube::{Api, ResourceExt};
 use std::time::{Duration, Instant};
 
-/// Much shorter than the pause of watches and reconciles after many failures.
+/// Much shorter than the backoff of watches and reconciles after many failures.
 const SECONDS: Duration = Duration::from_secs(20);
 
 async fn operator(managed: &Managed) -> Result<String> {

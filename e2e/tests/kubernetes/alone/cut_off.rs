@@ -14,7 +14,7 @@ async fn a_machine_that_is_cut_off_comes_back_and_nothing_was_lost() -> Result<(
     managed.create(managed.spec(3, 4)).await?;
     managed.wait_settled().await?;
     managed.start_writer().await?;
-    // Spare the machines of the writer and the operator.
+    // Do not cut off the machines of the writer and the operator.
     let busy = |pod: &Pod| pod.spec.as_ref().and_then(|spec| spec.node_name.clone());
     let mut taken: Vec<String> = managed.operators().await?.iter().filter_map(busy).collect();
     taken.extend(busy(&managed.namespace.get::<Pod>("writer").await?));

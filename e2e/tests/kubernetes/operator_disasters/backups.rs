@@ -128,7 +128,7 @@ async fn everything_is_lost_and_restored(managed: &Managed, manual: &Manual<'_>)
     poll_slowly("nothing is left", LONG, async || Ok(manual.run(&look).await?.is_empty())).await?;
     let token = token_above(managed, 0).await?;
     manual.run(&[secrets, create, wait].concat()).await?;
-    // An annotation makes the kubelet give them the new CA now, not within a minute.
+    // An annotation makes the kubelet give the pods the new CA now, not within a minute.
     namespace.kubectl(&["annotate", "pods", WRITER, HOLDER, "refresh=1"]).await?;
     token_above(managed, token).await?;
     managed.more_writes(5).await?;

@@ -167,7 +167,7 @@ impl Teams {
         self.store.create(spec).await?;
         for team in [&self.shop, &self.bank] {
             wait_reason(team, "Serving").await?;
-            // The kubelet then gives it the new CA now, not within a minute.
+            // An annotation makes the kubelet give the pod the new CA now, not within a minute.
             team.namespace.kubectl(&["annotate", "pod", WRITER, "refresh=1"]).await?;
             team.more_writes(5).await?;
         }

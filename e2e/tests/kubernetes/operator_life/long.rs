@@ -45,7 +45,7 @@ const SHRINKING: &[&str] = &[
 ];
 const SIGABRT: i32 = 6;
 
-/// Runs an operator until it crashes at the boundary or the cluster has settled, and returns whether it crashed.
+/// Runs an operator until it crashes at the boundary or the cluster has converged, and returns whether it crashed.
 async fn dies_at(managed: &Managed, lease: &str, boundary: &str) -> Result<bool> {
     let mut operator = Process::start(managed, lease, &format!("dying-{boundary}"), boundary)?;
     let log = operator.log.display().to_string();
@@ -80,7 +80,7 @@ fn boundaries(step: &str) -> Vec<String> {
         .collect()
 }
 
-/// Runs operators one after the other until the cluster has settled. Each one crashes at the next boundary of these
+/// Runs operators one after the other until the cluster has converged. Each one crashes at the next boundary of these
 /// steps. Adds the boundaries that were reached to `deaths`.
 async fn run_dying(managed: &Managed, steps: &[&str], deaths: &mut BTreeSet<String>) -> Result<()> {
     for boundary in steps.iter().flat_map(|step| boundaries(step)) {

@@ -1,4 +1,4 @@
-//! An idle cluster that has lived grows to six nodes, restarts, and shrinks to three again.
+//! An idle, aged cluster grows to six nodes, restarts, and shrinks to three again.
 
 use super::scale;
 use anyhow::{Context, Result, ensure};

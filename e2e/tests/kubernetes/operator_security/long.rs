@@ -106,7 +106,7 @@ async fn a_ca_that_renews_itself_interrupts_no_client_with_a_certificate() -> Re
     create(&managed, 3, with_issuer("company")).await?;
 
     let ca = renew(&managed, "company").await?;
-    // The day of one node comes first. Nobody asks for the other certificates.
+    // One node's certificate is due first. The other certificates are not renewed.
     cert_manager::renew(namespace, "kv-2-tls").await?;
     for secret in [ALICE, NODE, "kv-2-tls", "kv-3-tls", "kv-operator-tls"] {
         let what = format!("the new CA has signed {secret}");

@@ -1,4 +1,4 @@
-//! The smallest example: what protects it from the start, access rules, a new CA, and expired certificates.
+//! The smallest example: its default protection, access rules, a new CA, and expired certificates.
 
 use super::{SECURE, dtkv, plugin, plugin_command, readme, refused, trust, wait_tls};
 use anyhow::{Context, Result, ensure};
@@ -45,9 +45,9 @@ async fn only_insiders_operate(managed: &Managed) -> Result<()> {
     };
     ensure!(has_peers(true) && !has_peers(false), "{metrics}");
     refused(dtkv(managed, WRITER, "node undrain 2").await, "may not")?;
-    // It has the right, and fails only the next check: `dtkv` does not compete with an operator.
+    // The caller has the right, and fails only the next check: `dtkv` does not compete with an operator.
     refused(dtkv(managed, "orders-1", "node undrain 2").await, "operator epoch")?;
-    // At least one of them does not lead yet.
+    // At least one of these nodes does not lead yet.
     for line in ["transfer 1 orders-2", "transfer 1 orders-3"] {
         poll_slowly(line, LONG, async || plugin(managed, line).await.map(Some)).await?;
     }

@@ -1,4 +1,5 @@
-//! All states of a directory that has one writer, and which of its values a history may or must lack.
+//! The reference model for the history of a keyspace. A *diary* records all states of a directory that has one writer,
+//! and which old values the history may or must lack.
 
 use super::Shared;
 use super::limits::{Limits, SLACK};
@@ -10,11 +11,12 @@ use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
-/// Every history keeps this much of the values that one write replaces: half of the share that one of eight shards has of
-/// the smallest size.
+/// Every history keeps at least this many bytes of the values that one write replaces: half of one shard's share, with
+/// eight shards and the smallest size limit.
 pub(super) const KEPT_VALUE_BYTES: usize = SIZE_BYTES_MIN as usize / 16;
 
-/// Values, and None for directories. Keys have only letters and digits, so they sort by segment.
+/// Maps each key to its value, or to `None` for a directory. Keys have only letters and digits, so they sort by
+/// segment.
 pub(super) type State = BTreeMap<String, Option<Bytes>>;
 
 /// Whether the key is `dir`, or is below it.
@@ -29,13 +31,13 @@ pub(super) fn differences(one: &State, other: &State) -> BTreeSet<String> {
 
 #[derive(Clone)]
 pub(super) struct Write {
-    /// No other write has it.
+    /// Unique, so it identifies the write in the history.
     pub reason: String,
     /// The state afterwards.
     pub state: Rc<State>,
     pub changed: BTreeSet<String>,
     pub began: Ms,
-    /// Like the index, it is the highest number until the write is acknowledged.
+    /// `ended` and `index` have their maximum values until the write is acknowledged.
     pub ended: Ms,
     pub index: u64,
 }
@@ -44,9 +46,9 @@ pub(super) struct Write {
 #[derive(Clone)]
 pub(super) struct Forget {
     pub key: String,
-    /// Values that were replaced up to this index are gone; 0 until it is acknowledged.
+    /// Values that were replaced up to this index are certainly erased; 0 until the call is acknowledged.
     pub certain_through: u64,
-    /// Values that were replaced later are not.
+    /// Values that were replaced after this index are certainly not erased.
     pub possible_through: u64,
 }
 
@@ -55,10 +57,10 @@ pub(super) struct Diary {
     pub limits: Shared<Limits>,
     /// The acknowledged writes.
     pub writes: Vec<Write>,
-    /// Those after them, which may or may not have happened.
+    /// The writes after the acknowledged ones. Their outcome is unknown.
     pub unsure: Vec<Write>,
     pub forgets: Vec<Forget>,
-    /// Whether a restore or a revival has lost moments between its writes.
+    /// Whether a restore or a revival has left gaps in the history between the diary's writes.
     pub has_lapses: bool,
     attempts: u32,
 }
@@ -69,7 +71,8 @@ impl Diary {
         Rc::new(RefCell::new(Diary { root, limits, writes, unsure, forgets, has_lapses: false, attempts: 0 }))
     }
 
-    /// A write with an unknown outcome may happen at any time, so none can follow it.
+    /// Whether the diary can take another write. A write with an unknown outcome may take effect at any time, so none
+    /// can follow it.
     pub fn is_open(&self) -> bool {
         self.unsure.is_empty()
     }
@@ -90,7 +93,7 @@ impl Diary {
         self.state_at(u64::MAX)
     }
 
-    /// An index with the state of this time; None if a write was under way.
+    /// An index with the diary's state at the time `at`; `None` if a write was in flight then.
     pub fn index_at(&self, at: Ms) -> Option<u64> {
         let mut begun = self.writes.iter().chain(&self.unsure).filter(|write| write.began <= at + SLACK);
         match begun.next_back() {
@@ -99,7 +102,7 @@ impl Diary {
         }
     }
 
-    /// Notes a write that is about to be sent, and returns its reason.
+    /// Records a write that is about to be sent, and returns its reason.
     pub fn begin(&mut self, state: State) -> String {
         self.attempts += 1;
         let (reason, changed) =
@@ -126,7 +129,7 @@ impl Diary {
         self.writes.push(Write { ended: time::now(), index, ..write });
     }
 
-    /// The write that has replaced what a key was at an index.
+    /// The first write after `index` that has changed `key`.
     fn replaced_by(&self, key: &str, index: u64) -> Option<&Write> {
         let mut later = self.writes[self.writes_through(index).len()..].iter().chain(&self.unsure);
         later.find(|write| write.changed.contains(key))
@@ -144,7 +147,7 @@ impl Diary {
         through.is_some_and(|through| self.replaced_by(key, index).is_some_and(|it| it.index <= through))
     }
 
-    /// Whether there is such a cause for the history to lack the value that a key had at an index.
+    /// Whether `gap` is a valid cause for the history to lack the value that a key had at an index.
     pub fn may_lack(&self, key: &str, index: u64, gap: Gap) -> bool {
         let state = self.state_at(index);
         let Some((Some(_), write)) = state.get(key).zip(self.replaced_by(key, index)) else {
@@ -161,14 +164,15 @@ impl Diary {
         }
     }
 
-    /// Likewise for any cause, and any value at or below a key.
+    /// Whether the history may lack, for any cause, some value that a key at or below `dir` had at an index.
     pub fn may_lack_any(&self, dir: &str, index: u64) -> bool {
         let may_lack =
             |key: &String| [Gap::Forgotten, Gap::TooLarge].iter().any(|gap| self.may_lack(key, index, *gap));
         self.state_at(index).keys().filter(|key| covers(dir, key)).any(may_lack)
     }
 
-    /// Continues after a restore or a revival, which has kept these writes and at least the first so many forgets.
+    /// Continues after a restore or a revival, which has kept `writes` and at least the first `forgets` calls that
+    /// erase values.
     pub fn rewind(&mut self, writes: &[Write], forgets: usize) {
         self.writes = writes.to_vec();
         self.has_lapses = true;

@@ -1,4 +1,5 @@
-//! Changes the limits of the history, with the code of `dtkv keyspace set`, and knows what they may have dropped.
+//! Changes the limits of the history, with the code of `dtkv keyspace set`, and tracks which changes the limits may
+//! have evicted.
 
 use super::{Program, Shared, insist};
 use crate::plan::{Setup, pick};
@@ -11,14 +12,14 @@ use dtkv_node_base::config::ByteSize;
 /// No seed reaches these.
 pub(super) const AMPLE: HistoryLimits = HistoryLimits { age_ms: 86_400_000, size_bytes: SIZE_BYTES_MAX };
 pub(super) const SHORTEST: HistoryLimits = HistoryLimits { age_ms: AGE_MS_MIN, size_bytes: SIZE_BYTES_MIN };
-/// Processes see the same moment at times that are less than this apart.
+/// The clocks of two processes differ by less than this at any moment.
 pub(super) const SLACK: Ms = 60;
 
 /// All limits that a keyspace has had.
 pub(super) struct Limits {
-    /// Each with the time from which no shard has them any more.
+    /// Each setting, with the time from which no shard uses it any more.
     all: Vec<(HistoryLimits, Ms)>,
-    /// Whether no command is running, or will follow.
+    /// Whether the last change of the limits has completed.
     pub are_final: bool,
 }
 
@@ -62,7 +63,7 @@ pub(super) fn choose(setup: &Setup) -> HistoryLimits {
     HistoryLimits { age_ms: pick(&mut rand::rng(), &ages), size_bytes: pick(&mut rand::rng(), sizes) }
 }
 
-/// Commands are killed at random, and repeated.
+/// Sets new limits. The command is killed at random, and retried until it succeeds.
 pub(super) async fn set(program: &Program, limits: &Shared<Limits>, new: HistoryLimits) {
     trace::event(&format!("the history gets {new:?}"));
     let (admin, name, earlier) = (program.client.admin(), &program.lasting().name, limits.borrow().all.len());

@@ -31,13 +31,13 @@ pub(super) const REFUSALS: &str = "the history refuses only for a cause that hol
 /// A moment, and an index at which the diary had the same state.
 type Known = (Moment, u64);
 
-/// One read of a diary that has writes. Its methods return None if a call has failed.
+/// One read of a diary that has writes. The methods return `None` if a call has failed.
 pub(super) struct Reader<'a> {
     program: &'a Program,
     group: Group,
     diary: &'a Shared<Diary>,
     root: String,
-    /// What was acknowledged when the read began.
+    /// When the read began. `last_index` and `forgets` are the diary's at that time.
     began: Ms,
     last_index: u64,
     forgets: Vec<Forget>,
@@ -55,7 +55,7 @@ fn recursive() -> ListOptions {
     ListOptions { recursive: true, ..ListOptions::default() }
 }
 
-/// The permanent nodes at and below the root, which a listing of it leaves out.
+/// The state that the permanent nodes at and below `root` make up. Adds the root itself, which a listing omits.
 fn state_of(root: &str, nodes: &[Node]) -> State {
     let own = nodes.iter().filter(|node| !node.temp && covers(root, text(&node.key)));
     own.map(|node| (text(&node.key).to_owned(), node.value.clone()))
@@ -116,21 +116,28 @@ impl<'a> Reader<'a> {
         pick(&mut rand::rng(), &keys)
     }
 
-    /// A time just after a write; None if the clocks or the next write leave the state of that time open.
+    /// A time just after a write, and the index with that state. `None` if wrong clocks or the next write make the
+    /// state at that time uncertain.
     fn time_after(&self, position: usize) -> Option<(Ms, u64)> {
         let diary = self.diary.borrow();
         let at = diary.writes[position].ended + SLACK + 1;
         let is_usable = at + 2 * SLACK < self.began && self.clocks().were_exact() && !diary.has_lapses;
-        diary.index_at(at).filter(|_| is_usable).map(|index| (at, index))
+        let index = diary.index_at(at)?;
+        is_usable.then_some((at, index))
     }
 
     fn any_moment(&self) -> Known {
         let (diary, position) = (self.diary.borrow(), self.any_write());
-        let next = diary.writes.get(position + 1).filter(|_| !diary.has_lapses && rand::random());
-        let index = next.map_or(diary.writes[position].index, |next| next.index - 1);
-        match self.time_after(position).filter(|_| rand::random_bool(0.4)) {
-            Some((at, index)) => (moment_at(at), index),
-            None => (Moment::Index(index), index),
+        let mut index = diary.writes[position].index;
+        if let Some(next) = diary.writes.get(position + 1)
+            && !diary.has_lapses
+            && rand::random::<bool>()
+        {
+            index = next.index - 1;
+        }
+        match self.time_after(position) {
+            Some((at, index)) if rand::random_bool(0.4) => (moment_at(at), index),
+            _ => (Moment::Index(index), index),
         }
     }
 
@@ -187,7 +194,7 @@ impl<'a> Reader<'a> {
         Some(())
     }
 
-    /// For the writer of the diary. Returns the index to which the plan leads back.
+    /// Plans a rollback to a random moment, for the writer of the diary. Also returns the index that the plan restores.
     pub async fn plan_rollback(&self, key: &str) -> Option<(Plan, u64)> {
         let (moment, index) = self.any_moment();
         let planned = self.group.plan_rollback(key, moment).await;
@@ -227,7 +234,7 @@ impl<'a> Reader<'a> {
         }
     }
 
-    /// Reads the changes of all keys of the root, or else those of one key.
+    /// Reads the changes of one key, or of all keys if `key` is the root.
     async fn list_changes(&self, key: &str, limit: u32) -> Option<()> {
         let found = self.all_changes(key, limit).await;
         let Some((changes, horizon)) = self.accept(key, &[], false, found).await? else { return Some(()) };
@@ -251,7 +258,8 @@ impl<'a> Reader<'a> {
         Some(())
     }
 
-    /// The answer, or None within it for a refusal, whose cause is checked.
+    /// Classifies an answer: `Some(Some(_))` for a result, `Some(None)` for a refusal with a valid cause, and `None` if
+    /// there is nothing to check.
     async fn accept<T>(
         &self,
         key: &str,
@@ -272,7 +280,8 @@ impl<'a> Reader<'a> {
         }
     }
 
-    /// Without a gap, the history must have been off, or begin after one of the moments. The horizon never moves back.
+    /// Checks a refusal that no gap explains: the history must have been off, or must begin after one of the moments.
+    /// The horizon never moves back, so it can be read afterwards.
     async fn check_refusal(&self, key: &str, moments: &[Moment], refusal: &Error) -> Option<()> {
         let page = match self.group.history(key, HistoryOptions::default().keys_only(true).limit(1)).await {
             Err(error) if error.reason() == Reason::NoHistory => ListChangesResponse::default(),
@@ -350,7 +359,7 @@ impl<'a> Reader<'a> {
     fn check_change(&self, change: &KeyChange) {
         let (diary, key, index) = (self.diary.borrow(), text(&change.key), change.index);
         let acknowledged = diary.writes_through(index).last().filter(|write| write.index == index);
-        let unsure = diary.unsure.iter().filter(|_| index > diary.last_index());
+        let unsure: &[_] = if index > diary.last_index() { &diary.unsure[..] } else { &[] };
         // A write that was under way when the history was turned on has no author.
         let is_by_author = change.author.as_ref().is_some_and(|author| author.name == AUTHOR);
         let write = acknowledged.into_iter().chain(unsure).find(|write| {
@@ -365,7 +374,7 @@ impl<'a> Reader<'a> {
         let clocks = self.clocks();
         let slack = if clocks.were_exact() { SLACK } else { SLACK + clocks.tolerance() };
         let is_in_time = write.began <= at + slack && at <= write.ended.saturating_add(slack);
-        // A listing knows of a correction only once an entry has recorded it, and each later write does.
+        // A listing reflects the correction of a clock only once an entry has recorded it, which each later write does.
         let last_began = diary.writes_through(self.last_index).last().map_or(0, |last| last.began);
         let is_estimate = !clocks.are_corrected_at(last_began) || clocks.may_affect(write.began, write.ended);
         require!(is_in_time || is_estimate, CHANGES, "{} has the time {at}", write.reason);

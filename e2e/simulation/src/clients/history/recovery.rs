@@ -99,7 +99,8 @@ impl Recovered {
         }
     }
 
-    /// Before and after further writes, which end the lapse.
+    /// Checks the past both before and after further writes, which close the gap. Reads of the `lost` moments must be
+    /// refused.
     async fn check(&self, lost: &[Moment]) {
         let (group, diary) = (self.program.client.keyspace(NAME), self.diary.borrow().clone());
         reads::read_whole(&self.program, &group, &diary).await;

@@ -1,4 +1,5 @@
-//! Watches all diaries with plain calls through any node, and checks the flag by which a cache applies whole writes.
+//! Watches all diaries with plain calls through any node, and checks the `more` flag, which lets a cache apply each
+//! write atomically.
 
 use super::{DIRECTORY, Program};
 use crate::plan::{WORK_END, pick, spread};
@@ -13,12 +14,12 @@ use tonic::{Request, Status};
 const RULE: &str = "an event says whether more of its write follow";
 const STREAM_TIME_MAX: Ms = 30_000;
 
-/// One watch, on one stream after the other.
+/// One watch, which resumes from its cursor on each new stream.
 #[derive(Default)]
 struct Watch {
     kinds: Vec<i32>,
     cursor: Bytes,
-    /// By shard: the index of the last event, and whether that has announced more.
+    /// By shard: the index of the last event, and its `more` flag.
     last: BTreeMap<u32, (u64, bool)>,
 }
 
@@ -59,7 +60,7 @@ impl Watch {
         Ok(())
     }
 
-    /// Returns whether the response has ended within a write.
+    /// Checks a response, and returns whether it ends in the middle of a write's events.
     fn check(&mut self, WatchKeyspaceResponse { events, cursor, shard, .. }: WatchKeyspaceResponse) -> bool {
         for event in &events {
             let (last, has_announced) =

@@ -15,16 +15,17 @@ use dtkv_client::{Client, Error, Group, PutOptions, RemoveOptions, TxnOp};
 
 /// The label of all writers.
 pub(super) const AUTHOR: &str = "diarist";
-/// So long that few outcomes stay unknown.
+/// Long enough that few outcomes stay unknown.
 const TIMEOUT: Ms = 60_000;
 const TTL: Ms = 3_000;
 const RULE: &str = "a plan is written as a whole, or not at all";
 
 const VALUES: [&str; 9] = ["a.0", "a.1", "a.2", "a.sub.0", "a.sub.1", "b.0", "b.1", "b.sub.0", "secret"];
 const SUBTREES: [&str; 5] = ["a", "b", "a.sub", "a.0", "secret"];
-/// The other keys never have a cause for a gap.
+/// Only the old values of these keys are erased, so no other key may have such a gap.
 const FORGOTTEN: [&str; 2] = ["secret", "b.sub"];
-/// It is in no directory that is removed, so the history keeps the contents of all those.
+/// The key for large values. It is outside all directories that get removed, so the history always keeps the values of
+/// those removals.
 const LARGE: &str = "large";
 const TEMPORARY: &str = "temporary";
 
@@ -55,7 +56,7 @@ impl Writer {
         Writer { program: program.clone(), group: program.client.keyspace(keyspace), diary, root }
     }
 
-    /// Does one thing. The diary must be open.
+    /// Performs one random operation. The diary must be open.
     pub async fn act(&self) {
         let choices = if self.state().is_empty() { 0..1 } else { 0..30 };
         let _ = match rand::random_range(choices) {
@@ -88,7 +89,8 @@ impl Writer {
         state.insert(key.to_owned(), value);
     }
 
-    /// Sends a write that leads to this state, and returns an index. None unless it is acknowledged.
+    /// Records a write that leads to `state`, and sends it with `send`, which returns its index. Returns `None` unless
+    /// the write is acknowledged.
     async fn write(&self, state: State, send: impl AsyncFnOnce(Group) -> Result<u64, Error>) -> Option<()> {
         let reason = self.diary.borrow_mut().begin(state);
         let written = self.program.answered(&reason, send(self.group.clone().with_reason(&reason)).await);
@@ -114,7 +116,7 @@ impl Writer {
         self.put(self.any(&[LARGE]), value.repeat(bytes / value.len()).into()).await
     }
 
-    /// A key may come twice.
+    /// Writes a batch, which may contain a key twice.
     async fn put_many(&self) -> Option<()> {
         let items = Vec::from_iter((0..rand::random_range(2..9)).map(|_| (self.any(&VALUES), new_value())));
         let (mut state, options) =
@@ -198,7 +200,7 @@ impl Writer {
         self.expect_refusal(Code::CasMismatch, self.group.apply(&plan).await)
     }
 
-    /// The history must not have the first operation.
+    /// Sends a transaction whose second operation fails. The history must not show the first.
     async fn fail_halfway(&self) -> Option<()> {
         let first = TxnOp::put(self.any(&VALUES), new_value()).create_parents();
         let txn = self.group.txn().then(first).then(TxnOp::put(self.any(&["missing.key"]), "v"));
@@ -214,7 +216,7 @@ impl Writer {
         None
     }
 
-    /// Neither the history nor a plan has it.
+    /// Creates a temporary node, which must appear neither in the history nor in a plan.
     async fn put_temporary(&self) -> Option<()> {
         let put = self.group.put_temp(self.any(&[TEMPORARY]), new_value(), time::ms(TTL)).await;
         self.program.answered("a temporary node in a diary", put).ok().map(drop)
@@ -236,7 +238,7 @@ impl Writer {
         if count > 0 {
             trace::count(conditions::FORGOTTEN);
         }
-        // Otherwise an earlier attempt may still arrive, and erase later values.
+        // Unless the cluster was calm, an earlier attempt may still arrive, and erase later values.
         let is_plain = |addition: &Addition| matches!(addition, Addition::History | Addition::Splits);
         let is_calm = self.program.records.disturbed.get().calm_from() <= began
             && self.program.setup().additions.iter().all(is_plain);

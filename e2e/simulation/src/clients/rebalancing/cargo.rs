@@ -1,5 +1,5 @@
-//! The data that makes memory short. It is in the groups of the other clients, and in a keyspace that grows during the
-//! faults and splits by itself.
+//! Writes the data that puts the nodes under memory pressure. It goes into the groups of the other workloads, and into
+//! a keyspace that grows during the faults and splits automatically.
 
 use crate::clients::{Program, insist, noted};
 use crate::plan::FAULTS_FREEZE;
@@ -52,7 +52,7 @@ async fn grow(program: &Program) -> Written {
     write(program, program.client.keyspace(GROWING_KEYSPACE), keys, GROWING_PAUSE).await
 }
 
-/// Writes the keys in turn while no node is full, until the faults freeze.
+/// Writes the keys one by one while no node is full, until the faults freeze.
 async fn write(program: &Program, group: Group, mut keys: Vec<String>, pause: Ms) -> Written {
     let options = PutOptions { create_parents: true, ..PutOptions::default() };
     let (value, mut count) = (vec![b'c'; VALUE_BYTES], 0);

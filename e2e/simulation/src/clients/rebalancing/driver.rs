@@ -10,21 +10,22 @@ use dtkv_client::admin::rebalance::{Plan, SplitRule, Step};
 use std::ops::Range;
 
 const ROUND_STEPS_MAX: usize = 16;
-/// Longer than that of the command, because surveys would be most of the work of a seed.
+/// Longer than the interval of the real command, because cluster surveys would otherwise be most of the work of a seed.
 const ROUND_INTERVAL: Range<Ms> = 2_000..6_000;
 /// The default of the command, and a short `--timeout`.
 const CHANGE_TIMEOUTS: [Ms; 2] = [60_000, 10_000];
 const SPLIT_BYTES: u64 = 192 << 10;
-/// A part of the obstacle of a group for which a node lacks memory.
+/// A substring of the obstacle that a plan reports if a node lacks memory for a group.
 const LACKS_MEMORY: &str = "of memory for it";
-/// A part of the failure of a learner that does not fit, and its end if the learner has been removed.
+/// A substring of the error for a learner that does not fit, and the suffix of that error if the learner has been
+/// removed.
 const CANNOT_LOAD: (&str, &str) = ("the new replica does not fit on", "add a larger node");
 
 pub(super) struct Driver<'a> {
     records: &'a Records,
     admin: Admin,
     count: Option<usize>,
-    /// It passes the failed learners on to the next plan.
+    /// The previous plan, which carries the failed learners over to the next one.
     last: Option<Plan>,
 }
 
@@ -54,19 +55,19 @@ impl Drop for Stepping<'_> {
 }
 
 impl<'a> Driver<'a> {
-    /// With a count, it requests that for all groups.
+    /// A driver that requests `count` replicas for all groups, if that is given.
     pub fn new(program: &'a Program, count: Option<usize>) -> Driver<'a> {
         let change_timeout = time::ms(pick(&mut rand::rng(), &CHANGE_TIMEOUTS));
         let admin = program.client.admin().with_shards().with_change_timeout(change_timeout);
         Driver { records: &program.records, admin, count, last: None }
     }
 
-    /// None after a cancellation, like in a new process.
+    /// The previous plan. A cancellation forgets it, as a new process would.
     pub fn last_plan(&self) -> Option<&Plan> {
         self.last.as_ref()
     }
 
-    /// Never ends.
+    /// Runs rounds forever.
     pub async fn follow(mut self) {
         loop {
             match self.round().await {

@@ -1,4 +1,4 @@
-//! Takes the quorum of a group or a shard, and revives it.
+//! Takes away the quorum of a group or a shard, and revives it.
 
 use crate::clients::{Program, insist};
 use crate::plan::FAULTS_FREEZE;
@@ -12,7 +12,7 @@ use dtkv_node_base::planted::{self, Mistake};
 use rand::seq::SliceRandom;
 use std::cell::Cell;
 
-/// Other groups suffer while nodes are lost, so a revival that other faults hold up is given up.
+/// The timeout of a revival that other faults delay. Other groups suffer while its nodes are down.
 const LOST_MAX: Ms = 40_000;
 
 pub(in crate::clients) struct Loss<'a> {
@@ -38,7 +38,8 @@ impl<'a> Loss<'a> {
         Loss { program, admin, group }
     }
 
-    /// Runs work that calls [`Loss::revive`], or skips it. The lost nodes then return with their old replicas.
+    /// Randomly runs or skips `work`, which calls [`Loss::revive`]. Afterwards the lost nodes return with their old
+    /// replicas.
     pub async fn at_times(&self, work: impl Future<Output = ()>) {
         if rand::random() && has_time() {
             let _ = tokio::time::timeout(time::ms(LOST_MAX), work).await;
@@ -56,7 +57,8 @@ impl<'a> Loss<'a> {
         self.program.records.admin.borrow_mut().lost = nodes.to_vec();
     }
 
-    /// A survivor may miss the last writes.
+    /// Stops a majority of the voters, and revives the group from the rest. One survivor may be down during
+    /// `last_writes`, and miss them.
     pub async fn revive(&self, last_writes: impl Future<Output = ()>) -> Revived {
         let leader = async || Ok(self.admin.group_status(self.group, true).await?);
         let mut voters = insist("the status", leader).await.voters;
@@ -73,8 +75,8 @@ impl<'a> Loss<'a> {
             if let Some(revival) = proposal.revivals.first_mut() {
                 let all = revival.others.iter().chain([&revival.source]).copied();
                 newest.set(all.max_by_key(|replica| (replica.last_term, replica.last_index)));
-                if let Some(other) =
-                    revival.others.last_mut().filter(|_| planted::has(Mistake::ShorterLogRevived))
+                if let Some(other) = revival.others.last_mut()
+                    && planted::has(Mistake::ShorterLogRevived)
                 {
                     std::mem::swap(&mut revival.source, other);
                 }

@@ -1,4 +1,4 @@
-//! An ordered map that can take back the batches that are not durable.
+//! An ordered map with an undo log, so that a crash can roll back the batches that are not durable.
 
 use bytes::Bytes;
 use dtkv_node_base::disk_format::Family;
@@ -9,7 +9,7 @@ use std::io;
 use std::ops::Bound;
 use std::sync::Arc;
 
-/// Views share it, and a write copies it while they exist.
+/// Copy-on-write: views share the map, and a write copies it while they exist.
 type Records = Arc<BTreeMap<Vec<u8>, Bytes>>;
 
 #[derive(Clone, Default)]
@@ -20,7 +20,7 @@ pub(super) struct Database {
     unsynced: VecDeque<Batch>,
 }
 
-/// How to take a batch back.
+/// The undo record of a batch.
 #[derive(Clone)]
 struct Batch {
     sequence_before: u64,
@@ -29,7 +29,7 @@ struct Batch {
 }
 
 impl Database {
-    /// Returns the sequence number of the last operation.
+    /// Applies a batch, and returns the sequence number of its last operation.
     pub fn write<'a>(&mut self, ops: impl IntoIterator<Item = &'a WriteOp>) -> u64 {
         let mut batch =
             Batch { sequence_before: self.sequence, bytes_before: self.written_bytes, old: Vec::new() };
@@ -83,7 +83,7 @@ impl Database {
         self.families.each_ref().map(bytes)
     }
 
-    /// Takes so many batches back, and makes the others durable.
+    /// Rolls back the newest `batches` batches, and makes the others durable.
     pub fn undo(&mut self, batches: usize) {
         for batch in std::mem::take(&mut self.unsynced).into_iter().rev().take(batches) {
             self.sequence = batch.sequence_before;

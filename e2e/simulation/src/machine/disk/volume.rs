@@ -1,22 +1,23 @@
-//! The size and the rate of a small disk, and the files that RocksDB would have on it.
+//! Models the space amplification of RocksDB on a small disk with limited bandwidth.
 //!
-//! Removed and replaced records keep their space until a compaction. A flush or a compaction writes its output before it
-//! deletes its input, and fails without room for it. The families of a database are flushed together, but each has its own
-//! tables: the log is compacted as a whole, and state in pieces, also where the first data format keeps it beside the log.
+//! Removed and replaced records keep their space until a compaction. A flush or a compaction writes its output before
+//! it deletes its input, and fails if the output does not fit. The column families of a database are flushed together,
+//! but each has its own tables. The log is compacted as a whole, and the state in pieces, also where the first data
+//! format keeps it beside the log.
 
 use super::Part;
 use crate::time::Ms;
 use dtkv_node_base::disk_format::Family;
 use std::io;
 
-/// The beginning of the error of a write that finds no room.
+/// The prefix of the error of a write that does not fit.
 pub(crate) const NO_SPACE: &str = "No space left on device";
-/// The log is compacted when it has so many new tables, and other families when they have so many.
+/// The numbers of new tables that trigger a compaction: of the log, and of any other column family.
 const NEW_LOG_TABLES_MAX: u32 = 8;
 const NEW_TABLES_MAX: u32 = 6;
-/// A memtable of state has this part of the size of the log's.
+/// A memtable of state has the size of the log's, divided by this.
 const STATE_PART: u64 = 4;
-/// The state is compacted in pieces of so many buffers.
+/// The state is compacted in pieces of this many write buffers.
 const PIECE_BUFFERS: u64 = 3;
 
 #[derive(Clone, Copy, Debug)]
@@ -31,14 +32,14 @@ impl Volume {
     }
 }
 
-/// For each family.
+/// Bytes, by column family.
 type Sizes = [u64; Family::ALL.len()];
 
-/// What the two databases have on a volume, and in their memtables.
+/// The sizes of the tables and the memtables of both databases.
 #[derive(Clone)]
 pub(super) struct Files {
     pub total_bytes: u64,
-    /// The size of a full memtable of the log. The write-ahead file is as large as the memtables of its database.
+    /// The size of a full memtable of the log. The WAL is as large as the memtables of its database.
     pub buffer_bytes: u64,
     memtables: Sizes,
     tables: Sizes,
@@ -101,21 +102,22 @@ impl Files {
         Ok(())
     }
 
-    /// A family that lacks room does not keep the others from freeing theirs.
+    /// Flushes a database, and compacts its column families. A compaction that does not fit does not keep the others
+    /// from freeing space.
     pub fn reclaim(&mut self, part: Part, live: Sizes) -> io::Result<()> {
         self.flush(part, live)?;
         families(part).for_each(|family| drop(self.compact(family, live)));
         Ok(())
     }
 
-    /// What the next flushes and compactions need at most, as the engine estimates it for RocksDB.
+    /// The most space that the next flushes and compactions need, as the engine estimates it for RocksDB.
     pub fn owed_bytes(&self, log_bytes: u64) -> u64 {
         let memtable = |family| self.memtables[family as usize];
         let state = memtable(Family::State1) + memtable(Family::State);
         memtable(Family::Log) + 2 * state + self.compaction_bytes(log_bytes)
     }
 
-    /// The part of that which is for compactions.
+    /// The part of [`Self::owed_bytes`] that is for compactions.
     pub fn compaction_bytes(&self, log_bytes: u64) -> u64 {
         let log = self.memtables[Family::Log as usize] + self.tables[Family::Log as usize];
         let state = |family| self.tables[family as usize].min(self.piece_bytes());

@@ -1,10 +1,10 @@
-//! The network without any fault: how long and how narrow its links are.
+//! The latency and the bandwidth of links, apart from faults.
 
 use crate::time::Ms;
 use crate::trace::{ADMIN, PROCESSES, ProcessId};
 use std::fmt;
 
-/// A packet on Ethernet.
+/// The smallest round-robin quantum: one packet on Ethernet.
 const TURN_BYTES_MIN: usize = 1_460;
 /// The rate for which a window grows on a long link that is not narrow.
 const WIDE_BYTES_PER_SECOND: u64 = 12_500_000;
@@ -14,11 +14,11 @@ const WIDE_BYTES_PER_SECOND: u64 = 12_500_000;
 pub(crate) struct Links {
     /// The longest round trip between two regions.
     pub round_trip: Ms,
-    /// What a packet between two regions takes more than any other.
+    /// The additional one-way latency between two regions.
     pub delay: Ms,
     /// The region of each process. Clones are in a further one.
     pub regions: [usize; ADMIN + 1],
-    /// What a machine can send on all its connections together, and what it can receive.
+    /// The bandwidth of a machine, for all its connections together, in each direction.
     pub bytes_per_second: Option<u64>,
 }
 
@@ -27,18 +27,19 @@ impl Links {
         if self.regions.get(a) == self.regions.get(b) { 0 } else { self.delay }
     }
 
-    /// The bytes that are on their way when a connection uses the whole link. TCP widens its window by them.
+    /// The bandwidth-delay product of a connection, by which TCP widens its window.
     pub(super) fn bytes_in_flight(&self, processes: [ProcessId; 2]) -> usize {
         (self.bytes_per_second.unwrap_or(WIDE_BYTES_PER_SECOND) * self.delay_between(processes) / 1_000)
             as usize
     }
 
-    /// What a connection sends on a narrow link before the next one has its turn: the bytes of 2 ms.
+    /// The round-robin quantum on a narrow link: the bytes of 2 ms.
     pub(super) fn turn_bytes(&self) -> Option<usize> {
         self.bytes_per_second.map(|rate| TURN_BYTES_MIN.max(rate as usize / 500))
     }
 
-    /// What a rule adds to its limit on a local network: ten round trips, and the time for the bytes that are owed.
+    /// The time that a check adds to its timeout for a local network: ten round trips, and the transfer of
+    /// `owed_bytes`.
     pub fn allowance(&self, owed_bytes: u64) -> Ms {
         10 * self.round_trip + self.bytes_per_second.map_or(0, |rate| owed_bytes * 1_000 / rate)
     }
@@ -54,7 +55,8 @@ impl fmt::Display for Links {
     }
 }
 
-/// What each machine may still send and receive in this tick. A turn may overdraw it, which later ticks pay for.
+/// Token buckets: the bytes that each machine may still send and receive in this tick. A quantum may overdraw a bucket,
+/// which later ticks pay for.
 #[derive(Default)]
 pub(super) struct Budgets {
     sending: [i64; PROCESSES],
@@ -62,7 +64,7 @@ pub(super) struct Budgets {
 }
 
 impl Budgets {
-    /// Begins a tick in which a link carries so many bytes. An idle link saves nothing up.
+    /// Begins a tick in which a link carries this many bytes. Unused budget does not carry over.
     pub fn refill(&mut self, bytes: u64) {
         for left in self.sending.iter_mut().chain(&mut self.receiving) {
             *left = (*left).min(0) + bytes.cast_signed();

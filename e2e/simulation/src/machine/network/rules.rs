@@ -5,7 +5,7 @@ use crate::trace::{self, ADMIN, ProcessId};
 use std::collections::BTreeSet;
 use std::fmt;
 
-/// Some processes.
+/// A set of processes, as a bit mask.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct ProcessSet(pub u16);
 
@@ -68,16 +68,16 @@ impl fmt::Display for Route {
     }
 }
 
-/// What a fault does to them.
+/// The effect of a fault on the packets of its route.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Effect {
     Lost,
-    /// Only new connections.
+    /// New connections are refused. Existing ones keep working.
     Refused,
     LargeLost,
     DelayedMs(Ms),
     BytesPerSecond(u64),
-    /// The lookups of those who dial take this long, and then end so.
+    /// The DNS lookups of the dialling processes take this long, and then have this outcome.
     Lookups(LookupFault, Ms),
 }
 
@@ -101,15 +101,15 @@ pub(super) struct Conditions {
 
 #[derive(Default)]
 pub(crate) struct Rules {
-    /// Each with the number of its fault.
+    /// The active faults, each with its number.
     pub active: Vec<(usize, Route, Effect)>,
     /// Machines that send nothing, not even a reset.
     pub without_power: ProcessSet,
-    /// No rule applies between two of these.
+    /// Processes between which no fault applies.
     pub repaired: ProcessSet,
-    /// Nor between these two.
+    /// One further pair between which no fault applies.
     pub repaired_way: Option<[ProcessId; 2]>,
-    /// The processes that DNS has given the address of a node, each with that node.
+    /// The pairs of (process, node) for which DNS has returned the node's address.
     pub resolved: BTreeSet<[ProcessId; 2]>,
 }
 
@@ -161,10 +161,11 @@ impl Rules {
             }
             _ => None,
         });
-        fault.filter(|_| !self.is_repaired(process, node))
+        if self.is_repaired(process, node) { None } else { fault }
     }
 
-    /// Once a process has had an answer, however late, no fault of DNS excuses it.
+    /// Whether a process is expected to know the address of a node. Once it has had an answer, however late, a fault of
+    /// DNS is no excuse.
     fn can_resolve(&self, pair: [ProcessId; 2]) -> bool {
         self.resolved.contains(&pair) || self.lookup_fault(pair).is_none()
     }
@@ -183,7 +184,8 @@ impl Rules {
             && (self.is_repaired(a, b) || !self.active.iter().any(is_slowed))
     }
 
-    /// Whether one of two processes cannot dial the other at all, and nothing is wrong with the connections of that one.
+    /// Whether one of two processes cannot dial the other at all, while connections in the opposite direction have no
+    /// fault.
     pub fn is_clean_one_way(&self, a: ProcessId, b: ProcessId) -> bool {
         let is_struck = |(_, route, _): &(usize, Route, Effect)| matches!(route, Route::Connection { processes, .. } if processes.contains(&a) && processes.contains(&b));
         let only_dials = |from, to| {

@@ -33,7 +33,9 @@ impl AsyncRead for Socket {
                 own.reader = Some(context.waker().clone());
                 return Poll::Pending;
             }
-            while let Some(bytes) = own.received.front_mut().filter(|_| into.remaining() > 0) {
+            while let Some(bytes) = own.received.front_mut()
+                && into.remaining() > 0
+            {
                 let length = bytes.len().min(into.remaining());
                 into.put_slice(&bytes[..length]);
                 bytes.advance(length);

@@ -44,7 +44,7 @@ async fn the_guide_from_git_to_nginx_prints_what_it_says() -> Result<()> {
     let page = GUIDE
         .replace("127.0.0.1:9332", &cluster.endpoints()[0])
         .replace("127.0.0.1:8080", &free_address().to_string())
-        // This counts only for root, whose workers would need a group that not every system has.
+        // `user` matters only when running as root, whose workers would need a group that not every system has.
         .replace("events {}", "user root; events {}")
         .replace("my-host", fs::read_to_string("/proc/sys/kernel/hostname")?.trim());
     let shell = Shell::new(&cluster)?;

@@ -51,7 +51,7 @@ impl Key {
 
 pub struct Provider {
     pub url: String,
-    /// The key that it starts with.
+    /// The provider's first signing key.
     pub key: Key,
     ca: String,
     state: Arc<Mutex<State>>,
@@ -60,7 +60,7 @@ pub struct Provider {
 
 #[derive(Default)]
 struct State {
-    /// By path. Other paths get the status 503.
+    /// The documents by path. Other paths get the status 503.
     documents: serde_json::Map<String, Value>,
     connections: usize,
     key_requests: usize,
@@ -106,7 +106,7 @@ impl Provider {
         self.state.lock().key_requests
     }
 
-    /// Its part of the access file, without a CA or keys.
+    /// The provider's section of the access file, without a CA or keys.
     pub fn bare_section(&self, name: &str) -> String {
         format!("[[oidc]]\nname = '{name}'\nurl = '{}'\naudiences = ['console', 'dtkv']\n", self.url)
     }
@@ -119,7 +119,7 @@ impl Provider {
         format!("{}keys = '{}'\n", self.bare_section(name), json!({"keys": [self.key.public()]}))
     }
 
-    /// Good claims, except for these.
+    /// Valid claims, with these changes.
     pub fn claims(&self, changes: Value) -> Value {
         let mut claims = json!({
             "iss": self.url, "sub": "7", "aud": "dtkv", "exp": u32::MAX,

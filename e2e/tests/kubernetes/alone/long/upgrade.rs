@@ -112,7 +112,7 @@ async fn operator_charts_and_nodes_are_upgraded_while_the_store_is_written_to() 
     let pods = pod_uids(&managed).await?;
     let upgrade_operator = async || {
         managed.helm("upgrade", &[]).await?;
-        // Only an operator that has seen the cluster can settle it again.
+        // Only an operator that has seen the cluster can make it converge again.
         managed.edit(|spec| spec.upgrade.max_nodes = Some(3)).await?;
         wait_version(&managed, &earlier_version).await
     };

@@ -14,7 +14,7 @@ use tokio::process::{Child, Command};
 
 const INSTALLER: &str = "e2e/tools/cert-manager.sh";
 
-/// Installs the definitions, and starts the controllers. They stop when the result is dropped.
+/// Installs the CRDs, and starts the controllers. They stop when the result is dropped.
 pub async fn start(namespace: &Namespace, options: &[&str]) -> Result<Child> {
     let definitions = host::installed("cert-manager/crds", INSTALLER)?.display().to_string();
     // Other tests do the same meanwhile, and `kubectl` finds a new kind only some time after it is established.

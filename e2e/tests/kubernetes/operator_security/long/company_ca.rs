@@ -15,7 +15,7 @@ use rcgen::{
 use serde_json::json;
 use std::time::SystemTime;
 
-/// A change of the root.
+/// A change that makes the root CA unsuitable.
 type Spoil = fn(&mut CertificateParams);
 
 /// Gives the cluster the lowest of three CAs. It may sign only in these domains, and its root expires soon.

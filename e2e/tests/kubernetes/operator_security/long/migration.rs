@@ -54,7 +54,7 @@ async fn a_cluster_goes_from_plaintext_to_required_and_back_while_it_is_written_
 
     first_roll(&managed, TlsMode::Disabled, "TlsClients").await?;
     managed.writer = WRITER;
-    // Two reports, so that the time in which it was locked out does not count as a stall of the next roll.
+    // Wait for two reports, so that the writer's lockout does not count as a stall of the next roll.
     managed.more_writes(5).await?;
     managed.more_writes(5).await?;
     second_roll(&managed, names::ANNOTATION_REFUSE_TLS, "Disabled").await?;

@@ -1,5 +1,5 @@
-//! Reads by time, once a wall clock has been wrong. An answer must be right within the tolerance, and only the moments that
-//! the clock may have affected are refused.
+//! Reads by timestamp after a wall clock has been wrong. An answer must be right within the tolerance, and only the
+//! moments that the wrong clock may have affected may be refused.
 
 use super::{Diary, REFUSALS, Reader, SLACK, Shared, State, moment_at, recursive, state_of};
 use crate::time::{self, Ms};
@@ -32,7 +32,7 @@ impl Reader<'_> {
             return None;
         }
         let found = self.group.list_all_at(dir, moment_at(at), recursive()).try_collect::<Vec<_>>().await;
-        // Until its correction, a clock that nobody outvotes can pass for the downtime of a group.
+        // Until it is corrected, a wrong clock that no majority outvotes looks like downtime of the group.
         if !self.clocks().are_corrected_at(self.began) {
             return None;
         }
@@ -51,7 +51,8 @@ impl Reader<'_> {
         Some(())
     }
 
-    /// Whether the journal may have begun after this time, by a wrong clock. It has nothing to compare that clock with.
+    /// Whether the journal may have begun after `since` under a wrong clock. A new journal has no earlier time to
+    /// compare that clock with.
     fn may_have_begun_misdated(&self, since: Ms) -> bool {
         let may_have_begun =
             |from: Ms| self.diary.borrow().limits.borrow().may_have_been_off(from.max(since));
@@ -63,7 +64,8 @@ impl Reader<'_> {
         (at.saturating_sub(tolerance), at + tolerance)
     }
 
-    /// The uncertainty of a misdated change reaches to the changes around it that have exact times.
+    /// Whether a wrong clock may have affected the time `at`. The uncertainty of a misdated change extends to the
+    /// nearest changes with exact times.
     fn may_be_affected(&self, diaries: &[Shared<Diary>], at: Ms) -> bool {
         let (from, to) = self.window_around(at);
         diaries.iter().map(|diary| diary.borrow()).any(|diary| {
@@ -95,8 +97,8 @@ impl Reader<'_> {
         at: Ms,
         refusal: &Error,
     ) -> Option<()> {
-        // Such a journal lacks the moment, but cannot know that: its first clock may have been right before a suspension,
-        // or a restart may have taken any time.
+        // A journal that began under a wrong clock lacks the moment, but cannot know that: its first clock may have
+        // been right before a suspension, or a restart may have taken any time.
         if self.may_be_affected(diaries, at) || self.may_have_begun_misdated(at) {
             return None;
         }

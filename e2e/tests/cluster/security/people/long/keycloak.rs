@@ -12,7 +12,7 @@ use std::path::PathBuf;
 use tokio::process::{Child, Command};
 
 pub const INSTALLER: &str = "e2e/tools/oidc.sh";
-/// Of all users and clients.
+/// The secret of all users and clients.
 pub const SECRET: &str = "only-for-this-test";
 
 pub struct Keycloak {

@@ -9,7 +9,7 @@ use dtkv_e2e::kubernetes::managed::{LONG, Managed, WRITER, is_another_ready};
 use serde_json::Value;
 use std::time::{Duration, Instant};
 
-/// Those that fill the quota come last.
+/// The kinds of floods. Those that fill the quota come last.
 const FLOODS: [&str; 8] =
     ["large-puts", "large-gets", "listings", "watches", "connections", "answers", "locks", "keys"];
 /// By then, the probes would have taken a pod out of the Service.
@@ -27,7 +27,8 @@ impl Teams {
         shown["groups"].as_array().cloned().context("no shards")
     }
 
-    /// Removes the pods of two of its voters, of which the shop needs only one. Returns the third voter.
+    /// Removes the pods of two voters of a shard of the bank, of which the shop needs only one. Returns the third
+    /// voter.
     async fn stop_a_shard_of_bank(&self) -> Result<u64> {
         self.store.edit(|spec| spec.paused = true).await?;
         self.store
@@ -64,7 +65,7 @@ async fn a_team_has_no_failed_call_while_another_floods_and_loses_a_shard() -> R
     teams.apply(bank, &[SERVICE, ("maxShards: 64", "shards: 4"), ("quota: 1Gi", "quota: 4Mi")]).await?;
     tokio::try_join!(shop.more_writes(5), bank.more_writes(5))?;
     store.wait_settled().await?;
-    // It has started before its rights were in force.
+    // The writer started before its rights were in force, so it may have failed already.
     let failures = shop.record().await?.failures;
 
     for flood in FLOODS {
