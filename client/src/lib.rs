@@ -211,6 +211,8 @@
 //! # }
 //! ```
 
+#![warn(missing_docs)]
+
 pub mod admin;
 mod answer;
 mod batch;

@@ -5,6 +5,7 @@
 //! This crate has their types, schema and validation rules (CEL), the names and labels of all objects of a cluster, and
 //! the conditions. It does no I/O.
 
+#![warn(missing_docs)]
 #![allow(clippy::duplicated_attributes, reason = "printer columns of the same type are no duplicates")]
 
 mod access;

@@ -11,7 +11,6 @@ pub use unary::unary;
 
 /// One call on a group.
 #[derive(Clone, Debug, PartialEq)]
-#[allow(missing_docs)]
 pub enum Call {
     Put {
         key: String,

@@ -2,6 +2,8 @@
 //!
 //! Rust programs use `dtkv-client`, which re-exports this crate's messages, operations and limits.
 
+#![warn(missing_docs)]
+
 #[doc(hidden)]
 pub mod capacity;
 pub mod check;

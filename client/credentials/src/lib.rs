@@ -2,6 +2,8 @@
 //!
 //! This crate is internal and may change with any release. Programs use `dtkv_client::ClientBuilder::credentials`.
 
+#![warn(missing_docs)]
+
 #[cfg(feature = "manage")]
 pub mod access_file;
 #[cfg(feature = "manage")]

@@ -3,7 +3,7 @@
 //! They serve the public contract on loopback addresses or on an in-memory [`network`], without Raft or disks: all nodes
 //! of a [`World`] share its state, and a test decides who leads and how each [`FakeNode`] misbehaves.
 
-#![allow(clippy::unwrap_used, missing_docs, reason = "only tests use this crate")]
+#![allow(clippy::unwrap_used, reason = "only tests use this crate")]
 
 mod admin;
 mod keyspaces;

@@ -4,6 +4,8 @@
 //! Rust programs use `dtkv-client`, which re-exports all of this in `admin` and `admin::health`. The crate is separate so
 //! that the node does not depend on the client library.
 
+#![warn(missing_docs)]
+
 mod clocks;
 mod finding;
 mod generations;

@@ -20,7 +20,6 @@ pub enum Margin {
 
 /// Why a group cannot get the voters that it should have.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[allow(missing_docs)]
 pub enum Shortfall {
     /// Every node that is to have replicas is a voter already.
     Nodes,

@@ -42,7 +42,6 @@ pub enum Cause {
 
 /// A group gets a voter, loses a member, or both at once.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[allow(missing_docs)]
 pub struct Change {
     pub group: GroupId,
     pub remove: Option<NodeId>,

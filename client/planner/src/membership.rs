@@ -74,7 +74,6 @@ pub fn is_same_generation(one: u64, other: u64) -> bool {
 
 /// What a driver does next.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[allow(missing_docs)]
 pub enum Next {
     /// Ask again in a moment.
     Wait(Wait),
@@ -96,7 +95,6 @@ pub enum Next {
 
 /// What a change waits for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[allow(missing_docs)]
 pub enum Wait {
     /// The commit of the present configuration.
     Commit,

@@ -3,6 +3,8 @@
 //! Rust programs use `dtkv-client`, which re-exports all of this. The crate is separate so that the node does not depend
 //! on the client library.
 
+#![warn(missing_docs)]
+
 mod byte_size;
 mod codes;
 pub mod error;

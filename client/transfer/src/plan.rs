@@ -82,7 +82,6 @@ pub enum Action {
 
 /// How many keys have each [`Action`]. Parents that are created on the way do not count.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
-#[allow(missing_docs, reason = "Action explains them")]
 pub struct Counts {
     pub created: usize,
     pub changed: usize,

@@ -19,13 +19,13 @@ pub mod threshold;
 pub mod work;
 
 /// The protocol between store nodes, and the format of log entries on disk.
-#[allow(missing_docs, clippy::unwrap_used, clippy::doc_lazy_continuation, clippy::large_enum_variant)]
+#[allow(clippy::unwrap_used, clippy::doc_lazy_continuation, clippy::large_enum_variant)]
 pub mod peer_v1 {
     tonic::include_proto!("dtkv.peer.v1");
 }
 
 /// The records on disk, except log entries and tree nodes.
-#[allow(missing_docs, clippy::unwrap_used, clippy::doc_lazy_continuation)]
+#[allow(clippy::unwrap_used, clippy::doc_lazy_continuation)]
 pub mod storage_v1 {
     include!(concat!(env!("OUT_DIR"), "/storage/dtkv.storage.v1.rs"));
 }

@@ -90,7 +90,6 @@ impl Default for Bounds {
 
 /// The index of an entry, and the group clock at this entry in ms. Neither ever decreases.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[allow(missing_docs)]
 pub struct Moment {
     pub index: u64,
     pub clock_ms: u64,

@@ -73,7 +73,6 @@ const ROOT: Slot = Slot(0);
 
 /// Log index of an entry, and the time at which its leader accepted it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[allow(missing_docs)]
 pub struct ApplyContext {
     pub index: u64,
     pub time_ms: u64,

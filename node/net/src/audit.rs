@@ -28,7 +28,6 @@ const TEXT_BYTES_MAX: usize = 1_024;
 
 /// One line. `node/docs/reference/security.md` describes the fields.
 #[derive(Clone, Debug, Default, Serialize)]
-#[allow(missing_docs)]
 pub struct Line {
     pub who: String,
     #[serde(skip_serializing_if = "Option::is_none")]

@@ -8,7 +8,6 @@ use std::io::{self, Write};
 /// The values of `-o`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, ValueEnum, Deserialize)]
 #[serde(rename_all = "lowercase")]
-#[allow(missing_docs, reason = "clap would show the comments in the help")]
 pub enum Layout {
     #[default]
     Table,
