@@ -338,7 +338,8 @@ impl Admin {
         C: AsyncFn(AdminClient<Connection>, Request<Q>) -> Result<Response<T>, Status>,
     {
         let admin = self.shared().channels.admin(address)?;
-        let (mut request, left) = (Request::new(request), deadline.saturating_duration_since(Instant::now()));
+        let mut request = Request::new(request);
+        let left = deadline.saturating_duration_since(Instant::now());
         request.set_timeout(left + REQUEST_DELAY);
         // Only `TransferLeader` reads this metadata.
         if let Some(pin) = self.pin {

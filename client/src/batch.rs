@@ -113,9 +113,10 @@ impl Packer {
 /// Sends a packed batch of puts or of removes.
 async fn write(group: &Group, batch: Packer) -> Result<BatchWritten, Error> {
     batch.check_size()?;
-    let result = match batch.ops.len() > FRAME_BYTES_TARGET {
-        true => Box::pin(write_large(group, batch.ops.into())).await?,
-        false => group.call(&Op::new(Kind::Batch, b"", &batch.ops)).await?,
+    let result = if batch.ops.len() > FRAME_BYTES_TARGET {
+        Box::pin(write_large(group, batch.ops.into())).await?
+    } else {
+        group.call(&Op::new(Kind::Batch, b"", &batch.ops)).await?
     };
     match result.answer {
         OpAnswer::Batch(Code::Success, codes) => {
@@ -143,7 +144,8 @@ async fn write_large(group: &Group, ops: Bytes) -> Result<OpResult, Error> {
 }
 
 async fn write_unary(group: Group, ops: Bytes) -> Result<OpResult, Error> {
-    let (group, ops) = (&group, &ops);
+    let group = &group;
+    let ops = &ops;
     let first = packed::ops(ops).next().and_then(Result::ok);
     let response = if first.is_some_and(|op| op.kind == Kind::Remove) {
         let request =
@@ -240,7 +242,8 @@ async fn read_unary(group: &Group, keys: Vec<Bytes>) -> Result<BatchRead, Error>
             async move { kv.batch_get(request).await }
         })
         .await?;
-    let (index, lag_ms) = (response.index, response.lag_ms);
+    let index = response.index;
+    let lag_ms = response.lag_ms;
     let nodes: Result<Vec<_>, Error> = response.items.into_iter().map(item_node).collect();
     Ok(BatchRead { index, lag_ms, nodes: nodes? })
 }

@@ -172,7 +172,8 @@ impl Channels {
     }
 
     fn opened(&self, channel: Channel, transfers: Transfers) -> Open {
-        let (cluster, keyring) = (self.cluster.clone(), self.reach.keyring.clone());
+        let cluster = self.cluster.clone();
+        let keyring = self.reach.keyring.clone();
         Open {
             credentials: keyring.current(),
             connection: Connection {

@@ -27,7 +27,9 @@ fn malformed(malformed: Malformed) -> Error {
 }
 
 fn check_batch(ops: &[u8]) -> Result<(), Error> {
-    let (mut items, mut bytes, mut first) = (0, 0, None);
+    let mut items = 0;
+    let mut bytes = 0;
+    let mut first = None;
     for item in packed::ops(ops) {
         let item = item.map_err(malformed)?;
         check_item(&item, *first.get_or_insert(item.kind)).map_err(Error::invalid)?;
@@ -42,7 +44,8 @@ fn check_batch(ops: &[u8]) -> Result<(), Error> {
 fn check_txn(op: &Op<'_>) -> Result<(), Error> {
     let read = packed::txn::Txn::read(op.value).map_err(malformed)?;
     let branch = |ops| packed::ops(ops).collect::<Result<Vec<Op<'_>>, _>>().map_err(malformed);
-    let (then_ops, else_ops) = (branch(read.then_ops)?, branch(read.else_ops)?);
+    let then_ops = branch(read.then_ops)?;
+    let else_ops = branch(read.else_ops)?;
     // If the operation does not name its client, the frame does.
     let caller = op.session.map_or([0; 16], |(client, _)| client);
     match txn::check(&read.compares, &then_ops, &else_ops, Some(caller)).map_err(Error::invalid)? {

@@ -374,7 +374,8 @@ impl ClientBuilder {
         {
             self.options.identity.client_id = owner::bind(&identity, self.options.identity.client_id);
         }
-        let (label, hooks) = (Arc::new(label::metadata(&self.label)), Arc::new(self.hooks));
+        let label = Arc::new(label::metadata(&self.label));
+        let hooks = Arc::new(self.hooks);
         let reach = Reach { address_map, keyring, is_tls, label, hooks };
         Ok(Client { handle: Handle::start(self.options, addresses, reach) })
     }

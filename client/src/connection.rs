@@ -139,7 +139,8 @@ impl Service<Request<Body>> for Connection {
             request.headers_mut().insert(METADATA, id);
             is_named = true;
         }
-        let (response, cluster) = (self.channel.call(request), self.cluster.clone());
+        let response = self.channel.call(request);
+        let cluster = self.cluster.clone();
         Box::pin(async move {
             let response = response.await?;
             cluster.follow(&response);

@@ -105,7 +105,8 @@ impl Shared {
     /// Completes a frame: releases its in-flight permits, then answers its callers, then lets its lane send more.
     pub fn finish(&self, lane: &Arc<Lane>, frame: Frame, answer: impl FnOnce(LaneKind, Frame)) {
         self.limiter.give_back(frame.room(), frame.units);
-        let (is_small, sequence) = (frame.is_small, frame.sequence);
+        let is_small = frame.is_small;
+        let sequence = frame.sequence;
         answer(lane.kind, frame);
         if let Some(destination) = lane.settle(is_small, sequence) {
             self.schedule(lane.clone(), destination);

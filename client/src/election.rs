@@ -72,7 +72,8 @@ impl Group {
         value: impl AsRef<[u8]>,
         ttl: Duration,
     ) -> Result<Elected, Error> {
-        let (key, value) = (key.as_ref(), value.as_ref());
+        let key = key.as_ref();
+        let value = value.as_ref();
         // Validate the value now, and not only after winning, which may take days.
         check(&Op::new(Kind::Put, key, value).allow_empty(self.allow_empty))?;
         loop {

@@ -92,7 +92,8 @@ impl Group {
 
     fn new(handle: &Arc<Handle>, target: Target) -> Group {
         let options = &handle.shared().options;
-        let (consistency, timeout) = (options.consistency, options.request_timeout);
+        let consistency = options.consistency;
+        let timeout = options.request_timeout;
         Group {
             handle: handle.clone(),
             target,

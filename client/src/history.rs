@@ -114,7 +114,8 @@ impl HistoryOptions {
     #[must_use]
     pub fn indexes(self, indexes: RangeInclusive<u64>) -> HistoryOptions {
         // In the request, 0 means no bound. No change has the index 1, because the history is turned on before it.
-        let (index_min, index_max) = (*indexes.start(), (*indexes.end()).max(1));
+        let index_min = *indexes.start();
+        let index_max = (*indexes.end()).max(1);
         HistoryOptions(v1::ListChangesRequest { index_min, index_max, ..self.0 })
     }
 
@@ -159,9 +160,12 @@ impl Group {
         key: impl AsRef<[u8]>,
         options: HistoryOptions,
     ) -> BoxStream<'static, Result<v1::KeyChange, Error>> {
-        let (group, key) = (self.clone(), Bytes::copy_from_slice(key.as_ref()));
+        let group = self.clone();
+        let key = Bytes::copy_from_slice(key.as_ref());
         all_pages(options.0.continuation.clone(), move |after| {
-            let (group, key, options) = (group.clone(), key.clone(), options.clone().after(after));
+            let group = group.clone();
+            let key = key.clone();
+            let options = options.clone().after(after);
             async move { group.history(key, options).await.map(|page| (page.changes, page.continuation)) }
         })
     }
@@ -171,7 +175,8 @@ impl Group {
     /// # Errors
     /// See [the module](self) and [`Group`](Group#errors).
     pub async fn get_at(&self, key: impl AsRef<[u8]>, moment: Moment) -> Result<Option<Node>, Error> {
-        let (key, moment) = (valid(key.as_ref())?, moment.to_message());
+        let key = valid(key.as_ref())?;
+        let moment = moment.to_message();
         let request =
             |group_id, consistency| v1::GetAtRequest { group_id, key: key.clone(), consistency, moment };
         let found =
@@ -193,8 +198,8 @@ impl Group {
         moment: Moment,
         options: ListOptions,
     ) -> Result<Page, Error> {
-        let (key, ListOptions { limit, keys_only, recursive, continuation }) =
-            (valid(key.as_ref())?, options);
+        let key = valid(key.as_ref())?;
+        let ListOptions { limit, keys_only, recursive, continuation } = options;
         let request = |group_id, consistency| v1::ListAtRequest {
             group_id,
             key: key.clone(),
@@ -218,9 +223,11 @@ impl Group {
         moment: Moment,
         options: ListOptions,
     ) -> BoxStream<'static, Result<Node, Error>> {
-        let (group, key) = (self.clone(), Bytes::copy_from_slice(key.as_ref()));
+        let group = self.clone();
+        let key = Bytes::copy_from_slice(key.as_ref());
         all_pages(options.continuation.clone().unwrap_or_default(), move |after| {
-            let (group, key) = (group.clone(), key.clone());
+            let group = group.clone();
+            let key = key.clone();
             let options = ListOptions { continuation: Some(after), ..options.clone() };
             async move {
                 let page = group.list_at(key, moment, options).await?;
@@ -237,9 +244,11 @@ impl Group {
         from: Moment,
         to: Moment,
     ) -> BoxStream<'static, Result<v1::Edit, Error>> {
-        let (group, key) = (self.clone(), Bytes::copy_from_slice(key.as_ref()));
+        let group = self.clone();
+        let key = Bytes::copy_from_slice(key.as_ref());
         all_pages(Bytes::new(), move |after| {
-            let (group, key) = (group.clone(), key.clone());
+            let group = group.clone();
+            let key = key.clone();
             async move {
                 group.diff_page(&key, [from, to], after).await.map(|page| (page.edits, page.continuation))
             }
@@ -252,7 +261,8 @@ impl Group {
         moments: [Moment; 2],
         after: Bytes,
     ) -> Result<v1::DiffResponse, Error> {
-        let (key, [from, to]) = (valid(key)?, moments.map(Moment::to_message));
+        let key = valid(key)?;
+        let [from, to] = moments.map(Moment::to_message);
         let request = |group_id, consistency| v1::DiffRequest {
             group_id,
             key: key.clone(),
@@ -307,9 +317,11 @@ impl Group {
         request: impl Fn(u32, i32) -> Q,
         send: impl Fn(Kv, Request<Q>) -> F,
     ) -> Result<A, Error> {
-        let (request, send) = (&request, &send);
+        let request = &request;
+        let send = &send;
         let read = |group: Group| async move {
-            let (id, consistency) = (group.id(), group.consistency.into());
+            let id = group.id();
+            let consistency = group.consistency.into();
             group.unary_read(|kv, attempt: Attempt| send(kv, attempt.wrap(request(id, consistency)))).await
         };
         self.call_at(key, read).await

@@ -80,7 +80,8 @@ pub(crate) fn to_page(response: v1::ListResponse) -> Result<Page, Error> {
 
 fn all(group: Group, key: Bytes, options: ListOptions) -> BoxStream<'static, Result<Node, Error>> {
     let pages = stream::try_unfold(Some(options), move |next| {
-        let (group, key) = (group.clone(), key.clone());
+        let group = group.clone();
+        let key = key.clone();
         async move {
             let Some(options) = next else { return Ok(None) };
             let page = page(&group, key, options.clone()).await?;

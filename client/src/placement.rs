@@ -115,7 +115,8 @@ pub fn place_shards(
     let mut nodes: Vec<u64> = loads.keys().copied().collect();
     nodes.sort_by_key(|node| (loads[node].replicas, loads[node].leaders));
     let mut leaders: BTreeMap<u64, usize> = nodes.iter().map(|node| (*node, 0)).collect();
-    let (mut in_turn, mut placed) = (nodes.into_iter().cycle(), Vec::new());
+    let mut in_turn = nodes.into_iter().cycle();
+    let mut placed = Vec::new();
     for &group_id in groups {
         let mut members: Vec<u64> = in_turn.by_ref().take(replicas).collect();
         members.sort_by_key(|node| (leaders[node], loads[node].leaders));

@@ -60,7 +60,8 @@ impl Group {
         to: Moment,
         exceptions: &Exceptions,
     ) -> Result<Plan, Error> {
-        let (group, key) = (&self.clone().with_consistency(Consistency::Linearizable), key.as_ref());
+        let group = &self.clone().with_consistency(Consistency::Linearizable);
+        let key = key.as_ref();
         let depth = group.partition_depth().await?;
         let plan = || async move {
             Ok(Plan::except(group.diff(key, Moment::Now, to).try_collect().await?, exceptions, depth)?)
@@ -127,7 +128,8 @@ impl Group {
     /// # Errors
     /// As for [`Group::apply`]. After the first step, the outcome is unknown: a new plan then has what is left.
     pub async fn apply_in_batches(&self, plan: &Plan, mut progress: impl FnMut(usize)) -> Result<(), Error> {
-        let (mut done, all) = (0, plan.changes().count());
+        let mut done = 0;
+        let all = plan.changes().count();
         for batch in plan.batches() {
             let count = batch.len();
             // Retry for every plan, because one that does not remove first also frees space wherever it shortens a

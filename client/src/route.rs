@@ -67,7 +67,8 @@ struct GroupRoute {
 impl Default for GroupRoute {
     /// Starts at a random replica, to distribute the reads of many clients.
     fn default() -> GroupRoute {
-        let (turn, trouble) = (rand::random_range(0..1024), Trouble::default());
+        let turn = rand::random_range(0..1024);
+        let trouble = Trouble::default();
         GroupRoute { leader: None, replicas: Vec::new(), turn, trouble, relays: Vec::new(), relayed_term: 0 }
     }
 }

@@ -31,7 +31,8 @@ impl Compare {
 
     /// Compares the value of a node, byte by byte.
     pub fn value(key: impl AsRef<[u8]>, relation: Relation, value: impl AsRef<[u8]>) -> Compare {
-        let (key, operand) = (Bytes::copy_from_slice(key.as_ref()), Bytes::copy_from_slice(value.as_ref()));
+        let key = Bytes::copy_from_slice(key.as_ref());
+        let operand = Bytes::copy_from_slice(value.as_ref());
         Compare { key, target: Target::Value, relation, operand }
     }
 
@@ -261,7 +262,9 @@ impl Txn {
         }
         // Check this before packing, because the packed layout cannot represent more items.
         check_items(items).map_err(Error::invalid)?;
-        let (mut then_ops, mut else_ops, mut value) = (Vec::new(), Vec::new(), Vec::new());
+        let mut then_ops = Vec::new();
+        let mut else_ops = Vec::new();
+        let mut value = Vec::new();
         for compare in &self.compares {
             crate::limits::check_key_or_root(&compare.key).map_err(Error::refused)?;
         }
@@ -324,7 +327,8 @@ mod tests {
 
     #[test]
     fn results_are_read_by_the_branch_that_was_applied() {
-        let (then_ops, else_ops) = (vec![TxnOp::put("a", "1"), TxnOp::get("b")], vec![TxnOp::remove("a")]);
+        let then_ops = vec![TxnOp::put("a", "1"), TxnOp::get("b")];
+        let else_ops = vec![TxnOp::remove("a")];
         let mut results = vec![Code::SuccessOverwrite as u8];
         PackedNode { value: b"2", update_index: 7, ..PackedNode::default() }.pack(&mut results);
         let done = TxnResult { code: Code::Success, succeeded: true, failed_op: None, results: &results };

@@ -289,10 +289,7 @@ impl DtKvClusterSpec {
     pub fn image(&self, repository: &str) -> String {
         let image = self.image.as_deref().unwrap_or(repository);
         let last = image.rsplit('/').next().unwrap_or(image);
-        match last.contains([':', '@']) {
-            true => image.to_owned(),
-            false => format!("{image}:{}", self.version),
-        }
+        if last.contains([':', '@']) { image.to_owned() } else { format!("{image}:{}", self.version) }
     }
 }
 

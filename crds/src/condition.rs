@@ -170,7 +170,8 @@ mod tests {
 
     #[test]
     fn the_order_of_setting_does_not_matter() {
-        let (mut a, mut b) = (Vec::new(), Vec::new());
+        let mut a = Vec::new();
+        let mut b = Vec::new();
         for kind in [AVAILABLE, DEGRADED, BALANCED] {
             set(&mut a, kind, Status::False, "R", "", None, at(1));
         }

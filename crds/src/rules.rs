@@ -37,7 +37,8 @@ pub(crate) fn name_fits(kind: &str, length_max: usize) -> Rule {
 /// one. So the choice of backup is final once groups are being stored, though the settings for reaching it can always
 /// change. After the bootstrap a backup has no effect, so the choice can only change to none or to an optional one.
 pub(crate) fn bootstrap_stays() -> Rule {
-    let (new, old) = ("self.spec.bootstrap.backup", "oldSelf.spec.bootstrap.backup");
+    let new = "self.spec.bootstrap.backup";
+    let old = "oldSelf.spec.bootstrap.backup";
     let is_set = |backup: &str, flag: &str| format!("(has({backup}.{flag}) && {backup}.{flag})");
     let [same_copy, same_optional] =
         ["copy", "optional"].map(|flag| format!("{} == {}", is_set(new, flag), is_set(old, flag)));

@@ -475,7 +475,8 @@ fn show_logs(nodes: &BTreeMap<u64, NodeProcess>) {
 fn start_node(id: u64, directory: &Path, keys: &Keys, mut options: ClusterOptions) -> Result<NodeProcess> {
     // Earlier releases refuse these settings.
     if options.tls != "off" {
-        let (mode, files) = (options.tls, keys.issue(&format!("n{id}"), Role::Node(id))?);
+        let mode = options.tls;
+        let files = keys.issue(&format!("n{id}"), Role::Node(id))?;
         options = options
             .with("tls.mode", format!("{mode:?}"))
             .with("tls.dir", format!("{files:?}"))

@@ -36,10 +36,13 @@ impl S3 {
     /// # Errors
     /// When it does not become ready.
     pub async fn start(ip: impl Into<IpAddr>) -> Result<S3> {
-        let (directory, secret) = (tempfile::tempdir()?, format!("{:032x}", rand::random::<u128>()));
-        let (data, log) = (directory.path().join("data"), directory.path().join("log"));
+        let directory = tempfile::tempdir()?;
+        let secret = format!("{:032x}", rand::random::<u128>());
+        let data = directory.path().join("data");
+        let log = directory.path().join("log");
         std::fs::create_dir_all(data.join(BUCKET))?;
-        let (address, output) = (SocketAddr::new(ip.into(), free_ports(1)?[0]), File::create(&log)?);
+        let address = SocketAddr::new(ip.into(), free_ports(1)?[0]);
+        let output = File::create(&log)?;
         let mut command = Command::new(program()?);
         command.args(["server", "--quiet", "--address", &address.to_string()]).arg(data);
         command

@@ -159,7 +159,8 @@ impl Workload {
     /// # Errors
     /// When that takes longer than half a minute.
     pub async fn progress(&self, more: u64) -> Result<()> {
-        let (start, since) = (self.acknowledged(), Instant::now());
+        let start = self.acknowledged();
+        let since = Instant::now();
         while self.acknowledged() < start + more {
             self.shared.pace.hurry();
             if since.elapsed() > Duration::from_secs(30) {

@@ -23,11 +23,13 @@ fn main() -> Result<()> {
 fn code_lines(path: &str) -> Result<Vec<String>> {
     let text =
         std::fs::read_to_string(Path::new(SOURCE).join(path)).map_err(|error| format!("{path}: {error}"))?;
-    let (mut lines, mut in_comment) = (Vec::new(), false);
+    let mut lines = Vec::new();
+    let mut in_comment = false;
     for mut line in text.lines().map(str::trim) {
         if in_comment || line.starts_with("/*") {
             let rest = line.split_once("*/").map(|(_, rest)| rest);
-            (in_comment, line) = (rest.is_none(), rest.unwrap_or_default());
+            in_comment = rest.is_none();
+            line = rest.unwrap_or_default();
         }
         if line.is_empty() || line.starts_with("//") {
             continue;
@@ -76,7 +78,9 @@ impl Script {
             Some(None) => return Err(format!("{path} imports itself; break the cycle").into()),
             None => self.indexes.insert(path.to_owned(), None),
         };
-        let (mut body, mut exports, mut lines) = (String::new(), Vec::new(), code_lines(path)?.into_iter());
+        let mut body = String::new();
+        let mut exports = Vec::new();
+        let mut lines = code_lines(path)?.into_iter();
         while let Some(mut line) = lines.next() {
             if line.starts_with("import ") {
                 while !line.ends_with(';') {

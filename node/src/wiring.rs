@@ -164,7 +164,8 @@ impl Node {
         let files = OpenFiles::share(&config, nodes)?;
         let mut notices = notices(&config);
         notices.extend(files.notice(&config));
-        (config.peers.connections_max, config.limits.connections_max) = (files.peers, files.clients);
+        config.peers.connections_max = files.peers;
+        config.limits.connections_max = files.clients;
         notices.iter().for_each(|notice| tracing::warn!("{notice}"));
         let registry = telemetry::registry();
         let supervisor = Supervisor::register(&registry);
@@ -261,13 +262,16 @@ impl Node {
         let supervisor = store.supervisor().clone();
         let mut ports = JoinSet::new();
         ports.spawn(async move { stopped("peer", listeners.peer.serve().await) });
-        let (inner, outer) = (service.clone(), service.for_clients_outside());
+        let inner = service.clone();
+        let outer = service.for_clients_outside();
         ports.spawn(async move { stopped("client", inner.serve(listeners.client).await) });
         if let Some(external) = listeners.external {
             ports.spawn(async move { stopped("external", outer.serve(external).await) });
         }
         ports.spawn(async move { stopped("http", http.serve(listeners.http).await) });
-        let (peer, client, http) = (config.listen.peer, config.listen.client, config.listen.http);
+        let peer = config.listen.peer;
+        let client = config.listen.client;
+        let http = config.listen.http;
         let external = config.listen.external.map(tracing::field::display);
         let node = config.node.id;
         tracing::info!(node, %peer, %client, external, %http, "serving; status page at http://{http}/");
@@ -430,7 +434,8 @@ fn store_options(
 }
 
 fn service_options(config: &Config, watch_metrics: WatchMetrics) -> ServiceOptions {
-    let (limits, watch) = (&config.limits, &config.watch);
+    let limits = &config.limits;
+    let watch = &config.watch;
     ServiceOptions {
         request_bytes_max: limits.request_bytes_max.0,
         backups_max: limits.backups_max as usize,

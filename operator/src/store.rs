@@ -59,7 +59,8 @@ impl Stores {
     ) {
         let mut all = self.tls.lock();
         let tls = all.entry(cluster.to_owned()).or_default();
-        (tls.cluster_id, tls.nodes) = (cluster_id.to_owned(), nodes);
+        tls.cluster_id = cluster_id.to_owned();
+        tls.nodes = nodes;
         if let Some(new) =
             credentials.filter(|new| tls.credentials.as_ref().is_none_or(|old| old.files() != new.files()))
         {

@@ -53,7 +53,8 @@ pub struct Listed {
 
 impl Listed {
     pub(crate) fn new(location: Location, mut manifest: Manifest) -> Listed {
-        let (bytes, states) = (manifest.stored_bytes(), State::all_of(&manifest));
+        let bytes = manifest.stored_bytes();
+        let states = State::all_of(&manifest);
         let origins = manifest.groups_and_shards().filter_map(|group| group.restored_from.as_ref());
         let backups = origins.filter_map(|origin| Some(origin.rsplit_once('/')?.0));
         let of_replaced =
@@ -87,7 +88,8 @@ impl Catalog {
     /// # Errors
     /// When that folder cannot be listed.
     pub async fn read(location: &Location) -> Result<Catalog> {
-        let (mut folders, mut catalog) = (Vec::new(), Catalog::default());
+        let mut folders = Vec::new();
+        let mut catalog = Catalog::default();
         // Only root may read `lost+found`, at the top of a volume.
         for folder in location.folders().await?.into_iter().filter(|folder| folder.name() != "lost+found") {
             if time_of(&folder).is_some() {

@@ -90,7 +90,8 @@ pub async fn create(
     options: &Options,
     progress: &Progress,
 ) -> Result<Backup> {
-    let (began_at, admin) = (Timestamp::now(), &admin.clone().with_shards());
+    let began_at = Timestamp::now();
+    let admin = &admin.clone().with_shards();
     let known = admin.nodes().await?;
     let nodes: Vec<IdentityResponse> = known.iter().filter_map(member).cloned().collect();
     if nodes.is_empty() {
@@ -103,7 +104,8 @@ pub async fn create(
         crate::restore::check_finished(&nodes)?;
     }
     let cluster_id = nodes.iter().map(|node| node.cluster_id.as_str()).max().unwrap_or_default();
-    let (folder, history) = (catalog::new_folder(root, cluster_id, began_at), backup_history(&nodes));
+    let folder = catalog::new_folder(root, cluster_id, began_at);
+    let history = backup_history(&nodes);
     let silent = known.iter().filter(|node| !node.tombstone && member(node).is_none());
     let incarnation = |node| member(node).map(|it| it.incarnation.clone()).unwrap_or_default();
     let restored_at = if history.restored_at_ms > 0 {
@@ -135,7 +137,8 @@ pub async fn create(
     }
     let backup = complete(&folder, &manifest, options.key.as_ref()).await?;
     if manifest.whole {
-        let (id, at_ms) = (folder.name(), began_at.as_millisecond() as u64);
+        let id = folder.name();
+        let at_ms = began_at.as_millisecond() as u64;
         // Ignore errors: `dtkv status` asks all nodes, so one record is enough, and the backup is valid without any.
         join_all(
             nodes.iter().map(|node| async move { admin.node(node.node_id).record_backup(id, at_ms).await }),
@@ -202,9 +205,10 @@ impl Run<'_> {
         let catalog = Catalog::read(&self.folder.parent()).await?;
         let earlier =
             Vec::from_iter(catalog.backups.iter().filter(|it| it.manifest.cluster_id == self.cluster_id));
-        let selection = match self.options.is_whole() {
-            true => self.select_all(manifest.silent_nodes.len(), &earlier).await?,
-            false => self.select_named().await?,
+        let selection = if self.options.is_whole() {
+            self.select_all(manifest.silent_nodes.len(), &earlier).await?
+        } else {
+            self.select_named().await?
         };
         self.copy_all(&selection, manifest).await?;
         manifest.ended_at = Timestamp::now();
@@ -215,7 +219,8 @@ impl Run<'_> {
     }
 
     async fn copy_with_retries(&self, id: u32, count: ReplicaCount) -> Result<Group> {
-        let (mut attempt, began) = (0, Instant::now());
+        let mut attempt = 0;
+        let began = Instant::now();
         loop {
             let error = match self.copy(id, count, attempt).await {
                 Err(Error::Cluster(error)) => error,
@@ -234,7 +239,8 @@ impl Run<'_> {
         let leader = self.admin.group_status(id, true).await?;
         let (header, stream) = self.open(&leader, attempt).await?;
         // Each attempt uses a random prefix, so that a late write of an earlier attempt cannot overwrite a part.
-        let (folder, run) = (self.folder.of_group(id), rand::random::<u32>());
+        let folder = self.folder.of_group(id);
+        let run = rand::random::<u32>();
         let write = |(number, chunks): (usize, Vec<Bytes>)| {
             write_part(folder.join(&format!("{run:08x}-{number:06}")), chunks, self.options.key.clone())
         };
@@ -288,11 +294,13 @@ impl Run<'_> {
 
     /// Collects records into parts.
     async fn receive(&self, mut stream: BackupStream, parts: mpsc::Sender<Vec<Bytes>>) -> Result<RecordsSum> {
-        let (mut hasher, mut end) = (Hasher::default(), None);
+        let mut hasher = Hasher::default();
+        let mut end = None;
         while end.is_none()
             && let Ok(room) = parts.reserve().await
         {
-            let (mut chunks, mut bytes) = (Vec::new(), 0);
+            let mut chunks = Vec::new();
+            let mut bytes = 0;
             while end.is_none() && bytes < part::RECORDS_BYTES {
                 match stream.next().await? {
                     Sent::Records(chunk) => {

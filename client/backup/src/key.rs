@@ -69,8 +69,8 @@ impl Key {
         purpose: &str,
         kind: L,
     ) -> K {
-        let (secret, info) =
-            (hkdf::Salt::new(hkdf::HKDF_SHA256, salt).extract(&self.0), [purpose.as_bytes()]);
+        let secret = hkdf::Salt::new(hkdf::HKDF_SHA256, salt).extract(&self.0);
+        let info = [purpose.as_bytes()];
         secret.expand(&info, kind).expect("HKDF yields up to 255 hashes").into()
     }
 }

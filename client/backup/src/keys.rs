@@ -77,7 +77,8 @@ impl Backup {
     /// # Errors
     /// When the backup is encrypted and no encryption key was given.
     pub fn nodes_along(&self, group: &Group, prefix: &[u8]) -> Result<BoxStream<'static, Result<Found>>> {
-        let (folder, prefix) = (self.location.of_group(group.id), prefix.to_vec());
+        let folder = self.location.of_group(group.id);
+        let prefix = prefix.to_vec();
         let depth = group.shard.as_ref().map_or(0, |shard| shard.partition_depth);
         // All keys below `a` come before `a/`, so later parts need not be read.
         let end = (!prefix.is_empty()).then(|| [&prefix[..], &[b'.' + 1]].concat());

@@ -243,7 +243,8 @@ impl Keyspace {
     /// The catalog entry of this keyspace, in the state of being created.
     pub fn entry(&self) -> v1::Keyspace {
         let Keyspace { number, kind, partition_depth, quota_bytes, max_shards, .. } = *self;
-        let (name, shards) = (self.name.clone(), self.shards.len() as u32);
+        let name = self.name.clone();
+        let shards = self.shards.len() as u32;
         v1::Keyspace {
             name,
             number,

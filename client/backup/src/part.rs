@@ -21,7 +21,8 @@ pub const BYTES_MAX: usize = 32 << 20;
 pub fn encode(chunks: Vec<Bytes>, key: Option<&Key>) -> io::Result<Vec<u8>> {
     let salt: [u8; SALT_BYTES] = rand::random();
     let mut part = [MAGIC, if key.is_some() { &salt } else { &[] }].concat();
-    let (head, mut compressor) = (part.len(), zstd::bulk::Compressor::new(LEVEL)?);
+    let head = part.len();
+    let mut compressor = zstd::bulk::Compressor::new(LEVEL)?;
     part.reserve(chunks.iter().map(|chunk| zstd::zstd_safe::compress_bound(chunk.len())).sum());
     for chunk in chunks {
         let frame = compressor.compress(&chunk)?;
@@ -46,8 +47,9 @@ pub fn decode(mut part: Vec<u8>, key: Option<&Key>) -> Option<Vec<Bytes>> {
             cipher.open_in_place(nonce, Aad::empty(), sealed).ok()?
         }
     };
-    let (mut chunks, mut room, mut decompressor) =
-        (Vec::new(), BYTES_MAX, zstd::bulk::Decompressor::new().ok()?);
+    let mut chunks = Vec::new();
+    let mut room = BYTES_MAX;
+    let mut decompressor = zstd::bulk::Decompressor::new().ok()?;
     while !blocks.is_empty() {
         let (length, rest) = blocks.split_first_chunk()?;
         let (frame, rest) = rest.split_at_checked(u32::from_le_bytes(*length) as usize)?;

@@ -97,7 +97,8 @@ pub async fn put_back(
     let holders = backup.holders(&source, &options.prefix)?;
     backup.verify(&holders, progress).await?;
     progress.begin(if options.is_dry { "comparing" } else { "writing" }, holders.len());
-    let (mut outcome, mut is_found) = (Outcome::default(), options.prefix.is_empty());
+    let mut outcome = Outcome::default();
+    let mut is_found = options.prefix.is_empty();
     let target = &Target { group: target.clone().with_empty_values(), keyspace: target.keyspace().await? };
     for holder in holders {
         is_found |= copy(backup, holder, target, options, progress, &mut outcome).await?;
@@ -117,8 +118,10 @@ async fn copy(
     outcome: &mut Outcome,
 ) -> Result<bool> {
     let mut nodes = backup.nodes_along(source, &options.prefix)?;
-    let (mut temporary_dirs, mut is_found) = (HashSet::<Bytes>::new(), false);
-    let (mut writes, mut bytes) = (Vec::new(), 0);
+    let mut temporary_dirs = HashSet::<Bytes>::new();
+    let mut is_found = false;
+    let mut writes = Vec::new();
+    let mut bytes = 0;
     while let Some(Found { key, node, is_implicit }) = nodes.try_next().await? {
         let is_temporary = node.ttl.is_some() || node.lock || temporary_dirs.contains(parent(&key));
         // Track temporary directories above the prefix too, because everything in them expires with them.

@@ -126,8 +126,10 @@ impl Backup {
     }
 
     async fn verify_group(&self, group: &Group, progress: &Progress) -> Result<()> {
-        let (folder, mut chunks) = (self.location.of_group(group.id), self.chunks(group)?);
-        let (mut hasher, mut last) = (Hasher::default(), None);
+        let folder = self.location.of_group(group.id);
+        let mut chunks = self.chunks(group)?;
+        let mut hasher = Hasher::default();
+        let mut last = None;
         while let Some(chunk) = chunks.try_next().await? {
             let records = records::unpack(chunk.clone()).map_err(|error| damaged(&folder, error))?;
             hasher.add_chunk(&chunk, records.len() as u64);
@@ -155,7 +157,8 @@ impl Backup {
                 format!("{} is encrypted with the key {id}; name its file with --key-file", self.location);
             return Err(Error::Refused(message));
         }
-        let (folder, key) = (self.location.of_group(group.id), self.key.clone());
+        let folder = self.location.of_group(group.id);
+        let key = self.key.clone();
         // Spawn the reads, so that the next part is prefetched while the caller processes this one.
         let read = move |part: Part| tokio::spawn(read_part(folder.join(&part.name), part, key.clone()));
         let parts = stream::iter(group.parts.clone()).map(read).buffered(PARTS_AT_ONCE);
@@ -169,9 +172,12 @@ async fn read_part(file: Location, part: Part, key: Option<Key>) -> Result<Vec<B
     if content.len() as u64 != part.bytes {
         return Err(damaged(&file, format!("it has {} bytes instead of {}", content.len(), part.bytes)));
     }
-    blocking(move || match sha256(&content) == part.sha256 {
-        true => part::decode(content, key.as_ref()).ok_or_else(|| damaged(&file, "it cannot be decoded")),
-        false => Err(damaged(&file, "its SHA-256 is not the one in the manifest")),
+    blocking(move || {
+        if sha256(&content) == part.sha256 {
+            part::decode(content, key.as_ref()).ok_or_else(|| damaged(&file, "it cannot be decoded"))
+        } else {
+            Err(damaged(&file, "its SHA-256 is not the one in the manifest"))
+        }
     })
     .await
 }

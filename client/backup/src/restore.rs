@@ -182,7 +182,8 @@ fn has_origin(group: &GroupInfo, origin: &str) -> bool {
 /// # Errors
 /// When no node answers.
 pub async fn begun_from(admin: &Admin, catalog: &Catalog, options: &Options) -> Result<Option<Location>> {
-    let (nodes, report) = (admin.nodes().await?, admin.clone().with_shards().groups().await?);
+    let nodes = admin.nodes().await?;
+    let report = admin.clone().with_shards().groups().await?;
     let identities = || nodes.iter().flat_map(|node| &node.identity);
     let unfinished = restore_state(identities()).unfinished.map(|restore| restore.backup);
     // Outside a first or unfinished restore, the origin of a group may name a restore that ended long ago.
@@ -364,11 +365,10 @@ fn plan<'a>(
             "the restore needs {needed} nodes, but only these take replicas: {found}"
         )));
     }
-    let groups: Vec<(&Group, u32)> = match options.is_whole() {
-        true => backup.manifest.groups.iter().map(|group| (group, group.id)).collect(),
-        false => {
-            options.groups.iter().map(|(from, id)| Ok((backup.group(*from)?, *id))).collect::<Result<_>>()?
-        }
+    let groups: Vec<(&Group, u32)> = if options.is_whole() {
+        backup.manifest.groups.iter().map(|group| (group, group.id)).collect()
+    } else {
+        options.groups.iter().map(|(from, id)| Ok((backup.group(*from)?, *id))).collect::<Result<_>>()?
     };
     // Nodes up to 0.24.0 report no first index. The clock replaces it then.
     let first_index = nodes.iter().map(|node| node.next_first_index).max().filter(|index| *index > 0);
@@ -411,7 +411,8 @@ fn check_origin(
     task: &Task<'_>,
     existing: &[GroupInfo],
 ) -> Result<()> {
-    let (from, id) = (task.source.id, task.id);
+    let from = task.source.id;
+    let id = task.id;
     let found = existing.iter().find(|group| group.group_id == id);
     if found.is_none_or(|group| has_origin(group, &origin(manifest, from))) {
         return Ok(());
@@ -438,9 +439,10 @@ fn place<'a>(
     let leaves_voters = options.leaves_voters(nodes);
     let groups = Vec::from_iter(tasks.iter().map(|task| task.seeded(leaves_voters)));
     let placed = place_seeded(nodes, &takers, existing, &groups).map_err(|(id, shortfall)| {
-        let way_out = match groups.iter().any(|group| group.replicas > 1) {
-            true => ". Or begin with one voter each (--seeds-only), and run dtkv cluster rebalance later",
-            false => "",
+        let way_out = if groups.iter().any(|group| group.replicas > 1) {
+            ". Or begin with one voter each (--seeds-only), and run dtkv cluster rebalance later"
+        } else {
+            ""
         };
         Error::Refused(format!(
             "g{id} does not fit beside the other groups with all its voters: {shortfall}{way_out}"
@@ -498,8 +500,10 @@ async fn seed(
 }
 
 async fn send(admin: &Admin, backup: &Backup, task: &Task<'_>, progress: &Progress) -> Result<()> {
-    let (Group { id, data_format, memory_bytes, .. }, node) = (task.source, task.nodes[0]);
-    let (source, shard) = (task.source, task.source.shard.clone().map(Into::into));
+    let Group { id, data_format, memory_bytes, .. } = task.source;
+    let node = task.nodes[0];
+    let source = task.source;
+    let shard = task.source.shard.clone().map(Into::into);
     let (index, shard, sum, mut chunks) = match &task.rename {
         None => (source.index, shard, source.sum(), backup.chunks(source)?),
         Some(rename) => {

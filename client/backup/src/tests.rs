@@ -35,7 +35,8 @@ fn of(cluster: &str, days_ago: i64) -> Manifest {
 /// Writes a backup with a part for each record.
 async fn write(root: &Location, mut manifest: Manifest, keys: &[&str], key: Option<&Key>) -> Location {
     let folder = catalog::new_folder(root, &manifest.cluster_id, manifest.began_at);
-    let (mut hasher, mut parts) = (Hasher::default(), Vec::new());
+    let mut hasher = Hasher::default();
+    let mut parts = Vec::new();
     for name in keys {
         let chunk = Bytes::from([&head(name.as_bytes(), VALUE), name.as_bytes(), VALUE].concat());
         hasher.add_chunk(&chunk, 1);
@@ -65,7 +66,8 @@ fn refused<T>(result: Result<T>, words: &str) {
 
 /// Changes the manifest, as somebody could who has no key.
 fn rewrite(folder: &Location, from: &str, to: &str) {
-    let (file, seal) = (format!("{folder}/manifest.json"), format!("{folder}/complete"));
+    let file = format!("{folder}/manifest.json");
+    let seal = format!("{folder}/complete");
     let old = fs::read_to_string(&file).unwrap();
     let new = old.replace(from, to);
     assert_ne!(old, new);
@@ -83,7 +85,8 @@ async fn every_flipped_missing_or_added_byte_of_every_file_is_found() {
         for path in files.iter().map(|(file, _)| file.to_string()) {
             let good = fs::read(&path).unwrap();
             let variants = (0..good.len()).flat_map(|at| {
-                let (before, after) = (&good[..at], &good[at + 1..]);
+                let before = &good[..at];
+                let after = &good[at + 1..];
                 [
                     [before, &[good[at] ^ 1 << (at % 8)], after].concat(),
                     [before, after].concat(),
@@ -107,9 +110,10 @@ async fn every_flipped_missing_or_added_byte_of_every_file_is_found() {
 
 #[tokio::test]
 async fn an_encrypted_backup_shows_nothing_and_cannot_be_changed_without_its_key() {
-    let ((_directory, root), right) = (directory(), key(1));
-    let (plain, secret) =
-        (write(&root, of("c", 0), &["a"], None).await, write(&root, of("c", 0), &["a"], Some(&right)).await);
+    let (_directory, root) = directory();
+    let right = key(1);
+    let plain = write(&root, of("c", 0), &["a"], None).await;
+    let secret = write(&root, of("c", 0), &["a"], Some(&right)).await;
     let shows =
         |folder| fs::read(format!("{folder}/g1/a")).unwrap().windows(VALUE.len()).any(|bytes| bytes == VALUE);
     assert!(shows(&plain) && !shows(&secret));
@@ -162,7 +166,8 @@ fn a_small_part_cannot_expand_without_bound() {
 
 #[test]
 fn a_key_file_may_be_saved_in_any_way() {
-    let (hex, base64) = ("ab".repeat(32), format!("{}q6s=", "q6ur".repeat(10)));
+    let hex = "ab".repeat(32);
+    let base64 = format!("{}q6s=", "q6ur".repeat(10));
     let utf16 = format!("\u{feff}{hex}\r\n").encode_utf16().flat_map(u16::to_le_bytes).collect();
     for saved in [utf16, hex.to_uppercase().into_bytes(), format!("\u{feff}\n{base64}\r\n\r\n").into_bytes()]
     {
@@ -185,7 +190,8 @@ async fn pruning_keeps_what_either_rule_wants_and_all_that_it_does_not_understan
     root.join("c").join("photos").join("1").write(vec![1]).await.unwrap();
     let running = write(&root, of("c", 3), &["a"], None).await;
     running.join(manifest::COMPLETE_FILE).delete_file().await.unwrap();
-    let (catalog, now) = (Catalog::read(&root).await.unwrap(), Timestamp::now());
+    let catalog = Catalog::read(&root).await.unwrap();
+    let now = Timestamp::now();
     for (last, days, count) in [(9, 0, 0), (3, 7, 1), (1, 15, 2), (0, 0, 3)] {
         let expired = catalog.plan(Keep { last, days }, now).await.expired;
         assert_eq!(
@@ -315,7 +321,8 @@ fn current_followers_are_asked_first_and_each_attempt_begins_elsewhere() {
 
 #[test]
 fn a_backup_records_the_voters_that_a_group_should_have() {
-    let (default, requested) = (ReplicaCount::default(), ReplicaCount::requested);
+    let default = ReplicaCount::default();
+    let requested = ReplicaCount::requested;
     let derived = ReplicaCount { count: 5, is_requested: false };
     assert_eq!(create::voters_to_restore(default, 3, 0), 3, "nodes of earlier releases have no records");
     assert_eq!(create::voters_to_restore(default, 1, 0), 1, "the cluster has one node");

@@ -137,14 +137,17 @@ pub fn time(ms: u64) -> String {
         return "-".into();
     }
     let (year, month, day) = civil((ms / 86_400_000) as i64);
-    let (hour, minute, second) = (ms / 3_600_000 % 24, ms / 60_000 % 60, ms / 1000 % 60);
+    let hour = ms / 3_600_000 % 24;
+    let minute = ms / 60_000 % 60;
+    let second = ms / 1000 % 60;
     format!("{year:04}-{month:02}-{day:02} {hour:02}:{minute:02}:{second:02}.{:03}", ms % 1000)
 }
 
 /// Converts days since 1970-01-01 to a proleptic Gregorian date, by the `civil_from_days` algorithm with 400-year eras.
 fn civil(day: i64) -> (i64, i64, i64) {
     let shifted = day + 719_468;
-    let (era, of_era) = (shifted.div_euclid(146_097), shifted.rem_euclid(146_097));
+    let era = shifted.div_euclid(146_097);
+    let of_era = shifted.rem_euclid(146_097);
     let year = (of_era - of_era / 1460 + of_era / 36_524 - of_era / 146_096) / 365;
     let of_year = of_era - (365 * year + year / 4 - year / 100);
     let march_month = (5 * of_year + 2) / 153;

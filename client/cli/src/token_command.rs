@@ -58,7 +58,8 @@ impl TokenCommand {
 
     /// Waits for the first token on another thread, so that the caller can still handle signals.
     pub async fn configure(&self, builder: ClientBuilder) -> Result<ClientBuilder, String> {
-        let (first, later) = (self.clone(), self.clone());
+        let first = self.clone();
+        let later = self.clone();
         tokio::task::spawn_blocking(move || first.token()).await.map_err(|error| error.to_string())??;
         Ok(builder.token_source(move || later.token()).credentials_interval(INTERVAL))
     }
@@ -71,7 +72,8 @@ impl TokenCommand {
             empty => empty.insert(self.run()?),
         };
         if cached.renew_at.take_if(|at| *at <= SystemTime::now()).is_some() {
-            let (command, current) = (self.clone(), cached.token.clone());
+            let command = self.clone();
+            let current = cached.token.clone();
             std::thread::spawn(move || command.renew(current));
         }
         Ok(cached.token.clone())
@@ -114,7 +116,9 @@ fn output_of(mut child: Child) -> Result<Vec<u8>, String> {
 fn read_until_exit(child: &mut Child) -> Result<Vec<u8>, String> {
     let pipe = child.stdout.take().expect("it was started with a pipe");
     ioctl_fionbio(&pipe, true).map_err(|error| format!("cannot be read: {error}"))?;
-    let (mut pipe, mut output, began) = (pipe.take(OUTPUT_BYTES_MAX + 1), Vec::new(), Instant::now());
+    let mut pipe = pipe.take(OUTPUT_BYTES_MAX + 1);
+    let mut output = Vec::new();
+    let began = Instant::now();
     while began.elapsed() < TIMEOUT {
         let ended = child.try_wait();
         if let Err(error) = pipe.read_to_end(&mut output)

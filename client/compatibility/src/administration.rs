@@ -15,7 +15,8 @@ const TIMEOUT: Duration = Duration::from_secs(30);
 pub async fn init(client: Client, endpoints: Vec<String>) -> Result<String, Error> {
     let nodes = endpoints.len();
     let init = ClusterInit { endpoints, groups: 2, replicas: 3, cluster_id: None, ready_timeout: TIMEOUT };
-    let (mut joined, mut ready) = (0, 0);
+    let mut joined = 0;
+    let mut ready = 0;
     let progress = |step: InitProgress| match step {
         InitProgress::Identified { node_id, address } => assert!(node_id > 0 && !address.is_empty()),
         InitProgress::ClusterId { cluster_id, is_new: _ } => assert!(!cluster_id.is_empty()),

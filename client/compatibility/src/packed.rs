@@ -149,7 +149,9 @@ fn deliveries_come_back() {
     ];
     for (kind, number, is_state) in kinds {
         assert_eq!((kind as u8, kind.is_state()), (number, is_state));
-        let (index, time_ms, prev_index) = (1_u64, 2_u64, 3_u64);
+        let index = 1_u64;
+        let time_ms = 2_u64;
+        let prev_index = 3_u64;
         let delivery =
             Delivery { kind, dir: false, index, time_ms, prev_index, key: b"key", value: b"value" };
         let bytes = packed(|out| delivery.pack(&[4, 5], out));

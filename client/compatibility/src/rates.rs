@@ -11,7 +11,8 @@ pub async fn submit(group: Group) -> Result<(), Error> {
     let (sender, mut answers) = mpsc::unbounded_channel();
     for number in 0..WRITES {
         group.ready().await;
-        let (key, sender) = (format!("k{number}"), sender.clone());
+        let key = format!("k{number}");
+        let sender = sender.clone();
         group.submit(
             &Op::new(Kind::Put, key.as_bytes(), b"value"),
             move |answer: Result<OpResult, Error>| {

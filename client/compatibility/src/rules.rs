@@ -51,7 +51,9 @@ fn requests_are_checked_as_nodes_do() {
         check_value(b"8080"),
     ];
     let key = Err(Code::InvalidKey);
-    let (long, ttl, value) = (Err(Code::KeyTooLong), Err(Code::InvalidTtl), Err(Code::InvalidValue));
+    let long = Err(Code::KeyTooLong);
+    let ttl = Err(Code::InvalidTtl);
+    let value = Err(Code::InvalidValue);
     assert_eq!(checked, [Ok(()), key, Ok(()), long, ttl, ttl, value, Ok(())]);
 }
 
@@ -103,7 +105,8 @@ fn text_is_read_in_either_encoding() {
         Lines::new(Cursor::new("a\nb")).collect::<Result<Vec<String>, Unreadable>>().unwrap(),
         ["a", "b"]
     );
-    let (mut decoder, mut rest) = (Decoder::default(), &b"a\nb"[..]);
+    let mut decoder = Decoder::default();
+    let mut rest = &b"a\nb"[..];
     assert_eq!(decoder.read_line(&mut rest).unwrap().as_deref(), Some("a"));
     assert_eq!(rest, b"b");
 

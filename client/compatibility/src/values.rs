@@ -30,7 +30,8 @@ fn node() -> Node {
 
 #[test]
 fn answers_are_built_as_nodes_give_them() {
-    let (index, lag_ms) = (7_u64, Some(8_u64));
+    let index = 7_u64;
+    let lag_ms = Some(8_u64);
     let written = Written { index, created: true };
     let removed = Removed { index, existed: true };
     let made = Made { index, created: true };

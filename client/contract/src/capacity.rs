@@ -94,7 +94,8 @@ pub fn memory_reserve(limit: u64) -> u64 {
 /// By how many bytes writes may grow the data before the memory is low. Of the `used` bytes, `reusable` only held keys that
 /// have been removed.
 pub fn memory_for_growth(limit: u64, used: u64, reusable: u64) -> u64 {
-    let (reserve, free) = (memory_reserve(limit), limit.saturating_sub(used));
+    let reserve = memory_reserve(limit);
+    let free = limit.saturating_sub(used);
     let left = limit.saturating_sub(used.saturating_sub(reusable));
     // Growth into the memory of removed data stops early enough to leave some of the reserve for locks.
     left.saturating_sub(reserve).min(free.saturating_sub(reserve / 8 * 5))
@@ -103,7 +104,8 @@ pub fn memory_for_growth(limit: u64, used: u64, reusable: u64) -> u64 {
 /// How many bytes of data a node may load. This includes half of the reserve, so that the data that has filled a node fits
 /// into it again.
 pub fn memory_for_loading(limit: u64, used: u64, reusable: u64) -> u64 {
-    let (floor, free) = (memory_reserve(limit) / 2, limit.saturating_sub(used));
+    let floor = memory_reserve(limit) / 2;
+    let free = limit.saturating_sub(used);
     if free > floor { limit - used.saturating_sub(reusable) - floor } else { 0 }
 }
 

@@ -35,7 +35,8 @@ const NAMES: [(u8, &str); 7] = [
 /// A message that names the field.
 #[inline]
 pub fn check_options(op: &Op<'_>) -> Result<(), String> {
-    let (kind, operation) = (op.kind, op.kind.operation());
+    let kind = op.kind;
+    let operation = op.kind.operation();
     let has_value = match operation.value {
         ValueRule::None | ValueRule::Internal => false,
         ValueRule::New => op.has_new_value,

@@ -64,7 +64,8 @@ impl Cost {
     }
 
     fn of_batch(items: &[u8]) -> Cost {
-        let (mut sum, mut counted) = (Cost::default(), &b""[..]);
+        let mut sum = Cost::default();
+        let mut counted = &b""[..];
         for item in packed::ops(items).flatten() {
             sum = sum + Cost::of_single(&item, counted);
             // A batch of puts removes nothing, so it creates no parent twice.
@@ -153,7 +154,8 @@ mod tests {
     #[test]
     fn the_deepest_key_is_allowed_but_not_two_of_them() {
         let [one, other] = ["a", "b"].map(|top| top.to_owned() + &".k".repeat(KEY_BYTES_MAX / 2 - 1));
-        let (one, other) = (with_parents(&one), with_parents(&other));
+        let one = with_parents(&one);
+        let other = with_parents(&other);
         assert!(Cost::of(&one).is_bounded());
         assert!(!Cost::of_all(&pack(&[one, other])).is_bounded());
         assert!(!batch(&[one, other]).is_bounded());

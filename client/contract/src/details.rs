@@ -25,7 +25,8 @@ pub fn standard_status(code: Code, message: String, failure: &Failure) -> Status
         details.push(any("google.rpc.RetryInfo", &pb::RetryInfo { retry_delay }));
     }
     if failure.reason() == Reason::InvalidArgument {
-        let (field, description) = (failure.field.clone(), failure.message.clone());
+        let field = failure.field.clone();
+        let description = failure.message.clone();
         let violation = pb::bad_request::FieldViolation { field, description, ..Default::default() };
         details.push(any("google.rpc.BadRequest", &pb::BadRequest { field_violations: vec![violation] }));
     }

@@ -79,7 +79,8 @@ pub fn check_shape(partition_depth: u32, shards: u32) -> Result<(), String> {
 /// The numbers of the keyspace and of the shard that would have this group id.
 pub fn numbers_of(group_id: u32) -> Option<(u32, u32)> {
     let offset = group_id.checked_sub(CATALOG_GROUP)?;
-    let (keyspace, shard) = (offset / IDS_PER_KEYSPACE, offset % IDS_PER_KEYSPACE);
+    let keyspace = offset / IDS_PER_KEYSPACE;
+    let shard = offset % IDS_PER_KEYSPACE;
     ((1..=NUMBER_MAX).contains(&keyspace) && shard < SHARDS_MAX).then_some((keyspace, shard))
 }
 

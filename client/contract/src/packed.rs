@@ -375,7 +375,8 @@ impl PackedNode<'_> {
         set(self.lease.is_some(), NODE_LEASE);
         out.reserve(NODE_HEADER_BYTES + self.value.len());
         let mut header = [0; NODE_HEADER_BYTES];
-        (header[0], header[1]) = (Code::Success as u8, flags);
+        header[0] = Code::Success as u8;
+        header[1] = flags;
         let numbers = [self.create_index, self.create_time_ms, self.update_index, self.update_time_ms];
         for (place, number) in header[2..34].chunks_exact_mut(8).zip(numbers) {
             place.copy_from_slice(&number.to_le_bytes());

@@ -159,7 +159,8 @@ impl Plan {
         if let Some(one) = partitions.next()
             && let Some(other) = partitions.find(|other| *other != one)
         {
-            let (one, other) = (shown(one), shown(other));
+            let one = shown(one);
+            let other = shown(other);
             let message = format!("one step covers one partition, but this change is in {one} and {other}");
             return Err(Refusal::Keys(Code::CrossPartition, message));
         }

@@ -38,7 +38,8 @@ pub fn unpack(mut chunk: Bytes) -> io::Result<Vec<(Bytes, Bytes)>> {
         if chunk.len() < HEAD_BYTES {
             return Err(cut());
         }
-        let (key, record) = (chunk.get_u32_le() as usize, chunk.get_u32_le() as usize);
+        let key = chunk.get_u32_le() as usize;
+        let record = chunk.get_u32_le() as usize;
         if chunk.len() < key.saturating_add(record) {
             return Err(cut());
         }

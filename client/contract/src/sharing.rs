@@ -98,7 +98,8 @@ impl Company {
     #[inline]
     fn add<'a>(&mut self, ops: impl Iterator<Item = Op<'a>>) -> bool {
         self.calls += 1;
-        let (mut is_apart, had_empty_value) = (true, std::mem::take(&mut self.has_empty_value));
+        let mut is_apart = true;
+        let had_empty_value = std::mem::take(&mut self.has_empty_value);
         for op in ops {
             self.cost = self.cost + Cost::of(&op);
             is_apart &= match op.kind {
@@ -134,11 +135,13 @@ impl Company {
 
     #[inline]
     fn note_key(&mut self, key: &[u8]) -> bool {
-        let (mut hash, mut is_apart) = (self.seed, true);
+        let mut hash = self.seed;
+        let mut is_apart = true;
         let mut segments = key.split(|byte| *byte == b'.').peekable();
         while let Some(segment) = segments.next() {
             hash = hash_segment(hash, segment);
-            let (call, is_written) = (self.calls, segments.peek().is_none());
+            let call = self.calls;
+            let is_written = segments.peek().is_none();
             let known = self.keys.entry(hash).or_insert(Use { call, is_written });
             known.is_written |= is_written;
             is_apart &= known.call == call || !known.is_written;
@@ -168,7 +171,8 @@ mod tests {
 
     /// The number of calls in each entry.
     fn entries(calls: &[&[Op<'_>]]) -> Vec<usize> {
-        let (mut company, mut entries) = (Company::default(), vec![0]);
+        let mut company = Company::default();
+        let mut entries = vec![0];
         for call in calls {
             if !company.join(|| call.iter().copied()) {
                 entries.push(0);
@@ -186,7 +190,8 @@ mod tests {
         {
             assert_eq!(entries(&[&[put(one)], &[put(other)]]), expected, "{one}, {other}");
         }
-        let (remove, below) = (op(Kind::Remove, "a"), put("a.b.c"));
+        let remove = op(Kind::Remove, "a");
+        let below = put("a.b.c");
         assert_eq!(entries(&[&[remove], &[below], &[put("b")], &[remove], &[put("b")]]), [1, 2, 2]);
     }
 
@@ -199,16 +204,20 @@ mod tests {
 
     #[test]
     fn batches_and_both_branches_of_transactions_count() {
-        let (put, mut items, mut txn) = (op(Kind::Put, "k"), Vec::new(), Vec::new());
+        let put = op(Kind::Put, "k");
+        let mut items = Vec::new();
+        let mut txn = Vec::new();
         put.pack(&mut items);
         Txn { compares: Vec::new(), then_ops: b"", else_ops: &items }.pack(&mut txn);
-        let (batch, txn) = (Op::new(Kind::Batch, b"", &items), Op::new(Kind::Txn, b"", &txn));
+        let batch = Op::new(Kind::Batch, b"", &items);
+        let txn = Op::new(Kind::Txn, b"", &txn);
         assert_eq!(entries(&[&[batch], &[txn], &[op(Kind::Put, "other")], &[put]]), [1, 2, 1]);
     }
 
     #[test]
     fn calls_that_do_not_name_their_keys_or_cost_too_much_stay_alone() {
-        let (a, b) = (op(Kind::Put, "a"), op(Kind::Put, "b"));
+        let a = op(Kind::Put, "a");
+        let b = op(Kind::Put, "b");
         let removes = [Op { recursive: true, ..op(Kind::Remove, "c") }; 17];
         for alone in [&[op(Kind::DropOwner, "")][..], &[op(Kind::Expire, "")], &removes] {
             assert_eq!(entries(&[alone, &[a], &[b], alone, &[a]]), [1, 2, 1, 1]);
@@ -220,7 +229,8 @@ mod tests {
         let empty = |key| op(Kind::Put, key).allow_empty(true);
         let mut items = Vec::new();
         empty("a").pack(&mut items);
-        let (batch, other) = (Op::new(Kind::Batch, b"", &items), op(Kind::KeepAlive, ""));
+        let batch = Op::new(Kind::Batch, b"", &items);
+        let other = op(Kind::KeepAlive, "");
         assert_eq!(entries(&[&[other], &[batch], &[empty("b")], &[other], &[other]]), [1, 2, 2]);
     }
 

@@ -48,7 +48,10 @@ fn add_message(parent: &str, message: &DescriptorProto, items: &mut Contract) {
 fn describe_field(message: &DescriptorProto, field: &FieldDescriptorProto) -> String {
     let oneof = field.oneof_index.and_then(|index| message.oneof_decl.get(index as usize));
     let oneof = oneof.map(|oneof| oneof.name().to_string()).unwrap_or_default();
-    let (name, label, kind, of) = (field.name(), field.label(), field.r#type(), field.type_name());
+    let name = field.name();
+    let label = field.label();
+    let kind = field.r#type();
+    let of = field.type_name();
     format!("{name}: {label:?} {kind:?} {of} optional={} oneof={oneof}", field.proto3_optional())
 }
 
@@ -135,7 +138,8 @@ fn every_kind_of_break_is_found() {
     assert_eq!(broken_by(|set| kv(set).service[0].method[0].client_streaming = Some(true)), 1);
     let added = |set: &mut FileDescriptorSet| {
         let mut field = kv(set).message_type[0].field[0].clone();
-        (field.number, field.name) = (Some(99), Some("added".into()));
+        field.number = Some(99);
+        field.name = Some("added".into());
         kv(set).message_type[0].field.push(field);
     };
     assert_eq!(broken_by(added), 0);

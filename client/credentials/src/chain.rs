@@ -81,7 +81,8 @@ pub(crate) fn completed(mut path: Vec<Certificate>, cas: &[Certificate]) -> Vec<
 /// # Errors
 /// If a file is damaged.
 pub fn with_roots(trusted: &str, chain: Option<&str>) -> Result<String, Problem> {
-    let (mut cas, mut pem) = (Certificate::all(CA, trusted)?, trusted.to_owned());
+    let mut cas = Certificate::all(CA, trusted)?;
+    let mut pem = trusted.to_owned();
     let chain = chain.map(|chain| Certificate::all(CERTIFICATE, chain)).transpose()?.unwrap_or_default();
     for link in cas.clone().into_iter().flat_map(|ca| completed(vec![ca], &chain)) {
         if !cas.contains(&link) {
@@ -99,7 +100,8 @@ pub fn with_roots(trusted: &str, chain: Option<&str>) -> Result<String, Problem>
 /// Names the highest invalid certificate, because renewing those below it would not help.
 pub fn check_times(path: &[Certificate], now: SystemTime) -> Result<(), Problem> {
     let problem = |link: &Certificate| {
-        let (title, [from, until]) = (link.title(), link.dates());
+        let title = link.title();
+        let [from, until] = link.dates();
         if link.not_after < now {
             return Some(format!("{title} has expired (on {until}); renew it"));
         }

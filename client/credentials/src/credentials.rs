@@ -158,7 +158,8 @@ impl Credentials {
         let (trust, (leaf, intermediates)) =
             self.trust.as_ref().zip(chain.split_first()).ok_or(Flaw::UnknownIssuer)?;
         let parsed = webpki::EndEntityCert::try_from(leaf).map_err(|error| Flaw::from(&error))?;
-        let (algorithms, roots) = (PROVIDER.signature_verification_algorithms.all, &trust.roots.roots);
+        let algorithms = PROVIDER.signature_verification_algorithms.all;
+        let roots = &trust.roots.roots;
         let path = parsed.verify_for_usage(algorithms, roots, intermediates, now, usage, None, None);
         let path = path.map_err(|error| Flaw::from(&error))?;
         let at = roots.iter().position(|root| root == path.anchor()).ok_or(Flaw::UnknownIssuer)?;
@@ -217,7 +218,8 @@ impl Credentials {
 
 impl Trust {
     fn new(pem: &str, own: Option<Arc<CertifiedKey>>) -> Result<Trust, Problem> {
-        let (mut roots, mut fingerprints) = (RootCertStore::empty(), Vec::new());
+        let mut roots = RootCertStore::empty();
+        let mut fingerprints = Vec::new();
         for certificate in certificates(CA, pem)? {
             fingerprints.push(fingerprint(&certificate));
             let number = fingerprints.len();

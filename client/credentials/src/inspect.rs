@@ -137,7 +137,8 @@ impl Certificate {
 
     pub(crate) fn unsupported_key(&self) -> Option<String> {
         let parsed = self.parsed();
-        let (key, kind) = (parsed.public_key(), &parsed.public_key().algorithm);
+        let key = parsed.public_key();
+        let kind = &parsed.public_key().algorithm;
         match key.parsed() {
             Ok(PublicKey::RSA(rsa)) => {
                 let bits = rsa.modulus.iter().skip_while(|byte| **byte == 0).count() * 8;
@@ -183,7 +184,8 @@ fn covers(base: &GeneralName<'_>, host: &str) -> Option<bool> {
         (GeneralName::IPAddress(range), Ok(IpAddr::V4(address))) => Some(is_within(range, &address.octets())),
         (GeneralName::IPAddress(range), Ok(IpAddr::V6(address))) => Some(is_within(range, &address.octets())),
         (GeneralName::DNSName(domain), Err(_)) => {
-            let (host, domain) = (host.to_ascii_lowercase(), domain.to_ascii_lowercase());
+            let host = host.to_ascii_lowercase();
+            let domain = domain.to_ascii_lowercase();
             Some(
                 domain.is_empty()
                     || host == domain

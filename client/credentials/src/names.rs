@@ -58,9 +58,10 @@ impl fmt::Display for Name {
 
 /// The cluster id if it is a DNS label in lower case, and otherwise `x` and 32 hex digits of its SHA-256.
 pub fn cluster_label(cluster_id: &str) -> String {
-    match is_label(cluster_id) {
-        true => cluster_id.to_owned(),
-        false => format!("x{}", &fingerprint(cluster_id.as_bytes())[..32]),
+    if is_label(cluster_id) {
+        cluster_id.to_owned()
+    } else {
+        format!("x{}", &fingerprint(cluster_id.as_bytes())[..32])
     }
 }
 

@@ -59,7 +59,8 @@ pub(crate) fn failed(error: impl std::fmt::Display) -> Problem {
 
 /// The elements of a sequence in DER, each with its header.
 fn elements(sequence: &[u8]) -> Result<Vec<&[u8]>, Problem> {
-    let (mut rest, mut all) = (Any::from_der(sequence).map_err(failed)?.1.data, Vec::new());
+    let mut rest = Any::from_der(sequence).map_err(failed)?.1.data;
+    let mut all = Vec::new();
     while !rest.is_empty() {
         let (after, _) = Any::from_der(rest).map_err(failed)?;
         all.push(&rest[..rest.len() - after.len()]);

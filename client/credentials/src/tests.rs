@@ -18,7 +18,8 @@ fn files(authority: &Authority, role: Role, made: SystemTime) -> Files {
 
 #[test]
 fn an_issued_certificate_has_its_names_and_ends_with_its_ca() {
-    let (ca, other) = (authority(), authority());
+    let ca = authority();
+    let other = authority();
     let hosts = ["a.example".to_owned(), "10.0.0.1".to_owned()];
     let pair = ca.issue(&Name::new(Role::Node(3), "c"), &hosts, SystemTime::now(), DAY * 99).unwrap();
     let issued = Certificate::all("", &pair.certificate).unwrap().remove(0);
@@ -34,8 +35,10 @@ fn an_issued_certificate_has_its_names_and_ends_with_its_ca() {
 
 #[test]
 fn files_that_do_not_fit_are_refused_with_the_cause() {
-    let (ca, now) = (authority(), SystemTime::now());
-    let (good, foreign) = (files(&ca, Role::Node(1), now), files(&authority(), Role::Node(1), now));
+    let ca = authority();
+    let now = SystemTime::now();
+    let good = files(&ca, Role::Node(1), now);
+    let foreign = files(&authority(), Role::Node(1), now);
     let half = |text: &Option<String>| text.as_ref().map(|text| text[..text.len() / 2].to_owned());
     for (files, expected) in [
         (Files { key: foreign.key, ..good.clone() }, "tls.key is not the key"),
@@ -58,7 +61,8 @@ fn files_that_do_not_fit_are_refused_with_the_cause() {
 
 #[test]
 fn a_reader_gets_a_fitting_pair_during_renewals() {
-    let (ca, directory) = (authority(), tempfile::tempdir().unwrap());
+    let ca = authority();
+    let directory = tempfile::tempdir().unwrap();
     let renew = || files(&ca, Role::Node(1), SystemTime::now()).write(directory.path()).unwrap();
     renew();
     for _ in 0..20 {

@@ -65,7 +65,8 @@ impl Node {
 #[tonic::async_trait]
 impl Admin for Service {
     async fn identity(&self, _: Request<IdentityRequest>) -> Rpc<IdentityResponse> {
-        let (groups, settings) = (self.0.groups(), self.0.settings.lock());
+        let groups = self.0.groups();
+        let settings = self.0.settings.lock();
         Ok(Response::new(IdentityResponse {
             cluster_id: self.0.cluster_id(),
             node_id: self.0.id,

@@ -9,7 +9,8 @@ use dtkv_contract::v1::{Failure, Keyspace};
 impl World {
     /// Creates a keyspace, led by the first node. It replaces those with its name or number.
     pub fn create_keyspace(&self, name: &str, number: u32, partition_depth: u32, shards: u32) -> Keyspace {
-        let (name, state) = (name.to_owned(), State::Ready.into());
+        let name = name.to_owned();
+        let state = State::Ready.into();
         let keyspace = Keyspace { name, number, partition_depth, shards, state, ..Keyspace::default() };
         let mut keyspaces = self.keyspaces.lock();
         let replaced =
@@ -30,7 +31,8 @@ impl World {
 
     /// Adds a shard. It begins with the keys, the index and the sessions of its parent.
     pub fn split(&self, keyspace: &Keyspace) -> Keyspace {
-        let (child, shards) = (keyspace.shards, keyspace.shards + 1);
+        let child = keyspace.shards;
+        let shards = keyspace.shards + 1;
         let [parent, child] =
             [child - shards.next_power_of_two() / 2, child].map(|shard| keyspace.group_id(shard));
         let copy = self.with_tree(parent, |tree| tree.clone());

@@ -32,7 +32,8 @@ impl Service {
 
     async fn write_one(&self, group: u32, op: &Op<'_>) -> Rpc<WriteResponse> {
         self.admit(group).await?;
-        let (mut packed, mut codes) = (Vec::new(), Vec::new());
+        let mut packed = Vec::new();
+        let mut codes = Vec::new();
         op.pack(&mut packed);
         let index = self.0.world.apply(group, 0, false, &packed, &mut codes).map_err(status)?;
         Ok(Response::new(WriteResponse { code: i32::from(codes[0]), index, ..Default::default() }))
@@ -47,7 +48,8 @@ impl Service {
     ) -> Rpc<BatchWriteResponse> {
         self.admit(group).await?;
         self.0.unary_batches.fetch_add(1, Ordering::SeqCst);
-        let (mut packed, mut codes) = (sessions::scope_of(session, ops.len()), Vec::new());
+        let mut packed = sessions::scope_of(session, ops.len());
+        let mut codes = Vec::new();
         ops.iter().for_each(|op| op.pack(&mut packed));
         let index = self.0.world.apply(group, stamp, false, &packed, &mut codes).map_err(status)?;
         if self.0.lost_answers.load(Ordering::SeqCst) > 0 {
@@ -114,14 +116,16 @@ impl Kv for Service {
     }
 
     async fn batch_put(&self, request: Request<BatchPutRequest>) -> Rpc<BatchWriteResponse> {
-        let (stamp, batch) = (stamp_of(&request), request.into_inner());
+        let stamp = stamp_of(&request);
+        let batch = request.into_inner();
         let puts = batch.items.iter().map(|item| Op::new(Kind::Put, &item.key, &item.value));
         let ops: Vec<Op<'_>> = puts.map(|op| Op { create_parents: batch.create_parents, ..op }).collect();
         self.write_batch(batch.group_id, stamp, batch.session.as_ref(), &ops).await
     }
 
     async fn batch_remove(&self, request: Request<BatchRemoveRequest>) -> Rpc<BatchWriteResponse> {
-        let (stamp, batch) = (stamp_of(&request), request.into_inner());
+        let stamp = stamp_of(&request);
+        let batch = request.into_inner();
         let ops: Vec<Op<'_>> = batch.keys.iter().map(|key| Op::new(Kind::Remove, key, b"")).collect();
         self.write_batch(batch.group_id, stamp, batch.session.as_ref(), &ops).await
     }

@@ -345,8 +345,11 @@ impl Node {
     }
 
     fn arrived(&self, frame: &Frame) {
-        let (group, count, read) = (frame.group_id, frame.count, frame.read);
-        let (bytes, timeout_ms) = (frame.ops.len(), frame.timeout_ms);
+        let group = frame.group_id;
+        let count = frame.count;
+        let read = frame.read;
+        let bytes = frame.ops.len();
+        let timeout_ms = frame.timeout_ms;
         let scope = packed::ops(&frame.ops).next().and_then(|op| Scope::read(&op.unwrap()));
         self.seen.lock().push(Seen {
             group,
@@ -389,7 +392,8 @@ impl Node {
             Act::Accept => FrameReply { results: vec![0; frame.count as usize].into(), ..Default::default() },
             Act::Garble => FrameReply { results: vec![99].into(), ..self.serve(&frame) },
             Act::Delay(delay) => {
-                let (node, out) = (self.clone(), out.clone());
+                let node = self.clone();
+                let out = out.clone();
                 tokio::spawn(async move {
                     tokio::time::sleep(delay).await;
                     let reply = node.serve(&frame);

@@ -68,7 +68,9 @@ impl Owners {
         let ttl = op.ttl_ms.map(Duration::from_millis);
         match op.kind {
             Kind::Put if ttl.is_some() => {
-                let (value, ttl, owner) = (op.value.to_vec(), ttl.unwrap(), client.unwrap());
+                let value = op.value.to_vec();
+                let ttl = ttl.unwrap();
+                let owner = client.unwrap();
                 let temp = Temp { value, index, owner, ttl, until: Instant::now() + ttl };
                 let code = self.temps.insert(key, temp).map_or(Code::Success, |_| Code::SuccessOverwrite);
                 results.push(code as u8);

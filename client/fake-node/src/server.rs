@@ -59,7 +59,8 @@ impl Service {
         S: AsyncRead + AsyncWrite + Connected + Unpin + Send + 'static,
     {
         let kv = KvServer::new(self.clone()).max_decoding_message_size(8 << 20);
-        let (asked, answering) = (self.0.clone(), self.0.clone());
+        let asked = self.0.clone();
+        let answering = self.0.clone();
         let node = self.0.clone();
         let mut server = tonic::transport::Server::builder()
             .layer(MapFutureLayer::new(move |answer| match node.settings.lock().answers_only_pings {

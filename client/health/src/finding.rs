@@ -206,7 +206,8 @@ pub(super) struct Fault {
 
 impl Fault {
     pub fn new(kind: FindingKind, nodes: impl Into<Vec<u64>>, detail: impl Into<String>) -> Fault {
-        let (nodes, detail) = (nodes.into(), detail.into());
+        let nodes = nodes.into();
+        let detail = detail.into();
         Fault { kind, nodes, group: None, keyspace: None, detail, cause: None, is_requested: false }
     }
 
@@ -240,7 +241,8 @@ fn finding(fault: &Fault, groups: Vec<u32>, all: &[GroupInfo]) -> Finding {
     let words = words(fault, &named);
     let mut advice = format!("{}.", words.advice);
     advice[..1].make_ascii_uppercase();
-    let (kind, nodes) = (fault.kind, fault.nodes.clone());
+    let kind = fault.kind;
+    let nodes = fault.nodes.clone();
     Finding {
         kind,
         severity: words.severity,

@@ -32,14 +32,16 @@ pub(super) fn judge(
     let info: &GroupInfo = &current;
     let outgoing = newest_config(&info.replicas).map_or(&[][..], |status| &status.outgoing_voters);
     let group = Group { info, outgoing, reports, broken };
-    let (leader, no_quorum) = (group.leader(), group.missing_quorum());
+    let leader = group.leader();
+    let no_quorum = group.missing_quorum();
     let has_quorum = no_quorum.is_none();
     let obstacle = no_quorum
         .or_else(|| group.only_damage())
         .or_else(|| group.standstill(leader))
         .or_else(|| splits::parent_before_split(info, leader?, reports));
     let can_commit = obstacle.is_none();
-    let (mut faults, mut members) = (Vec::from_iter(obstacle), BTreeMap::new());
+    let mut faults = Vec::from_iter(obstacle);
+    let mut members = BTreeMap::new();
     for node in group.members() {
         let fault = group.replica_fault(node, leader, can_commit);
         let lag_entries = group.lag(node, leader);
@@ -73,9 +75,10 @@ impl Group<'_> {
     /// The voters and learners. Replicas that cannot be opened know no configuration, so if none is known, the nodes
     /// with a replica count as the members.
     fn members(&self) -> BTreeSet<u64> {
-        match self.info.voters.is_empty() {
-            true => self.info.replicas.iter().map(|status| status.node_id).collect(),
-            false => self.voters().into_iter().chain(self.info.learners.iter().copied()).collect(),
+        if self.info.voters.is_empty() {
+            self.info.replicas.iter().map(|status| status.node_id).collect()
+        } else {
+            self.voters().into_iter().chain(self.info.learners.iter().copied()).collect()
         }
     }
 

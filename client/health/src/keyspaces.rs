@@ -27,7 +27,8 @@ pub(super) fn faults(reports: &Reports) -> Vec<Fault> {
 
 fn fault(entry: &Keyspace, reports: &Reports) -> Option<Fault> {
     let shards = shards_of(entry, &reports.groups);
-    let (used, quota): (u64, u64) = (shards.iter().map(used_bytes).sum(), entry.quota_bytes);
+    let used: u64 = shards.iter().map(used_bytes).sum();
+    let quota: u64 = entry.quota_bytes;
     let (kind, detail) = match (entry.state(), entry.shards as usize - shards.len()) {
         (State::Creating, _) if entry.backup.is_empty() => (KeyspaceUnfinished, "created".to_owned()),
         (State::Creating, _) => (KeyspaceUnfinished, "restored".to_owned()),

@@ -119,7 +119,8 @@ pub(super) fn missing_groups(known: &KnownGroups, reports: &Reports) -> Vec<Faul
 /// Reports a group with fewer voters than its replica count, which is capped at the number of eligible nodes.
 pub(super) fn too_few_voters(known: &KnownGroups, group: &GroupInfo, reports: &Reports) -> Option<Fault> {
     let possible = known.takers.len() + group.voters.iter().filter(|id| !known.takers.contains(id)).count();
-    let (voters, wanted) = (group.voters.len(), known.replica_count(group).count.min(possible));
+    let voters = group.voters.len();
+    let wanted = known.replica_count(group).count.min(possible);
     ((1..wanted).contains(&voters) && has_no_operator(reports))
         .then(|| Fault::new(TooFewVoters, [], format!("{voters} of {wanted} voters")))
 }
@@ -127,7 +128,8 @@ pub(super) fn too_few_voters(known: &KnownGroups, group: &GroupInfo, reports: &R
 /// Reports a group with more voters than its replica count. Skips groups with a move in progress, because a move may
 /// add the new voter before it removes the old one.
 pub(super) fn too_many_voters(known: &KnownGroups, group: &GroupInfo, reports: &Reports) -> Option<Fault> {
-    let (voters, wanted) = (group.voters.len(), known.replica_count(group).count);
+    let voters = group.voters.len();
+    let wanted = known.replica_count(group).count;
     let is_joint = newest_config(&group.replicas).is_some_and(|status| !status.outgoing_voters.is_empty());
     let is_draining = |id: &u64| reports.identity(*id).is_some_and(|node| node.draining);
     let is_moving = is_joint || group.voters.iter().any(is_draining);

@@ -48,11 +48,13 @@ fn is_failed_lookup(error: &str) -> bool {
 
 pub(super) fn fullness(node: u64, identity: &IdentityResponse) -> impl Iterator<Item = Fault> {
     let disk = identity.disk_low.then(|| {
-        let (free, reserve) = (size(identity.disk_free_bytes), size(identity.disk_reserve_bytes));
+        let free = size(identity.disk_free_bytes);
+        let reserve = size(identity.disk_reserve_bytes);
         // A disk stops being low when an eighth more than its reserve is free.
-        let cause = match identity.disk_free_bytes / 9 > identity.disk_reserve_bytes / 8 {
-            true => format!("{free} are free, which was too little for a snapshot"),
-            false => format!("{free} are free, node.disk_reserve_bytes is {reserve}"),
+        let cause = if identity.disk_free_bytes / 9 > identity.disk_reserve_bytes / 8 {
+            format!("{free} are free, which was too little for a snapshot")
+        } else {
+            format!("{free} are free, node.disk_reserve_bytes is {reserve}")
         };
         Fault::new(DiskFull, [node], cause)
     });
@@ -93,7 +95,8 @@ pub(super) fn has_slow_syncs(health: &NodeHealth) -> bool {
 
 /// The number of open connections, like `90 of 100`, if the node is close to its limit.
 fn connections_near_limit(health: &NodeHealth) -> Option<String> {
-    let (open, limit) = (health.connections, health.connections_max);
+    let open = health.connections;
+    let limit = health.connections_max;
     // Earlier releases report no limit.
     let is_near = limit > 0 && open.saturating_mul(100) / limit >= CONNECTIONS_WARNING_PERCENT;
     // The few connections beyond the limit are those of administrators.
@@ -107,11 +110,10 @@ pub(super) fn duplicates(reports: &Reports) -> Vec<Fault> {
     let distinct: BTreeSet<_> =
         reported.map(|it| (it.node_id, &it.accepted_address, &it.refused_address)).collect();
     let fault = |(node, accepted, refused)| {
-        let detail = match accepted == refused {
-            true => {
-                format!("both processes advertise {accepted}, and its peers refuse the one that is elsewhere")
-            }
-            false => format!("its peers accept the one at {accepted} and refuse the one at {refused}"),
+        let detail = if accepted == refused {
+            format!("both processes advertise {accepted}, and its peers refuse the one that is elsewhere")
+        } else {
+            format!("its peers accept the one at {accepted} and refuse the one at {refused}")
         };
         Fault::new(DuplicateNode, [node], detail)
     };

@@ -149,7 +149,8 @@ mod tests {
     use super::*;
 
     fn status(node_id: u64, role: Role, term: u64, config_index: u64, voters: &[u64]) -> GroupStatus {
-        let (role, voters) = (role.into(), voters.to_vec());
+        let role = role.into();
+        let voters = voters.to_vec();
         GroupStatus { node_id, role, term, config_index, voters, ..GroupStatus::default() }
     }
 

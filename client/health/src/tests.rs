@@ -137,11 +137,14 @@ fn unloaded_replicas_vote() {
     let mut cluster = Cluster::new();
     let unload = |cluster: &mut Cluster, node| {
         let replica = cluster.replica(1, node);
-        (replica.failure, replica.unloaded_bytes, replica.ready) = ("no room".into(), 5 << 20, false);
+        replica.failure = "no room".into();
+        replica.unloaded_bytes = 5 << 20;
+        replica.ready = false;
     };
     unload(&mut cluster, 2);
     unload(&mut cluster, 3);
-    let (second, third) = ((ReplicaUnloaded, "n2 has no memory to load g1"), (ReplicaUnloaded, "n3"));
+    let second = (ReplicaUnloaded, "n2 has no memory to load g1");
+    let third = (ReplicaUnloaded, "n3");
     assert!(cluster.check(true, &[second, third]).groups[&1].warnings[0].ends_with("MiB"));
     unload(&mut cluster, 1);
     let stuck = (NoLeader, "g1 cannot elect a leader, because no sound replica fits");
@@ -227,7 +230,8 @@ fn replicas_that_lag_are_cut_off_or_have_failed_are_named() {
     let mut cluster = Cluster::new();
     for (group, lag) in [(1, LAG_ENTRIES_MAX + 1), (2, LAG_ENTRIES_MAX)] {
         let leader = cluster.replica(group, 1);
-        (leader.commit_index, leader.applied_index) = (5_000, 5_000);
+        leader.commit_index = 5_000;
+        leader.applied_index = 5_000;
         leader.peers.push(PeerProgress { node_id: 2, match_index: 5_000 - lag, ..Default::default() });
     }
     cluster.replica(3, 2).commit_index = LAG_ENTRIES_MAX + 1;
@@ -237,7 +241,9 @@ fn replicas_that_lag_are_cut_off_or_have_failed_are_named() {
         ..Default::default()
     });
     let cut_off = cluster.replica(5, 2);
-    (cut_off.term, cut_off.leader_id, cut_off.ready) = (9, 0, false);
+    cut_off.term = 9;
+    cut_off.leader_id = 0;
+    cut_off.ready = false;
     cluster.replica(7, 3).failure = "bad record".into();
     let expected = [
         (ReplicaStopped, "n3 has no running replica of g7: bad record."),
@@ -292,7 +298,8 @@ fn a_damaged_replica_is_one_finding_and_still_counts_for_the_quorum() {
     let mut cluster = Cluster::new();
     let damage = |replica: &mut GroupStatus| {
         replica.set_integrity(Integrity::Damaged);
-        (replica.ready, replica.integrity_detail) = (false, "it lacks keys".into());
+        replica.ready = false;
+        replica.integrity_detail = "it lacks keys".into();
     };
     damage(cluster.replica(1, 2));
     let damaged = (ReplicaDamaged, "n2 is damaged in g1: it lacks keys.");
@@ -355,7 +362,9 @@ fn keyspaces_are_judged_by_their_shards_and_quota() {
     let kinds = |ids: &[u32], entry: Option<Keyspace>, hidden| {
         let mut cluster = Cluster::new();
         for (replica, id) in cluster.replicas.iter_mut().zip(ids.iter().flat_map(|id| [*id; 3])) {
-            (replica.group_id, replica.of_keyspaces, replica.used_bytes) = (id, true, 400);
+            replica.group_id = id;
+            replica.of_keyspaces = true;
+            replica.used_bytes = 400;
         }
         let listed = ListKeyspacesResponse {
             keyspaces: Vec::from_iter(entry),
@@ -377,7 +386,9 @@ fn keyspaces_are_judged_by_their_shards_and_quota() {
     let mut old_disk = Cluster::new();
     old_disk.replicas.truncate(4);
     for (replica, id) in old_disk.replicas.iter_mut().zip([all[0], all[0], all[0], all[1]]) {
-        (replica.group_id, replica.of_keyspaces, replica.gone_back) = (id, true, id != CATALOG_GROUP);
+        replica.group_id = id;
+        replica.of_keyspaces = true;
+        replica.gone_back = id != CATALOG_GROUP;
     }
     let listed = ListKeyspacesResponse { last_number: 1, ..Default::default() };
     let findings = assess(&old_disk.reports().with_keyspaces(listed)).findings;
@@ -495,7 +506,9 @@ fn a_history_that_its_size_ends_early_is_a_finding_and_counts_for_a_full_node() 
         let mut cluster = Cluster::new();
         let history = Some(HistoryStatus { used_bytes: 2 << 20, is_cut_short, ..Default::default() });
         for replica in cluster.replicas.iter_mut().filter(|replica| replica.group_id == 1) {
-            (replica.group_id, replica.of_keyspaces, replica.history) = (config.group_id(0), true, history);
+            replica.group_id = config.group_id(0);
+            replica.of_keyspaces = true;
+            replica.history = history;
         }
         cluster.node(1).memory_low = true;
         let listed = ListKeyspacesResponse { keyspaces: vec![config.clone()], ..Default::default() };

@@ -279,7 +279,10 @@ mod tests {
     fn group_of(replicas: Vec<GroupStatus>) -> GroupView {
         let leader =
             replicas.iter().find(|status| status.role() == Role::Leader).map(|status| status.node_id);
-        let (term, voters, learners, missing) = (3, vec![1, 2, 3], Vec::new(), Vec::new());
+        let term = 3;
+        let voters = vec![1, 2, 3];
+        let learners = Vec::new();
+        let missing = Vec::new();
         GroupInfo { group_id: 1, leader, term, voters, learners, replicas, missing }.into()
     }
 
@@ -325,7 +328,8 @@ mod tests {
     #[test]
     fn a_member_without_a_replica_is_not_unreachable() {
         let replicas = healthy().split_off(1);
-        let (leader, voters) = (None, vec![1, 2, 3]);
+        let leader = None;
+        let voters = vec![1, 2, 3];
         let info =
             GroupInfo { group_id: 1, leader, term: 3, voters, learners: vec![], replicas, missing: vec![1] };
         let group = GroupView::from(info);
@@ -337,7 +341,8 @@ mod tests {
     fn a_replica_that_is_not_ready_shows_its_last_contact() {
         let mut replicas = healthy();
         for (replica, last_contact_ms) in replicas[1..].iter_mut().zip([u64::MAX, 9_000]) {
-            (replica.ready, replica.last_contact_ms) = (false, last_contact_ms);
+            replica.ready = false;
+            replica.last_contact_ms = last_contact_ms;
         }
         let wanted = [
             "n2 is not ready and has never had contact with a leader",
@@ -354,7 +359,8 @@ mod tests {
         let well = IdentityResponse { cluster_id: "c".into(), ..IdentityResponse::default() };
         assert_eq!(node(Ok(well.clone())).warnings, Vec::<String>::new());
         let problems = vec!["is stopping: wait".to_string()];
-        let (disk_free_bytes, disk_reserve_bytes) = (1 << 20, 1 << 30);
+        let disk_free_bytes = 1 << 20;
+        let disk_reserve_bytes = 1 << 30;
         let full = IdentityResponse {
             disk_low: true,
             disk_free_bytes,
@@ -381,7 +387,8 @@ mod tests {
             let mut replicas = healthy();
             for (replica, integrity) in replicas.iter_mut().zip(found) {
                 replica.set_integrity(integrity);
-                (replica.ready, replica.integrity_detail) = (integrity != Integrity::Damaged, "why".into());
+                replica.ready = integrity != Integrity::Damaged;
+                replica.integrity_detail = "why".into();
             }
             group_of(replicas).warnings
         };

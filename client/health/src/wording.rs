@@ -48,7 +48,8 @@ impl Words {
 /// Builds the texts for a fault. `groups` names the affected groups, like `g7` or `12 groups`; it is empty if there are
 /// none.
 pub(super) fn words(fault: &Fault, groups: &str) -> Words {
-    let (node, detail) = (format!("n{}", fault.nodes.first().unwrap_or(&0)), &fault.detail);
+    let node = format!("n{}", fault.nodes.first().unwrap_or(&0));
+    let detail = &fault.detail;
     let cause = if detail.is_empty() { String::new() } else { format!(": {detail}") };
     // If the cause is known, use its advice instead of the general advice that lists all possible causes.
     let specific = |general: &'static str| match fault.cause {

@@ -77,9 +77,10 @@ impl Listener {
 /// # Errors
 /// When the endpoint cannot be reached.
 pub async fn connect(endpoint: &Endpoint) -> Result<Channel, Error> {
-    match is_simulated() {
-        true => endpoint.connect_with_connector(service_fn(dial)).await,
-        false => endpoint.connect().await,
+    if is_simulated() {
+        endpoint.connect_with_connector(service_fn(dial)).await
+    } else {
+        endpoint.connect().await
     }
 }
 
@@ -193,7 +194,8 @@ async fn resolve(name: Name) -> io::Result<std::vec::IntoIter<SocketAddr>> {
 
 /// Shuffles addresses, but keeps the address family that the system prefers in front.
 fn shuffle(addresses: &mut [SocketAddr]) {
-    let (prefers_ipv4, random) = (addresses.first().is_some_and(SocketAddr::is_ipv4), RandomState::new());
+    let prefers_ipv4 = addresses.first().is_some_and(SocketAddr::is_ipv4);
+    let random = RandomState::new();
     addresses.sort_by_key(|address| (address.is_ipv4() != prefers_ipv4, random.hash_one(address)));
 }
 

@@ -116,21 +116,21 @@ impl Condvar {
 
     /// Releases the lock until the next notification.
     pub fn wait<T>(&self, guard: &mut MutexGuard<'_, T>) {
-        match is_simulated() {
-            true => MutexGuard::unlocked(guard, || block_on(self.simulated.notified())),
-            false => self.real.wait(guard),
+        if is_simulated() {
+            MutexGuard::unlocked(guard, || block_on(self.simulated.notified()))
+        } else {
+            self.real.wait(guard)
         }
     }
 
     /// Like [`Condvar::wait`], for at most this long.
     pub fn wait_for<T>(&self, guard: &mut MutexGuard<'_, T>, time: Duration) {
-        match is_simulated() {
-            true => {
-                _ = MutexGuard::unlocked(guard, || {
-                    block_on(tokio::time::timeout(time, self.simulated.notified()))
-                })
-            }
-            false => _ = self.real.wait_for(guard, time),
+        if is_simulated() {
+            _ = MutexGuard::unlocked(guard, || {
+                block_on(tokio::time::timeout(time, self.simulated.notified()))
+            })
+        } else {
+            _ = self.real.wait_for(guard, time);
         }
     }
 }

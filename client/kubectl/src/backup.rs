@@ -40,7 +40,8 @@ async fn create(kubernetes: &Kubernetes, args: BackupArgs) -> Result<Confirmatio
     let generate_name = args.name.is_none().then(|| format!("{cluster}-"));
     let metadata = ObjectMeta { name: args.name, generate_name, ..ObjectMeta::default() };
     let mut backup = kubernetes.create(&DtKvBackup { metadata, spec, status: None }).await?;
-    let (name, mut shown) = (backup.name_any(), String::new());
+    let name = backup.name_any();
+    let mut shown = String::new();
     while args.wait && !backup.has_ended() {
         let line = progress(kubernetes, &backup).await;
         if line != shown {
@@ -112,7 +113,8 @@ fn plain(backup: &DtKvBackup) -> Value {
 }
 
 async fn page(kubernetes: &Kubernetes, backup: &DtKvBackup) -> Confirmation {
-    let (spec, status) = (&backup.spec, backup.status.clone().unwrap_or_default());
+    let spec = &backup.spec;
+    let status = backup.status.clone().unwrap_or_default();
     let mut rows = vec![
         ("backup", format!("{} of {}", backup.name_any(), spec.cluster_ref.name)),
         ("phase", format!("{:?}: {}", backup.phase(), progress(kubernetes, backup).await)),
@@ -128,17 +130,15 @@ async fn page(kubernetes: &Kubernetes, backup: &DtKvBackup) -> Confirmation {
 fn list(mut backups: Vec<DtKvBackup>) -> Confirmation {
     backups.sort_by_key(ResourceExt::creation_timestamp);
     let row = |it: &DtKvBackup| {
-        let (cluster, phase) = (it.spec.cluster_ref.name.clone(), format!("{:?}", it.phase()));
+        let cluster = it.spec.cluster_ref.name.clone();
+        let phase = format!("{:?}", it.phase());
         let restored = ago(it.status.as_ref().and_then(|status| status.restored_at.clone()));
         [it.name_any(), cluster, phase, ago(it.creation_timestamp()), restored, message(it)]
     };
-    let text = match backups.is_empty() {
-        true => "no backups; to make one: kubectl dtkv backup create".to_owned(),
-        false => table(
-            &["NAME", "CLUSTER", "PHASE", "CREATED", "RESTORED", "MESSAGE"],
-            &[],
-            backups.iter().map(row),
-        ),
+    let text = if backups.is_empty() {
+        "no backups; to make one: kubectl dtkv backup create".to_owned()
+    } else {
+        table(&["NAME", "CLUSTER", "PHASE", "CREATED", "RESTORED", "MESSAGE"], &[], backups.iter().map(row))
     };
     Confirmation::new(text.trim_end().to_owned(), backups.iter().map(plain).collect::<Value>())
 }

@@ -175,7 +175,8 @@ impl Kubernetes {
         let ours = ListParams::default().labels(&selector);
         let pod_selector = names::node_selector_text(cluster.metadata.name.as_deref().unwrap_or_default());
         let pods = ListParams::default().labels(&pod_selector);
-        let (node_api, pod_api) = (self.api::<DtKvNode>(), self.api::<Pod>());
+        let node_api = self.api::<DtKvNode>();
+        let pod_api = self.api::<Pod>();
         let (nodes, pods) = tokio::try_join!(node_api.list(&ours), pod_api.list(&pods)).map_err(from_api)?;
         let mut nodes = nodes.items;
         nodes.sort_by_key(|node| node.spec.node_id);

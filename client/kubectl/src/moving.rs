@@ -20,7 +20,8 @@ use serde_json::json;
 pub async fn run(kubernetes: &Kubernetes, global: &Global, args: MoveArgs) -> Result<Exit, CommandError> {
     let objects =
         kubernetes.objects(cluster_of(args.cluster.name.as_deref(), &[&args.from, &args.to])).await?;
-    let (from, to) = (objects.node_id(&args.from)?, objects.node_id(&args.to)?);
+    let from = objects.node_id(&args.from)?;
+    let to = objects.node_id(&args.to)?;
     let store = Store::open(kubernetes, &objects, global).await?;
     let plan = Move { group: store.group_id(&args.group).await?, from, to };
     carry_out(kubernetes, global, &objects, &store, plan, &args).await

@@ -87,7 +87,9 @@ fn status(object: &DtKvUnsafeRecovery) -> DtKvUnsafeRecoveryStatus {
 }
 
 fn page(object: &DtKvUnsafeRecovery, shards: &ShardNames) -> String {
-    let (name, spec, status) = (object.name_any(), &object.spec, status(object));
+    let name = object.name_any();
+    let spec = &object.spec;
+    let status = status(object);
     let phase = status.phase.unwrap_or(RecoveryPhase::Pending);
     let is_current = status.observed_generation == object.metadata.generation;
     let message = if is_current { status.message } else { None };

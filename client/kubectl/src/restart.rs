@@ -114,13 +114,18 @@ async fn wait(
 fn restarted(cluster: &DtKvCluster, generation: Option<i64>) -> Option<usize> {
     let status = cluster.status.as_ref()?;
     let is_seen = status.observed_generation >= generation;
-    let (updated, ready) = (status.updated_nodes.unwrap_or(0), status.ready_nodes.unwrap_or(0));
-    let done = match ready < wanted_nodes(cluster) {
-        // The cluster is ready, so the unready nodes are new ones that cannot be scheduled yet.
-        true if condition::is_true(&status.conditions, condition::READY) => wanted_nodes(cluster),
-        // The last pod counts as updated before it serves.
-        true => updated.saturating_sub(1),
-        false => updated,
+    let updated = status.updated_nodes.unwrap_or(0);
+    let ready = status.ready_nodes.unwrap_or(0);
+    let done = if ready < wanted_nodes(cluster) {
+        if condition::is_true(&status.conditions, condition::READY) {
+            // The cluster is ready, so the unready nodes are new ones that cannot be scheduled yet.
+            wanted_nodes(cluster)
+        } else {
+            // The last pod counts as updated before it serves.
+            updated.saturating_sub(1)
+        }
+    } else {
+        updated
     };
     is_seen.then_some(done as usize)
 }

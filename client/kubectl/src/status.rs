@@ -177,7 +177,9 @@ fn headline(view: &ClusterView) -> String {
         Some(version) => format!("version {version}, updating to {}", view.wanted_version),
         None => format!("version {} requested", view.wanted_version),
     };
-    let (keyspaces, numbered, mut parts) = (&view.keyspaces, groups.wanted.max(groups.total), Vec::new());
+    let keyspaces = &view.keyspaces;
+    let numbered = groups.wanted.max(groups.total);
+    let mut parts = Vec::new();
     if !keyspaces.is_empty() {
         parts.push(format!("{} of {} healthy", healthy_keyspaces(view), count(keyspaces.len(), "keyspace")));
     }

@@ -104,7 +104,8 @@ fn shard_name(group: &GroupInfo) -> String {
 /// The group id of a shard. Rejects a number beyond the last shard, which could map to a shard of another keyspace.
 pub fn shard_id(keyspace: &Keyspace, shard: u32) -> Result<u32, CommandError> {
     keyspace.group_ids().nth(shard as usize).ok_or_else(|| {
-        let (name, last) = (&keyspace.name, keyspace.shards - 1);
+        let name = &keyspace.name;
+        let last = keyspace.shards - 1;
         CommandError::usage(format!(
             "keyspace {name} has the shards 0 to {last}, not {shard}; nothing was done"
         ))

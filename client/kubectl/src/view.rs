@@ -87,7 +87,8 @@ pub struct MoveView {
 
 impl ClusterView {
     pub fn of(objects: &Objects, answers: &Answers, now: Timestamp) -> ClusterView {
-        let (metadata, spec) = (&objects.cluster.metadata, &objects.cluster.spec);
+        let metadata = &objects.cluster.metadata;
+        let spec = &objects.cluster.spec;
         let status = objects.cluster.status.clone().unwrap_or_default();
         let nodes = node::rows(objects, answers, now);
         let (groups, shards): (Vec<_>, Vec<_>) =

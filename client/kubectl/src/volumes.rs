@@ -75,7 +75,8 @@ impl Inventory {
             .await
             .map_err(from_api)?
             .items;
-        let (nodes, pods) = (kubernetes.api_of(all_namespaces), kubernetes.api_of(all_namespaces));
+        let nodes = kubernetes.api_of(all_namespaces);
+        let pods = kubernetes.api_of(all_namespaces);
         let clusters = kubernetes.clusters(all_namespaces).await?;
         let (nodes, pods) = tokio::try_join!(nodes.list(&all), pods.list(&all)).map_err(from_api)?;
         Ok(Inventory { clusters, nodes: nodes.items, pods: pods.items, claims })
@@ -96,8 +97,8 @@ impl Inventory {
             None if is_retired(claim) => State::Retired,
             None => State::ClusterDeleted,
         };
-        let (spec, status) =
-            (claim.spec.clone().unwrap_or_default(), claim.status.clone().unwrap_or_default());
+        let spec = claim.spec.clone().unwrap_or_default();
+        let status = claim.status.clone().unwrap_or_default();
         let storage = |amounts: Option<std::collections::BTreeMap<String, _>>| {
             let amount: Option<k8s_openapi::apimachinery::pkg::api::resource::Quantity> =
                 amounts.and_then(|mut all| all.remove("storage"));
@@ -123,7 +124,8 @@ impl Inventory {
     /// The object that uses a claim: a pod, the node that it was created for, or the cluster, which will
     /// create a node for it.
     fn user(&self, claim: &PersistentVolumeClaim, cluster: &str) -> Option<String> {
-        let (namespace, name) = (claim.namespace(), claim.name_any());
+        let namespace = claim.namespace();
+        let name = claim.name_any();
         let mounts = |pod: &&Pod| {
             let volumes = pod.spec.iter().flat_map(|spec| spec.volumes.iter().flatten());
             let mut claims = volumes.filter_map(|volume| volume.persistent_volume_claim.as_ref());
@@ -208,7 +210,8 @@ impl VolumesPage {
     /// Explains the unused volumes.
     fn advice(&self) -> String {
         let of = |state: State| self.rows.iter().filter(move |row| row.state == state).collect::<Vec<_>>();
-        let (retired, left) = (of(State::Retired), of(State::ClusterDeleted));
+        let retired = of(State::Retired);
+        let left = of(State::ClusterDeleted);
         let mut text = String::new();
         if let Some(first) = retired.first() {
             text += &format!(

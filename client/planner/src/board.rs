@@ -214,7 +214,8 @@ impl Board {
 
     /// The decrease of the cost when a replica of this size moves.
     pub(crate) fn drop_of(&self, bytes: f64, from: usize, to: usize) -> f64 {
-        let (source, target) = (&self.slots[from], &self.slots[to]);
+        let source = &self.slots[from];
+        let target = &self.slots[to];
         self.term(from, source.count, source.bytes)
             - self.term(from, source.count - 1.0, source.bytes - bytes)
             + self.term(to, target.count, target.bytes)

@@ -315,7 +315,8 @@ impl Situation {
 
     fn size_need(&self, entry: &Keyspace, shard: u32) -> Option<Need> {
         let id = entry.group_id(shard);
-        let (usage, voters) = (self.shards.get(&id)?, &self.picture.groups.get(&id)?.voters);
+        let usage = self.shards.get(&id)?;
+        let voters = &self.picture.groups.get(&id)?.voters;
         let limits =
             voters.iter().filter_map(|node| Some(memory_for_data(self.nodes.get(node)?.memory_limit)));
         let parts =
@@ -339,7 +340,8 @@ impl Situation {
     }
 
     fn load_need(&self, entry: &Keyspace, shard: u32) -> Option<Need> {
-        let (id, busy_ms) = (entry.group_id(shard), self.rule.busy_seconds * 1_000);
+        let id = entry.group_id(shard);
+        let busy_ms = self.rule.busy_seconds * 1_000;
         let group = self.picture.groups.get(&id)?;
         let leader = group
             .leader

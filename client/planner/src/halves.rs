@@ -58,7 +58,8 @@ pub(crate) fn divides_soon(entry: &Keyspace, buckets: impl Fn(u32) -> Option<Has
     let mut parents = (entry.shards..entry.shards + SPLITS_AHEAD).filter_map(|child| entry.parent_of(child));
     parents.any(|parent| {
         let present = entry.shard(present_ancestor(entry, parent.number));
-        let (depth, bits) = (parent.level - present.level, parent.number >> present.level);
+        let depth = parent.level - present.level;
+        let bits = parent.number >> present.level;
         buckets(present.number).is_none_or(|buckets| is_division(buckets.halves(depth, bits)))
     })
 }

@@ -84,7 +84,8 @@ pub fn plan_members(picture: &Picture, members: &BTreeMap<GroupId, Members>, bal
     for (id, group) in &mut picture.groups {
         group.movable &= members.contains_key(id);
     }
-    let (board, keeping) = (Board::new(&picture), picture.keeping_nodes());
+    let board = Board::new(&picture);
+    let keeping = picture.keeping_nodes();
     let mut planning = Planning { picture, board, keeping, members: members.clone(), changes: Vec::new() };
     planning.remove_useless_learners();
     for _ in 0..ROUNDS_MAX {
@@ -355,7 +356,8 @@ impl Planning {
         if let Some(&unhealthy) = self.members[&id].unhealthy.first() {
             return Some((Need::Headroom(node), Shortfall::Unhealthy { node: unhealthy }));
         }
-        let (card, from) = (self.board.card(id)?, self.board.position(node));
+        let card = self.board.card(id)?;
+        let from = self.board.position(node);
         let is_stuck = self.picture.groups[&id].movable && self.way_out(id, node).is_none();
         is_stuck.then(|| (Need::Headroom(node), self.board.shortfall_of(card, from, Margin::Keep, true)))
     }

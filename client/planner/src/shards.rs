@@ -22,7 +22,8 @@ impl Picture {
         for (shard, id) in entry.group_ids().enumerate() {
             let nodes =
                 entry.first_members.get(shard).into_iter().flat_map(|first| first.nodes.iter().copied());
-            let (leader, keyspace) = (nodes.clone().next(), Some(entry.number));
+            let leader = nodes.clone().next();
+            let keyspace = Some(entry.number);
             self.groups.entry(id).or_insert(Placed {
                 voters: nodes.collect(),
                 replicas,
@@ -130,7 +131,8 @@ impl Board {
         takers: &[usize],
     ) -> Option<(usize, usize, usize)> {
         let family = &self.families[family];
-        let (share, count) = (self.fair_share(family), |slot: usize| f64::from(family.counts[slot]));
+        let share = self.fair_share(family);
+        let count = |slot: usize| f64::from(family.counts[slot]);
         let spare = (self.tolerance * share).max(0.999);
         let helps = |from, to| {
             count(from) >= count(to) + 2.0 && (count(from) > share + spare || count(to) < share - spare)

@@ -112,7 +112,8 @@ impl Board {
     pub fn apply(&mut self, group: GroupId, from: Option<NodeId>, to: Option<NodeId>) {
         let Some(card) = self.card(group) else { return };
         let at = |id: Option<NodeId>| id.and_then(|id| self.position(id));
-        let (from, to) = (at(from), at(to));
+        let from = at(from);
+        let to = at(to);
         self.shift(card, from, to);
     }
 

@@ -97,7 +97,8 @@ fn each_obstacle_to_a_split_is_named() {
         }),
     ];
     for (expected, spoil) in cases {
-        let (mut large, mut entry) = (cluster(3, &[1, 2, 3], &[150]), entry(1));
+        let mut large = cluster(3, &[1, 2, 3], &[150]);
+        let mut entry = entry(1);
         spoil(&mut large, &mut entry);
         let noted = large.judge(&entry, 1).applied_to(&entry).unwrap();
         assert!(noted.split().is_none() && noted.growth_note().unwrap().contains(expected), "{noted:?}");
@@ -122,7 +123,8 @@ fn load_that_is_spread_evenly_splits_no_shard_of_a_slow_node() {
     (1..=3).for_each(|node| cluster.picture.apply(entry(2).group_id(1), Some(node), Some(node + 3)));
     cluster.picture.groups.entry(entry(2).group_id(1)).or_default().leader = Some(4);
     let slow = cluster.nodes.entry(1).or_default();
-    (slow.processor_percent, slow.busy_ms) = (Some(95), 600_000);
+    slow.processor_percent = Some(95);
+    slow.busy_ms = 600_000;
     slow.operations.extend(entry(2).group_ids().map(|id| (id, 5_000)));
     assert_eq!(cluster.judge(&entry(2), 1), Verdict::Stay);
 }
@@ -132,7 +134,8 @@ fn load_splits_a_shard_only_if_it_lasts_and_another_node_is_idle() {
     let splits = |nodes, busy_ms, operations| {
         let mut cluster = cluster(nodes, &[1, 2, 3], &[1]);
         let leader = cluster.nodes.entry(1).or_default();
-        (leader.processor_percent, leader.busy_ms) = (Some(95), busy_ms);
+        leader.processor_percent = Some(95);
+        leader.busy_ms = busy_ms;
         leader.operations.insert(entry(1).group_id(0), operations);
         matches!(cluster.judge(&entry(1), 1), Verdict::Split(..))
     };
@@ -177,7 +180,9 @@ fn a_split_for_size_begins_only_if_one_of_the_next_few_divides_the_bytes() {
     assert!(splits(&[[80, 0, 80, 0, 0, 0, 0, 0]]), "the second split divides them");
     assert!(splits(&[[0, 80, 0, 80, 0, 0, 0, 0]]), "the third split divides them");
     assert!(!splits(&[[80, 0, 0, 0, 80, 0, 0, 0]]), "only the fourth would");
-    let (empty, even, two) = ([0; 8], [1; 8], [80, 80, 0, 0, 0, 0, 0, 0]);
+    let empty = [0; 8];
+    let even = [1; 8];
+    let two = [80, 80, 0, 0, 0, 0, 0, 0];
     assert!(splits(&[empty, empty, two, empty]));
     assert!(!splits(&[empty, empty, empty, two]), "three empty shards would split first");
     assert!(splits(&[even, even, even, two]));

@@ -59,7 +59,8 @@ mod tests {
             };
             let report = GroupsReport::default();
             let known = KnownGroups::new(&Reports::new(&[], &report));
-            let (nodes, keyspaces) = (vec![node], Vec::new());
+            let nodes = vec![node];
+            let keyspaces = Vec::new();
             let census = Census { nodes, silent: vec![2], empty: vec![], report, known, keyspaces };
             let group = GroupPlacement { group_id: 9, members: members.to_vec(), preferred_leader: 1 };
             census.beginning(&group).first_index

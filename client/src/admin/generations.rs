@@ -52,8 +52,10 @@ impl Admin {
         let silent = census.silent.iter().copied().filter(|node| members.contains(node)).collect();
         let mut outcome = GivenUpGeneration { silent, ..GivenUpGeneration::default() };
         for replica in replicas {
-            let (node, set_aside) = (replica.node_id, outcome.set_aside.is_none());
-            let (epoch, cluster_id) = (self.epoch, cluster_id.to_owned());
+            let node = replica.node_id;
+            let set_aside = outcome.set_aside.is_none();
+            let epoch = self.epoch;
+            let cluster_id = cluster_id.to_owned();
             let request = v1::DestroyGenerationRequest { epoch, group_id, cluster_id, generation, set_aside };
             let kept = match self.destroy_generation_on(node, request).await {
                 Err(error) if outcome.replicas > 0 => {
@@ -76,7 +78,8 @@ impl Admin {
         node: u64,
         request: v1::DestroyGenerationRequest,
     ) -> Result<Option<String>, Error> {
-        let (node, group_id) = (self.node(node), request.group_id);
+        let node = self.node(node);
+        let group_id = request.group_id;
         let before = node.list_set_aside().await?;
         node.change(request, async |mut admin, request| admin.destroy_generation(request).await).await?;
         let after = node.list_set_aside().await.map_err(|error| error.after("a replica is destroyed"))?;
@@ -95,7 +98,8 @@ pub(super) fn check_generations<'a>(groups: impl IntoIterator<Item = &'a GroupIn
 
 /// The replicas of a generation that may be given up, the newest first.
 fn replicas_to_destroy(group: &GroupInfo, generation: u64) -> Result<Vec<&GroupStatus>, Error> {
-    let (name, living) = (group.name(), group.generations());
+    let name = group.name();
+    let living = group.generations();
     let is_named = |replica: &&GroupStatus| replica.generation == generation && generation != 0;
     let mut replicas = Vec::from_iter(group.replicas.iter().filter(is_named));
     if replicas.is_empty() {

@@ -58,7 +58,8 @@ impl Admin {
     /// cluster. `GroupNotReady` if all groups are to grow while no majority of the nodes answers. If one group fails, the
     /// others still grow.
     pub async fn grow_groups(&self, ids: &[u32], voters: Option<usize>) -> Result<Vec<Growth>, Error> {
-        let (mut backoff, mut attempts) = (Backoff::new(), Attempts::default());
+        let mut backoff = Backoff::new();
+        let mut attempts = Attempts::default();
         let mut plan = planning::plan(self.census_to_grow(ids).await?, ids, voters, &mut backoff)?;
         if let Some(voters) = voters {
             plan.growths.iter().try_for_each(check_exact)?;
@@ -202,7 +203,8 @@ impl Attempts {
     /// Completes the `growths` of the last plan with the voters that all plans have added, or returns the first error.
     fn into_result(self, mut growths: Vec<Growth>) -> Result<Vec<Growth>, Error> {
         if let Some(error) = self.errors.values().next() {
-            let (grown, all) = (self.tried.len() - self.errors.len(), text::count(self.tried.len(), "group"));
+            let grown = self.tried.len() - self.errors.len();
+            let all = text::count(self.tried.len(), "group");
             return Err(error.after(format!("only {grown} of {all} got all voters")));
         }
         for growth in &mut growths {

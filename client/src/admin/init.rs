@@ -288,7 +288,8 @@ impl Admin {
     /// `Precondition` if the group exists with other members, or may have replicas on nodes that do not answer. A new
     /// group also needs a majority of the nodes, as in [`Admin::group_create`].
     pub async fn bootstrap_group(&self, cluster_id: &str, group: &GroupPlacement) -> Result<bool, Error> {
-        let (census, at) = (self.census().await?, BTreeMap::new());
+        let census = self.census().await?;
+        let at = BTreeMap::new();
         census.check_bootstrap(group)?;
         let beginning = census.beginning(group);
         let created = match self.bootstrap_group_at(cluster_id, group, &at, beginning).await {

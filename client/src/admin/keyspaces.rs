@@ -59,7 +59,8 @@ impl Admin {
             nodes.iter().filter(|node| node.knows_catalog).map(|node| ask(node.node_id)).collect();
         let upgraded = nodes.iter().filter(|node| node.knows_catalog && enforces_rate_limits(node));
         let upgraded: BTreeSet<u64> = upgraded.map(|node| node.node_id).collect();
-        let (mut copies, mut otherwise) = (Vec::new(), Ok(Default::default()));
+        let mut copies = Vec::new();
+        let mut otherwise = Ok(Default::default());
         while let Some(answer) = answers.next().await {
             match answer {
                 Ok(current) if fresh && (upgraded.is_empty() || upgraded.contains(&current.0)) => {
@@ -337,11 +338,10 @@ impl Run {
             return Ok(());
         }
         // If the keyspace was destroyed, nothing is left unfinished, so the failure stays definite.
-        Err(match self.has_written && error.reason() != Reason::KeyspaceNotFound {
-            true => {
-                Error::outcome_unknown(error.reason(), format!("{}: {}", self.unfinished, error.message()))
-            }
-            false => error,
+        Err(if self.has_written && error.reason() != Reason::KeyspaceNotFound {
+            Error::outcome_unknown(error.reason(), format!("{}: {}", self.unfinished, error.message()))
+        } else {
+            error
         })
     }
 }

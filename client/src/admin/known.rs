@@ -300,7 +300,8 @@ impl Admin {
     ) -> Result<(), Error> {
         let request = v1::RecordGroupsRequest { epoch: self.epoch, groups };
         let send = |id: u64| {
-            let (node, request) = (self.node(id), request.clone());
+            let node = self.node(id);
+            let request = request.clone();
             async move {
                 node.change(request, async |mut admin, request| admin.record_groups(request).await)
                     .await

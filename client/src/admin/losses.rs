@@ -149,7 +149,8 @@ impl Admin {
     /// # Errors
     /// `DidNotHappen` if no node answers, or none returns its copy of the catalog.
     pub async fn endangered_by(&self, lost: &[u64]) -> Result<Endangered, Error> {
-        let (census, listed) = (self.census().await?, self.keyspaces(false).await?);
+        let census = self.census().await?;
+        let listed = self.keyspaces(false).await?;
         let Census { nodes, report, known, .. } = &census;
         let mut expected: Vec<(u32, String)> =
             known.missing(&report.groups).into_iter().map(|id| (id, format!("g{id}"))).collect();
@@ -180,9 +181,10 @@ impl Admin {
     pub async fn endangered_by_removal(&self, lost: &[u64]) -> Result<Endangered, Error> {
         let nodes = self.nodes().await?;
         self.missing_tombstones(&nodes, lost).await?;
-        match nodes.iter().all(|node| node.tombstone || !lost.contains(&node.address.node_id)) {
-            true => Ok(Endangered::default()),
-            false => self.endangered_by(lost).await,
+        if nodes.iter().all(|node| node.tombstone || !lost.contains(&node.address.node_id)) {
+            Ok(Endangered::default())
+        } else {
+            self.endangered_by(lost).await
         }
     }
 }
@@ -210,7 +212,8 @@ mod tests {
 
     /// The only voter of a generation of g9.
     fn sole_voter(node_id: u64, generation: u64) -> GroupStatus {
-        let (role, voters) = (Role::Leader.into(), vec![node_id]);
+        let role = Role::Leader.into();
+        let voters = vec![node_id];
         GroupStatus { group_id: 9, node_id, generation, role, voters, ..GroupStatus::default() }
     }
 

@@ -65,7 +65,8 @@ pub struct LearnerFailure {
 impl LearnerFailure {
     /// The failure, and what has become of the learner.
     pub fn into_error(self) -> Error {
-        let (reason, cause) = (self.error.reason(), self.error.message());
+        let reason = self.error.reason();
+        let cause = self.error.message();
         match self.removal_error {
             Some(removal) => Error::outcome_unknown(reason, format!("{cause}; {}", removal.message())),
             None => self.error,
@@ -189,9 +190,10 @@ impl Driver {
             if !may_destroy(&leader, generation) {
                 return Err(refused(format!("n{node} keeps its replica, which is of another generation")));
             }
-            let destroyed = match leader.confirmed && leader.config_committed {
-                true => self.admin.node(node).destroy_replica(self.group_id, leader.config_index).await,
-                false => Err(refused("its removal is not committed yet".into())),
+            let destroyed = if leader.confirmed && leader.config_committed {
+                self.admin.node(node).destroy_replica(self.group_id, leader.config_index).await
+            } else {
+                Err(refused("its removal is not committed yet".into()))
             };
             match destroyed {
                 Ok(_) => return Ok(()),
@@ -217,7 +219,9 @@ impl Driver {
 
     async fn advance(&mut self, goal: Goal, new: Option<&NodeAddress>) -> Result<Outcome, Error> {
         let began = Instant::now();
-        let (mut progress, mut stage, mut stages) = (Progress::new(0), Stage::default(), 0);
+        let mut progress = Progress::new(0);
+        let mut stage = Stage::default();
+        let mut stages = 0;
         while stages < STAGES_MAX {
             let polled = Instant::now();
             let leader = self.leader().await?;
@@ -290,7 +294,8 @@ impl Driver {
         leader: &GroupStatus,
         new: Option<&NodeAddress>,
     ) -> Result<(), Error> {
-        let (id, index) = (self.group_id, leader.config_index);
+        let id = self.group_id;
+        let index = leader.config_index;
         match step {
             Next::AddLearner { node } => {
                 let address = new.ok_or_else(|| refused(format!("the address of n{node} is unknown")))?;
@@ -325,7 +330,8 @@ impl Driver {
         stage: &Stage,
         began: Instant,
     ) -> Result<Option<Outcome>, Error> {
-        let (id, waited) = (self.group_id, stage.waited.as_secs());
+        let id = self.group_id;
+        let waited = stage.waited.as_secs();
         let message = match wait {
             Wait::CatchUp { .. } => {
                 let expired = self.catch_up_timeout.filter(|timeout| began.elapsed() > *timeout);
@@ -391,7 +397,8 @@ impl Driver {
 
     /// The generation of a node's replica, or `None` if the node has no replica.
     pub(super) async fn generation_on(&self, node: u64) -> Result<Option<u64>, Error> {
-        let (id, node) = (self.group_id, self.admin.node(node).with_shards());
+        let id = self.group_id;
+        let node = self.admin.node(node).with_shards();
         match node.group_status(id, false).await {
             Ok(status) if status.generation != 0 => return Ok(Some(status.generation)),
             Err(error) if error.reason() == Reason::Timeout => return Err(error),

@@ -109,9 +109,10 @@ pub fn place_seeded(
 /// Raises a node's headroom to the limit at which it refuses writes. With `may_fill`, raises it to all that the node
 /// can load: a full node is never promoted from learner, but as a seed it serves reads and removes.
 fn up_to_limits(headroom: Headroom, node: &IdentityResponse, may_fill: bool) -> Headroom {
-    let memory = match may_fill {
-        true => capacity::memory_for_loading(node.memory_limit_bytes, node.memory_bytes, 0),
-        false => capacity::memory_for_growth(node.memory_limit_bytes, node.memory_bytes, 0),
+    let memory = if may_fill {
+        capacity::memory_for_loading(node.memory_limit_bytes, node.memory_bytes, 0)
+    } else {
+        capacity::memory_for_growth(node.memory_limit_bytes, node.memory_bytes, 0)
     };
     let disk = node.disk_free_bytes.saturating_sub(node.disk_reserve_bytes);
     Headroom {
@@ -217,7 +218,8 @@ impl Admin {
         let address = |id: &u64| census.nodes.iter().find(|node| node.node_id == *id)?.address.clone();
         let mut groups = Vec::from_iter(ids.iter().filter_map(|id| picture.groups.get_key_value(id)));
         groups.sort_by_key(|(_, group)| Reverse(group.memory));
-        let (mut board, mut placed) = (Board::new(&picture), BTreeMap::new());
+        let mut board = Board::new(&picture);
+        let mut placed = BTreeMap::new();
         for (&id, group) in groups {
             let lacking = group.replicas.saturating_sub(group.voters.len());
             let (voters, shortfall) = choose_voters(&mut board, id, lacking);

@@ -137,8 +137,9 @@ impl Proposal {
     /// The request that carries out one of the revivals.
     pub fn request(&self, revival: &Revival) -> v1::ReviveGroupRequest {
         let Survivor { group_id, generation, last_term, last_index, .. } = revival.source;
-        let (cluster_id, lost_nodes, proposal) =
-            (self.cluster_id.clone(), self.lost_nodes.clone(), self.hash());
+        let cluster_id = self.cluster_id.clone();
+        let lost_nodes = self.lost_nodes.clone();
+        let proposal = self.hash();
         v1::ReviveGroupRequest {
             epoch: 0,
             group_id,
@@ -270,7 +271,8 @@ impl NodeAdmin {
         group_id: u32,
         generation: u64,
     ) -> Result<bool, Error> {
-        let (epoch, cluster_id) = (self.admin.epoch, cluster_id.to_owned());
+        let epoch = self.admin.epoch;
+        let cluster_id = cluster_id.to_owned();
         let request =
             v1::DestroyGenerationRequest { epoch, group_id, cluster_id, generation, set_aside: false };
         Ok(self
@@ -289,7 +291,8 @@ impl Admin {
         let refuse = |message: String| Err(Error::did_not_happen(Reason::Precondition, message));
         let nodes = self.nodes().await?;
         check_lost(&nodes, lost_nodes)?;
-        let (mut cluster_id, mut replicas) = (String::new(), Vec::new());
+        let mut cluster_id = String::new();
+        let mut replicas = Vec::new();
         for node in nodes.into_iter().filter(|node| !node.tombstone) {
             let id = node.address.node_id;
             match (node.identity, lost_nodes.contains(&id)) {
@@ -362,7 +365,8 @@ impl Admin {
             if identity.cluster_id.is_empty() {
                 continue;
             }
-            let (id, known) = (identity.node_id, self.node(identity.node_id).list_nodes().await?.nodes);
+            let id = identity.node_id;
+            let known = self.node(identity.node_id).list_nodes().await?.nodes;
             for &lost in lost_nodes {
                 match known
                     .iter()

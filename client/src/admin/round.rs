@@ -40,7 +40,8 @@ impl Admin {
     where
         F: Future<Output = Result<T, Error>>,
     {
-        let (router, began) = (&self.shared().router, Instant::now());
+        let router = &self.shared().router;
+        let began = Instant::now();
         let contact = |address: Address, is_first: bool| {
             let node = self.node(&*address);
             let answer = OptionFuture::from(is_first.then(|| ask(node.clone())));
@@ -182,7 +183,8 @@ mod tests {
 
     #[test]
     fn a_node_that_all_others_have_lost_is_not_waited_for() {
-        let (short, long) = (LOST_WAIT_MIN / 2, LOST_WAIT_MIN);
+        let short = LOST_WAIT_MIN / 2;
+        let long = LOST_WAIT_MIN;
         assert!(round([9_000, 8_000]).is_over(long));
         assert!(!round([9_000, 8_000]).is_over(short), "the others may be disconnected");
         assert!(!round([9_000, 100]).is_over(long), "n2 has contact");

@@ -66,7 +66,8 @@ fn node_infos(round: &Round<IdentityResponse>) -> Vec<NodeInfo> {
 
 /// Why a node has no identity in the answers.
 fn failure_of(round: &Round<IdentityResponse>, node: &NodeAddress) -> Error {
-    let (id, at) = (node.node_id, &node.client_address);
+    let id = node.node_id;
+    let at = &node.client_address;
     let asked = parse_address(at).ok();
     if let Some(error) = asked.as_ref().and_then(|asked| round.failures.get(asked)) {
         return error.clone();

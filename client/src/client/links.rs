@@ -23,7 +23,8 @@ impl Client {
     /// The endpoints, and then the addresses of the other known nodes.
     pub fn addresses(&self) -> Vec<Arc<str>> {
         let router = &self.handle.shared().router;
-        let (endpoints, mut all) = (router.endpoints(), router.addresses());
+        let endpoints = router.endpoints();
+        let mut all = router.addresses();
         all.sort_by_key(|address| endpoints.iter().position(|it| it == address).unwrap_or(usize::MAX));
         all
     }
@@ -36,7 +37,8 @@ impl Client {
 
     /// A new link to a node. An anonymous one uses neither the client's certificate nor its token.
     pub fn http_link(&self, address: &str, is_anonymous: bool) -> Result<HttpLink, Error> {
-        let (channels, address) = (&self.handle.shared().channels, parse_address(address)?);
+        let channels = &self.handle.shared().channels;
+        let address = parse_address(address)?;
         let credentials = channels.credentials();
         let channel = if is_anonymous { channels.anonymous(&address) } else { channels.channel(&address) }?;
         Ok(HttpLink { client: self.clone(), address, channel, credentials, is_anonymous })
@@ -67,7 +69,8 @@ impl HttpLink {
 
     /// Sends a request once. An error is definite only if the node has not accepted the request.
     pub async fn send(&self, mut request: Request<Body>) -> Result<Response<Body>, Error> {
-        let (channels, headers) = (&self.client.handle.shared().channels, request.headers_mut());
+        let channels = &self.client.handle.shared().channels;
+        let headers = request.headers_mut();
         if !self.is_anonymous
             && let Some(token) = self.credentials.authorization()
         {

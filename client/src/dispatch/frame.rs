@@ -131,7 +131,8 @@ struct Needs {
 
 impl Needs {
     fn new(of: Vec<u8>) -> Needs {
-        let (least, most) = (of.iter().copied().min().unwrap_or(0), of.iter().copied().max().unwrap_or(0));
+        let least = of.iter().copied().min().unwrap_or(0);
+        let most = of.iter().copied().max().unwrap_or(0);
         Needs { of, least, most }
     }
 }
@@ -228,7 +229,8 @@ impl Frame {
     /// Sends each caller its answer.
     pub fn answer(mut self, kind: LaneKind, reply: &FrameReply) {
         let mut results = packed::results(&reply.results);
-        let (mut entries, mut at) = (std::mem::take(&mut self.entries).into_iter(), 0);
+        let mut entries = std::mem::take(&mut self.entries).into_iter();
+        let mut at = 0;
         while let Some(entry) = entries.next() {
             let count = entry.waiter.ops();
             if let Err((waiter, malformed)) = answer_entry(&self, at, entry, reply, &mut results) {
@@ -315,7 +317,8 @@ impl Frame {
             entries.push(entry);
         }
         let [(kept_ops, kept), (ops, entries)] = parts;
-        let (count, units) = (entries.len() as u32, self.units * ops.len() / bytes.len());
+        let count = entries.len() as u32;
+        let units = self.units * ops.len() / bytes.len();
         self.ops = Ops::Packed(kept_ops);
         self.entries = kept;
         self.count -= count;
@@ -346,7 +349,8 @@ impl Frame {
         if self.stamp.is_none() || !retry::is_misdirected(&error) || self.deadline <= Instant::now() {
             return waiters.for_each(|waiter| waiter.fail(error.clone()));
         }
-        let (ops, mut at) = (self.ops(), 0);
+        let ops = self.ops();
+        let mut at = 0;
         for waiter in waiters {
             let count = waiter.ops();
             self.repack(&ops, at, waiter, &error);

@@ -401,7 +401,8 @@ impl State {
 
     #[inline]
     fn opened(&mut self, kind: LaneKind, Terms { timeout, stamp, reason }: Terms<'_>) -> &mut Contents {
-        let (last_bytes, last_entries) = (self.last_bytes, self.last_entries);
+        let last_bytes = self.last_bytes;
+        let last_entries = self.last_entries;
         let is_numbered = self.numbering.is_some();
         self.open.get_or_insert_with(|| {
             let mut ops = Vec::with_capacity(last_bytes);

@@ -170,7 +170,8 @@ mod tests {
 
     #[test]
     fn a_slower_clock_is_made_up_for_in_one_step() {
-        let (mut numbering, lowest) = (numbering(true), ahead(3_600_000));
+        let mut numbering = numbering(true);
+        let lowest = ahead(3_600_000);
         let taken: Vec<u64> = (0..100).map(|_| numbering.take()).collect();
         for sequence in taken {
             numbering.refused(sequence, Some(lowest));

@@ -107,7 +107,8 @@ impl Shared {
     /// Resolves when a unary call gets no answer on its route, and another node can serve it.
     pub async fn served_elsewhere(&self, group: u32, wanted: Wanted, way: &Way) {
         let asked = &way.address;
-        let (begun, silent) = (Instant::now(), FxHashSet::from_iter([asked.clone()]));
+        let begun = Instant::now();
+        let silent = FxHashSet::from_iter([asked.clone()]);
         sleep(SILENCE_MAX).await;
         loop {
             self.channels.after_transfers(asked).await;

@@ -161,7 +161,8 @@ impl Resolver {
 
     /// Looks the name up until no call waits.
     async fn run(&self) {
-        let (mut asking, mut attempt) = (Vec::new(), 0);
+        let mut asking = Vec::new();
+        let mut attempt = 0;
         let mut failure = Error::did_not_happen(Reason::Timeout, "no node has answered in time");
         loop {
             // Only calls that began before this lookup get its error. The keyspace may be created before later ones
@@ -251,7 +252,8 @@ impl Resolver {
 
     /// Returns the version of the map for this entry of the catalog.
     fn install(&self, keyspace: Keyspace) -> usize {
-        let (latest, current) = (self.state.lock().latest, self.current());
+        let latest = self.state.lock().latest;
+        let current = self.current();
         if current.is_some_and(|map| map.keyspace == keyspace) {
             return latest;
         }
@@ -259,7 +261,8 @@ impl Resolver {
         let unused = earlier.map(|shard| shard.lanes.write().raise_numbers(0)).max().unwrap_or(0);
         let mut old: Vec<&Shard> = current.into_iter().flat_map(|map| &map.shards).collect();
         let shard = |number| {
-            let (id, stamp) = (keyspace.group_id(number), keyspace.stamp(number));
+            let id = keyspace.group_id(number);
+            let stamp = keyspace.stamp(number);
             if let Some(at) = old.iter().position(|old| (old.id(), old.stamp_value()) == (id, stamp)) {
                 return old.swap_remove(at).clone();
             }

@@ -110,7 +110,8 @@ impl Shards {
     where
         F: Future<Output = Result<T, Error>>,
     {
-        let (mut open, mut done): (Vec<usize>, _) = ((0..count).collect(), Vec::new());
+        let mut open: Vec<usize> = (0..count).collect();
+        let mut done = Vec::new();
         loop {
             let mut parts: BTreeMap<Option<u32>, Vec<usize>> = BTreeMap::new();
             open.drain(..).for_each(|at| parts.entry(number_of(&map, at)).or_default().push(at));
@@ -152,14 +153,18 @@ impl Shards {
     {
         let items: Vec<Op<'_>> = packed::ops(items).flatten().collect();
         let write_part = |group: Group, positions: &[usize]| {
-            let (mut ops, count) = (Vec::new(), positions.len());
+            let mut ops = Vec::new();
+            let count = positions.len();
             positions.iter().for_each(|at| items[*at].pack(&mut ops));
             let written = write(group, ops.into());
             async move { item_codes(written.await?, count) }
         };
         let number_of = |map: &Map, at: usize| Some(map.number_for_item(items[at].key));
         let parts = self.spread(map, items.len(), number_of, write_part).await;
-        let (mut codes, mut index, mut failures, mut answered) = (vec![0; items.len()], 0, Vec::new(), 0);
+        let mut codes = vec![0; items.len()];
+        let mut index = 0;
+        let mut failures = Vec::new();
+        let mut answered = 0;
         for (positions, result) in parts {
             match result {
                 Ok((own_index, own)) => {
@@ -178,8 +183,10 @@ impl Shards {
     /// Sends an operation whose permits have been acquired. It reaches the lanes of its shards before any later
     /// operation.
     pub fn send(self, op: &Op<'_>, waiter: Waiter) {
-        let (size, op) = (Size::of(op), Packed::of(op));
-        let (resolver, deadline) = (self.resolver.clone(), self.deadline);
+        let size = Size::of(op);
+        let op = Packed::of(op);
+        let resolver = self.resolver.clone();
+        let deadline = self.deadline;
         let then = move |map: Result<Arc<Map>, Error>| {
             let runtime = self.group.handle.shared().runtime.clone();
             let _entered = runtime.enter();
@@ -194,7 +201,8 @@ impl Shards {
 
     /// Sends an operation from a frame that went to the wrong shard. Its permits were released with the frame.
     pub fn send_again(mut self, op: &Op<'_>, waiter: Waiter, lookup: Lookup) {
-        let (size, op) = (Size::of(op), Packed::of(op));
+        let size = Size::of(op);
+        let op = Packed::of(op);
         // Round the timeout up, so that the operations of the frame have equal timeouts and share frames again.
         let left = self.deadline.saturating_duration_since(Instant::now());
         self.group.timeout = Duration::from_millis((left.as_millis() as u64).next_multiple_of(50));
@@ -235,7 +243,8 @@ impl Shards {
     }
 
     async fn get_above(&self, key: &[u8]) -> Result<OpResult, Error> {
-        let (key, group) = (Bytes::copy_from_slice(key), self.group_of(None));
+        let key = Bytes::copy_from_slice(key);
+        let group = self.group_of(None);
         let request = v1::GetRequest { group_id: 0, key, consistency: group.consistency.into() };
         let read = group.unary_read(move |mut kv, attempt| {
             let request = attempt.wrap(request.clone());
@@ -265,14 +274,16 @@ impl Shards {
     /// Sends a keep-alive or drop-owner to all its shards. If a shard has changed, all are called again, so that no new
     /// one is missed.
     async fn change_owned(&self, mut map: Arc<Map>, op: &Op<'_>) -> Result<OpResult, Error> {
-        let (mut count, mut code) = (0_u32, Code::Success);
+        let mut count = 0_u32;
+        let mut code = Code::Success;
         loop {
             let shards = match &self.group.partition {
                 Some(key) => vec![self.shard_of(map.clone(), key).await?],
                 None => map.shards.clone(),
             };
             let calls: Vec<_> = shards.iter().map(|shard| self.change_owned_on(&map, shard, *op)).collect();
-            let (mut index, mut failures) = (0, Vec::new());
+            let mut index = 0;
+            let mut failures = Vec::new();
             for result in join_all(calls).await {
                 match result {
                     Ok(result) => {

@@ -178,9 +178,11 @@ impl Group {
         let any_replica = self.consistency == Consistency::Stale;
         let deadline = Instant::now() + self.timeout;
         if let metadata @ Some(_) = &self.keyspace_metadata()? {
-            let (shared, call) = (self.handle.shared(), &call);
+            let shared = self.handle.shared();
+            let call = &call;
             let ask = |way: Way, left| async move {
-                let (metadata, reason) = (metadata.clone(), self.reason.clone());
+                let metadata = metadata.clone();
+                let reason = self.reason.clone();
                 let attempt = Attempt { way: way.clone(), left, deadline, metadata, reason, session: None };
                 let response = call(shared.channels.kv(&way.address)?, attempt).await;
                 response.map(Response::into_inner).map_err(|status| call_error(&way.address, &status))
@@ -210,7 +212,8 @@ impl Group {
         let deadline = Instant::now() + self.timeout;
         let mut number = Number::take(self);
         let is_numbered = number.numbers.is_some();
-        let (mut attempt, mut unknown) = (0, None);
+        let mut attempt = 0;
+        let mut unknown = None;
         loop {
             let session = Some(number.session(unknown.is_some()));
             let tried = match self.attempt(false, deadline, session, &call).await {
@@ -266,7 +269,8 @@ impl Group {
             None => way.await?,
         };
         let begun = Instant::now();
-        let (address, kv) = (&way.address, shared.channels.kv(&way.address)?);
+        let address = &way.address;
+        let kv = shared.channels.kv(&way.address)?;
         let is_repeatable = session.as_ref().is_none_or(|session| session.sequence > 0);
         let left_max = if way.is_relayed && is_repeatable { RELAYED_ATTEMPT_MAX } else { Duration::MAX };
         let left = deadline.saturating_duration_since(begun).min(left_max);

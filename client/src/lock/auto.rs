@@ -189,7 +189,8 @@ impl<F: FnMut(Leadership) + Send + 'static> Driver<F> {
 
     /// Runs the callback on a thread where it may block. Returns false if the grant ended before it was reported.
     fn report(&self, event: Leadership) -> JoinHandle<bool> {
-        let (lock, callback) = (self.lock.clone(), self.callback.clone());
+        let lock = self.lock.clone();
+        let callback = self.callback.clone();
         tokio::task::spawn_blocking(move || {
             let is_over =
                 matches!(&event, Leadership::Acquired(token) if lock.token().as_ref() != Some(token));

@@ -158,7 +158,8 @@ impl Line {
     pub(super) async fn ask(self: &Arc<Self>, group: &Group, request: Request) -> Result<OpAnswer, Error> {
         let (caller, answer) = oneshot::channel();
         let Some(mut ticket) = self.join() else { return Err(self.is_blocked()) };
-        let (line, mut group) = (self.clone(), group.clone());
+        let line = self.clone();
+        let mut group = group.clone();
         let deadline = Instant::now() + group.timeout;
         self.shared.runtime.spawn(async move {
             if tokio::time::timeout_at(deadline, ticket.turn()).await.is_err() {
@@ -186,7 +187,8 @@ impl Line {
     pub(super) fn leave(self: &Arc<Self>, group: &Group, token: Option<u64>) {
         // A full queue already contains other unlocks. If not, the hold expires by itself.
         let Some(ticket) = self.join() else { return };
-        let (line, group) = (self.clone(), group.clone());
+        let line = self.clone();
+        let group = group.clone();
         self.shared.runtime.spawn(async move {
             let client = Arc::downgrade(&group.handle);
             let mut leaving = pin!(line.insist(ticket, client, Request::Unlock(token)));

@@ -199,7 +199,8 @@ impl Router {
     pub async fn review(&self, channels: &Channels) -> bool {
         let addresses = self.addresses();
         let asked = futures::future::join_all(addresses.iter().map(|to| ask_usable(channels, to))).await;
-        let (mut topology, mut answers) = (self.topology.lock(), Vec::new());
+        let mut topology = self.topology.lock();
+        let mut answers = Vec::new();
         for (address, (nodes, groups)) in
             asked.into_iter().filter_map(|(at, answer)| Some((at, answer.ok()?)))
         {
@@ -278,7 +279,8 @@ mod tests {
 
     #[test]
     fn a_leader_that_keeps_failing_is_asked_to_forward_although_it_says_that_it_leads() {
-        let (mut topology, now) = (topology(&[status(1, Role::Leader, 1, 1)]), Instant::now());
+        let mut topology = topology(&[status(1, Role::Leader, 1, 1)]);
+        let now = Instant::now();
         let direct = Way::direct(address(1));
         assert!(!topology.leave(1, &direct, now), "leaders change");
         assert!(!topology.leave(1, &direct, now + FAILURE_GAP_MAX), "and change again");

@@ -34,9 +34,8 @@ impl Topology {
     /// Whether requests on this route can expect an answer: its node answers probes, and no other leader is known.
     fn is_only_slow(&self, group: u32, way: &Way) -> bool {
         let Some(route) = self.groups.get(&group) else { return false };
-        let has_other_leader = route.leader.as_ref().is_some_and(|claim| match way.is_relayed {
-            true => claim.term > route.relayed_term,
-            false => claim.address != way.address,
+        let has_other_leader = route.leader.as_ref().is_some_and(|claim| {
+            if way.is_relayed { claim.term > route.relayed_term } else { claim.address != way.address }
         });
         self.reviewed.contains(&way.address) && !has_other_leader
     }

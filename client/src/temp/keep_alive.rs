@@ -113,7 +113,8 @@ impl Renewals {
     async fn renew(&self) {
         let mut failures = 0;
         loop {
-            let (sent, until) = (Instant::now(), self.safe_until());
+            let sent = Instant::now();
+            let until = self.safe_until();
             let renewed =
                 tokio::time::timeout_at(until.max(sent + self.period), self.group.keep_alive()).await;
             let renewed = renewed.unwrap_or_else(|_| Err(self.overdue()));

@@ -90,7 +90,8 @@ impl Group {
             needs_mark: Notify::new(),
         });
         let spec = Spec::new(self, Bytes::copy_from_slice(key), keys_only, Vec::new());
-        let (group, sink) = (self.clone(), inbox.clone());
+        let group = self.clone();
+        let sink = inbox.clone();
         let task = self.handle.shared().runtime.spawn(async move {
             let error = Follower::new(group, spec, start, &*sink).run().await;
             sink.queue.lock().error.get_or_insert(error);

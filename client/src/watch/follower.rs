@@ -213,9 +213,11 @@ impl<'a, S: Sink> Follower<'a, S> {
 
     async fn read_responses(&mut self, stream: &mut Stream, mut response: Response) -> Result<(), Error> {
         let shared = self.group.handle.shared().clone();
-        let (address, replaced) = (stream.address.clone(), stream.replaced());
+        let address = stream.address.clone();
+        let replaced = stream.replaced();
         loop {
-            let (end, progress_interval) = (response.end, response.progress_interval);
+            let end = response.end;
+            let progress_interval = response.progress_interval;
             if end.is_none() || !response.events.is_empty() {
                 self.deliver(response);
             }

@@ -61,9 +61,11 @@ mod tests {
 
     #[test]
     fn only_the_share_of_a_new_replica_moves() {
-        let (few, more) = (replicas(&[1, 2]), replicas(&[1, 2, 3]));
+        let few = replicas(&[1, 2]);
+        let more = replicas(&[1, 2, 3]);
         for order in (0..100).map(|_| Order::new(&few)) {
-            let (before, after) = (first(&order, &few), first(&order, &more));
+            let before = first(&order, &few);
+            let after = first(&order, &more);
             assert!(after == before || after == more[2].0);
         }
     }

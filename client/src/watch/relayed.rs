@@ -30,7 +30,8 @@ pub(super) fn open(
             responses.map_ok(move |response| watch.states(&response)).boxed()
         } else {
             let cursor = index.map(|index| v1::WatchCursor { index, skip: 0, generation });
-            let (keys, kinds) = (vec![create.key], create.kinds);
+            let keys = vec![create.key];
+            let kinds = create.kinds;
             let request = v1::WatchEventsRequest { group_id, keys, cursor, keys_only, kinds };
             let responses =
                 kv.watch_events(stamped(way.request(request), create.shard_stamp)).await?.into_inner();
@@ -77,7 +78,8 @@ impl Translator {
         interval_ms: u32,
         end: Option<v1::WatchEnd>,
     ) -> WatchResponse {
-        let (watch_id, mut response) = (self.watch_id, WatchResponse::default());
+        let watch_id = self.watch_id;
+        let mut response = WatchResponse::default();
         if let Some(v1::WatchEnd { code, oldest_index, latest_index }) = end {
             let message = format!("group {} has only reached index {latest_index}", self.group_id);
             let failure = Some(v1::Failure { message, ..Default::default() });
@@ -105,7 +107,9 @@ impl Translator {
                 (true, true) => DeliveryKind::StateDirectory,
                 (true, false) => DeliveryKind::StateValue,
             };
-            let (dir, index, value) = (state.dir, state.index, &state.value[..]);
+            let dir = state.dir;
+            let index = state.index;
+            let value = &state.value[..];
             Delivery { kind, dir, index, time_ms: 0, prev_index: 0, key: b"", value }
                 .pack(&[self.watch_id], &mut packed);
         }

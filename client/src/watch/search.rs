@@ -41,7 +41,8 @@ mod tests {
 
     #[test]
     fn it_fails_when_no_replica_has_enough_history() {
-        let (now, all) = (Instant::now(), replicas(&[1, 2, 3]));
+        let now = Instant::now();
+        let all = replicas(&[1, 2, 3]);
         let mut search = Search::new(now);
         assert!(!search.rule_out(&all[0], &[], now), "no replica is known");
         assert!(!search.rule_out(&all[1], &all, now));
@@ -51,7 +52,8 @@ mod tests {
 
     #[test]
     fn it_does_not_wait_forever_for_a_lost_replica() {
-        let (begin, all) = (Instant::now(), replicas(&[1, 2, 3]));
+        let begin = Instant::now();
+        let all = replicas(&[1, 2, 3]);
         let mut search = Search::new(begin);
         for second in 0..PATIENCE.as_secs() {
             let now = begin + Duration::from_secs(second);

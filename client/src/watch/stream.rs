@@ -65,7 +65,9 @@ impl Stream {
         way: Way,
     ) -> Result<(Stream, Response), Error> {
         let slot = group.handle.shared().channels.stream_slot(&way.address)?;
-        let (keys, keys_only, kinds) = (vec![spec.key.clone()], spec.keys_only, spec.kinds.clone());
+        let keys = vec![spec.key.clone()];
+        let keys_only = spec.keys_only;
+        let kinds = spec.kinds.clone();
         let opened = match origin {
             Origin::Partition(cursor) => {
                 let message = WatchEventsRequest { group_id: group.id(), keys, cursor, keys_only, kinds };

@@ -237,7 +237,8 @@ impl Task {
         if inbox.closed.is_cancelled() {
             return;
         }
-        let (id, from) = (inbox.id, if let Start::Index(index) = start { Some(index) } else { None });
+        let id = inbox.id;
+        let from = if let Start::Index(index) = start { Some(index) } else { None };
         if let (Start::Now, Some(known)) = (&start, self.shared_events.get(&spec))
             && let Some(registration) = self.registrations.get_mut(known)
             && matches!(registration.location, Location::At { is_created: true, .. })
@@ -431,7 +432,8 @@ impl Task {
         let Some(registration) = self.registrations.get(&id) else { return };
         for inbox in full {
             self.by_inbox.remove(&inbox.id);
-            let (spec, generation) = (registration.spec.clone(), registration.generation);
+            let spec = registration.spec.clone();
+            let generation = registration.generation;
             self.cut.insert(inbox.id, (inbox, spec, generation));
         }
         if registration.is_unused() {

@@ -107,7 +107,8 @@ async fn a_stalled_node_is_named_after_the_timeout() {
     let (described, report) = tokio::join!(admin.nodes(), admin.groups());
     // The keep-alive of the connection fails after 5 s.
     assert!(began.elapsed() < Duration::from_secs(4), "{:?}", began.elapsed());
-    let (described, report) = (described.unwrap(), report.unwrap());
+    let described = described.unwrap();
+    let report = report.unwrap();
     assert!(described[0].identity.is_ok() && described[1].identity.is_ok());
     let error = described[2].identity.as_ref().unwrap_err();
     assert!(error.message().contains(&format!("{address} did not answer within")), "{error}");

@@ -49,9 +49,12 @@ async fn writes_go_around_a_leader_that_refuses_connections_and_around_a_relay_t
 async fn a_write_stays_with_a_slow_leader_while_other_calls_take_a_detour() {
     let (world, mut nodes, group) = three_nodes(true).await;
     nodes[2].kill();
-    nodes[0].script(|frame| match frame.read {
-        true => Act::Fail(failure(Reason::GroupNotReady)),
-        false => Act::Delay(Duration::from_secs(6)),
+    nodes[0].script(|frame| {
+        if frame.read {
+            Act::Fail(failure(Reason::GroupNotReady))
+        } else {
+            Act::Delay(Duration::from_secs(6))
+        }
     });
     // The relay is chosen at random, and can be the leader.
     for round in 1..=6 {

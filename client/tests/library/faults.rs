@@ -76,9 +76,10 @@ async fn a_full_node_that_refuses_puts_still_gets_the_removes_between_them() {
     let group = client.group(1);
     group.put("old", "v").await.unwrap();
     nodes[0].script(|frame| {
-        match dtkv_client::packed::ops(&frame.ops).flatten().any(|op| op.kind == Kind::Put) {
-            true => Act::Fail(Failure { retry_after_ms: 3_600_000, ..failure(Reason::Overloaded) }),
-            false => Act::Serve,
+        if dtkv_client::packed::ops(&frame.ops).flatten().any(|op| op.kind == Kind::Put) {
+            Act::Fail(Failure { retry_after_ms: 3_600_000, ..failure(Reason::Overloaded) })
+        } else {
+            Act::Serve
         }
     });
     // On this one thread, both calls are packed before anything is sent.

@@ -34,7 +34,8 @@ async fn many_tasks_of_one_client_hold_a_lock_in_turn() {
 #[tokio::test(start_paused = true)]
 async fn a_guard_is_renewed_and_a_cancelled_wait_leaves_the_queue() {
     let (world, nodes) = World::simulate(1, 1);
-    let (first, second) = (group(&nodes).await, group(&nodes).await);
+    let first = group(&nodes).await;
+    let second = group(&nodes).await;
     let lock = first.acquire("l", TTL).await.unwrap();
     for contender in [&first, &second] {
         assert!(contender.try_acquire("l", TTL).await.unwrap().is_none());

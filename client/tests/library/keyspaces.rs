@@ -48,7 +48,8 @@ async fn is_on_its_shard(client: &Client, map: &Keyspace, key: &str) -> bool {
 async fn calls_go_to_the_leader_of_their_shard_after_one_lookup() {
     let Setup { world, nodes, client, map, store } = start(2).await;
     world.lead(map.group_id(1), 2);
-    let ([a], [b]) = (keys_of(0), keys_of(1));
+    let [a] = keys_of(0);
+    let [b] = keys_of(1);
     tokio::try_join!(store.put(&a, "1"), store.put(&b, "2")).unwrap();
     assert_eq!(client.keyspace("k").get(&b).await.unwrap().unwrap().value.unwrap(), "2");
     let seen: Vec<_> = nodes[1].seen().iter().map(|seen| (seen.group, seen.stamp)).collect();
@@ -81,10 +82,12 @@ async fn a_lookup_keeps_the_deadline_and_leaves_a_hanging_node() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn submitted_writes_keep_their_order_during_the_lookup_and_across_shards() {
     let Setup { nodes: _nodes, store, .. } = start_in(World::start(2, 0), 2).await;
-    let ([a], [b]) = (keys_of(0), keys_of(1));
+    let [a] = keys_of(0);
+    let [b] = keys_of(1);
     let (results, mut arrived) = tokio::sync::mpsc::unbounded_channel();
     for round in 0..300 {
-        let (value, mut items) = (round.to_string().into_bytes(), Vec::new());
+        let value = round.to_string().into_bytes();
+        let mut items = Vec::new();
         [&a, &b].iter().for_each(|key| Op::new(Kind::Put, key.as_bytes(), &value).pack(&mut items));
         let swap = Op {
             expect: Some(&value),
@@ -123,7 +126,8 @@ async fn calls_over_many_shards_take_and_return_the_room_of_one() {
 #[tokio::test(start_paused = true)]
 async fn batches_keep_their_order_and_admit_a_partial_outcome() {
     let Setup { nodes, map, store, .. } = start(2).await;
-    let ([a, c], [b, d]) = (keys_of(0), keys_of(1));
+    let [a, c] = keys_of(0);
+    let [b, d] = keys_of(1);
     let written = store.batch_put([(&b, "1"), (&a, "2"), (&b, "3"), (&c, "4")]).await.unwrap();
     assert_eq!(written.codes, [Code::Success, Code::Success, Code::SuccessOverwrite, Code::Success]);
     let read = store.batch_get([&d, &c, &b, &a]).await.unwrap();
@@ -175,7 +179,8 @@ async fn after_a_split_the_writes_of_a_frame_reach_their_shards_once() {
     // The new shard remembers the answer to number 1.
     store.put("first", "1").await.unwrap();
     let map = world.split(&map);
-    let ([a, c], [b, d]) = (keys_of(0), keys_of(1));
+    let [a, c] = keys_of(0);
+    let [b, d] = keys_of(1);
     tokio::try_join!(store.put(&b, "1"), store.batch_put([(&c, "1"), (&d, "1")]), store.put(&a, "1"))
         .unwrap();
     for key in [a, b, c, d] {
@@ -187,8 +192,10 @@ async fn after_a_split_the_writes_of_a_frame_reach_their_shards_once() {
 async fn an_unanswered_frame_is_sent_unchanged_to_the_shard_that_has_split() {
     for was_applied in [true, false] {
         let Setup { world, nodes, client, map, store } = start(1).await;
-        let ([key], splitting, old, calls) =
-            (keys_of(1), world.clone(), map.clone(), parking_lot::Mutex::new(0..));
+        let [key] = keys_of(1);
+        let splitting = world.clone();
+        let old = map.clone();
+        let calls = parking_lot::Mutex::new(0..);
         nodes[0].script(move |_| match calls.lock().next().unwrap() {
             0 if was_applied => Act::ServeAndBreak,
             0 => Act::Break,
@@ -213,7 +220,8 @@ async fn an_unanswered_frame_is_sent_unchanged_to_the_shard_that_has_split() {
 #[tokio::test(start_paused = true)]
 async fn every_kind_of_call_follows_a_split() {
     let Setup { world, nodes, client, mut map, store } = start(1).await;
-    let ([a], [b, dir]) = (keys_of(0), keys_of(1));
+    let [a] = keys_of(0);
+    let [b, dir] = keys_of(1);
     store.mkdir(&dir).await.unwrap();
     let unaware = async || {
         let store = Client::connect([&nodes[0].address]).await.unwrap().keyspace("k");
@@ -310,9 +318,12 @@ async fn a_shard_that_disagrees_with_the_catalog_is_asked_again_until_the_deadli
 async fn over_the_quota_growth_fails_at_once_and_the_rest_of_its_frame_continues() {
     let Setup { world, nodes, store, .. } = start(1).await;
     tokio::try_join!(store.put("old", "1"), store.put_temp("temp", "1", LONG)).unwrap();
-    nodes[0].script(|frame| match packed::ops(&frame.ops).flatten().any(|op| op.kind == Kind::Put) {
-        true => Act::Fail(failure(Reason::QuotaExceeded)),
-        false => Act::Serve,
+    nodes[0].script(|frame| {
+        if packed::ops(&frame.ops).flatten().any(|op| op.kind == Kind::Put) {
+            Act::Fail(failure(Reason::QuotaExceeded))
+        } else {
+            Act::Serve
+        }
     });
     let (removed, put, renewed) =
         tokio::join!(store.remove("old"), store.put("new", "1"), store.update_ttl("temp", LONG));

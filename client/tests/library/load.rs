@@ -110,9 +110,11 @@ async fn submit_refuses_operations_above_the_limit_until_there_is_room() {
     let client = Client::builder().in_flight_ops_max(100).connect([nodes[0].address.as_str()]).await.unwrap();
     nodes[0].script(|_| Act::Delay(Duration::from_millis(50)));
     let group = client.group(1);
-    let (done, refused) = (Arc::new(AtomicUsize::new(0)), Arc::new(AtomicUsize::new(0)));
+    let done = Arc::new(AtomicUsize::new(0));
+    let refused = Arc::new(AtomicUsize::new(0));
     for _ in 0..150 {
-        let (done, refused) = (done.clone(), refused.clone());
+        let done = done.clone();
+        let refused = refused.clone();
         group.submit(&Op::new(Kind::Put, b"k", b"v"), move |result| {
             match result {
                 Ok(_) => done.fetch_add(1, Ordering::SeqCst),
@@ -160,7 +162,8 @@ async fn each_caller_gets_its_own_answer_while_leaders_move() {
     let (world, nodes) = World::start(3, 4);
     let client = connect(&nodes).await;
     let callers = (0..64u32).map(|caller| {
-        let (id, world) = (caller % 4 + 1, world.clone());
+        let id = caller % 4 + 1;
+        let world = world.clone();
         let group = client.group(id).with_timeout(Duration::from_secs(60));
         tokio::spawn(async move {
             for i in 0..200 {
@@ -196,7 +199,8 @@ async fn client_cpu_of_an_operation() {
     let group = connect(&nodes).await.group(1);
     let room = Arc::new(tokio::sync::Semaphore::new(2000));
     let value = vec![b'v'; 256];
-    let (cpu, begun) = (thread_cpu(), tokio::time::Instant::now());
+    let cpu = thread_cpu();
+    let begun = tokio::time::Instant::now();
     for i in 0..OPS {
         room.acquire().await.unwrap().forget();
         let key = format!("bench.benchmark.key{:04}", i % 10_000);
@@ -207,7 +211,8 @@ async fn client_cpu_of_an_operation() {
         });
     }
     drop(room.acquire_many(2000).await.unwrap());
-    let (cpu, wall) = (thread_cpu() - cpu, begun.elapsed());
+    let cpu = thread_cpu() - cpu;
+    let wall = begun.elapsed();
     let frames = nodes[0].seen().len();
     println!(
         "{} ns of client CPU an operation, {:.0} operations/s, {frames} frames",

@@ -25,7 +25,9 @@ async fn lock(nodes: &[FakeNode]) -> Lock {
 #[tokio::test(start_paused = true)]
 async fn one_holder_at_a_time_in_the_order_of_asking() {
     let (world, nodes) = World::simulate(1, 1);
-    let (first, second, third) = (lock(&nodes).await, lock(&nodes).await, lock(&nodes).await);
+    let first = lock(&nodes).await;
+    let second = lock(&nodes).await;
+    let third = lock(&nodes).await;
     let token = first.try_lock(LONG, Duration::ZERO).await.unwrap().unwrap();
     assert_eq!((first.state(), first.token().as_ref()), (LockState::Locked, Some(&token)));
     assert!(first.lease_left() > LONG / 2 && first.lease_left() <= LONG);
@@ -51,7 +53,8 @@ async fn one_holder_at_a_time_in_the_order_of_asking() {
 #[tokio::test(start_paused = true)]
 async fn client_leaves_the_queue_after_the_wait_when_dropped_and_by_unlock() {
     let (world, nodes) = World::simulate(1, 1);
-    let (holder, waiter) = (lock(&nodes).await, lock(&nodes).await);
+    let holder = lock(&nodes).await;
+    let waiter = lock(&nodes).await;
     holder.try_lock(LONG, Duration::ZERO).await.unwrap().unwrap();
     assert_eq!(waiter.try_lock(LONG, Duration::from_millis(100)).await.unwrap(), None);
     assert_eq!((world.owners.lock().places(1, "l"), waiter.state()), (1, LockState::NotLocked));
@@ -72,14 +75,16 @@ async fn client_leaves_the_queue_after_the_wait_when_dropped_and_by_unlock() {
 #[tokio::test(start_paused = true)]
 async fn waiter_that_loses_its_place_to_a_quota_names_the_quota() {
     let (_world, nodes) = World::simulate(1, 1);
-    let (holder, waiter) = (lock(&nodes).await, lock(&nodes).await);
+    let holder = lock(&nodes).await;
+    let waiter = lock(&nodes).await;
     holder.try_lock(LONG, Duration::ZERO).await.unwrap().unwrap();
     let has_asked = AtomicBool::new(false);
     nodes[0].script(move |frame| {
         let asks = dtkv_client::packed::ops(&frame.ops).flatten().any(|op| op.kind == Kind::TryLock);
-        match asks && has_asked.swap(true, Ordering::SeqCst) {
-            true => Act::Fail(failure(Reason::QuotaExceeded)),
-            false => Act::Serve,
+        if asks && has_asked.swap(true, Ordering::SeqCst) {
+            Act::Fail(failure(Reason::QuotaExceeded))
+        } else {
+            Act::Serve
         }
     });
     let error = waiter.try_lock(Duration::from_millis(300), Duration::from_secs(3)).await.unwrap_err();
@@ -90,7 +95,9 @@ async fn waiter_that_loses_its_place_to_a_quota_names_the_quota() {
 #[tokio::test(start_paused = true)]
 async fn client_that_waits_longer_than_its_hold_keeps_its_place() {
     let (world, nodes) = World::simulate(1, 1);
-    let (holder, early, late) = (lock(&nodes).await, lock(&nodes).await, lock(&nodes).await);
+    let holder = lock(&nodes).await;
+    let early = lock(&nodes).await;
+    let late = lock(&nodes).await;
     holder.try_lock(LONG, Duration::ZERO).await.unwrap().unwrap();
     let short = Duration::from_secs(1);
     let early_waits = tokio::spawn(async move { early.try_lock(short, LONG).await.map(|_| early) });
@@ -111,7 +118,8 @@ async fn queue(
     world: &World,
     nodes: &[FakeNode],
 ) -> (Lock, tokio::task::JoinHandle<Option<dtkv_client::LockToken>>) {
-    let (holder, waiter) = (lock(nodes).await, lock(nodes).await);
+    let holder = lock(nodes).await;
+    let waiter = lock(nodes).await;
     holder.try_lock(LONG, Duration::ZERO).await.unwrap().unwrap();
     let waits = tokio::spawn(async move { waiter.try_lock(LONG, LONG).await.unwrap() });
     until("a waiter", || world.owners.lock().places(1, "l") == 2).await;
@@ -145,7 +153,8 @@ async fn waiter_asks_again_for_a_grant_from_before_its_request() {
     let (world, nodes) = World::simulate(1, 1);
     nodes[0].script_watches(dtkv_fake_node::WatchScript::Mute);
     // The waiter must outlive the count, or its unlock may be counted too.
-    let (holder, waiter) = (lock(&nodes).await, lock(&nodes).await);
+    let holder = lock(&nodes).await;
+    let waiter = lock(&nodes).await;
     holder.try_lock(LONG, Duration::ZERO).await.unwrap().unwrap();
     let grant = async {
         until("a waiter", || world.owners.lock().places(1, "l") == 2).await;
@@ -262,9 +271,12 @@ async fn late_unlock_does_not_release_the_next_grant() {
     nodes[0].script({
         let unlocks = unlocks.clone();
         let unknown = Failure { outcome_unknown: true, ..failure(Reason::Timeout) };
-        move |frame| match gives_up(frame) && unlocks.fetch_add(1, Ordering::SeqCst) < 3 {
-            true => Act::Fail(unknown.clone()),
-            false => Act::Serve,
+        move |frame| {
+            if gives_up(frame) && unlocks.fetch_add(1, Ordering::SeqCst) < 3 {
+                Act::Fail(unknown.clone())
+            } else {
+                Act::Serve
+            }
         }
     });
     drop(first);
@@ -432,10 +444,10 @@ async fn election_reports_why_it_cannot_acquire_its_lock() {
 #[tokio::test(start_paused = true)]
 async fn election_renews_a_late_grant_in_time_and_reports_its_loss_when_the_hold_ends() {
     let (_world, nodes) = World::simulate(1, 1);
-    let (hold, is_first) = (Duration::from_secs(4), AtomicBool::new(true));
-    nodes[0].script(move |_| match is_first.swap(false, Ordering::SeqCst) {
-        true => Act::Delay(hold * 7 / 10),
-        false => Act::Serve,
+    let hold = Duration::from_secs(4);
+    let is_first = AtomicBool::new(true);
+    nodes[0].script(move |_| {
+        if is_first.swap(false, Ordering::SeqCst) { Act::Delay(hold * 7 / 10) } else { Act::Serve }
     });
     let (sender, mut events) = tokio::sync::mpsc::unbounded_channel();
     let election =

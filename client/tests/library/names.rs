@@ -54,7 +54,8 @@ async fn counting_name(
     tokio::spawn(async move {
         loop {
             let caller = balancer.accept().await;
-            let (fate, open) = (fates.next().unwrap_or(Fate::Hangs), open.clone());
+            let fate = fates.next().unwrap_or(Fate::Hangs);
+            let open = open.clone();
             open.fetch_add(1, Ordering::Relaxed);
             tokio::spawn(async move {
                 serve(caller, fate).await;
@@ -69,8 +70,10 @@ async fn counting_name(
 async fn a_member_is_found_behind_closed_hanging_and_empty_nodes() {
     use Fate::{Closed, Hangs, Reaches};
     simulate();
-    let ((_, members), (_, empty)) = (cluster("a", 1), World::start(1, 0));
-    let (member, empty) = (Reaches(members[0].address.clone()), Reaches(empty[0].address.clone()));
+    let (_, members) = cluster("a", 1);
+    let (_, empty) = World::start(1, 0);
+    let member = Reaches(members[0].address.clone());
+    let empty = Reaches(empty[0].address.clone());
     let slow = Fate::ReachesSlowly(members[0].address.clone());
     let orders = [
         vec![Hangs],
@@ -95,7 +98,8 @@ async fn a_member_is_found_behind_closed_hanging_and_empty_nodes() {
 #[tokio::test(start_paused = true)]
 async fn the_first_call_does_not_believe_an_empty_node() {
     simulate();
-    let ((_, members), (_, empty)) = (cluster("a", 1), World::start(1, 0));
+    let (_, members) = cluster("a", 1);
+    let (_, empty) = World::start(1, 0);
     let [member, empty] = [&members[0], &empty[0]].map(|node| Fate::Reaches(node.address.clone()));
     let name = name([empty].into_iter().chain(std::iter::repeat(member))).await;
     let client = Client::connect([&name]).await.unwrap();
@@ -124,7 +128,8 @@ async fn a_name_leads_to_one_node_while_the_cluster_is_initialized() {
 #[tokio::test(start_paused = true)]
 async fn a_slow_connection_is_kept_while_further_ones_hang() {
     simulate();
-    let ((_, members), (_, empty)) = (cluster("a", 1), World::start(1, 0));
+    let (_, members) = cluster("a", 1);
+    let (_, empty) = World::start(1, 0);
     let slow = || name([Fate::ReachesSlowly(members[0].address.clone())].into_iter());
     Client::connect([slow().await]).await.unwrap();
 
@@ -136,9 +141,11 @@ async fn a_slow_connection_is_kept_while_further_ones_hang() {
 #[tokio::test(start_paused = true)]
 async fn a_name_that_leads_only_to_empty_nodes_is_tried_again_but_seldom() {
     simulate();
-    let ((_, members), (_, empty)) = (cluster("a", 1), World::start(1, 0));
+    let (_, members) = cluster("a", 1);
+    let (_, empty) = World::start(1, 0);
     let (change, present) = watch::channel(Fate::Reaches(empty[0].address.clone()));
-    let (began, connections) = (Instant::now(), Arc::new(AtomicU64::new(0)));
+    let began = Instant::now();
+    let connections = Arc::new(AtomicU64::new(0));
     let counted = connections.clone();
     let fates = std::iter::repeat_with(move || {
         counted.fetch_add(1, Ordering::Relaxed);

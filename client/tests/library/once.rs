@@ -180,7 +180,8 @@ async fn client_that_restarts_with_a_slower_clock_writes_once() {
         futures::future::try_join_all(writes).await.unwrap();
         once(&nodes[0], || Act::ServeAndBreak);
         assert!(group.put("lost", "1").await.unwrap().created);
-        let (group, large) = (restart(&world, &nodes[0], sequence).await.group(1), vec![b'x'; 50_000]);
+        let group = restart(&world, &nodes[0], sequence).await.group(1);
+        let large = vec![b'x'; 50_000];
         assert!(group.batch_put([("c", &large), ("d", &large)]).await.unwrap().is_all_done());
         assert_eq!(world.puts.lock().values().copied().collect::<Vec<_>>(), [1; 23]);
     }
@@ -217,7 +218,8 @@ async fn large_batch_with_a_lost_answer_happens_once() {
 #[tokio::test(start_paused = true)]
 async fn one_unanswered_frame_limits_the_numbers_of_others() {
     let (_world, nodes, client) = start(1).await;
-    let (writes, reads) = (AtomicUsize::new(0), AtomicUsize::new(0));
+    let writes = AtomicUsize::new(0);
+    let reads = AtomicUsize::new(0);
     nodes[0].script(move |frame| {
         let number = if frame.read { &reads } else { &writes }.fetch_add(1, Ordering::SeqCst);
         match (number, frame.read) {
@@ -298,7 +300,8 @@ async fn writes_happen_once_while_leaders_move_and_answers_get_lost() {
     }
     let group = client.group(1).with_timeout(Duration::from_secs(60));
     let writers = (0..16).map(|writer| {
-        let (group, world) = (group.clone(), world.clone());
+        let group = group.clone();
+        let world = world.clone();
         tokio::spawn(async move {
             for i in 0..25u64 {
                 world.lead(1, (i % 3) + 1);

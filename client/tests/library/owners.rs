@@ -91,7 +91,8 @@ async fn failing_renewals_are_reported_after_the_ttl() {
 #[tokio::test(start_paused = true)]
 async fn a_loss_is_reported_at_the_ttl_while_a_renewal_is_under_way() {
     let (_world, nodes, _client, group) = start().await;
-    let (period, ttl) = (Duration::from_millis(2900), Duration::from_secs(3));
+    let period = Duration::from_millis(2900);
+    let ttl = Duration::from_secs(3);
     let alive = group.keep_alive_every(period, ttl).unwrap();
     until("a renewal", || alive.status().renewed_at.is_some()).await;
     nodes[0].script(|_| Act::Swallow);

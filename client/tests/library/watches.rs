@@ -320,7 +320,8 @@ async fn watches_restart_after_their_group_was_created_again() {
     let group = client.group(1);
     world.sessions.lock().begin_anew();
     group.put("k", "1").await.unwrap();
-    let (mut states, mut events) = (group.watch("k"), group.watch_events("k").start());
+    let mut states = group.watch("k");
+    let mut events = group.watch_events("k").start();
     assert_eq!(value(&mut states).await.unwrap(), "1");
     in_time(events.begun()).await.unwrap();
     world.sessions.lock().begin_anew();

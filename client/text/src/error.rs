@@ -38,7 +38,9 @@ struct Inner {
 
 impl Error {
     fn new(kind: ErrorKind, reason: Reason, message: impl Into<String>) -> Error {
-        let (message, leader, retry_after) = (message.into(), None, None);
+        let message = message.into();
+        let leader = None;
+        let retry_after = None;
         Error(Arc::new(Inner { kind, reason, message, leader, retry_after, has_unusable_credentials: false }))
     }
 

@@ -53,7 +53,8 @@ pub fn unescape(segment: impl AsRef<[u8]>) -> Vec<u8> {
 /// Splits a path at the separator and escapes each name. The empty path is the root. A leading, trailing or doubled
 /// separator delimits an empty name, so `/a` is `%.a`. An empty separator splits nothing.
 pub fn path_to_key(path: impl AsRef<[u8]>, separator: &str) -> String {
-    let (mut rest, separator) = (path.as_ref(), separator.as_bytes());
+    let mut rest = path.as_ref();
+    let separator = separator.as_bytes();
     let mut key = String::with_capacity(rest.len());
     if rest.is_empty() {
         return key;

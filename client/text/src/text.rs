@@ -80,7 +80,9 @@ pub fn parse_size(text: &str) -> Option<u64> {
 
 /// Formats a duration, like `350 ms`, `12 s`, `3 h 05 m` or `4 d 02 h`.
 pub fn age(ms: u64) -> String {
-    let (s, m, h) = (ms / 1000, ms / 60_000, ms / 3_600_000);
+    let s = ms / 1000;
+    let m = ms / 60_000;
+    let h = ms / 3_600_000;
     match ms {
         0..1_000 => format!("{ms} ms"),
         1_000..60_000 => format!("{s} s"),
@@ -95,7 +97,8 @@ pub fn age(ms: u64) -> String {
 /// # Errors
 /// What was expected instead.
 pub fn parse_duration(mut text: &str) -> Result<Duration, String> {
-    let (is_digit, mut seconds) = (|c: char| c.is_ascii_digit() || matches!(c, '.' | '+'), 0.0);
+    let is_digit = |c: char| c.is_ascii_digit() || matches!(c, '.' | '+');
+    let mut seconds = 0.0;
     loop {
         let (number, rest) = text.split_at(text.find(|c| !is_digit(c)).unwrap_or(text.len()));
         let (unit, rest) = rest.split_at(rest.find(is_digit).unwrap_or(rest.len()));

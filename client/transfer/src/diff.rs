@@ -191,7 +191,9 @@ impl Diff {
 
     /// The size of the new entries, and of the parents that the store lacks.
     fn created_bytes(&self) -> u64 {
-        let (mut created, mut parents, mut last): (u64, u64, &[u8]) = (0, 0, b"");
+        let mut created: u64 = 0;
+        let mut parents: u64 = 0;
+        let mut last: &[u8] = b"";
         for entry in &self.plan.document.entries {
             if entry.action == Action::Created {
                 created += size(&entry.key, entry.value.bytes());
@@ -279,7 +281,8 @@ impl Diff {
                 self.doomed.push((node.key.to_vec(), Fate::Removed(key)));
                 return Ok(());
             }
-            let (old, makes_room) = (spool.push(beginning(value(node)))?, !self.is_moved);
+            let old = spool.push(beginning(value(node)))?;
+            let makes_room = !self.is_moved;
             self.plan.removals.push(Stored { key, value: Some(old), makes_room });
             if makes_room {
                 self.plan.sizes.freed += size(&node.key, value(node).len());

@@ -38,13 +38,15 @@ pub struct Spooled {
 impl Spooled {
     pub fn between(old: &[u8], new: &[u8], spool: &mut Spool) -> io::Result<Spooled> {
         let Difference { offset, line, old, new, has_more } = Difference::between(old, new);
-        let (old, new) = (spool.push(old.as_bytes())?, spool.push(new.as_bytes())?);
+        let old = spool.push(old.as_bytes())?;
+        let new = spool.push(new.as_bytes())?;
         Ok(Spooled { offset: offset as u32, line: line as u32, old, new, has_more })
     }
 
     pub fn get(&self, spool: &Spool) -> io::Result<Difference> {
         let text = |place: Place| String::from_utf8(spool.get(place)?).map_err(io::Error::other);
-        let (offset, line) = (self.offset as usize, self.line as usize);
+        let offset = self.offset as usize;
+        let line = self.line as usize;
         Ok(Difference { offset, line, old: text(self.old)?, new: text(self.new)?, has_more: self.has_more })
     }
 }

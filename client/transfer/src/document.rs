@@ -69,7 +69,8 @@ impl Document {
     /// Resolves duplicates, and values that also have children, between neighbouring entries. Returns whether a key has
     /// changed.
     fn resolve_overlaps(&mut self) -> Result<bool> {
-        let (mut kept, mut has_moved) = (0, false);
+        let mut kept = 0;
+        let mut has_moved = false;
         for at in 0..self.entries.len() {
             if let [entry, next, ..] = &mut self.entries[at..] {
                 let is_parent = key::is_below(&next.key, &entry.key);
@@ -98,7 +99,8 @@ impl Document {
     }
 
     fn check_duplicate(&mut self, at: usize) -> Result<()> {
-        let (first, second) = (&self.entries[at], &self.entries[at + 1]);
+        let first = &self.entries[at];
+        let second = &self.entries[at + 1];
         if self.spool.get(first.value)? == self.spool.get(second.value)? {
             return Ok(());
         }

@@ -177,7 +177,8 @@ impl<W: Write> Exporter<W> {
     }
 
     fn render(&mut self, key: &[u8], value: Option<&[u8]>) -> Rendered {
-        let (format, has_paths) = (self.options.format, self.options.separator.is_some());
+        let format = self.options.format;
+        let has_paths = self.options.separator.is_some();
         if self.options.is_nested() {
             self.note_shape(key, value.is_none());
             let names: Result<Vec<_>, _> = self.names(key, true).into_iter().map(String::from_utf8).collect();
@@ -197,7 +198,8 @@ impl<W: Write> Exporter<W> {
             Format::Properties => Ok(quote::property(&name, text()?)),
             Format::Consul => {
                 let comma = if self.keys == 0 { "" } else { "," };
-                let (key, value) = (quote::json(&name), BASE64_STANDARD.encode(value.unwrap_or_default()));
+                let key = quote::json(&name);
+                let value = BASE64_STANDARD.encode(value.unwrap_or_default());
                 Ok(format!(
                     "{comma}\n\t{{\n\t\t\"key\": {key},\n\t\t\"flags\": 0,\n\t\t\"value\": \"{value}\"\n\t}}"
                 ))

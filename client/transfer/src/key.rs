@@ -78,7 +78,8 @@ pub fn from_name(name: &[u8], has_dots: bool) -> Vec<u8> {
 
 /// Reverses [`from_name`]. Dots stay escaped where they would be read as levels.
 pub fn to_name(segment: &[u8], has_dots: bool) -> Vec<u8> {
-    let (mut name, mut at) = (Vec::with_capacity(segment.len()), 0);
+    let mut name = Vec::with_capacity(segment.len());
+    let mut at = 0;
     if segment == b"%" {
         return name;
     }

@@ -50,7 +50,8 @@ impl Spool {
     }
 
     pub fn get(&self, place: Place) -> io::Result<Vec<u8>> {
-        let (offset, length) = (place.0 >> LENGTH_BITS, place.bytes());
+        let offset = place.0 >> LENGTH_BITS;
+        let length = place.bytes();
         match &self.file {
             Some(file) if offset < self.file_bytes => {
                 let mut bytes = vec![0; length];

@@ -54,7 +54,8 @@ fn what_is_rendered_is_as_it_was() {
 fn nothing_is_to_be_complained_of() {
     for name in CHARTS {
         for values in value_files(name) {
-            let (chart, values) = (chart(name), values.to_str().expect("text").to_owned());
+            let chart = chart(name);
+            let values = values.to_str().expect("text").to_owned();
             let chart = chart.to_str().expect("text");
             run(&["lint", "--strict", chart, "--values", &values])
                 .unwrap_or_else(|why| panic!("{values}: {why}"));

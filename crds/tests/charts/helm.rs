@@ -32,9 +32,10 @@ fn program() -> &'static Path {
 pub fn run(arguments: &[&str]) -> Result<String, String> {
     let output = Command::new(program()).args(arguments).output().expect("Helm runs");
     let text = |bytes: Vec<u8>| String::from_utf8(bytes).expect("text");
-    match output.status.success() {
-        true => Ok(text(output.stdout)),
-        false => Err(text(output.stdout) + &text(output.stderr)),
+    if output.status.success() {
+        Ok(text(output.stdout))
+    } else {
+        Err(text(output.stdout) + &text(output.stderr))
     }
 }
 

@@ -73,8 +73,8 @@ fn values_of_the_earlier_charts_mean_the_same() {
         let all = template(name, &chart(name).join("tests/values").join(values)).expect("is rendered");
         objects(&all)
     };
-    let (reused, mut defaults) =
-        (rendered("dtkv-operator", "reused.yaml"), rendered("dtkv-operator", "defaults.yaml"));
+    let reused = rendered("dtkv-operator", "reused.yaml");
+    let mut defaults = rendered("dtkv-operator", "defaults.yaml");
     // The earlier values lack the node selector, which keeps the operator off Windows machines.
     for object in &mut defaults {
         if let Some(pod) = object.pointer_mut("/spec/template/spec").and_then(Value::as_object_mut) {

@@ -55,7 +55,8 @@ impl Seen {
                 entries.sort();
                 entries
             };
-            let (written, reported) = (sorted(log), sorted(&reported));
+            let written = sorted(log);
+            let reported = sorted(&reported);
             let is_complete = written.iter().all(|one| reported.contains(one)) || self.is_missing(index);
             let is_correct =
                 reported.iter().all(|one| written.contains(one)) && reported.len() <= written.len();

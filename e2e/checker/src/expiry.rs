@@ -36,7 +36,8 @@ impl Expiry {
         let last = present.last().map_or(Duration::ZERO, |(at, _)| *at);
         promise!(last <= end, "{key} expired after {end:?}, but existed again after {last:?}");
         let children = |observation: Option<&&Observation>| observation.and_then(|(_, children)| *children);
-        let (before, after) = (children(present.first()), children(present.last()));
+        let before = children(present.first());
+        let after = children(present.last());
         promise!(before == after, "{key} lost children before it expired: {before:?}, {after:?}");
         promise!(!self.has_orphans, "{key} expired, but a child still exists");
         Ok(())

@@ -42,7 +42,8 @@ pub fn check(page: &str, generated: &str) -> Result<()> {
 
 /// Plain text as one line of Markdown. Text between backquotes stays code.
 pub fn prose(text: &str) -> String {
-    let (mut line, mut is_code) = (String::new(), false);
+    let mut line = String::new();
+    let mut is_code = false;
     for c in text.split_whitespace().collect::<Vec<_>>().join(" ").chars() {
         is_code ^= c == '`';
         if !is_code && "\\<*$~".contains(c) {
@@ -69,7 +70,8 @@ pub fn table<const N: usize>(head: [&str; N], rows: impl IntoIterator<Item = [St
         let cells: Vec<String> = columns.iter().map(|&n| row[n].replace('|', "\\|")).collect();
         format!("| {} |\n", cells.join(" | "))
     };
-    let (head, rule) = (line(&head.map(str::to_owned)), "|---".repeat(columns.len()));
+    let head = line(&head.map(str::to_owned));
+    let rule = "|---".repeat(columns.len());
     format!("{head}{rule}|\n{}\n", rows.iter().map(line).collect::<String>())
 }
 

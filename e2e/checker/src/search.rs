@@ -98,7 +98,8 @@ impl Events {
     }
 
     fn unlink(&mut self, event: usize) {
-        let (before, after) = (self.previous[event], self.next[event]);
+        let before = self.previous[event];
+        let after = self.next[event];
         self.next[before] = after;
         if after != NONE {
             self.previous[after] = before;
@@ -106,7 +107,8 @@ impl Events {
     }
 
     fn relink(&mut self, event: usize) {
-        let (before, after) = (self.previous[event], self.next[event]);
+        let before = self.previous[event];
+        let after = self.next[event];
         self.next[before] = event;
         if after != NONE {
             self.previous[after] = event;
@@ -179,7 +181,8 @@ impl<'a> Search<'a> {
         let mut by_call: Vec<usize> = (0..intervals.len()).collect();
         by_call.sort_by_key(|&op| (intervals[op].from, op));
         let mut rank = vec![0; intervals.len()];
-        let (mut answered, mut unknown) = (0, 0);
+        let mut answered = 0;
+        let mut unknown = 0;
         for &op in &by_call {
             let counter = if intervals[op].to.is_some() { &mut answered } else { &mut unknown };
             rank[op] = *counter;
@@ -207,9 +210,10 @@ impl<'a> Search<'a> {
                 return Verdict::Linearizable;
             }
             event = if event != NONE && Events::is_call(event) {
-                match self.try_place(Events::operation(event)) {
-                    true => self.events.next[0],
-                    false => self.alternative_to(Events::operation(event)),
+                if self.try_place(Events::operation(event)) {
+                    self.events.next[0]
+                } else {
+                    self.alternative_to(Events::operation(event))
                 }
             } else {
                 // An operation returned before it could be placed: backtrack.
@@ -261,10 +265,7 @@ impl<'a> Search<'a> {
 
     fn mark(&mut self, op: usize, placed: bool) {
         let set = if self.intervals[op].to.is_some() { &mut self.answered } else { &mut self.unknown };
-        match placed {
-            true => set.insert(self.rank[op]),
-            false => set.remove(self.rank[op]),
-        }
+        if placed { set.insert(self.rank[op]) } else { set.remove(self.rank[op]) }
     }
 
     /// Whether the earlier twin of `op` is still unplaced. Placing `op` would then only repeat the search that places

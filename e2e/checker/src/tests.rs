@@ -269,8 +269,10 @@ fn operations_without_an_index_are_placed_between_their_neighbours() {
 fn simulate(seed: u64, operations: usize, keys: u32, lost: f64) -> History {
     let mut rng = SmallRng::seed_from_u64(seed);
     let mut state: Vec<Option<(Value, u64)>> = vec![None; keys as usize];
-    let (mut index, mut history) = (0, History::default());
-    let (mut moment, mut entry_is_open) = (1000, false);
+    let mut index = 0;
+    let mut history = History::default();
+    let mut moment = 1000;
+    let mut entry_is_open = false;
     for number in 0..operations as u64 {
         let key = rng.random_range(0..keys);
         let slot = &mut state[key as usize];

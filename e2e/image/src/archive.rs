@@ -154,7 +154,8 @@ pub(super) mod reading {
         let index: Value = serde_json::from_slice(&files["index.json"]).expect("json");
         let manifest: Value = serde_json::from_slice(&blob(&index["manifests"][0])).expect("json");
         let config: Value = serde_json::from_slice(&blob(&manifest["config"])).expect("json");
-        let (zipped, mut layer) = (blob(&manifest["layers"][0]), Vec::new());
+        let zipped = blob(&manifest["layers"][0]);
+        let mut layer = Vec::new();
         flate2::read::GzDecoder::new(zipped.as_slice()).read_to_end(&mut layer).expect("unzipped");
         (index, manifest, config, layer)
     }

@@ -50,7 +50,8 @@ impl Distribution {
     fn package(&self, line: &str) -> Option<Package> {
         let mut words = line.split_whitespace();
         let [name, version, architecture, source, source_version] = std::array::from_fn(|_| words.next());
-        let (name, version) = (name?, version?);
+        let name = name?;
+        let version = version?;
         let upstream = match source_version? {
             same if same == version => source?.to_owned(),
             other => format!("{}@{other}", source?),
@@ -72,7 +73,8 @@ impl Distribution {
 /// The paths under which a package may list a file. `/lib` and similar directories are now links into `/usr`, and
 /// packages use either path.
 fn names_of(file: &Path) -> [PathBuf; 3] {
-    let (inside, outside) = (Path::new("/usr"), Path::new("/"));
+    let inside = Path::new("/usr");
+    let outside = Path::new("/");
     let without = |prefix: &Path| file.strip_prefix(prefix).unwrap_or(file).to_owned();
     [file.to_owned(), inside.join(without(outside)), outside.join(without(inside))]
 }

@@ -52,7 +52,8 @@ impl Crate {
     fn parse(line: &str) -> Option<Crate> {
         let (package, license) = line.rsplit_once('|')?;
         let mut words = package.split(' ');
-        let (name, version) = (words.next()?, words.next()?.strip_prefix('v')?);
+        let name = words.next()?;
+        let version = words.next()?.strip_prefix('v')?;
         Some(Crate { name: name.to_owned(), version: version.to_owned(), license: license.to_owned() })
     }
 

@@ -101,12 +101,18 @@ pub fn append(path: &Path, text: &str) -> Result<()> {
 
 fn judge(is_success: bool, log: &str) -> TestResult {
     let has = |mark: &str| log.lines().any(|line| line.starts_with(mark));
-    match is_success {
-        true if has(LEFT_OUT) => TestResult::LeftOut,
-        true if has(SKIPPED) => TestResult::Skipped,
-        true => TestResult::Passed,
-        false if log.contains(VIOLATION) || log.contains(PANIC) => TestResult::Broken,
-        false => TestResult::Failed,
+    if is_success {
+        if has(LEFT_OUT) {
+            TestResult::LeftOut
+        } else if has(SKIPPED) {
+            TestResult::Skipped
+        } else {
+            TestResult::Passed
+        }
+    } else if log.contains(VIOLATION) || log.contains(PANIC) {
+        TestResult::Broken
+    } else {
+        TestResult::Failed
     }
 }
 

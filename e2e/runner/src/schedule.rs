@@ -91,11 +91,14 @@ async fn all_of_a_kind(
     environment: &[(String, String)],
     setup: &Setup,
 ) -> Result<Vec<Run>> {
-    let (mut waiting, mut running, mut runs) = (tests.into_iter(), JoinSet::new(), Vec::new());
+    let mut waiting = tests.into_iter();
+    let mut running = JoinSet::new();
+    let mut runs = Vec::new();
     loop {
         // Tests start in their order, the longest first.
         for test in waiting.by_ref().take(at_once - running.len()) {
-            let (environment, logs) = (environment.to_vec(), setup.logs.clone());
+            let environment = environment.to_vec();
+            let logs = setup.logs.clone();
             let time_max = test.kind.time_max(setup.seeds);
             running.spawn(async move {
                 let attempt = attempt::run(&test, &environment, &logs, 1, time_max).await?;
@@ -128,7 +131,8 @@ async fn repeat_failed(runs: &mut [Run], environment: &[(String, String)], setup
 /// Prints failed and slow tests immediately.
 fn show(run: &Run) {
     let Some(Attempt { outcome, took, log }) = run.attempts.last() else { return };
-    let (name, seconds) = (run.test.full_name(), took.as_secs_f64());
+    let name = run.test.full_name();
+    let seconds = took.as_secs_f64();
     match outcome {
         TestResult::LeftOut => {}
         TestResult::Passed if seconds < 5.0 => {}

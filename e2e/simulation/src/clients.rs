@@ -225,11 +225,10 @@ async fn insist<T>(what: &str, command: impl AsyncFn() -> anyhow::Result<T>) -> 
 
 /// Starts all programs of a client process. The first one keeps its id through restarts.
 pub(crate) async fn start(records: Rc<Records>, process: ProcessId) {
-    let builder = match process == CLIENTS[0] {
-        true => Client::builder().client_id([1; 16]),
-        false => {
-            Client::builder().request_timeout(time::ms([1_000, 5_000, 30_000][rand::random_range(0..3)]))
-        }
+    let builder = if process == CLIENTS[0] {
+        Client::builder().client_id([1; 16])
+    } else {
+        Client::builder().request_timeout(time::ms([1_000, 5_000, 30_000][rand::random_range(0..3)]))
     };
     let program = Program::new(records, builder);
     let (workers, pause_max) = if program.setup().load == Load::Busy { (10, 110) } else { (2, 1_400) };

@@ -144,7 +144,9 @@ impl Args {
             anyhow::bail!("seed {} has no fault {number}; its faults are 1 to {planned}", job.seed);
         }
         let report = job.run(detail)?;
-        let (time, operations, faults) = (show(report.simulated), report.operations, report.faults.len());
+        let time = show(report.simulated);
+        let operations = report.operations;
+        let faults = report.faults.len();
         println!("seed {}: {time}, {operations} operations, {faults} faults", job.seed);
         shrink::explain(&job, &report, !self.keep_going && self.trace.is_none())?;
         println!("{:016x}", report.hash);

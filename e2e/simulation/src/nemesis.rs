@@ -87,7 +87,8 @@ impl Nemesis {
     }
 
     fn note_disturbances(&self, cluster: &Cluster) {
-        let (now, mut disturbed) = (time::tick(), cluster.records.disturbed.get());
+        let now = time::tick();
+        let mut disturbed = cluster.records.disturbed.get();
         let disturbs = |(.., kind): &(Ms, usize, Kind)| {
             !matches!(
                 kind,
@@ -128,7 +129,8 @@ impl Nemesis {
     }
 
     fn follow_plan(&mut self, cluster: &mut Cluster, replicas: &Replicas) {
-        let (now, moments) = (time::tick(), trace::with(|trace| std::mem::take(&mut trace.recent)));
+        let now = time::tick();
+        let moments = trace::with(|trace| std::mem::take(&mut trace.recent));
         match now {
             ..FAULTS_FREEZE => {}
             FAULTS_FREEZE => return freeze(cluster, replicas, self.last_struck),
@@ -146,7 +148,9 @@ impl Nemesis {
                 |(moment, on): &&(&str, ProcessId)| fault.awaits == Some(moment) && *on <= NODES_MAX;
             if let Some((_, on)) = moments.iter().find(is_awaited) {
                 let delay = [0, 0, 10, 30, 100, 500][fault.seed as usize % 6];
-                (fault.awaits, fault.begins, *node) = (None, now + delay, Some(*on));
+                fault.awaits = None;
+                fault.begins = now + delay;
+                *node = Some(*on);
             }
         }
         let is_quiet = self.active.is_empty() && cluster.records.admin.borrow().busy == 0;
@@ -164,7 +168,8 @@ impl Nemesis {
                 continue;
             }
             let mut strike = strike::Strike::new(cluster, replicas, &fault, node);
-            let (group, struck) = (strike.group, strike.node);
+            let group = strike.group;
+            let struck = strike.node;
             // Probe only after long faults, because probes keep groups from becoming quiescent.
             if fault.lasts > PROBED_FROM {
                 let node = if rand::random() {

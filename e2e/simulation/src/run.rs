@@ -52,19 +52,22 @@ pub fn run(plan: Plan, detail: Detail, directory: &Path) -> Report {
     time::set_drifts(&plan.setup.drifts);
     trace::event(&plan.setup.to_string());
     Plot::here().limit_sessions(plan.setup.sessions_max);
-    let (tick, records) = (plan.setup.tick, Records::new(plan.setup));
+    let tick = plan.setup.tick;
+    let records = Records::new(plan.setup);
     let mut cluster = Cluster::new(records.clone(), directory.to_owned(), checks::tap);
-    let (mut nemesis, mut checks, has_read) =
-        (Nemesis::new(plan.faults), Checks::default(), Rc::new(Cell::new(false)));
+    let mut nemesis = Nemesis::new(plan.faults);
+    let mut checks = Checks::default();
+    let has_read = Rc::new(Cell::new(false));
     let mut enlargement = None;
     while trace::with(|trace| trace.violation.is_none()) {
         let now = time::tick();
         if now.is_multiple_of(checks::INTERVAL) && records.is_set_up.get() {
             checks.look(&cluster);
             enlargement = enlargement.or_else(|| larger_disk::enlarge_if_needed(&cluster, &checks.replicas));
-            let unsettled = match has_read.get() {
-                true => checks.unsettled(&cluster),
-                false => Some("the last reads, watches or expiries have not ended".to_owned()),
+            let unsettled = if has_read.get() {
+                checks.unsettled(&cluster)
+            } else {
+                Some("the last reads, watches or expiries have not ended".to_owned())
             };
             let Some(why) = unsettled else { break };
             let last_change = records.last_split_at.get().max(records.rebalancing.borrow().end);

@@ -60,7 +60,9 @@ fn key(rng: &mut SmallRng) -> Vec<u8> {
 /// A random batch, which is also applied to the model.
 fn batch(families: &[Family], model: &mut Model, rng: &mut SmallRng) -> Vec<WriteOp> {
     let op = |_| {
-        let (family, from, to) = (families[rng.random_range(0..families.len())], key(rng), key(rng));
+        let family = families[rng.random_range(0..families.len())];
+        let from = key(rng);
+        let to = key(rng);
         match rng.random_range(0..8) {
             0 => {
                 model.retain(|(of, key), _| *of != family as usize || !(&from..&to).contains(&key));
@@ -90,10 +92,13 @@ fn content(engine: &Engine, families: &[Family]) -> Model {
 #[test]
 fn every_way_to_read_sees_what_was_written_when_it_began() {
     for medium in Medium::both() {
-        let (engine, mut model, mut rng) = (medium.open(), Model::new(), SmallRng::seed_from_u64(1));
+        let engine = medium.open();
+        let mut model = Model::new();
+        let mut rng = SmallRng::seed_from_u64(1);
         for _ in 0..200 {
-            let (family, range, wanted) =
-                (Family::ALL[rng.random_range(0..4)], (key(&mut rng), key(&mut rng)), key(&mut rng));
+            let family = Family::ALL[rng.random_range(0..4)];
+            let range = (key(&mut rng), key(&mut rng));
+            let wanted = key(&mut rng);
             let in_range = model
                 .iter()
                 .filter(|((of, key), _)| *of == family as usize && (&range.0..&range.1).contains(&key));
@@ -103,7 +108,8 @@ fn every_way_to_read_sees_what_was_written_when_it_began() {
                 engine.get(family, &wanted).unwrap().as_ref(),
                 model.get(&(family as usize, wanted.clone()))
             );
-            let (scan, mut cursor) = (engine.scan(family, &range.0, &range.1), engine.cursor(family, &range));
+            let scan = engine.scan(family, &range.0, &range.1);
+            let mut cursor = engine.cursor(family, &range);
             let snapshot = engine.snapshot_scan(family, range.0.clone(), range.1.clone()).unwrap();
 
             let sequence = engine.sequence();
@@ -126,10 +132,13 @@ fn every_way_to_read_sees_what_was_written_when_it_began() {
 #[tokio::test]
 async fn a_crash_keeps_the_log_and_a_prefix_of_the_state_that_includes_what_was_settled() {
     for mut medium in Medium::both() {
-        let (mut log, mut state, mut rng, mut losses) =
-            (Model::new(), Model::new(), SmallRng::seed_from_u64(2), 0);
+        let mut log = Model::new();
+        let mut state = Model::new();
+        let mut rng = SmallRng::seed_from_u64(2);
+        let mut losses = 0;
         for _ in 0..10 {
-            let (engine, mut mark) = (medium.open(), Mark::default());
+            let engine = medium.open();
+            let mut mark = Mark::default();
             engine.upgrade_format(3).unwrap();
             let mut survivors = Vec::new();
             for step in 0..20 {
@@ -141,7 +150,8 @@ async fn a_crash_keeps_the_log_and_a_prefix_of_the_state_that_includes_what_was_
                 mark = engine.write_state(batch(&[Family::State], &mut state, &mut rng)).await.unwrap();
                 survivors.push(state.clone());
             }
-            let (sequence, crashed) = (engine.sequence(), medium.after_crash());
+            let sequence = engine.sequence();
+            let crashed = medium.after_crash();
             drop(engine);
             medium = crashed;
             let engine = medium.open();

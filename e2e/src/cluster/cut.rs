@@ -101,7 +101,8 @@ impl Cuts {
     /// # Errors
     /// When one cannot listen.
     pub async fn start(ports: &[Proxied]) -> Result<Cuts> {
-        let (shared, mut proxies) = (Arc::new(Shared::default()), JoinSet::new());
+        let shared = Arc::new(Shared::default());
+        let mut proxies = JoinSet::new();
         for &proxied in ports {
             let listener = TcpListener::bind(("127.0.0.1", proxied.proxy_port)).await;
             let listener = listener.with_context(|| format!("the proxy of n{}", proxied.node))?;
@@ -187,7 +188,8 @@ async fn connect(near: TcpStream, proxied: Proxied, shared: Arc<Shared>) {
     shared.let_pass(back).await;
     let Ok(far) = TcpStream::connect(("127.0.0.1", proxied.node_port)).await else { return };
     let _ = (near.set_nodelay(true), far.set_nodelay(true));
-    let ((near_read, near_write), (far_read, far_write)) = (near.into_split(), far.into_split());
+    let (near_read, near_write) = near.into_split();
+    let (far_read, far_write) = far.into_split();
     tokio::select! {
         () = forward(near_read, far_write, there, &shared) => {}
         () = forward(far_read, near_write, back, &shared) => {}
@@ -264,7 +266,10 @@ mod tests {
     #[test]
     fn a_cut_drops_the_packets_that_meet_all_its_conditions() {
         let answer = Packet { from: 2, to: 1, dialled_by: 1, port: Port::Peer, bytes: 1_400 };
-        let (from, to, dialled_by, port) = (Some(2), Some(1), Some(1), Some(Port::Peer));
+        let from = Some(2);
+        let to = Some(1);
+        let dialled_by = Some(1);
+        let port = Some(Port::Peer);
         let cut = Cut { from, to, dialled_by, port, bytes_min: 1_400 };
         assert!(cut.drops(&answer) && Cut::default().drops(&answer));
         for other in [

@@ -56,7 +56,8 @@ impl Keys {
     /// # Errors
     /// When it cannot be made.
     pub fn files(&self, role: Role, made: SystemTime) -> Result<Files> {
-        let (name, hosts) = (Name::new(role, &self.cluster_id), ["127.0.0.1", "localhost"].map(String::from));
+        let name = Name::new(role, &self.cluster_id);
+        let hosts = ["127.0.0.1", "localhost"].map(String::from);
         Ok(self.authority.issue(&name, &hosts, made, DAY * 5)?.with_ca(&self.trusted))
     }
 

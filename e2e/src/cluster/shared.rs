@@ -87,7 +87,8 @@ impl Cluster {
             // At index 0, like the groups of a cluster that a test starts itself. The leader comes last.
             let leader = u64::from(group) % NODES + 1;
             for node in (1..=NODES).filter(|node| *node != leader).chain([leader]) {
-                let (admin, members) = (cluster.admin(node), Vec::from_iter(1..=NODES));
+                let admin = cluster.admin(node);
+                let members = Vec::from_iter(1..=NODES);
                 let created = admin.bootstrap(&cluster.cluster_id, group, members, "shared", Some(leader));
                 created.await.context("create a group for this test")?;
             }

@@ -47,7 +47,8 @@ impl Below<'_> {
         Call::Mkdir { key: self.key(key), create_parents: true }
     }
     fn cas(&self, key: &str, expect: Option<&str>, new: Option<&str>) -> Call {
-        let (expect, new) = (expect.map(str::to_owned), new.map(Into::into));
+        let expect = expect.map(str::to_owned);
+        let new = new.map(Into::into);
         Call::CompareAndSet { key: self.key(key), expect, expect_index: None, new }
     }
     fn cas_index(&self, key: &str, index: u64, new: Option<&str>) -> Call {

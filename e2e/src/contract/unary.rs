@@ -55,7 +55,8 @@ async fn write(kv: &mut KvClient<Channel>, group_id: u32, call: Call) -> Result<
             .await
         }
         Call::Guarded { key } => {
-            let (key, guard) = (key.into(), Some(guard()));
+            let key = key.into();
+            let guard = Some(guard());
             kv.put(v1::PutRequest { group_id, key, value: "v".into(), guard, ..Default::default() }).await
         }
         Call::Remove { key, recursive } => {
@@ -66,7 +67,9 @@ async fn write(kv: &mut KvClient<Channel>, group_id: u32, call: Call) -> Result<
                 .await
         }
         Call::CompareAndSet { key, expect, expect_index, new } => {
-            let (key, expect, new) = (key.into(), expect.map(Into::into), new.map(Into::into));
+            let key = key.into();
+            let expect = expect.map(Into::into);
+            let new = new.map(Into::into);
             let more = v1::CompareAndSetRequest::default();
             kv.compare_and_set(v1::CompareAndSetRequest { group_id, key, expect, new, expect_index, ..more })
                 .await

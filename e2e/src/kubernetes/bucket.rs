@@ -29,13 +29,13 @@ impl Bucket {
     /// # Errors
     /// When the cluster is not on this machine, or the server is not installed.
     pub fn start(cluster: &Kubernetes) -> Result<Bucket> {
-        let (directory, secret) = (tempfile::tempdir()?, format!("{:032x}", rand::random::<u128>()));
-        let (data, port) = (directory.path().join("data"), free_ports(1)?[0]);
+        let directory = tempfile::tempdir()?;
+        let secret = format!("{:032x}", rand::random::<u128>());
+        let data = directory.path().join("data");
+        let port = free_ports(1)?[0];
         std::fs::create_dir_all(data.join(NAME))?;
-        let (address, log) = (
-            format!("{}:{port}", node_address(1)),
-            File::create(cluster.logs().join(format!("s3-{port}.log")))?,
-        );
+        let address = format!("{}:{port}", node_address(1));
+        let log = File::create(cluster.logs().join(format!("s3-{port}.log")))?;
         let mut command = Command::from(cluster.inside(1, &crate::s3::program()?.display().to_string())?);
         command.args(["server", "--quiet", "--address", &address]).arg(data).env("HOME", directory.path());
         command.envs([("MINIO_UPDATE", "off"), ("MINIO_BROWSER", "off")]);

@@ -49,7 +49,8 @@ pub fn write_all(state: &State, nodes: u32) -> Result<()> {
         issue(state, &authority, &Subject::new(component, &format!("system:{component}")))?;
     }
     for number in 1..=nodes {
-        let (file, name) = (node_name(number), format!("system:node:{}", node_name(number)));
+        let file = node_name(number);
+        let name = format!("system:node:{}", node_name(number));
         let addresses = vec![node_address(number), file.clone()];
         let group = Some("system:nodes");
         issue(state, &authority, &Subject { file: &file, name: &name, group, addresses })?;

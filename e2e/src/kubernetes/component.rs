@@ -103,7 +103,8 @@ fn kubeconfig(name: &str) -> String {
 }
 
 fn etcd() -> Vec<String> {
-    let (client, peer) = ("http://127.0.0.1:2379", "http://127.0.0.1:2380");
+    let client = "http://127.0.0.1:2379";
+    let peer = "http://127.0.0.1:2380";
     vec![
         format!("--data-dir={INSIDE}/etcd"),
         format!("--listen-client-urls={client}"),

@@ -47,7 +47,8 @@ fn resolv_conf() -> String {
 pub const PAUSE_IMAGE: &str = "localhost/dtkv/pause:1";
 
 fn containerd(node: u32, settings: &Settings) -> String {
-    let (home, cni) = (format!("{INSIDE}/n{node}"), settings.cni.display());
+    let home = format!("{INSIDE}/n{node}");
+    let cni = settings.cni.display();
     format!(
         r#"version = 2
 root = "{home}/containerd"

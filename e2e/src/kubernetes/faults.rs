@@ -45,7 +45,8 @@ impl Kubernetes {
     /// # Errors
     /// When it is not running.
     pub fn signal(&self, component: Component, signal: &str) -> Result<()> {
-        let (init, pid) = (self.init_pid()?.to_string(), self.component_pid(component)?);
+        let init = self.init_pid()?.to_string();
+        let pid = self.component_pid(component)?;
         let script = format!("kill -{signal} {pid}");
         run("nsenter", &["-t", &init, "-p", "sh", "-c", &script])
             .with_context(|| format!("{signal} to {component}"))

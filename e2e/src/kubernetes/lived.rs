@@ -41,7 +41,8 @@ impl Managed {
                 .is_some_and(|status| condition::is_true(&status.conditions, condition::READY))
         };
         self.namespace.wait_for(OBJECT, LONG, is_ready).await?;
-        let (pod, keyspace) = (self.any_pod().await?, names::keyspace(self.namespace.name(), OBJECT));
+        let pod = self.any_pod().await?;
+        let keyspace = names::keyspace(self.namespace.name(), OBJECT);
         let puts: String = (0..KEYS).map(|key| format!("put key{key} {key:0>1000}\n")).collect();
         let batch = ["exec", "-i", &pod, "--", "dtkv", "-K", &keyspace, "batch", "--quiet"];
         self.namespace.run("kubectl", &batch, &puts).await?.success()?;

@@ -315,7 +315,8 @@ impl Managed {
     /// # Errors
     /// When the step fails, or no writes are acknowledged after it.
     pub async fn under_writer<T>(&self, what: &str, step: impl AsyncFnOnce() -> Result<T>) -> Result<T> {
-        let (began, from) = (Instant::now(), now_ms());
+        let began = Instant::now();
+        let from = now_ms();
         let value = step().await.with_context(|| what.to_owned())?;
         let took = began.elapsed();
         self.more_writes(5).await.with_context(|| format!("after: {what}"))?;

@@ -54,7 +54,8 @@ pub fn build(nodes: u32) -> Result<()> {
 }
 
 fn build_node(node: u32, nodes: u32) -> Result<()> {
-    let (name, cable) = (namespace(node), cable(node));
+    let name = namespace(node);
+    let cable = cable(node);
     ip(&format!("netns add {name}"))?;
     ip(&format!("link add {cable} type veth peer name eth0 netns {name}"))?;
     ip(&format!("link set {cable} master {BRIDGE} up"))?;

@@ -85,7 +85,8 @@ impl Kubernetes {
     /// When the build directory is unknown.
     pub fn start(name: &str) -> Result<Start> {
         let directory = host::scratch_directory()?;
-        let (state, logs) = (directory.join(name), directory.join(format!("{name}-logs")));
+        let state = directory.join(name);
+        let logs = directory.join(format!("{name}-logs"));
         let zones = ["z1", "z2", "z3"].map(str::to_owned).to_vec();
         Ok(Start { options: Options { nodes: NODES, zones, state, logs } })
     }
@@ -118,8 +119,8 @@ impl Kubernetes {
             tools::find("kubectl").is_some(),
             "kubectl is missing: add it to PATH, or run e2e/kubernetes/install.sh"
         );
-        let (kubeconfig, logs) =
-            (kubeconfig.to_path_buf(), host::scratch_directory()?.join("kubernetes-logs"));
+        let kubeconfig = kubeconfig.to_path_buf();
+        let logs = host::scratch_directory()?.join("kubernetes-logs");
         Ok(Kubernetes {
             kubeconfig,
             logs,
@@ -160,8 +161,10 @@ impl Kubernetes {
     }
 
     fn of_state(state: State, guard: Option<Child>) -> Result<Kubernetes> {
-        let (settings, running) = (state.settings()?, state.running()?);
-        let (kubeconfig, logs) = (state.kubeconfig(), settings.logs.clone());
+        let settings = state.settings()?;
+        let running = state.running()?;
+        let kubeconfig = state.kubeconfig();
+        let logs = settings.logs.clone();
         let local = Some(Local { state, settings, running, guard });
         Ok(Kubernetes {
             kubeconfig,

@@ -33,11 +33,13 @@ pub fn run(directory: &Path) -> Result<()> {
     let listener = forward::unix_listener(&inside.path("api.sock"))?;
     thread::spawn(move || forward::to_tcp(listener, (CONTROL_PLANE, API_PORT)));
     for component in Component::all(settings.nodes) {
-        let (state, settings) = (inside.clone(), settings.clone());
+        let state = inside.clone();
+        let settings = settings.clone();
         thread::spawn(move || keep_running(&state, &settings, component));
     }
     for node in 1..=settings.nodes {
-        let (state, settings) = (inside.clone(), settings.clone());
+        let state = inside.clone();
+        let settings = settings.clone();
         thread::spawn(move || load_pause(&state, &settings, node));
     }
     thread::spawn(open_volumes);

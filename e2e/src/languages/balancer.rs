@@ -159,7 +159,8 @@ impl Connection {
         let mut node = TcpStream::connect(node).await?;
         client.set_nodelay(true)?;
         node.set_nodelay(true)?;
-        let ((from_client, to_client), (from_node, to_node)) = (client.split(), node.split());
+        let (from_client, to_client) = client.split();
+        let (from_node, to_node) = node.split();
         tokio::select! {
             result = self.copy(from_client, to_node, true) => result,
             result = self.copy(from_node, to_client, false) => result,

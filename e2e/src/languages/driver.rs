@@ -91,7 +91,8 @@ impl Driver {
     /// # Errors
     /// When it has not been built.
     pub fn start_with_hosts(language: Language, bundles: &Path, hosts: Option<&str>) -> Result<Driver> {
-        let (mut words, names) = (Vec::new(), TempDir::new()?);
+        let mut words = Vec::new();
+        let names = TempDir::new()?;
         if let Some(hosts) = hosts {
             std::fs::write(names.path().join("hosts"), hosts)?;
             std::fs::write(names.path().join("resolv.conf"), "nameserver 127.0.0.1\n")?;
@@ -186,7 +187,8 @@ impl<'a> Object<'a> {
     pub async fn send(&self, op: &str, mut request: Value) -> Result<Pending<'a>> {
         let driver = self.driver;
         let id = driver.next_id.fetch_add(1, Ordering::Relaxed);
-        (request["id"], request["op"]) = (id.into(), op.into());
+        request["id"] = id.into();
+        request["op"] = op.into();
         if self.id != 0 {
             request["on"] = self.id.into();
         }

@@ -25,7 +25,8 @@ impl Process {
     /// # Errors
     /// When it is missing.
     pub fn start(words: &[String], environment: &[(&str, &str)]) -> Result<Process> {
-        let (stdout, stderr) = (NamedTempFile::new()?, NamedTempFile::new()?);
+        let stdout = NamedTempFile::new()?;
+        let stderr = NamedTempFile::new()?;
         let mut command = Command::new(&words[0]);
         // Variables for proxies and for the runtimes of this machine must not affect the program.
         command.args(&words[1..]).env_clear().envs(environment.iter().copied());

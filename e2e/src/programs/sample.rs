@@ -105,8 +105,8 @@ pub async fn main() -> Result<()> {
                 stall: Duration::from_millis(stall_ms),
                 timeout: Duration::from_millis(timeout_ms),
             };
-            let (mut terminate, mut interrupt) =
-                (signal(SignalKind::terminate())?, signal(SignalKind::interrupt())?);
+            let mut terminate = signal(SignalKind::terminate())?;
+            let mut interrupt = signal(SignalKind::interrupt())?;
             let stop = async move {
                 tokio::select! {
                     _ = terminate.recv() => {}

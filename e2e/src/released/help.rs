@@ -83,7 +83,8 @@ fn take_list(text: &mut &str, title: &str) -> Vec<Entry> {
     let mut entries: Vec<Entry> = Vec::new();
     for line in list.lines() {
         // Names are indented by two spaces, or by six if an option has no short name; descriptions by more.
-        let (is_description, line) = (line.is_empty() || line.starts_with("       "), line.trim());
+        let is_description = line.is_empty() || line.starts_with("       ");
+        let line = line.trim();
         match entries.last_mut() {
             Some(entry) if is_description => {
                 let is_value = line.starts_with("- ") && entry.text.contains("Possible values:");

@@ -67,7 +67,8 @@ impl Caller {
     }
 
     async fn exchange(&mut self, group_id: u32, run: &str) -> Result<()> {
-        let (key, value) = (format!("grpc.{run}").into_bytes(), format!("{run} in g{group_id}"));
+        let key = format!("grpc.{run}").into_bytes();
+        let value = format!("{run} in g{group_id}");
         let put = PutRequest {
             group_id,
             key: key.clone().into(),
@@ -93,7 +94,8 @@ impl Caller {
         group_id: u32,
         call: impl AsyncFn(KvClient<Channel>) -> Result<Response<T>, Status>,
     ) -> Result<T> {
-        let (began, mut is_first) = (Instant::now(), true);
+        let began = Instant::now();
+        let mut is_first = true;
         let mut address = self.plain.answered_by.get(&group_id).unwrap_or(&self.plain.endpoint).clone();
         loop {
             let status = match call(self.stub(&address)?).await {

@@ -13,7 +13,8 @@ const PAUSE: Duration = Duration::from_millis(200);
 /// When the watch ends, or a token or an index decreases.
 pub async fn hold(group: &Group, run: &str) -> Result<()> {
     let directory = super::directory(run);
-    let (lock, key) = (group.lock(format!("{directory}.lock"))?, format!("{directory}.token"));
+    let lock = group.lock(format!("{directory}.lock"))?;
+    let key = format!("{directory}.token");
     let write = async || {
         group.mkdir_with(&directory, MkdirOptions { create_parents: true }).await?;
         let token = match lock.token() {

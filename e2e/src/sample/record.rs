@@ -150,7 +150,8 @@ mod tests {
             acknowledged: counts.iter().copied().collect(),
             ..Record::default()
         };
-        let (then, now) = (of(&[(1, 10)]), of(&[(1, 30), (2, 5), (3, 0)]));
+        let then = of(&[(1, 10)]);
+        let now = of(&[(1, 30), (2, 5), (3, 0)]);
         assert_eq!(now.writes_since(&then, None), 0);
         assert_eq!(now.writes_since(&then, Some(&BTreeSet::from([1, 2]))), 5);
         let started = Line::Started { at_ms: 1, run: "a".to_owned(), groups: vec![7] };

@@ -79,7 +79,8 @@ impl Shared {
         let line = {
             let mut totals = self.totals.lock();
             let slowest = std::mem::take(&mut totals.slowest);
-            let (acknowledged, failures) = (totals.acknowledged.clone(), totals.failures);
+            let acknowledged = totals.acknowledged.clone();
+            let failures = totals.failures;
             Line::Progress { at_ms: now_ms(), acknowledged, slowest_ms: millis(slowest), failures, is_last }
         };
         print(&line)

@@ -65,8 +65,8 @@ async fn it_stays_with_the_cluster_and_keyspace_that_it_shows() -> Result<()> {
 #[tokio::test]
 async fn it_shows_the_history_and_restores_moves_and_copies_what_it_has_previewed() -> Result<()> {
     let cluster = with_config("console-history", "the test names its keyspaces").await?;
-    let (admin, history) =
-        (cluster.client().admin(), HistoryLimits { age_ms: 86_400_000, size_bytes: 1 << 20 });
+    let admin = cluster.client().admin();
+    let history = HistoryLimits { age_ms: 86_400_000, size_bytes: 1 << 20 };
     admin.keyspace_create(&NewKeyspace::new("settings").replicas(1).history(history)).await?;
     admin.keyspace_create(&carts().history(history)).await?;
     let mut script = script("history", "http", &cluster, 1);

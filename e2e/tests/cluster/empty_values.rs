@@ -51,7 +51,10 @@ async fn http_and_grpc_store_them_only_on_request() -> Result<()> {
     for (key, allow_empty, code) in
         [("a", false, Code::InvalidValue), ("missing", true, Code::CasMismatch), ("a", true, Code::Success)]
     {
-        let (group_id, key, expect, new) = (cluster.group(), key.into(), Some("".into()), Some("".into()));
+        let group_id = cluster.group();
+        let key = key.into();
+        let expect = Some("".into());
+        let new = Some("".into());
         let swap = CompareAndSetRequest { group_id, key, expect, new, allow_empty, ..Default::default() };
         let answer = plain_client::kv(&cluster, 1).compare_and_set(swap).await?.into_inner();
         promise!(answer.code() == code, "{answer:?}");
@@ -86,8 +89,8 @@ async fn watches_and_backups_keep_what_the_library_and_the_commands_store() -> R
     cluster.same_digest(cluster.group(), &cluster.node_ids()).await?;
     let wide = client.keyspace(&keyspace).with_timeout(PATIENCE);
     for group in [original.clone(), wide].map(Group::with_empty_values) {
-        let (mut full, mut bare) =
-            (group.watch_events("dir").start(), group.watch_events("dir").keys_only().start());
+        let mut full = group.watch_events("dir").start();
+        let mut bare = group.watch_events("dir").keys_only().start();
         full.begun().await?;
         bare.begun().await?;
         group.put("dir.e", "").await?;

@@ -195,8 +195,8 @@ async fn forwards_or_refers(cluster: &Cluster, node: u64, group_id: u32) -> Resu
 
 /// A put of an empty value happens or definitely does not, and never makes a concurrent call fail.
 async fn stores_empty_values_once_all_can(cluster: &Cluster, group_id: u32) -> Result<()> {
-    let (group, key) =
-        (cluster.client().group(group_id).with_empty_values(), format!("empty{}", rand::random::<u32>()));
+    let group = cluster.client().group(group_id).with_empty_values();
+    let key = format!("empty{}", rand::random::<u32>());
     let (empty, other) = tokio::join!(group.put(&key, ""), group.put("beside", "v"));
     other?;
     if let Err(error) = &empty {

@@ -14,8 +14,10 @@ const PROGRAMS: [(&[&str], &str); 4] = [
 
 /// The commands of a line of shell, each as its words. Quotes are removed, and nothing is expanded.
 fn commands(line: &str) -> Vec<Vec<String>> {
-    let (mut all, mut words) = (Vec::new(), Vec::new());
-    let (mut word, mut quote) = (None::<String>, None);
+    let mut all = Vec::new();
+    let mut words = Vec::new();
+    let mut word = None::<String>;
+    let mut quote = None;
     for c in line.chars() {
         match (c, quote) {
             ('\'' | '"', None) => {
@@ -86,7 +88,8 @@ fn fault(program: &str, arguments: &[String]) -> Result<Option<String>> {
 
 #[test]
 fn commands_are_accepted() -> Result<()> {
-    let (mut checked, mut faults) = (0, Vec::new());
+    let mut checked = 0;
+    let mut faults = Vec::new();
     for page in pages::all()? {
         for (number, line) in shell(&page) {
             for words in commands(&line) {

@@ -33,10 +33,12 @@ pub fn all() -> Result<Vec<Page>> {
 
 /// The files with this extension in a folder of the repository and below it.
 pub fn files(folder: impl AsRef<Path>, extension: &str) -> Result<Vec<PathBuf>> {
-    let (directory, mut found) = (root().join(folder), Vec::new());
+    let directory = root().join(folder);
+    let mut found = Vec::new();
     for entry in fs::read_dir(&directory).with_context(|| format!("read {}", directory.display()))? {
         let entry = entry?;
-        let (path, name) = (entry.path(), entry.file_name().to_string_lossy().into_owned());
+        let path = entry.path();
+        let name = entry.file_name().to_string_lossy().into_owned();
         let is_ours = !name.starts_with('.') && name != "target" && name != "node_modules";
         if is_ours && entry.file_type()?.is_dir() {
             found.extend(files(path, extension)?);

@@ -8,9 +8,12 @@ use std::collections::BTreeSet;
 /// Whether a name is that of a setting, or fits one with a `*` in it.
 fn names_one(name: &str, existing: &BTreeSet<String>) -> bool {
     let (begin, end) = name.split_once('*').unwrap_or((name, ""));
-    existing.iter().any(|setting| match name.contains('*') {
-        true => setting.starts_with(begin) && setting.ends_with(end),
-        false => setting == name,
+    existing.iter().any(|setting| {
+        if name.contains('*') {
+            setting.starts_with(begin) && setting.ends_with(end)
+        } else {
+            setting == name
+        }
     })
 }
 
@@ -18,7 +21,8 @@ fn names_one(name: &str, existing: &BTreeSet<String>) -> bool {
 fn settings_exist() -> Result<()> {
     let existing = settings()?;
     let sections: BTreeSet<&str> = existing.iter().filter_map(|name| Some(name.split_once('.')?.0)).collect();
-    let (mut checked, mut unknown) = (0, Vec::new());
+    let mut checked = 0;
+    let mut unknown = Vec::new();
     for page in pages::all()? {
         for line in page.lines.iter().filter(|line| line.block.is_none()) {
             for code in pages::inline_code(&line.text) {

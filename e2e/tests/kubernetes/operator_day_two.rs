@@ -93,7 +93,8 @@ async fn volumes_grow(managed: &Managed) -> Result<()> {
 /// Runs a pod that uses the cluster's Service with plain gRPC, and returns its report.
 async fn plain_grpc(managed: &Managed, groups: u32) -> Result<Plain> {
     let image = managed.namespace.cluster().image(Kind::Sample).await?;
-    let (service, namespace) = (names::client_service(managed.name()), managed.namespace.name());
+    let service = names::client_service(managed.name());
+    let namespace = managed.namespace.name();
     let endpoint = format!("{service}.{namespace}.svc:{}", names::PORT_CLIENT);
     let pod = format!(
         "apiVersion: v1
@@ -364,7 +365,8 @@ async fn leaderships_and_replicas_go_by_hand(managed: &Managed) -> Result<()> {
     let one =
         groups.as_array().into_iter().flatten().find(is_on_it).context("a group that is not on node 4")?;
     let id = one["group_id"].as_u64().context("a number")?;
-    let (leader, members) = (one["leader"].as_u64().context("a leader")?, numbers(&one["voters"]));
+    let leader = one["leader"].as_u64().context("a leader")?;
+    let members = numbers(&one["voters"]);
     let heir = *members.iter().find(|id| **id != leader).context("another voter")?;
     let number = id.to_string();
     let done = json_of(managed, &["transfer", &number, &format!("store-{heir}")]).await?;
@@ -484,7 +486,8 @@ fn unpack(file: &Path) -> Result<BTreeMap<String, String>> {
 async fn a_bundle_has_everything_but_secrets(managed: &Managed, secrets: &[&str]) -> Result<()> {
     let folder = tempfile::tempdir()?;
     let file = folder.path().join("store.tar.gz");
-    let (path, namespace) = (file.display().to_string(), managed.namespace.name());
+    let path = file.display().to_string();
+    let namespace = managed.namespace.name();
     let made = json_of(managed, &["bundle", &path, "--operator-namespace", namespace]).await?;
     let files = unpack(&file)?;
     ensure!(made["files"] == files.len() && made["left_out"] == json!([]), "{made}");
@@ -518,7 +521,8 @@ async fn a_bundle_has_everything_but_secrets(managed: &Managed, secrets: &[&str]
 #[tokio::test]
 async fn users_manage_a_cluster_with_kubectl_dtkv_and_approved_plans() -> Result<()> {
     let managed = Managed::install(Namespace::create("by-hand").await?, "store", &[]).await?;
-    let (password, value) = ("hunter2-of-the-backup", "a-value-for-nobody-else");
+    let password = "hunter2-of-the-backup";
+    let value = "a-value-for-nobody-else";
     let mut spec = managed.spec(3, 6);
     spec.rebalance.mode = RebalanceMode::Manual;
     spec.rebalance.balance_leaders = false;

@@ -18,7 +18,8 @@ const VALUES: &str = "crds.install=false,replicaCount=1,extraArgs={--grace-limit
 
 async fn create(managed: &Managed) -> Result<()> {
     let mut spec = managed.spec(3, GROUPS);
-    (spec.tls, spec.access) = (Some(Tls::new(TlsMode::Required)), Some(Access::new(AccessMode::Enforce)));
+    spec.tls = Some(Tls::new(TlsMode::Required));
+    spec.access = Some(Access::new(AccessMode::Enforce));
     managed.create(spec).await
 }
 

@@ -32,7 +32,9 @@ async fn objects(managed: &Managed) -> Result<BTreeSet<Option<String>>> {
 
 async fn labels_come_back(managed: &Managed) -> Result<()> {
     let before = objects(managed).await?;
-    let (pod, claim, node) = (managed.pod(2), names::volume(managed.name(), 1), managed.pod(3));
+    let pod = managed.pod(2);
+    let claim = names::volume(managed.name(), 1);
+    let node = managed.pod(3);
     let label = format!("{}-", names::LABEL_CLUSTER);
     let off = async |kind: &'static str, name: &str| {
         managed.namespace.kubectl(&["label", kind, name, &label]).await
@@ -82,7 +84,8 @@ async fn make_anew(managed: &Managed, name: &str) -> Result<Pod> {
     pod.metadata.resource_version = None;
     pod.metadata.creation_timestamp = None;
     let spec = pod.spec.as_mut().context("a specification")?;
-    (spec.node_name, spec.tolerations) = (None, None);
+    spec.node_name = None;
+    spec.tolerations = None;
     api.create(&PostParams::default(), &pod).await?;
     let pod = managed.namespace.wait_ready(name, LONG).await?;
     ensure!(!tolerates_for_ever(&pod), "{:?}", pod.spec);
@@ -109,7 +112,8 @@ async fn permit_changes_of_pods(managed: &Managed, is_permitted: bool) -> Result
 /// label, and a role that does not permit changes of pods.
 async fn earlier_versions_are_put_right(managed: &Managed) -> Result<()> {
     managed.scale_operator(0).await?;
-    let (name, claim) = (managed.pod(1), names::volume(managed.name(), 1));
+    let name = managed.pod(1);
+    let claim = names::volume(managed.name(), 1);
     let old = make_anew(managed, &name).await?;
     let label = format!("{}={}", names::LABEL_INSTANCE, managed.name());
     managed.namespace.kubectl(&["label", "pvc", &claim, &label]).await?;
@@ -163,7 +167,8 @@ async fn ports_of_others_stay(managed: &Managed) -> Result<()> {
     let before: Service = managed.namespace.get(&name).await?;
     // Each reconcile compares the Service before it restores the label.
     for _ in 0..2 {
-        let (pod, label) = (managed.pod(1), format!("{}-", names::LABEL_CLUSTER));
+        let pod = managed.pod(1);
+        let label = format!("{}-", names::LABEL_CLUSTER);
         managed.namespace.kubectl(&["label", "pod", &pod, &label]).await?;
         let is_back = |pod: &Pod| pod.labels().contains_key(names::LABEL_CLUSTER);
         managed.namespace.wait_for(&pod, SECONDS, is_back).await?;

@@ -74,7 +74,8 @@ async fn epoch(managed: &Managed) -> Result<u64> {
 
 /// The response of a node to a change with this operator epoch.
 async fn drain_with(managed: &Managed, node: u64, epoch: u64) -> Result<Result<u32, dtkv_client::Error>> {
-    let (pod, port) = (format!("pod/{}", managed.pod(node)), format!(":{}", names::PORT_CLIENT));
+    let pod = format!("pod/{}", managed.pod(node));
+    let port = format!(":{}", names::PORT_CLIENT);
     let mut forward = Command::new(tools::find("kubectl").context("kubectl is not in PATH")?)
         .args(["--namespace", managed.namespace.name(), "port-forward", &pod, &port])
         .env("KUBECONFIG", managed.namespace.cluster().kubeconfig())

@@ -259,7 +259,8 @@ async fn the_cases_of_the_definitions_are_judged_alike_by_a_real_api_server() ->
     for file in CASES {
         let began = Instant::now();
         let cases = Cases::read(&managed, file).await?;
-        let (wrong, all) = (cases.judge(&managed).await?, cases.cases.len());
+        let wrong = cases.judge(&managed).await?;
+        let all = cases.cases.len();
         ensure!(wrong.is_empty(), "{file}, {} of {all} cases:\n{}", wrong.len(), wrong.join("\n"));
         println!("{file}: {all} cases in {:.1} s", began.elapsed().as_secs_f64());
     }

@@ -52,7 +52,8 @@ async fn a_changed_setting_rolls_through_all_nodes_and_a_bad_one_stops_at_the_fi
 
 /// Writes of the operator's `Lease` per minute.
 async fn renewals_a_minute(managed: &Managed, within: Duration) -> Result<f64> {
-    let (began, mut versions) = (Instant::now(), BTreeSet::new());
+    let began = Instant::now();
+    let mut versions = BTreeSet::new();
     while began.elapsed() < within {
         versions.insert(managed.namespace.get::<Lease>(RELEASE).await?.metadata.resource_version);
         tokio::time::sleep(Duration::from_millis(500)).await;

@@ -72,7 +72,8 @@ spec:
 async fn a_service_writes_by_name_while_the_store_is_killed_and_its_pod_is_recreated() -> Result<()> {
     let namespace = Namespace::create("store").await?;
     let cluster = namespace.cluster();
-    let (node, service) = (cluster.image(Kind::Node).await?, cluster.image(Kind::Sample).await?);
+    let node = cluster.image(Kind::Node).await?;
+    let service = cluster.image(Kind::Sample).await?;
     let store = store(&node, namespace.name());
     namespace.apply(&store).await?;
     namespace.wait_ready("store", LONG).await?;

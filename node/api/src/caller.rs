@@ -83,11 +83,13 @@ impl Caller {
             _ if is_rust => Forwarding::Off,
             _ => Forwarding::Refer,
         };
-        let details = match is_standard.clone().unwrap_or(!is_rust) {
-            true => DetailsFormat::Standard,
-            false => DetailsFormat::FailureAlone,
+        let details = if is_standard.clone().unwrap_or(!is_rust) {
+            DetailsFormat::Standard
+        } else {
+            DetailsFormat::FailureAlone
         };
-        let (now, timeout) = (clock::now(), timeout(headers).map(|timeout| timeout.min(TIMEOUT_MAX)));
+        let now = clock::now();
+        let timeout = timeout(headers).map(|timeout| timeout.min(TIMEOUT_MAX));
         let deadline = timeout.map(|timeout| now + timeout - margin(timeout));
         let cutoff = timeout.map(|timeout| now + timeout - margin(timeout) / 2);
         let stamp = stamp(headers);

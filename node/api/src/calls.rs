@@ -102,12 +102,13 @@ fn is_urgent(call: &ForwardedCall) -> bool {
 pub(crate) fn make_way(answer_bytes: usize) -> impl Future<Output = ()> {
     const LARGE_BYTES_MIN: usize = 16 << 10;
     let mut is_due = answer_bytes >= LARGE_BYTES_MIN;
-    std::future::poll_fn(move |context| match std::mem::take(&mut is_due) {
-        true => {
+    std::future::poll_fn(move |context| {
+        if std::mem::take(&mut is_due) {
             context.waker().wake_by_ref();
             Poll::Pending
+        } else {
+            Poll::Ready(())
         }
-        false => Poll::Ready(()),
     })
 }
 

@@ -104,7 +104,8 @@ pub fn to_status(mut failure: v1::Failure, format: DetailsFormat) -> Status {
         failure.message.replace_range(failure.message.floor_char_boundary(MESSAGE_BYTES_MAX).., "...");
     }
     let outcome = if failure.outcome_unknown { "outcome unknown" } else { "did not happen" };
-    let (code, message) = (code(failure.reason()), format!("{} ({outcome})", failure.message));
+    let code = code(failure.reason());
+    let message = format!("{} ({outcome})", failure.message);
     match format {
         DetailsFormat::Standard => details::standard_status(code, message, &failure),
         DetailsFormat::FailureAlone => Status::with_details(code, message, failure.encode_to_vec().into()),
@@ -170,7 +171,8 @@ mod tests {
     fn the_details_carry_the_whole_failure() {
         let failure = Failure::not_leader(GroupId(7), Some(NodeId(3)));
         let address = |id: NodeId| {
-            let (client_address, peer_address) = ("c:1".to_owned(), "p:2".to_owned());
+            let client_address = "c:1".to_owned();
+            let peer_address = "p:2".to_owned();
             Some(v1::NodeAddress { node_id: id.0, client_address, peer_address })
         };
         let status = to_status(to_v1(failure, address), DetailsFormat::FailureAlone);

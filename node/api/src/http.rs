@@ -112,9 +112,12 @@ impl Service {
         let route = routes::find(&head.method, head.uri.path())?;
         let answer = async { (route.answer)(Exchange::begin(self.clone(), route, head, body).await?).await };
         // Programs treat a 404 as a missing key, so do not return one while a restore may still create the group.
-        answer.await.map_err(|problem| match problem.lacks_group_or_keyspace() {
-            true => self.not_restored_yet().map_or(problem, Into::into),
-            false => problem,
+        answer.await.map_err(|problem| {
+            if problem.lacks_group_or_keyspace() {
+                self.not_restored_yet().map_or(problem, Into::into)
+            } else {
+                problem
+            }
         })
     }
 }

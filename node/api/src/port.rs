@@ -54,18 +54,21 @@ impl Service {
     /// # Errors
     /// Never: a failure to accept concerns only that connection.
     pub async fn serve(self, listener: impl Into<Listener>) -> Result<(), tonic::transport::Error> {
-        let (stop, options) = (&self.0.stop, &self.0.options);
+        let stop = &self.0.stop;
+        let options = &self.0.options;
         let limits = AcceptLimits {
             connections_max: options.connections_max,
             late_max: LATE_MAX,
             handshakes_max: options.handshakes_max,
             handshake_timeout: options.handshake_timeout,
         };
-        let (access, metrics) = (&self.0.access, self.0.metrics.accept.clone());
+        let access = &self.0.access;
+        let metrics = self.0.metrics.accept.clone();
         let memory = self.0.store.memory().clone();
         let port = Port::new(listener, PortKind::Client, access.entrance.clone(), limits, metrics)
             .full_when(move |open| !memory.has_room_for_connections(open.cast_unsigned()));
-        let (mut incoming, routes) = (Box::pin(port.incoming()), self.administration());
+        let mut incoming = Box::pin(port.incoming());
+        let routes = self.administration();
         // Every connection keeps a sender until it ends.
         let (open, mut ended) = mpsc::channel::<()>(1);
         while let Some(Some(connection)) = stop.run_until_cancelled(incoming.next()).await {
@@ -87,28 +90,30 @@ impl Service {
         // A child token avoids contention, because each poll locks the token.
         let stop = self.0.stop.child_token();
         let closing = async {
-            match is_late {
-                true => drop(tokio::time::timeout(LATE_AGE_MAX, stop.cancelled()).await),
-                false => stop.cancelled().await,
+            if is_late {
+                drop(tokio::time::timeout(LATE_AGE_MAX, stop.cancelled()).await)
+            } else {
+                stop.cancelled().await
             }
         };
-        let served = match connection.is_http1 {
-            true => self.serve_http1(connection, closing).boxed(),
-            false => {
-                let account = self.0.ledger.open(connection.connect_info());
-                let gate = Gate { service: self, routes, account, is_late };
-                http2::serve(gate, connection, closing).boxed()
-            }
+        let served = if connection.is_http1 {
+            self.serve_http1(connection, closing).boxed()
+        } else {
+            let account = self.0.ledger.open(connection.connect_info());
+            let gate = Gate { service: self, routes, account, is_late };
+            http2::serve(gate, connection, closing).boxed()
         };
-        match is_late {
+        if is_late {
             // A long-lived stream must not occupy one of the few late connections.
-            true => drop(tokio::time::timeout(LATE_AGE_MAX + LATE_GRACE, served).await),
-            false => served.await,
+            drop(tokio::time::timeout(LATE_AGE_MAX + LATE_GRACE, served).await)
+        } else {
+            served.await
         }
     }
 
     async fn serve_http1(self, connection: Connection, closing: impl Future) {
-        let (account, is_late) = (self.0.ledger.open(connection.connect_info()), connection.is_late());
+        let account = self.0.ledger.open(connection.connect_info());
+        let is_late = connection.is_late();
         let answer = service_fn(|request: hyper::Request<Incoming>| {
             self.clone()
                 .answer_http(request.map(Body::new), account.clone(), is_late)

@@ -265,7 +265,9 @@ impl Quotas {
     }
 
     fn usage(&self, keyspace: &Keyspace, own: &Group) -> Used {
-        let (now, own_bytes, mut all) = (clock::now(), Used::by(own), self.by_name.lock());
+        let now = clock::now();
+        let own_bytes = Used::by(own);
+        let mut all = self.by_name.lock();
         if let Some(usage) = all.get_mut(&keyspace.name) {
             usage.sizes.set(own.id().0, own_bytes);
             let used = usage.of(keyspace);
@@ -300,7 +302,8 @@ impl Quotas {
     /// always counts as in use, so that stale sizes refuse no write.
     pub fn wanted_sizes(&self) -> Sizes {
         self.reservations.trim(|id| self.store.group(id).ok());
-        let (catalog, mut wanted) = (self.store.catalog(), Sizes::default());
+        let catalog = self.store.catalog();
+        let mut wanted = Sizes::default();
         self.by_name.lock().retain(|name, usage| {
             let Some(keyspace) = catalog.named(name).filter(|keyspace| keyspace.quota_bytes > 0) else {
                 let _ = self.refusals.remove_label_values(&[name]);
@@ -325,7 +328,8 @@ impl Quotas {
     }
 
     pub fn record_sizes(&self, sizes: Sizes) {
-        let (catalog, mut all) = (self.store.catalog(), self.by_name.lock());
+        let catalog = self.store.catalog();
+        let mut all = self.by_name.lock();
         for (id, used) in sizes.iter() {
             if let Some(usage) = catalog.of_group(id).and_then(|keyspace| all.get_mut(&keyspace.name)) {
                 usage.sizes.set(id, used);

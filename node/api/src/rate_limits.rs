@@ -175,7 +175,8 @@ impl Service {
     /// `OVERLOADED`, if the call would wait for longer than `wait_max`, or too many bytes are waiting. No tokens are
     /// taken then.
     pub(crate) fn reserve_tokens(&self, ticket: &Ticket, wait_max: Duration) -> Result<Reservation, Failure> {
-        let (group, bytes) = (ticket.group, ticket.cost.bytes);
+        let group = ticket.group;
+        let bytes = ticket.cost.bytes;
         let _holds =
             [self.0.meters.waiting.take(group, bytes + WAITING_BYTES)?, self.hold_waiting(group, bytes)?];
         let now = clock::now();

@@ -119,7 +119,8 @@ impl Service {
         let watch_budgets = WatchBudgets::new(options.watch.watches_max, store.memory().state().limit_bytes);
         let ledger =
             Ledger::new(options.inflight_bytes_max, options.request_bytes_max, store.memory().clone());
-        let (stopping, stop) = (CancellationToken::new(), CancellationToken::new());
+        let stopping = CancellationToken::new();
+        let stop = CancellationToken::new();
         let memory = MemoryShare::take();
         let peers = Arc::new(PeerClient {
             store: store.clone(),

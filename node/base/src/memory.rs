@@ -159,7 +159,8 @@ impl DataAccount {
     /// Sets the size. Measures the memory after much growth, because a replica that catches up can fill the reserve
     /// between two regular measurements.
     pub fn set(&self, bytes: u64) {
-        let (watch, before) = (&self.watch, self.bytes.swap(bytes, Relaxed));
+        let watch = &self.watch;
+        let before = self.bytes.swap(bytes, Relaxed);
         if bytes < before {
             if before - bytes > watch.reserve() / STEP_PART {
                 // Record the peak before it is gone, because it may lie between two measurements.
@@ -311,7 +312,8 @@ impl MemoryWatch {
         if limit == 0 {
             return;
         }
-        let (reserve, was_low) = (capacity::memory_reserve(limit), self.is_low());
+        let reserve = capacity::memory_reserve(limit);
+        let was_low = self.is_low();
         let reusable = peak.reusable(used, data);
         let room = capacity::memory_for_growth(limit, used, reusable);
         let is_low = room <= if was_low { capacity::hysteresis(reserve) } else { 0 };
@@ -345,7 +347,8 @@ impl MemoryWatch {
 
     /// Updates the baseline with a measurement, and returns the headroom above it.
     fn estimate_headroom(&self, used: u64, data: u64, is_low: bool) -> u64 {
-        let (limit, mut last) = (self.limit(), self.baseline.lock());
+        let limit = self.limit();
+        let mut last = self.baseline.lock();
         if is_low {
             *last = None;
             return 0;
@@ -467,9 +470,10 @@ impl MemoryWatch {
         }
         let others = self.entries.fetch_add(bytes, Relaxed);
         let room = EntryRoom(self.clone(), bytes);
-        let fits = match self.is_critical() {
-            true => (others == 0 || others + bytes <= CRITICAL_BYTES) && self.is_turn_of_entries(bytes),
-            false => others == 0 || others + bytes <= self.free() / ENTRIES_PART,
+        let fits = if self.is_critical() {
+            (others == 0 || others + bytes <= CRITICAL_BYTES) && self.is_turn_of_entries(bytes)
+        } else {
+            others == 0 || others + bytes <= self.free() / ENTRIES_PART
         };
         (fits || planted::has(Mistake::EntriesNotCounted)).then_some(room)
     }
@@ -480,7 +484,8 @@ impl MemoryWatch {
 
     /// The rate limiter for entries while the memory is critical. Returns whether these bytes may pass now.
     fn is_turn_of_entries(&self, bytes: u64) -> bool {
-        let (mut next, now) = (self.next_entries_at.lock(), clock::now());
+        let mut next = self.next_entries_at.lock();
+        let now = clock::now();
         let is_due = *next <= now + CRITICAL_PAUSE / 2;
         if is_due {
             *next =
@@ -521,7 +526,8 @@ impl Default for MemoryWatch {
 fn process_bytes() -> Option<u64> {
     let text = std::fs::read_to_string("/proc/self/statm").ok()?;
     let mut pages = text.split_whitespace().skip(1).map(|field| field.parse::<u64>().ok());
-    let (resident, of_files) = (pages.next()??, pages.next()??);
+    let resident = pages.next()??;
+    let of_files = pages.next()??;
     Some(resident.saturating_sub(of_files) * rustix::param::page_size() as u64)
 }
 

@@ -52,13 +52,13 @@ mod tests {
 
     #[test]
     fn the_lowest_quota_counts_in_both_versions_of_control_groups() {
-        let (own, unlimited) =
-            (("proc/self/cgroup", "0::/a/b\n"), ("sys/fs/cgroup/a/b/cpu.max", "max 100000\n"));
+        let own = ("proc/self/cgroup", "0::/a/b\n");
+        let unlimited = ("sys/fs/cgroup/a/b/cpu.max", "max 100000\n");
         assert_eq!(quota_with(&[own, unlimited]), f64::INFINITY);
         assert_eq!(quota_with(&[own, unlimited, ("sys/fs/cgroup/a/cpu.max", "10000 100000\n")]), 0.1);
 
-        let (own, period) =
-            (("proc/self/cgroup", "5:cpu,cpuacct:/a\n"), ("sys/fs/cgroup/cpu/a/cpu.cfs_period_us", "1000\n"));
+        let own = ("proc/self/cgroup", "5:cpu,cpuacct:/a\n");
+        let period = ("sys/fs/cgroup/cpu/a/cpu.cfs_period_us", "1000\n");
         assert_eq!(
             quota_with(&[own, period, ("sys/fs/cgroup/cpu/a/cpu.cfs_quota_us", "-1\n")]),
             f64::INFINITY

@@ -107,13 +107,15 @@ impl Supervisor {
         name: &'static str,
         start: S,
     ) -> impl Future<Output = ()> + use<F, S> {
-        let (supervisor, work) = (self.clone(), catch_panic(start(self.task(name))));
+        let supervisor = self.clone();
+        let work = catch_panic(start(self.task(name)));
         async move { supervisor.fail(name, work.await.err()) }
     }
 
     /// Wraps a task that may return, such as the link to one peer: only its panic stops the node.
     pub fn guard<F: Future>(&self, name: &'static str, work: F) -> impl Future<Output = ()> + use<F> {
-        let (supervisor, work) = (self.clone(), catch_panic(work));
+        let supervisor = self.clone();
+        let work = catch_panic(work);
         async move {
             if let Err(panic) = work.await {
                 supervisor.fail(name, Some(panic));
@@ -123,7 +125,8 @@ impl Supervisor {
 
     /// Like [`Supervisor::run`], for a loop that blocks, on a thread of this name.
     pub fn spawn_thread(&self, name: &'static str, work: impl FnOnce(Task) + Send + 'static) -> Thread {
-        let (supervisor, task) = (self.clone(), self.task(name));
+        let supervisor = self.clone();
+        let task = self.task(name);
         Thread::spawn(name, move || match catch_unwind(AssertUnwindSafe(|| work(task))) {
             Ok(()) => supervisor.fail(name, None),
             Err(panic) => {
@@ -216,7 +219,8 @@ mod tests {
 
     #[tokio::test]
     async fn the_first_panic_is_reported_to_its_own_node_only() {
-        let (own, other) = (Supervisor::default(), Supervisor::default());
+        let own = Supervisor::default();
+        let other = Supervisor::default();
         tokio::spawn(own.run("first", async |_| panic!("a test wants {}", 1)));
         let expected = TaskFailure { task: "first", panic: Some("a test wants 1".into()) };
         assert_eq!(own.failure().await, expected);
@@ -266,8 +270,8 @@ mod tests {
     #[test]
     fn a_success_is_recorded_under_the_name_of_its_task() {
         let supervisor = Supervisor::default();
-        let (task, gauge) =
-            (supervisor.task("sweep"), supervisor.0.last_success.with_label_values(&["sweep"]));
+        let task = supervisor.task("sweep");
+        let gauge = supervisor.0.last_success.with_label_values(&["sweep"]);
         gauge.set(0);
         let before = clock::wall_seconds() as i64;
         task.succeeded();

@@ -62,7 +62,8 @@ impl Run<'_> {
         if index.is_multiple_of(kept) && index >= 2 * kept {
             ops.push(WriteOp::delete_range(Family::Log, log_range(id, index - 2 * kept, index - kept)));
         }
-        let (sender, submitted) = (self.sender.clone(), clock::now());
+        let sender = self.sender.clone();
+        let submitted = clock::now();
         let done = move |result: std::io::Result<()>| {
             result.expect("the disk works");
             let _ = sender.send(Done { group, submitted });
@@ -106,10 +107,13 @@ fn measure(directory: &Path, load: &Load, time: Duration) {
     (0..load.in_flight).for_each(|i| run.submit(i as u32 % load.groups));
     // Warm up until log files are recycled.
     run.run(time);
-    let (cpu, synced, start) = (cpu_seconds(), syncs(&registry), clock::now());
+    let cpu = cpu_seconds();
+    let synced = syncs(&registry);
+    let start = clock::now();
     let mut latencies = run.run(time);
     let seconds = (clock::now() - start).as_secs_f64();
-    let (cpu, synced) = (cpu_seconds() - cpu, syncs(&registry) - synced);
+    let cpu = cpu_seconds() - cpu;
+    let synced = syncs(&registry) - synced;
     latencies.sort();
     let at = |share: f64| latencies[((latencies.len() - 1) as f64 * share) as usize].as_micros();
     println!(

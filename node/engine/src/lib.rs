@@ -172,11 +172,13 @@ impl Engine {
         if format.is_none() {
             format::write(&options.path, format::FIRST).map_err(|e| EngineError::io(&options.path, e))?;
         }
-        let (flusher, durable) = (Arc::new(Flusher::new(rocks.clone())), file.stored().durable);
+        let flusher = Arc::new(Flusher::new(rocks.clone()));
+        let durable = file.stored().durable;
         let commit = Commit::new(&options, rocks.clone(), Some(flusher.clone()), metrics.clone(), durable);
         let mut inner =
             Inner::start(options, format.unwrap_or(format::FIRST), &metrics, rocks.clone(), commit);
-        let (commit, space) = (inner.commit.clone(), inner.space.clone());
+        let commit = inner.commit.clone();
+        let space = inner.space.clone();
         let supervisor = &inner.options.supervisor;
         inner.housekeeping =
             Some(Housekeeping::start(rocks, file, flusher, commit, space, metrics, supervisor));
@@ -622,14 +624,16 @@ impl Inner {
         databases: Arc<dyn Databases>,
         commit: Commit,
     ) -> Inner {
-        let (commit, settler) = (Arc::new(commit), Arc::new(Settler::new(&options, databases.clone())));
+        let commit = Arc::new(commit);
+        let settler = Arc::new(Settler::new(&options, databases.clone()));
         let mut threads = commit::spawn(&commit);
         threads.push(settle::spawn(&settler, &commit, &options.supervisor));
-        let (owing, queue) = (databases.clone(), commit.clone());
+        let owing = databases.clone();
+        let queue = commit.clone();
         let owed = move |log_bytes| {
             let bytes = owing.owed_bytes(log_bytes) + DISK_COPIES * queue.queue_bytes() as u64;
-            let (compaction_bytes, removal_bytes) =
-                (owing.compaction_bytes(log_bytes), owing.removal_bytes());
+            let compaction_bytes = owing.compaction_bytes(log_bytes);
+            let removal_bytes = owing.removal_bytes();
             let (memtable_bytes, table_bytes) = owing.footprint();
             Debt { bytes, compaction_bytes, removal_bytes, memtable_bytes, table_bytes }
         };

@@ -62,7 +62,8 @@ impl EngineOptions {
 
     /// Options from the configuration.
     pub fn of(config: &Config) -> EngineOptions {
-        let (node, engine) = (&config.node, &config.engine);
+        let node = &config.node;
+        let engine = &config.engine;
         EngineOptions {
             path: node.data_dir.clone(),
             durability: node.durability,

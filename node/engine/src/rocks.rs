@@ -75,7 +75,8 @@ impl Rocks {
             }
             DB::open_cf_descriptors(&database, path, families).map_err(|e| open_error(&options.path, e))
         };
-        let (mut log, mut state) = (open(Family::Log)?, open(Family::State)?);
+        let mut log = open(Family::Log)?;
+        let mut state = open(Family::State)?;
         let kept = salvage::run(&mut log, &mut state, options, &cache)
             .map_err(|e| EngineError::io(&options.path, e))?;
         let log_ends = log.cf_handle(Family::Log.name()).and_then(|family| LogEnds::find(&log, family));
@@ -317,7 +318,8 @@ impl Databases for Rocks {
         // memory.
         let recent_bytes = self.state_batch_bytes.load(Ordering::Relaxed);
         let room = STATE_BATCH_ROOM_MAX.min(2 * recent_bytes);
-        let (mut batch, mut change) = (WriteBatch::with_capacity_bytes(room), room::Change::default());
+        let mut batch = WriteBatch::with_capacity_bytes(room);
+        let mut change = room::Change::default();
         for op in ops {
             debug_assert_eq!(op.family(), Family::State);
             add(&mut batch, handle, &op);
@@ -424,7 +426,8 @@ fn layout(
     family: Family,
     cache: &Cache,
 ) -> Result<(PathBuf, Options, Vec<ColumnFamilyDescriptor>), EngineError> {
-    let ([log, state], threads) = (DATABASES, tuning::threads(options)?);
+    let [log, state] = DATABASES;
+    let threads = tuning::threads(options)?;
     let (name, database, families) = match family {
         Family::State => (state, tuning::state_database(options, &threads), &[Family::State][..]),
         _ => (log, tuning::log_database(options, &threads), &Family::LOGGED[..]),

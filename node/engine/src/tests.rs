@@ -99,7 +99,8 @@ fn completions_come_in_order_and_after_the_write() {
     let (sender, receiver) = channel();
     let count = 20_000;
     for index in 0..count {
-        let (sender, reader) = (sender.clone(), engine.clone());
+        let sender = sender.clone();
+        let reader = engine.clone();
         let done: Completion = Box::new(move |result| {
             result.unwrap();
             assert!(index % 100 > 0 || get(&reader, index).is_some());
@@ -516,7 +517,8 @@ fn a_sync_holds_up_only_the_writes_that_wait_for_it() {
 fn a_small_write_is_done_before_the_backlog_of_another_flow_but_a_barrier_is_not() {
     let dir = tempfile::tempdir().unwrap();
     let options = EngineOptions { batch_bytes_max: 10_000, ..options(dir.path()) };
-    let (engine, (sender, receiver)) = (Engine::open(options, metrics()).unwrap(), channel());
+    let engine = Engine::open(options, metrics()).unwrap();
+    let (sender, receiver) = channel();
     let write = |name: &'static str, ops: Vec<WriteOp>| {
         let sender = sender.clone();
         super::Write { ops, done: Some(Box::new(move |_| sender.send(name).unwrap())) }
@@ -536,7 +538,8 @@ fn a_small_write_is_done_before_the_backlog_of_another_flow_but_a_barrier_is_not
 #[test]
 fn before_a_write_stop_large_writes_let_small_ones_pass_but_wait_only_once() {
     let dir = tempfile::tempdir().unwrap();
-    let (engine, (sender, receiver)) = (open(dir.path()), channel());
+    let engine = open(dir.path());
+    let (sender, receiver) = channel();
     let submit = |flow: u32, bytes: usize| {
         let sender = sender.clone();
         let done: Completion = Box::new(move |_| sender.send(flow).unwrap());
@@ -555,7 +558,8 @@ fn before_a_write_stop_large_writes_let_small_ones_pass_but_wait_only_once() {
 
 #[test]
 fn small_writes_wait_for_the_end_of_a_sync() {
-    let (dir, metrics) = (tempfile::tempdir().unwrap(), metrics());
+    let dir = tempfile::tempdir().unwrap();
+    let metrics = metrics();
     let engine = Engine::open(options(dir.path()), metrics.clone()).unwrap();
     let submit = |index| engine.submit(super::Write { ops: vec![put(index, b"small")], done: None });
     engine.hold_syncs(true);
@@ -574,7 +578,8 @@ fn small_writes_wait_for_the_end_of_a_sync() {
 #[test]
 fn slow_syncs_show_in_the_recent_sync_time() {
     let dir = tempfile::tempdir().unwrap();
-    let (engine, slow) = (open(dir.path()), Duration::from_millis(30));
+    let engine = open(dir.path());
+    let slow = Duration::from_millis(30);
     for index in 0..3 {
         assert!(engine.recent_sync_time().is_zero());
         engine.hold_syncs(true);

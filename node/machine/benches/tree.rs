@@ -141,7 +141,8 @@ fn scoped(entries: &[Bytes], ops_per_frame: usize) -> Vec<Bytes> {
         let ops: Vec<Op<'_>> = packed::ops(entry).flatten().collect();
         let mut bytes = Vec::new();
         for frame in ops.chunks(ops_per_frame) {
-            let (client, sequence) = (frames % CLIENTS, frames / CLIENTS + 1);
+            let client = frames % CLIENTS;
+            let sequence = frames / CLIENTS + 1;
             frames += 1;
             let mut client_id = [0; 16];
             client_id[..8].copy_from_slice(&client.wrapping_mul(0x9E37_79B9_7F4A_7C15).to_le_bytes());
@@ -169,11 +170,13 @@ fn bench_scopes(keys: usize) {
     let mut mkdir = Vec::new();
     Op::new(Kind::Mkdir, b"bench0000", &[]).pack(&mut mkdir);
     let mkdir = Bytes::from(mkdir);
-    let (one, whole) = (scoped(&plain, 1), scoped(&plain, OPS_PER_ENTRY));
+    let one = scoped(&plain, 1);
+    let whole = scoped(&plain, OPS_PER_ENTRY);
     let cases = [("no scope", &plain), ("a scope for each entry", &whole), ("a scope for each update", &one)];
     for round in 0..2 {
         for (what, entries) in cases {
-            let (mut machine, mut index) = (Machine::default(), 1);
+            let mut machine = Machine::default();
+            let mut index = 1;
             let mut history = VecDeque::new();
             let mut apply = |ops: &Bytes| {
                 index += 1;

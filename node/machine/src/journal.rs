@@ -158,7 +158,8 @@ impl Journal {
             return;
         }
         if !self.is_on() || age_ms == 0 {
-            (self.head.horizon, self.head.latest) = (Some(at), Some(at));
+            self.head.horizon = Some(at);
+            self.head.latest = Some(at);
             self.head.lapses.clear();
             self.head.periods.clear();
         }
@@ -206,9 +207,10 @@ impl Journal {
         if self.needs_first_period(now.format) {
             periods::begin(&mut self.head, index, now, previous_clock_ms);
         }
-        let time_ms = match self.has_periods() {
-            true => periods::observe(&mut self.head, index, now, self.term),
-            false => now.time_ms.max(self.latest().time_ms),
+        let time_ms = if self.has_periods() {
+            periods::observe(&mut self.head, index, now, self.term)
+        } else {
+            now.time_ms.max(self.latest().time_ms)
         };
         let latest = Point { index, time_ms };
         self.head.latest = Some(latest);
@@ -243,7 +245,8 @@ impl Journal {
         let added = self.head.next_block.saturating_sub(self.first_new_block);
         for _ in 0..TRIMMED_AT_ONCE + added {
             let Some((&number, oldest)) = self.blocks.first_key_value() else { break };
-            let (last, is_outdated) = (oldest.last(), self.is_outdated(oldest, now_ms, self.clock_ms));
+            let last = oldest.last();
+            let is_outdated = self.is_outdated(oldest, now_ms, self.clock_ms);
             if !is_outdated && self.bytes <= self.share_bytes {
                 break;
             }
@@ -297,7 +300,8 @@ impl Journal {
             }
             _ => before,
         };
-        let (at, author) = (self.latest(), std::mem::take(&mut self.author));
+        let at = self.latest();
+        let author = std::mem::take(&mut self.author);
         let change = Change { at, author: &author, key, before, is_removal };
         match &mut self.held {
             Some(held) => held.push(&change),
@@ -337,7 +341,8 @@ impl Journal {
             self.head.next_block += 1;
         }
         let Some(mut open) = self.blocks.last_entry() else { return };
-        let (number, block) = (*open.key(), Arc::make_mut(open.get_mut()));
+        let number = *open.key();
+        let block = Arc::make_mut(open.get_mut());
         let before = block.bytes();
         block.push(change);
         self.bytes += block.bytes() - before;
@@ -357,9 +362,12 @@ impl Journal {
     /// Erases the values of a key in some blocks.
     pub(crate) fn forget(&mut self, Forget { key, recursive, blocks }: &Forget) {
         for number in blocks {
-            self.rewrite(*number, |change| match change.has_value_of(key, *recursive) {
-                true => Some(Change { before: Before::Forgotten, ..change }),
-                false => Some(change),
+            self.rewrite(*number, |change| {
+                if change.has_value_of(key, *recursive) {
+                    Some(Change { before: Before::Forgotten, ..change })
+                } else {
+                    Some(change)
+                }
             });
         }
     }

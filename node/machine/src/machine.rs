@@ -287,11 +287,12 @@ impl Machine {
                 }
                 // Do not cache a refusal for the wrong level: the client retries with the same sequence at the right
                 // one.
-                let displaced =
-                    match self.wrong_level.is_some() && !planted::has(Mistake::WrongShardRemembered) {
-                        true => self.sessions.make_room(),
-                        false => self.sessions.record(moment, &scope, &outcome.results[offset..]),
-                    };
+                let displaced = if self.wrong_level.is_some() && !planted::has(Mistake::WrongShardRemembered)
+                {
+                    self.sessions.make_room()
+                } else {
+                    self.sessions.record(moment, &scope, &outcome.results[offset..])
+                };
                 for (id, session) in displaced {
                     self.displaced.add(id, session, &self.tree);
                 }

@@ -194,7 +194,8 @@ impl Sessions {
         self.forget_idle(at.clock_ms, FORGOTTEN_AT_ONCE);
         self.mark_outgoing(&scope.client_id);
         let generation = self.changes.generation();
-        let (needs_pin, pinned_max) = (self.needs_pin(scope), self.bounds.pinned());
+        let needs_pin = self.needs_pin(scope);
+        let pinned_max = self.bounds.pinned();
         let lacks_pin = |uses: &Uses| needs_pin && uses.pinned() >= pinned_max;
         // Nearly all scopes come from clients that have written recently.
         if self.clients.get(&scope.client_id).is_none_or(|client| client.generation != generation) {

@@ -356,7 +356,8 @@ impl Tree {
 
     /// Stores a new node, and adds it to the key index and to its directory.
     fn link(&mut self, hash: KeyHash, node: Node) -> Slot {
-        let (key, parent) = (Arc::clone(&node.key), node.parent);
+        let key = Arc::clone(&node.key);
+        let parent = node.parent;
         self.nodes += 1;
         self.bytes += node.heap_bytes();
         let slot = self.slab.insert(node);
@@ -378,7 +379,8 @@ impl Tree {
         node.meta = meta;
         node.body = new.body();
         node.ttl = new.ttl;
-        let (key, bytes) = (Arc::clone(&node.key), node.heap_bytes());
+        let key = Arc::clone(&node.key);
+        let bytes = node.heap_bytes();
         self.nodes += 1;
         self.bytes += bytes;
         self.adopt(parent, &key, slot);
@@ -401,11 +403,13 @@ impl Tree {
     fn overwrite(&mut self, at: ApplyContext, slot: Slot, value: &[u8]) {
         self.record_overwrite(slot);
         let node = self.change(slot);
-        let (before, renewal_before) = (node.heap_bytes(), node.renewal_bytes());
+        let before = node.heap_bytes();
+        let renewal_before = node.renewal_bytes();
         node.set_value(value);
         let prev_index = std::mem::replace(&mut node.meta.update_index, at.index);
         node.meta.update_time_ms = at.time_ms;
-        let (parent, after) = (node.parent, node.heap_bytes());
+        let parent = node.parent;
+        let after = node.heap_bytes();
         let node = &self.slab[slot];
         self.events.written(node, !self.is_permanent(node), Some(value), prev_index);
         self.bytes = self.bytes - before + after;
@@ -424,7 +428,8 @@ impl Tree {
     /// Takes a node out of its directory, and returns the directory.
     fn disown(&mut self, slot: Slot) -> Slot {
         let node = &self.slab[slot];
-        let (parent, key) = (node.parent, Arc::clone(&node.key));
+        let parent = node.parent;
+        let key = Arc::clone(&node.key);
         if let Body::Dir(children) = &mut self.slab[parent].body {
             children.remove(&key);
             self.undo.disowned(parent, &key, slot);

@@ -120,7 +120,9 @@ impl Port {
     fn begin(&mut self, stream: Accepted, remote: SocketAddr) {
         let has_room = self.handshakes.len() < self.limits.handshakes_max as usize;
         let Some(permit) = self.permit().filter(|_| has_room) else { return self.refused("limit") };
-        let (entrance, kind, timeout) = (self.entrance.clone(), self.kind, self.limits.handshake_timeout);
+        let entrance = self.entrance.clone();
+        let kind = self.kind;
+        let timeout = self.limits.handshake_timeout;
         self.handshakes.spawn(async move {
             let handshake = entrance.handshake(stream, kind, remote.ip().to_canonical(), permit, timeout);
             tokio::time::timeout(timeout, handshake).await.unwrap_or(Err("timeout"))

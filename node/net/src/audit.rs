@@ -99,7 +99,8 @@ impl Audit {
         if dtkv_host::is_simulated() {
             return audit;
         }
-        let (held, sink) = (audit.held.clone(), Sink::new(config, node, audit.held.lost.clone()));
+        let held = audit.held.clone();
+        let sink = Sink::new(config, node, audit.held.lost.clone());
         supervisor.spawn_thread("audit", move |supervised| held.run(&tasks, sink, &supervised));
         audit
     }
@@ -147,7 +148,8 @@ impl Audit {
 
     /// Adds writes to their summary line, which is written once a minute.
     pub fn summarize(&self, line: Line) {
-        let (same, mut summaries) = (line.same(), self.held.summaries.lock());
+        let same = line.same();
+        let mut summaries = self.held.summaries.lock();
         if let Some(sum) = summaries.get_mut(&same) {
             sum.count += line.count;
             if sum.from != line.from {
@@ -182,7 +184,8 @@ impl Line {
 impl HeldLines {
     fn run(&self, tasks: &Receiver<Task>, mut sink: Sink, supervised: &supervisor::Task) {
         for second in 1_u64.. {
-            let (end, mut flush) = (clock::now() + SECOND, None);
+            let end = clock::now() + SECOND;
+            let mut flush = None;
             while flush.is_none() && clock::now() < end {
                 match tasks.recv_deadline(end) {
                     Ok(Task::Write(time_ms, line)) => sink.write(time_ms, &line),

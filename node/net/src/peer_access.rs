@@ -145,7 +145,8 @@ mod tests {
 
     #[test]
     fn a_peer_counts_as_enforcing_until_it_reports_otherwise_or_is_removed() {
-        let (first, next) = (PeerAccess::default(), PeerAccess::default());
+        let first = PeerAccess::default();
+        let next = PeerAccess::default();
         (1..=2).for_each(|id| first.hear(NodeId(id), Some(&node("enforce", "a").report())));
         next.recall(&first.to_store());
         next.hear(NodeId(1), Some(&node("", "").report()));

@@ -129,7 +129,8 @@ impl Tls {
                 let end = links.iter().map(not_after).min().unwrap_or_default();
                 self.not_after.with_label_values(&[what]).set(end as i64);
             }
-            let (certificate, cas) = (&loaded.path[0].fingerprint, loaded.credentials.authorities().len());
+            let certificate = &loaded.path[0].fingerprint;
+            let cas = loaded.credentials.authorities().len();
             tracing::info!(certificate, cas, "loaded the certificate");
             self.loaded.send_replace(Some(Arc::new(loaded)));
         }
@@ -150,7 +151,8 @@ impl Tls {
 
     /// The status of the loaded files, without the counts of connections.
     pub fn state(&self) -> v1::TlsState {
-        let (mode, problem) = (self.config.mode.name().to_owned(), self.problem().unwrap_or_default());
+        let mode = self.config.mode.name().to_owned();
+        let problem = self.problem().unwrap_or_default();
         let state = v1::TlsState { mode, problem, ..v1::TlsState::default() };
         let Some(loaded) = self.loaded() else { return state };
         let first = loaded.first_to_expire();

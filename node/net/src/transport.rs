@@ -390,7 +390,8 @@ impl Transport {
 
     async fn run_server(&self, listener: Listener) -> Result<(), tonic::transport::Error> {
         let options = &self.0.options;
-        let (entrance, metrics) = (options.entrance.clone(), self.0.metrics.accept.clone());
+        let entrance = options.entrance.clone();
+        let metrics = self.0.metrics.accept.clone();
         let incoming = Port::new(listener, PortKind::Peer, entrance, options.accept, metrics).incoming();
         let incoming = incoming.map_ok(|connection| {
             let caller = Caller { origin: connection.connect_info(), meter: Arc::default(), dialled: None };
@@ -587,7 +588,8 @@ impl Shared {
     /// Checks a peer's hello and stores its new information. `is_dialled` says that it answers a hello of this node.
     async fn meet(self: &Arc<Self>, theirs: &pb::Hello, is_dialled: bool) -> Result<(), Refusal> {
         self.knows_format(theirs)?;
-        let (node, identity) = (NodeId(theirs.node_id), self.identity());
+        let node = NodeId(theirs.node_id);
+        let identity = self.identity();
         // The book has no tombstones from before this node joined, so use those that peers report. For a node in the
         // book, only the book's tombstone counts.
         if theirs.cluster_id == identity.cluster_id

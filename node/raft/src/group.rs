@@ -378,7 +378,8 @@ impl Group {
         read: impl Fn(&Tree, u64) -> T,
     ) -> Result<(T, u64, Option<u64>), Failure> {
         let read = |lag_ms| {
-            let (clock_ms, state) = (self.0.replica.clock_ms(), self.0.replica.state()?);
+            let clock_ms = self.0.replica.clock_ms();
+            let state = self.0.replica.state()?;
             Ok((read(&state.machine.tree, clock_ms), state.applied_index(), lag_ms))
         };
         self.read_with(consistency, deadline, read).await

@@ -204,7 +204,8 @@ impl Store {
         *self.0.catalog.write() = Arc::new(catalog::Catalog::read(records::catalog(&self.0.engine)?));
         let descriptors = futures::stream::iter(records::descriptors(&self.0.engine)?);
         let start = async |descriptor: pb::Descriptor| {
-            let (store, id) = (self.clone(), GroupId(descriptor.group_id));
+            let store = self.clone();
+            let id = GroupId(descriptor.group_id);
             // A task of its own, so that replicas start on all cores.
             let started = tokio::spawn(async move { store.start_group(&descriptor).await.map(drop) });
             if let Err(error) = started.await.map_err(io::Error::other).flatten() {
@@ -302,7 +303,8 @@ impl Store {
         let headroom = self.headroom();
         let identity = self.0.identity.read();
         let groups = self.0.groups.read();
-        let (disk, memory) = (self.0.engine.disk_space(), self.0.options.memory.state());
+        let disk = self.0.engine.disk_space();
+        let memory = self.0.options.memory.state();
         v1::IdentityResponse {
             cluster_id: identity.cluster_id.clone(),
             node_id: identity.node_id.0,

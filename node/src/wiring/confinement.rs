@@ -54,7 +54,8 @@ fn as_caller<T>(message: T) -> tonic::Request<T> {
 }
 
 fn file(rules: &Rules) -> String {
-    let (admin, caller) = (token::hash(ADMIN), token::hash(CALLER));
+    let admin = token::hash(ADMIN);
+    let caller = token::hash(CALLER);
     format!("mode = 'enforce'\ntokens = {{ admin = '{admin}', caller = '{caller}' }}\nallow = [{rules}]")
 }
 
@@ -86,7 +87,8 @@ impl Stage {
     /// Sends a frame of several random operations, and checks which are refused.
     async fn send_frame(&mut self, read: bool) {
         let cases: Vec<Case> = (0..3).map(|_| Case::random(&mut self.random, read)).collect();
-        let (client_id, mut ops) = (owner::bind("token:caller", [1; 16]), Vec::new());
+        let client_id = owner::bind("token:caller", [1; 16]);
+        let mut ops = Vec::new();
         self.sequence += 1;
         if !read && self.random.random() {
             Scope {
@@ -181,16 +183,23 @@ impl Stage {
 }
 
 async fn violations(seed: u64) -> BTreeSet<String> {
-    let (directory, mut config) = (tempfile::tempdir().unwrap(), Config::default());
+    let directory = tempfile::tempdir().unwrap();
+    let mut config = Config::default();
     [config.listen.peer, config.listen.client, config.listen.http] = std::array::from_fn(|_| free_address());
-    (config.node.id, config.node.data_dir) = (Some(1), directory.path().join("data"));
-    (config.node.handover_timeout_ms, config.limits.request_timeout_ms) = (0, 60_000);
-    let (path, rules) = (directory.path().join("access.toml"), Rules::default());
+    config.node.id = Some(1);
+    config.node.data_dir = directory.path().join("data");
+    config.node.handover_timeout_ms = 0;
+    config.limits.request_timeout_ms = 60_000;
+    let path = directory.path().join("access.toml");
+    let rules = Rules::default();
     std::fs::write(&path, file(&rules)).unwrap();
-    (config.access.file, config.access.reload_interval_ms) = (Some(path.clone()), 600_000);
+    config.access.file = Some(path.clone());
+    config.access.reload_interval_ms = 600_000;
     config.access.loopback_overrides_rules = Some(true);
-    let (address, node) = (config.client_address(), Node::build(config).await.unwrap());
-    let (access, stop) = (node.access.clone(), tokio_util::sync::CancellationToken::new());
+    let address = config.client_address();
+    let node = Node::build(config).await.unwrap();
+    let access = node.access.clone();
+    let stop = tokio_util::sync::CancellationToken::new();
     let running = tokio::spawn(node.run(Box::pin(stop.clone().cancelled_owned())));
     let [admin, caller] = [ADMIN, CALLER].map(|token| {
         let credentials =

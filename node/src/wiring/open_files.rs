@@ -56,7 +56,8 @@ impl OpenFiles {
 
     /// A warning if the node accepts fewer clients than configured.
     pub(super) fn notice(&self, config: &Config) -> Option<String> {
-        let (OpenFiles { limit, clients, .. }, wanted) = (self, config.limits.connections_max);
+        let OpenFiles { limit, clients, .. } = self;
+        let wanted = config.limits.connections_max;
         (*clients < wanted).then(|| {
             format!(
                 "this node accepts {clients} client connections instead of {wanted} (limits.connections_max), because \

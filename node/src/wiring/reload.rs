@@ -22,7 +22,8 @@ impl Reloads {
         interval: Duration,
         reload: R,
     ) -> impl Future<Output = ()> + use<R> {
-        let (reloads, counter) = (self.clone(), supervisor.clone());
+        let reloads = self.clone();
+        let counter = supervisor.clone();
         let mut requests = self.0.subscribe();
         supervisor.run(name, move |task| async move {
             // Without a sender, `changed` would return at once.
@@ -46,7 +47,8 @@ mod tests {
 
     #[tokio::test]
     async fn each_request_reloads_at_once_also_after_a_panic() {
-        let (reloads, (reloaded, mut done)) = (Reloads::default(), tokio::sync::mpsc::unbounded_channel());
+        let reloads = Reloads::default();
+        let (reloaded, mut done) = tokio::sync::mpsc::unbounded_channel();
         let reload = move || -> bool {
             reloaded.send(()).unwrap();
             panic!("a test wants it")

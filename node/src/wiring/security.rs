@@ -53,7 +53,8 @@ pub(super) fn spawn_loops(
     loops: &mut JoinSet<()>,
 ) {
     let supervisor = store.supervisor();
-    let (entrance, own_store) = (access.entrance.clone(), store.clone());
+    let entrance = access.entrance.clone();
+    let own_store = store.clone();
     let certificate = move || {
         entrance.tls.reload(&own_store.cluster_id());
         entrance.check_connections(clock::wall_seconds());
@@ -73,7 +74,8 @@ pub(super) fn spawn_loops(
     let interval = Duration::from_millis(config.access.oidc_refresh_interval_ms);
     loops.spawn(supervisor.guard("issuer-keys", access.clone().refresh_keys(interval)));
 
-    let (access, store) = (access.clone(), store.clone());
+    let access = access.clone();
+    let store = store.clone();
     loops.spawn(supervisor.run("peer-access", move |task| follow_peers(access, store, task)));
 }
 
@@ -96,7 +98,8 @@ async fn follow_peers(access: Arc<AccessControl>, store: Store, task: Task) -> I
 }
 
 pub(super) fn notices(config: &Config) -> impl Iterator<Item = String> {
-    let (mode, has_rules) = (config.tls.mode, config.access.file.is_some());
+    let mode = config.tls.mode;
+    let has_rules = config.access.file.is_some();
     let is_plain = config.listen.insecure_plaintext;
     let all = [
         (

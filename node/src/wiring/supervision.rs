@@ -11,16 +11,20 @@ use tokio_util::sync::CancellationToken;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_node_whose_task_panics_hands_over_and_fails() {
-    let (directory, stop) = (tempfile::tempdir().unwrap(), CancellationToken::new());
-    let (mut endpoints, mut nodes) = (Vec::new(), Vec::new());
+    let directory = tempfile::tempdir().unwrap();
+    let stop = CancellationToken::new();
+    let mut endpoints = Vec::new();
+    let mut nodes = Vec::new();
     for id in 1..=3 {
         let mut config = Config::default();
         [config.listen.peer, config.listen.client, config.listen.http] =
             std::array::from_fn(|_| free_address());
-        (config.node.id, config.node.data_dir) = (Some(id), directory.path().join(format!("n{id}")));
+        config.node.id = Some(id);
+        config.node.data_dir = directory.path().join(format!("n{id}"));
         endpoints.push(config.client_address());
         let node = Node::open(3, config).await.unwrap();
-        let (store, registry) = (node.store.clone(), node.registry());
+        let store = node.store.clone();
+        let registry = node.registry();
         nodes.push((store, registry, tokio::spawn(node.run(Box::pin(stop.clone().cancelled_owned())))));
     }
     let client = Client::builder().without_credentials().request_timeout(PATIENCE);

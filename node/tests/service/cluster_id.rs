@@ -27,7 +27,8 @@ fn is_refused<T>(answer: Result<Response<T>, Status>) {
 #[tokio::test(flavor = "multi_thread")]
 async fn every_call_of_a_client_of_another_cluster_is_refused_and_changes_nothing() {
     let node = Running::start().await;
-    let (mut kv, mut admin) = (node.kv().await, node.admin().await);
+    let mut kv = node.kv().await;
+    let mut admin = node.admin().await;
     is_refused(kv.put(of("other", put_request())).await);
     is_refused(kv.pipe(of("other", tokio_stream::once(frame(1, &[put(b"k", b"v")])))).await);
     is_refused(kv.watch(of("other", tokio_stream::once(v1::WatchRequest::default()))).await);
@@ -49,7 +50,8 @@ async fn every_call_of_a_client_of_another_cluster_is_refused_and_changes_nothin
 #[tokio::test(flavor = "multi_thread")]
 async fn a_node_without_a_cluster_can_be_joined_to_one_but_opens_no_stream_for_it() {
     let node = Running::start_empty(|_| {}).await;
-    let (mut kv, mut admin) = (node.kv().await, node.admin().await);
+    let mut kv = node.kv().await;
+    let mut admin = node.admin().await;
     // Otherwise the stream would survive if the node joined yet another cluster.
     is_refused(kv.pipe(of("other", tokio_stream::once(frame(1, &[put(b"k", b"v")])))).await);
     let identity = admin.identity(of("other", v1::IdentityRequest {})).await.expect("an answer");

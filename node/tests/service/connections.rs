@@ -75,12 +75,13 @@ fn is_refused(response: &Response<RecvStream>) -> bool {
 
 /// The responses to many reads at once that are not refused. Their data has not been read.
 async fn burst(calls: &mut SendRequest<Bytes>, count: usize, is_http: bool) -> Vec<Response<RecvStream>> {
-    let (get, mut responses) =
-        (GetRequest { group_id: GROUP, key: "k".into(), ..Default::default() }, vec![]);
+    let get = GetRequest { group_id: GROUP, key: "k".into(), ..Default::default() };
+    let mut responses = vec![];
     for _ in 0..count {
-        responses.push(match is_http {
-            true => begin(calls, "GET", "/v1/groups/1/keys/k").await.0,
-            false => call(calls, "Get", &get).await,
+        responses.push(if is_http {
+            begin(calls, "GET", "/v1/groups/1/keys/k").await.0
+        } else {
+            call(calls, "Get", &get).await
         });
     }
     let responses = join_all(responses).await.into_iter().map(|it| it.expect("the connection stays open"));
@@ -88,7 +89,8 @@ async fn burst(calls: &mut SendRequest<Bytes>, count: usize, is_http: bool) -> V
 }
 
 async fn read(response: Response<RecvStream>) -> usize {
-    let (mut body, mut bytes) = (response.into_body(), 0);
+    let mut body = response.into_body();
+    let mut bytes = 0;
     while let Some(data) = body.data().await {
         let length = data.expect("the connection stays open").len();
         body.flow_control().release_capacity(length).expect("it was received");
@@ -115,7 +117,8 @@ async fn a_burst_of_large_reads_is_answered_or_refused_and_keeps_its_connection(
 
 #[tokio::test(flavor = "multi_thread")]
 async fn small_answers_for_frozen_clients_stay_within_the_limit() {
-    let (node, mut frozen) = (node_with_value(SMALL).await, Vec::new());
+    let node = node_with_value(SMALL).await;
+    let mut frozen = Vec::new();
     for is_http in [false, true, false] {
         let mut calls = connect(&node, 0).await;
         frozen.push((burst(&mut calls, 900, is_http).await, calls));
@@ -130,9 +133,11 @@ async fn small_answers_for_frozen_clients_stay_within_the_limit() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn small_requests_of_frozen_clients_are_refused_beyond_their_share() {
-    let (node, message) = (node_with_value(1).await, framed(&put(SMALL)));
+    let node = node_with_value(1).await;
+    let message = framed(&put(SMALL));
     for (method, path) in [("POST", "/dtkv.v1.Kv/Put"), ("PUT", "/v1/groups/1/keys/other")] {
-        let (mut calls, mut frozen) = (connect(&node, 64 << 10).await, Vec::new());
+        let mut calls = connect(&node, 64 << 10).await;
+        let mut frozen = Vec::new();
         for _ in 0..900 {
             let (response, mut request) = begin(&mut calls, method, path).await;
             // The node may have refused it already.

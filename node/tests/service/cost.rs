@@ -108,7 +108,8 @@ async fn frames_with_reply(node: &Running) -> u64 {
 async fn answers_do_not_pile_up_when_their_value_is_written_just_before() {
     const FRAMES: u64 = 128;
     let node = Running::start_with(|config| config.limits.inflight_bytes_max = ByteSize::mib(8)).await;
-    let (gets, mut txn) = (pack(&[Op::new(Kind::Get, b"k", b""); 3]), Vec::new());
+    let gets = pack(&[Op::new(Kind::Get, b"k", b""); 3]);
+    let mut txn = Vec::new();
     Txn { compares: Vec::new(), then_ops: &gets, else_ops: b"" }.pack(&mut txn);
     // The deep put keeps the group busy, so that the value is not in the tree when the transactions arrive.
     let busy = format!("busy{}", ".k".repeat(1500));
@@ -165,7 +166,8 @@ async fn a_caller_without_the_right_learns_nothing_about_the_cost() {
     let rules = tempfile::NamedTempFile::new().expect("a file");
     let text = "mode = 'enforce'\n[[allow]]\nwho = ['anyone']\nprefix = 'open'\nverbs = ['read', 'write']\n";
     std::fs::write(rules.path(), text).expect("rules");
-    (config.access.file, config.access.loopback_operates) = (Some(rules.path().to_owned()), false);
+    config.access.file = Some(rules.path().to_owned());
+    config.access.loopback_operates = false;
     let node = Running::again(directory, config).await;
     let costly = frame(0, &[with_parents(&deep_key(0)), with_parents(&deep_key(1))]);
     let replies = exchange(&node, vec![costly]).await;

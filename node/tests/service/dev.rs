@@ -134,7 +134,8 @@ async fn a_node_outlives_a_hanging_log_reader_and_its_end() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn sighup_reloads_a_node_and_does_not_end_it() {
-    let (data, port) = (tempfile::tempdir().expect("a directory"), first_port());
+    let data = tempfile::tempdir().expect("a directory");
+    let port = first_port();
     let mut command = Command::new(PROGRAM);
     command.args(["run", "--id", "1", "--data"]).arg(data.path());
     for (option, port) in ["--peer", "--client", "--http"].into_iter().zip(port..) {

@@ -24,7 +24,8 @@ fn remove(key: &'static str) -> v1::RemoveRequest {
 }
 
 fn swap(key: &'static str, new: Option<&'static str>) -> v1::CompareAndSetRequest {
-    let (expect, new) = (Some("v".into()), new.map(Into::into));
+    let expect = Some("v".into());
+    let new = new.map(Into::into);
     v1::CompareAndSetRequest { group_id: GROUP, key: key.into(), expect, new, ..Default::default() }
 }
 

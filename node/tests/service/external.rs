@@ -38,7 +38,8 @@ async fn named(admin: &mut AdminClient<Channel>) -> (Vec<(u64, String)>, String)
 async fn clients_outside_get_external_addresses_or_none_and_the_others_inner_ones() {
     let node = with_external_port().await;
     let own = node.config.client_address();
-    let (mut inside, mut outside) = (node.admin().await, AdminClient::new(outside(&node).await));
+    let mut inside = node.admin().await;
+    let mut outside = AdminClient::new(outside(&node).await);
     let other = NodeAddress { node_id: 2, client_address: "n2:9332".into(), peer_address: "n2:9331".into() };
     let nodes = vec![other.clone()];
     inside.add_nodes(v1::AddNodesRequest { epoch: 0, nodes }).await.expect("it learns the address");

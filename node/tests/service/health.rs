@@ -109,7 +109,8 @@ fn a_node_that_cannot_open_connections_is_named_and_not_ready() {
 async fn a_clone_is_not_ready_and_its_clients_learn_why() {
     const WHY: &str = "n1 reports that two processes";
     let [n1, n2] = pair(|_| {}).await;
-    let (settings, copy) = (n2.config.clone(), new_directory());
+    let settings = n2.config.clone();
+    let copy = new_directory();
     let directory = n2.stop().await;
     let copied = Command::new("cp").arg("-a").arg(directory.join(".")).arg(&copy).status();
     assert!(copied.expect("cp runs").success());

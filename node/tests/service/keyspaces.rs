@@ -54,16 +54,19 @@ impl Place {
     /// Makes one random write and some random reads, and describes their results.
     async fn step(&self, random: &mut StdRng) -> Result<Vec<String>, tonic::Status> {
         let mut key = || {
-            let (top, below) =
-                (TOPS[random.random_range(0..3)], ["", ".x", ".x.y", "-.x"][random.random_range(0..4)]);
+            let top = TOPS[random.random_range(0..3)];
+            let below = ["", ".x", ".x.y", "-.x"][random.random_range(0..4)];
             Bytes::from(format!("{top}.p{}{below}", random.random_range(0..6)))
         };
-        let (keys, key) = (Vec::from_iter((0..8).map(|_| key())), key());
-        let (client_id, value) =
-            (Bytes::from(vec![random.random_range(1..3); 16]), Bytes::from(vec![random.random()]));
+        let keys = Vec::from_iter((0..8).map(|_| key()));
+        let key = key();
+        let client_id = Bytes::from(vec![random.random_range(1..3); 16]);
+        let value = Bytes::from(vec![random.random()]);
         let session = Some(Session { client_id: client_id.clone(), ..Session::default() });
         let items = keys.iter().map(|key| KeyValue { key: key.clone(), value: value.clone() }).collect();
-        let (flag, hour, limit) = (random.random(), 3_600_000, random.random_range(1..20));
+        let flag = random.random();
+        let hour = 3_600_000;
+        let limit = random.random_range(1..20);
         // The group imitates the implicit directories.
         let tops = TOPS.map(Bytes::from).into_iter().filter(|_| self.keyspace.is_none());
         for key in tops.clone() {
@@ -89,8 +92,8 @@ impl Place {
         for key in tops {
             call!(self, remove, RemoveRequest { key })?;
         }
-        let (mut seen, dir) =
-            (vec![format!("{codes:?}")], Bytes::from(["", "a", "a-", "a.p1"][random.random_range(0..4)]));
+        let mut seen = vec![format!("{codes:?}")];
+        let dir = Bytes::from(["", "a", "a-", "a.p1"][random.random_range(0..4)]);
         seen.extend(call!(self, get, GetRequest { key: dir.clone() })?.node.as_ref().map(shown));
         let found = call!(
             self,
@@ -103,17 +106,14 @@ impl Place {
         for is_owned in [false, true] {
             let mut next = Some(Bytes::new());
             while let Some(continuation) = next {
-                let page = match is_owned {
-                    true => call!(
+                let page = if is_owned {
+                    call!(
                         self,
                         list_owned,
                         ListOwnedRequest { client_id: client_id.clone(), limit: 2, continuation }
-                    )?,
-                    false => call!(
-                        self,
-                        list,
-                        ListRequest { key: dir.clone(), recursive: flag, limit, continuation }
-                    )?,
+                    )?
+                } else {
+                    call!(self, list, ListRequest { key: dir.clone(), recursive: flag, limit, continuation })?
                 };
                 let is_empty_top =
                     self.keyspace.is_none() && !dir.contains(&b'.') && page.code() == Code::NotFound;
@@ -145,8 +145,8 @@ async fn random_calls_give_the_same_results_on_1_2_and_8_shards_as_in_a_group() 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn large_answers_of_many_shards_stay_within_the_limits() {
     let node = Running::start().await;
-    let (place, keys) =
-        (Place::new(&node, 8).await, Vec::from_iter((0..20).map(|n| Bytes::from(format!("a.{n}")))));
+    let place = Place::new(&node, 8).await;
+    let keys = Vec::from_iter((0..20).map(|n| Bytes::from(format!("a.{n}"))));
     for key in keys.clone() {
         call!(place, put, PutRequest { key, value: vec![1; 1_000_000].into() }).expect("a put");
     }
@@ -160,8 +160,8 @@ async fn large_answers_of_many_shards_stay_within_the_limits() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_slow_watch_keeps_no_large_response_for_each_shard_and_misses_nothing() {
     let node = Running::start().await;
-    let (place, keys) =
-        (Place::new(&node, 8).await, Vec::from_iter((10..50).map(|n| Bytes::from(format!("a.{n}")))));
+    let place = Place::new(&node, 8).await;
+    let keys = Vec::from_iter((10..50).map(|n| Bytes::from(format!("a.{n}"))));
     let cursor = call!(place, list, ListRequest { key: "a".into() }).expect("a page").watch_cursor;
     for key in keys.clone() {
         call!(place, put, PutRequest { key, value: vec![1; 600_000].into() }).expect("a put");
@@ -270,8 +270,10 @@ async fn each_item_of_a_numbered_batch_across_partitions_happens_once() -> Resul
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn remembered_answers_have_a_limit_that_removes_and_known_clients_pass() -> Result<(), tonic::Status> {
     let node = Running::start().await;
-    let (place, admin) = (Place::new(&node, 2).await, node.client().await.admin().with_shards());
-    let (key, value) = (Bytes::from("a.large"), Bytes::from(vec![1; 200_000]));
+    let place = Place::new(&node, 2).await;
+    let admin = node.client().await.admin().with_shards();
+    let key = Bytes::from("a.large");
+    let value = Bytes::from(vec![1; 200_000]);
     call!(place, put, PutRequest { key: key.clone(), value })?;
     let get = TxnOp { op: Some(txn_op::Op::Get(GetRequest { key, ..Default::default() })) };
     let read = async |client| {
@@ -311,7 +313,8 @@ async fn remembered_answers_have_a_limit_that_removes_and_known_clients_pass() -
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn heartbeats_for_empty_shards_need_no_ration_of_sessions() -> Result<(), tonic::Status> {
     let node = Running::start().await;
-    let (place, admin) = (Place::new(&node, 2).await, node.client().await.admin());
+    let place = Place::new(&node, 2).await;
+    let admin = node.client().await.admin();
     admin.keyspace_set_quota("of-2", 1 << 20).await.expect("a quota");
     // Small answers are never dropped, so they add up on a slow machine too.
     call!(place, put, PutRequest { key: "a.b".into(), value: vec![1; 580].into() })?;
@@ -334,7 +337,8 @@ async fn heartbeats_for_empty_shards_need_no_ration_of_sessions() -> Result<(), 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_watches_of_one_keyspace_leave_room_for_another_and_give_theirs_back() {
     let node = Running::start_with(|config| config.watch.watches_max = 40).await;
-    let (greedy, neighbour) = (Place::new(&node, 2).await, Place::new(&node, 4).await);
+    let greedy = Place::new(&node, 2).await;
+    let neighbour = Place::new(&node, 4).await;
     let watch = async |place: &Place| {
         let request = WatchKeyspaceRequest { keys: vec!["a".into()], ..Default::default() };
         place.kv.clone().watch_keyspace(place.request(request)).await
@@ -351,7 +355,8 @@ async fn the_watches_of_one_keyspace_leave_room_for_another_and_give_theirs_back
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_keyspace_is_found_behind_a_name_that_first_leads_to_an_empty_node() {
-    let (empty, member) = (Running::start_empty(|_| {}).await, Running::start().await);
+    let empty = Running::start_empty(|_| {}).await;
+    let member = Running::start().await;
     Place::new(&member, 1).await;
     let balancer = tokio::net::TcpListener::bind("127.0.0.1:0").await.expect("a port");
     let name = format!("localhost:{}", balancer.local_addr().expect("an address").port());

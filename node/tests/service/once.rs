@@ -70,7 +70,8 @@ async fn a_refusal_names_the_lowest_sequence_that_is_accepted() {
     let write = |session| v1::PutRequest { session, ..put_request("a", "1") };
     let earlier = session(70, false).map(|session| v1::Session { acknowledged_below: 60, ..session });
     assert_eq!(kv.put(write(earlier)).await.expect("an answer").into_inner().lowest_sequence, None);
-    let (group_id, low) = (GROUP, || session(59, false));
+    let group_id = GROUP;
+    let low = || session(59, false);
     let items = vec![v1::KeyValue { key: "b".into(), value: "1".into() }];
     let batch = v1::BatchPutRequest { group_id, items, session: low(), ..Default::default() };
     let lock =
@@ -102,7 +103,8 @@ fn a_late_unlock_does_not_release_the_next_grant_of_a_displaced_client() {
         plot.limit_sessions(Some(1));
         plot.enter();
         let node = Running::start().await;
-        let (mut kv, group_id) = (node.kv().await, GROUP);
+        let mut kv = node.kv().await;
+        let group_id = GROUP;
         let later = session(8, false).map(|session| v1::Session { acknowledged_below: 8, ..session });
         let lock = v1::TryLockRequest {
             group_id,

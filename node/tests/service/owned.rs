@@ -23,7 +23,8 @@ fn session(client: [u8; 16]) -> Option<v1::Session> {
 }
 
 fn put_temp(key: &'static str, ttl_ms: u64) -> v1::PutRequest {
-    let (ttl_ms, session) = (Some(ttl_ms), session(ME));
+    let ttl_ms = Some(ttl_ms);
+    let session = session(ME);
     v1::PutRequest {
         group_id: GROUP,
         key: bytes(key),

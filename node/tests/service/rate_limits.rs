@@ -105,7 +105,8 @@ async fn without_a_limit_a_flood_is_only_measured() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_backlog_that_fits_the_timeout_runs_at_the_limit_without_errors() {
     let (node, _) = start(1, 50, 0).await;
-    let (kv, began) = (node.kv().await, clock::now());
+    let kv = node.kv().await;
+    let began = clock::now();
     for result in join_all((0..150).map(|_| put_bytes(&kv, 1))).await {
         result.expect("a put");
     }
@@ -117,7 +118,8 @@ async fn a_backlog_that_fits_the_timeout_runs_at_the_limit_without_errors() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn frames_that_wait_keep_their_order() {
     let (node, keyspace) = start(1, 100, 0).await;
-    let (group_id, shard_stamp) = (keyspace.group_id(0), keyspace.stamp(0));
+    let group_id = keyspace.group_id(0);
+    let shard_stamp = keyspace.stamp(0);
     // The tenth one is above the burst.
     let of_id = |id| {
         let puts = vec![put(b"k", b"v"); if id == 10 { 150 } else { 10 }];
@@ -152,11 +154,14 @@ async fn in_debt_renewals_pass_and_everything_new_is_refused_as_a_whole() {
     let (node, _) = start(4, 1, 0).await;
     let mut kv = node.kv().await;
     let lock = |client| {
-        let (key, session) = ("lock".into(), session(client));
+        let key = "lock".into();
+        let session = session(client);
         request(v1::TryLockRequest { key, hold_ms: HOUR_MS, session, ..Default::default() }, PATIENCE)
     };
     let register = |key: &'static str| {
-        let (key, value, session) = (key.into(), "up".into(), session(1));
+        let key = key.into();
+        let value = "up".into();
+        let session = session(1);
         request(v1::PutRequest { key, value, ttl_ms: Some(TTL_MS), session, ..Default::default() }, PATIENCE)
     };
     assert_eq!(kv.try_lock(lock(1)).await.expect("a lock").into_inner().code(), Code::Success);
@@ -197,7 +202,8 @@ async fn a_client_that_saturates_its_limit_keeps_its_lock_and_gets_no_more() {
     let (node, _) = start(1, LIMIT, 0).await;
     let store = node.client().await.keyspace(NAME).with_timeout(TIMEOUT);
     let lock = store.lock("lock").expect("a valid key");
-    let (began, written) = (clock::now(), Cell::new(0_u64));
+    let began = clock::now();
+    let written = Cell::new(0_u64);
     lock.try_lock(HOLD, Duration::ZERO).await.expect("an answer").expect("the lock");
     let write = async |caller: u32| {
         while began.elapsed() < HOLD + TIMEOUT {
@@ -246,19 +252,22 @@ async fn callers_without_rights_use_no_tokens_and_do_not_wait() {
     let rules = tempfile::NamedTempFile::new().expect("a file");
     let rule = "who = ['anyone']\nkeyspaces = ['limited']\nprefix = 'k'\nverbs = ['read', 'write']";
     std::fs::write(rules.path(), format!("mode = 'enforce'\n[[allow]]\n{rule}\n")).expect("rules");
-    (config.access.file, config.access.loopback_operates) = (Some(rules.path().to_owned()), false);
+    config.access.file = Some(rules.path().to_owned());
+    config.access.loopback_operates = false;
     let node = Running::again(directory, config).await;
     let list = || async { node.admin().await.list_keyspaces(v1::ListKeyspacesRequest { fresh: true }).await };
     eventually("the catalog", list).await;
 
     let kv = node.kv().await;
-    let (group_id, shard_stamp) = (keyspace.group_id(0), keyspace.stamp(0));
+    let group_id = keyspace.group_id(0);
+    let shard_stamp = keyspace.stamp(0);
     let puts = |id: u64, key: &[u8]| Frame {
         group_id,
         shard_stamp,
         ..frame(id, &[put(key, b"v"); LOW_LIMIT as usize])
     };
-    let (client_id, operations) = (owner::bind("token:other", [1; 16]), LOW_LIMIT as u16);
+    let client_id = owner::bind("token:other", [1; 16]);
+    let operations = LOW_LIMIT as u16;
     let mut as_other = Vec::new();
     Scope { client_id, sequence: 1, acknowledged_below: 0, operations, is_retry: false }.pack(&mut as_other);
     as_other.extend(pack(&[put(b"k", b"v"); LOW_LIMIT as usize]));
@@ -303,7 +312,9 @@ async fn events_are_charged_but_arrive_in_debt() {
         watches.push(kv.watch_keyspace(request(watch, PATIENCE)).await.expect("a watch").into_inner());
     }
     // The put fits the burst. Its events are worth 25 s of the limit.
-    let (key, value, ttl_ms) = ("k".into(), vec![1; 5_000].into(), Some(HOUR_MS));
+    let key = "k".into();
+    let value = vec![1; 5_000].into();
+    let ttl_ms = Some(HOUR_MS);
     let register = v1::PutRequest { key, value, ttl_ms, session: session(1), ..Default::default() };
     kv.put(request(register, PATIENCE)).await.expect("a registration");
     join_all(watches.iter_mut().map(next_event)).await;
@@ -321,13 +332,16 @@ async fn in_debt_a_transaction_and_a_waiter_renew() {
     let (node, _) = start(1, LOW_LIMIT, 0).await;
     let mut kv = node.kv().await;
     let lock = |client| {
-        let (key, session) = ("lock".into(), session(client));
+        let key = "lock".into();
+        let session = session(client);
         let lock = v1::TryLockRequest { group_id: 0, key, hold_ms: HOUR_MS, wait_ms: HOUR_MS, session };
         request(lock, PATIENCE)
     };
     assert_eq!(kv.try_lock(lock(1)).await.expect("a lock").into_inner().code(), Code::Success);
     assert_eq!(kv.try_lock(lock(2)).await.expect("a waiter").into_inner().code(), Code::LockByOther);
-    let (key, value, ttl_ms) = ("mine".into(), "up".into(), Some(HOUR_MS));
+    let key = "mine".into();
+    let value = "up".into();
+    let ttl_ms = Some(HOUR_MS);
     let register = v1::PutRequest { key, value, ttl_ms, session: session(1), ..Default::default() };
     kv.put(request(register, PATIENCE)).await.expect("a registration");
     saturate(&kv).await;

@@ -224,7 +224,8 @@ async fn pages_of_gets_fit_default_clients_and_a_whole_batch_is_never_cut() {
     let mut request = v1::BatchGetRequest { group_id: GROUP, keys, ..Default::default() };
     let whole = kv.batch_get(request.clone()).await.expect("an answer").into_inner();
     assert_eq!((whole.items.len(), whole.remaining), (9, 0));
-    let (mut kv, mut items) = (kv.max_decoding_message_size(3 << 20), Vec::new());
+    let mut kv = kv.max_decoding_message_size(3 << 20);
+    let mut items = Vec::new();
     for remaining in [5, 2, 0] {
         let page = kv.batch_get_page(request.clone()).await.expect("a page").into_inner();
         assert_eq!(page.remaining, remaining);

@@ -162,7 +162,8 @@ async fn the_window_holds_on_the_wire() {
     for n in 0..30 {
         group.put(format!("k{n}"), &value).await.expect("written");
     }
-    let (mut sent, mut keys) = (0u64, Vec::new());
+    let mut sent = 0u64;
+    let mut keys = Vec::new();
     let mut acknowledged = 0;
     while keys.len() < 30 {
         let response = stream.next().await.expect("the stream continues");

@@ -28,7 +28,8 @@ fn keyspaces(nodes: u64, shards: u32) {
     let begin = Instant::now();
     let moves = plan_replicas(&picture, &Between::default(), usize::MAX).moves.len();
     std::hint::black_box(plan_leaders(&picture, usize::MAX));
-    let (time, least) = (begin.elapsed(), fewest(&picture));
+    let time = begin.elapsed();
+    let least = fewest(&picture);
     println!(
         "| {nodes} | 4096 | keyspaces of {shards} shards, with leaders | {time:.1?} | {moves} | {least} |"
     );

@@ -142,7 +142,8 @@ impl<'a> Draft<'a> {
 
     /// Whether there has been no fault for the specified time.
     pub fn is_calm(&self) -> bool {
-        let (facts, cluster) = (self.facts, self.cluster());
+        let facts = self.facts;
+        let cluster = self.cluster();
         let is_rested = self
             .memory
             .last_fault

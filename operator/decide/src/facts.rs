@@ -144,7 +144,8 @@ impl<'a> Facts<'a> {
 
     /// Whether a group without a confirmed leader may well be serving, on nodes that only the operator cannot reach.
     pub fn may_serve_unheard(&self, id: GroupId) -> bool {
-        let (group, nodes) = (&self.groups[&id], &self.cluster.nodes);
+        let group = &self.groups[&id];
+        let nodes = &self.cluster.nodes;
         let replicas = group.group.iter().flat_map(|group| group.replicas.values());
         let mut followed = replicas.filter_map(|replica| nodes.get(&replica.leader?));
         match group.health {

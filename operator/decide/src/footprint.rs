@@ -55,7 +55,8 @@ pub fn footprints(cluster: &Cluster, before: &BTreeMap<NodeId, Footprint>) -> BT
 pub fn too_low(limit: u64, footprints: &BTreeMap<NodeId, Footprint>) -> Option<String> {
     let lowered = footprints.values().filter(|footprint| footprint.limit.is_none_or(|now| limit < now));
     let needed = lowered.filter(|footprint| !footprint.fits_into(limit)).map(Footprint::needed).max()?;
-    let (limit, needed) = (quantity::of_bytes(limit), quantity::of_bytes(needed));
+    let limit = quantity::of_bytes(limit);
+    let needed = quantity::of_bytes(needed);
     Some(format!(
         "the memory limit of {limit} is too low for the data of the nodes: set resources.limits.memory to at least \
          {needed}, and node.memory_bytes too if it is among the settings; or first remove keys or add nodes under the old limit"
@@ -95,7 +96,8 @@ mod tests {
 
     #[test]
     fn a_silent_node_keeps_its_footprint_until_it_is_removed() {
-        let (mut cluster, before) = (Cluster::empty(), node(715, 600, 1_024));
+        let mut cluster = Cluster::empty();
+        let before = node(715, 600, 1_024);
         assert!(footprints(&cluster, &before).is_empty());
         cluster.nodes.insert(1, Node { object: Some(NodeObject::default()), ..Node::default() });
         assert_eq!(footprints(&cluster, &before), before);

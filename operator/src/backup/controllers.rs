@@ -31,7 +31,8 @@ pub async fn run(context: Arc<Context>, namespace: Option<String>, stop: Cancell
     };
     let schedules = control::<DtKvBackupSchedule, _>(&context, namespace, &stop, schedule::reconcile, forget);
     // If one controller ends outside a shutdown, return at once, so that the caller notices.
-    let (mut backups, mut schedules) = (pin!(backups), pin!(schedules));
+    let mut backups = pin!(backups);
+    let mut schedules = pin!(schedules);
     tokio::select! {
         () = &mut backups => if stop.is_cancelled() { schedules.await },
         () = &mut schedules => if stop.is_cancelled() { backups.await },
@@ -71,7 +72,8 @@ async fn control<
         outcome
     };
     let after_failure = |seen: Arc<Named<K>>, failure: &Failure, context: Arc<Context>| {
-        let (name, namespace) = (seen.name_any(), seen.namespace());
+        let name = seen.name_any();
+        let namespace = seen.namespace();
         tracing::warn!(kind = %K::kind(&()), name, namespace, %failure, "the reconcile failed");
         context.metrics.failed(failure.reason());
         Action::requeue(RETRY)

@@ -37,7 +37,8 @@ impl Outcome {
         let status = pod.status.clone().unwrap_or_default();
         let ours = status.container_statuses.into_iter().flatten().find(|it| it.name == CONTAINER);
         let ContainerStatus { state, last_state, restart_count, .. } = ours.unwrap_or_default();
-        let (state, last) = (state.unwrap_or_default(), last_state.unwrap_or_default());
+        let state = state.unwrap_or_default();
+        let last = last_state.unwrap_or_default();
         let terminated = if state.running.is_none() { state.terminated.or(last.terminated) } else { None };
         match terminated {
             Some(end) if matches!(end.exit_code, 0 | WITH_WARNING) => {
@@ -64,8 +65,8 @@ fn why(end: &ContainerStateTerminated) -> String {
     match serde_json::from_str::<Value>(message).unwrap_or_default()["error"].as_str() {
         Some(error) => error.to_owned(),
         None => {
-            let (reason, last) =
-                (end.reason.as_deref().unwrap_or_default(), message.lines().last().unwrap_or_default());
+            let reason = end.reason.as_deref().unwrap_or_default();
+            let last = message.lines().last().unwrap_or_default();
             format!("its process exited with code {} ({reason}): {last}", end.exit_code)
         }
     }

@@ -32,14 +32,14 @@ pub fn name(owner: &impl Resource, part: &str) -> String {
 impl Pods<'_> {
     /// The pod for one attempt of a backup.
     pub fn backup(&self, name: &str, backup: &DtKvBackup) -> Value {
-        let (spec, keep) = (&backup.spec, backup.spec.keep.unwrap_or_default());
+        let spec = &backup.spec;
+        let keep = backup.spec.keep.unwrap_or_default();
         let ids: Vec<String> = spec.groups.iter().map(u32::to_string).collect();
-        let groups = match ids.is_empty() {
+        let groups = if ids.is_empty() {
             // A group whose nodes are all down must fail the backup, not be missing from it.
-            true => {
-                option("expect-groups", self.cluster.status.as_ref().and_then(|status| status.groups_made))
-            }
-            false => option("groups", Some(ids.join(","))),
+            option("expect-groups", self.cluster.status.as_ref().and_then(|status| status.groups_made))
+        } else {
+            option("groups", Some(ids.join(",")))
         };
         let options = [
             groups,
@@ -91,7 +91,8 @@ impl Pods<'_> {
         location: &BackupLocation,
         mut arguments: Vec<String>,
     ) -> Value {
-        let (cluster, spec) = (self.cluster, &self.cluster.spec);
+        let cluster = self.cluster;
+        let spec = &self.cluster.spec;
         arguments.extend(options_of(location));
         let mut metadata = location.pod_metadata.clone().unwrap_or_default();
         metadata.labels.extend(names::backup_labels(&cluster.name_any()));
@@ -200,7 +201,8 @@ fn credentials(cluster: &DtKvCluster, purpose: Purpose) -> (Value, Value) {
         return (own, mount);
     }
     // The operator's Secret has no CAs.
-    let (name, file) = (cluster.name_any(), |key: &str| json!({"key": key, "path": key}));
+    let name = cluster.name_any();
+    let file = |key: &str| json!({"key": key, "path": key});
     let sources = json!([
         {"secret": {"name": names::operator_secret(&name), "items": [file(CERTIFICATE), file(PRIVATE_KEY)]}},
         {"configMap": {"name": names::trust(&name), "items": [file(CA)]}},

@@ -95,7 +95,8 @@ async fn conclude(
         .events
         .publish(&schedule.object_ref(&()), verdict.is_err(), &format!("RestoreTest{result:?}"), &note)
         .await;
-    (status.last_restore_test, status.last_restore_test_at) = (Some(result), Some(Time(now)));
+    status.last_restore_test = Some(result);
+    status.last_restore_test_at = Some(Time(now));
     status.last_restore_test_error = verdict.is_err().then(|| shortened(note));
     if verdict.is_ok() {
         status.restored_at = Some(Time(now));

@@ -31,7 +31,8 @@ pub async fn reconcile(
     if backup.has_ended() {
         return Ok(Action::await_change());
     }
-    let (now, mut status) = (super::now(), backup.status.clone().unwrap_or_default());
+    let now = super::now();
+    let mut status = backup.status.clone().unwrap_or_default();
     let mut useless_pod = None;
     if status.phase.is_none() && copies::is_copy(&backup) {
         progress::end(&mut status, BackupPhase::Failed, copies::NOT_RUN, now);
@@ -59,7 +60,8 @@ pub async fn reconcile(
     }
     let written = write_declared(&api, &backup, &status).await?;
     if written.has_ended() {
-        let (reason, note) = (format!("Backup{:?}", written.phase()), status.message.unwrap_or_default());
+        let reason = format!("Backup{:?}", written.phase());
+        let note = status.message.unwrap_or_default();
         let is_warning = written.phase() == BackupPhase::Failed || super::has_warning(&written);
         context.events.publish(&backup.object_ref(&()), is_warning, &reason, &note).await;
     }

@@ -25,7 +25,8 @@ pub async fn reconcile(
     context: Arc<Context>,
     schedule: DtKvBackupSchedule,
 ) -> Result<Action, Failure> {
-    let (spec, now) = (&schedule.spec, super::now());
+    let spec = &schedule.spec;
+    let now = super::now();
     let cron = Cron::parse(&spec.schedule, spec.time_zone.as_deref());
     let mut status = schedule.status.clone().unwrap_or_default();
     // Update the metrics first, so that alerts fire even if every reconcile fails.
@@ -41,7 +42,8 @@ pub async fn reconcile(
         // If the backup already exists, an earlier operator created it for this very run and then crashed.
         api.create(&backup).await?;
         context.failpoints.pass("after", "ScheduleBackup");
-        (status.active, status.last_scheduled_at) = (backup.metadata.name, Some(Time(now)));
+        status.active = backup.metadata.name;
+        status.last_scheduled_at = Some(Time(now));
     }
     status.observed_generation = schedule.metadata.generation;
     status.next_at = next(&status).map(Time);
@@ -77,6 +79,7 @@ fn measure(
         has_failed_test: schedule.spec.restore_test.is_some()
             && status.last_restore_test == Some(RestoreTestResult::Failed),
     };
-    let (namespace, name) = (schedule.namespace().unwrap_or_default(), schedule.name_any());
+    let namespace = schedule.namespace().unwrap_or_default();
+    let name = schedule.name_any();
     context.metrics.schedules.set(&namespace, &name, &values);
 }

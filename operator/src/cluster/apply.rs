@@ -98,7 +98,8 @@ pub(super) async fn ensure_with<K: Kind + Serialize>(
 ) -> Result<Option<K>, Failure> {
     let Some(live) = live else { return api.apply(wanted).await.map(Some) };
     check_owner(live, objects)?;
-    let (wanted_json, live_json) = (json(wanted), json(live));
+    let wanted_json = json(wanted);
+    let live_json = json(live);
     let has_more = owned::has_more(live.meta(), &wanted_json).unwrap_or(!is_equal);
     if !has_more && is_part_of(&wanted_json, &live_json) {
         return Ok(None);

@@ -203,7 +203,8 @@ impl<'a> Blueprint<'a> {
     }
 
     fn config(&self) -> String {
-        let (spec, mut settings) = (&self.cluster.spec, self.cluster.spec.settings.clone());
+        let spec = &self.cluster.spec;
+        let mut settings = self.cluster.spec.settings.clone();
         // This setting is not part of the revision: it is set from the first pod on, and only until the bootstrap.
         let is_new = self.cluster.status.as_ref().is_none_or(|status| status.bootstrapped_at.is_none());
         if is_new && spec.bootstrap.as_ref().is_some_and(|bootstrap| !bootstrap.backup.copy) {

@@ -288,7 +288,8 @@ impl<'a> Executor<'a> {
     ) -> Result<(), Failure> {
         let object = self.node(node)?;
         let kept = KeptOfNode::of(&object).with(volume, incarnation)?;
-        let (name, version) = (object.name_any(), object.resource_version());
+        let name = object.name_any();
+        let version = object.resource_version();
         let written =
             self.api.apply_status(&name, names::MANAGER_IDENTITY, version.as_deref(), &kept).await?;
         self.nodes.lock().insert(node, written);

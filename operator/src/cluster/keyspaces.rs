@@ -105,13 +105,14 @@ impl Keyspaces {
                 (Truth::False, "DefinitionMissing", advice.to_owned())
             }
             Some(failure) => {
-                let (reason, why) = match failure.is_not_permitted() {
-                    true => (
+                let (reason, why) = if failure.is_not_permitted() {
+                    (
                         "Forbidden",
                         "the operator may not read the objects; set rbac.keyspaceNamespaces of its chart"
                             .to_owned(),
-                    ),
-                    false => ("NotRead", failure.to_string()),
+                    )
+                } else {
+                    ("NotRead", failure.to_string())
                 };
                 (
                     Truth::False,

@@ -73,7 +73,8 @@ pub async fn reconcile(object: Arc<Watched>, context: Arc<Context>) -> Result<Ac
 
 /// When to try again after a failure.
 pub fn after_failure(object: Arc<Watched>, failure: &Failure, context: Arc<Context>) -> Action {
-    let (cluster, namespace) = (object.name_any(), object.namespace().unwrap_or_default());
+    let cluster = object.name_any();
+    let namespace = object.namespace().unwrap_or_default();
     if failure.is_harmless() {
         tracing::info!(cluster, namespace, %failure, "reconciling again soon");
         return Action::requeue(BUSY);
@@ -154,20 +155,19 @@ impl Reconcile<'_> {
         wanted.cluster.status.clone_from(&objects.cluster.status);
         let blueprint = Blueprint::new(&wanted.cluster, &self.context.node_image);
         policy.revision = blueprint.revision();
-        let kept = match policy.paused {
-            true => Ok(()),
-            false => {
-                let machines = &self.context.machines;
-                apply::optional::keep(&self.api, &blueprint, machines, &mut objects, &mut refusals).await;
-                let lower = volume_requests::lower(&self.api, &mut objects, policy.volume_bytes);
-                let _ = refusals.attempt(ApiRequest::LowerRequests, lower).await;
-                let applied = apply::apply(&self.api, &blueprint, &mut objects);
-                let kept = refusals.attempt(ApiRequest::Objects, applied).await;
-                external::keep(&self.api, &self.context.machines, &mut objects, &mut refusals).await;
-                // Save the refusals now, so that they keep their backoff even if the rest of the reconcile fails.
-                self.context.remember(objects.uid(), |remembered| remembered.refusals = refusals.clone());
-                kept
-            }
+        let kept = if policy.paused {
+            Ok(())
+        } else {
+            let machines = &self.context.machines;
+            apply::optional::keep(&self.api, &blueprint, machines, &mut objects, &mut refusals).await;
+            let lower = volume_requests::lower(&self.api, &mut objects, policy.volume_bytes);
+            let _ = refusals.attempt(ApiRequest::LowerRequests, lower).await;
+            let applied = apply::apply(&self.api, &blueprint, &mut objects);
+            let kept = refusals.attempt(ApiRequest::Objects, applied).await;
+            external::keep(&self.api, &self.context.machines, &mut objects, &mut refusals).await;
+            // Save the refusals now, so that they keep their backoff even if the rest of the reconcile fails.
+            self.context.remember(objects.uid(), |remembered| remembered.refusals = refusals.clone());
+            kept
         };
         // New pods may need objects that could not be written.
         policy.upgrade.automatic &= kept.is_ok();
@@ -196,9 +196,10 @@ impl Reconcile<'_> {
     }
 
     async fn act(&self, mut assessment: Assessment) -> Result<Action, Failure> {
-        let outcome = match assessment.observed.policy.paused {
-            true => StepResults::default(),
-            false => self.carry_out(&mut assessment).await,
+        let outcome = if assessment.observed.policy.paused {
+            StepResults::default()
+        } else {
+            self.carry_out(&mut assessment).await
         };
         // Save the state first: the report may fail, and operations that have started must not be forgotten.
         let next = self.remember(&assessment, &outcome);

@@ -43,7 +43,8 @@ pub fn observe(object: &DtKvUnsafeRecovery, cluster_id: &str, replicas: &[GroupS
         message: status.message.unwrap_or_default(),
     };
     let time = |ms| super::convert::time(ms / 1_000).map(|time| time.0.to_string()).unwrap_or_default();
-    let (lost, approved) = (object.spec.lost_nodes.clone(), object.spec.approved_proposal.clone());
+    let lost = object.spec.lost_nodes.clone();
+    let approved = object.spec.approved_proposal.clone();
     Recovery { current: Proposal::new(cluster_id, &lost, replicas, time), lost, approved, status }
 }
 
@@ -89,9 +90,12 @@ pub async fn write(
 fn group(Revival { source, given_up, is_done }: &Revival) -> GroupRevival {
     let mut group = GroupRevival::default();
     // The generation is a string, because it needs 64 unsigned bits and Kubernetes integers are signed.
-    (group.group, group.node, group.generation) =
-        (source.group, source.node, source.end.generation.to_string());
-    (group.last_term, group.last_index) = (source.end.term, source.end.index);
-    (group.given_up, group.revived) = (given_up.clone(), *is_done);
+    group.group = source.group;
+    group.node = source.node;
+    group.generation = source.end.generation.to_string();
+    group.last_term = source.end.term;
+    group.last_index = source.end.index;
+    group.given_up = given_up.clone();
+    group.revived = *is_done;
     group
 }

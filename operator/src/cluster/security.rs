@@ -123,8 +123,8 @@ pub async fn keep(
     } else {
         security.rules = access::without_tls(&keeper).await;
     }
-    let (nodes, credentials) =
-        (keeper.nodes.keys().copied().collect(), security.certificates.operator.take());
+    let nodes = keeper.nodes.keys().copied().collect();
+    let credentials = security.certificates.operator.take();
     context.stores.secure(objects.uid(), &keeper.cluster_id, nodes, credentials);
     let members = migration::members(objects, &keeper.nodes);
     security.has_stage =

@@ -87,7 +87,8 @@ async fn last_valid(api: &Namespaced, live: &DtKvCluster) -> Result<Option<DtKvC
     let text = ours.and_then(|config| config.data?.remove(SPECIFICATION));
     let spec: Option<DtKvClusterSpec> = text.and_then(|text| serde_json::from_str(&text).ok());
     let with = |mut spec: DtKvClusterSpec| {
-        (spec.paused, spec.keyspaces) = (live.spec.paused, live.spec.keyspaces.clone());
+        spec.paused = live.spec.paused;
+        spec.keyspaces = live.spec.keyspaces.clone();
         if live.spec.storage.when_deleted == Retention::Retain {
             spec.storage.when_deleted = Retention::Retain;
         }

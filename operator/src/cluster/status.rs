@@ -102,11 +102,13 @@ pub async fn write_cluster(
     status: &DtKvClusterStatus,
     refusals: &mut Refusals,
 ) -> Result<(), Failure> {
-    let (name, now) = (cluster.name_any(), Instant::now());
+    let name = cluster.name_any();
+    let now = Instant::now();
     let live = || cluster.status.as_ref().map(|status| without(status, &KEPT_OF_CLUSTER));
     loop {
         let answers = refusals.held(&ApiRequest::NewFields, now).unwrap_or_default();
-        let (declared, is_whole) = (without(status, &undeclared(answers)), answers.is_empty());
+        let declared = without(status, &undeclared(answers));
+        let is_whole = answers.is_empty();
         match write::<DtKvCluster>(api, &name, live(), &declared).await {
             Err(failure) if failure.is_refusal() && without_refused(&declared, &failure).is_some() => {
                 tracing::info!(cluster = name, %failure, "the definitions are older than the operator");
@@ -273,7 +275,8 @@ fn common_version(observed: &Cluster) -> Option<String> {
 /// The condition `Valid`. A specification with fewer groups than exist is valid but has no effect, so the message gives
 /// the real number.
 fn valid(observed: &Cluster, spec_error: Option<&str>) -> (Status, &'static str, String) {
-    let (asked, made) = (observed.policy.groups, observed.identity.groups);
+    let asked = observed.policy.groups;
+    let made = observed.identity.groups;
     match spec_error {
         Some(spec_error) => (Status::False, "InvalidSpecification", spec_error.to_owned()),
         None if asked < made => {

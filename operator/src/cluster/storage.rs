@@ -76,9 +76,10 @@ impl Record {
         let is_edit = stored.owner == fresh.owner
             || stored.next.as_ref() == Some(&fresh.class)
             || stored.is_unused(claim) && noted_groups(claim) == 0;
-        match is_edit && !fits {
-            true => Record { owner: fresh.owner, next: Some(fresh.class), ..stored },
-            false => Record { bytes: stored.bytes, replaces: stored.replaces, ..fresh },
+        if is_edit && !fits {
+            Record { owner: fresh.owner, next: Some(fresh.class), ..stored }
+        } else {
+            Record { bytes: stored.bytes, replaces: stored.replaces, ..fresh }
         }
     }
 
@@ -157,7 +158,9 @@ mod tests {
     #[test]
     fn only_an_edit_of_the_class_outdates_a_claim() {
         let named = |uid, class| (uid, Some(class), "standard");
-        let (first, edited, unnamed) = (named("a", "standard"), named("a", "fast"), ("a", None, "standard"));
+        let first = named("a", "standard");
+        let edited = named("a", "fast");
+        let unnamed = ("a", None, "standard");
         assert!(is_replaced(&[first, edited]));
         assert!(is_replaced(&[unnamed, edited]));
         assert!(is_replaced(&[first, ("a", None, "fast")]));

@@ -33,7 +33,8 @@ impl PermissionCheck {
     /// Starts with the assumption that clusters can be read.
     pub fn new(clusters: Api<Watched>, namespace: &str, metrics: &Metrics) -> PermissionCheck {
         metrics.refused_namespace(namespace, false);
-        let (namespace, metrics) = (namespace.to_owned(), metrics.clone());
+        let namespace = namespace.to_owned();
+        let metrics = metrics.clone();
         PermissionCheck { clusters, namespace, metrics, doubts: Notify::new() }
     }
 

@@ -143,7 +143,8 @@ mod tests {
 
     #[test]
     fn a_machine_is_gone_after_40_s_of_answers_that_there_is_none() {
-        let (mut absence, begun) = (Absence::default(), Instant::now());
+        let mut absence = Absence::default();
+        let begun = Instant::now();
         assert_eq!(ask(&mut absence, begun, 0..=39, Some(true)), None);
         assert!(!is_gone(&mut absence));
         assert_eq!(ask(&mut absence, begun, 40..=200, Some(true)), Some(40));
@@ -172,7 +173,8 @@ mod tests {
 
     #[test]
     fn the_search_ends_for_machines_that_came_back_or_are_not_needed() {
-        let (mut absence, begun) = (Absence::default(), Instant::now());
+        let mut absence = Absence::default();
+        let begun = Instant::now();
         ask(&mut absence, begun, 0..=50, Some(true));
         absence.found(&Seen { name: "m".to_owned(), ..Seen::default() });
         assert!(absence.due(begun + Duration::from_secs(60)).is_empty());

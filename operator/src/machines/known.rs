@@ -32,7 +32,8 @@ pub struct Seen {
 
 impl Seen {
     pub fn of(node: Node) -> Seen {
-        let (is_heard, address) = (is_heard(&node), address(&node));
+        let is_heard = is_heard(&node);
+        let address = address(&node);
         let allocatable = amounts(node.status.as_ref().and_then(|status| status.allocatable.as_ref()));
         let spec = node.spec.unwrap_or_default();
         Seen {
@@ -101,7 +102,8 @@ impl Known {
                 for (name, machine) in before {
                     self.leaves(name, machine, now);
                 }
-                (self.is_current, self.are_forbidden) = (true, false);
+                self.is_current = true;
+                self.are_forbidden = false;
             }
             Event::Apply(node) => self.found(Seen::of(node)),
             Event::Delete(node) => {
@@ -150,7 +152,8 @@ impl Known {
     pub fn machine(&mut self, name: &str, topology_key: &str, now: Instant) -> Machine {
         let zone = |machine: &Seen| machine.labels.get(topology_key).cloned();
         if let Some(machine) = self.there.get(name) {
-            let (cordoned, is_heard) = (machine.cordoned, machine.is_heard);
+            let cordoned = machine.cordoned;
+            let is_heard = machine.is_heard;
             return Machine::There { cordoned, is_heard, zone: zone(machine) };
         }
         if !self.is_current {

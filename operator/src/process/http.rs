@@ -111,7 +111,8 @@ mod tests {
 
     #[tokio::test]
     async fn readiness_says_what_is_in_the_way() {
-        let (readiness, stop) = (Readiness::default(), CancellationToken::new());
+        let readiness = Readiness::default();
+        let stop = CancellationToken::new();
         let listener = TcpListener::bind("127.0.0.1:0").await.expect("binds");
         let address = listener.local_addr().expect("bound");
         let served = tokio::spawn(serve(listener, Metrics::default(), readiness.clone(), stop.clone()));

@@ -163,7 +163,8 @@ impl Election {
     async fn write(&mut self, holder: Option<String>) -> Result<(), String> {
         let lease = self.next(holder);
         let begun = Instant::now();
-        let (name, params) = (&self.options.name, PostParams::default());
+        let name = &self.options.name;
+        let params = PostParams::default();
         let written = match &self.seen {
             None => self.timed(self.leases.create(&params, &lease)).await?,
             Some(_) => self.timed(self.leases.replace(name, &params, &lease)).await?,

@@ -51,7 +51,8 @@ async fn stand_by(options: Options) -> Result<()> {
     // Deadlines here are shorter than the client's own retries.
     config.default_retry = false;
     let client = Client::try_from(config).context("cannot create a client for the API server")?;
-    let (metrics, readiness) = (Metrics::default(), Readiness::default());
+    let metrics = Metrics::default();
+    let readiness = Readiness::default();
     let listener = TcpListener::bind(options.http)
         .await
         .with_context(|| format!("cannot listen on --http {}", options.http))?;
@@ -86,7 +87,8 @@ async fn lead(
 ) -> Result<()> {
     let step_down = CancellationToken::new();
     let namespaces = options.namespaces.clone();
-    let (concurrency, user_ids) = (options.concurrency, options.user_ids);
+    let concurrency = options.concurrency;
+    let user_ids = options.user_ids;
     let context = Arc::new(Context {
         stores: Stores::new(metrics.clone()),
         events: Events::new(client.clone(), &options.identity, metrics.clone()),

@@ -35,9 +35,10 @@ pub struct Signer<'a> {
 pub fn is_due(leaf: &Leaf, names: &BTreeSet<String>, signer: &Signer<'_>, now: Seconds) -> bool {
     let margin = if signer.is_established { RENEW_BEFORE } else { URGENT };
     let is_old = leaf.expires < now + margin && leaf.expires < signer.expires;
-    match signer.is_established {
-        true => is_old || leaf.names != *names || leaf.issuer != signer.fingerprint,
-        false => is_old || !leaf.names.is_superset(names),
+    if signer.is_established {
+        is_old || leaf.names != *names || leaf.issuer != signer.fingerprint
+    } else {
+        is_old || !leaf.names.is_superset(names)
     }
 }
 

@@ -53,7 +53,8 @@ mod tests {
 
     #[test]
     fn requests_slow_down_and_hurry_again_before_the_end() {
-        let (mut record, mut times) = (None, Vec::new());
+        let mut record = None;
+        let mut times = Vec::new();
         for now in 0..DAY {
             if let Some(next) = next_request(record, Some(DAY), now) {
                 record = Some(next);

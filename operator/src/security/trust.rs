@@ -75,7 +75,8 @@ mod tests {
     const OVERLAP: Seconds = 3;
 
     fn step(trusted: &Phases, wanted: &str, signer: &str, nodes: &[Option<Loaded>], now: Seconds) -> Phases {
-        let (wanted, in_secrets) = (&[wanted.to_owned()].into(), &[signer.to_owned()].into());
+        let wanted = &[wanted.to_owned()].into();
+        let in_secrets = &[signer.to_owned()].into();
         advance(trusted, &Situation { wanted, in_secrets, nodes, now, overlap: OVERLAP })
     }
 
@@ -89,7 +90,8 @@ mod tests {
 
     #[test]
     fn clients_get_the_overlap_before_the_new_ca_signs_and_before_the_old_one_goes() {
-        let (mut trusted, mut signer) = (step(&Phases::new(), "old", "", &[None], 0), "old");
+        let mut trusted = step(&Phases::new(), "old", "", &[None], 0);
+        let mut signer = "old";
         assert_eq!(trusted["old"], Phase::Signing, "the first CA waits for nobody");
         let mut history = Vec::new();
         for now in 0..8 {
@@ -103,7 +105,8 @@ mod tests {
     #[test]
     fn a_second_ca_is_announced_although_the_first_is_still_wanted() {
         let trusted = Phases::from([("old".to_owned(), Phase::Signing)]);
-        let (wanted, in_secrets) = (&["old", "new"].map(str::to_owned).into(), &BTreeSet::new());
+        let wanted = &["old", "new"].map(str::to_owned).into();
+        let in_secrets = &BTreeSet::new();
         let next = advance(&trusted, &Situation { wanted, in_secrets, nodes: &[], now: 7, overlap: OVERLAP });
         assert_eq!((next["old"], next["new"]), (Phase::Signing, Phase::Announced(7)));
     }

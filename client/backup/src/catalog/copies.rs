@@ -77,7 +77,8 @@ pub(crate) fn last_copies<'a>(backups: &[&'a Listed]) -> Vec<LastCopy<'a>> {
         let known = ends.entry((life, *group, generation.clone())).or_insert(*until);
         *known = (*known).max(*until);
     }
-    let (mut highest, mut copies) = (BTreeMap::new(), Vec::new());
+    let mut highest = BTreeMap::new();
+    let mut copies = Vec::new();
     for &backup in backups.iter().rev() {
         let Manifest { life, began_at, .. } = &backup.manifest;
         for &state in &backup.states {

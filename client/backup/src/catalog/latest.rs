@@ -71,7 +71,8 @@ impl Catalog {
             Some(whole) => format!(", or the newest whole one, {}", whole.location),
             None => " to use it all the same".to_owned(),
         };
-        let (url, names) = (&newest.location, newest.manifest.missing_names());
+        let url = &newest.location;
+        let names = newest.manifest.missing_names();
         Err(Error::Refused(format!("the newest backup, {url}, lacks {names}; name it{other}")))
     }
 
@@ -80,9 +81,10 @@ impl Catalog {
         let id = &newest.manifest.cluster_id;
         let own = Vec::from_iter(self.backups.iter().filter(|backup| backup.manifest.cluster_id == *id));
         let indexes = indexes(&newest.states);
-        let is_continued = |copy: &LastCopy<'_>| match newest.manifest.notes_life() {
-            true => copy.backup.manifest.life == newest.manifest.life,
-            false => {
+        let is_continued = |copy: &LastCopy<'_>| {
+            if newest.manifest.notes_life() {
+                copy.backup.manifest.life == newest.manifest.life
+            } else {
                 copy.backup.manifest.life.is_empty()
                     || indexes.get(&copy.state.key()) >= Some(&copy.state.index)
             }

@@ -39,7 +39,8 @@ pub struct Removal {
 impl Catalog {
     /// Applies the retention policy to each cluster separately. Unreadable backups are kept.
     pub async fn plan(&self, keep: Keep, now: Timestamp) -> Plan {
-        let (mut clusters, mut plan) = (BTreeMap::<_, Vec<&Listed>>::new(), Plan::default());
+        let mut clusters = BTreeMap::<_, Vec<&Listed>>::new();
+        let mut plan = Plan::default();
         for backup in &self.backups {
             let cluster = (backup.location.parent().to_string(), &backup.manifest.cluster_id);
             clusters.entry(cluster).or_default().push(backup);
@@ -68,7 +69,9 @@ impl Catalog {
 /// The backups of one cluster that the retention policy does not keep, oldest first. Only whole backups displace whole
 /// ones, and a backup of selected groups and keyspaces displaces only backups of the same selection.
 fn displaced<'a>(backups: &[&'a Listed], keep: Keep, now: Timestamp) -> Vec<&'a Listed> {
-    let (mut whole, mut of_cluster, mut of_parts) = (0, 0, BTreeMap::<_, u32>::new());
+    let mut whole = 0;
+    let mut of_cluster = 0;
+    let mut of_parts = BTreeMap::<_, u32>::new();
     let mut displaced = Vec::new();
     // Skip backups dated in the future: one taken with a wrong clock must not displace the backups taken after it.
     for &backup in backups.iter().rev().filter(|backup| backup.manifest.began_at <= now) {

@@ -60,15 +60,17 @@ pub(crate) fn compare(new: &mut Manifest, earlier: &[&Listed], facts: &Facts) {
     let own = whole().find(|it| it.life == new.life);
     let since = own.or(whole().next()).map(|it| it.began_at);
     for copy in lost {
-        let (name, Listed { location, manifest, .. }) = (copy.name(), copy.backup);
+        let name = copy.name();
+        let Listed { location, manifest, .. } = copy.backup;
         let is_own = is_own(&copy);
         let counts = Some(manifest.began_at) >= since && (is_own || own.is_none());
         if counts && new.missing.iter().all(|missing| missing.name != name) {
-            let why = match is_own {
-                true => format!("the cluster has lost the data that {location} has"),
-                false => format!(
+            let why = if is_own {
+                format!("the cluster has lost the data that {location} has")
+            } else {
+                format!(
                     "the cluster does not continue {location}: it was set up again, is a copy, or went back in time"
-                ),
+                )
             };
             new.missing.push(Missing {
                 name,
@@ -143,7 +145,8 @@ fn continues(new: &Manifest, indexes: &Indexes, backups: &[&Listed], facts: &Fac
 /// Whether the new backup shows that a last copy may be pruned: its loss was accepted, or its group was destroyed or
 /// replaced.
 fn ends(copy: &LastCopy<'_>, is_own: bool, new: &Manifest, earlier: &[&Listed], facts: &Facts) -> bool {
-    let (name, old) = (copy.name(), &copy.backup.manifest);
+    let name = copy.name();
+    let old = &copy.backup.manifest;
     if new.missing.iter().any(|left_out| left_out.name == name) {
         return false;
     }
@@ -175,7 +178,8 @@ fn successor<'a>(copy: &LastCopy<'_>, new: &'a Manifest) -> Option<&'a Group> {
     if copy.state.keyspace.is_none() {
         return new.groups.iter().find(|group| group.id == copy.state.id);
     }
-    let (name, (_, shard)) = (copy.name(), dtkv_client::keyspace::numbers_of(copy.state.id)?);
+    let name = copy.name();
+    let (_, shard) = dtkv_client::keyspace::numbers_of(copy.state.id)?;
     new.keyspaces.iter().find(|keyspace| keyspace.name == name)?.shards.get(shard as usize)
 }
 

@@ -172,7 +172,8 @@ fn keyspace(
 ) -> Result<Keyspace> {
     let shards = as_copied(entry, groups).group_ids().filter_map(|id| groups.remove(&id)).collect();
     let v1::Keyspace { number, kind, partition_depth, quota_bytes, max_shards, .. } = *entry;
-    let (name, history) = (entry.name.clone(), entry.history.map(Into::into));
+    let name = entry.name.clone();
+    let history = entry.history.map(Into::into);
     let rate_limits = (!limits.is_unlimited()).then(|| limits.into());
     let keyspace = Keyspace {
         name,
@@ -185,11 +186,10 @@ fn keyspace(
         rate_limits,
         shards,
     };
-    match keyspace.is_whole() {
-        true => Ok(keyspace),
-        false => {
-            Err(Error::Failed(format!("the shards of {} do not match the catalog; try again", entry.name)))
-        }
+    if keyspace.is_whole() {
+        Ok(keyspace)
+    } else {
+        Err(Error::Failed(format!("the shards of {} do not match the catalog; try again", entry.name)))
     }
 }
 

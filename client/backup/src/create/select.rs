@@ -27,7 +27,8 @@ pub(super) struct Selection {
 
 impl Run<'_> {
     pub(super) async fn select_named(&self) -> Result<Selection> {
-        let (ids, names) = (&self.options.groups, &self.options.keyspaces);
+        let ids = &self.options.groups;
+        let names = &self.options.keyspaces;
         names.iter().try_for_each(|name| check_name(name)).map_err(Error::Invalid)?;
         for id in ids.range(CATALOG_GROUP..) {
             if self.admin.group_status(*id, false).await?.of_keyspaces {
@@ -51,7 +52,8 @@ impl Run<'_> {
     }
 
     pub(super) async fn select_all(&self, silent: usize, earlier: &[&Listed]) -> Result<Selection> {
-        let (mut report, mut listed) = (self.admin.groups().await?, self.entries().await?);
+        let mut report = self.admin.groups().await?;
+        let mut listed = self.entries().await?;
         self.drop_destroyed(&mut report.groups, &listed).await;
         let numbered = report.groups.iter().filter(|group| group.is_numbered());
         let groups: BTreeMap<_, _> = numbered.map(|group| (group.group_id, generation(group))).collect();

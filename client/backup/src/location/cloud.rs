@@ -197,11 +197,12 @@ fn build(
 /// Refuses a URL that may contain credentials, because URLs appear in process lists, logs and statuses. The error does
 /// not quote the URL.
 pub(super) fn check_no_secret(url: &str) -> Result<()> {
-    match url.contains(['@', '?']) {
-        true => Err(Error::Invalid(
+    if url.contains(['@', '?']) {
+        Err(Error::Invalid(
             "a URL must have neither @ nor ?; pass credentials in environment variables".into(),
-        )),
-        false => Ok(()),
+        ))
+    } else {
+        Ok(())
     }
 }
 

@@ -59,7 +59,8 @@ impl Patience {
     where
         F: Future<Output = Result<T, Error>>,
     {
-        let (began, mut pause) = (Instant::now(), PAUSE_MIN);
+        let began = Instant::now();
+        let mut pause = PAUSE_MIN;
         let answer = loop {
             let error = match request().await {
                 Err(error) if may_pass(&error) => error,
@@ -143,7 +144,8 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn by_default_only_a_server_that_has_answered_is_waited_for_and_only_once() {
-        let (patience, away) = (Patience::new(String::new()), HttpErrorKind::Connect);
+        let patience = Patience::new(String::new());
+        let away = HttpErrorKind::Connect;
         assert_eq!(during(&patience, away, 60).await, (false, 6));
         assert_eq!(during(&patience, away, 0).await, (true, 0));
         assert_eq!(during(&patience, away, 290).await, (true, 291));
@@ -154,7 +156,8 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn unattended_work_waits_for_a_server_that_has_never_answered_and_says_so() {
-        let (progress, away) = (Progress::default(), HttpErrorKind::Connect);
+        let progress = Progress::default();
+        let away = HttpErrorKind::Connect;
         let patience = || Patience::new("s3://b".into()).with(WAIT_FOR_OUTAGE, progress.outages());
         let watch = async {
             progress.outage_begins().await;

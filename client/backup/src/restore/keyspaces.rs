@@ -39,7 +39,8 @@ impl<'a> Plan<'a> {
         nodes: &[IdentityResponse],
         existing: &[GroupInfo],
     ) -> Result<Plan<'a>> {
-        let (manifest, mut plan) = (&backup.manifest, Plan::default());
+        let manifest = &backup.manifest;
+        let mut plan = Plan::default();
         options.keyspaces.iter().try_for_each(|name| backup.keyspace(name).map(drop))?;
         let sources: Vec<_> = manifest
             .keyspaces
@@ -49,10 +50,11 @@ impl<'a> Plan<'a> {
         if sources.is_empty() {
             return Ok(plan);
         }
-        let catalog = match nodes.iter().any(|node| node.knows_catalog) {
+        let catalog = if nodes.iter().any(|node| node.knows_catalog) {
             // An earlier run may have created the catalog only partly.
-            true => Catalog::open_or_create(admin).await?,
-            false => Catalog::open(admin).await?,
+            Catalog::open_or_create(admin).await?
+        } else {
+            Catalog::open(admin).await?
         };
         let is_same_cluster = nodes.iter().any(|node| node.cluster_id == manifest.cluster_id);
         let mut number = catalog.last_number();

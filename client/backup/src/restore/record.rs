@@ -39,9 +39,10 @@ impl Parts {
     fn of_cluster(manifest: &Manifest) -> Parts {
         let mut parts = Parts::of(manifest);
         for Missing { name, is_keyspace, .. } in &manifest.missing {
-            match is_keyspace {
-                true => parts.keyspaces.extend([name.clone()]),
-                false => parts.groups.extend(name.strip_prefix('g').and_then(|id| id.parse::<u32>().ok())),
+            if is_keyspace {
+                parts.keyspaces.extend([name.clone()])
+            } else {
+                parts.groups.extend(name.strip_prefix('g').and_then(|id| id.parse::<u32>().ok()))
             }
         }
         parts
@@ -140,7 +141,8 @@ pub(super) fn begun(
     are_new: bool,
     has_work: bool,
 ) -> RestoreState {
-    let (state, source) = (restore_state(nodes), &manifest.cluster_id);
+    let state = restore_state(nodes);
+    let source = &manifest.cluster_id;
     let is_foreign =
         nodes.iter().all(|node| node.cluster_id != *source) && !state.former_clusters.contains(source);
     let continues = state.unfinished.as_ref().is_some_and(|earlier| earlier.replaces.contains(source));
@@ -148,9 +150,10 @@ pub(super) fn begun(
     let replaces = is_foreign && is_of_cluster && !options.is_copy && !options.renames();
     // The operator restores only from the one backup that its user has named, so expect nothing that this backup lacks.
     let is_for_operator = options.is_whole() && options.seeds_only;
-    let needed = match replaces && manifest.is_of_cluster() && !is_for_operator {
-        true => Parts::of_cluster(manifest),
-        false => Parts::named(manifest, options),
+    let needed = if replaces && manifest.is_of_cluster() && !is_for_operator {
+        Parts::of_cluster(manifest)
+    } else {
+        Parts::named(manifest, options)
     };
     // A single group is created atomically, and the catalog already tracks unfinished keyspaces. Neither needs this
     // record.
@@ -176,11 +179,13 @@ pub(super) fn begun(
         restore.replaces = line(restore.replaces.iter().chain(&line_of(manifest)));
         restore.is_open &= !manifest.is_of_cluster();
     } else if continues && options.is_copy {
-        (restore.replaces, restore.is_open) = (Vec::new(), false);
+        restore.replaces = Vec::new();
+        restore.is_open = false;
     }
-    match state.unfinished.as_ref() == Some(&restore) {
-        true => state,
-        false => RestoreState { revision: state.revision + 1, unfinished: Some(restore), ..state },
+    if state.unfinished.as_ref() == Some(&restore) {
+        state
+    } else {
+        RestoreState { revision: state.revision + 1, unfinished: Some(restore), ..state }
     }
 }
 

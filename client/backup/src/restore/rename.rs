@@ -30,7 +30,8 @@ impl Rename {
 
     /// Streams the rewritten records, in the format of [`Backup::chunks`].
     pub fn chunks(&self, backup: &Backup, source: &Group) -> Result<BoxStream<'static, Result<Bytes>>> {
-        let (rename, folder) = (self.clone(), backup.location.of_group(source.id));
+        let rename = self.clone();
+        let folder = backup.location.of_group(source.id);
         let rewrite = move |chunk: Result<Bytes>| rename.chunk(chunk?).map_err(|why| damaged(&folder, why));
         Ok(backup.chunks(source)?.map(rewrite).boxed())
     }
@@ -38,7 +39,8 @@ impl Rename {
     /// Computes the checksum of the rewritten records. This takes an extra pass, because the node needs the checksum
     /// before the records.
     pub async fn sum(&self, backup: &Backup, source: &Group) -> Result<v1::RecordsSum> {
-        let (mut chunks, mut hasher) = (self.chunks(backup, source)?, Hasher::default());
+        let mut chunks = self.chunks(backup, source)?;
+        let mut hasher = Hasher::default();
         while let Some(chunk) = chunks.try_next().await? {
             let records = records::unpack(chunk.clone()).map_err(|error| damaged(&backup.location, error))?;
             hasher.add_chunk(&chunk, records.len() as u64);

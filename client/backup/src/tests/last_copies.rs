@@ -118,7 +118,8 @@ async fn what_is_lost_stays_until_a_person_names_it() {
         // A copy on other nodes.
         (all, |it| {
             let restored_from = Some(format!("{}/g1", it.first().name()));
-            (it.next.nodes, it.next.keyspaces) = ([(2, "copy".into())].into(), vec![]);
+            it.next.nodes = [(2, "copy".into())].into();
+            it.next.keyspaces = vec![];
             it.next.groups = vec![Group { restored_from, ..group(1, 21, 900) }];
         }),
     ];
@@ -177,7 +178,8 @@ async fn a_keyspace_that_is_left_out_keeps_its_last_copy_wherever_that_is() {
         storage.next.keyspaces = [keyspace("carts", 1), keyspace("new", 2)].into();
         storage.next.keyspaces.retain(|keyspace| keyspace.name != name);
         let missing = Missing { name: name.into(), is_keyspace: true, is_lost: false, why: String::new() };
-        (storage.next.missing, storage.next.last_keyspace_number) = (vec![missing], 2);
+        storage.next.missing = vec![missing];
+        storage.next.last_keyspace_number = 2;
         storage.facts.accepted = [name.into()].into();
     };
     leave_out(&mut storage, "carts");
@@ -195,7 +197,9 @@ async fn pruning_keeps_what_an_earlier_release_has_lost() {
     storage.back_up();
     storage.make_old();
     let manifest = &mut storage.catalog.backups[1].manifest;
-    (manifest.whole, manifest.missing, storage.facts.newest_at_ms) = (true, vec![], 1);
+    manifest.whole = true;
+    manifest.missing = vec![];
+    storage.facts.newest_at_ms = 1;
     assert_eq!(storage.nightly().await, (String::new(), 2));
     assert_eq!(storage.first().groups, [1, 2]);
 }
@@ -209,7 +213,8 @@ async fn a_backup_of_an_earlier_release_belongs_to_the_life_around_it() {
         storage.back_up();
         let old = &mut storage.catalog.backups[1].manifest;
         (old.life, old.nodes, old.catalog_generation) = Default::default();
-        (old.whole, old.missing) = (true, vec![]);
+        old.whole = true;
+        old.missing = vec![];
         // A backup with a lower index may be from another cluster.
         assert_eq!(storage.latest().is_ok(), index > 5);
         storage.next.groups[0].index = 7;
@@ -246,12 +251,14 @@ fn latest_follows_a_restore_only_if_the_original_has_ended_with_that_backup() {
         }
         storage.next.groups[0].restored_from =
             Some(format!("{}/g1", storage.first().name())).filter(|_| hours_later > 0);
-        (storage.next.cluster_id, storage.next.restored_from) = ("drill".into(), Some("c".into()));
+        storage.next.cluster_id = "drill".into();
+        storage.next.restored_from = Some("c".into());
         storage.next.restored_at = Some(restored_at);
         storage.back_up();
-        match takes_another {
-            true => refused(storage.latest(), "/c/latest"),
-            false => assert_eq!(storage.latest().unwrap(), storage.catalog.backups[1].manifest.id),
+        if takes_another {
+            refused(storage.latest(), "/c/latest")
+        } else {
+            assert_eq!(storage.latest().unwrap(), storage.catalog.backups[1].manifest.id)
         }
     }
 }

@@ -169,7 +169,8 @@ impl FromStr for GroupChoice {
 fn parse_range(text: &str) -> Result<std::ops::RangeInclusive<u32>, String> {
     let bad = |_| format!("`{text}` is not a group id; use 1,2,5 or 1-8 or all");
     let (from, to) = text.split_once('-').unwrap_or((text, text));
-    let (from, to): (u32, u32) = (from.parse().map_err(bad)?, to.parse().map_err(bad)?);
+    let from: u32 = from.parse().map_err(bad)?;
+    let to: u32 = to.parse().map_err(bad)?;
     if from > to || to - from >= 100_000 {
         return Err(format!("`{text}` is not a valid range; use FROM-TO with at most 100000 groups"));
     }

@@ -290,7 +290,8 @@ mod tests {
     #[test]
     fn the_default_of_max_delay_never_cuts_settle_short() {
         for (settle, given, expected) in [(0, None, 2), (6, None, 60), (6, Some(7), 7)] {
-            let (settle, max_delay) = (Duration::from_secs(settle), given.map(Duration::from_secs));
+            let settle = Duration::from_secs(settle);
+            let max_delay = given.map(Duration::from_secs);
             let pace = Pace { wait: Duration::ZERO, settle, max_delay, splay: Duration::ZERO };
             assert_eq!(pace.max_delay().as_secs(), expected);
         }

@@ -61,7 +61,8 @@ fn check_reason(reason: &str, matches: &ArgMatches) -> Result<(), Error> {
         return Ok(());
     }
     let is_typed = matches.value_source("reason") == Some(ValueSource::CommandLine);
-    let (name, bytes) = (if is_typed { "--reason" } else { "DTKV_REASON" }, reason.len());
+    let name = if is_typed { "--reason" } else { "DTKV_REASON" };
+    let bytes = reason.len();
     let message = format!("{name} has {bytes} bytes, and the limit is {REASON_BYTES_MAX}; shorten it\n");
     Err(Error::raw(ErrorKind::ValueValidation, message))
 }

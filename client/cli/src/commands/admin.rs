@@ -178,9 +178,10 @@ async fn address(admin: &Admin, id: u64) -> Result<NodeAddress, CommandError> {
 async fn add_learner(context: &Context, id: u32, node: u64, wait: bool) -> Result<Exit, CommandError> {
     let admin = patient(context);
     let address = address(&admin, node).await?;
-    let config_index = match wait {
-        true => catch_up(context, id, address).await?,
-        false => admin.add_learner(id, address, None, false).await?,
+    let config_index = if wait {
+        catch_up(context, id, address).await?
+    } else {
+        admin.add_learner(id, address, None, false).await?
     };
     if wait {
         let unfinished =
@@ -201,7 +202,8 @@ async fn add_learner(context: &Context, id: u32, node: u64, wait: bool) -> Resul
 async fn catch_up(context: &Context, id: u32, learner: NodeAddress) -> Result<u64, Error> {
     let admin = patient(context);
     let status = context.admin().with_timeout(context.settings.change_timeout).group_status(id, true).await?;
-    let (from, to) = (admin.node(status.node_id), admin.node(learner.node_id));
+    let from = admin.node(status.node_id);
+    let to = admin.node(learner.node_id);
     let admin = admin.with_change_timeout(context.settings.timeout.max(CATCH_UP_TIMEOUT_MIN));
     tokio::select! {
         added = admin.add_learner(id, learner, None, true) => added,
@@ -412,7 +414,8 @@ pub async fn limits(context: &Context) -> Result<Exit, CommandError> {
         };
         limits.map_err(|error| format!("n{} does not answer: {}", node.address.node_id, error.message()))
     });
-    let (mut limits, mut silent) = (Vec::new(), Vec::new());
+    let mut limits = Vec::new();
+    let mut silent = Vec::new();
     for answer in join_all(asked).await {
         match answer {
             Ok(of_node) => limits.push(of_node),

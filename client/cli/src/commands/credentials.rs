@@ -45,7 +45,8 @@ fn write(files: &Files, directory: &Path) -> Result<(), CommandError> {
 /// Writes a CA bundle that includes the roots of `chain`, if `trusted` lacks them, because OpenSSL-based clients need
 /// the root. The bundle is a separate file, because a client that trusts a root accepts nodes from every CA below it.
 fn write_roots(trusted: &str, chain: Option<&str>, directory: &Path) -> Result<(), CommandError> {
-    let (path, pem) = (directory.join(CA_WITH_ROOTS), with_roots(trusted, chain)?);
+    let path = directory.join(CA_WITH_ROOTS);
+    let pem = with_roots(trusted, chain)?;
     if pem != trusted || path.exists() {
         write_file(&path, &pem, false).map_err(not_written(directory))?;
         eprintln!("dtkv: note: give {} to clients like Python and Node.js", path.display());

@@ -19,7 +19,8 @@ const GETS_AT_ONCE: usize = 4;
 
 pub async fn run(context: &Context, args: ExportArgs) -> Result<Exit, CommandError> {
     let ExportArgs { key, format, separator, prefix, lists, mut at, except } = args;
-    let (group, exceptions) = (context.group(), exceptions::read(&key.0, &except)?);
+    let group = context.group();
+    let exceptions = exceptions::read(&key.0, &except)?;
     super::history::correct_ages(&group, &key.0, &mut at).await?;
     name_moment(at);
     let top = match at {
@@ -35,9 +36,10 @@ pub async fn run(context: &Context, args: ExportArgs) -> Result<Exit, CommandErr
         prefix: prefix.unwrap_or_default(),
     };
     let to = BufWriter::new(io::stdout());
-    let mut exporter = match lists {
-        true => Exporter::with_lists(to, options).map_err(|error| CommandError::usage(error.to_string()))?,
-        false => Exporter::new(to, options)?,
+    let mut exporter = if lists {
+        Exporter::with_lists(to, options).map_err(|error| CommandError::usage(error.to_string()))?
+    } else {
+        Exporter::new(to, options)?
     };
     let mut nodes = tree_except(&group, top, at, &exceptions);
     let mut written = Ok(());

@@ -43,7 +43,8 @@ pub struct Follower {
 
 impl Follower {
     pub fn new(settings: Settings, pace: Pace) -> Follower {
-        let (watches, changed) = (BTreeMap::new(), Arc::default());
+        let watches = BTreeMap::new();
+        let changed = Arc::default();
         Follower {
             settings,
             pace,

@@ -129,7 +129,8 @@ async fn compare(
     }
     let conflict = |error| CommandError { exit: Exit::Refused, ..invalid(args, &error) };
     let mut progress = Progress::new("compared", None);
-    let (lookups, mut seen) = (diff.lookups(), Vec::new());
+    let lookups = diff.lookups();
+    let mut seen = Vec::new();
     let mut see = |node: &Node| {
         if args.atomic && diff.needs(node) {
             atomic::keep(&mut seen, node)?;

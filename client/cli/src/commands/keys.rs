@@ -29,10 +29,8 @@ pub async fn put(context: &Context, args: PutArgs) -> Result<Exit, CommandError>
         Some(ttl) => group.put_temp_with(&args.key, &value, ttl, options).await?,
         None => group.put_with(&args.key, &value, options).await?,
     };
-    let (code, what) = match written.created {
-        true => (Code::Success, "created"),
-        false => (Code::SuccessOverwrite, "replaced"),
-    };
+    let (code, what) =
+        if written.created { (Code::Success, "created") } else { (Code::SuccessOverwrite, "replaced") };
     let owner = args.ttl.map(|_| context.client.client_id());
     context.print(&Done::new(&args.key, what, code, written.index).owned_by(owner))?;
     if written.created {
@@ -92,7 +90,8 @@ async fn read_all(context: &Context, args: &GetArgs) -> Result<Vec<Read>, Comman
 }
 
 async fn read_past(context: &Context, args: &GetArgs, at: When) -> Result<Vec<Read>, CommandError> {
-    let (group, mut reads) = (context.group(), Vec::new());
+    let group = context.group();
+    let mut reads = Vec::new();
     for key in &args.keys {
         reads.push(Read::past(&key.0, at, group.get_at(&key.0, at.into()).await?));
     }
@@ -168,10 +167,8 @@ pub async fn rm(context: &Context, args: RmArgs) -> Result<Exit, CommandError> {
             }
             removed => (removed.map_err(|e| CommandError::from(e).at(key))?, None),
         };
-        let (code, what) = match removed.existed {
-            true => (Code::Success, "removed"),
-            false => (Code::NotFound, "did not exist"),
-        };
+        let (code, what) =
+            if removed.existed { (Code::Success, "removed") } else { (Code::NotFound, "did not exist") };
         if !removed.existed && !args.force {
             exit = Exit::Refused;
         }
@@ -259,10 +256,12 @@ pub async fn mkdir(context: &Context, args: MkdirArgs) -> Result<Exit, CommandEr
         Some(ttl) => group.make_temp_dir_with(&args.key, ttl, options).await?,
         None => group.mkdir_with(&args.key, options).await?,
     };
-    let (code, what) = match made.created {
-        true => (Code::Success, "created"),
-        false if args.ttl.is_some() => (Code::DirExists, "renewed"),
-        false => (Code::DirExists, "already exists"),
+    let (code, what) = if made.created {
+        (Code::Success, "created")
+    } else if args.ttl.is_some() {
+        (Code::DirExists, "renewed")
+    } else {
+        (Code::DirExists, "already exists")
     };
     let owner = args.ttl.map(|_| context.client.client_id());
     context.print(&Done::new(&args.key, what, code, made.index).owned_by(owner))?;

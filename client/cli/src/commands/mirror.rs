@@ -91,9 +91,10 @@ struct Totals {
 impl Report for Totals {
     fn text(&self) -> String {
         let Totals { dry_run, created, changed, same, removed, followed } = self;
-        let end = match dry_run {
-            true => " (dry run: nothing was changed)".to_owned(),
-            false => format!(", {followed} followed"),
+        let end = if dry_run {
+            " (dry run: nothing was changed)".to_owned()
+        } else {
+            format!(", {followed} followed")
         };
         format!("{created} created, {changed} changed, {same} same, {removed} removed{end}\n")
     }
@@ -192,7 +193,8 @@ impl Mirror {
             );
         }
         if source.depth != target.depth {
-            let (wanted, found) = (source.depth, target.depth);
+            let wanted = source.depth;
+            let found = target.depth;
             let message = format!("the source has the partition depth {wanted}, but the target has {found}");
             let advice = format!("Create the target's keyspace with --partition-depth {wanted}.");
             return Err(CommandError::refused(message).then(advice));
@@ -258,13 +260,15 @@ impl Mirror {
         let mut signals = Signals([signal(SignalKind::terminate())?, signal(SignalKind::interrupt())?]);
         // Use a separate connection for the lock, so that renewals do not queue behind the writes.
         let locks = connect(&self.target.context.settings).await?.group();
-        let interrupted = || match args.once {
-            true => {
+        let interrupted = || {
+            if args.once {
                 Err(CommandError::unfinished("interrupted before the target had caught up; run it again"))
+            } else {
+                Ok(Exit::Done)
             }
-            false => Ok(Exit::Done),
         };
-        let (mut totals, mut may_overwrite) = (Totals::default(), args.overwrite);
+        let mut totals = Totals::default();
+        let mut may_overwrite = args.overwrite;
         loop {
             let lock = tokio::select! {
                 lock = self.acquire(&locks, args) => lock?,

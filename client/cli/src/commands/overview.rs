@@ -127,7 +127,8 @@ pub fn no_group(id: u32, report: &GroupsReport) -> CommandError {
 pub async fn status(context: &Context, all_groups: bool) -> Result<Exit, CommandError> {
     let admin = context.admin().with_shards();
     let (nodes, report, listed) = tokio::join!(admin.nodes(), admin.groups(), admin.keyspaces(false));
-    let (nodes, report) = (nodes?, report?);
+    let nodes = nodes?;
+    let report = report?;
     // An endpoint that is not a node of the cluster says nothing about the cluster's health.
     let is_node = |address: &str| nodes.iter().any(|node| node.address.client_address == address);
     for (address, error) in report.unreachable.iter().filter(|(address, _)| !is_node(address)) {
@@ -177,7 +178,9 @@ pub mod tests {
     pub fn info_of(replicas: Vec<GroupStatus>) -> GroupInfo {
         let leader =
             replicas.iter().find(|status| status.role() == Role::Leader).map(|status| status.node_id);
-        let (term, voters, learners) = (3, vec![1, 2, 3], Vec::new());
+        let term = 3;
+        let voters = vec![1, 2, 3];
+        let learners = Vec::new();
         GroupInfo { group_id: 1, leader, term, voters, learners, replicas, missing: Vec::new() }
     }
 

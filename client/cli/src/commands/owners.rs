@@ -108,7 +108,8 @@ pub async fn owned(context: &Context, args: OwnedArgs) -> Result<Exit, CommandEr
     let mut options = ListOptions { keys_only: args.keys_only, ..ListOptions::default() };
     loop {
         let page = group.owned(owner, options.clone()).await?;
-        (listing.index, listing.lag_ms) = (page.index, page.lag_ms);
+        listing.index = page.index;
+        listing.lag_ms = page.lag_ms;
         listing.nodes.extend(context.views(page.nodes, args.long).await);
         options.continuation = page.continuation;
         if options.continuation.is_none() {

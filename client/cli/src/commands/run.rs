@@ -117,7 +117,8 @@ async fn keep(
 ) -> Result<Exit, CommandError> {
     let mut current = latest.borrow().clone();
     // A command that was asked to end must not be started again.
-    let (mut is_ending, mut held_until) = (false, Instant::now());
+    let mut is_ending = false;
+    let mut held_until = Instant::now();
     loop {
         tokio::select! {
             biased;

@@ -115,7 +115,9 @@ fn word(kind: EventKind) -> &'static str {
 }
 
 fn event_line(event: &Event) -> String {
-    let (time, what, key) = (output::time(event.time_ms), word(event.kind), show(&event.key));
+    let time = output::time(event.time_ms);
+    let what = word(event.kind);
+    let key = show(&event.key);
     let line = match &event.value {
         Some(value) => format!("{:>10}  {time}  {what:<6}  {key}  {}", event.index, show(value)),
         None => format!("{:>10}  {time}  {what:<6}  {key}", event.index),

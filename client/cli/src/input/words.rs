@@ -190,7 +190,8 @@ impl<L: Iterator<Item = Result<String, Unreadable>>> Commands<L> {
     fn read(&mut self) -> Result<Option<Vec<String>>, String> {
         let first = self.line + 1;
         let at = |what: String| format!("line {first}: {what}");
-        let (mut splitter, mut bytes) = (Splitter::default(), 0);
+        let mut splitter = Splitter::default();
+        let mut bytes = 0;
         for line in self.lines.by_ref() {
             let line = line.map_err(|error| error.to_string())?;
             self.line += 1;

@@ -114,7 +114,8 @@ fn kind(node: &Node) -> &'static str {
 impl NodeView {
     /// A node of a keyspace. A directory above the partitions has no indexes, and its children are not counted.
     pub fn in_keyspace(node: Node) -> NodeView {
-        let (is_counted, view) = (node.update_index > 0, NodeView::from(node));
+        let is_counted = node.update_index > 0;
+        let view = NodeView::from(node);
         let child_count = if is_counted { view.child_count } else { None };
         NodeView { child_count, ..view }
     }

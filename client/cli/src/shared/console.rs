@@ -56,7 +56,8 @@ impl Console {
     pub async fn run(self, args: &ConsoleArgs, layout: Layout) -> io::Result<()> {
         let mut interrupts = signal(SignalKind::interrupt())?;
         let listener = listen(args.port.unwrap_or(0)).await?;
-        let (port, token) = (listener.local_addr()?.port(), self.relay.secret());
+        let port = listener.local_addr()?.port();
+        let token = self.relay.secret();
         let fragment = token.map(|token| format!("#token={token}")).unwrap_or_default();
         let url = format!("http://127.0.0.1:{port}/console/{fragment}");
         write(render(&Listening { url: &url, port, token }, layout))?;

@@ -313,7 +313,8 @@ fn a_history_is_refused_while_a_node_runs_an_earlier_release() {
         ..GroupStatus::default()
     };
     let mut settings = user.fake.settings();
-    (settings.identity.knows_catalog, settings.identity.disk_format_version) = (true, 8);
+    settings.identity.knows_catalog = true;
+    settings.identity.disk_format_version = 8;
     let listed = ListKeyspacesResponse { keyspaces: vec![entry], last_number: 1, ..Default::default() };
     settings.catalog = Some(Ok(listed));
     settings.leftovers = vec![catalog];

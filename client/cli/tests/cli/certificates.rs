@@ -18,8 +18,8 @@ fn certificates_name_their_holder_and_are_renewed() {
     for (command, name) in
         [("node --id 3", "n3"), ("client --name ci", "ci.client"), ("operator", "operator")]
     {
-        let (line, identity) =
-            (format!("cert {command} {name} --ca ca"), format!("cert:{name}.c.dtkv.internal"));
+        let line = format!("cert {command} {name} --ca ca");
+        let identity = format!("cert:{name}.c.dtkv.internal");
         let first = user.run(&format!("{line} --days 1"));
         assert!(first.out.contains(&identity) && first.err.is_empty(), "{first:?}");
         let old = files(&user, name);

@@ -33,7 +33,8 @@ fn a_repair_needs_confirmation_and_reaches_every_running_member() {
 
 #[test]
 fn a_state_set_aside_is_a_warning_until_it_is_removed() {
-    let (user, lines) = (User::new(), "{\"group\":1}\n{\"key\":\"ü€€\"}\n");
+    let user = User::new();
+    let lines = "{\"group\":1}\n{\"key\":\"ü€€\"}\n";
     assert_eq!(user.done("set-aside ls"), "no state is set aside\n");
     user.fake.settings().set_aside.insert("old.jsonl".into(), lines.into());
     let status = user.run("status");

@@ -95,7 +95,8 @@ fn keyspace_and_group_are_one_setting() {
     user.world.create_keyspace("carts", 1, 0, 1);
     user.done("-K carts put k keyspace");
     user.done("put k group");
-    let (keyspace, group) = (("DTKV_KEYSPACE", "carts"), ("DTKV_GROUP", "1"));
+    let keyspace = ("DTKV_KEYSPACE", "carts");
+    let group = ("DTKV_GROUP", "1");
     for (line, variables, file, wanted) in [
         ("get k", &[][..], "keyspace = 'carts'", "keyspace\n"),
         ("get k", &[group], "keyspace = 'carts'", "group\n"),

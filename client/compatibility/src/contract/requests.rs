@@ -13,7 +13,9 @@ const VALUE: Bytes = Bytes::from_static(b"8080");
 
 fn session() -> Option<Session> {
     let client_id = Bytes::from_static(&[7; 16]);
-    let (sequence, acknowledged_below, generation) = (9_u64, 8_u64, 3_u64);
+    let sequence = 9_u64;
+    let acknowledged_below = 8_u64;
+    let generation = 3_u64;
     Some(Session { client_id, sequence, acknowledged_below, retry: true, generation, ..Default::default() })
 }
 
@@ -213,7 +215,8 @@ pub fn watch() -> WatchRequest {
         generation: 3_u64,
         ..Default::default()
     };
-    let (create, cancel) = (vec![create], vec![2_u32]);
+    let create = vec![create];
+    let cancel = vec![2_u32];
     WatchRequest { create, cancel, acknowledged_bytes: 100_u64, ..Default::default() }
 }
 
@@ -341,7 +344,10 @@ fn optional_fields_have_getters() {
 /// Fields that hold an enum have the number of its value, with a getter and a setter.
 #[test]
 fn enum_fields_have_getters_and_setters() {
-    let (mut get, mut list, mut batch, mut owned) = (get(), list(), batch_get(), list_owned());
+    let mut get = get();
+    let mut list = list();
+    let mut batch = batch_get();
+    let mut owned = list_owned();
     get.set_consistency(Consistency::Stale);
     list.set_consistency(Consistency::Stale);
     batch.set_consistency(Consistency::Stale);

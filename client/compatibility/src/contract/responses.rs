@@ -305,7 +305,10 @@ fn optional_fields_have_getters() {
 /// Fields that hold an enum have the number of its value, with a getter and a setter.
 #[test]
 fn enum_fields_have_getters_and_setters() {
-    let (mut written, mut get, mut list, mut batch) = (written(), get(), list(), batch_written());
+    let mut written = written();
+    let mut get = get();
+    let mut list = list();
+    let mut batch = batch_written();
     written.set_code(Code::NotFound);
     get.set_code(Code::NotFound);
     list.set_code(Code::NotFound);
@@ -314,7 +317,9 @@ fn enum_fields_have_getters_and_setters() {
     assert_eq!([written.code(), get.code(), list.code(), batch.code()], [Code::NotFound; 4]);
     assert_eq!(batch.codes().collect::<Vec<Code>>(), [Code::Success, Code::Fenced]);
 
-    let (mut owned, mut locked, mut txn) = (owned(), locked(), txn());
+    let mut owned = owned();
+    let mut locked = locked();
+    let mut txn = txn();
     owned.set_code(Code::NotFound);
     locked.set_code(Code::NotFound);
     txn.set_code(Code::NotFound);
@@ -326,7 +331,8 @@ fn enum_fields_have_getters_and_setters() {
     let mut ended = watch().ended.remove(0);
     ended.set_code(Code::IndexAhead);
     assert_eq!((item.code(), ended.code()), (Code::NotFound, Code::IndexAhead));
-    let (mut status, mut failure) = (group_status(), failure().unwrap());
+    let mut status = group_status();
+    let mut failure = failure().unwrap();
     status.set_role(Role::Learner);
     failure.set_reason(Reason::Timeout);
     assert_eq!((status.role(), failure.reason()), (Role::Learner, Reason::Timeout));

@@ -24,7 +24,8 @@ fn the_map_never_changes() {
 #[test]
 fn a_hash_bucket_names_the_shard_of_a_partition_after_three_more_splits() {
     for (level, number) in (0..=3).flat_map(|level| (0..100).map(move |number| (level, number))) {
-        let (key, shards) = (format!("cart.{number}"), 1_u32 << level);
+        let key = format!("cart.{number}");
+        let shards = 1_u32 << level;
         let own = carts(shards).shard(carts(shards).shard_of(key.as_bytes()).expect("a partition"));
         let bucket = own.hash_bucket(key.as_bytes()) as u32;
         assert_eq!(carts(8 * shards).shard_of(key.as_bytes()), Some(own.number + bucket * shards));

@@ -145,8 +145,11 @@ impl<'a> Deliveries<'a> {
         let flags = reader.u8()?;
         let key_len = reader.u16()? as usize;
         let value_len = reader.u32()? as usize;
-        let (index, time_ms, prev_index) = (reader.u64()?, reader.u64()?, reader.u64()?);
-        let (key, value) = (reader.take(key_len)?, reader.take(value_len)?);
+        let index = reader.u64()?;
+        let time_ms = reader.u64()?;
+        let prev_index = reader.u64()?;
+        let key = reader.take(key_len)?;
+        let value = reader.take(value_len)?;
         let dir = flags & DIR != 0;
         self.flags = flags;
         Some((ids, Delivery { kind, dir, index, time_ms, prev_index, key, value }))
@@ -205,7 +208,8 @@ mod tests {
     #[test]
     fn deliveries_to_more_watches_than_fit_are_repeated() {
         let ids: Vec<u32> = (0..150_000).collect();
-        let (kind, key) = (DeliveryKind::Put, b"k");
+        let kind = DeliveryKind::Put;
+        let key = b"k";
         let delivery = Delivery { kind, dir: false, index: 5, time_ms: 6, prev_index: 0, key, value: b"v" };
         let mut out = Vec::new();
         delivery.pack(&ids, &mut out);

@@ -56,7 +56,9 @@ impl Scope {
         }
         let (client_id, sequence) = op.session?;
         let mut reader = Reader { bytes: op.value, at: 0 };
-        let (acknowledged_below, operations, flags) = (reader.u64()?, reader.u16()?, reader.u8()?);
+        let acknowledged_below = reader.u64()?;
+        let operations = reader.u16()?;
+        let flags = reader.u8()?;
         let is_sound = reader.is_done()
             && flags & !RETRY == 0
             && sequence > 0

@@ -72,7 +72,8 @@ impl<'a> Compare<'a> {
             3 => Relation::Greater,
             _ => return None,
         };
-        let (key_len, operand_len) = (reader.u16()? as usize, reader.u32()? as usize);
+        let key_len = reader.u16()? as usize;
+        let operand_len = reader.u32()? as usize;
         let compare =
             Compare { target, relation, key: reader.take(key_len)?, operand: reader.take(operand_len)? };
         (target == Target::Value || compare.number().is_some()).then_some(compare)
@@ -115,7 +116,8 @@ impl<'a> Txn<'a> {
 
     fn read_parts(reader: &mut Reader<'a>) -> Option<Txn<'a>> {
         let compares = reader.u16()?;
-        let (then_len, else_len) = (reader.u32()? as usize, reader.u32()? as usize);
+        let then_len = reader.u32()? as usize;
+        let else_len = reader.u32()? as usize;
         let compares = (0..compares).map(|_| Compare::read(reader)).collect::<Option<_>>()?;
         Some(Txn { compares, then_ops: reader.take(then_len)?, else_ops: reader.take(else_len)? })
     }

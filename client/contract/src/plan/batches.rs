@@ -24,7 +24,8 @@ impl Plan {
 
     pub(super) fn divide(&self) -> Vec<Vec<&Edit>> {
         let mut batches: Vec<Vec<&Edit>> = Vec::new();
-        let (mut bytes, mut created_bytes) = (0, 0);
+        let mut bytes = 0;
+        let mut created_bytes = 0;
         let partition_of = |key| partition::of(key, self.partition_depth);
         let mut last_partition = None;
         for edit in self.in_safe_order() {
@@ -38,7 +39,8 @@ impl Plan {
                 Some(batch) if fits && batch.len() < BATCH_ITEMS_MAX => batch.push(edit),
                 _ => {
                     batches.push(vec![edit]);
-                    (bytes, created_bytes) = (bytes_of(edit), created);
+                    bytes = bytes_of(edit);
+                    created_bytes = created;
                 }
             }
             last_partition = partition_of(&edit.key);
@@ -49,18 +51,25 @@ impl Plan {
     /// Empties the directories that become values, then writes from the top down, then removes from the bottom up.
     /// To make headroom, removals and shorter values go before the other writes.
     fn in_safe_order(&self) -> impl Iterator<Item = &Edit> {
-        let (mut early_removals, mut early_writes) = (Vec::new(), Vec::new());
-        let (mut writes, mut removals) = (Vec::new(), Vec::new());
+        let mut early_removals = Vec::new();
+        let mut early_writes = Vec::new();
+        let mut writes = Vec::new();
+        let mut removals = Vec::new();
         let mut replaced: Option<&[u8]> = None;
         for edit in self.changes() {
             let is_moved = self.moved.as_ref().is_some_and(|source| covers(source, &edit.key));
             let makes_headroom = self.removes_first && !is_moved && edit.growth_bytes() < 0;
             let is_in_the_way = replaced.is_some_and(|dir| is_below(&edit.key, dir));
-            match edit.writes() {
-                true if makes_headroom && edit.kinds().1 == Kind::Value => early_writes.push(edit),
-                true => writes.push(edit),
-                false if makes_headroom || is_in_the_way => early_removals.push(edit),
-                false => removals.push(edit),
+            if edit.writes() {
+                if makes_headroom && edit.kinds().1 == Kind::Value {
+                    early_writes.push(edit)
+                } else {
+                    writes.push(edit)
+                }
+            } else if makes_headroom || is_in_the_way {
+                early_removals.push(edit)
+            } else {
+                removals.push(edit)
             }
             if edit.kinds() == (Kind::Directory, Kind::Value) {
                 replaced = Some(&edit.key);

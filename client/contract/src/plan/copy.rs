@@ -73,7 +73,8 @@ impl CopyOptions {
     pub fn check(&self) -> Result<(), Refusal> {
         let CopyOptions { from, to, .. } = self;
         if covers(from, to) || covers(to, from) {
-            let (from, to) = (shown(from), shown(to));
+            let from = shown(from);
+            let to = shown(to);
             return Err(Refusal::Invalid(format!(
                 "{from} and {to} overlap; choose a target outside the source"
             )));
@@ -139,7 +140,8 @@ fn check_new_key(key: &[u8]) -> Result<(), Refusal> {
 }
 
 fn check_ends(options: &CopyOptions, source: &[Node], target: &[Node]) -> Result<(), Refusal> {
-    let (from, to) = (shown(&options.from), shown(&options.to));
+    let from = shown(&options.from);
+    let to = shown(&options.to);
     let (code, message) = match (source.first(), target.first()) {
         (None, _) => (Code::NotFound, format!("{from} does not exist")),
         (Some(node), _) if node.temp || node.lock => (

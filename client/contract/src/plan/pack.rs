@@ -26,7 +26,8 @@ pub(super) fn bytes_of(edit: &Edit) -> usize {
 /// The limit.
 pub fn check_size(edits: &[Edit]) -> Result<(), String> {
     let writes = edits.iter().filter(|edit| edit.writes()).count();
-    let (others, bytes) = (edits.len() - writes, edits.iter().map(bytes_of).sum::<usize>());
+    let others = edits.len() - writes;
+    let bytes = edits.iter().map(bytes_of).sum::<usize>();
     if writes > WRITES_MAX {
         return Err(format!("the change writes {writes} keys, and one step writes at most {WRITES_MAX}"));
     }
@@ -114,7 +115,8 @@ impl<'a> Step<'a> {
             key: &edit.key,
             operand: index,
         });
-        let (mut then_ops, mut value) = (Vec::new(), Vec::new());
+        let mut then_ops = Vec::new();
+        let mut value = Vec::new();
         self.ops().for_each(|op| op.pack(&mut then_ops));
         Txn { compares: compares.collect(), then_ops: &then_ops, else_ops: b"" }.pack(&mut value);
         value

@@ -91,7 +91,8 @@ fn a_ca_signs_exactly_the_names_that_its_chain_permits() {
 
 #[test]
 fn an_intermediate_ca_finds_its_root_and_ends_with_it() {
-    let (root, namesake) = (Request { years: [2000, 2100], ..ROOT }.signed_by(None), ROOT.signed_by(None));
+    let root = Request { years: [2000, 2100], ..ROOT }.signed_by(None);
+    let namesake = ROOT.signed_by(None);
     let whole = ISSUING.signed_by(Some(&Request { subject: "/CN=policy", ..ROOT }.signed_by(Some(&root))));
     let [own, _, top] = &links(&whole.certificate)[..] else { panic!() };
     let ca = Authority::load(Pair { certificate: own.pem(), key: whole.key }).unwrap();
@@ -125,7 +126,8 @@ fn an_expired_root_is_named_unless_it_was_renewed() {
 fn nodes_and_clients_name_the_flaw_of_their_own_files() {
     let good = chain(ROOT, ISSUING, LEAF);
     let with = |certificate: String| Files { certificate: Some(certificate), ..good.clone() };
-    let (leaf, issuing) = (|leaf| chain(ROOT, ISSUING, leaf), |issuing| chain(ROOT, issuing, LEAF));
+    let leaf = |leaf| chain(ROOT, ISSUING, leaf);
+    let issuing = |issuing| chain(ROOT, issuing, LEAF);
     let all = links(good.certificate.as_ref().unwrap());
     let bare = openssl::run("ec -in key -no_public", &[("key", good.key.as_ref().unwrap())]);
     let short = Request { extensions: "basicConstraints=CA:TRUE,pathlen:0", subject: "/CN=policy", ..ROOT };
@@ -173,9 +175,11 @@ fn a_node_names_the_flaw_of_a_caller() {
         (Request { extensions: "extendedKeyUsage=serverAuth", ..LEAF }, "clients need `client auth`"),
         (Request { years: PAST, ..LEAF }, "has expired"),
     ] {
-        let (files, mut roots) = (chain(ROOT, ISSUING, leaf), rustls::RootCertStore::empty());
+        let files = chain(ROOT, ISSUING, leaf);
+        let mut roots = rustls::RootCertStore::empty();
         roots.add_parsable_certificates(read(files.ca));
-        let (provider, shown) = (rustls::crypto::ring::default_provider(), read(files.certificate));
+        let provider = rustls::crypto::ring::default_provider();
+        let shown = read(files.certificate);
         let verifier =
             WebPkiClientVerifier::builder_with_provider(roots.into(), provider.into()).build().unwrap();
         let verified = verifier.verify_client_cert(&shown[0], &shown[1..], UnixTime::now());

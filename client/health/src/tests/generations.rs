@@ -10,8 +10,10 @@ fn cluster_with(third: GroupStatus) -> Cluster {
     let mut cluster = Cluster::new();
     for node in [1, 2] {
         let replica = cluster.replica(1, node);
-        (replica.generation, replica.voters) = (70, vec![1, 2]);
-        (replica.tree_nodes, replica.tree_bytes) = (4, 2048);
+        replica.generation = 70;
+        replica.voters = vec![1, 2];
+        replica.tree_nodes = 4;
+        replica.tree_bytes = 2048;
     }
     cluster.node(3).draining = true;
     *cluster.replica(1, 3) = GroupStatus { group_id: 1, node_id: 3, ..third };

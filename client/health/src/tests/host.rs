@@ -25,7 +25,8 @@ fn slow_syncs_are_named_as_the_cause_of_a_missing_leader() {
     cluster.check(true, &[]);
     cluster.health(2).sync_ms = 1_000;
     cluster.health(3).sync_ms = 1_000;
-    let (second, third) = ((SyncsSlow, "n2 has a slow disk: a sync takes 1 s."), (SyncsSlow, "n3"));
+    let second = (SyncsSlow, "n2 has a slow disk: a sync takes 1 s.");
+    let third = (SyncsSlow, "n3");
     cluster.check(true, &[second, third]);
 
     cluster.kill(1);

@@ -20,14 +20,18 @@ fn carts(shards: u32) -> Keyspace {
 
 /// The catalog counts `listed` shards, and the first shard is as in a keyspace of `applied`.
 fn reports(listed: u32, applied: u32, child: &Child) -> Reports {
-    let (entry, mut cluster) = (carts(listed), Cluster::new());
+    let entry = carts(listed);
+    let mut cluster = Cluster::new();
     cluster.replicas.truncate(if matches!(child, Child::Lost) { 6 } else { 9 });
     let ids = [CATALOG_GROUP, entry.group_id(0), entry.group_id(1)];
     for (replica, id) in cluster.replicas.iter_mut().zip(ids.into_iter().flat_map(|id| [id; 3])) {
-        (replica.group_id, replica.of_keyspaces) = (id, true);
+        replica.group_id = id;
+        replica.of_keyspaces = true;
         replica.shard = (id == ids[1]).then(|| carts(applied).shard(0));
         if id == ids[2] && matches!(child, Child::Electing) {
-            (replica.role, replica.leader_id, replica.ready) = (Role::Follower.into(), 0, false);
+            replica.role = Role::Follower.into();
+            replica.leader_id = 0;
+            replica.ready = false;
         }
     }
     let listed = ListKeyspacesResponse { keyspaces: vec![entry], last_number: 1, ..Default::default() };

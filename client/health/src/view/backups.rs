@@ -8,8 +8,8 @@ pub fn backup_history<'a>(nodes: impl IntoIterator<Item = &'a v1::IdentityRespon
     let known = nodes.into_iter().filter_map(|node| node.backups.clone());
     known.fold(v1::BackupHistory::default(), |a, b| {
         let (newest_at_ms, newest_id) = (a.newest_at_ms, a.newest_id).max((b.newest_at_ms, b.newest_id));
-        let (restored_at_ms, restored_from) =
-            (a.restored_at_ms.max(b.restored_at_ms), a.restored_from.max(b.restored_from));
+        let restored_at_ms = a.restored_at_ms.max(b.restored_at_ms);
+        let restored_from = a.restored_from.max(b.restored_from);
         v1::BackupHistory { newest_id, newest_at_ms, restored_at_ms, restored_from }
     })
 }

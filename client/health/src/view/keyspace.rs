@@ -251,7 +251,8 @@ impl KeyspaceView {
             ("rate limit", self.rate_limits.map_or("none".into(), |limits| format!("{limits} on each node"))),
         ]);
         let row = |ShardView { shard, used_bytes, group, .. }: &ShardView| {
-            let (leader, voters) = (text::nodes(group.leader.as_slice()), text::nodes(&group.voters));
+            let leader = text::nodes(group.leader.as_slice());
+            let voters = text::nodes(&group.voters);
             [
                 shard.to_string(),
                 group.group_id.to_string(),

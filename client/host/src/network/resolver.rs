@@ -130,7 +130,8 @@ impl Resolver {
 
     fn start(&self, name: String, entry: &watch::Sender<Entry>) {
         entry.send_modify(|entry| entry.running_since = Some(Instant::now()));
-        let (lookup, shared) = (self.lookup.clone(), entry.clone());
+        let lookup = self.lookup.clone();
+        let shared = entry.clone();
         let work = move || {
             let result = lookup(&name);
             shared.send_modify(|entry| entry.finish(result));

@@ -62,7 +62,8 @@ async fn a_ping_may_wait_behind_a_buffered_message_while_the_peer_reads() {
 #[tokio::test(start_paused = true)]
 async fn a_peer_without_receipts_stays_while_it_takes_bytes() {
     let (mut client, mut node) = connect(64 << 10).await;
-    let (began, sent) = (Instant::now(), frame(DATA, 0, 4 << 20));
+    let began = Instant::now();
+    let sent = frame(DATA, 0, 4 << 20);
     let (written, ()) = tokio::join!(client.write_all(&sent), read_slowly(&mut node.stream, 1_250_000));
     assert_eq!((written.unwrap_err().kind(), began.elapsed().as_secs()), (io::ErrorKind::TimedOut, 10 + 5));
 }

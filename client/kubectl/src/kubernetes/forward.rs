@@ -31,7 +31,9 @@ impl Forward {
         let last_failure = failure.clone();
         let task = tokio::spawn(async move {
             while let Ok((connection, _)) = listener.accept().await {
-                let (pods, pod, last_failure) = (pods.clone(), pod.clone(), last_failure.clone());
+                let pods = pods.clone();
+                let pod = pod.clone();
+                let last_failure = last_failure.clone();
                 tokio::spawn(async move {
                     *last_failure.lock() = carry(&pods, &pod, port, connection).await.err();
                 });

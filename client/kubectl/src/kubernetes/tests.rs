@@ -131,7 +131,8 @@ async fn restarting_sets_the_annotation_that_kubectl_sets_and_waits_for_the_oper
 
 #[tokio::test(start_paused = true)]
 async fn a_wait_that_fails_does_not_deny_the_change_before_it() {
-    let (global, small) = (fake::global(), json!({ "spec": { "groups": { "replicas": 1 } } }));
+    let global = fake::global();
+    let small = json!({ "spec": { "groups": { "replicas": 1 } } });
     let broken =
         || shop(&small).with(&path("dtkvbackupschedules"), &[]).failing(|_, changes| changes > 0).connect();
     let waiting = || DrainArgs { wait: true, ..draining("3") };

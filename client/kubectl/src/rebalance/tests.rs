@@ -68,7 +68,8 @@ async fn a_proposal_that_changes_while_it_is_approved_is_reported() {
         merge(&mut object, &json!({ "status": { "observedGeneration": 2, "proposal": { "hash": "77aa" } } }));
         fake.clone().with(&path("dtkvrebalances"), &[object]);
     };
-    let (kubernetes, global) = (fake.connect(), global());
+    let kubernetes = fake.connect();
+    let global = global();
     let (outcome, ()) = tokio::join!(approve(&kubernetes, &global, "spread", HASH), operator);
     let error = outcome.expect_err("refused");
     assert_eq!(error.exit, Exit::Refused);

@@ -26,7 +26,8 @@ struct Found {
 async fn read(kubernetes: &Kubernetes, global: &Global) -> Result<Vec<Found>, CommandError> {
     let read = |cluster: dtkv_crds::DtKvCluster| async move {
         let metadata = cluster.metadata;
-        let (namespace, name) = (metadata.namespace.unwrap_or_default(), metadata.name.unwrap_or_default());
+        let namespace = metadata.namespace.unwrap_or_default();
+        let name = metadata.name.unwrap_or_default();
         let there = Kubernetes { client: kubernetes.client.clone(), namespace: namespace.clone() };
         let read = status::read(&there, global, Some(&name)).await;
         Found { namespace, name, read }
@@ -88,9 +89,10 @@ impl Report for Overview {
                     None => "-".to_owned(),
                 },
                 cluster.warnings.len().to_string(),
-                match groups.asked {
-                    true => format!("{}/{}", status::healthy_keyspaces(cluster), cluster.keyspaces.len()),
-                    false => "-".to_owned(),
+                if groups.asked {
+                    format!("{}/{}", status::healthy_keyspaces(cluster), cluster.keyspaces.len())
+                } else {
+                    "-".to_owned()
                 },
             ]
         };
@@ -135,7 +137,8 @@ impl Report for NodesPage {
 
 pub async fn nodes(kubernetes: &Kubernetes, global: &Global) -> Result<Exit, CommandError> {
     let now = Timestamp::now();
-    let (mut rows, mut exit) = (Vec::new(), Exit::Done);
+    let mut rows = Vec::new();
+    let mut exit = Exit::Done;
     for Found { namespace, name, read } in read(kubernetes, global).await? {
         match read {
             Ok((objects, answers)) => {

@@ -106,7 +106,8 @@ impl Report for KeyspacesPage {
         let has_history = self.keyspaces.iter().any(|row| row.view.history.is_some());
         let row = |KeyspaceRow { view, object }: &KeyspaceRow| {
             let state = if view.warnings.is_empty() { "ok".to_owned() } else { view.warnings.join("; ") };
-            let (depth, shards) = (view.partition_depth.to_string(), view.shards.to_string());
+            let depth = view.partition_depth.to_string();
+            let shards = view.shards.to_string();
             let cells =
                 [view.name.clone(), object.clone(), depth, shards, view.keys.to_string(), view.usage()];
             cells.into_iter().chain(has_history.then(|| view.history_usage())).chain([state])
@@ -114,9 +115,10 @@ impl Report for KeyspacesPage {
         let mut header = vec!["KEYSPACE", "OBJECT", "DEPTH", "SHARDS", "KEYS", "USED"];
         header.extend(has_history.then_some("HISTORY"));
         header.push("STATE");
-        let mut text = match self.keyspaces.is_empty() {
-            true => "there are no keyspaces; a DtKvKeyspace creates one\n".to_owned(),
-            false => table(&header, &[2, 3, 4], self.keyspaces.iter().map(row)),
+        let mut text = if self.keyspaces.is_empty() {
+            "there are no keyspaces; a DtKvKeyspace creates one\n".to_owned()
+        } else {
+            table(&header, &[2, 3, 4], self.keyspaces.iter().map(row))
         };
         if !self.not_ready.is_empty() {
             let rows = self.not_ready.iter().map(|(name, why)| [name.clone(), why.clone()]);

@@ -12,7 +12,8 @@ fn status_of_a_cluster_shows_everything_of_interest() {
             { "type": "Degraded", "status": "True", "reason": "NodeDown", "message": "n3 does not answer", "lastTransitionTime": "2026-11-24T02:59:00Z" },
         ],
     } });
-    let (node_3, pod_3) = (json!({ "spec": { "offline": true } }), json!({ "status": { "conditions": [] } }));
+    let node_3 = json!({ "spec": { "offline": true } });
+    let pod_3 = json!({ "status": { "conditions": [] } });
     let view = ClusterView::of(&objects(&status, &node_3, Some(&pod_3)), &answers(&[1, 2]), now());
     let wanted = "\
 orders in shop: 2 of 3 nodes ready, 0 of 2 groups healthy, 4.0 KiB in 20 keys, version 0.4.1, updating to 0.4.2, PAUSED

@@ -30,8 +30,9 @@ impl Directory {
         let Some(mut files) = find(kubernetes, objects, secret).await? else { return Ok(None) };
         let directory = Arc::new(TempDir::with_prefix("dtkv-credentials-")?);
         files.write(directory.path())?;
-        let (kubernetes, cluster, secret) =
-            (kubernetes.clone(), objects.name().to_owned(), secret.map(str::to_owned));
+        let kubernetes = kubernetes.clone();
+        let cluster = objects.name().to_owned();
+        let secret = secret.map(str::to_owned);
         let weak = Arc::downgrade(&directory);
         tokio::spawn(async move {
             loop {
@@ -80,7 +81,9 @@ async fn read(kubernetes: &Kubernetes, cluster: &str, secret: Option<&str>) -> R
         let mut data =
             kubernetes.api::<Secret>().get(secret).await.map_err(from_api)?.data.unwrap_or_default();
         let mut take = |key| String::from_utf8(data.remove(key)?.0).ok();
-        (files.certificate, files.key, files.token) = (take(CERTIFICATE), take(KEY), take(TOKEN));
+        files.certificate = take(CERTIFICATE);
+        files.key = take(KEY);
+        files.token = take(TOKEN);
         if files.certificate.is_none() && files.token.is_none() {
             return Err(CommandError::usage(format!(
                 "the Secret {secret} has neither {CERTIFICATE} nor {TOKEN}"

@@ -35,7 +35,8 @@ pub fn answers(up: &[u64]) -> Answers {
 }
 
 pub fn carts() -> Keyspace {
-    let (name, state) = ("team.carts".into(), dtkv_client::v1::keyspace::State::Ready.into());
+    let name = "team.carts".into();
+    let state = dtkv_client::v1::keyspace::State::Ready.into();
     Keyspace {
         name,
         state,
@@ -49,12 +50,14 @@ pub fn carts() -> Keyspace {
 
 /// Also has the catalog, and a keyspace that is nearly full.
 pub fn answers_with_carts(up: &[u64]) -> Answers {
-    let (mut report, carts) = (groups(up), carts());
+    let mut report = groups(up);
+    let carts = carts();
     for shard in [None, Some(0), Some(1)] {
         let group_id = shard.map_or(dtkv_client::keyspace::CATALOG_GROUP, |shard| carts.group_id(shard));
         let mut info = GroupInfo { group_id, ..group(1, up) };
         for replica in &mut info.replicas {
-            (replica.of_keyspaces, replica.used_bytes) = (true, 1000);
+            replica.of_keyspaces = true;
+            replica.used_bytes = 1000;
             replica.shard = shard.map(|shard| carts.shard(shard));
         }
         report.groups.push(info);
@@ -139,7 +142,8 @@ fn nodes_that_refuse_writes_and_missing_groups_are_warnings() {
     let mut answers = answers(&[1, 2, 3]);
     let mut full = node(2, true);
     let identity = full.identity.as_mut().expect("it answers");
-    (identity.disk_low, identity.problems) = (true, vec!["is stopping: wait".into()]);
+    identity.disk_low = true;
+    identity.problems = vec!["is stopping: wait".into()];
     answers.nodes.insert(2, NodeView::from(full));
     answers.groups.pop();
     let warnings = view(&objects(&json!({}), &json!({}), Some(&json!({}))), &answers).warnings;
@@ -271,7 +275,8 @@ fn an_unfinished_restore_and_outdated_shards_are_warnings() {
     use dtkv_client::admin::health::FindingKind::{RestoreUnfinished, ShardsOutdated};
     for kind in [RestoreUnfinished, ShardsOutdated] {
         let mut answers = answers_with_carts(&[1, 2, 3]);
-        (answers.findings[0].kind, answers.findings[0].text) = (kind, "It needs care.".into());
+        answers.findings[0].kind = kind;
+        answers.findings[0].text = "It needs care.".into();
         let warnings = view(&objects(&json!({}), &json!({}), Some(&json!({}))), &answers).warnings;
         assert!(warnings.iter().any(|warning| warning == "It needs care"), "{kind:?}: {warnings:?}");
     }

@@ -59,7 +59,8 @@ fn stopped_groups(view: &ClusterView) -> Vec<String> {
 
 /// Warns if fewer groups were found than specified. The missing ones may be on nodes that do not answer.
 fn missing_groups(view: &ClusterView) -> Option<String> {
-    let (total, wanted) = (view.groups.total, view.groups.wanted);
+    let total = view.groups.total;
+    let wanted = view.groups.wanted;
     (view.groups.asked && total < wanted)
         .then(|| format!("the nodes that answer have only {total} of {}", count(wanted, "group")))
 }
@@ -151,7 +152,9 @@ fn conditions(view: &ClusterView) -> Vec<String> {
         .iter()
         .filter(is_bad)
         .map(|condition| {
-            let (kind, status, reason) = (&condition.kind, &condition.status, &condition.reason);
+            let kind = &condition.kind;
+            let status = &condition.status;
+            let reason = &condition.reason;
             let message = if condition.message.is_empty() { reason } else { &condition.message };
             format!("{kind} is {status} for {} ({reason}): {message}", age(condition.for_ms))
         })

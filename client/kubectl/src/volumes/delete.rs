@@ -78,7 +78,8 @@ fn describe(row: &VolumeRow) -> String {
 
 /// Asks for confirmation at a terminal. Without one, `--yes` is required.
 fn confirm(chosen: &Chosen<'_>) -> Result<(), CommandError> {
-    let (what, list) = (count(chosen.len(), "volume claim"), listed(chosen));
+    let what = count(chosen.len(), "volume claim");
+    let list = listed(chosen);
     if !std::io::stdin().is_terminal() {
         return Err(CommandError::usage(format!("this would delete {what}, with all data on them:\n{list}"))
             .then("Nothing was deleted. Add --yes to delete them."));

@@ -94,12 +94,15 @@ impl Progress {
         let Some(peer) = peer(leader, node) else { return false };
         if leader.term != self.term {
             // A new leader begins its snapshot again.
-            (self.term, self.most_sent) = (leader.term, 0);
+            self.term = leader.term;
+            self.most_sent = 0;
         }
         let before = *self;
         if let Some(sent) = peer.snapshot_sent_bytes.filter(|sent| *sent > self.most_sent) {
             // The log grows during a snapshot, so the learner catches up from further behind than it was before.
-            (self.most_sent, self.least_unstored, self.least_unapplied) = (sent, u64::MAX, u64::MAX);
+            self.most_sent = sent;
+            self.least_unstored = u64::MAX;
+            self.least_unapplied = u64::MAX;
         }
         let applied = own.map_or(0, |own| own.applied_index);
         self.least_unstored = self.least_unstored.min(leader.commit_index.saturating_sub(peer.match_index));

@@ -91,7 +91,8 @@ fn a_learner_that_is_behind_or_silent_is_waited_for() {
     status.commit_index = 5_000;
     assert_eq!(step(MOVE, &status), Next::Wait(Wait::CatchUp { behind: 5_000 - 94 }));
     let almost = Next::Wait(Wait::CatchUp { behind: 6 });
-    (status.commit_index, status.config_index) = (100, 100);
+    status.commit_index = 100;
+    status.config_index = 100;
     assert_eq!(step(MOVE, &status), almost, "it lacks what the group had before the move");
     status.config_index = 40;
     assert_eq!(next_step(MOVE, &status, Learner::Loading, None), almost, "it has only stored the log");

@@ -177,7 +177,8 @@ fn small_groups_leave_a_node_that_stays_full_and_the_large_one_says_what_is_miss
     let mut picture = cluster(4, &[1, 2, 3], &[800, 0]).picture;
     set_memory(&mut picture, 1, 0);
     let full = site(&mut picture, 1);
-    (full.is_full, full.open) = (true, false);
+    full.is_full = true;
+    full.open = false;
     let stuck = plan(&picture);
     assert_eq!(stuck.after.groups[&id(1)].voters, [2, 3, 4].into());
     assert!(matches!(stuck.unmet[&id(0)], (Need::Headroom(1), Shortfall::Memory { node: 4, .. })));

@@ -100,7 +100,8 @@ fn kept_count(
     whole: &BTreeSet<u32>,
     voters: usize,
 ) -> Option<(String, usize)> {
-    let (shard, (number, _)) = (group.shard()?, numbers_of(group.group_id)?);
+    let shard = group.shard()?;
+    let (number, _) = numbers_of(group.group_id)?;
     let count = census.known.replica_count(group).count;
     (!whole.contains(&number) && count != voters).then(|| (shard.keyspace.clone(), count))
 }

@@ -52,13 +52,16 @@ impl Catalog {
         let mut asked = Vec::new();
         for node in admin.nodes().await? {
             if !node.tombstone {
-                let (id, at) = (node.address.node_id, admin.node(node.address.client_address));
+                let id = node.address.node_id;
+                let at = admin.node(node.address.client_address);
                 asked.push(async move {
                     Ok((node.identity.map_err(|_| id)?, at.list_groups().await.map_err(|_| id)?))
                 });
             }
         }
-        let (mut nodes, mut silent, mut replicas) = (Vec::new(), Vec::new(), Vec::new());
+        let mut nodes = Vec::new();
+        let mut silent = Vec::new();
+        let mut replicas = Vec::new();
         let mut empty = Vec::new();
         for answer in join_all(asked).await {
             match answer {
@@ -83,12 +86,13 @@ impl Catalog {
         self.check_single()?;
         if self.group().is_none() {
             self.check_all_answer("may have the catalog of keyspaces")?;
-            return match self.is_known() {
-                true => Err(refused(
+            return if self.is_known() {
+                Err(refused(
                     "no replica of the catalog of keyspaces is left; rebuild it with dtkv keyspace repair, and name \
                      nodes that are gone for good with --lost",
-                )),
-                false => Ok(self),
+                ))
+            } else {
+                Ok(self)
             };
         }
         (self.via, self.listed) = self.admin.keyspaces_at(&self.nodes, true).await?;

@@ -123,7 +123,8 @@ impl Admin {
         }
         check_shape(*partition_depth, *max_shards.max(shards)).map_err(Error::invalid)?;
         new.entry.history.iter().try_for_each(HistoryLimits::check).map_err(Error::invalid)?;
-        let (mut run, mut is_new) = (Run::new(self, format!("keyspace {name} is not ready")), false);
+        let mut run = Run::new(self, format!("keyspace {name} is not ready"));
+        let mut is_new = false;
         loop {
             match Box::pin(self.try_create(new, &mut run, &mut is_new)).await {
                 Ok(keyspace) => {

@@ -78,7 +78,8 @@ impl Catalog {
             self.check_all_answer(MAY_HAVE_IT)?;
         }
         if !group.missing.is_empty() {
-            let (members, preferred_leader) = (group.voters.clone(), group.replicas[0].node_id);
+            let members = group.voters.clone();
+            let preferred_leader = group.replicas[0].node_id;
             let placement = GroupPlacement { group_id: CATALOG_GROUP, members, preferred_leader };
             let life = self.announce(&placement).await?;
             for node in &group.missing {

@@ -213,7 +213,8 @@ impl Catalog {
         number: u32,
         ancestor: Option<&Ancestor<'_>>,
     ) -> Result<(), Error> {
-        let (group_id, shard) = (entry.group_id(number), entry.shard(number));
+        let group_id = entry.group_id(number);
+        let shard = entry.shard(number);
         let memory_bytes = ancestor.map_or(0, |ancestor| ancestor.memory_bytes_of(&shard));
         let node = self.first_node(group_id, memory_bytes)?;
         let backup = match ancestor {

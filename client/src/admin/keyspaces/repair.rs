@@ -23,8 +23,8 @@ impl Admin {
     /// others first. `GroupNotReady` if the catalog has replicas but no quorum; it then needs a
     /// [revival](crate::admin::revival).
     pub async fn catalog_repair(&self) -> Result<Vec<Keyspace>, Error> {
-        let (mut run, mut written) =
-            (Run::new(self, "the catalog is only partly repaired".into()), Vec::new());
+        let mut run = Run::new(self, "the catalog is only partly repaired".into());
+        let mut written = Vec::new();
         while let Err(error) = Box::pin(self.try_repair(&mut run, &mut written)).await {
             run.has_written |= !written.is_empty();
             run.pause_after(error).await?;
@@ -70,7 +70,8 @@ impl Admin {
             if shards.is_empty() {
                 continue;
             }
-            let (name, other) = (&lost.name, catalog.entry(&lost.name));
+            let name = &lost.name;
+            let other = catalog.entry(&lost.name);
             if other.is_some_and(|other| !shards_of(other, &left.groups).is_empty()) {
                 conflict.get_or_insert_with(|| name_conflict(name, shards));
                 continue;
@@ -149,8 +150,8 @@ impl Catalog {
     /// The entries that shards imply and the catalog lacks, by number.
     fn lost_entries(&self) -> BTreeMap<u32, Keyspace> {
         let implied = unlisted(&self.listed, &self.groups).filter_map(|group| {
-            let ((number, _), shard) =
-                (numbers_of(group.group_id)?, group.shard().filter(|it| it.is_valid())?);
+            let (number, _) = numbers_of(group.group_id)?;
+            let shard = group.shard().filter(|it| it.is_valid())?;
             let entry = Keyspace {
                 name: shard.keyspace.clone(),
                 number,

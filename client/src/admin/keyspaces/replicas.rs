@@ -138,7 +138,8 @@ impl Catalog {
         replicas: u32,
         known: &BTreeMap<u32, KnownGroup>,
     ) -> Result<Vec<KnownGroup>, Error> {
-        let (name, number) = (&entry.name, entry.number);
+        let name = &entry.name;
+        let number = entry.number;
         let record = self.read_record(replica_count_key(name)).await?;
         let before = count_in(record.as_deref(), entry)?;
         let of_shards = Vec::from_iter(known.range(entry.reserved_group_ids()).map(|(_, record)| *record));

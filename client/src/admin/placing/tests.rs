@@ -53,7 +53,8 @@ fn no_new_group_has_two_voters_in_one_zone() {
 #[test]
 fn without_zones_the_catalog_is_where_earlier_releases_put_it() {
     let mut nodes = nodes("aaaaa");
-    (nodes[0].draining, nodes[1].memory_low) = (true, true);
+    nodes[0].draining = true;
+    nodes[1].memory_low = true;
     assert_eq!(catalog_members(&nodes), [2, 3, 4]);
     assert_eq!(catalog_members(&nodes[..2]), [2]);
 }
@@ -116,7 +117,8 @@ fn a_restore_fills_every_node_if_it_has_to() {
 fn the_data_of_a_full_node_fits_on_an_equal_one() {
     let mut nodes = nodes("aaa");
     for node in &mut nodes {
-        (node.memory_limit_bytes, node.memory_bytes) = (256 * MIB, 12 * MIB);
+        node.memory_limit_bytes = 256 * MIB;
+        node.memory_bytes = 12 * MIB;
         node.headroom = Some(capacity::of_empty_node(256 * MIB, 0));
     }
     assert_eq!(restore(&nodes, &[175]).unwrap()[&1], [1, 2, 3]);

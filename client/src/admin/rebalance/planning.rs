@@ -92,7 +92,8 @@ impl Planning<'_> {
     }
 
     fn add_unmet(&mut self, planned: &MembersPlan) {
-        let (census, leaving) = (self.census, &self.request.leaving);
+        let census = self.census;
+        let leaving = &self.request.leaving;
         for (id, &(need, shortfall)) in &planned.unmet {
             let after = &planned.after.groups[id];
             let is_due = leaving.is_empty() || leaving.iter().any(|node| after.voters.contains(node));
@@ -149,7 +150,8 @@ impl Planning<'_> {
 /// Explains why a need stays unmet, as the rest of a sentence that begins with the name of the group. `after` is the
 /// group after all steps.
 fn explain(need: Need, shortfall: Shortfall, after: &Placed) -> String {
-    let (voters, wanted) = (after.voters.len(), text::count(after.replicas, "voter"));
+    let voters = after.voters.len();
+    let wanted = text::count(after.replicas, "voter");
     match need {
         Need::MoreVoters => format!("stays at {voters} of {wanted}: {shortfall}"),
         Need::FewerVoters => format!("should have {wanted}, but keeps {voters}: {shortfall}"),

@@ -25,7 +25,8 @@ impl Admin {
     /// if all their outcomes are known. A new replica count that cannot be recorded gets a line too, and then no group
     /// goes below its old count.
     pub async fn rebalance(&self, plan: &Plan, mut done: impl FnMut(&Step) + Send) -> Result<(), Error> {
-        let (mut rest, mut failures) = (plan.steps.clone(), Vec::new());
+        let mut rest = plan.steps.clone();
+        let mut failures = Vec::new();
         match Box::pin(self.record_count(plan)).await {
             Ok(()) => {}
             Err(error) if error.reason() == Reason::Forbidden => return Err(error),
@@ -70,9 +71,10 @@ impl Admin {
         let Some(group) = plan.census.group(step.change.group) else { return Ok(Outcome::Outdated) };
         let answering = |id: Option<u64>| plan.census.nodes.iter().find(|node| Some(node.node_id) == id);
         let new = answering(step.change.add).and_then(|node| node.address.clone());
-        let removed = match step.is_completion() {
-            true => situation::leftovers(group),
-            false => Vec::from_iter(answering(step.change.remove).map(|node| node.node_id)),
+        let removed = if step.is_completion() {
+            situation::leftovers(group)
+        } else {
+            Vec::from_iter(answering(step.change.remove).map(|node| node.node_id))
         };
         let mut driver = Driver::new(self, group.group_id, situation::generation_of(group));
         // A survey can reach a node just before another driver adds it, and the leader just after.
@@ -122,7 +124,8 @@ fn blocked_groups(step: &Step, outcome: &Result<Outcome, Error>, rest: &[Step]) 
 
 /// Records a failure in the backoff state for the next plans. Returns whether the step is done.
 fn record_outcome(plan: &Plan, step: &Step, outcome: Result<Outcome, Error>) -> Result<bool, Error> {
-    let (mut backoff, id) = (plan.backoff.lock(), step.change.group);
+    let mut backoff = plan.backoff.lock();
+    let id = step.change.group;
     backoff.failed_groups.remove(&id);
     match outcome {
         Ok(Outcome::Reached) => Ok(true),
@@ -145,9 +148,10 @@ fn combined(failures: &[Error]) -> Option<Error> {
     if failures.len() > lines.len() {
         lines.push(format!("{} failed too", text::count(failures.len() - lines.len(), "more step")));
     }
-    Some(match worst.is_definite() {
-        true => Error::did_not_happen(worst.reason(), lines.join("\n")),
-        false => Error::outcome_unknown(worst.reason(), lines.join("\n")),
+    Some(if worst.is_definite() {
+        Error::did_not_happen(worst.reason(), lines.join("\n"))
+    } else {
+        Error::outcome_unknown(worst.reason(), lines.join("\n"))
     })
 }
 

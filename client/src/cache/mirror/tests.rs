@@ -55,7 +55,8 @@ fn shown(mirror: &mut Mirror) -> Option<String> {
 
 /// An empty copy that is current at index 5 of both shards.
 fn current() -> Mirror {
-    let (mut mirror, start) = (Mirror::new(Bytes::new()), [(0, 1, 5, 0), (1, 1, 5, 0)]);
+    let mut mirror = Mirror::new(Bytes::new());
+    let start = [(0, 1, 5, 0), (1, 1, 5, 0)];
     mirror.replace(&[], 1);
     mirror.apply(response(0, &[], &start));
     set_goal(&mut mirror, &start);
@@ -104,7 +105,8 @@ fn after_a_split_it_is_current_only_when_both_halves_have_caught_up() {
 
 #[test]
 fn a_goal_from_before_a_listing_or_a_missing_shard_does_not_count() {
-    let (mut mirror, at) = (current(), [(0, 1, 5, 0), (1, 1, 5, 0)]);
+    let mut mirror = current();
+    let at = [(0, 1, 5, 0), (1, 1, 5, 0)];
     mirror.apply(Response { missing_shards: vec![1], ..response(0, &[], &at) });
     assert_eq!((mirror.is_current(), mirror.needs_goal()), (false, None));
     mirror.apply(response(0, &[], &at));

@@ -101,8 +101,8 @@ fn a_refused_frame_gives_up_its_renewals_first_and_then_its_locks() {
     let kinds = [Kind::Put, Kind::UpdateTtl, Kind::TryLock, Kind::Remove];
     let mut answers = kinds.map(|kind| push(&lane, TIMEOUT, Op::new(kind, &[b'a' + kind as u8], b"")).1);
     let mut frame = cut(&lane, &pipe).unwrap();
-    let (all_units, kinds_of) =
-        (frame.units, |frame: &Frame| Vec::from_iter(ops(&frame.ops()).flatten().map(|op| op.kind)));
+    let all_units = frame.units;
+    let kinds_of = |frame: &Frame| Vec::from_iter(ops(&frame.ops()).flatten().map(|op| op.kind));
     let [first, second] = [(); 2].map(|()| frame.take_urgent().0.unwrap());
     assert!(frame.take_urgent().0.is_none());
     assert_eq!(kinds_of(&first), [Kind::UpdateTtl, Kind::Remove]);
@@ -115,7 +115,8 @@ fn a_refused_frame_gives_up_its_renewals_first_and_then_its_locks() {
 #[tokio::test(start_paused = true)]
 async fn a_frame_that_is_set_aside_holds_up_no_other_and_keeps_its_deadline() {
     let (lane, pipe) = lane_and_pipe(1);
-    let (_first, second) = (put(&lane, TIMEOUT), Duration::from_secs(1));
+    let _first = put(&lane, TIMEOUT);
+    let second = Duration::from_secs(1);
     lane.set_aside(cut(&lane, &pipe).unwrap(), second);
     let _next = put(&lane, TIMEOUT);
     lane.set_aside(cut(&lane, &pipe).unwrap(), 100 * TIMEOUT);
@@ -182,7 +183,8 @@ fn old_pipe_passes_a_moved_lane_on() {
 #[test]
 fn short_answer_fails_only_those_without_a_result() {
     let (lane, pipe) = lane_and_pipe(4);
-    let (mut first, mut second) = (put(&lane, TIMEOUT).1, put(&lane, TIMEOUT).1);
+    let mut first = put(&lane, TIMEOUT).1;
+    let mut second = put(&lane, TIMEOUT).1;
     let reply = FrameReply { results: vec![0].into(), index: 7, ..FrameReply::default() };
     cut(&lane, &pipe).unwrap().answer(LaneKind::Write, &reply);
     let result = first.try_recv().unwrap().unwrap();

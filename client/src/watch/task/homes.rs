@@ -97,7 +97,8 @@ impl Task {
         let now = Instant::now();
         self.avoided.retain(|_, until| *until > now);
         let mut replicas = self.shared.router.replicas(group);
-        let (detour, attempt) = (self.shared.router.detour(group), self.homes.get(&group)?.attempt);
+        let detour = self.shared.router.detour(group);
+        let attempt = self.homes.get(&group)?.attempt;
         if attempt as usize >= replicas.len()
             && let Some(way) = detour
         {
@@ -151,9 +152,10 @@ impl Task {
         };
         let Some(home) = self.homes.get_mut(&group) else { return };
         if home.address.as_ref() == Some(address) {
-            match home.is_relayed {
-                true => self.shared.router.forget(group, &Way { address: address.clone(), is_relayed: true }),
-                false => self.shared.router.note_failure(group),
+            if home.is_relayed {
+                self.shared.router.forget(group, &Way { address: address.clone(), is_relayed: true })
+            } else {
+                self.shared.router.note_failure(group)
             }
             home.address = None;
             home.left_at = Some(Instant::now());

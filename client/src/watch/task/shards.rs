@@ -13,7 +13,8 @@ impl Task {
         let (Some(registration), Some(handle)) = (self.registrations.get(&id), self.handle.upgrade()) else {
             return;
         };
-        let (group, key) = (Group::named(&handle, &registration.spec.name), registration.spec.key.clone());
+        let group = Group::named(&handle, &registration.spec.name);
+        let key = registration.spec.key.clone();
         let Some(shards) = group.shards(group.deadline()) else { return };
         self.set_location(id, Location::Resyncing);
         self.jobs.push(Box::pin(async move {

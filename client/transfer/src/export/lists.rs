@@ -73,7 +73,8 @@ fn sort_items(children: &mut Children) -> bool {
 }
 
 fn write_json(mut children: Children, indent: &str, to: &mut impl Write) -> io::Result<()> {
-    let (is_list, inner) = (sort_items(&mut children), format!("{indent}  "));
+    let is_list = sort_items(&mut children);
+    let inner = format!("{indent}  ");
     let (open, close) = if is_list { ("[", "]") } else { ("{", "}") };
     for (at, (name, node)) in children.into_iter().enumerate() {
         write!(to, "{}\n{inner}", if at == 0 { open } else { "," })?;
@@ -90,7 +91,8 @@ fn write_json(mut children: Children, indent: &str, to: &mut impl Write) -> io::
 
 /// The caller has already indented the first line, which may follow a list dash.
 fn write_yaml(mut children: Children, indent: &str, to: &mut impl Write) -> io::Result<()> {
-    let (is_list, inner) = (sort_items(&mut children), format!("{indent}  "));
+    let is_list = sort_items(&mut children);
+    let inner = format!("{indent}  ");
     for (at, (name, node)) in children.into_iter().enumerate() {
         if at > 0 {
             write!(to, "\n{indent}")?;

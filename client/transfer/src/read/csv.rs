@@ -85,7 +85,8 @@ pub fn read(text: &mut Text, sink: &mut Sink) -> Result<()> {
             );
             return Err(Error::at(line, cause));
         }
-        let (name, content) = (cells[key].trim_start_matches('\u{feff}'), &cells[value]);
+        let name = cells[key].trim_start_matches('\u{feff}');
+        let content = &cells[value];
         if name.is_empty() || name.trim() != name {
             return Err(Error::at(
                 line,
@@ -119,7 +120,11 @@ fn row(text: &mut Text, parser: &mut Reader, padding: &[char]) -> Result<Option<
     raw.push('\n');
     let unbalanced =
         || Error::at(line, "a quote is not closed at the end of its cell; double the quotes within a cell");
-    let (mut cells, mut cell, mut start, mut at, mut piece) = (Vec::new(), Vec::new(), 0, 0, [0; 1024]);
+    let mut cells = Vec::new();
+    let mut cell = Vec::new();
+    let mut start = 0;
+    let mut at = 0;
+    let mut piece = [0; 1024];
     while cells.len() < COLUMNS_MAX {
         if at == raw.len() {
             check_item(at, line)?;

@@ -106,9 +106,10 @@ impl Documents {
             for at in part.entries.clone() {
                 let entry = &entries[at];
                 let unit = self.unit(at, &entry.key, under.len());
-                let hash = match is_spring {
-                    true => owners.hasher().hash_one(profiles::relaxed(&String::from_utf8_lossy(unit))),
-                    false => owners.hasher().hash_one(unit),
+                let hash = if is_spring {
+                    owners.hasher().hash_one(profiles::relaxed(&String::from_utf8_lossy(unit)))
+                } else {
+                    owners.hasher().hash_one(unit)
                 };
                 let owner = *owners.entry(hash).or_insert(at);
                 is_kept[at] = part.entries.contains(&owner);

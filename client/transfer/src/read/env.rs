@@ -53,7 +53,9 @@ pub fn assignment(line: &str) -> Option<(&str, &str)> {
 
 /// Reads adjacent quoted parts, like `'it'\''s'`, which can continue on the next lines.
 fn quoted(mut content: String, line: u32, text: &mut Text, sink: &mut Sink) -> Result<String> {
-    let (mut value, mut quote, mut has_escapes) = (String::new(), None, false);
+    let mut value = String::new();
+    let mut quote = None;
+    let mut has_escapes = false;
     loop {
         content.push('\n');
         let mut chars = content.chars();

@@ -101,7 +101,8 @@ pub fn has_more(text: &mut Text) -> Result<bool> {
 
 pub fn read(text: &mut Text, sink: &mut Sink) -> Result<()> {
     let mut tokens = Tokens::new(text);
-    let (first, root) = (tokens.next()?, sink.root(tokens.line()));
+    let first = tokens.next()?;
+    let root = sink.root(tokens.line());
     node(first, &mut tokens, &root, sink)?;
     tokens.finish()
 }

@@ -29,7 +29,8 @@ pub fn read(text: &mut Text, sink: &mut Sink, is_guess: bool) -> Result<()> {
         }
         let mut ends = content.match_indices([' ', '\t', '\x0c', '=', ':']).map(|(at, _)| at);
         let end = ends.find(|at| !ends_with_escape(&content[..*at])).unwrap_or(content.len());
-        let (name, rest) = (&content[..end], content[end..].trim_start_matches(BLANKS));
+        let name = &content[..end];
+        let rest = content[end..].trim_start_matches(BLANKS);
         let assigned = rest.strip_prefix(['=', ':']);
         // Java takes any line for a key, even a title, or a section or comment of an INI file.
         let is_title = assigned.is_none() || (name.is_empty() && !is_export);
@@ -55,7 +56,8 @@ pub fn read(text: &mut Text, sink: &mut Sink, is_guess: bool) -> Result<()> {
         if value.ends_with(BLANKS) {
             sink.note("blanks at the end of a line are part of the value, as in Java", line);
         }
-        let (name, value) = (unescape(name, line, sink)?, unescape(value, line, sink)?);
+        let name = unescape(name, line, sink)?;
+        let value = unescape(value, line, sink)?;
         if let Some(ignored) = separators.ignored
             && Kind::of(&name).is_some_and(|kind| kind.is_condition())
         {
@@ -124,7 +126,8 @@ fn unescape(text: &str, line: u32, sink: &mut Sink) -> Result<String> {
     }
     let invalid =
         || Error::at(line, r"\u needs the four hexadecimal digits of a character; write a backslash as \\");
-    let (mut units, mut chars) = (Vec::new(), text.chars());
+    let mut units = Vec::new();
+    let mut chars = text.chars();
     while let Some(mut c) = chars.next() {
         if c == '\\' {
             let escaped = chars.next().unwrap_or(c);

@@ -23,7 +23,8 @@ impl Record {
         if *first != Token::Object {
             return Err(tokens.error(malformed));
         }
-        let (mut record, mut bytes) = (Record { line: tokens.line(), fields: Vec::new() }, 0);
+        let mut record = Record { line: tokens.line(), fields: Vec::new() };
+        let mut bytes = 0;
         while let Some(name) = tokens.name()? {
             let (Token::Text(text), None) = (tokens.next()?, record.take(&name)) else {
                 return Err(tokens.error(malformed));
@@ -129,8 +130,9 @@ pub fn read_lines(text: &mut Text, sink: &mut Sink) -> Result<()> {
                 return Err(cut(record.line));
             }
             let separator = sink.options.separator.clone().or(record.take("separator"));
-            (sink.separator, sink.is_export, count) =
-                (Format::Jsonl.separator(separator.as_deref()), true, 0);
+            sink.separator = Format::Jsonl.separator(separator.as_deref());
+            sink.is_export = true;
+            count = 0;
         } else if let Some(exported) = record.take("dtkv_end") {
             let exported: u64 =
                 exported.parse().map_err(|_| Error::at(record.line, "dtkv_end is not a number"))?;

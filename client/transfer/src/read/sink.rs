@@ -44,7 +44,8 @@ impl<'a> Sink<'a> {
     pub fn new(format: Format, options: &'a ReadOptions) -> Sink<'a> {
         let document = Document { format, under: options.under.clone(), ..Document::default() };
         let separator = format.separator(options.separator.as_deref());
-        let (documents, has_keys) = (Documents::default(), matches!(format, Format::Jsonl | Format::Csv));
+        let documents = Documents::default();
+        let has_keys = matches!(format, Format::Jsonl | Format::Csv);
         Sink {
             options,
             document,
@@ -176,7 +177,8 @@ impl<'a> Sink<'a> {
             ));
         }
         if value.len() > VALUE_BYTES_MAX {
-            let (key, bytes) = (key::show(&path.key), value.len());
+            let key = key::show(&path.key);
+            let bytes = value.len();
             let cause =
                 format!("the value of {key} has {bytes} bytes, but the limit is {VALUE_BYTES_MAX}; split it");
             return Err(Error::at(path.line, cause));
@@ -231,13 +233,15 @@ impl<'a> Sink<'a> {
 
     fn add(&mut self, key: &[u8], value: Option<&[u8]>, line: u32) -> Result<()> {
         check_length(key, line)?;
-        let (is_dir, value) = (value.is_none(), value.unwrap_or_default());
+        let is_dir = value.is_none();
+        let value = value.unwrap_or_default();
         self.key_bytes += key.len();
         self.value_bytes += value.len();
         if let Some(limit) = self.exceeded() {
             return Err(Error::at(line, format!("the file has more than {limit}; split it")));
         }
-        let (value, old) = (self.document.spool.push(value)?, Place::default());
+        let value = self.document.spool.push(value)?;
+        let old = Place::default();
         self.document.entries.push(Entry {
             key: key.into(),
             value,

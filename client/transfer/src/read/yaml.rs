@@ -53,7 +53,8 @@ struct Reader<'a> {
 }
 
 pub fn read(text: &mut Text, sink: &mut Sink) -> Result<()> {
-    let (mut failure, since_event) = (None, Cell::new(0));
+    let mut failure = None;
+    let since_event = Cell::new(0);
     let chars = std::iter::from_fn(|| {
         since_event.update(|chars| chars + 1);
         let next = check_item(since_event.get(), text.line()).and_then(|()| text.next_char());
@@ -102,7 +103,9 @@ fn hides_structure(text: &[u8]) -> bool {
 /// Refuses a name that an earlier `<<` of the same map has also merged, because some programs take the first and others
 /// the last.
 fn check_merges(earlier: &mut Names, maps: &[Token], line: u32) -> Result<()> {
-    let (mut names, mut open, mut is_name) = (Vec::new(), 0, true);
+    let mut names = Vec::new();
+    let mut open = 0;
+    let mut is_name = true;
     for token in maps {
         if let (1, true, Token::Scalar { text, .. }) = (open, is_name, token) {
             names.push(text);
@@ -169,7 +172,8 @@ impl Reader<'_> {
 
     /// Reads a map, and then the maps that it merges with `<<`. Those add only names that are not yet `seen`.
     fn map(&mut self, path: &Path, sink: &mut Sink, seen: &mut Names, merges: usize) -> Result<()> {
-        let (mut merged, mut own) = (Vec::new(), Names::default());
+        let mut merged = Vec::new();
+        let mut own = Names::default();
         let mut merged_names = Names::default();
         while let Some(name) = self.item()? {
             let line = self.line;
@@ -272,7 +276,8 @@ impl Reader<'_> {
 
     /// Collects all tokens of the node that begins with `token`.
     fn collect(&mut self, mut token: Token) -> Result<Vec<Token>> {
-        let (mut tokens, mut open) = (Vec::new(), 0);
+        let mut tokens = Vec::new();
+        let mut open = 0;
         loop {
             self.charge(&token)?;
             open += token.opens();

@@ -27,8 +27,8 @@ fn refused(before: &str, file: &str, options: DiffOptions, cause: &str) {
 #[test]
 fn prune_removes_only_permanent_keys_below_the_directory() {
     let stays = "apple=1 app.x.TEMP.inside=1 app.y.z.LOCK.holder=1 app.same=1";
-    let (before, after) =
-        (format!("{stays} app.a=1 app.x.old=1 app.z.old=1"), format!("{stays} app.a=2 app.b="));
+    let before = format!("{stays} app.a=1 app.x.old=1 app.z.old=1");
+    let after = format!("{stays} app.a=2 app.b=");
     let counts = check(&before, "a=2\nb=\nsame=1", PRUNE, &after);
     assert_eq!(counts, Counts { created: 1, changed: 1, same: 1, removed: 3, ..Counts::default() });
 }
@@ -94,7 +94,8 @@ fn difference_is_shown_where_it_is() {
         let found = store.compare(diff.with_differences()).unwrap().difference(b"k").unwrap().unwrap();
         (found.line, format!("{} {}", found.old, found.new), found.has_more)
     };
-    let (long, near) = ("é".repeat(500), "é".repeat(19));
+    let long = "é".repeat(500);
+    let near = "é".repeat(19);
     assert_eq!(between(b"80", "8080"), (1, "80 8080".into(), false));
     assert_eq!(between(b"a\xff", "ab"), (1, "0x61ff 0x6162".into(), false));
     assert_eq!(

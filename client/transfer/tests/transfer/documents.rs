@@ -22,7 +22,8 @@ port: 5
 fn merged(file: &str, options: &ReadOptions, profiles: &str) -> Result<(Tree, String), Error> {
     let profiles: Vec<String> = profiles.split_terminator(',').map(str::to_owned).collect();
     let document = dtkv_transfer::read_with_profiles(file.as_bytes(), options, &profiles)?;
-    let (mut tree, plan) = (Tree::default(), Diff::new(document, DiffOptions::default())?.finish());
+    let mut tree = Tree::default();
+    let plan = Diff::new(document, DiffOptions::default())?.finish();
     tree.apply(&plan, usize::MAX);
     Ok((tree, plan.notes().join("\n")))
 }

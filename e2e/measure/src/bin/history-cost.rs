@@ -66,7 +66,8 @@ async fn create(cluster: &Cluster, name: &str, history_bytes: Option<u64>) -> Re
 async fn compare_puts(cluster: &Cluster, arguments: &Arguments) -> Result<()> {
     create(cluster, "without", None).await?;
     create(cluster, "with", Some(0)).await?;
-    let (size, mut ratios) = (arguments.value_bytes.to_string(), Vec::new());
+    let size = arguments.value_bytes.to_string();
+    let mut ratios = Vec::new();
     for round in 0..arguments.rounds {
         let mut rates = [0.0; 2];
         for turn in [round % 2, 1 - round % 2] {
@@ -135,7 +136,8 @@ async fn measure_steps(store: &Group, round: usize) -> Result<()> {
         let plan =
             store.plan_copy(&CopyOptions::new("from", format!("to{round}-{count}")).moving(true)).await?;
         // On another thread, so that its encoding does not count as a delay.
-        let (mover, runtime) = (store.clone(), tokio::runtime::Handle::current());
+        let mover = store.clone();
+        let runtime = tokio::runtime::Handle::current();
         let moved =
             async { Ok(tokio::task::spawn_blocking(move || runtime.block_on(mover.apply(&plan))).await) };
         beside_writes(store, &format!("moving {count} keys"), moved).await???;

@@ -86,7 +86,8 @@ async fn measure(cluster: &Cluster, arguments: &Arguments, base: &[u64]) -> Resu
     let began = Instant::now();
     tokio::time::sleep(Duration::from_secs(arguments.seconds)).await;
     let elapsed_ms = began.elapsed().as_millis() as f64;
-    let (after, resident) = (cpu(cluster)?, memory(cluster)?);
+    let after = cpu(cluster)?;
+    let resident = memory(cluster)?;
     println!("node   CPU of one core   resident   with one group   per replica");
     let mut total = 0.0;
     for (at, node) in cluster.node_ids().into_iter().enumerate() {

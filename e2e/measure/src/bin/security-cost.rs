@@ -42,7 +42,8 @@ async fn main() -> Result<()> {
 async fn compare(nodes: u64, loads: &[&str], rounds: u32) -> Result<()> {
     let plain = Cluster::start("plaintext", WHY, ClusterOptions::new(nodes, 1).in_plaintext()).await?;
     let secure = Cluster::start("tls", WHY, ClusterOptions::new(nodes, 1).with_rules()).await?;
-    let (token, credentials) = (secure.keys().token("bench")?, secure.keys().path("bench"));
+    let token = secure.keys().token("bench")?;
+    let credentials = secure.keys().path("bench");
     let rule = |prefix: &str| {
         format!("[[allow]]\nwho = ['token:bench']\nverbs = ['read', 'write']\nprefix = '{prefix}'\n")
     };
@@ -90,7 +91,8 @@ async fn reconnect(clients: u32) -> Result<()> {
     setrlimit(Resource::Nofile, Rlimit { current: limit.maximum, ..limit })?;
     let options = ClusterOptions::new(3, 1).with_rules().with("limits.connections_max", clients + 100);
     let mut cluster = Cluster::start("reconnect", WHY, options).await?;
-    let (node, leader) = (cluster.follower(1).await?, cluster.leader(1).await?);
+    let node = cluster.follower(1).await?;
+    let leader = cluster.leader(1).await?;
     let tls = Arc::new(Credentials::new(Files::read(&cluster.keys().path("operator"))?)?);
     let connector = Connector::new("localhost", move || tls.client_config());
     let endpoint = Endpoint::from_shared(format!("http://{}", cluster.node(node).client_address()))?;
@@ -109,8 +111,8 @@ async fn reconnect(clients: u32) -> Result<()> {
     let began = Instant::now();
     cluster.restart(node).await?;
     all_answered().await?;
-    let (seconds, rate) =
-        (began.elapsed().as_secs_f64(), u64::from(clients) * 1_000 / cluster.node(node).cpu_ms()?.max(1));
+    let seconds = began.elapsed().as_secs_f64();
+    let rate = u64::from(clients) * 1_000 / cluster.node(node).cpu_ms()?.max(1);
     let elections = cluster.status(leader, 1).await?.term - term;
     println!(
         "\n{clients} clients were back after {seconds:.1} s, with {elections} elections: {rate} a second for each core"

@@ -58,7 +58,9 @@ fn may_purge(status: &GroupStatus) -> bool {
 
 impl Bounds {
     pub fn check(&mut self, cluster: &Cluster, replicas: &Replicas) {
-        let (now, setup, before) = (time::tick(), &cluster.records.setup, std::mem::take(&mut self.purging));
+        let now = time::tick();
+        let setup = &cluster.records.setup;
+        let before = std::mem::take(&mut self.purging);
         for (node, machine) in cluster.nodes() {
             let since = self.stopping.remove(&node).unwrap_or(now);
             if machine.is_stopping() && machine.is_running() && !machine.disk.has(|_| true) {
@@ -71,8 +73,8 @@ impl Bounds {
                 self.stopping.insert(node, since);
             }
             let Some(queued) = machine.inspect(|(.., engine)| engine.queue_bytes()) else { continue };
-            let (queue_max, log_max) =
-                (setup.config(node).engine.queue_bytes_max.0, setup.config(node).raft.log_bytes_max.0);
+            let queue_max = setup.config(node).engine.queue_bytes_max.0;
+            let log_max = setup.config(node).raft.log_bytes_max.0;
             // The queue admits a write while it is below its limit, so it can exceed the limit by one write. In data
             // format 1, a whole checkpoint is one write, and only the filled group has checkpoints that are larger than
             // an append.
@@ -118,7 +120,8 @@ impl Bounds {
 fn check_memory(node: ProcessId, machine: &Machine, setup: &Setup, replicas: &Replicas) {
     let limit = machine.memory.map(|(_, limit)| limit).or(setup.config(node).node.memory_bytes);
     let loaded = setup.groups().filter_map(|group| replicas.get(group, node)).map(|it| it.tree_bytes);
-    let (loaded, limit) = (loaded.sum::<u64>() as usize, limit.expect("every node has one").0);
+    let loaded = loaded.sum::<u64>() as usize;
+    let limit = limit.expect("every node has one").0;
     require!(
         loaded <= limit + ENTRY_BYTES_MAX + setup.groups().count() * LOADED_AT_ONCE,
         "the data fits into memory",

@@ -33,7 +33,8 @@ impl Members {
     }
 
     fn observe(&mut self, node: ProcessId, group: &Group) {
-        let (key, voters) = ((group.id().0, node), group.voter_nodes());
+        let key = (group.id().0, node);
+        let voters = group.voter_nodes();
         if voters.is_empty() {
             if self.empty.insert(key) {
                 trace::reach_on(node, conditions::LEARNER_CREATED);
@@ -74,7 +75,8 @@ impl Members {
 fn check_count(change: &VoterChange, counts: &BTreeSet<usize>) {
     let VoterChange { life: (group, _), old, new, .. } = change;
     let bounds = || counts.iter().copied().chain([old.len()]);
-    let (fewest, most) = (bounds().fold(usize::MAX, usize::min), bounds().fold(0, usize::max));
+    let fewest = bounds().fold(usize::MAX, usize::min);
+    let most = bounds().fold(0, usize::max);
     // A sole voter needs a second voter to hand the leadership to.
     let most = if old.len() == 1 { most.max(2) } else { most };
     let what = || format!("g{group} goes from the voters {old:?} to {new:?}; its count is one of {counts:?}");

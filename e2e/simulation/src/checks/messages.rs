@@ -88,7 +88,8 @@ fn note_vote(life: Life, term: u64, voter: u64, candidate: u64) {
 fn describe(commands: &pb::Commands) -> String {
     let describe = |op: Op<'_>| match Scope::read(&op) {
         Some(Scope { client_id, sequence, acknowledged_below, is_retry, .. }) => {
-            let (client, retry) = (xxh3_64(&client_id) as u16, if is_retry { " again" } else { "" });
+            let client = xxh3_64(&client_id) as u16;
+            let retry = if is_retry { " again" } else { "" };
             format!("client {client:04x} frame {sequence}{retry}, done below {acknowledged_below}:")
         }
         None => format!("{:?} {}", op.kind, op.key.escape_ascii()),
@@ -107,7 +108,9 @@ fn show(node: NodeId, message: &pb::Message) {
     };
     let text = match &message.body {
         Some(Body::Append(it)) => {
-            let (count, previous, commit) = (it.entries.len(), id(it.prev_log_id), id(it.leader_commit));
+            let count = it.entries.len();
+            let previous = id(it.prev_log_id);
+            let commit = id(it.leader_commit);
             format!("{count} entries after {previous}, committed {commit}")
         }
         Some(Body::AppendReply(it)) => format!("{:?} {}", it.kind(), id(it.log_id)),
@@ -180,13 +183,15 @@ struct Tapped(Arc<dyn Inbound>, Arc<Disk>);
 
 impl Inbound for Tapped {
     fn message(&self, from: NodeId, message: pb::Message, mut reply: ReplySender) {
-        let (life, me) = ((message.group_id, message.generation), trace::running() as u64);
+        let life = (message.group_id, message.generation);
+        let me = trace::running() as u64;
         require!(
             trace::running() <= trace::NODES_MAX,
             "a clone gets no message",
             "{from} has sent {message:?}"
         );
-        let (mut lease, mut is_transfer) = (None, false);
+        let mut lease = None;
+        let mut is_transfer = false;
         // For an append: the leader's commit index. For a vote: the end of the candidate's log.
         let index = match &message.body {
             Some(Body::Append(append)) => append.leader_commit.unwrap_or_default().index,
@@ -218,7 +223,8 @@ impl Inbound for Tapped {
         vote_in.inspect(|term| note_vote(life, *term, from.0, from.0));
         // Read this when the request arrives: the reply to later entries may overtake a vote that waits for the disk.
         let acknowledged = SEEN.with_borrow(|seen| seen.acknowledged.get(&(life, me)).copied().unwrap_or(0));
-        let (sender, disk) = (reply.clone(), self.1.clone());
+        let sender = reply.clone();
+        let disk = self.1.clone();
         reply = reply.tapped(move |answer| {
             show(from, &answer);
             let is_refused = matches!(answer.body, Some(Body::Refused(_)));

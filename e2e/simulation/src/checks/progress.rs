@@ -127,7 +127,8 @@ fn describe_group(replicas: &Replicas, group: u32) -> String {
 }
 
 fn check_resumed(cluster: &Cluster, replicas: &Replicas, owed: &Owed) {
-    let (records, disturbed) = (&cluster.records, cluster.records.disturbed.get());
+    let records = &cluster.records;
+    let disturbed = cluster.records.disturbed.get();
     let Some(((group, _), began)) = records.setup.lone_group().zip(records.probes.borrow().steady_since)
     else {
         return;
@@ -155,7 +156,8 @@ impl Progress {
     }
 
     fn check_writes(&mut self, cluster: &Cluster, replicas: &Replicas, owed: &Owed) {
-        let (now, probes) = (time::tick(), &cluster.records.probes.borrow().of_groups);
+        let now = time::tick();
+        let probes = &cluster.records.probes.borrow().of_groups;
         self.working.retain(|group, majorities| {
             if !probes.contains_key(group) && majorities.len() == 1 {
                 trace::reach(reach::BARE_MAJORITY);
@@ -184,7 +186,8 @@ impl Progress {
     }
 
     fn check_ready_nodes(&mut self, cluster: &Cluster, replicas: &Replicas, owed: &Owed) {
-        let (now, before) = (time::tick(), std::mem::take(&mut self.claimed));
+        let now = time::tick();
+        let before = std::mem::take(&mut self.claimed);
         for (&(group, node), &began) in &cluster.records.probes.borrow().of_nodes {
             let is_ready =
                 |node| replicas.seen.contains(node) && replicas.get(group, node).is_some_and(|it| it.ready);
@@ -209,7 +212,8 @@ impl Progress {
     }
 
     fn check_followers(&mut self, cluster: &Cluster, replicas: &Replicas, owed: &Owed) {
-        let (now, before) = (time::tick(), std::mem::take(&mut self.starving));
+        let now = time::tick();
+        let before = std::mem::take(&mut self.starving);
         for group in cluster.records.setup.groups() {
             let ready = || replicas.of(group).filter(|(node, it)| it.ready && replicas.seen.contains(*node));
             let Some((_, leader)) = ready().find(|(node, _)| Some(*node) == replicas.leader(group)) else {
@@ -232,7 +236,8 @@ impl Progress {
     }
 
     fn check_leaders(&mut self, cluster: &Cluster, replicas: &Replicas, owed: &Owed) {
-        let (now, before) = (time::tick(), std::mem::take(&mut self.stalled));
+        let now = time::tick();
+        let before = std::mem::take(&mut self.stalled);
         let has_bad_links = network::with(|network| !network.rules.active.is_empty());
         for (node, machine) in cluster.nodes() {
             let is_faulty = |(other, it): (ProcessId, &Machine)| {
@@ -270,8 +275,8 @@ impl Progress {
     }
 
     fn check_outage(&mut self, cluster: &Cluster, replicas: &Replicas, group: u32) {
-        let (now, before): (_, BTreeMap<_, _>) =
-            (time::tick(), self.unaware.extract_if(.., |(of, _), _| *of == group).collect());
+        let now = time::tick();
+        let before: BTreeMap<_, _> = self.unaware.extract_if(.., |(of, _), _| *of == group).collect();
         let [voters] = replicas.electorates(group)[..] else { return };
         if is_without_quorum(cluster, voters) {
             let mut outages = cluster.records.outages.borrow_mut();

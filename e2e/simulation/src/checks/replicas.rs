@@ -87,7 +87,8 @@ impl Replicas {
     }
 
     fn check(&mut self, node: ProcessId, machine: &Machine, store: &Store, group: &Group) {
-        let (id, status) = (group.id().0, group.status_now());
+        let id = group.id().0;
+        let status = group.status_now();
         trace::print(Detail::All, format_args!("{}", fmt::from_fn(|f| f.write_str(&describe(&status)))));
         if status.role() == Role::Leader {
             messages::note_leader((id, group.generation()), status.term, node as u64);

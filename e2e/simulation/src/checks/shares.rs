@@ -50,7 +50,8 @@ fn check_history(node: ProcessId, status: &GroupStatus, setup: &Setup) {
 }
 
 fn check_passing(node: ProcessId, activity: &KeyspaceActivity, setup: &Setup) {
-    let (config, share_of) = (setup.config(node), |limit: u64| limit * 3 / 4);
+    let config = setup.config(node);
+    let share_of = |limit: u64| limit * 3 / 4;
     require!(
         activity.watches <= share_of(config.watch.watches_max.into())
             && activity.inflight_bytes

@@ -37,7 +37,8 @@ thread_local! {
 
 /// To be called before each tick.
 pub(crate) fn check(cluster: &Cluster) {
-    let (records, resignations) = (&cluster.records, trace::with(|it| std::mem::take(&mut it.resignations)));
+    let records = &cluster.records;
+    let resignations = trace::with(|it| std::mem::take(&mut it.resignations));
     if !records.setup.has(Addition::NarrowLinks) && !records.setup.has(Addition::LargeRequests) {
         return;
     }
@@ -58,7 +59,8 @@ pub(super) fn note_entries(life: Life, from: ProcessId, append: &AppendRequest) 
         if !counts.groups.contains(&life.0) {
             return;
         }
-        let (to, term) = (trace::running(), append.vote.unwrap_or_default().term);
+        let to = trace::running();
+let term = append.vote.unwrap_or_default().term;
         let dialled = network::with(|network| network.dialled(from, to));
         for index in append.entries.iter().map(|entry| entry.log_id.unwrap_or_default().index) {
             let count = counts.crossings.entry(Crossing { life, term, index, to, dialled }).or_default();

@@ -28,18 +28,20 @@ pub(super) async fn work(program: Program, pause_max: Ms) {
 
 async fn transfer(program: &Program, group: &Place) -> Result<(), Error> {
     let keys = KEYS.map(|key| group.key(key));
-    let (id, nodes) = (group.id(), group.batch_get(&keys).await?.nodes);
+    let id = group.id();
+    let nodes = group.batch_get(&keys).await?.nodes;
     let amounts = nodes
         .iter()
         .flatten()
         .filter_map(|node| str::from_utf8(node.value.as_ref()?).ok()?.parse::<u32>().ok());
     require!(amounts.sum::<u32>() == SUM, RULE, "g{id}: the accounts are {nodes:?}");
-    let (index, amount) =
-        (nodes[0].as_ref().map_or(0, |node| node.update_index), rand::random_range(0..=SUM));
+    let index = nodes[0].as_ref().map_or(0, |node| node.update_index);
+    let amount = rand::random_range(0..=SUM);
     let [first, second] =
         [(&keys[0], amount), (&keys[1], SUM - amount)].map(|(key, it)| TxnOp::put(key, it.to_string()));
     if rand::random_ratio(1, 4) {
-        let (value, expect_index) = (nodes[0].as_ref().and_then(|node| node.value.clone()), Some(index));
+        let value = nodes[0].as_ref().and_then(|node| node.value.clone());
+        let expect_index = Some(index);
         return match group
             .put_with(&keys[0], value.unwrap_or_default(), PutOptions { expect_index, ..Default::default() })
             .await

@@ -270,7 +270,8 @@ impl Program {
     }
 
     async fn recreate_group(&self, rng: &mut SmallRng) -> Result<(), Error> {
-        let (id, has_existed) = (self.setup().spare_group(), self.destroy_spare_group().await);
+        let id = self.setup().spare_group();
+        let has_existed = self.destroy_spare_group().await;
         let layout = format!("{:x}", rng.random::<u32>());
         self.bootstrap(id, &self.some_nodes(3, rng), &layout).await?;
         self.client.group(id).put(&layout, "v").await?;

@@ -145,8 +145,8 @@ impl Burst<'_> {
         let put = framed(&PutRequest { value: vec![b'v'; SMALL.1].into(), ..PutRequest::default() });
         let mut frozen = Vec::new();
         for _ in 0..FROZEN_CONNECTIONS {
-            let (mut connection, mut calls) =
-                (Connection::open(self.node, WINDOW_BYTES, None).await?, vec![]);
+            let mut connection = Connection::open(self.node, WINDOW_BYTES, None).await?;
+            let mut calls = vec![];
             for _ in 0..CALLS {
                 let (response, mut request) = self.begin(&mut connection, "Put").await?;
                 request.send_data(put.slice(..put.len() - 1), false).ok()?;
@@ -164,7 +164,8 @@ impl Burst<'_> {
     }
 
     async fn get_all(&self, connection: &mut Connection, (key, _): Value) -> Vec<ResponseFuture> {
-        let (group, mut responses) = (self.program.first_group(), Vec::new());
+        let group = self.program.first_group();
+        let mut responses = Vec::new();
         let get =
             group.plain(|group_id| GetRequest { group_id, key: group.key(key).into(), ..Default::default() });
         for _ in 0..CALLS {
@@ -229,7 +230,8 @@ impl Connection {
     /// `rate` is in bytes a second.
     async fn open(node: ProcessId, window: u32, rate: Option<u64>) -> Option<Connection> {
         let socket = network::connect(trace::running(), network::address(node, 9332)).await.ok()?;
-        let ((from_node, mut to_node), (near, far)) = (tokio::io::split(socket), tokio::io::duplex(1 << 20));
+        let (from_node, mut to_node) = tokio::io::split(socket);
+        let (near, far) = tokio::io::duplex(1 << 20);
         let (mut from_client, to_client) = tokio::io::split(far);
         let mut builder = Builder::new();
         builder.initial_window_size(window).initial_connection_window_size(WINDOW_BYTES);

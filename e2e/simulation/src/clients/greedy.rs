@@ -73,7 +73,8 @@ fn count_refusal<T>(result: &Result<T, Status>) {
 }
 
 fn put(number: u32) -> Request<PutRequest> {
-    let (key, value) = (format!("k{number}").into(), vec![b'v'; VALUE_BYTES].into());
+    let key = format!("k{number}").into();
+    let value = vec![b'v'; VALUE_BYTES].into();
     request(PutRequest { key, value, ..Default::default() })
 }
 

@@ -60,8 +60,8 @@ impl Program {
 
 /// Starts the writers, and changes the limits until the faults end.
 pub(super) async fn administer(program: Program) {
-    let (limits, writing) =
-        (program.records.history.borrow().limits.clone(), writes::program_beside(&program));
+    let limits = program.records.history.borrow().limits.clone();
+    let writing = writes::program_beside(&program);
     for shard in 0..program.lasting().shards {
         spawn_local(write(writing.clone(), shard));
     }

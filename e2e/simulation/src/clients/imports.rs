@@ -39,7 +39,8 @@ pub(super) async fn import(
     lasts: Ms,
     rng: &mut SmallRng,
 ) -> Result<(), Error> {
-    let (group, directory) = (program.place(group), format!("{DIRECTORY}.{:x}", rng.random::<u32>()));
+    let group = program.place(group);
+    let directory = format!("{DIRECTORY}.{:x}", rng.random::<u32>());
     let keys = spread(rng, 32, 400) as usize;
     let value_bytes = spread(rng, 100, 6_000) as usize;
     let filled = fill(&group, &directory, keys, if keys.is_multiple_of(8) { 0 } else { value_bytes }).await;
@@ -68,7 +69,8 @@ pub(super) async fn write_at_once(
     lasts: Ms,
     rng: &mut SmallRng,
 ) -> Result<(), Error> {
-    let (records, setup) = (&program.records, program.setup());
+    let records = &program.records;
+    let setup = program.setup();
     let timeout = LARGE_TIMEOUT + setup.links.allowance((bytes * setup.configs.len()) as u64);
     let group =
         Program::new(records.clone(), Client::builder().request_timeout(time::ms(timeout))).place(group);
@@ -90,8 +92,8 @@ pub(super) async fn write_at_once(
 
 async fn fill(group: &Place, directory: &str, keys: usize, value_bytes: usize) -> Result<(), Error> {
     let keys: Vec<String> = (0..keys).map(|key| group.key(&format!("{directory}.{key}"))).collect();
-    let (value, options) =
-        (vec![b'x'; value_bytes], PutOptions { create_parents: true, ..PutOptions::default() });
+    let value = vec![b'x'; value_bytes];
+    let options = PutOptions { create_parents: true, ..PutOptions::default() };
     let group = Group::clone(group).with_empty_values();
     for some in keys.chunks(20) {
         group.batch_put_with(some.iter().map(|key| (key, &value)), options).await?;

@@ -25,7 +25,9 @@ pub(crate) struct Lives {
 }
 
 pub(super) async fn administer(program: Program) {
-    let (admin, lives, mut last) = (program.client.admin(), &program.records.lives, 0);
+    let admin = program.client.admin();
+    let lives = &program.records.lives;
+    let mut last = 0;
     lives.borrow_mut().is_running = true;
     time::sleep(rand::random_range(0..60_000)).await;
     while time::now() < FAULTS_END {
@@ -98,15 +100,14 @@ pub(super) async fn work(program: Program) {
 
 /// Writes a new key and lists all keys, in random order, so that either call can meet a stale shard map.
 async fn visit(program: &Program) {
-    let (keyspace, lives) = (program.client.keyspace(NAME), &program.records.lives);
+    let keyspace = program.client.keyspace(NAME);
+    let lives = &program.records.lives;
     for writes in pick(&mut rand::rng(), &[[true, false], [false, true]]) {
         let (life, written) = (lives.borrow().ready, lives.borrow().written.clone());
         let lasting = || if life == lives.borrow().ready { life } else { None };
         if writes {
-            let (key, options) = (
-                format!("keys.{:016x}", rand::random::<u64>()),
-                PutOptions { create_parents: true, ..PutOptions::default() },
-            );
+            let key = format!("keys.{:016x}", rand::random::<u64>());
+            let options = PutOptions { create_parents: true, ..PutOptions::default() };
             let put = program
                 .answered("a write to a passing keyspace", keyspace.put_with(&key, "v", options).await);
             if let Some(life) = put.ok().and(lasting()) {

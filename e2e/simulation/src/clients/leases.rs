@@ -29,10 +29,8 @@ pub(super) struct Lease {
 pub(super) async fn work(program: Program, ttl_min: Ms) {
     let choose = || program.place(pick_group(&mut rand::rng(), program.setup().used().take(2)));
     while let Some(group) = program.next_turn(3_000, choose).await {
-        let (key, ttl) = (
-            group.key(&format!("{DIRECTORY}.{:08x}", rand::random::<u32>())),
-            spread(&mut rand::rng(), ttl_min, 20_000),
-        );
+        let key = group.key(&format!("{DIRECTORY}.{:08x}", rand::random::<u32>()));
+        let ttl = spread(&mut rand::rng(), ttl_min, 20_000);
         let sent = time::now();
         if program.answered("a temporary put", group.put_temp(&key, "v", time::ms(ttl)).await).is_ok() {
             let lease =
@@ -56,7 +54,8 @@ async fn follow(program: &Program, group: &Place, mut lease: Lease, ttl: Ms) -> 
             }
             result => {
                 if program.answered("a renewal", result).is_ok() {
-                    (lease.renewed, lease.safe_until) = (time::now(), sent + ttl);
+                    lease.renewed = time::now();
+                    lease.safe_until = sent + ttl;
                 }
             }
         }

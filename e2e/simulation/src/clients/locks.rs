@@ -35,10 +35,12 @@ impl Drop for Holding<'_> {
 pub(super) async fn work(program: Program) {
     let lock = program.first_group().lock(program.first_group().key("lock")).expect("it is the only one");
     while let Some(group) = program.next_turn(2_000, || program.first_group()).await {
-        let (hold, wait) = (spread(&mut rand::rng(), 500, 10_000), rand::random_range(0..3) * 4_000);
+        let hold = spread(&mut rand::rng(), 500, 10_000);
+        let wait = rand::random_range(0..3) * 4_000;
         let granted = lock.try_lock(time::ms(hold), time::ms(wait)).await;
         let Ok(Some(token)) = program.answered("a request for the lock", granted) else { continue };
-        let (from, left) = (time::now(), lock.lease_left().as_millis() as Ms);
+        let from = time::now();
+        let left = lock.lease_left().as_millis() as Ms;
         let grant =
             Grant { token: token.fencing_token(), from, until: from + left, holder: trace::running() };
         let holding = Holding(&program, grant);
@@ -82,9 +84,10 @@ impl Locks {
     pub fn verify(&mut self) {
         self.grants.sort_unstable();
         for [earlier, later] in self.grants.array_windows() {
-            let is_alone = match earlier.token == later.token {
-                true => earlier.holder == later.holder,
-                false => earlier.until <= later.from || earlier.until <= earlier.from,
+            let is_alone = if earlier.token == later.token {
+                earlier.holder == later.holder
+            } else {
+                earlier.until <= later.from || earlier.until <= earlier.from
             };
             require!(is_alone, "a lock has one holder", "{earlier:?} and {later:?}");
         }

@@ -81,7 +81,8 @@ async fn probe_group(program: Program, group: u32) {
     let probes = &program.records.probes;
     if !probes.borrow().of_groups.contains_key(&group) {
         probes.borrow_mut().of_groups.insert(group, time::now());
-        let (what, bytes) = (format!("the probe of g{group}"), pick(&mut rand::rng(), &VALUE_BYTES));
+        let what = format!("the probe of g{group}");
+        let bytes = pick(&mut rand::rng(), &VALUE_BYTES);
         while noted(&what, write(&program, group, program.records.may_grow.get().then_some(bytes)).await)
             .is_err()
         {
@@ -92,7 +93,8 @@ async fn probe_group(program: Program, group: u32) {
 }
 
 async fn probe_node(program: Program, group_id: u32, node: ProcessId) {
-    let (probes, mut kv) = (&program.records.probes, program.plain[node - 1].clone());
+    let probes = &program.records.probes;
+    let mut kv = program.plain[node - 1].clone();
     if !probes.borrow().of_nodes.contains_key(&(group_id, node)) {
         probes.borrow_mut().of_nodes.insert((group_id, node), time::now());
         let request = || {

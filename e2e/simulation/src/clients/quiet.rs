@@ -50,7 +50,8 @@ async fn read(program: &Program, group: &Place) {
 
 /// Probes one node with a linearizable read, for the invariant that a ready node can serve.
 async fn read_on(program: Program, group: Place, node: ProcessId) {
-    let (probes, key) = (&program.records.probes, (group.id(), node));
+    let probes = &program.records.probes;
+    let key = (group.id(), node);
     if probes.borrow().of_nodes.contains_key(&key) {
         return;
     }

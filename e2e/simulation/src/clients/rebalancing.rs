@@ -79,7 +79,8 @@ pub(super) async fn run(program: Program) {
     converge(&program, Obstacles::DoNotExcuse).await;
     cargo::check(&written).await;
     let mut state = state.borrow_mut();
-    (state.is_running, state.end) = (false, time::now());
+    state.is_running = false;
+    state.end = time::now();
 }
 
 /// Drains a node for some time. If that ends after the faults have frozen, the node stays drained.
@@ -126,7 +127,8 @@ async fn undrain_all(program: &Program) {
 /// Records a last request without taking its steps, so a driver without a request must find it. All nodes answer, so
 /// the request outranks all earlier ones.
 async fn request_last_count(program: &Program) {
-    let (admin, count) = (program.client.admin(), pick(&mut rand::rng(), counts_of(program.setup())));
+    let admin = program.client.admin();
+    let count = pick(&mut rand::rng(), counts_of(program.setup()));
     let record = async || -> Result<()> {
         let mut plan = Box::pin(admin.plan_rebalance(&[], Some(count))).await?;
         ensure!(plan.absent_nodes().next().is_none(), "a node does not answer");
@@ -139,7 +141,8 @@ async fn request_last_count(program: &Program) {
 
 async fn converge(program: &Program, obstacles: Obstacles) {
     program.records.rebalancing.borrow_mut().end = time::now() + ENDED_WITHIN;
-    let (mut driver, mut why) = (Driver::new(program, None), "its first round has not ended".to_owned());
+    let mut driver = Driver::new(program, None);
+    let mut why = "its first round has not ended".to_owned();
     let rounds = async {
         let mut idle_rounds = 0;
         while idle_rounds < IDLE_ROUNDS {

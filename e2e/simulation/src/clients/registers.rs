@@ -85,7 +85,8 @@ pub(super) async fn operate(program: &Program, group: &Place, client: u32) {
 
 /// Performs and records one call. Returns whether it was answered.
 pub(super) async fn call(program: &Program, group: &Place, client: u32, key: Key, action: Action) -> bool {
-    let (id, registers) = (group.id(), &program.records.registers);
+    let id = group.id();
+    let registers = &program.records.registers;
     let mut operation = Operation { client, key, action, invoked_ns: time::now() * NS_PER_MS, answer: None };
     let position = {
         let mut registers = registers.borrow_mut();
@@ -146,10 +147,12 @@ async fn perform(group: &Place, key: Key, action: Action) -> Result<(u64, Outcom
             (removed.index, Outcome::Removed { existed: removed.existed })
         }
         Action::CompareAndSet { expect, new } => {
-            let (expect, new) = (expect.map(encode), new.map(encode));
-            let (expect, new) = (expect.as_deref(), new.as_deref());
-            let (expect, new) =
-                (expect.map_or(Expect::Absent, Expect::Value), new.map_or(New::Delete, New::Value));
+            let expect = expect.map(encode);
+            let new = new.map(encode);
+            let expect = expect.as_deref();
+            let new = new.as_deref();
+            let expect = expect.map_or(Expect::Absent, Expect::Value);
+            let new = new.map_or(New::Delete, New::Value);
             match group.compare_and_set(name(group, key), expect, new).await? {
                 CasOutcome::Swapped { index } => (index, Outcome::CompareAndSet { swapped: true }),
                 CasOutcome::Mismatch { index } => (index, Outcome::CompareAndSet { swapped: false }),
@@ -165,7 +168,8 @@ async fn call_plainly(
     key: Key,
     action: Action,
 ) -> Result<(u64, Outcome), Error> {
-    let (mut kv, key) = (pick(&mut rand::rng(), &program.plain), name(group, key).into());
+    let mut kv = pick(&mut rand::rng(), &program.plain);
+    let key = name(group, key).into();
     let Action::Put(value) = action else {
         let request = |group_id| v1::GetRequest { group_id, key, consistency: any_consistency().into() };
         let read = kv.get(group.plain(request)).await.map_err(|status| Error::from(&status))?.into_inner();
@@ -186,7 +190,9 @@ async fn read_stale(program: &Program, group: &Place, key: Key) {
     let asked = time::now();
     let read = (**group).clone().with_consistency(Consistency::Stale).read(name(group, key)).await;
     let Ok(read) = program.answered("a stale read", read) else { return };
-    let (group, index, mut registers) = (group.id(), read.index, program.records.registers.borrow_mut());
+    let group = group.id();
+    let index = read.index;
+    let mut registers = program.records.registers.borrow_mut();
     let value = read.node.and_then(|node| node.value).map(|bytes| decode(&bytes));
     registers.sightings.push(Sighting { group, key, index, value });
     // Ages are rounded down.
@@ -198,7 +204,8 @@ async fn read_stale(program: &Program, group: &Place, key: Key) {
 /// Lists the registers of all shards. A listing counts as a read of each of them.
 pub(super) async fn list_shards(program: Program, pause_max: Ms) {
     while let Some(keyspace) = program.next_turn(pause_max, || program.first_group()).await {
-        let (client, invoked_ns) = (trace::running() as u32 * WORKERS_MAX, time::now() * NS_PER_MS);
+        let client = trace::running() as u32 * WORKERS_MAX;
+        let invoked_ns = time::now() * NS_PER_MS;
         let Ok(nodes) = program.answered("a listing across shards", list(&keyspace).await) else { continue };
         require!(nodes.is_sorted_by(|a, b| a.key < b.key), "listings are sorted", "{nodes:?}");
         for shard in program.shards() {
@@ -222,7 +229,9 @@ pub(super) async fn list_shards(program: Program, pause_max: Ms) {
 }
 
 async fn list(keyspace: &Place) -> Result<Vec<Node>, Error> {
-    let (limit, mut nodes, mut continuation) = (pick(&mut rand::rng(), &[0, 7, 13]), Vec::new(), None);
+    let limit = pick(&mut rand::rng(), &[0, 7, 13]);
+    let mut nodes = Vec::new();
+    let mut continuation = None;
     loop {
         let page = keyspace
             .list(WIDE, ListOptions { limit, continuation, recursive: true, keys_only: false })

@@ -14,7 +14,8 @@ pub(super) const RULE: &str = "writes happen once";
 const WRITES_PER_ROUND: u64 = 3;
 
 pub(super) async fn work(program: Program) {
-    let (client_id, mut first) = (rand::random::<[u8; 16]>(), 1);
+    let client_id = rand::random::<[u8; 16]>();
+    let mut first = 1;
     while let Some(group) = program.next_turn(10_000, || program.first_group()).await {
         let mut sequences: Vec<u64> = (first..first + WRITES_PER_ROUND).flat_map(|it| [it, it]).collect();
         sequences.shuffle(&mut rand::rng());
@@ -23,8 +24,8 @@ pub(super) async fn work(program: Program) {
         // As if the network had held the first attempts back.
         let retries_overtake = rand::random_bool(0.3);
         for sequence in sequences {
-            let (client_id, retry) =
-                (client_id.to_vec().into(), indexes.contains_key(&sequence) != retries_overtake);
+            let client_id = client_id.to_vec().into();
+            let retry = indexes.contains_key(&sequence) != retries_overtake;
             let session = Session { client_id, sequence, acknowledged_below: first, retry, generation: 0 };
             let index = put(&program, &group, session).await;
             let known = indexes.entry(sequence).or_default();

@@ -19,7 +19,8 @@ pub(super) fn are_awaited(setup: &Setup) -> bool {
 }
 
 pub(super) async fn run(program: Program) {
-    let (setup, admin) = (program.setup(), program.client.admin());
+    let setup = program.setup();
+    let admin = program.client.admin();
     let keyspace = setup.keyspace.as_ref().expect("the addition gives it one");
     for shard in 1..keyspace.shards {
         time::sleep(split_time(shard).saturating_sub(time::now())).await;
@@ -59,7 +60,8 @@ async fn keep_busy(program: Program, child: u32) {
 
 /// Writes throughout the split, and then repeats its first write.
 async fn write_numbered(program: &Program, place: &Place) {
-    let (client_id, began) = (rand::random::<[u8; 16]>(), time::now());
+    let client_id = rand::random::<[u8; 16]>();
+    let began = time::now();
     let put = async |sequence, retry| {
         let session = Session {
             client_id: client_id.to_vec().into(),

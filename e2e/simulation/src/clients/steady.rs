@@ -12,7 +12,8 @@ const VALUE_BYTES: usize = 1_000;
 const PAUSE: Ms = 500;
 
 pub(super) async fn run(program: Program, group: u32) {
-    let (group, probes) = (program.place(group), &program.records.probes);
+    let group = program.place(group);
+    let probes = &program.records.probes;
     let value = vec![b's'; VALUE_BYTES];
     while time::now() < WORK_END {
         time::sleep(PAUSE).await;

@@ -136,8 +136,10 @@ pub(super) async fn watch_shards(program: Program) {
 
 pub(super) async fn watch_state(program: Program) {
     loop {
-        let (group, key) = (program.any_group(), rand::random_range(0..KEYS));
-        let (mut watch, mut index) = (group.watch(registers::name(&group, key)), None);
+        let group = program.any_group();
+        let key = rand::random_range(0..KEYS);
+        let mut watch = group.watch(registers::name(&group, key));
+        let mut index = None;
         let last = Rc::new((group.id(), key, Cell::new(None)));
         program.records.watches.borrow_mut().states.push(Rc::downgrade(&last));
         while let Ok(state) = noted("a state watch", watch.next().await) {
@@ -220,7 +222,9 @@ impl Watches {
 }
 
 fn verify_run(group: u32, after: u64, events: &[Seeing], changes: &BTreeSet<(u64, Key, Option<Value>)>) {
-    let (mut reached, mut latest, mut reported) = (after + 1, BTreeMap::new(), BTreeSet::new());
+    let mut reached = after + 1;
+    let mut latest = BTreeMap::new();
+    let mut reported = BTreeSet::new();
     for &Seeing { index, key, value, prev_index } in events {
         require!(index >= reached, RULE, "g{group}: index {index} came when {reached} was due");
         require!(reported.insert((index, key, value)), RULE, "g{group}: key {key} at {index} came twice");

@@ -30,7 +30,8 @@ pub(super) struct Node {
 impl Node {
     pub async fn run(self: Rc<Self>, config: Config, disk: Arc<Disk>, tap: Tap) {
         std::fs::create_dir_all(&config.node.data_dir).expect("a temporary directory");
-        let (tapped, watched) = (disk.clone(), disk.clone());
+        let tapped = disk.clone();
+        let watched = disk.clone();
         let open_engine = move |options: EngineOptions, metrics| {
             let probed = disk.clone();
             let options = EngineOptions {

@@ -109,8 +109,10 @@ impl Totals {
     }
 
     fn print(&mut self, seconds: f64) {
-        let (Totals { seeds, operations, faults, .. }, hours) = (&*self, self.simulated as f64 / 3.6e6);
-        let (rate, failed) = (hours * 60.0 / seconds, self.failed.len());
+        let Totals { seeds, operations, faults, .. } = &*self;
+        let hours = self.simulated as f64 / 3.6e6;
+        let rate = hours * 60.0 / seconds;
+        let failed = self.failed.len();
         println!(
             "{seconds:.0} s: {seeds} seeds, {failed} failed; {hours:.1} hours ({rate:.1} a minute), {operations} operations, \
              {faults} faults"
@@ -134,9 +136,11 @@ fn run_checked(job: &Job) -> Result<Report> {
 /// Runs the jobs, and then those of `spares` that may reach a missing condition. Returns whether all rules have held.
 pub fn run(jobs: impl Iterator<Item = Job> + Send, spares: &[Job], options: Options) -> Result<bool> {
     let Options { time, keeps_going, .. } = options;
-    let (began, totals) = (uptime(), Mutex::new(Totals::default()));
+    let began = uptime();
+    let totals = Mutex::new(Totals::default());
     let run_one = |job: Job| {
-        let (report, seconds) = (run_checked(&job)?, uptime() - began);
+        let report = run_checked(&job)?;
+        let seconds = uptime() - began;
         let mut totals = totals.lock();
         if keeps_going {
             shrink::explain(&job, &report, false)?;

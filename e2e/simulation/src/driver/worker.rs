@@ -36,7 +36,8 @@ pub fn run(job: Job, detail: Detail) -> Result<bool> {
         }
         std::process::exit(0);
     })?;
-    let (mut last, mut seconds) = (time::tick(), 0.0);
+    let mut last = time::tick();
+    let mut seconds = 0.0;
     // No timeout while tracing: the reader of the output may block the run for any time.
     while (seconds < TICK_SECONDS_MAX || detail > Detail::None) && !thread.is_finished() {
         let waited = seconds_in_run_queue();

@@ -37,7 +37,8 @@ pub(super) fn clear_cache(process: ProcessId) {
 /// The simulated `getaddrinfo`. It blocks, and fails with the messages of glibc.
 fn lookup(name: &str) -> io::Result<Vec<SocketAddr>> {
     let node = (1..=u8::MAX.into()).find(|node| of(*node) == name).expect("the name of a node");
-    let (pair, mut waited) = ([trace::running(), node], 0);
+    let pair = [trace::running(), node];
+    let mut waited = 0;
     let fault = || network::with(|network| network.rules.lookup_fault(pair));
     while fault().is_some_and(|(_, delay)| waited < delay) {
         dtkv_host::thread::sleep(time::ms(STEP));

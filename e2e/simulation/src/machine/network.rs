@@ -125,7 +125,8 @@ impl Side {
 
 pub(crate) async fn connect(from: ProcessId, to: SocketAddr) -> io::Result<Box<dyn Duplex>> {
     let IpAddr::V4(host) = to.ip() else { return Err(io::ErrorKind::NetworkUnreachable.into()) };
-    let (processes, mut resend_after) = ([from, host.octets()[3].into()], SYN_RESEND_AFTER_MIN);
+    let processes = [from, host.octets()[3].into()];
+    let mut resend_after = SYN_RESEND_AFTER_MIN;
     loop {
         let [there, back] =
             [0, 1].map(|side| with(|network| network.rules.conditions(None, processes, side)));
@@ -191,12 +192,15 @@ impl Network {
         let mut waiting = VecDeque::new();
         while let Some((id, side)) = self.turns.pop_front() {
             let Some(connection) = self.connections.get_mut(&id) else { continue };
-            let (from, to) = (connection.processes[side], connection.processes[1 - side]);
+            let from = connection.processes[side];
+            let to = connection.processes[1 - side];
             if !self.budgets.has_room(from, to) {
                 waiting.push_back((id, side));
                 continue;
             }
-            let (sender, mut packets, mut bytes) = (&mut connection.sides[side], Vec::new(), 0);
+            let sender = &mut connection.sides[side];
+            let mut packets = Vec::new();
+            let mut bytes = 0;
             while Some(bytes) < self.links.turn_bytes()
                 && let Some((delay, packet)) = sender.queued.pop_front()
             {
@@ -237,7 +241,8 @@ impl Network {
 
     /// Delivers the packets of one side that are due, and returns when to try again.
     fn deliver_from(&mut self, id: u64, side: usize) -> Option<Ms> {
-        let (now, connection) = (time::tick(), self.connections.get_mut(&id)?);
+        let now = time::tick();
+        let connection = self.connections.get_mut(&id)?;
         let conditions = self.rules.conditions(Some(id), connection.processes, side);
         let [sender, receiver] = connection.sides.get_disjoint_mut([side, 1 - side]).ok()?;
         let mut is_unwanted = false;

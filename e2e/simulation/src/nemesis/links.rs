@@ -9,7 +9,8 @@ use rand::seq::SliceRandom;
 
 /// Pairs of sides between which links fail, in a shape around one node.
 pub(super) fn shape(node: ProcessId, nodes: ProcessSet, rng: &mut SmallRng) -> Vec<(ProcessSet, ProcessSet)> {
-    let (own, others) = (ProcessSet::of(node), nodes.without(ProcessSet::of(node)));
+    let own = ProcessSet::of(node);
+    let others = nodes.without(ProcessSet::of(node));
     let mut order: Vec<ProcessId> = others.iter().collect();
     order.shuffle(rng);
     let set = |some: &[ProcessId]| some.iter().copied().collect::<ProcessSet>();
@@ -36,7 +37,8 @@ pub(super) fn shape(node: ProcessId, nodes: ProcessSet, rng: &mut SmallRng) -> V
 }
 
 pub(super) fn effect(rng: &mut SmallRng) -> Effect {
-    let (delay, rate) = (spread(rng, 30, 3_000), spread(rng, 16 << 10, 1 << 20));
+    let delay = spread(rng, 30, 3_000);
+    let rate = spread(rng, 16 << 10, 1 << 20);
     pick(
         rng,
         &[

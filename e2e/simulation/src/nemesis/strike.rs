@@ -39,7 +39,8 @@ impl<'a> Strike<'a> {
         fault: &'a Fault,
         moment: Option<ProcessId>,
     ) -> Self {
-        let (mut rng, setup) = (SmallRng::seed_from_u64(fault.seed), &cluster.records.setup);
+        let mut rng = SmallRng::seed_from_u64(fault.seed);
+        let setup = &cluster.records.setup;
         let group = if rng.random() {
             setup.home_of(setup.first_group())
         } else {
@@ -60,11 +61,13 @@ impl<'a> Strike<'a> {
 
     /// Injects the fault and returns its description, or `None` if it is not possible now.
     pub fn begin(&mut self) -> Option<String> {
-        let (node, group, lasts) = (self.node, self.group, self.fault.lasts);
-        let (own, all): (_, ProcessSet) =
-            (ProcessSet::of(node), self.cluster.records.setup.nodes().collect());
-        let (client, part) =
-            (pick(&mut self.rng, &CLIENTS), pick(&mut self.rng, &[Part::Log, Part::Log, Part::State]));
+        let node = self.node;
+        let group = self.group;
+        let lasts = self.fault.lasts;
+        let own = ProcessSet::of(node);
+        let all: ProcessSet = self.cluster.records.setup.nodes().collect();
+        let client = pick(&mut self.rng, &CLIENTS);
+        let part = pick(&mut self.rng, &[Part::Log, Part::Log, Part::State]);
         let stall = pick(&mut self.rng, &[DiskFault::SyncsStall(part), DiskFault::WritesStall(part)]);
         let lasting = match self.fault.kind {
             Kind::Partition => self.links(all, Effect::Lost, &[Route::Packets], 2),
@@ -72,7 +75,8 @@ impl<'a> Strike<'a> {
                 self.links(all, Effect::Refused, &[Route::Dialled], 1)
             }
             Kind::BadLinks => {
-                let (effect, directions) = (links::effect(&mut self.rng), pick(&mut self.rng, &[1, 1, 2]));
+                let effect = links::effect(&mut self.rng);
+                let directions = pick(&mut self.rng, &[1, 1, 2]);
                 self.links(all, effect, &[Route::Packets, Route::Dialled], directions)
             }
             Kind::SmallMtu => {
@@ -189,7 +193,8 @@ impl<'a> Strike<'a> {
         kinds: &[fn(ProcessSet, ProcessSet) -> Route],
         directions: usize,
     ) -> String {
-        let (route, skipped) = (pick(&mut self.rng, kinds), self.rng.random_range(0..=2 - directions));
+        let route = pick(&mut self.rng, kinds);
+        let skipped = self.rng.random_range(0..=2 - directions);
         let pairs = links::shape(self.node, nodes, &mut self.rng).into_iter();
         let routes =
             pairs.flat_map(|(a, b)| [route(a, b), route(b, a)].into_iter().skip(skipped).take(directions));
@@ -242,7 +247,8 @@ impl<'a> Strike<'a> {
 
     /// Sets a trap that pauses a node in the work of a thread, mostly on the node that gets the steady writes.
     fn set_trap(&mut self) -> Option<String> {
-        let (records, &Fault { number, lasts, .. }) = (&self.cluster.records, self.fault);
+        let records = &self.cluster.records;
+        let &Fault { number, lasts, .. } = self.fault;
         let (_, lone_voter) = records.setup.lone_group()?;
         let node = pick(&mut self.rng, &[lone_voter, lone_voter, self.node]);
         let work = pick(&mut self.rng, &[Work::Checkpoint, Work::Checkpoint, Work::Other]);
@@ -281,8 +287,8 @@ impl<'a> Strike<'a> {
     /// has the right state.
     fn damage(&mut self) -> Option<String> {
         let is_first = !self.cluster.nodes().any(|(_, machine)| machine.damaged.is_some());
-        let (machine, (from, to)) =
-            (self.cluster.machine(self.node), disk_format::group_state_range(GroupId(self.group)));
+        let machine = self.cluster.machine(self.node);
+        let (from, to) = disk_format::group_state_range(GroupId(self.group));
         let is_node = |key: &[u8]| {
             let record = disk_format::decode_state_key(key).filter(|(_, epoch, _)| *epoch > 0);
             matches!(record.and_then(|(.., key)| disk_format::state_key_of(key)), Some(StateKey::Node(_)))

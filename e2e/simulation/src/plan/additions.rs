@@ -164,7 +164,8 @@ fn fit_limits(setup: &mut Setup) {
     setup.has_small_node = false;
     for config in &mut setup.configs {
         config.node.memory_bytes = Some(ByteSize::mib(if has_large_requests { 256 } else { 16 }));
-        let (engine, peers) = (&mut config.engine, &mut config.peers);
+        let engine = &mut config.engine;
+        let peers = &mut config.peers;
         let queues = [&mut engine.queue_bytes_max, &mut peers.queue_bytes_max, &mut peers.append_bytes_max];
         for queue in queues {
             if has_large_requests {
@@ -224,7 +225,8 @@ fn keep_history(setup: &mut Setup, rng: &mut SmallRng) {
 
 fn advertise_names(setup: &mut Setup) {
     for node in setup.nodes() {
-        let (address, listen) = (setup.node_address(node), &mut setup.configs[node - 1].listen);
+        let address = setup.node_address(node);
+        let listen = &mut setup.configs[node - 1].listen;
         listen.advertised_peer = Some(address.peer_address);
         listen.advertised_client = Some(address.client_address);
     }
@@ -276,7 +278,8 @@ fn series_of(addition: Addition, setup: &Setup) -> Option<(&'static [Kind], Rang
 
 fn faults_of(addition: Addition, setup: &Setup) -> Vec<Fault> {
     let Some((kinds, lasts, gap_max)) = series_of(addition, setup) else { return Vec::new() };
-    let (mut rng, mut faults) = (addition.rng(setup.seed), Vec::new());
+    let mut rng = addition.rng(setup.seed);
+    let mut faults = Vec::new();
     let mut begins = FAULTS_BEGIN + rng.random_range(10_000..40_000);
     for &kind in kinds.iter().cycle() {
         if begins >= FAULTS_FREEZE {

@@ -144,11 +144,13 @@ pub(super) fn choose(setup: &Setup, rng: &mut SmallRng) -> Vec<Fault> {
         kinds.retain(|kind| !matches!(kind, Kind::OlderCopy | Kind::DamagedRecord));
         kinds.extend([Kind::ChangeMembers; 3]);
     }
-    let (gap, lasts_max) = (pick(rng, &[2_000, 4_000, 8_000, 16_000]), pick(rng, &[4_000, 16_000, 32_000]));
+    let gap = pick(rng, &[2_000, 4_000, 8_000, 16_000]);
+    let lasts_max = pick(rng, &[4_000, 16_000, 32_000]);
     let waiting = pick(rng, &[0.0, 0.3, 0.6]);
     // The checks of liveness and TTLs need faults that last long, and that others do not mask.
     let long = if gap >= 8_000 { pick(rng, &[0.0, 0.6]) } else { 0.0 };
-    let (mut faults, mut begins) = (Vec::new(), FAULTS_BEGIN);
+    let mut faults = Vec::new();
+    let mut begins = FAULTS_BEGIN;
     while begins < FAULTS_FREEZE - LASTING_BEFORE {
         let lasts = match rng.random_range(0..30) {
             _ if rng.random_bool(long) => rng.random_range(12_000..30_000),
@@ -170,7 +172,8 @@ pub(super) fn choose(setup: &Setup, rng: &mut SmallRng) -> Vec<Fault> {
         begins += if rng.random_bool(0.2) { spread(rng, 1, 1_000) } else { rng.random_range(0..2 * gap) };
     }
     for begins in (1..=rng.random_range(1..=3)).rev().map(|left| FAULTS_FREEZE - left * LASTING_BEFORE / 3) {
-        let (number, kind) = (faults.len() + 1, pick(rng, &LASTING));
+        let number = faults.len() + 1;
+        let kind = pick(rng, &LASTING);
         faults.push(Fault {
             number,
             kind,

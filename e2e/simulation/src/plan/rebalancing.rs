@@ -17,7 +17,8 @@ const BALLAST_KEYS_MAX: usize = 80;
 
 /// Gives the cluster more nodes than replicas, with little memory and in zones.
 pub(super) fn change_setup(setup: &mut Setup, rng: &mut SmallRng) {
-    let (nodes, zones): (usize, usize) = (pick(rng, &[5, 5, 6]), pick(rng, &[2, 3, 3, 3]));
+    let nodes: usize = pick(rng, &[5, 5, 6]);
+    let zones: usize = pick(rng, &[2, 3, 3, 3]);
     setup.configs = setup.configs.iter().cycle().take(nodes).cloned().collect();
     for (node, config) in (1_usize..).zip(&mut setup.configs) {
         let kib = match node {
@@ -66,13 +67,12 @@ pub(super) fn change_faults(faults: &mut Vec<Fault>, rng: &mut SmallRng) {
 /// A fault for a node that has just got a learner. If it lowers the node's memory, the plan for that learner becomes
 /// wrong.
 fn fault_for_learner(begins: Ms, rng: &mut SmallRng) -> Fault {
-    let (kind, lasts) = match rng.random_bool(0.6) {
+    let (kind, lasts) = if rng.random_bool(0.6) {
         // Longer than a driver waits for an unloaded learner.
-        true => (Kind::LessMemory, rng.random_range(20_000..30_000)),
-        false => {
-            let kinds = [Kind::PowerLoss, Kind::Pause, Kind::Partition, Kind::StalledDisk];
-            (pick(rng, &kinds), rng.random_range(1_000..20_000))
-        }
+        (Kind::LessMemory, rng.random_range(20_000..30_000))
+    } else {
+        let kinds = [Kind::PowerLoss, Kind::Pause, Kind::Partition, Kind::StalledDisk];
+        (pick(rng, &kinds), rng.random_range(1_000..20_000))
     };
     Fault { number: 0, kind, begins, lasts, awaits: Some(conditions::LEARNER_CREATED), seed: rng.random() }
 }

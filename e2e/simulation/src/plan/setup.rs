@@ -84,7 +84,8 @@ impl Setup {
         };
         let holds_format = rng.random_bool(0.15);
         let common = limits(rng);
-        let (has_priorities, has_small_node) = (rng.random_bool(0.2), rng.random_bool(0.2));
+        let has_priorities = rng.random_bool(0.2);
+        let has_small_node = rng.random_bool(0.2);
         let config = |node: ProcessId| {
             let mut config = common.clone();
             config.node.id = Some(node as u64);
@@ -151,9 +152,12 @@ impl Setup {
 
     /// The advertised addresses of a node. Also works for a node that never starts.
     pub(crate) fn node_address(&self, node: ProcessId) -> NodeAddress {
-        let [peer_address, client_address] = [9331, 9332].map(|port| match self.has(Addition::SlowLookups) {
-            true => format!("{}:{port}", names::of(node)),
-            false => address(node, port).to_string(),
+        let [peer_address, client_address] = [9331, 9332].map(|port| {
+            if self.has(Addition::SlowLookups) {
+                format!("{}:{port}", names::of(node))
+            } else {
+                address(node, port).to_string()
+            }
         });
         NodeAddress { node_id: node as u64, client_address, peer_address }
     }
@@ -265,7 +269,8 @@ pub(super) fn listen_on(config: &mut Config, machine: ProcessId) {
     for socket in [&mut listen.peer, &mut listen.client, &mut listen.http] {
         *socket = address(machine, socket.port());
     }
-    (listen.advertised_peer, listen.advertised_client) = (None, None);
+    listen.advertised_peer = None;
+    listen.advertised_client = None;
 }
 
 pub(super) fn lasting_keyspace(shards: u32) -> Keyspace {
@@ -293,7 +298,8 @@ fn limits(rng: &mut SmallRng) -> Config {
     config.node.disk_stall_ms *= pick(rng, &[0, 1, 1, 1]);
     config.peers.snapshots_incoming_max = pick(rng, &[1, 4]);
     // Low enough that no real machine's limit of open files lowers them.
-    (config.limits.connections_max, config.peers.connections_max) = (200, 100);
+    config.limits.connections_max = 200;
+    config.peers.connections_max = 100;
     config
 }
 

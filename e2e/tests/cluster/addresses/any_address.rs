@@ -18,7 +18,8 @@ async fn a_node_that_listens_on_all_ipv6_addresses_is_reached_by_both_families()
     }
     let directory = tempfile::tempdir()?;
     let ports = free_ports(3)?;
-    let (data, config) = (directory.path().join("data"), directory.path().join("dtkv.toml"));
+    let data = directory.path().join("data");
+    let config = directory.path().join("dtkv.toml");
     // As in the ConfigMap of a cluster, where all values are strings.
     let text = format!(
         "[listen]\nclient = \"[::]:{}\"\nhttp = \"[::]:{}\"\ninsecure_plaintext = \"true\"\npeer = \"[::]:{}\"\n\n\

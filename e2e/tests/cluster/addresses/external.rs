@@ -35,7 +35,8 @@ async fn clients_outside_reach_every_leader_through_external_addresses() -> Resu
     let inner: BTreeMap<u64, String> =
         cluster.node_ids().into_iter().map(|id| (id, cluster.node(id).client_address())).collect();
 
-    let (follower, leader) = (cluster.follower(1).await?, cluster.leader(1).await?);
+    let follower = cluster.follower(1).await?;
+    let leader = cluster.leader(1).await?;
     ensure!(hint(external[&follower].clone(), 1).await?.is_empty(), "no address is better than an inner one");
     let addresses: Vec<_> = external
         .iter()

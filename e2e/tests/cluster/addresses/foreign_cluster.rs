@@ -81,7 +81,8 @@ async fn a_client_never_works_on_the_cluster_that_took_over_its_only_address() -
     let client = connect(&cluster).await?;
     let group = client.group(1);
     group.put("key", "ours").await?;
-    let (mut states, mut events) = (group.watch("key"), group.watch_events("key").start());
+    let mut states = group.watch("key");
+    let mut events = group.watch_events("key").start();
     states.next().await?;
     events.begun().await?;
     let lock = group.lock("lock")?;

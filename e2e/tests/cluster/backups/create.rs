@@ -32,7 +32,8 @@ async fn a_backup_has_all_earlier_writes_through_lost_nodes_and_is_never_complet
         Workload::start(&cluster, WorkloadOptions { clients: 2, ..WorkloadOptions::new(vec![1]) }).await?;
     workload.progress(200).await?;
 
-    let (before, leader) = (keys(&cluster, 1).await?, cluster.leader(1).await?);
+    let before = keys(&cluster, 1).await?;
+    let leader = cluster.leader(1).await?;
     cluster.client().group(1).put("last", "before").await?;
     cluster.node_mut(leader).kill()?;
     let backup = shell.start("exec dtkv backup create b")?;

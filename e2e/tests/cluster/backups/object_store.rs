@@ -34,11 +34,13 @@ struct Counts {
 /// fail.
 async fn relay(client: TcpStream, server: SocketAddr, counts: Arc<Counts>) -> Result<()> {
     let number = counts.requests.fetch_add(1, Ordering::Relaxed);
-    let (mut client, mut head) = (BufReader::new(client), String::new());
+    let mut client = BufReader::new(client);
+    let mut head = String::new();
     while client.read_line(&mut head).await? > "\r\n".len() {}
     let length =
         head.lines().find_map(|line| line.strip_prefix("content-length: ")).map_or(Ok(0), str::parse)?;
-    let (mut body, mut answer) = (vec![0; length], Vec::new());
+    let mut body = vec![0; length];
+    let mut answer = Vec::new();
     client.read_exact(&mut body).await?;
     if number % 6 != 2 {
         let mut server = TcpStream::connect(server).await?;
@@ -59,7 +61,8 @@ async fn relay(client: TcpStream, server: SocketAddr, counts: Arc<Counts>) -> Re
 
 /// Returns the endpoint of a server that fails every third request, and its counters.
 async fn unreliable(server: SocketAddr) -> Result<(String, Arc<Counts>)> {
-    let (listener, counts) = (TcpListener::bind("127.0.0.1:0").await?, Arc::<Counts>::default());
+    let listener = TcpListener::bind("127.0.0.1:0").await?;
+    let counts = Arc::<Counts>::default();
     let answer = (format!("http://{}", listener.local_addr()?), counts.clone());
     tokio::spawn(async move {
         while let Ok((client, _)) = listener.accept().await {
@@ -72,7 +75,8 @@ async fn unreliable(server: SocketAddr) -> Result<(String, Arc<Counts>)> {
 async fn start(name: &str) -> Result<(Cluster, S3, Shell)> {
     let cluster =
         Cluster::start(name, "it backs up all groups", ClusterOptions::new(1, 2).in_plaintext()).await?;
-    let (s3, mut shell) = (S3::start(Ipv4Addr::LOCALHOST).await?, Shell::new(&cluster)?);
+    let s3 = S3::start(Ipv4Addr::LOCALHOST).await?;
+    let mut shell = Shell::new(&cluster)?;
     s3.credentials().into_iter().for_each(|(name, value)| shell.set(name, value));
     shell.set("AWS_ENDPOINT_URL", s3.endpoint());
     shell.set("ROOT", s3.url());
@@ -113,8 +117,10 @@ async fn a_bucket_that_fails_sometimes_is_used_and_one_that_always_fails_is_name
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn without_credentials_nobody_is_asked_for_any() -> Result<()> {
     let cluster = Cluster::share("no-credentials", 1).await?;
-    let (mut shell, listener) = (Shell::new(&cluster)?, std::net::TcpListener::bind("127.0.0.1:0")?);
-    let (address, url) = (listener.local_addr()?.to_string(), format!("http://{}", listener.local_addr()?));
+    let mut shell = Shell::new(&cluster)?;
+    let listener = std::net::TcpListener::bind("127.0.0.1:0")?;
+    let address = listener.local_addr()?.to_string();
+    let url = format!("http://{}", listener.local_addr()?);
     // Point every metadata server that the command might ask at this listener.
     ["GCE_METADATA_HOST", "GCE_METADATA_ROOT", "GCE_METADATA_IP"]
         .into_iter()

@@ -24,7 +24,8 @@ pub async fn lose_everything(cluster: &mut Cluster) -> Result<()> {
 
 /// Loses n3, and follows the advice of `finish-restore`.
 async fn finish_without_node(cluster: &mut Cluster, options: &str) -> Result<serde_json::Value> {
-    let (shell, line) = (Shell::new(cluster)?, format!("dtkv backup finish-restore {options}"));
+    let shell = Shell::new(cluster)?;
+    let line = format!("dtkv backup finish-restore {options}");
     cluster.node_mut(3).kill()?;
     shell.fails(&line, 3, "but n3 does not").await?;
     let line = format!("{line} --lost 3");
@@ -76,12 +77,14 @@ async fn heartbeats_leave_out_what_is_inherited(cluster: &Cluster) -> Result<()>
 async fn running_clients_go_on_in_a_restored_cluster() -> Result<()> {
     let options = ClusterOptions::new(3, 2).in_plaintext().with("node.awaits_restore", true);
     let mut cluster = Cluster::start("restore", "the test destroys all nodes", options).await?;
-    let (shell, group) = (Shell::new(&cluster)?, cluster.new_client().await?.group(2).with_timeout(PATIENCE));
+    let shell = Shell::new(&cluster)?;
+    let group = cluster.new_client().await?.group(2).with_timeout(PATIENCE);
     let workload =
         Workload::start(&cluster, WorkloadOptions { clients: 4, ..WorkloadOptions::new(vec![1]) }).await?;
     workload.progress(300).await?;
     let generation = cluster.status(1, 2).await?.generation;
-    let (first, held) = (numbered(&cluster, 1, generation).await?, group.lock("held")?);
+    let first = numbered(&cluster, 1, generation).await?;
+    let held = group.lock("held")?;
     let token = held.try_lock(HOUR, Duration::ZERO).await?.context("the lock is free")?;
     group.put("key", "kept").await?;
     let service = cluster.builder().client_id(SERVICE).connect(cluster.endpoints()).await?.group(2);
@@ -96,7 +99,8 @@ async fn running_clients_go_on_in_a_restored_cluster() -> Result<()> {
     let (lost, lock) = (group.put("key", "lost").await?.index, group.lock("lost")?);
     let lost_token = lock.try_lock(HOUR, Duration::ZERO).await?.context("the lock is free")?;
     numbered(&cluster, 2, generation).await?;
-    let (mut events, mut state) = (group.watch_events("key").start(), group.watch("key"));
+    let mut events = group.watch_events("key").start();
+    let mut state = group.watch("key");
     ensure!(events.begun().await? > 0 && state.next().await?.exists());
     lose_everything(&mut cluster).await?;
     drop(pause);

@@ -12,7 +12,8 @@ use serde_json::Value;
 async fn a_revival_loses_what_it_names_and_lost_nodes_that_come_back_serve_nothing() -> Result<()> {
     let mut cluster =
         Cluster::start("revive", "the test kills a majority", ClusterOptions::new(3, 2).with_rules()).await?;
-    let (shell, client) = (Shell::new(&cluster)?, cluster.new_client().await?);
+    let shell = Shell::new(&cluster)?;
+    let client = cluster.new_client().await?;
     let [first, second] = [1, 2].map(|id| client.group(id).with_timeout(PATIENCE));
     cluster.add_node(4).await?;
     shell.run("dtkv group create 3 --members 1,2,4").await?;

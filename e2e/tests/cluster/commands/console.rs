@@ -98,7 +98,8 @@ async fn the_relay_serves_its_own_page_while_any_node_responds() -> Result<()> {
     let node = relay.expect(200, labelled, &["-H", "Accept: application/json"]).await?;
     promise!(field(&node, "owner_label")?["name"] == "carol", "{node}");
     let lock = |owner| format!("/v1/groups/1/locks/job?hold=5m&wait=30s&owner={owner}");
-    let (holder, waiter) = (lock("holder"), lock("waiter"));
+    let holder = lock("holder");
+    let waiter = lock("waiter");
     ensure!(relay.curl(&holder).args(["--fail", "-XPOST"]).output().await?.status.success());
     let kill = async {
         wait_until("the waiter", PATIENCE, async || {

@@ -40,13 +40,15 @@ async fn count_up(group: &Group, keys: &[String]) -> Result<Infallible> {
 #[tokio::test]
 async fn changes_that_never_stop_are_rendered_and_never_by_half() -> Result<()> {
     let cluster = Cluster::share("render-whole", 1).await?;
-    let (name, admin) = (format!("render-{}", std::process::id()), cluster.client().admin());
+    let name = format!("render-{}", std::process::id());
+    let admin = cluster.client().admin();
     admin.keyspace_create(&NewKeyspace::new(&name).partition_depth(2).shards(3)).await?;
     let group = cluster.client().keyspace(&name).with_timeout(PATIENCE);
     let mut shell = Shell::new(&cluster)?;
     shell.set("DTKV_KEYSPACE", &name);
     let keys_of = |partition: &str| ["a.x", "a.y.z", "b.x", "c"].map(|rest| format!("{partition}.{rest}"));
-    let (one, other) = (keys_of("app.one"), keys_of("wide.other"));
+    let one = keys_of("app.one");
+    let other = keys_of("wide.other");
     // The first line takes several calls in one partition; the second one is listed above the partitions.
     let template = "{{ tree('app.one.a').y.z }} {{ get('app.one.c') }} {{ ls('app.one.b')[0].value }} \
                     {{ get('app.one.a.x') }}\n{{ tree('wide').other.a.x }} {{ get('wide.other.c') }}";

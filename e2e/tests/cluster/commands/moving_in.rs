@@ -33,7 +33,8 @@ async fn start_etcd(directory: &Path) -> Result<(Process, String)> {
     ];
     // etcd 3.4 starts on Arm only with this variable, and ignores it elsewhere.
     let etcd = Process::start(&command, &[("ETCD_UNSUPPORTED_ARCH", "arm64")])?;
-    let (etcdctl, endpoints) = (programs.join("etcdctl"), format!("--endpoints={clients}"));
+    let etcdctl = programs.join("etcdctl");
+    let endpoints = format!("--endpoints={clients}");
     for (key, value) in KEYS {
         let put =
             async || run_program(&etcdctl, &[&endpoints, "put", key, value], "").await?.success().map(drop);

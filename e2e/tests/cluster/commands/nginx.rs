@@ -88,7 +88,8 @@ async fn service(name: &'static str) -> Result<SocketAddr> {
 async fn answering(nginx: SocketAddr) -> Result<BTreeSet<String>> {
     let mut names = BTreeSet::new();
     for _ in 0..6 {
-        let (mut stream, mut answer) = (TcpStream::connect(nginx).await?, String::new());
+        let mut stream = TcpStream::connect(nginx).await?;
+        let mut answer = String::new();
         stream.write_all(b"GET / HTTP/1.0\r\n\r\n").await?;
         stream.read_to_string(&mut answer).await?;
         let body = answer.split_once("\r\n\r\n").filter(|(head, _)| head.contains(" 200 "));
@@ -128,7 +129,10 @@ async fn nginx_follows_services_through_mistakes_and_an_outage() -> Result<()> {
     shell.set("DTKV_KEYSPACE", "config");
     shell.set("DTKV_OWNER", "services");
     shell.set("DTKV_TIMEOUT", "30s");
-    let (nginx, a, b, c) = (free_address(), service("a").await?, service("b").await?, service("c").await?);
+    let nginx = free_address();
+    let a = service("a").await?;
+    let b = service("b").await?;
+    let c = service("c").await?;
     let prepare = format!(
         r#"mkdir bin; echo 'exec {} -e stderr -p "$HOME" "$@"' | sed '1i #!/bin/sh' >bin/nginx; chmod +x bin/nginx
         dtkv keyspace create config
@@ -183,7 +187,8 @@ async fn nginx_follows_services_through_mistakes_and_an_outage() -> Result<()> {
 #[tokio::test]
 async fn systemd_and_dtkv_accept_the_units() -> Result<()> {
     host::needs("systemd-analyze");
-    let (directory, program) = (tempfile::tempdir()?, host::program("dtkv")?.canonicalize()?);
+    let directory = tempfile::tempdir()?;
+    let program = host::program("dtkv")?.canonicalize()?;
     for unit in [RENDER_UNIT, RUN_UNIT] {
         let unit = unit.replace("/usr/local/bin/dtkv", &program.display().to_string()).replace("\\\n", "");
         let path = directory.path().join("example.service");

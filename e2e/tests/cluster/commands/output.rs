@@ -87,9 +87,10 @@ async fn every_command_says_what_it_did_and_exits_accordingly() -> Result<()> {
     let cluster = Cluster::start("command-line", "the test drains a node", ClusterOptions::new(3, 2)).await?;
     let mut wrong = Vec::new();
     for (arguments, input, code, word) in STEPS {
-        let arguments: Vec<&str> = match arguments.contains(&"-g") {
-            true => arguments.to_vec(),
-            false => ["-g", "1"].iter().chain(arguments.iter()).copied().collect(),
+        let arguments: Vec<&str> = if arguments.contains(&"-g") {
+            arguments.to_vec()
+        } else {
+            ["-g", "1"].iter().chain(arguments.iter()).copied().collect()
         };
         let output = cluster.dtkv_with_input(&arguments, input).await?;
         let all = format!("{}{}", output.stdout, output.stderr);
@@ -116,7 +117,8 @@ const TURN: &str = "echo begin >>$0; $1 -e $2 -g $3 put last \"$DTKV_GUARD\" --g
 async fn commands_under_a_lock_run_one_after_the_other_for_every_owner() -> Result<()> {
     let cluster = Cluster::share("command-line-lock", 1).await?;
     let file = tempfile::NamedTempFile::new()?;
-    let (path, endpoints) = (file.path().display().to_string(), cluster.endpoints().join(","));
+    let path = file.path().display().to_string();
+    let endpoints = cluster.endpoints().join(",");
     let program = host::program("dtkv")?.display().to_string();
     let group = cluster.group().to_string();
     let line = ["-g", &group, "lock", "l", "--wait", "50s", "--owner", OWNER, "--", "sh", "-c", TURN];

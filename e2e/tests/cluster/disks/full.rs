@@ -54,7 +54,8 @@ impl Drop for Volume {
 
 /// Writes through n1, and returns the refusal, if any.
 async fn put(cluster: &Cluster, number: usize) -> Result<Option<Failure>> {
-    let (key, value) = (format!("data.{number}").into(), Bytes::from(vec![b'v'; VALUE_BYTES]));
+    let key = format!("data.{number}").into();
+    let value = Bytes::from(vec![b'v'; VALUE_BYTES]);
     let request = PutRequest { key, value, create_parents: true, ..Default::default() };
     let Err(status) = cluster.kv(1).await?.put(in_keyspace(request)).await else { return Ok(None) };
     Failure::decode(status.details()).map(Some).with_context(|| format!("{status:?}"))
@@ -69,7 +70,9 @@ async fn let_n1_lead(cluster: &Cluster) -> Result<()> {
 
 /// Writes until `is_done` returns true. It gets the MiB stored so far, and the refusal if the disk is full.
 async fn fill(cluster: &mut Cluster, is_done: impl Fn(usize, Option<&Failure>) -> bool) -> Result<()> {
-    let (mut sent, mut stored, mut stored_at) = (0, 0, Instant::now());
+    let mut sent = 0;
+    let mut stored = 0;
+    let mut stored_at = Instant::now();
     loop {
         let results = join_all((sent..sent + AT_ONCE).map(|number| put(cluster, number))).await;
         sent += AT_ONCE;
@@ -79,7 +82,8 @@ async fn fill(cluster: &mut Cluster, is_done: impl Fn(usize, Option<&Failure>) -
         let refusals: Vec<Failure> =
             results.into_iter().filter_map(Result::transpose).collect::<Result<_>>()?;
         if refusals.len() < AT_ONCE {
-            (stored, stored_at) = (stored + (AT_ONCE - refusals.len()) * VALUE_BYTES, Instant::now());
+            stored = stored + (AT_ONCE - refusals.len()) * VALUE_BYTES;
+            stored_at = Instant::now();
         }
         if is_done(stored >> 20, refusals.last().filter(|_| stored_at.elapsed() >= FULL_FOR)) {
             return Ok(());
@@ -118,7 +122,8 @@ async fn fill_restart_and_empty(name: &str, commands: [&str; 3], usable_mib: usi
 
     cluster.kill_all()?;
     cluster.restart_all().await?;
-    let (group, recursive) = (cluster.store(), RemoveOptions { recursive: true, ..Default::default() });
+    let group = cluster.store();
+    let recursive = RemoveOptions { recursive: true, ..Default::default() };
     wait_until("the removal", WITHIN, async || Ok(group.remove_with("data", recursive).await)).await?;
     fill(&mut cluster, |mib, _| mib >= usable_mib).await?;
     cluster.same_digest(cluster.group(), &[1, 2, 3]).await?;
@@ -138,7 +143,8 @@ async fn a_split_onto_a_small_disk_slows_down_instead_of_stopping_other_writes()
     let mut cluster = Cluster::start("split-small-disk", "one of its disks is small", options).await?;
     let shell = Shell::new(&cluster)?;
     shell.run("dtkv keyspace create large --partition-depth 1").await?;
-    let (large, value) = (cluster.client().keyspace("large").with_timeout(WITHIN), vec![b'v'; VALUE_BYTES]);
+    let large = cluster.client().keyspace("large").with_timeout(WITHIN);
+    let value = vec![b'v'; VALUE_BYTES];
     for number in 0..(80 << 20) / VALUE_BYTES {
         large.put(format!("k{number}"), &value).await?;
     }
@@ -149,8 +155,8 @@ async fn a_split_onto_a_small_disk_slows_down_instead_of_stopping_other_writes()
     cluster.restart(2).await?;
     shell.run("dtkv keyspace create other --replicas 2").await?;
 
-    let (other, mut split) =
-        (cluster.client().keyspace("other"), shell.start("dtkv keyspace set large --shards 2")?);
+    let other = cluster.client().keyspace("other");
+    let mut split = shell.start("dtkv keyspace set large --shards 2")?;
     let mut written = 0;
     while split.try_wait()?.is_none() {
         other.put(format!("k{written}"), "v").await?;

@@ -25,7 +25,8 @@ async fn a_follower_that_lost_its_disk_comes_back_as_a_new_node() -> Result<()> 
         Cluster::start("lost-disk", "a node loses its disk", ClusterOptions::keyspace(3, 2)).await?;
     let workload = Workload::start(&cluster, WorkloadOptions::new(cluster.groups())).await?;
     workload.progress(500).await?;
-    let (old, new) = (cluster.follower(cluster.group()).await?, 4);
+    let old = cluster.follower(cluster.group()).await?;
+    let new = 4;
     let incarnation = cluster.admin(old).identity().await?.incarnation;
     cluster.node_mut(old).kill()?;
     cluster.node(old).wipe()?;
@@ -74,7 +75,8 @@ async fn a_node_with_an_empty_disk_gets_no_vote_under_its_old_id() -> Result<()>
     let mut cluster =
         Cluster::start("lost-disk-vote", "a node loses its disk", ClusterOptions::keyspace(3, 1)).await?;
     let group = cluster.store();
-    let (leader, victim) = (cluster.leader(cluster.group()).await?, cluster.follower(cluster.group()).await?);
+    let leader = cluster.leader(cluster.group()).await?;
+    let victim = cluster.follower(cluster.group()).await?;
     let other = cluster.running().find(|node| ![leader, victim].contains(node)).context("a third node")?;
     // Only the leader and the victim have acknowledged the write.
     cluster.node_mut(other).kill()?;

@@ -32,7 +32,8 @@ async fn start(name: &str) -> Result<Stage> {
     let rules = rules("enforce", &[("token:app", "app", "read write")], &[&cluster.keys().token("app")?]);
     cluster.set_rules(&format!("{rules}keyspaces = [{KEYSPACE:?}]")).await?;
     cluster.store_of(&callers::client(&cluster, "app").await?).mkdir("app").await?;
-    let (leader, outsider) = (cluster.leader(cluster.group()).await?, outsider(&cluster).await?);
+    let leader = cluster.leader(cluster.group()).await?;
+    let outsider = outsider(&cluster).await?;
     let followers: Vec<u64> = cluster.running().filter(|node| ![leader, outsider].contains(node)).collect();
     Ok(Stage { followers: followers[..].try_into()?, cluster, leader, outsider })
 }
@@ -50,7 +51,8 @@ impl Stage {
     /// would show.
     async fn write(&self, node: u64, key: &str, bytes: usize) -> Result<u64> {
         let mut kv = callers::kv(&self.cluster, node, "app").await?;
-        let (request, began) = (put(key, bytes), Instant::now());
+        let request = put(key, bytes);
+        let began = Instant::now();
         let written = kv.put(request).await.context(key.to_owned())?.into_inner();
         promise!(written.code() == Code::Success, "{key}: {written:?}");
         println!("{key} took {:?}", began.elapsed());
@@ -105,7 +107,8 @@ async fn nodes_relay_calls_around_broken_links_with_the_rights_of_the_caller() -
 
 /// Uses pipes, unary calls, a temporary node, a lock and watches.
 async fn use_everything(group: &Group, other: &Group, round: &str) -> Result<()> {
-    let (key, began) = (format!("app.{round}"), Instant::now());
+    let key = format!("app.{round}");
+    let began = Instant::now();
     let written = group.put(&key, "1").await?;
     promise!(written.created, "{key} was written twice");
     println!("{key} took {:?}", began.elapsed());
@@ -117,7 +120,8 @@ async fn use_everything(group: &Group, other: &Group, round: &str) -> Result<()>
     ensure!(group.keep_alive().await?.count > 0 && group.get(&key).await?.is_some());
     ensure!(group.list("app", Default::default()).await?.nodes.iter().any(|node| node.key == key));
 
-    let (mut events, mut states) = (group.watch_events(&key).from(written.index).start(), group.watch(&key));
+    let mut events = group.watch_events(&key).from(written.index).start();
+    let mut states = group.watch(&key);
     let last = other.put(&key, "2").await?.index;
     for index in [written.index, last] {
         let change = timeout(PATIENCE, events.next()).await??;
@@ -128,7 +132,8 @@ async fn use_everything(group: &Group, other: &Group, round: &str) -> Result<()>
     }
     while timeout(PATIENCE, states.next()).await??.index < last {}
 
-    let (held, wanted) = (other.lock(format!("{key}_lock"))?, group.lock(format!("{key}_lock"))?);
+    let held = other.lock(format!("{key}_lock"))?;
+    let wanted = group.lock(format!("{key}_lock"))?;
     let first = held.try_lock(PATIENCE * 2, PATIENCE).await?.context("the lock is free")?;
     let release = async {
         wait_until("the client to wait for the lock", PATIENCE, async || {
@@ -146,7 +151,8 @@ async fn use_everything(group: &Group, other: &Group, round: &str) -> Result<()>
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_rust_client_goes_through_other_nodes_and_returns_to_the_leader() -> Result<()> {
     let stage = start("detour").await?;
-    let (cluster, cuts) = (&stage.cluster, stage.cluster.cuts());
+    let cluster = &stage.cluster;
+    let cuts = stage.cluster.cuts();
     let builder = cluster.builder_as("app").address_map(cuts.address_map());
     let group = cluster.store_of(&builder.connect(cluster.endpoints()).await?);
     let other = cluster.store_of(&callers::client(cluster, "app").await?);

@@ -24,7 +24,8 @@ async fn terms(cluster: &Cluster) -> Result<Vec<(u32, u64)>> {
 
 /// Writes to every group for a while, and fails when one of them had an election.
 async fn write_without_an_election(cluster: &Cluster, before: &[(u32, u64)]) -> Result<()> {
-    let (end, mut written) = (Instant::now() + SLOW_FOR, 0_u32);
+    let end = Instant::now() + SLOW_FOR;
+    let mut written = 0_u32;
     while Instant::now() < end {
         for group in cluster.groups() {
             cluster.store().put(cluster.target(group).key("key"), written.to_string()).await?;

@@ -46,7 +46,8 @@ async fn calls_leave_a_hanging_leader_before_its_connection_closes() -> Result<(
         .with("raft.election_timeout_max_ms", 1_000);
     let mut cluster = Cluster::start("hanging-leader", "the test pauses leaders", options).await?;
     for first in cluster.groups() {
-        let (client, is_over) = (cluster.new_client().await?, Arc::new(AtomicBool::new(false)));
+        let client = cluster.new_client().await?;
+        let is_over = Arc::new(AtomicBool::new(false));
         let leader = cluster.leader(first).await?;
         for group in cluster.groups() {
             cluster.client().admin().transfer_leader(group, Some(leader)).await?;

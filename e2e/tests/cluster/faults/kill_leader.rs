@@ -50,13 +50,14 @@ async fn kill_leaders(options: ClusterOptions) -> Result<()> {
 async fn a_follower_that_is_down_costs_its_leader_next_to_nothing() -> Result<()> {
     let mut cluster =
         Cluster::start("follower-down", "the test kills a follower", ClusterOptions::keyspace(3, 8)).await?;
-    let (leader, follower) =
-        (cluster.leader(cluster.group()).await?, cluster.follower(cluster.group()).await?);
+    let leader = cluster.leader(cluster.group()).await?;
+    let follower = cluster.follower(cluster.group()).await?;
     cluster.node_mut(follower).kill()?;
     for group in cluster.groups() {
         cluster.store().put(cluster.target(group).key("key"), "value").await?;
     }
-    let (cpu, lines) = (cluster.node(leader).cpu_ms()?, cluster.node(leader).log().lines().count());
+    let cpu = cluster.node(leader).cpu_ms()?;
+    let lines = cluster.node(leader).log().lines().count();
     tokio::time::sleep(Duration::from_secs(4)).await;
     let cpu = cluster.node(leader).cpu_ms()? - cpu;
     let lines = cluster.node(leader).log().lines().count() - lines;

@@ -53,7 +53,8 @@ async fn writes_whose_responses_were_lost_with_the_leader_happen_once() -> Resul
     setup.mkdir("once").await?;
     setup.put("once.shared", "0").await?;
     let progress = Arc::new(Progress::default());
-    let (mut writers, mut contenders) = (JoinSet::new(), JoinSet::new());
+    let mut writers = JoinSet::new();
+    let mut contenders = JoinSet::new();
     for number in 0..WRITERS {
         writers.spawn(append(client_of(&cluster).await?, number, progress.clone()));
     }

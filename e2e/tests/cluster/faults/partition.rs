@@ -117,7 +117,8 @@ async fn a_leader_whose_large_packets_are_dropped_is_replaced() -> Result<()> {
 /// Writes succeed again while the cut lasts, and none that was acknowledged is lost.
 async fn replaces_leader(name: &str, cut: impl Fn(u64) -> Cut) -> Result<()> {
     let (cluster, workload) = start(name).await?;
-    let (old, began) = (cluster.leader(cluster.group()).await?, Instant::now());
+    let old = cluster.leader(cluster.group()).await?;
+    let began = Instant::now();
     cluster.cuts().add(cut(old));
     let value = "v".repeat(100_000);
     write(&cluster, &value).await?;
@@ -163,7 +164,8 @@ async fn lease_reads_that_waited_at_a_paused_leader_are_not_stale() -> Result<()
         let request = GetRequest { group_id: 0, key: KEY.into(), consistency: Consistency::Lease.into() };
         let reads: Vec<_> = (0..20)
             .map(|_| {
-                let (mut kv, request) = (kv.clone(), request.clone());
+                let mut kv = kv.clone();
+                let request = request.clone();
                 tokio::spawn(async move { kv.get(in_keyspace(request)).await })
             })
             .collect();

@@ -9,7 +9,8 @@ use dtkv_e2e::cluster::{Cluster, ClusterOptions};
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn no_rival_is_removed_until_one_is_given_up() -> Result<()> {
     let cluster = Cluster::start("rivals", "the test alarms dtkv status", ClusterOptions::new(3, 1)).await?;
-    let (shell, id) = (Shell::new(&cluster)?, cluster.cluster_id());
+    let shell = Shell::new(&cluster)?;
+    let id = cluster.cluster_id();
     shell.run("dtkv group create 9 --members 3; dtkv -g 9 put precious data").await?;
     cluster.admin(1).bootstrap(id, 9, vec![1], "rival", Some(1)).await?;
     let [rival, original] =

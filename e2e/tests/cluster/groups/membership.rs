@@ -147,9 +147,12 @@ async fn a_leader_that_is_voted_out_hands_over() -> Result<()> {
 /// Leaves a group in the joint configuration from three voters to two. Returns those two, and the third node.
 async fn interrupt_change(cluster: &mut Cluster, group: u32) -> Result<(Vec<u64>, u64)> {
     cluster.same_digest(group, &[1, 2, 3]).await?;
-    let (leader, follower) = (cluster.leader(group).await?, cluster.follower(group).await?);
-    let (voters, third) = (vec![leader, follower], 1 + 2 + 3 - leader - follower);
-    let (admin, index) = (cluster.client().admin(), config_index(cluster, group).await?);
+    let leader = cluster.leader(group).await?;
+    let follower = cluster.follower(group).await?;
+    let voters = vec![leader, follower];
+    let third = 1 + 2 + 3 - leader - follower;
+    let admin = cluster.client().admin();
+    let index = config_index(cluster, group).await?;
     // The change cannot commit without the follower, so the leader never appends the final configuration.
     cluster.node_mut(follower).pause()?;
     let is_joint = wait_until("the joint configuration", Duration::from_secs(20), async || {

@@ -186,7 +186,8 @@ async fn random_frames_never_break_a_node() -> Result<()> {
             ops[at] = rng.random();
         }
         ops.truncate(if round % 3 == 0 { rng.random_range(0..=ops.len()) } else { ops.len() });
-        let (count, read) = (rng.random_range(0..6), rng.random_bool(0.2));
+        let count = rng.random_range(0..6);
+        let read = rng.random_bool(0.2);
         let frame = Frame {
             group_id: cluster.group(),
             count,
@@ -290,7 +291,8 @@ async fn administrative_calls_refuse_nonsense() -> Result<()> {
     let nowhere =
         v1::NodeAddress { node_id: 9, client_address: "no port".into(), peer_address: String::new() };
     let nobody = v1::NodeAddress { node_id: 0, ..cluster.address(1) };
-    let (mut calls, mut refused) = (0, 0);
+    let mut calls = 0;
+    let mut refused = 0;
     macro_rules! refuses {
         ($call:ident, $request:expr) => {{
             let request = $request;

@@ -80,7 +80,8 @@ async fn every_call_of_the_contract_fails_by_the_table() -> Result<()> {
 async fn without_a_quorum_every_timeout_has_details_and_an_honest_outcome() -> Result<()> {
     let options = plain_client::steady_options().with("limits.inflight_bytes_max", 8 << 20);
     let mut cluster = Cluster::start("timeouts", "the test stops nodes", options).await?;
-    let (leader, outsider) = (cluster.leader(1).await?, outsider(&cluster).await?);
+    let leader = cluster.leader(1).await?;
+    let outsider = outsider(&cluster).await?;
     kv(&cluster, outsider).put(put("before")).await?;
     let followers: Vec<u64> = cluster.running().filter(|node| ![leader, outsider].contains(node)).collect();
     followers.iter().try_for_each(|node| cluster.node_mut(*node).pause())?;

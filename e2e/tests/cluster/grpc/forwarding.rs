@@ -70,7 +70,9 @@ async fn names_the_leader(cluster: &Cluster, node: u64) -> Result<()> {
 
 async fn answers_unary_calls(cluster: &Cluster, node: u64) -> Result<()> {
     let (mut kv, mut leader) = (kv(cluster, node), kv(cluster, cluster.leader(1).await?));
-    let (dir, key, lock) = (|| Bytes::from("d"), || Bytes::from("d.k"), || Bytes::from("d.lock"));
+    let dir = || Bytes::from("d");
+    let key = || Bytes::from("d.k");
+    let lock = || Bytes::from("d.lock");
     let me = || session(node, 0);
     macro_rules! call {
         ($call:ident, $($request:tt)*) => { kv.$call(request!($($request)*)).await?.into_inner() };
@@ -95,7 +97,8 @@ async fn answers_unary_calls(cluster: &Cluster, node: u64) -> Result<()> {
     ensure!(call!(drop_owner, DropOwnerRequest { session: me() }).count == 1);
     let items = vec![v1::KeyValue { key: key(), value: "1".into() }];
     ensure!(call!(batch_put, BatchPutRequest { items: items }).codes == [0]);
-    let (old, new) = (Some(Bytes::from("1")), Some(Bytes::from("2")));
+    let old = Some(Bytes::from("1"));
+    let new = Some(Bytes::from("2"));
     let swapped = call!(compare_and_set, CompareAndSetRequest { key: key(), expect: old, new: new });
     ensure!(swapped.code() == Code::Success);
     let read = call!(batch_get, BatchGetRequest { keys: vec![key()] }).items;
@@ -111,8 +114,10 @@ async fn answers_unary_calls(cluster: &Cluster, node: u64) -> Result<()> {
 
 /// Reads until a follower has answered enough reads itself. On a busy machine, it may lag and forward some.
 async fn follower_reads_see_every_write(cluster: &Cluster) -> Result<()> {
-    let (node, began) = (cluster.follower(1).await?, Instant::now());
-    let (mut follower, mut leader) = (kv(cluster, node), kv(cluster, cluster.leader(1).await?));
+    let node = cluster.follower(1).await?;
+    let began = Instant::now();
+    let mut follower = kv(cluster, node);
+    let mut leader = kv(cluster, cluster.leader(1).await?);
     let enough = cluster.metric(node, FOLLOWER_READS).await? + 20.0;
     while cluster.metric(node, FOLLOWER_READS).await? < enough {
         let written = leader.put(put("fresh")).await?.into_inner().index;
@@ -144,7 +149,9 @@ async fn carries_large_messages(cluster: &Cluster, node: u64) -> Result<()> {
 /// Waits for a lock as `kv.proto` describes it.
 async fn reports_the_grant_of_a_lock(cluster: &Cluster, node: u64) -> Result<()> {
     let mut kv = kv(cluster, node);
-    let (key, holder, waiter) = (|| Bytes::from(format!("lock{node}")), || session(10, 0), || session(11, 0));
+    let key = || Bytes::from(format!("lock{node}"));
+    let holder = || session(10, 0);
+    let waiter = || session(11, 0);
     let lock = |session| {
         request!(TryLockRequest { key: key(), hold_ms: 600_000, wait_ms: 600_000, session: session })
     };
@@ -171,7 +178,9 @@ async fn reports_the_grant_of_a_lock(cluster: &Cluster, node: u64) -> Result<()>
 
 /// The index of a missing key grows with every write to other keys. That must not cause a response each time.
 async fn stays_quiet_about_a_missing_key(cluster: &Cluster, node: u64) -> Result<()> {
-    let (kv, key, began) = (kv(cluster, node), format!("missing{node}"), Instant::now());
+    let kv = kv(cluster, node);
+    let key = format!("missing{node}");
+    let began = Instant::now();
     let keys = vec![v1::WatchedKey { key: key.clone().into(), index: None }];
     let mut watch = kv.clone().watch_state(request!(WatchStateRequest { keys: keys })).await?.into_inner();
     let write = async |_| {

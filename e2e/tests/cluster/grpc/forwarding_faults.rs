@@ -20,10 +20,12 @@ async fn writes_happen_at_most_once_and_reads_and_watches_continue_while_leaders
         Cluster::start("forwarding-faults", "the test stops nodes", plain_client::options()).await?;
     let kv = kv(&cluster, outsider(&cluster).await?);
     let mut watch = kv.clone().watch_events(everything(None)).await?.into_inner();
-    let (acknowledged, is_over) = (Cell::new(0), Cell::new(false));
+    let acknowledged = Cell::new(0);
+    let is_over = Cell::new(false);
     // Without sequence numbers, so that a write which the node repeats shows as a second event.
     let write = async |writer: u32| {
-        let (mut kv, mut indexes) = (kv.clone(), Vec::new());
+        let mut kv = kv.clone();
+        let mut indexes = Vec::new();
         while !is_over.get() {
             let request = put(&format!("w{writer}-{}", indexes.len()));
             let index = match kv.put(request.clone()).await {
@@ -78,7 +80,8 @@ async fn writes_happen_at_most_once_and_reads_and_watches_continue_while_leaders
 async fn a_watch_continues_on_other_replicas_if_its_own_has_no_history_or_is_removed() -> Result<()> {
     let mut cluster =
         Cluster::start("forwarded-watch", "the test stops nodes", plain_client::steady_options()).await?;
-    let (leader, node) = (cluster.leader(1).await?, cluster.follower(1).await?);
+    let leader = cluster.leader(1).await?;
+    let node = cluster.follower(1).await?;
     let group = cluster.client().group(1).with_timeout(PATIENCE);
     // A replica that is watched keeps its history for longer.
     let _watch = kv(&cluster, leader).watch_events(everything(None)).await?;

@@ -55,8 +55,8 @@ async fn every_operation_and_code_by_unary_calls_and_by_frames() -> Result<()> {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn failures_are_a_status_with_a_typed_detail() -> Result<()> {
     let cluster = Cluster::share("smoke-status", 1).await?;
-    let (leader, follower) =
-        (cluster.leader(cluster.group()).await?, cluster.follower(cluster.group()).await?);
+    let leader = cluster.leader(cluster.group()).await?;
+    let follower = cluster.follower(cluster.group()).await?;
     let detail = |status: tonic::Status| -> Result<(tonic::Code, v1::Failure)> {
         Ok((status.code(), v1::Failure::decode(status.details())?))
     };

@@ -148,7 +148,8 @@ async fn a_large_write_is_folded_and_a_range_has_two_ends() -> Result<()> {
 async fn the_past_is_read_compared_and_restored() -> Result<()> {
     let (cluster, shell) = person("past", "--history 1d").await?;
     shell.run("dtkv mkdir -p app.empty; dtkv put -p app.db.url one; dtkv put app.text $'a\\nb\\n'").await?;
-    let (then, old) = (last_time(&shell).await?, tree(&shell, "app").await?);
+    let then = last_time(&shell).await?;
+    let old = tree(&shell, "app").await?;
     promise!(old["empty"] == json!({}) && then.ends_with("+05:30'"), "{old} {then}");
     let changes = "dtkv rm -r app.db app.empty; dtkv put app.text $'a\\nc\\n'; dtkv put -p app.new.k 1
         dtkv put -p app.live.me up --ttl 1h";
@@ -233,7 +234,8 @@ async fn copies_moves_and_imports_take_one_step_without_a_history() -> Result<()
 async fn changes_across_partitions_go_in_batches_only_when_asked() -> Result<()> {
     let (cluster, shell) = person("batches", "--history 1d --partition-depth 2 --shards 2").await?;
     shell.run("dtkv put -p t.a.k 1; dtkv mkdir -p t.b.empty").await?;
-    let (then, old) = (last_time(&shell).await?, tree(&shell, "").await?);
+    let then = last_time(&shell).await?;
+    let old = tree(&shell, "").await?;
     shell.fails("dtkv mv t.a t.c --yes", 1, "Add --in-batches").await?;
     shell.run("dtkv mv t.a t.c --yes --in-batches").await?;
     let moved = tree(&shell, "").await?;

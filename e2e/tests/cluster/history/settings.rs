@@ -47,7 +47,8 @@ async fn limits_apply_when_the_command_returns_and_lower_ones_are_confirmed() ->
     let options = ClusterOptions::new(3, 0).in_plaintext();
     let cluster =
         Cluster::start("history-settings", "it needs a new cluster, and makes a finding", options).await?;
-    let (shell, config) = (Shell::new(&cluster)?, keyspace(&cluster, "config"));
+    let shell = Shell::new(&cluster)?;
+    let config = keyspace(&cluster, "config");
     let create = "dtkv keyspace create config --partition-depth 1 --shards 2";
     shell.run(&format!("dtkv cluster init --groups 0; {create} --history 90d")).await?;
     for key in ["a", "b", "c", "d"] {
@@ -131,17 +132,20 @@ fn all(value: &str) -> Vec<Option<String>> {
 async fn a_history_outlives_a_split_a_restart_restores_and_the_loss_of_its_entry() -> Result<()> {
     let options = ClusterOptions::new(1, 1).in_plaintext();
     let mut cluster = Cluster::start("history-backup", "the test restarts and empties it", options).await?;
-    let (shell, carts) = (Shell::new(&cluster)?, keyspace(&cluster, "carts"));
+    let shell = Shell::new(&cluster)?;
+    let carts = keyspace(&cluster, "carts");
     shell.run("dtkv keyspace create carts --partition-depth 1 --history 30d --history-size 8MiB").await?;
     let set = json!([30 * DAY_MS, 8 << 20]);
     fill(&carts, "first").await?;
     let first = moment().await;
     fill(&carts, "saved").await?;
-    let (before_backup, saved) = (moment().await, changes(&carts).await?);
+    let before_backup = moment().await;
+    let saved = changes(&carts).await?;
     ensure!(saved.len() == 2 * CARTS);
     shell.run("dtkv backup create b; dtkv backup show b/latest | grep 'carts .* 30d'").await?;
     fill(&carts, "lost").await?;
-    let (in_between, latest) = (moment().await, changes(&carts).await?);
+    let in_between = moment().await;
+    let latest = changes(&carts).await?;
 
     shell.run("dtkv keyspace set carts --shards 2").await?;
     promise!(changes(&carts).await? == latest, "the split has changed the history");

@@ -91,7 +91,8 @@ async fn batches_remove_first_if_they_have_no_headroom() -> Result<()> {
         person("headroom", "--history 1d --partition-depth 1 --shards 2 --quota 300000").await?;
     with_curl(&cluster, &mut shell)?;
     shell.run("dtkv put -p app.url db-1").await?;
-    let (then, good) = (last_time(&shell).await?, tree(&shell, "").await?);
+    let then = last_time(&shell).await?;
+    let good = tree(&shell, "").await?;
     let rollback = format!("dtkv rollback . --to {then} --in-batches");
     let import =
         "echo app.url=db-1 | sh http POST \"import/?file_format=properties&prune&$1\" --data-binary @-";
@@ -116,7 +117,8 @@ async fn batches_wait_until_other_nodes_hear_of_a_shortened_value() -> Result<()
     let (cluster, shell) = person("shortened", options).await?;
     let each = |command: &str| format!("for top in b c d e f g; do {command}; done");
     shell.run(&format!("dtkv put -p a.k good; {}", each("dtkv put -p $top.k good"))).await?;
-    let (then, good) = (last_time(&shell).await?, tree(&shell, "").await?);
+    let then = last_time(&shell).await?;
+    let good = tree(&shell, "").await?;
     shell.run(&format!("{}; head -c 310000 /dev/zero | dtkv put a.k -", each("dtkv rm $top.k"))).await?;
     // Every leader knows that the keyspace is full.
     shell.run(&each("while dtkv put $top.probe 1; do dtkv rm $top.probe; done")).await?;
@@ -130,7 +132,8 @@ async fn writes_in_flight_cannot_free_the_same_bytes_twice() -> Result<()> {
     let cluster = Cluster::share("credit", 1).await?;
     let name = cluster.keyspace_name();
     cluster.client().admin().keyspace_create(&NewKeyspace::new(&name).quota_bytes(10_000)).await?;
-    let (store, value) = (cluster.client().keyspace(&name), vec![7; 20_000]);
+    let store = cluster.client().keyspace(&name);
+    let value = vec![7; 20_000];
     store.put("k00", value.clone()).await?;
     let mut key = "k00".to_owned();
     for round in 1..9 {
@@ -157,8 +160,8 @@ async fn a_rollback_and_an_export_leave_keys_out() -> Result<()> {
     shell
         .run("dtkv put -p app.db.password leaked; dtkv put app.db.url good; dtkv put -p app.z.k good")
         .await?;
-    let (then, index) =
-        (last_time(&shell).await?, shell.json("dtkv history -n 1").await?["changes"][0]["index"].clone());
+    let then = last_time(&shell).await?;
+    let index = shell.json("dtkv history -n 1").await?["changes"][0]["index"].clone();
     prints(&shell, &format!("dtkv rollback app --to {index} 2>&1"), &format!("use --before {index}")).await?;
     let later = format!("dtkv rollback app --before $(({index} + 1)) 2>&1 | grep -c note: || true");
     ensure!(shell.run(&format!("dtkv put other 1 >/dev/null; {later}")).await?.trim() == "0");
@@ -168,7 +171,8 @@ async fn a_rollback_and_an_export_leave_keys_out() -> Result<()> {
         .run(&format!("{release}; dtkv put app.db.password new; dtkv history forget app.db.password -y"))
         .await?;
 
-    let (rollback, export) = (format!("dtkv rollback app --to {then} --yes"), format!("app --at {then}"));
+    let rollback = format!("dtkv rollback app --to {then} --yes");
+    let export = format!("app --at {then}");
     let except = "--except app.db.password";
     shell.fails(&format!("dtkv get app.db.password --at {then}"), 1, "a later moment, or other keys").await?;
     shell.fails(&rollback, 1, &format!("add {except}")).await?;

@@ -91,7 +91,8 @@ fn shows(line: &str, method: &str, path: &str) -> bool {
 #[tokio::test]
 async fn the_manual_shows_every_call_and_released_ones_stay() -> Result<()> {
     let cluster = Cluster::share("openapi", 1).await?;
-    let (Contract(document), mut lines) = (Curl::new(&cluster, 1).await?.contract, BTreeSet::new());
+    let Contract(document) = Curl::new(&cluster, 1).await?.contract;
+    let mut lines = BTreeSet::new();
     let manual = include_str!("../../../../client/docs/http.md");
     for (path, calls) in fields(&document["paths"]) {
         for (method, call) in fields(calls) {

@@ -22,7 +22,8 @@ const WRITES: [(&str, &str); 8] = [
 
 /// The answers, which contain the index of each write.
 async fn write_all(cluster: &Cluster, node: u64) -> Result<Vec<String>> {
-    let (curl, mut answers) = (Curl::new(cluster, node).await?.with("-H 'Idempotency-Key: one'"), Vec::new());
+    let curl = Curl::new(cluster, node).await?.with("-H 'Idempotency-Key: one'");
+    let mut answers = Vec::new();
     for (options, path) in WRITES {
         let answered =
             async || Ok(Some(curl.send(options, path).await?).filter(|answer| answer.status < 500));
@@ -64,8 +65,10 @@ async fn a_write_with_a_key_happens_once_across_nodes_leaders_and_restarts() -> 
 async fn errors_and_the_status_say_what_has_happened() -> Result<()> {
     let options = ClusterOptions::new(3, 1).with_long_elections();
     let mut cluster = Cluster::start("http-status", "it stops nodes", options).await?;
-    let (leader, follower) = (cluster.leader(1).await?, cluster.follower(1).await?);
-    let (curl, other) = (Curl::new(&cluster, leader).await?, Curl::new(&cluster, follower).await?);
+    let leader = cluster.leader(1).await?;
+    let follower = cluster.follower(1).await?;
+    let curl = Curl::new(&cluster, leader).await?;
+    let other = Curl::new(&cluster, follower).await?;
     let shows = async |path: &str, part: &str| {
         wait_until(part, PATIENCE, async || curl.steps(&[("", path, 200, part)]).await).await
     };
@@ -96,8 +99,8 @@ async fn errors_and_the_status_say_what_has_happened() -> Result<()> {
     .await?;
     // Requests whose callers may have given up do not wait for the quorum.
     for (path, is_answered) in [("locks/l?", false), ("keys/d?dir&", true)] {
-        let (mut socket, mut answer) =
-            (TcpStream::connect(cluster.node(leader).client_address()).await?, String::new());
+        let mut socket = TcpStream::connect(cluster.node(leader).client_address()).await?;
+        let mut answer = String::new();
         socket.write_all(format!("POST /v1/groups/1/{path}timeout=1h HTTP/1.0\r\n\r\n").as_bytes()).await?;
         socket.shutdown().await?;
         tokio::time::timeout(PATIENCE, socket.read_to_string(&mut answer)).await??;

@@ -59,7 +59,8 @@ async fn caller(cluster: &Cluster, name: &str) -> Result<Curl> {
 
 /// The items of all pages.
 async fn all(curl: &Curl, path: &str, list: &str) -> Result<Vec<Value>> {
-    let (mut items, mut next) = (Vec::new(), Some(String::new()));
+    let mut items = Vec::new();
+    let mut next = Some(String::new());
     while let Some(after) = next {
         let page = curl.expect(JSON, &format!("{path}&limit=1&after={after}"), 200).await?.json;
         items.extend(page[list].as_array().context("no list")?.iter().cloned());
@@ -164,7 +165,8 @@ async fn keeps_to_rights(shop: &Curl, good: u64) -> Result<()> {
 }
 
 async fn rolls_back_once(curl: &Curl, good: u64) -> Result<()> {
-    let (path, once) = (format!("rollback/app?to={good}"), "-X POST -H 'Idempotency-Key: back'");
+    let path = format!("rollback/app?to={good}");
+    let once = "-X POST -H 'Idempotency-Key: back'";
     let outdated = previewed(curl, POST, &path).await?;
     curl.steps(&[
         ("-d three", "keys/app.url", 200, ""),
@@ -190,8 +192,8 @@ async fn copies_moves_and_imports(curl: &Curl) -> Result<()> {
     let once = "-X POST -H 'Idempotency-Key: move'";
     curl.steps(&[("-d v", "keys/from.a?parents", 201, ""), ("-d v", "keys/to.b?parents", 201, "")]).await?;
     let moving = previewed(curl, POST, "move/from?to=to&existing=merge").await?;
-    let (file, large) =
-        (r#"-d '{"a": 2, "c": 3}' -H 'Idempotency-Key: file'"#, "--data-binary @<(seq -f k%g=v 10001)");
+    let file = r#"-d '{"a": 2, "c": 3}' -H 'Idempotency-Key: file'"#;
+    let large = "--data-binary @<(seq -f k%g=v 10001)";
     curl.steps(&[
         (POST, "move/from?to=to", 409, "DIR_EXISTS"),
         (POST, "move/from?to=from.inside", 400, "overlap"),

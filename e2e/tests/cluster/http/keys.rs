@@ -12,7 +12,8 @@ async fn any_node_returns_a_value_byte_for_byte_in_every_protocol() -> Result<()
     let cluster = Cluster::share("http-values", 1).await?;
     let file = tempfile::NamedTempFile::new()?;
     for node in cluster.node_ids() {
-        let (plain, tls) = (Curl::new(&cluster, node).await?, Curl::with_tls(&cluster, node).await?);
+        let plain = Curl::new(&cluster, node).await?;
+        let tls = Curl::with_tls(&cluster, node).await?;
         for curl in [
             plain.with("--http1.0"),
             plain.with("--http2-prior-knowledge"),
@@ -49,7 +50,8 @@ async fn any_node_returns_a_value_byte_for_byte_in_every_protocol() -> Result<()
 async fn conditions_mean_what_they_mean_in_http() -> Result<()> {
     let cluster = Cluster::share("http-conditions", 1).await?;
     let curl = Curl::new(&cluster, 1).await?;
-    let (exists, is_new) = (curl.with("-H 'If-Match: *'"), curl.with("-H 'If-None-Match: *'"));
+    let exists = curl.with("-H 'If-Match: *'");
+    let is_new = curl.with("-H 'If-None-Match: *'");
     for (options, path) in [("-d one", "keys/k"), ("-X PUT", "keys/d?dir")] {
         for (curl, status) in [(&exists, 412), (&is_new, 201), (&is_new, 412), (&exists, 200)] {
             curl.expect(options, path, status).await?;
@@ -81,16 +83,15 @@ async fn conditions_mean_what_they_mean_in_http() -> Result<()> {
 #[tokio::test]
 async fn a_listing_has_each_key_once_while_the_directory_changes() -> Result<()> {
     let cluster = Cluster::share("http-listings", 1).await?;
-    let (curl, group) = (
-        Curl::new(&cluster, cluster.follower(cluster.group()).await?).await?,
-        cluster.client().group(cluster.group()),
-    );
+    let curl = Curl::new(&cluster, cluster.follower(cluster.group()).await?).await?;
+    let group = cluster.client().group(cluster.group());
     let keys = Vec::from_iter((0..40_000).map(|number| format!("d.k&{number:05}")));
     group.mkdir("d").await?;
     for chunk in keys.chunks(1_000) {
         group.batch_put(chunk.iter().map(|key| (key.clone(), "v".repeat(100)))).await?;
     }
-    let (mut listed, mut next) = (Vec::new(), Some("?limit=10000".to_owned()));
+    let mut listed = Vec::new();
+    let mut next = Some("?limit=10000".to_owned());
     while let Some(query) = next {
         let page = curl.expect("", &format!("keys/d{query}"), 200).await?;
         ensure!(page.body.len() < 1 << 20);
@@ -164,8 +165,8 @@ async fn a_batch_continues_after_a_refusal_and_a_transaction_does_not() -> Resul
 (r#"-d '{"then": [{"op": "mkdir", "key": "t", "ttl": "1s"}, {"op": "renew", "key": "t", "ttl": "1h"}]}'"#, "txn", 200, ""),
 (r#"-d '{"items": [{"key": "t"}]}'"#, "batch/remove", 200, ""),
 ]).await?;
-    let (file, saved) =
-        (tempfile::NamedTempFile::new()?, "\u{feff}{\"items\":\r\n\r\n[{\"key\": \"ä\"}]}\r\n");
+    let file = tempfile::NamedTempFile::new()?;
+    let saved = "\u{feff}{\"items\":\r\n\r\n[{\"key\": \"ä\"}]}\r\n";
     for bytes in [saved.as_bytes().to_vec(), saved.encode_utf16().flat_map(u16::to_le_bytes).collect()] {
         std::fs::write(&file, bytes)?;
         curl.steps(&[(&format!("--data-binary @{:?}", file.path()), "batch/get", 200, r#""value":"1""#)])

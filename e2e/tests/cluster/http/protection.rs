@@ -22,11 +22,13 @@ async fn callers_have_the_identities_and_rights_that_they_have_in_grpc() -> Resu
         options.with("audit.file", format!("{:?}", audit.path())),
     )
     .await?;
-    let (keys, node) = (cluster.keys(), cluster.follower(1).await?);
+    let keys = cluster.keys();
+    let node = cluster.follower(1).await?;
     let (status, text) = http_get(&cluster.node(node).client_address(), "/v1/status").await?;
     ensure!(status == 400 && text.contains("use https://"), "{text}");
 
-    let (anyone, token) = (Curl::with_tls(&cluster, node).await?, keys.token("app")?);
+    let anyone = Curl::with_tls(&cluster, node).await?;
+    let token = keys.token("app")?;
     let directory = keys.issue("job", Role::Client("job".to_owned()))?;
     let job = anyone.with(&format!("--http1.1 --cert {directory:?}/tls.crt --key {directory:?}/tls.key"));
     let app = anyone.with(&format!("-H 'Authorization: {}'", bearer(&cluster, "app")?));

@@ -28,7 +28,8 @@ impl Nginx {
     pub async fn start(cluster: &Cluster, change: impl FnOnce(&str, &str) -> String) -> Result<Nginx> {
         let blocks =
             Vec::from_iter(MANUAL.split("```nginx").skip(1).filter_map(|rest| rest.split("```").next()));
-        let (directory, address) = (tempfile::tempdir()?, format!("127.0.0.1:{}", free_ports(1)?[0]));
+        let directory = tempfile::tempdir()?;
+        let address = format!("127.0.0.1:{}", free_ports(1)?[0]);
         let mut block = change(blocks[0], blocks[1]).replace("listen 8080", &format!("listen {address}"));
         for node in 1..=3 {
             block = block.replace(&format!("10.0.0.{node}:9332"), &cluster.node(node).client_address());
@@ -60,8 +61,9 @@ async fn requests_and_a_generated_client_work_below_a_path() -> Result<()> {
         block.replace("http://", "https://")
             + &tls.replace("/etc/dtkv/ca.crt", &ca).replace("kv.example.com", "localhost")
     };
-    let (nginx, directory, tools) =
-        (Nginx::start(&cluster, with_tls).await?, tempfile::tempdir()?, installed("python/bin")?);
+    let nginx = Nginx::start(&cluster, with_tls).await?;
+    let directory = tempfile::tempdir()?;
+    let tools = installed("python/bin")?;
     let document = Curl::new(&cluster, 1).await?.expect("", "/v1/openapi.json", 200).await?.body;
     std::fs::write(directory.path().join("openapi.json"), document)?;
     std::fs::write(directory.path().join("clients.py"), include_str!("python/clients.py"))?;

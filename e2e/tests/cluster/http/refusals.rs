@@ -62,7 +62,8 @@ async fn connections_beyond_the_limit_are_asked_to_come_back() -> Result<()> {
     let options =
         ClusterOptions::new(1, 1).with("limits.connections_max", 12).with("limits.handshakes_max", 12);
     let cluster = Cluster::start("http-connections", "it has low limits", options).await?;
-    let (curl, mut watches) = (Curl::new(&cluster, 1).await?, Vec::new());
+    let curl = Curl::new(&cluster, 1).await?;
+    let mut watches = Vec::new();
     wait_until("the limit of connections", PATIENCE, async || {
         let mut watch = curl.start("", "keys/k?watch")?;
         watch.line().await?;
@@ -109,8 +110,8 @@ async fn a_client_that_has_finished_sending_gets_its_answer() -> Result<()> {
     for (body, status) in [("v", "400"), ("vv", "20")] {
         let head =
             format!("PUT /v1/groups/{}/keys/k HTTP/1.1\r\nHost: x\r\nContent-Length: 2", cluster.group());
-        let (mut socket, mut answer) =
-            (TcpStream::connect(cluster.node(1).client_address()).await?, String::new());
+        let mut socket = TcpStream::connect(cluster.node(1).client_address()).await?;
+        let mut answer = String::new();
         socket.write_all(format!("\r\n{head}\r\n\r\n{body}").as_bytes()).await?;
         socket.shutdown().await?;
         socket.read_to_string(&mut answer).await?;

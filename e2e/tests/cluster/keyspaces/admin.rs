@@ -27,7 +27,8 @@ pub async fn shards(cluster: &Cluster, of: &Keyspace) -> Result<Vec<GroupInfo>> 
 
 /// Creates only the replica of the first member.
 pub async fn begin_group(cluster: &Cluster, group_id: u32, members: &[u64]) -> Result<()> {
-    let (id, first) = (cluster.cluster_id(), members[0]);
+    let id = cluster.cluster_id();
+    let first = members[0];
     let hash = keyspace_layout_hash(
         id,
         &GroupPlacement { group_id, members: members.to_vec(), preferred_leader: first },
@@ -120,7 +121,8 @@ async fn an_empty_cluster_creates_its_first_keyspace_while_a_node_is_down() -> R
 async fn interrupted_steps_are_finished_and_a_name_is_free_only_without_replicas() -> Result<()> {
     let mut cluster =
         Cluster::start("keyspace-steps", "the test kills a node", ClusterOptions::new(4, 1)).await?;
-    let (admin, shell) = (admin(&cluster), Shell::new(&cluster)?);
+    let admin = admin(&cluster);
+    let shell = Shell::new(&cluster)?;
     cluster.node_mut(4).kill()?;
     shell.fails("dtkv keyspace create old", 1, "n4 did not answer, and may have the catalog").await?;
     promise!(!cluster.admin(1).identity().await?.knows_catalog, "a catalog was begun");
@@ -133,10 +135,8 @@ async fn interrupted_steps_are_finished_and_a_name_is_free_only_without_replicas
     shell.run("dtkv keyspace create early --replicas 4").await?;
     shell.fails("dtkv node tombstone 4", 1, "still a member of the catalog").await?;
 
-    let (kept, moved) = (
-        begin_create(&cluster, "kept", &[1, 2, 3]).await?,
-        begin_create(&cluster, "moved", &[1, 2, 4]).await?,
-    );
+    let kept = begin_create(&cluster, "kept", &[1, 2, 3]).await?;
+    let moved = begin_create(&cluster, "moved", &[1, 2, 4]).await?;
     cluster.node_mut(4).kill()?;
     ensure!(shell.json("dtkv keyspace create kept").await?["number"] == kept.number);
     ensure!(shell.json("dtkv keyspace create moved").await?["number"] == moved.number + 1);
@@ -198,7 +198,8 @@ async fn commands_show_keyspaces_and_explain_what_they_refuse() -> Result<()> {
     shell.run("dtkv keyspace set carts --quota 100KiB").await?;
     shell.fails("dtkv status", 1, "Keyspace carts is nearly full").await?;
     shell.run("dtkv keyspace set carts --quota none").await?;
-    let (status, shown) = (shell.json("dtkv status").await?, shell.json("dtkv keyspace show carts").await?);
+    let status = shell.json("dtkv status").await?;
+    let shown = shell.json("dtkv keyspace show carts").await?;
     ensure!(status["groups"][1].is_null() && status["keyspaces"][0]["name"] == "carts", "{status}");
     ensure!(shown["used_bytes"].as_u64() > Some(90 << 10) && shown["groups"][1]["leader"] == 1, "{shown}");
     shell

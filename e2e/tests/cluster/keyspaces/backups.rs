@@ -26,7 +26,8 @@ async fn keyspaces_are_backed_up_restored_and_put_back() -> Result<()> {
         Cluster::start("keyspace-backup", "it has rules", ClusterOptions::new(1, 1).with_rules()).await?;
     let mut shell = Shell::new(&old)?;
     shell.run(FILL).await?;
-    let (keys, catalog) = (shell.run(READ).await?, admin(&old).keyspaces(true).await?);
+    let keys = shell.run(READ).await?;
+    let catalog = admin(&old).keyspaces(true).await?;
     let reads = |who, keyspace| {
         format!(
             "[[allow]]\nwho = ['token:{who}']\nkeyspaces = ['{keyspace}']\nprefix = ''\nverbs = ['read']\n"
@@ -103,7 +104,8 @@ async fn keyspaces_are_backed_up_restored_and_put_back() -> Result<()> {
     shell
         .run("dtkv -K carts mkdir cart.guest --ttl 1h --owner app; dtkv -K carts put cart.guest.pen 1")
         .await?;
-    let (running, lock) = (old.client().keyspace("carts"), "cart.7.lock");
+    let running = old.client().keyspace("carts");
+    let lock = "cart.7.lock";
     let token = running.lock(lock)?.try_lock(PATIENCE, Duration::ZERO).await?.context("the lock is free")?;
     let last = running.put("cart.7.book", "old").await?.index;
     let one = shell.json("dtkv backup create one -K carts").await?;

@@ -14,7 +14,8 @@ use dtkv_e2e::cluster::{Cluster, ClusterOptions};
 async fn a_catalog_is_never_used_twice_or_started_empty_and_is_repaired_from_copies_and_shards() -> Result<()>
 {
     let mut cluster = Cluster::start("catalog", "the test loses nodes", ClusterOptions::new(3, 1)).await?;
-    let (admin, shell) = (admin(&cluster), Shell::new(&cluster)?);
+    let admin = admin(&cluster);
+    let shell = Shell::new(&cluster)?;
     begin_group(&cluster, CATALOG_GROUP, &[1, 2, 3]).await?;
     begin_group(&cluster, CATALOG_GROUP, &[2, 3]).await?;
     shell.fails("dtkv keyspace create a", 1, "begun twice").await?;

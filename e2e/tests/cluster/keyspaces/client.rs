@@ -79,10 +79,11 @@ async fn batches_listings_owners_and_locks_work_across_shards() -> Result<()> {
     let codes = store.batch_remove([&all[0], "cart", "cart.none"]).await?.codes;
     ensure!(codes == [Code::Success, Code::AbovePartition, Code::NotFound], "{codes:?}");
 
-    let (temporary, me) = (keys("session.s", 20), cluster.client().client_id());
+    let temporary = keys("session.s", 20);
+    let me = cluster.client().client_id();
     try_join_all(temporary.iter().map(|key| store.put_temp(key, "v", LONG))).await?;
-    let (one, owned) =
-        (store.in_partition(&temporary[0]), store.owned(me, ListOptions::default()).await?.nodes);
+    let one = store.in_partition(&temporary[0]);
+    let owned = store.owned(me, ListOptions::default()).await?.nodes;
     ensure!(owned.iter().map(|node| &node.key).eq(&temporary) && store.keep_alive().await?.count == 20);
     ensure!(store.owner_labels(&owned).await?.iter().all(Option::is_some));
     let there = one.owned(me, ListOptions::default()).await?.nodes.len() as u32;
@@ -93,8 +94,8 @@ async fn batches_listings_owners_and_locks_work_across_shards() -> Result<()> {
     let lock = store.lock("job.a.lock")?;
     let guarded = store.guarded(&lock.try_lock(LONG, Duration::ZERO).await?.context("a free lock")?);
     guarded.txn().then(TxnOp::put("job.a.state", "mine")).commit().await?;
-    let (rival, (events, mut elected)) =
-        (cluster.new_client().await?.keyspace(&name), tokio::sync::mpsc::unbounded_channel());
+    let rival = cluster.new_client().await?.keyspace(&name);
+    let (events, mut elected) = tokio::sync::mpsc::unbounded_channel();
     let election =
         AutoRenewalLock::start(rival.lock("job.a.lock")?, LONG, move |event| drop(events.send(event)))?;
     drop(lock);
@@ -146,7 +147,8 @@ async fn wide_watches_survive_slow_callers_lost_nodes_and_a_new_keyspace() -> Re
     let from_index = store.watch_events("cart").from(1).start().begun().await;
     ensure!(from_index.is_err_and(|error| error.code() == Some(Code::AbovePartition)));
 
-    let (cursor, mut state) = (watch.cursor().context("no cursor")?, watching.watch("cart.first"));
+    let cursor = watch.cursor().context("no cursor")?;
+    let mut state = watching.watch("cart.first");
     ensure!(timeout(PATIENCE, state.next()).await??.exists());
     cluster.wait_ready().await?;
     cluster.client().admin().keyspace_destroy(&name).await?;

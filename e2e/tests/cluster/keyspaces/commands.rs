@@ -6,7 +6,8 @@ use dtkv_e2e::cluster::{Cluster, host};
 
 /// A shell with a new keyspace of four shards in `DTKV_KEYSPACE`.
 async fn shell(cluster: &Cluster, depth: u32) -> Result<(String, Shell)> {
-    let (name, mut shell) = (format!("commands-{depth}-{}", std::process::id()), Shell::new(cluster)?);
+    let name = format!("commands-{depth}-{}", std::process::id());
+    let mut shell = Shell::new(cluster)?;
     shell.run(&format!("dtkv keyspace create {name} --shards 4 --partition-depth {depth}")).await?;
     shell.set("DTKV_KEYSPACE", &name);
     Ok((name, shell))

@@ -52,7 +52,8 @@ async fn a_stopped_shard_holds_up_neither_load_balancers_nor_heartbeats() -> Res
     let mut cluster = Cluster::start("stopped-shard", "it kills nodes", ClusterOptions::new(3, 1)).await?;
     let new = NewKeyspace::new("pairs").partition_depth(1).shards(8).replicas(2);
     cluster.client().admin().keyspace_create(&new).await?;
-    let (http, client) = (cluster.node(1).http_address(), cluster.node(1).client_address());
+    let http = cluster.node(1).http_address();
+    let client = cluster.node(1).client_address();
     wait_for_status(&http, "/readyz", 200).await?;
 
     cluster.node_mut(3).kill()?;

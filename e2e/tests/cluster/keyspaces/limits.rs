@@ -29,7 +29,8 @@ async fn only_one_fits(admin: &Admin, limit: &str) -> Result<()> {
 async fn the_last_keyspace_and_shard_fit_and_concurrent_creates_exceed_no_limit() -> Result<()> {
     let cluster =
         Cluster::start("keyspace-limits", "it fills the catalog", ClusterOptions::new(1, 1)).await?;
-    let (admin, longest) = (admin(&cluster), "a.-0".repeat(32));
+    let admin = admin(&cluster);
+    let longest = "a.-0".repeat(32);
     let names =
         ["", "A", "a_b", "a/b", "a b", "-a", "a.", "*", "é", &format!("{longest}a")].map(NewKeyspace::new);
     let shapes = [(1, 0), (1, 65), (1, 128), (9, 1), (0, 2)]

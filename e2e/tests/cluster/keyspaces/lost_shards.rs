@@ -13,7 +13,8 @@ use dtkv_e2e::cluster::{Cluster, ClusterOptions};
 async fn a_lost_shard_is_given_up_and_an_outdated_one_is_restored_alone() -> Result<()> {
     let mut cluster =
         Cluster::start("lost-shards", "the test loses a node", ClusterOptions::new(4, 1)).await?;
-    let (admin, shell) = (admin(&cluster), Shell::new(&cluster)?);
+    let admin = admin(&cluster);
+    let shell = Shell::new(&cluster)?;
     // For each keyspace: a key in a shard on n4 with the id of that shard, and a key in another one.
     let mut keys = Vec::new();
     for (name, replicas) in [("single", 1), ("pairs", 2)] {
@@ -29,8 +30,10 @@ async fn a_lost_shard_is_given_up_and_an_outdated_one_is_restored_alone() -> Res
         let on_n4 = groups.iter().filter(|group| group.voters.contains(&4)).map(|group| group.group_id);
         keys.push((key_in(true)?.1, key_in(false)?.1, Vec::from_iter(on_n4)));
     }
-    let (single, pairs) = (cluster.client().keyspace("single"), cluster.client().keyspace("pairs"));
-    let ((lost, kept, _), (restored, newer, without_majority)) = (&keys[0], &keys[1]);
+    let single = cluster.client().keyspace("single");
+    let pairs = cluster.client().keyspace("pairs");
+    let (lost, kept, _) = &keys[0];
+    let (restored, newer, without_majority) = &keys[1];
     let lost_index = single.put(lost.as_str(), "lost").await?.index;
     single.put(kept.as_str(), "kept").await?;
     pairs.put(restored.as_str(), "backed up").await?;

@@ -29,13 +29,15 @@ fn items(keys: &[String]) -> String {
 async fn any_node_routes_merges_and_explains_partitions() -> Result<()> {
     let cluster =
         Cluster::start("routes", "it needs nodes without a replica", plain_client::options()).await?;
-    let (admin, new) = (cluster.client().admin(), NewKeyspace::new("carts").partition_depth(2).shards(8));
+    let admin = cluster.client().admin();
+    let new = NewKeyspace::new("carts").partition_depth(2).shards(8);
     admin.keyspace_create(&new).await?;
     let curl = Curl::new(&cluster, 4).await?;
     let cursor = curl.expect("", &carts("keys/cart"), 200).await?.header("dtkv-cursor").to_owned();
     let keys = Vec::from_iter((10..30).map(|number| format!("cart.{number}")));
     let txn = json!({"then": [{"op": "remove", "key": "cart.10"}, {"op": "remove", "key": "cart.11"}]});
-    let (once, rule) = ("-H 'Idempotency-Key: k'", "first 2 segments of a key are its partition");
+    let once = "-H 'Idempotency-Key: k'";
+    let rule = "first 2 segments of a key are its partition";
     let batch = async || curl.expect(&format!("{once} {}", items(&keys)), &carts("batch/put"), 200).await;
     ensure!(batch().await?.json == batch().await?.json, "the batch has happened twice");
     curl.steps(&[
@@ -71,8 +73,9 @@ async fn any_node_routes_merges_and_explains_partitions() -> Result<()> {
     ensure!(page.text().contains(".next"), "{}", page.text());
 
     // Each event comes from another node, also within one log entry.
-    let (watch, mut resumed, mut seen) =
-        (carts(&format!("keys/cart?watch&cursor={cursor}")), String::new(), Vec::new());
+    let watch = carts(&format!("keys/cart?watch&cursor={cursor}"));
+    let mut resumed = String::new();
+    let mut seen = Vec::new();
     for node in cluster.node_ids().into_iter().cycle().take(keys.len()) {
         let mut events = Curl::new(&cluster, node).await?.start(&resumed, &watch)?;
         seen.push(events.event().await?["key"].as_str().context("a key")?.to_owned());
@@ -105,14 +108,15 @@ async fn any_node_routes_merges_and_explains_partitions() -> Result<()> {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_quota_counts_the_shards_of_other_nodes_and_keys_are_served_without_the_catalog() -> Result<()> {
     let mut cluster = Cluster::start("quota", "it stops nodes", ClusterOptions::new(3, 1)).await?;
-    let (admin, new) =
-        (cluster.client().admin(), NewKeyspace::new("carts").partition_depth(2).shards(2).replicas(1));
+    let admin = cluster.client().admin();
+    let new = NewKeyspace::new("carts").partition_depth(2).shards(2).replicas(1);
     admin.keyspace_create(&NewKeyspace::new("neighbour")).await?;
     let (map, _) = admin.keyspace_create(&new.quota_bytes(10_000)).await?;
     let of_bob = cluster.leader(map.group_id(0)).await?;
     ensure!(of_bob != cluster.leader(map.group_id(1)).await?);
-    let (curl, alice, bob) =
-        (Curl::new(&cluster, of_bob).await?, carts("keys/cart.alice"), carts("keys/cart.bob"));
+    let curl = Curl::new(&cluster, of_bob).await?;
+    let alice = carts("keys/cart.alice");
+    let bob = carts("keys/cart.bob");
     let large = format!("-d {}", "x".repeat(10_000));
     let large_once = format!("-H 'Idempotency-Key: large' {large}");
     let length = AtomicUsize::new(2);

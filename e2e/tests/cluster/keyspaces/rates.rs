@@ -50,7 +50,8 @@ async fn status_at_limit(shell: &Shell, name: &str) -> Result<Value> {
 
 /// Keeps the keyspace at its limit on one node for twice [`HOLD`], and checks that the limit is shown and enforced.
 async fn saturate(cluster: &Cluster, name: &str, node: u64) -> Result<()> {
-    let (kv, written) = (&cluster.kv(node).await?, &AtomicU64::new(0));
+    let kv = &cluster.kv(node).await?;
+    let written = &AtomicU64::new(0);
     let caller = |number: u64| async move {
         let key = format!("key{number}").into();
         let put = PutRequest { key, value: "v".into(), session: Some(session()), ..Default::default() };
@@ -68,7 +69,8 @@ async fn saturate(cluster: &Cluster, name: &str, node: u64) -> Result<()> {
         let began = Instant::now();
         written.store(0, Relaxed);
         tokio::time::sleep(2 * HOLD).await;
-        let (puts, seconds) = (written.load(Relaxed), began.elapsed().as_secs_f64());
+        let puts = written.load(Relaxed);
+        let seconds = began.elapsed().as_secs_f64();
         ensure!(puts as f64 <= 1.5 * LIMIT as f64 * (seconds + 1.0), "{puts} puts in {seconds} s");
         anyhow::Ok(())
     };
@@ -114,7 +116,8 @@ pub async fn saturate_with_library(cluster: &Cluster, name: &str, program: &Path
 
 /// Takes or renews a lock by try-lock, and returns its fencing token.
 async fn try_lock(cluster: &Cluster, name: &str, node: u64) -> Result<u64> {
-    let (key, hold_ms) = ("lock".into(), HOLD.as_millis() as u64);
+    let key = "lock".into();
+    let hold_ms = HOLD.as_millis() as u64;
     let lock = TryLockRequest { key, hold_ms, session: Some(session()), ..Default::default() };
     let answer = cluster.kv(node).await?.try_lock(with(KEYSPACE, name, lock)).await?.into_inner();
     ensure!(matches!(answer.code(), Code::Success | Code::LockBySelf), "{answer:?}");

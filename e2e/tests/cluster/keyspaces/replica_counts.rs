@@ -63,7 +63,8 @@ async fn a_count_outlasts_a_split_a_backup_and_the_quorum_of_the_catalog_but_not
 {
     let mut cluster =
         Cluster::start("replica-counts", "the test kills nodes", ClusterOptions::new(3, 1)).await?;
-    let (admin, shell) = (admin(&cluster), Shell::new(&cluster)?);
+    let admin = admin(&cluster);
+    let shell = Shell::new(&cluster)?;
     shell.run("dtkv keyspace create cache --partition-depth 1 --replicas 1").await?;
     wait_until("a split", PATIENCE, async || {
         Ok(Some(shell.run("dtkv keyspace set cache --shards 2").await?))

@@ -24,8 +24,8 @@ async fn no_way_leads_into_a_keyspace_without_a_rule_that_names_it() -> Result<(
     let admin = cluster.client().admin();
     let (map, _) = admin.keyspace_create(&NewKeyspace::new("shop").partition_depth(2).shards(2)).await?;
     admin.keyspace_create(&NewKeyspace::new("bank")).await?;
-    let (shard, catalog) =
-        (format!("/v1/groups/{}/keys/cart", map.group_id(0)), format!("/v1/groups/{CATALOG_GROUP}/keys/a"));
+    let shard = format!("/v1/groups/{}/keys/cart", map.group_id(0));
+    let catalog = format!("/v1/groups/{CATALOG_GROUP}/keys/a");
     let curl = async |node, name| {
         anyhow::Ok(
             Curl::with_tls(&cluster, node)
@@ -57,7 +57,8 @@ async fn no_way_leads_into_a_keyspace_without_a_rule_that_names_it() -> Result<(
         ];
         curl(node, "shop").await?.steps(&as_shop).await?;
     }
-    let (old, leader) = (client(&cluster, "old").await?, cluster.leader(map.group_id(0)).await?);
+    let old = client(&cluster, "old").await?;
+    let leader = cluster.leader(map.group_id(0)).await?;
     refused(old.keyspace("shop").get("cart.bob").await, Forbidden, "keyspace shop")?;
     refused(old.group(map.group_id(0)).get("cart.bob").await, Forbidden, "keyspace shop")?;
     refused(old.group(CATALOG_GROUP).put("a", "v").await, Forbidden, "operate")?;

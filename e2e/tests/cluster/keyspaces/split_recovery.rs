@@ -23,7 +23,8 @@ async fn backups_during_splits_are_whole_and_an_earlier_one_restores_a_lost_chil
     shell.run(&format!("{FILL}; dtkv backup create before -K carts")).await?;
     let keys = shell.run("dtkv -K carts ls -r").await?;
 
-    let (mut splits, mut backups) = (shell.start("dtkv keyspace set carts --shards 6")?, 0);
+    let mut splits = shell.start("dtkv keyspace set carts --shards 6")?;
+    let mut backups = 0;
     while splits.try_wait()?.is_none() && backups < 8 {
         // Slowly, so that shards split between their streams.
         let backup =
@@ -37,8 +38,8 @@ async fn backups_during_splits_are_whole_and_an_earlier_one_restores_a_lost_chil
         promise!(shell.run(&format!("dtkv -K {name} ls -r")).await? == keys, "the keys of {name} differ");
     }
 
-    let (entry, carts) =
-        (admin(&cluster).keyspace_set_shards("carts", 6, |_| ()).await?, cluster.client().keyspace("carts"));
+    let entry = admin(&cluster).keyspace_set_shards("carts", 6, |_| ()).await?;
+    let carts = cluster.client().keyspace("carts");
     carts.put(key_in(&entry, 1)?, "kept").await?;
     let lost = carts.put(key_in(&entry, 5)?, "lost").await?;
     cluster.admin(1).destroy_group(entry.group_id(5), cluster.cluster_id()).await?;
@@ -61,7 +62,8 @@ async fn backups_during_splits_are_whole_and_an_earlier_one_restores_a_lost_chil
 async fn a_revived_parent_that_has_missed_its_switch_leaves_the_child_its_keys() -> Result<()> {
     let mut cluster =
         Cluster::start("split-revival", "the test loses nodes", ClusterOptions::new(3, 1)).await?;
-    let (admin, shell) = (admin(&cluster), Shell::new(&cluster)?);
+    let admin = admin(&cluster);
+    let shell = Shell::new(&cluster)?;
     shell.run(FILL).await?;
     let parent = admin.keyspaces(true).await?.keyspaces[0].group_id(0);
     cluster.same_digest(parent, &[1, 2, 3]).await?;
@@ -121,7 +123,8 @@ async fn saved_state(cluster: &Cluster, group_id: u32) -> Result<(RestoreHeader,
 async fn a_parent_from_before_its_splits_keeps_the_keys_of_a_lost_shard_and_gives_them_back() -> Result<()> {
     let cluster =
         Cluster::start("split-give-up", "the test destroys shards", ClusterOptions::new(1, 1)).await?;
-    let (admin, shell) = (admin(&cluster), Shell::new(&cluster)?);
+    let admin = admin(&cluster);
+    let shell = Shell::new(&cluster)?;
     shell
         .run(&format!("{FILL}; dtkv backup create before -K carts; dtkv -K carts put -p cart.0.book 0"))
         .await?;
@@ -132,7 +135,8 @@ async fn a_parent_from_before_its_splits_keeps_the_keys_of_a_lost_shard_and_give
     let lost = admin.keyspace_set_shards("carts", 4, |_| ()).await?.group_id(3);
     ensure!(cluster.metric(1, "dtkv_keyspace_split_attempts_total{outcome=\"switched\"}").await? >= 3.0);
 
-    let (node, repair) = (cluster.admin(1), "dtkv keyspace repair --accept-loss carts");
+    let node = cluster.admin(1);
+    let repair = "dtkv keyspace repair --accept-loss carts";
     node.destroy_group(lost, cluster.cluster_id()).await?;
     ensure!(shell.run(repair).await?.contains("shard 3 of carts starts again without keys"));
     // Like a revival from a replica that has missed all splits.

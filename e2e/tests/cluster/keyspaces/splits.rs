@@ -51,7 +51,8 @@ fn with_parents() -> PutOptions {
 async fn operate(store: &Group, number: u64) -> Result<String, Error> {
     let mut rng = SmallRng::seed_from_u64(number);
     let partition = format!("cart.{}", rng.random_range(0..PARTITIONS));
-    let (key, value) = (format!("{partition}.{}", rng.random_range(0..3)), number.to_string());
+    let key = format!("{partition}.{}", rng.random_range(0..3));
+    let value = number.to_string();
     Ok(match rng.random_range(0..12) {
         0..4 => store.put_with(key, value, with_parents()).await?.created.to_string(),
         4 => store.put_temp(key, value, Duration::from_secs(3_600)).await?.created.to_string(),
@@ -100,7 +101,8 @@ async fn compare(stores: &[Group; 2], done: &Cell<u64>, is_grown: &Cell<bool>) -
 
 /// The events of each partition, up to its last key.
 async fn events(mut watch: EventWatch) -> Result<Vec<Vec<String>>> {
-    let (mut events, mut ended) = (vec![Vec::new(); PARTITIONS], 0);
+    let mut events = vec![Vec::new(); PARTITIONS];
+    let mut ended = 0;
     while ended < PARTITIONS {
         let Change::Event(event) = tokio::time::timeout(2 * PATIENCE, watch.next()).await?? else {
             bail!("a watch has skipped events")
@@ -161,7 +163,8 @@ async fn grow(cluster: &mut Cluster, shell: &Shell, done: &Cell<u64>) -> Result<
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_keyspace_that_splits_under_faults_behaves_like_one_shard() -> Result<()> {
     let mut cluster = Cluster::start("splits", "the test kills nodes", ClusterOptions::new(4, 1)).await?;
-    let (admin, shell) = (admin(&cluster), Shell::new(&cluster)?);
+    let admin = admin(&cluster);
+    let shell = Shell::new(&cluster)?;
     shell
         .run("for name in grown single; do dtkv keyspace create $name --partition-depth 2 --quota 1GiB; done")
         .await?;
@@ -176,7 +179,8 @@ async fn a_keyspace_that_splits_under_faults_behaves_like_one_shard() -> Result<
     let stores = ["grown", "single"].map(|name| cluster.client().keyspace(name).with_timeout(PATIENCE));
     let [mut of_grown, mut of_single] = stores.each_ref().map(|store| store.watch_events("cart").start());
     tokio::try_join!(of_grown.begun(), of_single.begun())?;
-    let (done, is_grown) = (Cell::new(0), Cell::new(false));
+    let done = Cell::new(0);
+    let is_grown = Cell::new(false);
     let growth = async { grow(&mut cluster, &shell, &done).await.map(|()| is_grown.set(true)) };
     let (grown, single, ..) =
         tokio::try_join!(events(of_grown), events(of_single), compare(&stores, &done, &is_grown), growth)?;
@@ -219,7 +223,8 @@ async fn shards_split_by_themselves_or_say_why_not() -> Result<()> {
     }
     for entry in admin(&cluster).keyspaces(true).await?.keyspaces {
         let status = admin(&cluster).group_status(entry.group_id(0), true).await?;
-        let (buckets, named) = (status.bytes_by_hash.len(), status.large_partitions.len());
+        let buckets = status.bytes_by_hash.len();
+        let named = status.large_partitions.len();
         let expected = match entry.name.as_str() {
             "flat" => (0, 0),
             "skewed" => (8, 1),
@@ -246,7 +251,8 @@ async fn quiet_watches_outlast_the_split_of_a_busy_shard_and_answers_count_once(
         .with("watch.history_group_bytes_max", 256 << 10)
         .with("watch.progress_interval_ms", 60_000);
     let cluster = Cluster::start("split-history", "it has a short history", options).await?;
-    let (shell, store) = (Shell::new(&cluster)?, cluster.client().keyspace("busy").with_timeout(PATIENCE));
+    let shell = Shell::new(&cluster)?;
+    let store = cluster.client().keyspace("busy").with_timeout(PATIENCE);
     shell.run("dtkv keyspace create busy --partition-depth 2").await?;
     let mut watches = Vec::new();
     for key in ["cart", "cart.0", "cart.1", "cart.2", "cart.3"] {
@@ -283,7 +289,8 @@ async fn an_outage_before_a_split_counts_against_the_ttls_of_neither_half() -> R
     let mut cluster =
         Cluster::start("split-outage", "the test pauses its node", ClusterOptions::new(1, 1)).await?;
     Shell::new(&cluster)?.run("dtkv keyspace create sessions --partition-depth 1").await?;
-    let (store, began) = (cluster.client().keyspace("sessions").with_timeout(PATIENCE), Instant::now());
+    let store = cluster.client().keyspace("sessions").with_timeout(PATIENCE);
+    let began = Instant::now();
     for partition in 0..PARTITIONS {
         store.put_temp(partition.to_string(), "v", TTL).await?;
     }
@@ -294,7 +301,8 @@ async fn an_outage_before_a_split_counts_against_the_ttls_of_neither_half() -> R
     store.put("permanent", "v").await?;
 
     admin(&cluster).keyspace_set_shards("sessions", 2, |_| ()).await?;
-    let (renewed, worked) = (store.keep_alive().await?.count as usize, began.elapsed() - TTL);
+    let renewed = store.keep_alive().await?.count as usize;
+    let worked = began.elapsed() - TTL;
     promise!(renewed == PARTITIONS || worked >= TTL, "only {renewed} keys are left after {worked:?}");
     cluster.finish()
 }

@@ -11,7 +11,8 @@ use serde_json::json;
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn rate_limits_are_kept_by_restores_and_repairs_and_end_with_their_keyspace() -> Result<()> {
     let cluster = Cluster::start("stored-limits", "it loses the catalog", ClusterOptions::new(1, 1)).await?;
-    let (admin, shell) = (admin(&cluster), Shell::new(&cluster)?);
+    let admin = admin(&cluster);
+    let shell = Shell::new(&cluster)?;
     let both = json!({ "operations_per_second": 5_000, "bytes_per_second": 10_485_760 });
     shell.run("dtkv keyspace create a --operations-per-second 5000").await?;
     let set = shell.json("dtkv keyspace set a --bytes-per-second 10MiB").await?;

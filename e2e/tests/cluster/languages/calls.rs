@@ -43,8 +43,8 @@ async fn single_keys(store: &Object<'_>) -> Result<()> {
 
 async fn transactions(store: &Object<'_>) -> Result<()> {
     let index = store.call("put", json!({ "key": "~.t.from", "value": "1" })).await?.number("index")?;
-    let (put, get) =
-        (json!({ "op": "put", "key": "~.t.to", "value": "2" }), json!({ "op": "get", "key": "~.t.to" }));
+    let put = json!({ "op": "put", "key": "~.t.to", "value": "2" });
+    let get = json!({ "op": "get", "key": "~.t.to" });
     let failing = json!({ "if": [], "then": [put, { "op": "remove", "key": "~.t" }], "else": [] });
     store.refused("txn", failing, "HAS_CHILDREN").await?;
     let moving = json!({
@@ -104,7 +104,8 @@ async fn large_values(app: &App, cluster: &Cluster) -> Result<()> {
     }
     let follower = Balancer::start(vec![cluster.node(cluster.follower(1).await?).client_address()]).await?;
     let store = app.connect(json!({ "group": 1, "addresses": [follower.address()], "gzip": true })).await?;
-    let (keys, value) = (Vec::from_iter((0..5).map(|key| format!("~.large.{key}"))), "x".repeat(1_000_000));
+    let keys = Vec::from_iter((0..5).map(|key| format!("~.large.{key}")));
+    let value = "x".repeat(1_000_000);
     store.call("batch_put", json!({ "items": Vec::from_iter(keys.iter().map(|key| [key, &value])) })).await?;
     let nodes = Vec::from_iter(keys.iter().map(|key| json!({ "key": key, "value": value })));
     store.check("batch_get", json!({ "keys": keys }), json!({ "nodes": nodes })).await?;

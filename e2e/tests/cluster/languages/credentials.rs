@@ -35,7 +35,8 @@ fn line(token: &str) -> String {
 /// Afterwards, no connection is open, and no earlier certificate is trusted.
 async fn replace_ca(cluster: &mut Cluster, token: &str) -> Result<()> {
     cluster.kill_all()?;
-    let (nodes, keys) = (cluster.node_ids(), cluster.keys_mut());
+    let nodes = cluster.node_ids();
+    let keys = cluster.keys_mut();
     keys.authority = Authority::create(&keys.cluster_id, SystemTime::now() - DAY, DAY * 10)?;
     keys.trusted = keys.authority.certificate().pem();
     keys.issue("operator", Role::Operator)?;
@@ -49,8 +50,8 @@ async fn replace_ca(cluster: &mut Cluster, token: &str) -> Result<()> {
 }
 
 async fn grpcurl_is_kept_to_its_prefix(cluster: &Cluster) -> Result<()> {
-    let (shop, follower) =
-        (cluster.keys().path("shop"), cluster.node(cluster.follower(1).await?).client_address());
+    let shop = cluster.keys().path("shop");
+    let follower = cluster.node(cluster.follower(1).await?).client_address();
     // The keys are shop.a and bank.
     for (key, expected) in [("c2hvcC5h", "\"index\""), ("YmFuaw==", "Code: PermissionDenied")] {
         let put = format!(r#"{{"group_id": 1, "key": "{key}", "value": "b25l"}}"#);
@@ -80,7 +81,8 @@ async fn nodes_of_another_ca_are_not_trusted(apps: &[App], cluster: &Cluster, to
 /// Clients keep their previous files while the new ones are damaged or do not fit together, also for new connections.
 async fn damage_files(apps: &[App], cluster: &Cluster) -> Result<()> {
     let keys = cluster.keys();
-    let (good, next) = (keys.files(role(), SystemTime::now())?, keys.files(role(), SystemTime::now())?);
+    let good = keys.files(role(), SystemTime::now())?;
+    let next = keys.files(role(), SystemTime::now())?;
     let cut = Files { ca: good.ca.as_ref().map(|pem| pem[..pem.len() / 2].to_owned()), ..good.clone() };
     let half_renewed = Files { certificate: next.certificate, ..good.clone() };
     let credentials = keys.store("damaged", &good)?;

@@ -76,7 +76,8 @@ async fn fail(language: Language, address: &str) -> Result<()> {
 async fn the_examples_count_watch_lock_and_register() -> Result<()> {
     host::needs("the libraries for Go, Python and Java");
     let cluster = Cluster::share("languages-examples", 1).await?;
-    let (address, group) = (cluster.node(1).client_address(), cluster.group().to_string());
+    let address = cluster.node(1).client_address();
+    let group = cluster.group().to_string();
     let environment = [("DTKV_ADDRESS", address.as_str()), ("DTKV_GROUP", &group)];
     try_join_all(Language::selected()?.into_iter().map(async |language| {
         tokio::try_join!(
@@ -94,8 +95,8 @@ async fn the_examples_count_watch_lock_and_register() -> Result<()> {
 async fn a_service_outside_the_checkout_registers_and_follows_its_configuration() -> Result<()> {
     let cluster = scenario::cluster("service", 1).await?;
     let group = cluster.client().keyspace(TREE).with_timeout(PATIENCE);
-    let (address, shop) =
-        (cluster.node(1).client_address(), cluster.keys().path("shop").display().to_string());
+    let address = cluster.node(1).client_address();
+    let shop = cluster.keys().path("shop").display().to_string();
     let environment = [("DTKV_KEYSPACE", TREE), ("DTKV_ENDPOINTS", &address), ("DTKV_CREDENTIALS", &shop)];
     group.mkdir("config").await?;
     for language in Language::selected()? {

@@ -36,7 +36,8 @@ impl<'a> Clients<'a> {
             }
             app.connect(options).await
         };
-        let (node, outsider) = (outsider.clone(), Balancer::start(vec![outsider]).await?);
+        let node = outsider.clone();
+        let outsider = Balancer::start(vec![outsider]).await?;
         let group = connect(json!({})).await?;
         let forwarded = connect(app.only_through(&outsider, &node, json!({}))).await?;
         let asynchronous = connect(json!({ "async": true })).await?;

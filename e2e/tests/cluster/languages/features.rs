@@ -33,7 +33,8 @@ async fn options(app: &App) -> Result<()> {
 
 async fn new_values(app: &App, cluster: &Cluster) -> Result<()> {
     let group = cluster.client().keyspace(PARTS).with_timeout(PATIENCE);
-    let (store, key) = (app.connect(json!({ "keyspace": PARTS })).await?, app.driver.key("~.web.1"));
+    let store = app.connect(json!({ "keyspace": PARTS })).await?;
+    let key = app.driver.key("~.web.1");
     let registration = store.call("register", json!({ "key": key, "value": "up", "ttl_ms": 6_000 })).await?;
     registration.call("set", json!({ "value": "draining" })).await?;
     store

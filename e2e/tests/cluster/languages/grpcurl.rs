@@ -18,7 +18,8 @@ fn start(
     mut request: Value,
 ) -> Result<Process> {
     request["group_id"] = cluster.group().into();
-    let (request, address) = (request.to_string(), cluster.node(node).client_address());
+    let request = request.to_string();
+    let address = cluster.node(node).client_address();
     grpcurl(&[options, &["-d", &request, &address, &format!("dtkv.v1.Kv/{method}")]].concat())
 }
 

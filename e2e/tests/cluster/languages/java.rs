@@ -19,7 +19,8 @@ shop:
 /// The example for Spring Boot, with the jars in this directory of the project.
 fn shop(cluster: &Cluster, jars: &str, address: &str, arguments: &[&str]) -> Result<Process> {
     let project = projects()?.join("java").display().to_string();
-    let (java, classes) = (format!("{project}/spring/java"), format!("{project}/spring/target/classes"));
+    let java = format!("{project}/spring/java");
+    let classes = format!("{project}/spring/target/classes");
     let path = format!("{classes}:{project}/{jars}/*");
     let options =
         ["-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-Dfile.encoding=UTF-8", "-Dstdout.encoding=UTF-8"];

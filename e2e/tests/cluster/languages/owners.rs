@@ -74,7 +74,8 @@ impl<'a> Owner<'a> {
     }
 
     async fn writes_are_fenced(&self) -> Result<()> {
-        let (key, guard) = (self.key("work"), self.lock.id);
+        let key = self.key("work");
+        let guard = self.lock.id;
         let put = json!({ "op": "put", "key": key, "value": "late" });
         for (op, request) in [
             ("put", json!({ "guard": self.leadership.id, "key": key, "value": "late" })),
@@ -105,7 +106,8 @@ impl<'a> Owner<'a> {
 
     /// Another client takes over while this one is paused.
     async fn pause(&self, group: &Group) -> Result<()> {
-        let (service, name) = (self.key("services.one"), self.key("lock"));
+        let service = self.key("services.one");
+        let name = self.key("lock");
         self.store
             .check("leader", json!({ "key": self.key("election") }), json!({ "value": "web:80" }))
             .await?;
@@ -164,7 +166,8 @@ async fn cut_off(app: &App) -> Result<()> {
 
 async fn wait_and_give_up(app: &App, group: &Group) -> Result<()> {
     let owner = Owner::start(app, "~.queue", LONG_MS).await?;
-    let (key, other) = (owner.key("lock"), app.connect(json!({ "keyspace": PARTS })).await?);
+    let key = owner.key("lock");
+    let other = app.connect(json!({ "keyspace": PARTS })).await?;
     owner.registration.close().await?;
     ensure!(group.get(owner.key("services.one")).await?.is_none(), "a closed registration exists");
     // A lock also excludes the other threads of its own client.

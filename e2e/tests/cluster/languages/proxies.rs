@@ -38,7 +38,8 @@ struct Nginx {
 
 impl Nginx {
     async fn start(cluster: &Cluster, follower: u64) -> Result<Nginx> {
-        let (directory, address) = (tempfile::tempdir()?, format!("127.0.0.1:{}", free_ports(1)?[0]));
+        let directory = tempfile::tempdir()?;
+        let address = format!("127.0.0.1:{}", free_ports(1)?[0]);
         let block = http_block(cluster, follower, &address, &directory.path().join(NO_ROUTES))?;
         let paths = ["client_body", "proxy", "fastcgi", "uwsgi", "scgi"]
             .map(|kind| format!("{kind}_temp_path {kind};"))
@@ -148,7 +149,8 @@ async fn nothing_is_lost_while_a_proxy_answers_404_or_passes_calls_to_a_hanging_
     let options = ClusterOptions::new(3, 1).in_plaintext().with("watch.progress_interval_ms", 2_000);
     let mut cluster = Cluster::start("languages-proxies", "the test pauses a node", options).await?;
     let apps = App::start_all(&cluster).await?;
-    let (group, follower) = (cluster.client().group(1).with_timeout(PATIENCE), cluster.follower(1).await?);
+    let group = cluster.client().group(1).with_timeout(PATIENCE);
+    let follower = cluster.follower(1).await?;
 
     let services = each(&apps, async |app| {
         let mut service = Service::start(app, Nginx::start(&cluster, follower).await?, &group).await?;

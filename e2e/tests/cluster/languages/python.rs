@@ -18,8 +18,8 @@ async fn it_works_in_servers_workers_and_forked_children_and_under_signals() -> 
     }
     let project = projects()?.join("python").display().to_string();
     let cluster = scenario::cluster("python", 1).await?;
-    let (address, shop) =
-        (cluster.node(1).client_address(), cluster.keys().path("shop").display().to_string());
+    let address = cluster.node(1).client_address();
+    let shop = cluster.keys().path("shop").display().to_string();
     // The recipe for tests starts a node of its own.
     let node = host::program("dtkv-node")?;
     let path = node.parent().context("programs are in a directory")?.display().to_string();

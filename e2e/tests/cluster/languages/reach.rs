@@ -40,10 +40,11 @@ async fn an_empty_node(app: &App, cluster: &Cluster) -> Result<()> {
     for mut options in [json!({ "group": 1 }), json!({ "keyspace": TREE })] {
         for op in ["put", "cache"] {
             let balancer = Balancer::start(nodes.clone()).await?;
-            options["addresses"] = match app.is_rust() {
+            options["addresses"] = if app.is_rust() {
                 // This client assumes that an IP address is a single node, so give it a name.
-                true => json!([balancer.address().replace("127.0.0.1", "localhost")]),
-                false => json!([balancer.address()]),
+                json!([balancer.address().replace("127.0.0.1", "localhost")])
+            } else {
+                json!([balancer.address()])
             };
             let store = app.connect(options.clone()).await?;
             store.call(op, json!({ "key": "~.reached", "value": "1" })).await?;

@@ -116,7 +116,8 @@ async fn semaphore(cluster: &mut Cluster) -> Result<()> {
         changes.extend([(began.parse()?, 1), (ended.parse()?, -1)]);
     }
     changes.sort_unstable();
-    let (mut holders, mut most) = (0_usize, 0);
+    let mut holders = 0_usize;
+    let mut most = 0;
     for (_, change) in changes {
         holders = holders.strict_add_signed(change);
         most = most.max(holders);

@@ -26,7 +26,8 @@ struct Settings {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_imported_file_deserializes_from_a_cache() -> Result<()> {
     let cluster = Cluster::share("languages-rust-import", 1).await?;
-    let (group, shell) = (cluster.client().group(cluster.group()), Shell::new(&cluster)?);
+    let group = cluster.client().group(cluster.group());
+    let shell = Shell::new(&cluster)?;
     let mut cache = group.cache("app").await?;
     std::fs::write(shell.path("app.yaml"), YAML)?;
     shell.run(&format!("dtkv -g {} import app.yaml --under app --atomic --yes", cluster.group())).await?;
@@ -46,8 +47,8 @@ async fn an_imported_file_deserializes_from_a_cache() -> Result<()> {
 async fn a_large_transaction_is_one_write_for_the_library_and_for_dtkv_watch() -> Result<()> {
     const KEYS: usize = 1_000;
     let cluster = Cluster::share("languages-rust-writes", 1).await?;
-    let (group, shell) =
-        (cluster.client().group(cluster.group()).with_timeout(PATIENCE), Shell::new(&cluster)?);
+    let group = cluster.client().group(cluster.group()).with_timeout(PATIENCE);
+    let shell = Shell::new(&cluster)?;
     group.mkdir("app").await?;
     let mut watch = group.watch_writes("app");
     ensure!(matches!(watch.next().await?, Update::Resynced(_)));

@@ -24,7 +24,8 @@ const WRITER: &str = r#"for ((n = 0; ; n++)); do [ ! -e stop ] || break; echo "p
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn no_call_fails_and_no_watch_skips_while_keyspaces_split() -> Result<()> {
     let cluster = scenario::cluster("splits", 4).await?;
-    let (admin, store) = (cluster.client().admin(), cluster.client().keyspace(MOVING).with_timeout(PATIENCE));
+    let admin = cluster.client().admin();
+    let store = cluster.client().keyspace(MOVING).with_timeout(PATIENCE);
     let (entry, _) = admin.keyspace_create(&NewKeyspace::new(MOVING).partition_depth(1)).await?;
     ensure!(entry.grown_to(SHARDS).shard_of(b"shop") > Some(0), "the partition would not move");
     let apps = App::start_from(&cluster, &earlier("libraries").map_or_else(bundles, Ok)?).await?;

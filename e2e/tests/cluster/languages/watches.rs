@@ -18,7 +18,8 @@ fn since_listing(watch: &Object<'_>) -> Option<Vec<String>> {
     let events = watch.events();
     let start = events.iter().rposition(|event| event["kind"] == "RESYNC")?;
     let describe = |it: &Value| {
-        let (kind, key) = (it["kind"].as_str().unwrap_or("NODE"), it["key"].as_str().unwrap_or_default());
+        let kind = it["kind"].as_str().unwrap_or("NODE");
+        let key = it["key"].as_str().unwrap_or_default();
         format!("{kind} {key} {}", it["value"].as_str().map_or(0, str::len))
     };
     let listed = events[start]["nodes"].as_array().into_iter().flatten();
@@ -52,7 +53,8 @@ pub async fn wait_cached(cache: &Object<'_>, group: &Group, directory: &str) -> 
 
 /// `~.a` is missing at first, and `~` is above the partitions.
 async fn all_kinds_of_events(app: &App, cluster: &Cluster) -> Result<()> {
-    let (group, key) = (cluster.client().keyspace(PARTS).with_timeout(PATIENCE), |key| app.driver.key(key));
+    let group = cluster.client().keyspace(PARTS).with_timeout(PATIENCE);
+    let key = |key| app.driver.key(key);
     let store = app.connect(json!({ "keyspace": PARTS })).await?;
     group.put(key("~.old"), "1").await?;
     let within = store.call("watch", json!({ "key": "~.a" })).await?;

@@ -115,7 +115,8 @@ impl Workload {
 
     /// Writes below `shop.log`, which all languages watch. A write that happens twice has an event too many.
     pub async fn announce(&self, client: u32, store: &Object<'_>) -> Result<()> {
-        let (key, value) = (format!("shop.log.{client}"), self.unique().to_string());
+        let key = format!("shop.log.{client}");
+        let value = self.unique().to_string();
         let index = store.call("put", json!({ "key": key, "value": value })).await?.number("index")?;
         self.log.borrow_mut().entry(index).or_default().push((key, value));
         Ok(())

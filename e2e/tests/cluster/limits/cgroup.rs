@@ -59,7 +59,8 @@ impl Cgroup {
     /// Starts a stopped node in this cgroup.
     async fn start(&self, cluster: &mut Cluster, node: u64, limit_mib: u64) -> Result<()> {
         fs::write(self.path.join(self.limit_file), (limit_mib << 20).to_string())?;
-        let (script, program) = (cluster.node(node).directory().join("start"), host::program("dtkv-node")?);
+        let script = cluster.node(node).directory().join("start");
+        let program = host::program("dtkv-node")?;
         let members = self.path.join("cgroup.procs");
         fs::write(&script, format!("#!/bin/sh\necho $$ >{members:?} && exec {program:?} \"$@\"\n"))?;
         fs::set_permissions(&script, fs::Permissions::from_mode(0o755))?;
@@ -79,10 +80,12 @@ impl Drop for Cgroup {
 /// Writes new keys to the first [`SHARDS`] shards at once, until each is refused because this node is full.
 /// Returns their number.
 async fn fill(cluster: &Cluster, directory: &str, full: u64) -> Result<usize> {
-    let (cause, value) = (format!("memory of n{full}"), Bytes::from(vec![b'v'; VALUE_BYTES]));
+    let cause = format!("memory of n{full}");
+    let value = Bytes::from(vec![b'v'; VALUE_BYTES]);
     let fill_group = async |group| {
         let target = cluster.target(group);
-        let (mut kv, mut written) = (plain_client::kv(cluster, 1), 0);
+        let mut kv = plain_client::kv(cluster, 1);
+        let mut written = 0;
         wait_until(&format!("a refusal for the {cause}"), WITHIN, async || {
             loop {
                 let key = target.key(&format!("data.{directory}.{written}")).into();
@@ -212,7 +215,8 @@ async fn hundreds_of_clients_with_large_values_do_not_kill_a_node() -> Result<()
     cluster.kill_all()?;
     cgroups[0].start(&mut cluster, 1, 192).await?;
     cluster.wait_ready().await?;
-    let (address, value) = (cluster.node(1).client_address(), Bytes::from(vec![b'v'; 1_000_000]));
+    let address = cluster.node(1).client_address();
+    let value = Bytes::from(vec![b'v'; 1_000_000]);
     let put_and_get = async |_| {
         let client =
             dtkv_client::Client::builder().connect_timeout(WITHIN).connect([address.clone()]).await?;

@@ -30,12 +30,14 @@ async fn idle_connections_leave_the_engine_its_files() -> Result<()> {
     let cluster = Cluster::start("open-files", "its node has a low limit of open files", options()).await?;
     let group = cluster.client().group(1);
     group.put("before", "x").await?;
-    let (address, data) = (cluster.node(1).client_address(), cluster.node(1).data_path());
+    let address = cluster.node(1).client_address();
+    let data = cluster.node(1).data_path();
     let mut idle = Vec::new();
     for _ in 0..IDLE {
         idle.push(TcpStream::connect(&address).await.context("an idle connection")?);
     }
-    let (first, value) = (last_file(&data)?, vec![b'v'; VALUE_BYTES]);
+    let first = last_file(&data)?;
+    let value = vec![b'v'; VALUE_BYTES];
     for number in 0..WRITES {
         group.put(format!("k{}", number % 16), &value).await.context("a client that was there before")?;
     }

@@ -34,12 +34,15 @@ async fn a_flood_is_rejected_early_and_acknowledged_writes_exist() -> Result<()>
     let before = cluster.node(leader).resident_bytes()?;
     let kv = cluster.kv(leader).await?;
     let value = Bytes::from(vec![b'v'; VALUE_BYTES]);
-    let (mut highest, mut refused, mut acknowledged) = (0, 0, BTreeMap::new());
+    let mut highest = 0;
+    let mut refused = 0;
+    let mut acknowledged = BTreeMap::new();
     for round in 0..ROUNDS {
         let mut calls: FuturesUnordered<_> = (0..AT_ONCE)
             .map(|n| {
                 // Reuse a few keys, so that the stored data stays small.
-                let (mut kv, key) = (kv.clone(), format!("k{}", n % 16));
+                let mut kv = kv.clone();
+                let key = format!("k{}", n % 16);
                 let put = PutRequest { key: key.clone().into(), value: value.clone(), ..Default::default() };
                 async move { (key, kv.put(in_keyspace(put)).await) }
             })
@@ -81,7 +84,8 @@ async fn the_client_library_waits_its_turn_and_gets_everything_through() -> Resu
     let group = cluster.store().with_timeout(std::time::Duration::from_secs(30));
     let value = vec![b'v'; VALUE_BYTES];
     let puts = (0..AT_ONCE).map(|n| {
-        let (group, value) = (&group, &value);
+        let group = &group;
+        let value = &value;
         async move { group.put(format!("k{}", n % 16), value).await }
     });
     let results = futures::future::join_all(puts).await;

@@ -59,7 +59,8 @@ fn random_key(rng: &mut SmallRng, dir: &str) -> String {
 }
 
 async fn write_permanent(store: &Group, rng: &mut SmallRng, dir: &str) -> Result<(), Error> {
-    let (key, value) = (random_key(rng, dir), rng.random::<u16>().to_string());
+    let key = random_key(rng, dir);
+    let value = rng.random::<u16>().to_string();
     let recursive = RemoveOptions { recursive: true, ..RemoveOptions::default() };
     let txn = store.txn().then(TxnOp::remove(&key).recursive());
     match rng.random_range(0..12) {
@@ -78,7 +79,8 @@ async fn write_permanent(store: &Group, rng: &mut SmallRng, dir: &str) -> Result
 
 /// Temporary nodes often take the place of a permanent one, and have permanent ones below them.
 async fn write_temporary(store: &Group, rng: &mut SmallRng, dir: &str) -> Result<(), Error> {
-    let (key, ttl) = (random_key(rng, dir), Duration::from_millis(rng.random_range(50..3_000)));
+    let key = random_key(rng, dir);
+    let ttl = Duration::from_millis(rng.random_range(50..3_000));
     let txn = store.txn().then(TxnOp::remove(&key).recursive());
     match rng.random_range(0..4) {
         0 => txn.then(TxnOp::put(&key, "temp").ttl(ttl).create_parents()).commit().await.map(drop),
@@ -108,14 +110,17 @@ impl Run<'_> {
 
     /// Writes to the source until the fault is over, and for a while longer.
     async fn write_during(&mut self, fault: Fault) -> Result<()> {
-        let (store, dir) = (self.stores[0].clone(), self.dir);
-        let (mut rng, left) = (SmallRng::seed_from_u64(self.rng.random()), Cell::new(usize::MAX));
+        let store = self.stores[0].clone();
+        let dir = self.dir;
+        let mut rng = SmallRng::seed_from_u64(self.rng.random());
+        let left = Cell::new(usize::MAX);
         let writer = async {
             while left.replace(left.get().saturating_sub(1)) > 0 {
                 // The store refuses many of these random writes.
-                let _ = match rng.random_bool(0.8) {
-                    true => write_permanent(&store, &mut rng, dir).await,
-                    false => write_temporary(&store, &mut rng, dir).await,
+                let _ = if rng.random_bool(0.8) {
+                    write_permanent(&store, &mut rng, dir).await
+                } else {
+                    write_temporary(&store, &mut rng, dir).await
                 };
                 tokio::time::sleep(Duration::from_millis(5)).await;
             }
@@ -176,7 +181,8 @@ impl Run<'_> {
 
     async fn kill_leader(&mut self, side: usize) -> Result<()> {
         let map = self.stores[side].keyspace().await?.context("a keyspace")?;
-        let (cluster, group) = (&mut self.clusters[side], map.group_id(self.rng.random_range(0..map.shards)));
+        let cluster = &mut self.clusters[side];
+        let group = map.group_id(self.rng.random_range(0..map.shards));
         let leader = cluster.client().admin().group_status(group, true).await?.leader_id;
         cluster.node_mut(leader).kill()?;
         cluster.restart(leader).await
@@ -194,12 +200,14 @@ impl Run<'_> {
 
 async fn run(clusters: &mut [Cluster; 2], seed: u64) -> Result<()> {
     let (depth, dir) = SHAPES[seed as usize % SHAPES.len()];
-    let (name, shards) = (format!("seed-{seed}"), if depth == 0 { [1, 1] } else { [2, 1] });
+    let name = format!("seed-{seed}");
+    let shards = if depth == 0 { [1, 1] } else { [2, 1] };
     let [source, target] = &*clusters;
     let stores =
         tokio::try_join!(create(source, &name, depth, shards[0]), create(target, &name, depth, shards[1]))?;
     let shell = shell(source, &name, target, &name)?;
-    let (mirror, rng) = (Run::start_mirror(&shell, dir)?, SmallRng::seed_from_u64(seed));
+    let mirror = Run::start_mirror(&shell, dir)?;
+    let rng = SmallRng::seed_from_u64(seed);
     let mut run = Run { clusters, stores: stores.into(), shards, name, dir, shell, mirror, rng };
     run.write_ballast().await?;
     run.mirror.wait_for("caught up").await?;

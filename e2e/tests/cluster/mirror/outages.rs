@@ -15,7 +15,8 @@ async fn a_repair_that_begins_during_an_outage_of_the_source_ends_after_it() -> 
     let mut old = Cluster::start("mirror-outage", "it stops its node", ClusterOptions::new(1, 1)).await?;
     let new = Cluster::share("mirror-outage-to", 1).await?;
     let name = format!("{}-to", new.keyspace_name());
-    let (source, target) = (create(&old, "from", 1, 1).await?, create(&new, &name, 1, 1).await?);
+    let source = create(&old, "from", 1, 1).await?;
+    let target = create(&new, &name, 1, 1).await?;
     let shell = shell(&old, "from", &new, &name)?;
     source.put_with("p.key", "ours", with_parents()).await?;
     let mirror = Mirror::start(&shell, "--timeout 2s")?;
@@ -39,7 +40,8 @@ async fn the_lag_grows_after_an_outage_of_the_target_has_taken_the_lock() -> Res
     let old = Cluster::share("mirror-lost-from", 1).await?;
     let mut new = Cluster::start("mirror-lost", "it stops its node", ClusterOptions::new(1, 1)).await?;
     let name = format!("{}-from", old.keyspace_name());
-    let (source, target) = (create(&old, &name, 0, 1).await?, create(&new, "to", 0, 1).await?);
+    let source = create(&old, &name, 0, 1).await?;
+    let target = create(&new, "to", 0, 1).await?;
     let shell = shell(&old, &name, &new, "to")?;
     let mirror = Mirror::start(&shell, "--hold 2s")?;
     mirror.wait_for("caught up").await?;

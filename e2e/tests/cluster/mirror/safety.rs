@@ -16,8 +16,10 @@ const REPLACED: &str = "the source was created again or restored";
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn other_keys_and_another_source_need_the_flag() -> Result<()> {
     let cluster = Cluster::start("mirror-wipe", "it restores a keyspace", ClusterOptions::new(1, 1)).await?;
-    let (source, target) = (create(&cluster, "from", 1, 2).await?, create(&cluster, "to", 1, 1).await?);
-    let (shell, admin) = (shell(&cluster, "from", &cluster, "to")?, cluster.client().admin());
+    let source = create(&cluster, "from", 1, 2).await?;
+    let target = create(&cluster, "to", 1, 1).await?;
+    let shell = shell(&cluster, "from", &cluster, "to")?;
+    let admin = cluster.client().admin();
     source.batch_put_with([("a.same", "1"), ("a.changed", "new"), ("b", "2")], with_parents()).await?;
     target.batch_put_with([("a.same", "1"), ("a.changed", "old"), ("c.d", "3")], with_parents()).await?;
     let before = tree(&target, "").await?;
@@ -58,7 +60,8 @@ async fn other_keys_and_another_source_need_the_flag() -> Result<()> {
     shell.run("dtkv mirror $TO --once --overwrite").await?;
     assert_equal(&source, &target, "").await?;
 
-    let (mirror, before) = (Mirror::start(&shell, "")?, tree(&target, "").await?);
+    let mirror = Mirror::start(&shell, "")?;
+    let before = tree(&target, "").await?;
     mirror.wait_for("caught up").await?;
     admin.keyspace_destroy("from").await?;
     mirror.exits(1, "source: ").await?;
@@ -82,7 +85,8 @@ async fn a_source_on_an_older_copy_of_its_disk_counts_as_restored() -> Result<()
     let mut old = Cluster::start("mirror-older", "it replaces a disk", ClusterOptions::new(1, 1)).await?;
     let new = Cluster::share("mirror-newer", 1).await?;
     let name = format!("{}-to", new.keyspace_name());
-    let (source, target) = (create(&old, "from", 0, 1).await?, create(&new, &name, 0, 1).await?);
+    let source = create(&old, "from", 0, 1).await?;
+    let target = create(&new, &name, 0, 1).await?;
     let shell = shell(&old, "from", &new, &name)?;
     let data = old.node(1).data_path().display().to_string();
     old.kill_all()?;
@@ -108,11 +112,12 @@ async fn a_source_on_an_older_copy_of_its_disk_counts_as_restored() -> Result<()
 async fn a_mirror_whose_state_is_removed_leaves_the_new_writers_alone() -> Result<()> {
     let cluster = Cluster::share("mirror-promote", 1).await?;
     let names = ["from", "to"].map(|side| format!("{}-{side}", cluster.keyspace_name()));
-    let (source, target) =
-        (create(&cluster, &names[0], 0, 1).await?, create(&cluster, &names[1], 0, 1).await?);
+    let source = create(&cluster, &names[0], 0, 1).await?;
+    let target = create(&cluster, &names[1], 0, 1).await?;
     let shell = shell(&cluster, &names[0], &cluster, &names[1])?;
     source.put("old", "v").await?;
-    let (active, standby) = (Mirror::start(&shell, "")?, Mirror::start(&shell, "")?);
+    let active = Mirror::start(&shell, "")?;
+    let standby = Mirror::start(&shell, "")?;
     wait_equal(&source, &target, "").await?;
     wait_until("a standby", PATIENCE, async || Ok((active.log() + &standby.log()).contains("standing by")))
         .await?;
@@ -133,8 +138,8 @@ async fn a_mirror_whose_state_is_removed_neither_follows_nor_compares() -> Resul
     let cluster = Cluster::share("mirror-promoted", 1).await?;
     for is_comparing in [false, true] {
         let names = ["from", "to"].map(|side| format!("{}-{side}", cluster.keyspace_name()));
-        let (source, target) =
-            (create(&cluster, &names[0], 0, 1).await?, create(&cluster, &names[1], 0, 1).await?);
+        let source = create(&cluster, &names[0], 0, 1).await?;
+        let target = create(&cluster, &names[1], 0, 1).await?;
         let shell = shell(&cluster, &names[0], &cluster, &names[1])?;
         if is_comparing {
             // This temporary node blocks the mirror at the first of three pages.
@@ -163,7 +168,8 @@ async fn a_mirror_whose_state_is_removed_neither_follows_nor_compares() -> Resul
 async fn rights_for_the_directory_and_the_state_are_enough() -> Result<()> {
     let cluster =
         Cluster::start("mirror-rights", "it has rules", ClusterOptions::new(1, 1).with_rules()).await?;
-    let (source, target) = (create(&cluster, "from", 0, 1).await?, create(&cluster, "to", 0, 1).await?);
+    let source = create(&cluster, "from", 0, 1).await?;
+    let target = create(&cluster, "to", 0, 1).await?;
     let token = cluster.keys().token("mirror")?;
     let allow = |keyspace, prefix, verbs| {
         format!(
@@ -232,10 +238,12 @@ async fn write_at(sites: &[Group; 2], steps: &Cell<usize>, is_over: &Cell<bool>)
 async fn a_planned_move_under_a_writer_loses_nothing() -> Result<()> {
     let start = |name| Cluster::start(name, "it has rules", ClusterOptions::new(1, 1).with_rules());
     let (old, new) = tokio::try_join!(start("mirror-old"), start("mirror-new"))?;
-    let (source, target) = (create(&old, "config", 1, 2).await?, create(&new, "config", 1, 3).await?);
+    let source = create(&old, "config", 1, 2).await?;
+    let target = create(&new, "config", 1, 3).await?;
     let tokens =
         |cluster: &Cluster| anyhow::Ok([cluster.keys().token("mirror")?, cluster.keys().token("shop")?]);
-    let (old_tokens, new_tokens) = (tokens(&old)?, tokens(&new)?);
+    let old_tokens = tokens(&old)?;
+    let new_tokens = tokens(&new)?;
     old.set_rules(&rules_of_page(&old_tokens, false)?).await?;
     new.set_rules(&rules_of_page(&new_tokens, true)?).await?;
     let connect = async |cluster: &Cluster| {
@@ -251,7 +259,8 @@ async fn a_planned_move_under_a_writer_loses_nothing() -> Result<()> {
         format!("--to {} --to-credentials {}", new.endpoints()[0], new.keys().path("mirror").display()),
     );
 
-    let (steps, is_over) = (Cell::new(0), Cell::new(false));
+    let steps = Cell::new(0);
+    let is_over = Cell::new(false);
     let progress = async || {
         let goal = steps.get() + 100;
         wait_until("writes", PATIENCE, async || Ok(steps.get() >= goal)).await

@@ -86,7 +86,8 @@ pub struct Mirror {
 impl Mirror {
     pub fn start(shell: &Shell, options: &str) -> Result<Mirror> {
         let port = free_ports(1)?[0];
-        let (metrics, log) = (format!("127.0.0.1:{port}"), format!("mirror-{port}.log"));
+        let metrics = format!("127.0.0.1:{port}");
+        let log = format!("mirror-{port}.log");
         let child =
             shell.start(&format!("exec dtkv mirror $TO --metrics {metrics} {options} >{log} 2>&1"))?;
         Ok(Mirror { child, log: shell.path(&log), metrics })

@@ -18,8 +18,8 @@ const LARGE_BYTES: usize = 8_000;
 async fn write_late(name: &str, depth: u32) -> Result<(String, f64)> {
     let cluster =
         Cluster::start(name, "it holds back a write", ClusterOptions::new(1, 1).with_cuts()).await?;
-    let (source, target) =
-        (create(&cluster, "from", depth, 1).await?, create(&cluster, "to", depth, 1).await?);
+    let source = create(&cluster, "from", depth, 1).await?;
+    let target = create(&cluster, "to", depth, 1).await?;
     let mut events = target.watch_events(KEY).start();
     events.begun().await?;
     let shell = shell(&cluster, "from", &cluster, "to")?;

@@ -47,7 +47,8 @@ async fn a_write_to_one_partition_arrives_as_one_and_nothing_temporary_does() ->
         watch.next().await?;
     }
     let mut arrives_whole = async |what: &str| {
-        let (written, arrived) = (next_keys(&mut watches[0]).await?, next_keys(&mut watches[1]).await?);
+        let written = next_keys(&mut watches[0]).await?;
+        let arrived = next_keys(&mut watches[1]).await?;
         promise!(written == arrived, "{what}: {} of {} keys arrived together", arrived.len(), written.len());
         anyhow::Ok(())
     };
@@ -213,7 +214,8 @@ mod long {
     async fn memory_does_not_grow_with_the_data() -> Result<()> {
         let options = dtkv_e2e::cluster::ClusterOptions::new(1, 1);
         let cluster = Cluster::start("mirror-memory", "it has much data", options).await?;
-        let (small, large) = (peak_mib(&cluster, 20).await?, peak_mib(&cluster, 160).await?);
+        let small = peak_mib(&cluster, 20).await?;
+        let large = peak_mib(&cluster, 160).await?;
         promise!(large < small + 40, "{small} MiB for 20 MiB of data, and {large} MiB for 160");
         cluster.finish()
     }

@@ -29,7 +29,8 @@ async fn writes_under_a_lock_are_never_lost_when_leaders_fail_and_holders_stall(
     let setup = group_of(&cluster).await?;
     setup.mkdir("locks").await?;
     setup.put(NUMBER, "0").await?;
-    let (stop, granted) = (Arc::new(AtomicBool::new(false)), Arc::new(AtomicU64::new(0)));
+    let stop = Arc::new(AtomicBool::new(false));
+    let granted = Arc::new(AtomicU64::new(0));
     let mut contenders = JoinSet::new();
     for _ in 0..CONTENDERS {
         contenders.spawn(contend(group_of(&cluster).await?, stop.clone(), granted.clone()));
@@ -62,7 +63,8 @@ async fn a_queue_is_served_in_order_while_its_leaders_fail() -> Result<()> {
         Cluster::start("lock-queue", "the test makes leaders fail", ClusterOptions::new(3, 1)).await?;
     let group = group_of(&cluster).await?;
     group.mkdir("locks").await?;
-    let (stop, granted) = (Arc::new(AtomicBool::new(false)), Arc::new(AtomicU64::new(0)));
+    let stop = Arc::new(AtomicBool::new(false));
+    let granted = Arc::new(AtomicU64::new(0));
     let queue = queue_up(group, cluster.endpoints(), stop.clone(), granted.clone());
     let faults = async {
         for fault in LeaderFault::ALL {

@@ -83,7 +83,8 @@ async fn jumps_of_wall_clocks_do_not_change_when_temporary_nodes_expire() -> Res
     let lock = group_of(&cluster).await?.lock("lock")?;
     let mut ended = Vec::new();
     for (round, offsets) in JUMPS.into_iter().enumerate() {
-        let (key, owner) = (format!("round{round}"), group_of(&cluster).await?);
+        let key = format!("round{round}");
+        let owner = group_of(&cluster).await?;
         let began = Instant::now();
         owner.put_temp(&key, "value", TTL).await?;
         ended.push(watch_expiry(group.clone(), key, began));

@@ -154,7 +154,8 @@ async fn scripts_and_dashboards_find_what_they_read() -> Result<()> {
     {
         print(&cluster, &mut fields, (name, &[&[more, &path(name), "--ca", &path("ca")]], "")).await?;
     }
-    let (root, latest) = (path("backups"), path("backups/latest"));
+    let root = path("backups");
+    let latest = path("backups/latest");
     for (name, arguments) in [
         ("backup create", &[root.as_str()][..]),
         ("backup ls", &[&root]),
@@ -173,7 +174,8 @@ async fn scripts_and_dashboards_find_what_they_read() -> Result<()> {
     .await?;
 
     cluster.start_stranger(4).await?;
-    let (stranger, id) = (cluster.node(4).client_address(), cluster.cluster_id().to_owned());
+    let stranger = cluster.node(4).client_address();
+    let id = cluster.cluster_id().to_owned();
     print(&cluster, &mut fields, ("cluster add-nodes", &[&[&stranger]], "")).await?;
     print(&cluster, &mut fields, ("node tombstone", &[&["4"]], "")).await?;
     print(&cluster, &mut fields, ("group destroy", &[&["9", "--confirm", &id]], "")).await?;

@@ -24,7 +24,8 @@ fn leaf(subject: &str, names: &[&str]) -> Result<CertificateParams> {
 
 fn ca(subject: &str, end: SystemTime) -> Result<CertificateParams> {
     let mut params = leaf(subject, &[])?;
-    (params.is_ca, params.not_after) = (IsCa::Ca(BasicConstraints::Unconstrained), end.into());
+    params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
+    params.not_after = end.into();
     Ok(params)
 }
 
@@ -53,8 +54,11 @@ async fn expect(directory: &Path, line: &str, code: i32, words: &[&str]) -> Resu
 
 #[tokio::test]
 async fn dtkv_cert_obeys_name_constraints_and_gives_the_root_only_to_clients() -> Result<()> {
-    let (directory, end) = (tempfile::tempdir()?, SystemTime::now() + DAY);
-    let (at, root, mut issuing) = (directory.path(), sign(ca("root", end)?, None)?, ca("issuing", end)?);
+    let directory = tempfile::tempdir()?;
+    let end = SystemTime::now() + DAY;
+    let at = directory.path();
+    let root = sign(ca("root", end)?, None)?;
+    let mut issuing = ca("issuing", end)?;
     let permitted_subtrees =
         ["dtkv.internal", "test"].map(|name| GeneralSubtree::DnsName(name.into())).into();
     issuing.name_constraints = Some(NameConstraints { permitted_subtrees, excluded_subtrees: Vec::new() });
@@ -85,7 +89,8 @@ async fn dtkv_cert_obeys_name_constraints_and_gives_the_root_only_to_clients() -
 #[tokio::test]
 async fn check_config_takes_rules_and_warns_of_what_cannot_work() -> Result<()> {
     let directory = tempfile::tempdir()?;
-    let (at, allowed) = (directory.path(), rules("enforce", &[("token:a", "order*", "read")], &[]));
+    let at = directory.path();
+    let allowed = rules("enforce", &[("token:a", "order*", "read")], &[]);
     let issuer = "[[issuer]]\nurl = 'u'\naudience = 'a'\nkeys = '{\"keys\": []}'";
     std::fs::write(at.join("rules"), format!("# Ours.\n{allowed}{issuer}"))?;
     std::fs::write(at.join("broken"), "mode = 'log'\n[[allow]")?;
@@ -102,8 +107,11 @@ async fn check_config_takes_rules_and_warns_of_what_cannot_work() -> Result<()> 
 async fn a_node_names_callers_without_a_name_and_the_ca_that_expires() -> Result<()> {
     let options = ClusterOptions::new(1, 1).with_rules();
     let mut cluster = Cluster::start("company-ca", "its CAs expire", options).await?;
-    let (keys, now, http) = (cluster.keys(), SystemTime::now(), cluster.node(1).http_address());
-    let (root, expired) = (sign(ca("root", now + DAY * 99)?, None)?, sign(ca("old", now - DAY)?, None)?);
+    let keys = cluster.keys();
+    let now = SystemTime::now();
+    let http = cluster.node(1).http_address();
+    let root = sign(ca("root", now + DAY * 99)?, None)?;
+    let expired = sign(ca("old", now - DAY)?, None)?;
     let of_people = sign(ca("people", now + DAY * 99)?, None)?;
     let for_clients = format!("{}{}{}", keys.trusted, root.certificate, expired.certificate);
     let name = Name::new(Role::Node(1), &keys.cluster_id).to_string();
@@ -131,13 +139,15 @@ async fn a_node_names_callers_without_a_name_and_the_ca_that_expires() -> Result
     ensure!(cluster.metric(1, "dtkv_tls_not_after_timestamp_seconds{what=\"ca\"}").await? == end as f64);
 
     // The CA of these clients is not in their own ca.crt.
-    let (team, at) = (sign(ca("team", now + DAY)?, Some(&of_people))?, keys.path(""));
+    let team = sign(ca("team", now + DAY)?, Some(&of_people))?;
+    let at = keys.path("");
     let address = cluster.node(1).client_address();
     keys.store("ann", &sign(leaf("ann", &["ann.test"])?, Some(&team))?.with_ca(&for_clients))?;
     ensure!(client(&cluster, "ann").await?.admin().node(1).who_am_i().await?.not_after == end);
     expect(&at, &format!("dtkv -e {address} --credentials @/ann digest"), 1, &["ann.test may not"]).await?;
     for names in [vec![], vec![SanType::URI("spiffe://test/bob".try_into()?)]] {
-        let (mut bob, words) = (leaf("bob", &[])?, "has no DNS name");
+        let mut bob = leaf("bob", &[])?;
+        let words = "has no DNS name";
         bob.subject_alt_names = names;
         keys.store("bob", &sign(bob, Some(&team))?.with_ca(&for_clients))?;
         refused(client(&cluster, "bob").await, Forbidden, words)?;

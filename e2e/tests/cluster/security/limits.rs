@@ -52,10 +52,11 @@ async fn a_caller_gets_little_time_and_few_bytes_before_it_is_known() -> Result<
         .with("limits.handshake_timeout_ms", 2_000);
     let cluster = Cluster::start("handshakes", "it has low limits", options).await?;
     cluster.set_rules(&rules("enforce", &[], &[])).await?;
-    let (address, anyone) = (cluster.node(1).client_address(), cluster.keys().path("anyone"));
+    let address = cluster.node(1).client_address();
+    let anyone = cluster.keys().path("anyone");
 
-    let (mut grpc, codec) =
-        (Grpc::new(cluster.channel_with(1, Some(&anyone)).await?), ProstCodec::<Vec<u8>, ()>::default);
+    let mut grpc = Grpc::new(cluster.channel_with(1, Some(&anyone)).await?);
+    let codec = ProstCodec::<Vec<u8>, ()>::default;
     grpc.ready().await?;
     let endless = grpc.client_streaming(Request::new(stream::pending()), "/dtkv.v1.Kv/Put".parse()?, codec());
     refused(timeout(PATIENCE, endless).await?, Forbidden, "without credentials")?;

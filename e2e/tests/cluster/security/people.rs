@@ -55,11 +55,12 @@ async fn only_a_current_token_of_the_provider_for_this_cluster_is_accepted() -> 
     let partner = Provider::start(&cluster).await?;
     let sections = corp.section("corp") + &partner.static_section("partner");
     cluster.set_rules(&format!("{RULES}{sections}")).await?;
-    let (good, now) = (corp.token(json!({})), UNIX_EPOCH.elapsed()?.as_secs());
+    let good = corp.token(json!({}));
+    let now = UNIX_EPOCH.elapsed()?.as_secs();
     put_with(&cluster, &good).await??;
     put_with(&cluster, &corp.token(json!({"nbf": now as f64 - 0.5, "exp": now as f64 + 3_600.5}))).await??;
-    let (other, signature) =
-        (corp.token(json!({"sub": "8"})), good.rsplit('.').next().context("a signature")?);
+    let other = corp.token(json!({"sub": "8"}));
+    let signature = good.rsplit('.').next().context("a signature")?;
     let altered = format!("{}.{signature}", other.rsplit_once('.').context("a signature")?.0);
     for (token, reason, words) in [
         (
@@ -131,7 +132,8 @@ async fn groups_and_ownership_hold_on_a_node_that_forwards_and_the_records_name_
 async fn the_command_line_gets_its_token_from_a_command_and_renews_it() -> Result<()> {
     let (cluster, corp) = start("oidc-command", ClusterOptions::new(1, 1)).await?;
     let scratch = tempfile::tempdir()?;
-    let (file, runs) = (scratch.path().join("credential"), scratch.path().join("runs"));
+    let file = scratch.path().join("credential");
+    let runs = scratch.path().join("runs");
     // The stated expiry makes the command run again soon.
     let issue = |token: String| -> Result<()> {
         let soon = k8s_openapi::jiff::Timestamp::now() + std::time::Duration::from_secs(2);

@@ -48,7 +48,8 @@ async fn certificates_and_cas_are_replaced_under_load_without_a_failure_or_an_el
     let terms = async |cluster: &Cluster| {
         anyhow::Ok([cluster.status(1, 1).await?.term, cluster.status(1, 2).await?.term])
     };
-    let (terms_before, group) = (terms(&cluster).await?, cluster.client().group(1));
+    let terms_before = terms(&cluster).await?;
+    let group = cluster.client().group(1);
     let mut events = group.watch_events("round").start();
     events.begun().await?;
     let mut round = async |cluster: &Cluster| {
@@ -74,7 +75,8 @@ async fn certificates_and_cas_are_replaced_under_load_without_a_failure_or_an_el
         cluster.keys_mut().trusted = pem;
         round(&cluster).await?;
     }
-    let (loaded, newest) = (state(&cluster, 1).await?, &cluster.keys().authority.certificate().fingerprint);
+    let loaded = state(&cluster, 1).await?;
+    let newest = &cluster.keys().authority.certificate().fingerprint;
     ensure!(loaded.issuer == *newest && loaded.authorities.len() == 1, "{loaded:?}");
 
     // The node sees the newest certificate of the client, and old connections are closed.
@@ -100,8 +102,11 @@ async fn certificates_and_cas_are_replaced_under_load_without_a_failure_or_an_el
 async fn bad_files_change_nothing_and_a_node_that_starts_with_them_waits() -> Result<()> {
     let mut cluster =
         Cluster::start("tls-files", "the test damages files", ClusterOptions::new(1, 1)).await?;
-    let (keys, now, before) = (cluster.keys(), SystemTime::now(), state(&cluster, 1).await?.certificate);
-    let (good, other) = (keys.files(Role::Node(1), now)?, keys.files(Role::Node(2), now)?);
+    let keys = cluster.keys();
+    let now = SystemTime::now();
+    let before = state(&cluster, 1).await?.certificate;
+    let good = keys.files(Role::Node(1), now)?;
+    let other = keys.files(Role::Node(2), now)?;
     let half = good.certificate.as_ref().map(|text| text[..200].to_owned());
     let foreign = Keys::create(keys.path("foreign"))?;
     for (files, words) in [

@@ -26,14 +26,17 @@ async fn forbidden(
     lock: &'static str,
     identity: &str,
 ) -> Result<[Vec<&'static str>; 2]> {
-    let (key, client_id) = (Bytes::from(key), Bytes::from_iter(owner::bind(identity, [1; 16])));
-    let (keys, value) = (vec!["cart.a".into(), key.clone()], Bytes::from("v"));
+    let key = Bytes::from(key);
+    let client_id = Bytes::from_iter(owner::bind(identity, [1; 16]));
+    let keys = vec!["cart.a".into(), key.clone()];
+    let value = Bytes::from("v");
     let items = Vec::from_iter(keys.iter().map(|key| KeyValue { key: key.clone(), value: value.clone() }));
     let session = Some(Session { client_id: client_id.clone(), ..Default::default() });
     let guard = Some(Guard { lock: lock.into(), fencing_token: 1 });
     let else_ops =
         vec![TxnOp { op: Some(txn_op::Op::Get(GetRequest { key: key.clone(), ..Default::default() })) }];
-    let (mut forbidden, mut all) = (Vec::new(), Vec::new());
+    let mut forbidden = Vec::new();
+    let mut all = Vec::new();
     macro_rules! calls {
         ($($call:ident($message:ident: $($field:ident),*))*) => {$(
             #[allow(clippy::needless_update)]
@@ -188,7 +191,8 @@ async fn what_one_identity_owns_is_safe_from_another_with_its_client_id() -> Res
         .await?;
     let with_id = async |name, id| cluster.builder_as(name).client_id(id).connect(cluster.endpoints()).await;
     let owner = with_id("ci", [7; 16]).await?;
-    let (id, known) = (owner.client_id(), owner.admin().node(1).who_am_i().await?);
+    let id = owner.client_id();
+    let known = owner.admin().node(1).who_am_i().await?;
     ensure!(known.identity == certified && known.owner_prefix == id[..8], "{known:?}");
     let group = owner.group(1);
     let (allowed, denied) =

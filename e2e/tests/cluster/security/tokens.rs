@@ -57,9 +57,11 @@ impl Issuer {
 async fn only_a_current_token_of_the_issuer_for_this_cluster_is_accepted() -> Result<()> {
     let options = ClusterOptions { tls: "peers", ..ClusterOptions::new(1, 1).with_rules() };
     let cluster = Cluster::start("service-accounts", "it has rules", options).await?;
-    let (issuer, allowed) = (Issuer::new(), rules("enforce", &[("sa:shop/cart", "cart", "read write")], &[]));
+    let issuer = Issuer::new();
+    let allowed = rules("enforce", &[("sa:shop/cart", "cart", "read write")], &[]);
     cluster.set_rules(&format!("{allowed}{}", issuer.section())).await?;
-    let (good, now) = (issuer.token("aud", "orders"), UNIX_EPOCH.elapsed()?.as_secs());
+    let good = issuer.token("aud", "orders");
+    let now = UNIX_EPOCH.elapsed()?.as_secs();
     let parts: Vec<&str> = good.split('.').collect();
     for (text, reason, words) in [
         (issuer.token("exp", now - 1), Unauthenticated, "has expired"),
@@ -109,7 +111,8 @@ async fn only_a_current_token_of_the_issuer_for_this_cluster_is_accepted() -> Re
 async fn a_static_token_is_replaced_without_a_failed_request() -> Result<()> {
     let cluster =
         Cluster::start("static-token", "it has rules", ClusterOptions::new(1, 1).with_rules()).await?;
-    let (old, new) = (token::generate("app")?, token::generate("app")?);
+    let old = token::generate("app")?;
+    let new = token::generate("app")?;
     let accept = async |tokens: &[&String]| {
         let hashes = format!("app = {:?}", Vec::from_iter(tokens.iter().map(|text| token::hash(text))));
         cluster.set_rules(&rules("enforce", &[("token:app", "", "read write")], &[&hashes])).await

@@ -17,7 +17,8 @@ use std::time::SystemTime;
 async fn a_refused_connection_is_a_definite_failure_that_says_why() -> Result<()> {
     let options = ClusterOptions { tls: "required", ..ClusterOptions::new(1, 0) };
     let cluster = Cluster::start("tls-refusals", "its node requires TLS", options).await?;
-    let (keys, address) = (cluster.keys(), cluster.node(1).client_address());
+    let keys = cluster.keys();
+    let address = cluster.node(1).client_address();
     let foreign = Keys::create(keys.path("foreign"))?;
     let ca = Some(format!("{}{}", foreign.trusted, keys.trusted));
     keys.store("unknown", &Files { ca, ..foreign.files(Role::Operator, SystemTime::now())? })?;
@@ -37,7 +38,8 @@ async fn a_refused_connection_is_a_definite_failure_that_says_why() -> Result<()
     refused(cluster.admin(1).join_cluster("another", Vec::new()).await, Precondition, &keys.cluster_id)?;
     ensure!(!client(&cluster, "operator").await?.admin().node(address).identity().await?.draining);
 
-    let (http, ca) = (cluster.node(1).http_address(), keys.path("anyone/ca.crt").display().to_string());
+    let http = cluster.node(1).http_address();
+    let ca = keys.path("anyone/ca.crt").display().to_string();
     let arguments = ["-sS", "--noproxy", "*", "--cacert", &ca, &format!("https://{http}/metrics")];
     let metrics = run_program("curl".as_ref(), &arguments, "").await?.success()?;
     ensure!(
@@ -83,7 +85,8 @@ async fn a_cluster_moves_from_plaintext_to_tls_and_back_without_losing_a_write()
     roll(&mut cluster, "required", &encrypted).await?;
     ensure!(old_client.put(put("plain")).await.is_err());
     roll(&mut cluster, "optional", &encrypted).await?;
-    let (after, encrypted) = (Workload::start(&cluster, load(3)).await?, encrypted.stop().await?);
+    let after = Workload::start(&cluster, load(3)).await?;
+    let encrypted = encrypted.stop().await?;
     roll(&mut cluster, "off", &after).await?;
     for verdict in [before, encrypted, after.stop().await?] {
         verdict.verify(cluster.client()).await?;

@@ -22,7 +22,8 @@ async fn restart(cluster: &mut Cluster, node: u64) -> Result<()> {
 async fn is_reported(cluster: &Cluster, rules: &str) -> Result<()> {
     let curl =
         Curl::with_tls(cluster, 1).await?.with(&format!("-H 'Authorization: {}'", bearer(cluster, "app")?));
-    let (admin, text) = (cluster.client().admin(), format!("n3 has other access rules: {rules}"));
+    let admin = cluster.client().admin();
+    let text = format!("n3 has other access rules: {rules}");
     wait_until(&text, PATIENCE, async || {
         let findings = assess(&Reports::new(&admin.nodes().await?, &admin.groups().await?)).findings;
         ensure!(matches!(&findings[..], [one] if one.kind == FindingKind::RulesDiffer), "{findings:?}");
@@ -38,7 +39,8 @@ async fn a_node_with_other_rules_is_reported_and_one_without_serves_no_keys() ->
         Cluster::start("rules-differ", "it has rules", ClusterOptions::new(3, 1).with_rules()).await?;
     let text = rules("enforce", &[("token:app", "", "read write")], &[&cluster.keys().token("app")?]);
     cluster.set_rules(&text).await?;
-    let (older, app) = (cluster.keys().path("older.toml"), client(&cluster, "app").await?.group(1));
+    let older = cluster.keys().path("older.toml");
+    let app = client(&cluster, "app").await?.group(1);
     std::fs::write(&older, rules("enforce", &[("anyone", "", "read")], &[]))?;
     cluster.node(3).set("access.file", older)?;
     restart(&mut cluster, 3).await?;
@@ -136,7 +138,8 @@ async fn a_client_renews_and_drops_only_what_it_may_still_write() -> Result<()> 
     cluster.wait_for_labels().await?;
     let curl = Curl::with_tls(&cluster, cluster.follower(1).await?).await?;
     let signed_in = |name| anyhow::Ok(curl.with(&format!("-H 'Authorization: {}'", bearer(&cluster, name)?)));
-    let (job, admin) = (signed_in("job")?, signed_in("admin")?);
+    let job = signed_in("job")?;
+    let admin = signed_in("admin")?;
     let grant = job.expect("-X POST", "locks/pay?owner=w&hold=1h", 200).await?.json;
     let group = cluster.builder_as("job").owner("w").connect(cluster.endpoints()).await?.group(1);
     group.put_temp("own", "v", HOUR).await?;

@@ -44,7 +44,8 @@ async fn has_history(store: &Group, reasons: &[&str]) -> Result<()> {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_stored_history_opens_whole() -> Result<()> {
     host::needs("a separate node");
-    let (directory, ports) = (tempfile::tempdir()?, free_ports(3)?);
+    let directory = tempfile::tempdir()?;
+    let ports = free_ports(3)?;
     unpack(directory.path())?;
     let ports = Ports { peer: ports[0], client: ports[1], http: ports[2], external: None };
     let mut node = NodeProcess::start(1, ports, directory.path().to_owned(), &ClusterOptions::new(1, 0))?;

@@ -32,7 +32,8 @@ async fn watches_lose_double_and_reorder_nothing_when_leaders_fail_and_a_followe
         events.spawn(all_events(group.watch_events("watch").from(from).start(), from));
         states.spawn(all_states(group.watch(FIRST)));
     }
-    let (stop, written) = (Arc::new(AtomicBool::new(false)), Arc::new(AtomicU64::new(0)));
+    let stop = Arc::new(AtomicBool::new(false));
+    let written = Arc::new(AtomicU64::new(0));
     let mut writers = JoinSet::new();
     for writer in 0..WRITERS {
         writers.spawn(write(group_of(&cluster).await?, writer, stop.clone(), written.clone()));
@@ -99,7 +100,8 @@ async fn write(
         if stop.load(Ordering::Relaxed) {
             break;
         }
-        let (key, value) = (format!("watch.k{writer}_{}", number % KEYS), format!("v{number}"));
+        let key = format!("watch.k{writer}_{}", number % KEYS);
+        let value = format!("v{number}");
         let index = group.put(&key, &value).await?.index;
         acknowledged.push((index, (key, value)));
         written.fetch_add(1, Ordering::Relaxed);

@@ -72,7 +72,8 @@ async fn watchers_that_read_nothing_for_too_long_learn_that_events_are_missing()
     let mut states = watching.watch("w.k0");
     let mut log = dtkv_e2e::checker::events::Log::new();
     for number in 0..UNTAKEN {
-        let (key, value) = (format!("w.k{}", number % 5), format!("{number:0VALUE_BYTES$}"));
+        let key = format!("w.k{}", number % 5);
+        let value = format!("{number:0VALUE_BYTES$}");
         let index = group.put(&key, &value).await?.index;
         log.entry(index).or_default().push((key, value));
     }

@@ -27,9 +27,11 @@ impl Writer {
     /// Writes to the keys `DIRECTORY.k0`, `DIRECTORY.k1` and so on.
     pub fn start(group: Group, directory: &str, keys: usize) -> Writer {
         let directory = directory.to_owned();
-        let (is_over, acknowledged) = (Arc::new(AtomicBool::new(false)), Arc::new(AtomicUsize::new(0)));
+        let is_over = Arc::new(AtomicBool::new(false));
+        let acknowledged = Arc::new(AtomicUsize::new(0));
         let group = group.with_timeout(PATIENCE);
-        let (over, count) = (is_over.clone(), acknowledged.clone());
+        let over = is_over.clone();
+        let count = acknowledged.clone();
         let pace = Arc::new(Pace::new(Duration::ZERO));
         let task_pace = pace.clone();
         let task = tokio::spawn(async move {
@@ -38,7 +40,8 @@ impl Writer {
                 if over.load(Ordering::Relaxed) {
                     break;
                 }
-                let (key, value) = (format!("{directory}.k{}", number % keys), format!("v{number}"));
+                let key = format!("{directory}.k{}", number % keys);
+                let value = format!("v{number}");
                 let done = group.put(&key, &value).await?;
                 written.entry(done.index).or_default().push((key, value));
                 count.fetch_add(1, Ordering::Relaxed);
@@ -75,13 +78,15 @@ pub async fn end(group: &Group, key: &str, log: &mut Log) -> Result<u64> {
 
 /// Collects events up to [`END`].
 pub async fn all_events(mut watch: EventWatch, from: u64) -> Result<Seen> {
-    let (mut seen, mut last) = (Seen::default(), from);
+    let mut seen = Seen::default();
+    let mut last = from;
     loop {
         match timeout(PATIENCE, watch.next()).await.context("a change in time")?? {
             Change::Event(event) => {
                 last = event.index;
                 let value = event.value.context("a put has a value")?;
-                let (key, value) = (String::from_utf8(event.key.into())?, String::from_utf8(value.into())?);
+                let key = String::from_utf8(event.key.into())?;
+                let value = String::from_utf8(value.into())?;
                 let is_last = value == END;
                 seen.events.push(Event { key, value, index: event.index, prev_index: event.prev_index });
                 if is_last {

@@ -65,8 +65,10 @@ fn rows(object: &Value, path: &str) -> Vec<[String; 4]> {
 }
 
 fn section(definition: &Value) -> String {
-    let (names, version) = (&definition["names"], &definition["versions"][0]);
-    let (kind, schema) = (text(&names["kind"]), &version["schema"]["openAPIV3Schema"]);
+    let names = &definition["names"];
+    let version = &definition["versions"][0];
+    let kind = text(&names["kind"]);
+    let schema = &version["schema"]["openAPIV3Schema"];
     let called: Vec<String> =
         [&names["plural"]].into_iter().chain(items(&names["shortNames"])).map(text).map(code).collect();
     let mut page = format!(

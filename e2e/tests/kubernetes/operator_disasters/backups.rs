@@ -72,11 +72,13 @@ async fn the_first_backup_is_made_once_and_tested(managed: &Managed, bucket: &Bu
 }
 
 async fn a_missing_backup_makes_no_group(managed: &Managed) -> Result<()> {
-    let (namespace, mut spec) = (&managed.namespace, managed.spec(1, 2));
+    let namespace = &managed.namespace;
+    let mut spec = managed.spec(1, 2);
     let source = &mut spec.bootstrap.get_or_insert_default().backup;
-    (source.from, source.id) =
-        (namespace.get::<DtKvBackupSchedule>("nightly").await?.spec.to, "nobody/latest".into());
-    (spec.groups.replicas, spec.tls) = (1, Some(dtkv_crds::Tls::new(dtkv_crds::TlsMode::Disabled)));
+    source.from = namespace.get::<DtKvBackupSchedule>("nightly").await?.spec.to;
+    source.id = "nobody/latest".into();
+    spec.groups.replicas = 1;
+    spec.tls = Some(dtkv_crds::Tls::new(dtkv_crds::TlsMode::Disabled));
     namespace.api().create(&Default::default(), &DtKvCluster::new("missing", spec)).await?;
     let status = namespace.wait_for("missing", LONG, is("RestoreFailed")).await?.status.unwrap_or_default();
     ensure!(status.conditions.iter().any(|it| it.message.contains("nobody")), "{status:?}");
@@ -107,7 +109,8 @@ async fn a_killed_pod_is_made_again(managed: &Managed, bucket: &Bucket, first: &
 async fn a_bucket_that_is_gone_fails_the_backup(managed: &Managed) -> Result<()> {
     let mut spec = dtkv_crds::DtKvBackupSpec::default();
     let schedule = managed.namespace.get::<DtKvBackupSchedule>("nightly").await?.spec;
-    (spec.cluster_ref, spec.to) = (schedule.cluster_ref, schedule.to);
+    spec.cluster_ref = schedule.cluster_ref;
+    spec.to = schedule.to;
     spec.to.url = "s3://gone/orders".to_owned();
     managed.namespace.api().create(&Default::default(), &DtKvBackup::new("nowhere", spec)).await?;
     let backup = managed.namespace.wait_for("nowhere", LONG, DtKvBackup::has_ended).await?;
@@ -184,16 +187,20 @@ mod long {
         }
         let managed =
             Managed::install(Namespace::create("optional").await?, "orders", &["--set", VALUES]).await?;
-        let (namespace, bucket) = (&managed.namespace, Bucket::start(managed.namespace.cluster())?);
+        let namespace = &managed.namespace;
+        let bucket = Bucket::start(managed.namespace.cluster())?;
         let manual = Manual::open(namespace, Some(&bucket))?;
         manual.run(&manual.steps::<1>("Back up every night")?[0]).await?;
         let mut spec = managed.spec(1, 2);
         // With the defaults, nodes have TLS and ignore all rules, so no rule can allow the restore.
-        (spec.groups.replicas, spec.tls, spec.access) = (1, None, None);
+        spec.groups.replicas = 1;
+        spec.tls = None;
+        spec.access = None;
         spec.storage.when_deleted = Retention::Delete;
         let source = &mut spec.bootstrap.get_or_insert_default().backup;
         source.from = namespace.get::<DtKvBackupSchedule>("nightly").await?.spec.to;
-        (source.id, source.optional) = ("latest".into(), true);
+        source.id = "latest".into();
+        source.optional = true;
 
         managed.create(spec.clone()).await?;
         let first = managed.wait_settled().await?.status.and_then(|status| status.cluster_id);

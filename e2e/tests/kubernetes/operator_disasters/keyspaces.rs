@@ -69,8 +69,10 @@ impl Teams {
 
     fn spec(&self) -> Result<DtKvClusterSpec> {
         let mut spec = self.store.spec(3, 1);
-        (spec.tls, spec.access) = (Some(Tls::new(TlsMode::Required)), Some(Access::new(AccessMode::Enforce)));
-        (spec.rebalance.max_concurrent_moves, spec.rebalance.max_concurrent_moves_per_node) = (16, 8);
+        spec.tls = Some(Tls::new(TlsMode::Required));
+        spec.access = Some(Access::new(AccessMode::Enforce));
+        spec.rebalance.max_concurrent_moves = 16;
+        spec.rebalance.max_concurrent_moves_per_node = 8;
         let allowance = |team: &Managed| json!({"namespace": team.namespace.name(), "quota": "1Gi"});
         spec.keyspaces = serde_json::from_value(json!([allowance(&self.shop), allowance(&self.bank)]))?;
         Ok(spec)
@@ -78,7 +80,8 @@ impl Teams {
 
     /// Applies the example with these changes, as a user who has only the role `edit` in the team's namespace.
     async fn apply(&self, team: &Managed, changes: &[(&str, &str)]) -> Result<()> {
-        let (namespace, store) = (&team.namespace, self.store.namespace.name());
+        let namespace = &team.namespace;
+        let store = self.store.namespace.name();
         let image = namespace.cluster().image(Kind::Sample).await?;
         let example = std::fs::read_to_string(workspace("crds/examples/keyspace.yaml"))?
             .replace("namespace: dtkv", &format!("namespace: {store}"))
@@ -163,7 +166,8 @@ impl Teams {
 
         let mut spec = self.spec()?;
         let source = &mut spec.bootstrap.get_or_insert_default().backup;
-        (source.from, source.id) = (schedule.spec.to, "latest".to_owned());
+        source.from = schedule.spec.to;
+        source.id = "latest".to_owned();
         self.store.create(spec).await?;
         for team in [&self.shop, &self.bank] {
             wait_reason(team, "Serving").await?;

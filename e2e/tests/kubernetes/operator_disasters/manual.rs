@@ -16,8 +16,8 @@ pub struct Manual<'a> {
 
 impl<'a> Manual<'a> {
     pub fn open(namespace: &'a Namespace, bucket: Option<&Bucket>) -> Result<Manual<'a>> {
-        let (page, home) =
-            (std::fs::read_to_string(workspace("operator/docs/backup.md"))?, tempfile::tempdir()?);
+        let page = std::fs::read_to_string(workspace("operator/docs/backup.md"))?;
+        let home = tempfile::tempdir()?;
         let mut page = page.replace("count: 16", &format!("count: {GROUPS}"));
         if let Some(bucket) = bucket {
             page = page

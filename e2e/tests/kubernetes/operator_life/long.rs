@@ -151,7 +151,8 @@ async fn an_operator_that_crashes_at_every_step_still_removes_nodes_and_adopts_v
     replace_first(&managed, RETIRING, &mut deaths).await?;
     managed.edit(|spec| spec.storage.when_scaled = Retention::Delete).await?;
     replace_first(&managed, SHRINKING, &mut deaths).await?;
-    let (ids, spec) = (managed.ids().await?, managed.object().await?.spec);
+    let ids = managed.ids().await?;
+    let spec = managed.object().await?.spec;
     managed.delete().await?;
     managed.create(spec).await?;
     run_dying(&managed, FINDING, &mut deaths).await?;

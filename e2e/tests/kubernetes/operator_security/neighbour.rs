@@ -47,7 +47,8 @@ impl Both {
     async fn create_cluster(&self) -> Result<()> {
         let mut spec = self.store.spec(1, 1);
         spec.groups.replicas = 1;
-        (spec.tls, spec.access) = (Some(Tls::new(TlsMode::Required)), Some(Access::new(AccessMode::Enforce)));
+        spec.tls = Some(Tls::new(TlsMode::Required));
+        spec.access = Some(Access::new(AccessMode::Enforce));
         self.store.create(spec).await?;
         wait_tls(&self.store, "Encrypted", "").await.map(drop)
     }

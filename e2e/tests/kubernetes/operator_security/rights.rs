@@ -94,8 +94,8 @@ async fn rotate(managed: &Managed) -> Result<()> {
     let ca = |map: &ConfigMap| map.data.as_ref().and_then(|data| data.get(CA).cloned()).unwrap_or_default();
     let token = |secret: &Secret| secret.data.as_ref().and_then(|data| data.get("token").cloned());
     let namespace = &managed.namespace;
-    let (old_ca, old_token) =
-        (ca(&namespace.get("orders-trust").await?), token(&namespace.get("legacy").await?));
+    let old_ca = ca(&namespace.get("orders-trust").await?);
+    let old_token = token(&namespace.get("legacy").await?);
     plugin(managed, "rotate-ca").await?;
     namespace
         .kubectl(&["annotate", "dtkvaccess", "checkout", &format!("{}=1", names::ANNOTATION_ROTATE_TOKENS)])

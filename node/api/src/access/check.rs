@@ -110,7 +110,9 @@ impl<'p> Check<'p> {
     /// Checks one need of the current operation, and remembers the first denial.
     #[inline]
     pub fn need(&mut self, need: Need<'_>) {
-        let (pass, realm, grants) = (self.pass, &self.realm, &self.pass.holder.grants);
+        let pass = self.pass;
+        let realm = &self.realm;
+        let grants = &self.pass.holder.grants;
         let is_met = match need {
             Need::Read(key) => grants.find(Verb::Read, realm, key).is_some(),
             Need::Write(key) => grants.find(Verb::Write, realm, key).is_some(),

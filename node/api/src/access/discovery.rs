@@ -105,7 +105,8 @@ impl Discovery {
     }
 
     fn store(&self, fetched: Result<KeySet, String>, is_rate_limited: bool) -> Refresh {
-        let (url, cached) = (&self.provider.url, self.state.borrow().keys.clone());
+        let url = &self.provider.url;
+        let cached = self.state.borrow().keys.clone();
         let (refresh, keys, problem) = match fetched {
             Ok(keys) if Some(&keys) == cached.as_deref() => (Refresh::Unchanged, cached, None),
             Ok(keys) => (Refresh::Changed, Some(Arc::new(keys)), None),

@@ -28,7 +28,8 @@ impl Pass {
         if self.mode == Mode::Off || self.is_catalog(group) {
             return self.require(group, Need::Group).map(|()| Vec::new());
         }
-        let (grants, realm) = (&self.holder.grants, self.realm(group));
+        let grants = &self.holder.grants;
+        let realm = self.realm(group);
         let reads_all = || grants.find(Verb::Read, &realm, b"").is_some();
         if is_read && reads_all() {
             return Ok(Vec::new());
@@ -39,7 +40,8 @@ impl Pass {
                 return Ok(Vec::new());
             }
         }
-        let (mut check, mut refused) = (Check::new(self, realm), Vec::new());
+        let mut check = Check::new(self, realm);
+        let mut refused = Vec::new();
         for (at, op) in packed::ops(ops).flatten().enumerate() {
             needs(&op, &mut |need| check.need(need));
             if check.end_operation() {

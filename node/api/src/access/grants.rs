@@ -163,9 +163,10 @@ impl Grants {
 
     /// Describes the rules, for the message of a refusal.
     pub fn text(&self) -> String {
-        match self.0.is_empty() {
-            true => "none".to_owned(),
-            false => list(self.0.iter().map(|grant| grant.text.clone()), "; "),
+        if self.0.is_empty() {
+            "none".to_owned()
+        } else {
+            list(self.0.iter().map(|grant| grant.text.clone()), "; ")
         }
     }
 }
@@ -182,8 +183,8 @@ mod tests {
 
     #[test]
     fn only_a_rule_that_names_keyspaces_opens_them() {
-        let (shard, keyspace) =
-            (1_000_001_000, |name: &str| Realm::Keyspace(name.into(), Some(1_000_001_000)));
+        let shard = 1_000_001_000;
+        let keyspace = |name: &str| Realm::Keyspace(name.into(), Some(1_000_001_000));
         let realms = [
             Realm::Group(1),
             keyspace("shop"),

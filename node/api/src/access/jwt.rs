@@ -104,7 +104,8 @@ impl Issuer {
             (None, Some(cached)) => Keys::Discovered(cached.clone()),
             (None, None) => Keys::Discovered(Arc::new(Discovery::new(provider))),
         };
-        let (url, audiences) = (provider.url.clone(), provider.audiences.clone());
+        let url = provider.url.clone();
+        let audiences = provider.audiences.clone();
         Ok(Issuer { url, audiences, keys, provider: Some(provider.clone()) })
     }
 
@@ -116,7 +117,8 @@ impl Issuer {
     }
 
     pub fn warning(&self) -> Option<String> {
-        let (url, is_empty) = (&self.url, self.keys().len() == 0);
+        let url = &self.url;
+        let is_empty = self.keys().len() == 0;
         if let Some(problem) = self.discovery().and_then(|it| it.problem()) {
             let effect = if is_empty { "its tokens are refused" } else { "the cached keys stay in use" };
             return Some(format!("cannot fetch the keys of the issuer {url}, so {effect}: {problem}"));
@@ -327,8 +329,8 @@ mod tests {
     #[test]
     fn an_es384_key_signs_for_each_issuer_that_lists_it() {
         use ring::signature::{ECDSA_P384_SHA384_FIXED_SIGNING as ES384, EcdsaKeyPair, KeyPair};
-        let (random, encode) =
-            (ring::rand::SystemRandom::new(), |bytes: &[u8]| BASE64_URL_SAFE_NO_PAD.encode(bytes));
+        let random = ring::rand::SystemRandom::new();
+        let encode = |bytes: &[u8]| BASE64_URL_SAFE_NO_PAD.encode(bytes);
         let key = EcdsaKeyPair::generate_pkcs8(&ES384, &random).unwrap();
         let key = EcdsaKeyPair::from_pkcs8(&ES384, key.as_ref(), &random).unwrap();
         let (x, y) = key.public_key().as_ref()[1..].split_at(48);

@@ -17,7 +17,8 @@ impl Pass {
         let text =
             |name: &str| headers.get(name).map(|value| percent_decode(value.as_bytes()).decode_utf8_lossy());
         self.reason = text(REASON).filter(|reason| !reason.is_empty()).map(Arc::from);
-        let (name, host) = (text(OWNER_NAME), text(HOST).or_else(|| text("x-forwarded-for")));
+        let name = text(OWNER_NAME);
+        let host = text(HOST).or_else(|| text("x-forwarded-for"));
         if name.is_none() && host.is_none() {
             return self;
         }

@@ -94,7 +94,8 @@ impl AccessControl {
         let is_insider =
             identity != ANYONE && self.entrance.tls.loaded().is_some_and(|tls| tls.is_insider(identity));
         let holder = if is_insider { policy.insider(identity) } else { policy.holder(identity) };
-        let (control, mode) = (self.clone(), policy.mode);
+        let control = self.clone();
+        let mode = policy.mode;
         let (origin, bar, claims, reason, is_http, authorization, not_after) = Default::default();
         let pass = Pass {
             control,
@@ -365,7 +366,8 @@ impl Pass {
             return Ok(());
         }
         let by_address = self.holder.owner_prefix.is_none().then(|| origin.address.to_string());
-        let (who, limit) = (by_address.as_deref().unwrap_or(self.identity()), self.control.connections_max);
+        let who = by_address.as_deref().unwrap_or(self.identity());
+        let limit = self.control.connections_max;
         if self.control.entrance.census.count_for(origin, who, limit) {
             return Ok(());
         }

@@ -160,7 +160,8 @@ impl Policy {
 
     /// A user has the rules for its identity and for each of its groups.
     pub fn user(&self, identity: &str, person: Person) -> Arc<Holder> {
-        let (own, provider) = (self.holder(identity), oidc::provider_of(identity).unwrap_or_default());
+        let own = self.holder(identity);
+        let provider = oidc::provider_of(identity).unwrap_or_default();
         let of_groups =
             person.groups.iter().filter_map(|name| self.holders.get(&oidc::group(provider, name)));
         let holders = std::iter::once(&own).chain(of_groups);
@@ -241,12 +242,12 @@ impl Policy {
 
     fn static_holder(&self, name: &str, text: &str) -> Result<Arc<Holder>, String> {
         // Only hashes are compared, so timing reveals nothing about a token.
-        let (hash, known) = (token::hash(text), self.tokens.get(name).map_or(&[][..], Hashes::all));
-        match known.iter().any(|known| known.eq_ignore_ascii_case(&hash)) {
-            true => Ok(self.holder(&format!("token:{name}"))),
-            false => {
-                Err("its hash is not in the access file under its name; use the current token".to_owned())
-            }
+        let hash = token::hash(text);
+        let known = self.tokens.get(name).map_or(&[][..], Hashes::all);
+        if known.iter().any(|known| known.eq_ignore_ascii_case(&hash)) {
+            Ok(self.holder(&format!("token:{name}")))
+        } else {
+            Err("its hash is not in the access file under its name; use the current token".to_owned())
         }
     }
 }

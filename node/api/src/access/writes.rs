@@ -93,7 +93,8 @@ impl Pass {
     /// Records that the caller begins to erase values from the history.
     pub(crate) fn record_forget(&self, group: u32, key: &[u8], is_recursive: bool) {
         let op = if is_recursive { "forget_recursive" } else { "forget" };
-        let (key, reason) = (Some(shortened(key)), self.audited_reason());
+        let key = Some(shortened(key));
+        let reason = self.audited_reason();
         let line = Line { op, key, reason, outcome: "begun", ..self.line("operate") };
         self.control.entrance.audit.write(self.realm(group).add_to(line));
     }
@@ -124,7 +125,8 @@ impl Lines<'_> {
             }
             _ => {}
         }
-        let (holder, outcome) = (&self.pass.holder, Outcome::of(op, code));
+        let holder = &self.pass.holder;
+        let outcome = Outcome::of(op, code);
         // Without a rule, the write has been logged as a refusal.
         let Some(grant) = holder.grants.find(Verb::Write, &self.realm, op.key) else { return };
         let is_drastic = || op.is_recursive_remove() || holder.grants.may_operate();

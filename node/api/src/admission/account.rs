@@ -173,10 +173,7 @@ impl Account {
 
     /// Checks that the connection may begin another call.
     pub fn check_call(&self) -> Result<(), Failure> {
-        match self.has_share(Direction::Unsent, 0) {
-            true => Ok(()),
-            false => Err(self.refusal()),
-        }
+        if self.has_share(Direction::Unsent, 0) { Ok(()) } else { Err(self.refusal()) }
     }
 
     /// Checks that the connection may keep an answer, whose size was not known when its call began.
@@ -326,7 +323,8 @@ pub(crate) mod tests {
     #[tokio::test]
     async fn a_burst_gets_its_share_and_leaves_room_for_small_calls_and_for_others() {
         let ledger = full_node(MIB);
-        let (first, second) = (connect(&ledger), connect(&ledger));
+        let first = connect(&ledger);
+        let second = connect(&ledger);
         let answers = burst(&first, MIB);
         assert_eq!(answers.len(), 16);
         let refusal = first.check_answer(MIB, Access::Read).unwrap_err();
@@ -360,7 +358,9 @@ pub(crate) mod tests {
     #[tokio::test(start_paused = true)]
     async fn only_a_connection_that_takes_nothing_is_closed_and_only_if_memory_is_short() {
         let ledger = full_node(MIB);
-        let (frozen, slow, idle) = (connect(&ledger), connect(&ledger), connect(&ledger));
+        let frozen = connect(&ledger);
+        let slow = connect(&ledger);
+        let idle = connect(&ledger);
         let _unread = frozen.owe(MIB);
         tokio::time::sleep(60 * CHECK_INTERVAL).await;
         assert!(!frozen.origin.is_closing());

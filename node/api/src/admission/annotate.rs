@@ -108,7 +108,8 @@ mod tests {
 
     #[test]
     fn labels_give_way_to_the_limit_but_prefixes_do_not() {
-        let (keep_alive, put) = (Op::new(Kind::KeepAlive, b"", b""), Op::new(Kind::Put, b"k", b"v"));
+        let keep_alive = Op::new(Kind::KeepAlive, b"", b"");
+        let put = Op::new(Kind::Put, b"k", b"v");
         let mut ops = Vec::new();
         [keep_alive, put, keep_alive, Op { ttl_ms: Some(1), ..put }].iter().for_each(|op| op.pack(&mut ops));
         let lengths = |room: usize| {

@@ -189,7 +189,8 @@ impl Arriving {
     fn refuse(&mut self, failure: Failure) -> Result<Arrival, Status> {
         let begun = std::mem::take(&mut self.begun);
         self.skipped = self.length(&begun)?.map_or(0, |length| length - begun.len());
-        (self.claim, self.kept) = (None, None);
+        self.claim = None;
+        self.kept = None;
         Ok(Arrival::Refused(Bytes::copy_from_slice(&begun[..HEAD_BYTES.min(begun.len())]), failure))
     }
 
@@ -301,7 +302,8 @@ mod tests {
 
     /// Sends so many bytes of a message of 4 MiB at this rate. Returns whether it is taken, and after how many seconds.
     async fn send_slowly(sent: usize, bytes_per_second: usize) -> (bool, u64) {
-        let (whole, began) = (message(4 << 20), Instant::now());
+        let whole = message(4 << 20);
+        let began = Instant::now();
         let chunks: Vec<_> = whole.chunks(bytes_per_second).map(<[u8]>::to_vec).collect();
         let chunks = stream::iter(chunks).take(sent / bytes_per_second).then(async |chunk| {
             tokio::time::sleep(Duration::from_secs(1)).await;

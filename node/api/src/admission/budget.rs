@@ -162,7 +162,8 @@ impl Hold {
         if access == Access::Read {
             self.budget.check_share(self.account.as_deref(), bytes)?;
         }
-        let (used, limit) = (self.budget.used(), self.budget.limit);
+        let used = self.budget.used();
+        let limit = self.budget.limit;
         if used <= limit {
             return Ok(());
         }
@@ -187,9 +188,10 @@ impl Hold {
     fn resize(&mut self, amount: usize) {
         let before = std::mem::replace(&mut self.amount, amount);
         for sum in std::iter::once(&self.budget.used).chain(self.account.as_deref()) {
-            match amount >= before {
-                true => sum.fetch_add(amount - before, Relaxed),
-                false => sum.subtract(before - amount, Relaxed),
+            if amount >= before {
+                sum.fetch_add(amount - before, Relaxed)
+            } else {
+                sum.subtract(before - amount, Relaxed)
             };
         }
     }

@@ -40,7 +40,8 @@ pub(crate) fn check_memory(created_bytes: usize, hold: &Hold, memory: &MemoryWat
     let in_flight = hold.of_others() as u64;
     memory.look();
     let state = memory.state();
-    let (needed, limit) = (state.needed_to_create(created_bytes) + in_flight, state.limit_bytes);
+    let needed = state.needed_to_create(created_bytes) + in_flight;
+    let limit = state.limit_bytes;
     if limit == 0 || needed <= limit {
         return Ok(());
     }

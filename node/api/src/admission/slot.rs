@@ -47,7 +47,8 @@ mod tests {
 
     #[tokio::test]
     async fn a_keyspace_waits_for_one_caller_of_another() {
-        let (slot, order) = (Slot::default(), std::cell::RefCell::new(Vec::new()));
+        let slot = Slot::default();
+        let order = std::cell::RefCell::new(Vec::new());
         let work = async |keyspace| {
             let _taken = slot.take(Some(keyspace), async { Ok(()) }).await;
             order.borrow_mut().push(keyspace);

@@ -125,8 +125,8 @@ fn an_expected_answer_is_reserved_once_and_never_makes_a_request_impossible() {
 #[test]
 fn large_answers_are_refused_once_others_have_exceeded_the_budget() {
     let budget = Budget::new(Limit::InflightBytes, 1000, "bytes");
-    let (mut first, second) =
-        (budget.take(NO_GROUP, 10).expect("room"), budget.take(NO_GROUP, 10).expect("room"));
+    let mut first = budget.take(NO_GROUP, 10).expect("room");
+    let second = budget.take(NO_GROUP, 10).expect("room");
     assert!(first.check_room(1 << 20, Access::Read).is_ok());
     first.grow(1 << 20);
     assert!(second.check_room(100, Access::Read).is_ok());
@@ -174,7 +174,8 @@ fn a_scope_covers_exactly_its_frame() {
     let mine = Op { session: Some((ME, 0)), ..put };
     let theirs = Op { session: Some(([2; 16], 0)), ..put };
     assert_eq!(check(&scoped(scope(2), &[put, mine]), 2, Access::Write), Ok(Checked::All));
-    let (one, get) = (scoped(scope(1), &[put]), Op::new(Kind::Get, b"k", b""));
+    let one = scoped(scope(1), &[put]);
+    let get = Op::new(Kind::Get, b"k", b"");
     let broken = Op { session: Some((ME, 0)), ..Op::new(Kind::Scope, b"", &[1; 11]) };
     let cases = [
         (refusal(&scoped(scope(2), &[put]), 1, Access::Write), "covers 2 operations and the frame says 1"),
@@ -194,7 +195,8 @@ fn a_scope_covers_exactly_its_frame() {
 
 #[test]
 fn a_scope_goes_on_with_the_operations_that_do() {
-    let (good, bad) = (Op::new(Kind::Put, b"k", b"v"), Op::new(Kind::Put, b"k.", b"v"));
+    let good = Op::new(Kind::Put, b"k", b"v");
+    let bad = Op::new(Kind::Put, b"k.", b"v");
     let mixed = check(&scoped(scope(3), &[bad, good, bad]), 3, Access::Write);
     let Ok(Checked::Partly(partly)) = mixed else { panic!("{mixed:?}") };
     assert_eq!((partly.count, &partly.ops[..]), (1, &scoped(scope(1), &[good])[..]));
@@ -214,7 +216,8 @@ proptest! {
 #[test]
 fn placeholders_of_every_kind_change_nothing() {
     use dtkv_node_machine::tree::{ApplyContext, Tree};
-    let (mut tree, session) = (Tree::new(), Some(([7; 16], 0)));
+    let mut tree = Tree::new();
+    let session = Some(([7; 16], 0));
     let at = ApplyContext {
         index: 1,
         time_ms: 1,
@@ -230,7 +233,9 @@ fn placeholders_of_every_kind_change_nothing() {
     for row in
         dtkv_contract::operation::OPERATIONS.iter().filter(|row| row.is_for_clients() && !row.is_read())
     {
-        let (mut ops, mut results, mut expected) = (Vec::new(), Vec::new(), Vec::new());
+        let mut ops = Vec::new();
+        let mut results = Vec::new();
+        let mut expected = Vec::new();
         placeholder(row.kind).pack(&mut ops);
         tree.apply_op(at, &Op { session, ..packed::ops(&ops).next().unwrap().unwrap() }, &mut results);
         packed::pack_refusal(row.kind, Code::Fenced, &mut expected);

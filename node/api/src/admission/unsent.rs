@@ -94,7 +94,8 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn a_watch_waits_until_its_connection_has_taken_earlier_events() {
         let ledger = full_node(0);
-        let (slow, other) = (connect(&ledger), connect(&ledger));
+        let slow = connect(&ledger);
+        let other = connect(&ledger);
         let unread = event(&slow, 16 << 20, 0).await.expect("there is room");
         assert!(event(&slow, 1, 2_000).await.is_none());
         assert!(event(&other, 1 << 20, 0).await.is_some());
@@ -106,7 +107,8 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn small_events_pass_a_full_node_and_large_ones_take_turns() {
         let ledger = full_node(0);
-        let (_unread, other) = (connect(&ledger).owe(32 << 20), connect(&ledger));
+        let _unread = connect(&ledger).owe(32 << 20);
+        let other = connect(&ledger);
         for bytes in [100, 100, 1 << 20] {
             assert!(event(&other, bytes, 0).await.is_some());
         }

@@ -54,7 +54,9 @@ fn check_batch(op: &Op<'_>) -> Result<Option<Vec<u8>>, String> {
             op.value.len()
         ));
     }
-    let (mut bytes, mut codes, mut first) = (0, Vec::new(), None);
+    let mut bytes = 0;
+    let mut codes = Vec::new();
+    let mut first = None;
     for item in packed::ops(op.value) {
         let item = item.map_err(|e| format!("in the batch, {e}"))?;
         check_item(&item, *first.get_or_insert(item.kind))?;

@@ -74,7 +74,8 @@ impl Service {
         checked: &Realm,
         request: &C::Request,
     ) -> Result<C::Response, Failure> {
-        let ((group, needs), deadline) = (C::destination(request), self.deadline_of(caller));
+        let (group, needs) = C::destination(request);
+        let deadline = self.deadline_of(caller);
         let mut route = Route::new(&self.0.peers, caller, group, needs, deadline, request.encoded_len());
         let mut target = route.first().await?;
         let by = Author { pass, once: caller.once, stamp: caller.stamp };

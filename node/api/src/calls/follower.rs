@@ -19,7 +19,8 @@ impl Service {
         check: impl FnOnce() -> bool,
         by: Author<'_>,
     ) -> Option<C::Response> {
-        let (id, request) = (C::destination(request).0, C::as_stale(request)?);
+        let id = C::destination(request).0;
+        let request = C::as_stale(request)?;
         let group = self.0.store.group(id).ok()?;
         let caught_up = {
             let _hold = self.0.budget.take(id, request.encoded_len() + REQUEST_OVERHEAD_BYTES).ok()?;

@@ -97,7 +97,8 @@ impl Reading<'_> {
     async fn list(&mut self, query: &Query, moment: Moment) -> Result<Result<Page<v1::Node>, Code>, Failure> {
         let read = |tree: &Tree| (tree.past(), (tree.key_state(&query.key), tree.permanent_page(query)));
         let (past, present) = self.take(&[moment], read).await?;
-        let (query, now) = (query.clone(), self.present());
+        let query = query.clone();
+        let now = self.present();
         self.search(past, move |past| past.list(&query, past.index_at(moment, now)?, present)).await
     }
 
@@ -167,7 +168,8 @@ impl Service {
         request: &v1::GetAtRequest,
     ) -> Result<v1::GetResponse, Failure> {
         let mut reading = self.reading(request.group_id, request.consistency, deadline)?;
-        let (key, moment) = (request.key.clone(), request.moment.unwrap_or_default());
+        let key = request.key.clone();
+        let moment = request.moment.unwrap_or_default();
         if let Err(code) = check_key_or_root(&key) {
             return Ok(v1::GetResponse { code: code.into(), ..Default::default() });
         }
@@ -199,13 +201,14 @@ impl Service {
         if let Err(code) = check_key_or_root(&key) {
             return Ok(v1::ListResponse { code: code.into(), ..Default::default() });
         }
-        let (query, moment) =
-            (Query { key, after: continuation, limit, keys_only, recursive }, moment.unwrap_or_default());
+        let query = Query { key, after: continuation, limit, keys_only, recursive };
+        let moment = moment.unwrap_or_default();
         check_continuation(&query)?;
         let _hold = self.hold_page(reading.group.id())?;
-        let listed = match !recursive && reading.has_implicit_children(&query.key) {
-            true => Ok(reading.list_implicit(&query, moment).await?),
-            false => reading.list(&query, moment).await?,
+        let listed = if !recursive && reading.has_implicit_children(&query.key) {
+            Ok(reading.list_implicit(&query, moment).await?)
+        } else {
+            reading.list(&query, moment).await?
         };
         let response =
             v1::ListResponse { index: reading.index, lag_ms: reading.lag_ms, ..Default::default() };
@@ -269,7 +272,8 @@ impl Service {
 
         let [from, to] = [from, to].map(Option::unwrap_or_default);
         let past = reading.take(&[from, to], Tree::past).await?;
-        let (picking, now) = (query.clone(), reading.present());
+        let picking = query.clone();
+        let now = reading.present();
         let pick = move |past: &Past| {
             let indexes = [past.index_at(from, now)?, past.index_at(to, now)?];
             Ok((past.pick_edits(&picking, indexes), indexes))

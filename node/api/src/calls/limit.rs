@@ -155,7 +155,9 @@ impl Service {
 /// The cost of a call in tokens. `None` for a caller without rights in the keyspace, who must not spend its tokens: a
 /// request without keys passes authorization even then.
 fn cost_of_call<C: Call>(pass: &Pass, group: GroupId, request: &C::Request) -> Option<Cost> {
-    let (mut needs, mut reads, mut writes) = (0_usize, 0_usize, 0_usize);
+    let mut needs = 0_usize;
+    let mut reads = 0_usize;
+    let mut writes = 0_usize;
     request.needs(&mut |need| {
         needs += usize::from(!matches!(need, Need::Owner(_)));
         reads += usize::from(matches!(need, Need::Read(_)));
@@ -167,9 +169,10 @@ fn cost_of_call<C: Call>(pass: &Pass, group: GroupId, request: &C::Request) -> O
 }
 
 fn cost_of_frame(frame: &Frame) -> Cost {
-    let operations = match frame.read {
-        true => FRAME_OPS_MAX.min(frame.count as usize),
-        false => single_ops(&frame.ops).filter(|op| op.kind != Kind::Scope).count(),
+    let operations = if frame.read {
+        FRAME_OPS_MAX.min(frame.count as usize)
+    } else {
+        single_ops(&frame.ops).filter(|op| op.kind != Kind::Scope).count()
     };
     Cost::of_request(Access::of(frame.read), operations, frame.ops.len())
 }
@@ -205,7 +208,8 @@ mod tests {
 
     #[test]
     fn each_key_is_an_operation_but_sessions_and_guards_are_not() {
-        let (session, guard) = (Some(v1::Session::default()), Some(v1::Guard::default()));
+        let session = Some(v1::Session::default());
+        let guard = Some(v1::Guard::default());
         let items = vec![v1::KeyValue::default(); 3];
         let counted = [
             operations::<Put>(&v1::PutRequest { session, guard, ..Default::default() }),

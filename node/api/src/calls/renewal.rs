@@ -51,7 +51,8 @@ struct Question {
 impl Renewals {
     pub fn of_call<C: Call>(request: &C::Request) -> Renewals {
         if C::destination(request).1 != Needs::Write {
-            let (mut renewals, mut keys) = (Renewals::default(), 0_usize);
+            let mut renewals = Renewals::default();
+            let mut keys = 0_usize;
             request.needs(&mut |need| {
                 if let Need::Read(key) = need {
                     keys += 1;
@@ -72,7 +73,8 @@ impl Renewals {
     }
 
     pub fn of_frame(ops: &[u8]) -> Renewals {
-        let (mut renewals, mut client) = (Renewals::default(), None);
+        let mut renewals = Renewals::default();
+        let mut client = None;
         for op in single_ops(ops) {
             match op.kind {
                 Kind::Scope => client = op.session.map(|(id, _)| id),
@@ -212,7 +214,8 @@ mod tests {
 
     #[test]
     fn only_try_locks_and_small_writes_with_a_ttl_depend_on_the_tree() {
-        let (put, unlock) = (Op::new(Kind::Put, b"k", b"v"), Op::new(Kind::Unlock, b"lock", b""));
+        let put = Op::new(Kind::Put, b"k", b"v");
+        let unlock = Op::new(Kind::Unlock, b"lock", b"");
         let temporary = Op { ttl_ms: Some(1_000), ..put };
         let large = [0; REGISTRATION_BYTES_MAX + 1];
         let cases = [

@@ -71,7 +71,9 @@ pub struct ScanResponse {
 impl ScanRequest {
     pub fn query(&self) -> ScanQuery<'_> {
         let ScanRequest { recursive, temporary, limit, keys_only, count_only, bytes_before, .. } = *self;
-        let (key, after, search) = (&self.key, &self.after, &self.search);
+        let key = &self.key;
+        let after = &self.after;
+        let search = &self.search;
         ScanQuery { key, after, recursive, search, temporary, limit, keys_only, count_only, bytes_before }
     }
 }

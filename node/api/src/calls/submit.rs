@@ -199,7 +199,8 @@ impl Service {
 
     /// Refuses writes while too much data waits for the disk.
     pub(crate) fn check_disk_queue(&self) -> Result<(), Failure> {
-        let (waiting, limit) = (self.0.engine.queue_bytes(), self.0.options.queue_bytes_max);
+        let waiting = self.0.engine.queue_bytes();
+        let limit = self.0.options.queue_bytes_max;
         if waiting <= limit {
             return Ok(());
         }
@@ -266,7 +267,8 @@ fn pass_to_group<F>(
             return give(spliced(&partly, FrameResult::default()));
         }
         Checked::Partly(partly) => {
-            let (ops, count) = (partly.ops.clone(), partly.count);
+            let ops = partly.ops.clone();
+            let count = partly.count;
             (ops, count, Box::new(move |answer| give(answer.and_then(|answer| spliced(&partly, answer)))))
         }
     };

@@ -40,7 +40,8 @@ impl Service {
         if let Some(refusal) = refusal {
             return Ok(response(&refusal, 0));
         }
-        let (packed_then, packed_else) = (pack(&then_ops), pack(&else_ops));
+        let packed_then = pack(&then_ops);
+        let packed_else = pack(&else_ops);
         let mut value = Vec::new();
         Txn { compares, then_ops: &packed_then, else_ops: &packed_else }.pack(&mut value);
         write.op.value = &value;

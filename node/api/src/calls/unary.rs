@@ -141,12 +141,11 @@ impl Service {
         if let Err(code) = check::check_rules(&batch.op) {
             return Ok(v1::BatchWriteResponse { code: code.into(), ..Default::default() });
         }
-        let answer = match ops.is_empty() {
-            true => FrameResult::default(),
-            false => {
-                let batch = Write { op: Op { value: &ops, ..batch.op }, ..batch };
-                self.write(group_id, deadline, &batch).await?.0
-            }
+        let answer = if ops.is_empty() {
+            FrameResult::default()
+        } else {
+            let batch = Write { op: Op { value: &ops, ..batch.op }, ..batch };
+            self.write(group_id, deadline, &batch).await?.0
         };
         let lowest_sequence = self.lowest_sequence(group_id, batch.scope, &answer.results);
         Ok(v1::BatchWriteResponse { lowest_sequence, ..batch_response(&answer, &refused, batch.stamp != 0)? })

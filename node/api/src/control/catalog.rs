@@ -225,7 +225,8 @@ impl CatalogFollower {
 
     /// Reads the catalog, linearizably if `is_fresh`. Returns `None` if it equals the copy.
     async fn read_catalog(&self, is_fresh: bool) -> Result<Option<CatalogCopy>, Failure> {
-        let (question, deadline) = (self.question(is_fresh), clock::now() + READ_TIME_MAX);
+        let question = self.question(is_fresh);
+        let deadline = clock::now() + READ_TIME_MAX;
         let needs = if is_fresh { Needs::FreshRead } else { Needs::AnyReplica };
         let mut route = Route::new(&self.peers, Caller::default(), CATALOG, needs, deadline, 0);
         let mut target = route.first().await?;
@@ -265,7 +266,8 @@ impl CatalogFollower {
             return Ok(CatalogCopy::default());
         }
         let read = |tree: &Tree, _| {
-            let (generation, index) = (group.generation(), tree.nearest(b"").meta().update_index);
+            let generation = group.generation();
+            let index = tree.nearest(b"").meta().update_index;
             let is_known =
                 (generation, index) == (question.generation, question.index) && !question.lacks_rate_limits;
             CatalogCopy {
@@ -275,7 +277,8 @@ impl CatalogFollower {
             }
         };
         let consistency = if question.is_fresh { Consistency::Linearizable } else { Consistency::Stale };
-        let (found, own) = (group.read_tree(consistency, deadline, read).await?.0, self.store.catalog());
+        let found = group.read_tree(consistency, deadline, read).await?.0;
+        let own = self.store.catalog();
         // After a crash, a replica without a leader may not have applied what its node already knows.
         let is_behind = !question.is_fresh && own.generation == found.generation && own.index > found.index;
         let is_needed = own.generation != question.generation || own.index > question.index;
@@ -285,7 +288,8 @@ impl CatalogFollower {
 
 fn contents(tree: &Tree) -> CatalogCopy {
     let last_number = || str::from_utf8(tree.get(LAST_NUMBER.as_bytes()).ok()?.value()?).ok()?.parse().ok();
-    let (mut entries, mut after) = (Vec::<Vec<u8>>::new(), Some(Vec::new()));
+    let mut entries = Vec::<Vec<u8>>::new();
+    let mut after = Some(Vec::new());
     while let Some(continuation) = &after {
         let page = tree
             .list(&ListQuery { key: ENTRIES.as_bytes(), continuation, ..ListQuery::default() })

@@ -50,7 +50,8 @@ impl JournalUpkeep {
 
     /// The history limits in this node's copy of the catalog. `None` if the shard should keep its own.
     fn wanted_limits(&self, group: &Group) -> Option<HistoryLimits> {
-        let (name, catalog) = (&group.shard()?.shard.keyspace, self.store.catalog());
+        let name = &group.shard()?.shard.keyspace;
+        let catalog = self.store.catalog();
         catalog.of_group(group.id().0).filter(|entry| entry.name == *name)?.history_in_effect()
     }
 

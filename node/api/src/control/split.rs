@@ -65,7 +65,8 @@ impl SplitDriver {
         engine: Engine,
         queue_bytes_max: usize,
     ) -> SplitDriver {
-        let (store, metrics) = (peers.store.clone(), peers.metrics.splits.clone());
+        let store = peers.store.clone();
+        let metrics = peers.metrics.splits.clone();
         let throttle = Throttle::new(store.clone(), engine, queue_bytes_max);
         let handler = Arc::new(Handler { store: store.clone(), throttle });
         SplitDriver { store, catalog, client: SplitClient { peers, handler }, metrics, queue_bytes_max }
@@ -90,7 +91,9 @@ impl SplitDriver {
     }
 
     pub(super) async fn run(self: &Arc<Self>, task: Task) -> Infallible {
-        let (mut tasks, mut busy, mut round) = (JoinSet::new(), BTreeSet::new(), 0);
+        let mut tasks = JoinSet::new();
+        let mut busy = BTreeSet::new();
+        let mut round = 0;
         loop {
             tokio::time::sleep(INTERVAL).await;
             while let Some(Ok(id)) = tasks.try_join_next() {

@@ -32,7 +32,8 @@ impl Admin for Service {
     async fn identity(&self, request: Request<v1::IdentityRequest>) -> CallResult<v1::IdentityResponse> {
         let identity = self.own_state();
         let address = identity.address.map(|address| self.as_reached(address));
-        let (entrance, may_operate) = (&self.0.access.entrance, Pass::of(&request).may_operate());
+        let entrance = &self.0.access.entrance;
+        let may_operate = Pass::of(&request).may_operate();
         let [plaintext, encrypted] =
             [false, true].map(|is_tls| Some(entrance.census.clients(is_tls, may_operate)));
         let tls = identity.tls.map(|tls| v1::TlsState { plaintext, encrypted, ..tls });
@@ -373,17 +374,21 @@ impl Admin for Service {
         &self,
         request: Request<v1::RecordBackupRequest>,
     ) -> CallResult<v1::BackupHistory> {
-        let (pass, mut groups) = (Pass::of(&request), self.0.store.groups());
+        let pass = Pass::of(&request);
+        let mut groups = self.0.store.groups();
         groups.retain(|group| !group.is_of_keyspaces());
         // No group has the id 0, so on a node without replicas this requires a rule that covers all groups.
         let mut ids = groups.iter().map(|group| group.id().0).chain(groups.is_empty().then_some(0));
         // Programs before 0.22.0 leave keyspaces out, and their backups must not count as complete.
         let sees_shards = request.metadata().get(SHARDS).is_some_and(|value| value == SHARDS_ON);
-        let covers = |keyspace: &Arc<v1::Keyspace>| match sees_shards {
-            true => pass.check_keyspace(&keyspace.name, |need| need(Need::Read(b""))),
-            false => Err(Failure::precondition(
-                "this backup lacks the keyspaces; take it with dtkv 0.22.0 or later",
-            )),
+        let covers = |keyspace: &Arc<v1::Keyspace>| {
+            if sees_shards {
+                pass.check_keyspace(&keyspace.name, |need| need(Need::Read(b"")))
+            } else {
+                Err(Failure::precondition(
+                    "this backup lacks the keyspaces; take it with dtkv 0.22.0 or later",
+                ))
+            }
         };
         let allowed = ids
             .try_for_each(|id| pass.require(id, Need::Read(b"")))
@@ -396,7 +401,9 @@ impl Admin for Service {
     }
 
     async fn get_keyspace(&self, request: Request<v1::GetKeyspaceRequest>) -> CallResult<v1::Keyspace> {
-        let (service, caller, pass) = (self.clone(), Caller::of(&request), Pass::of(&request));
+        let service = self.clone();
+        let caller = Caller::of(&request);
+        let pass = Pass::of(&request);
         self.ask_store("GetKeyspace", request, |_, request| async move {
             let map = service.show_keyspace(caller, &pass, &request.name, request.fresh).await?;
             // Omit the progress of splits, because clients keep every shard map that differs from the one before.
@@ -409,8 +416,9 @@ impl Admin for Service {
         &self,
         request: Request<v1::ListKeyspacesRequest>,
     ) -> CallResult<v1::ListKeyspacesResponse> {
-        let (service, deadline, pass) =
-            (self.clone(), self.deadline_of(Caller::of(&request)), Pass::of(&request));
+        let service = self.clone();
+        let deadline = self.deadline_of(Caller::of(&request));
+        let pass = Pass::of(&request);
         self.ask_store("ListKeyspaces", request, |_, request| async move {
             if request.fresh {
                 service.0.control.catalog.refresh(deadline).await?;
@@ -461,7 +469,8 @@ impl Service {
         A: Send + 'static,
         F: Future<Output = Result<A, Failure>> + Send + 'static,
     {
-        let (mut call, caller) = (self.0.metrics.call(method), Caller::of(&request));
+        let mut call = self.0.metrics.call(method);
+        let caller = Caller::of(&request);
         let change = (request.extensions().get() == Some(&Row::Operate)).then(|| {
             let detail = Some(shortened(format!("{:?}", request.get_ref()).as_bytes()));
             Line { detail, ..Pass::of(&request).line("operate") }
@@ -492,7 +501,8 @@ impl Service {
         A: Send + 'static,
         F: Future<Output = Result<A, Failure>> + Send + 'static,
     {
-        let (service, caller) = (self.clone(), Caller::of(&request));
+        let service = self.clone();
+        let caller = Caller::of(&request);
         self.ask_store(method, request, |store, request| {
             work(store, request).or_else(move |failure| async move {
                 Err(service.0.peers.refer(caller, GroupId(group_id), failure).await)

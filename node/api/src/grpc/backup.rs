@@ -36,8 +36,11 @@ impl Service {
         &self,
         request: Request<v1::BackupGroupRequest>,
     ) -> impl Stream<Item = Result<v1::BackupChunk, Status>> + use<> {
-        let (service, caller, pass) = (self.clone(), Caller::of(&request), Pass::of(&request));
-        let (request, (sender, parts)) = (request.into_inner(), mpsc::channel(2));
+        let service = self.clone();
+        let caller = Caller::of(&request);
+        let pass = Pass::of(&request);
+        let request = request.into_inner();
+        let (sender, parts) = mpsc::channel(2);
         let end = tokio::spawn(async move {
             let mut call = service.0.metrics.call("BackupGroup");
             let backup = service.audited_backup(pass, request, sender);
@@ -127,12 +130,13 @@ impl Service {
                 std::iter::successors(std::error::Error::source(&status), |cause| cause.source());
             // A status with details is the gate's refusal for lack of memory. Like a broken connection, that is worth
             // another attempt.
-            match status.details().is_empty() && !causes.any(|cause| cause.is::<hyper::Error>()) {
-                true => self.unreadable(&status),
-                false => Failure::new(
+            if status.details().is_empty() && !causes.any(|cause| cause.is::<hyper::Error>()) {
+                self.unreadable(&status)
+            } else {
+                Failure::new(
                     Reason::GroupNotReady,
                     format!("the records did not arrive: {}", status.message()),
-                ),
+                )
             }
         })
     }

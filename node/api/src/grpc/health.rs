@@ -41,7 +41,9 @@ impl Health for Service {
         &self,
         request: Request<HealthCheckRequest>,
     ) -> Result<Response<Self::WatchStream>, Status> {
-        let (service, name, stop) = (self.clone(), request.into_inner().service, self.0.stop.clone());
+        let service = self.clone();
+        let name = request.into_inner().service;
+        let stop = self.0.stop.clone();
         let mut last = None;
         let changes = IntervalStream::new(tokio::time::interval(WATCH_INTERVAL))
             .map(move |_| service.serving(&name))

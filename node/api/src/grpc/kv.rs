@@ -87,14 +87,16 @@ impl KvCall {
     }
 
     async fn plain_watch<Q: Message + Default, W: Plain>(mut self, watch: fn(Q) -> W) -> KvResult {
-        let (watch, status) = (watch(self.only_request().await?), self.status());
+        let watch = watch(self.only_request().await?);
+        let status = self.status();
         let address = Address::of(&self.metadata, watch.group()).map_err(&status)?;
         let responses = self.service.watch_at(address.as_ref(), self.caller, self.pass, watch).await;
         Ok(unbuffered::streamed(responses.map_err(&status)?.map_err(status)))
     }
 
     async fn watch_keyspace(mut self) -> KvResult {
-        let (request, status) = (self.only_request().await?, self.status());
+        let request = self.only_request().await?;
+        let status = self.status();
         let missing =
             || Failure::invalid(format!("name the keyspace in the metadata {KEYSPACE}")).in_field(KEYSPACE);
         let address = Address::of(&self.metadata, GroupId(0)).map_err(&status)?;
@@ -104,7 +106,9 @@ impl KvCall {
     }
 
     fn watch(self) -> Response<Body> {
-        let (service, caller, pass) = (self.service.clone(), self.caller, self.pass.clone());
+        let service = self.service.clone();
+        let caller = self.caller;
+        let pass = self.pass.clone();
         unbuffered::streamed(service.open_watches(caller, pass, self.all_requests()))
     }
 
@@ -113,7 +117,8 @@ impl KvCall {
     }
 
     fn status(&self) -> impl Fn(Failure) -> Status + use<> {
-        let (service, caller) = (self.service.clone(), self.caller);
+        let service = self.service.clone();
+        let caller = self.caller;
         move |failure| service.status(caller, failure)
     }
 

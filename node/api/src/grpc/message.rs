@@ -83,9 +83,10 @@ mod tests {
                 let plain = TxnRequest { then_ops: vec![TxnOp::default(); count], ..Default::default() }
                     .encode_to_vec();
                 let mut message = vec![is_compressed.into(), 0, 0, 0, 0];
-                match is_compressed {
-                    true => GzEncoder::new(&plain[..], Compression::fast()).read_to_end(&mut message),
-                    false => (&plain[..]).read_to_end(&mut message),
+                if is_compressed {
+                    GzEncoder::new(&plain[..], Compression::fast()).read_to_end(&mut message)
+                } else {
+                    (&plain[..]).read_to_end(&mut message)
                 }
                 .unwrap();
                 check(message.into(), 1 << 20)

@@ -104,7 +104,8 @@ impl Service {
     /// when the node stops. Frames in flight are answered first.
     pub(crate) fn open_pipe(&self, caller: Caller, pass: Pass, frames: Arriving) -> FrameReplies {
         let (send, queue) = unbounded_channel();
-        let (service, (report, error)) = (self.clone(), oneshot::channel());
+        let service = self.clone();
+        let (report, error) = oneshot::channel();
         let replies = Arc::new(Replies { queue: send, account: frames.account.clone() });
         tokio::spawn(async move {
             let reading = service.read_frames(caller, pass, frames, &replies);
@@ -206,8 +207,11 @@ impl Service {
     fn submit_frame(&self, taken: Taken, pass: Result<&Pass, Failure>) {
         let Taken { frame, arrived, deadline, ticket, write, place, replies } = taken;
         let follows_write = write.as_ref().is_some_and(|write| write.follows_another);
-        let (head, count, access) = (self.head_of(&frame), frame.count, Access::of(frame.read));
-        let (service, group) = (self.clone(), frame.group_id);
+        let head = self.head_of(&frame);
+        let count = frame.count;
+        let access = Access::of(frame.read);
+        let service = self.clone();
+        let group = frame.group_id;
         let pass = pass.and_then(|pass| replies.account.check_call().map(|()| pass));
         let answer = move |answer: Result<FrameResult, Failure>, _: Option<Hold>| {
             drop(write);
@@ -256,8 +260,10 @@ mod tests {
 
     #[tokio::test]
     async fn results_are_counted_until_the_connection_has_taken_them() {
-        let (ledger, bytes) = (full_node(0), UNCOPIED_BYTES.start);
-        let ((send, queue), (_report, error)) = (unbounded_channel(), oneshot::channel());
+        let ledger = full_node(0);
+        let bytes = UNCOPIED_BYTES.start;
+        let (send, queue) = unbounded_channel();
+        let (_report, error) = oneshot::channel();
         let reply = FrameReply { results: vec![1; bytes].into(), ..FrameReply::default() };
         let place = Arc::new(Semaphore::new(1)).try_acquire_owned().unwrap();
         let replies = Replies { queue: send, account: connect(&ledger) };

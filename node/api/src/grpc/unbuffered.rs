@@ -134,7 +134,8 @@ fn encode<M: 'static>(
     append: Append<M>,
     failed: Failed,
 ) -> Encoded {
-    let (mut messages, mut end) = (Some(Box::pin(messages)), None);
+    let mut messages = Some(Box::pin(messages));
+    let mut end = None;
     let batches = stream::poll_fn(move |context| {
         if end.is_some() {
             return Poll::Ready(end.take());
@@ -209,7 +210,8 @@ mod tests {
         assert!(chunks[2].len() > 1 << 20, "a large reply is one part, which is counted at once");
         let mut body = Bytes::from(chunks.concat());
         for reply in sent {
-            let (flag, length) = (body.get_u8(), body.get_u32() as usize);
+            let flag = body.get_u8();
+            let length = body.get_u32() as usize;
             assert_eq!((flag, FrameReply::decode(body.split_to(length))), (0, Ok(reply)));
         }
         assert!(body.is_empty());

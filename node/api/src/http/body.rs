@@ -66,7 +66,9 @@ impl Incoming {
         }
         check_size(service, takes, self.announced)?;
         self.is_arriving = true;
-        let (mut bytes, mut claim, mut patience) = (Vec::new(), self.account.claim(0)?, Patience::new());
+        let mut bytes = Vec::new();
+        let mut claim = self.account.claim(0)?;
+        let mut patience = Patience::new();
         while let Some(chunk) = next_chunk(&mut self.chunks, &mut patience, bytes.len()).await? {
             check_size(service, takes, bytes.len() + chunk.len())?;
             drop(claim);
@@ -122,7 +124,8 @@ mod tests {
             Ok::<_, std::io::Error>(vec![0_u8; bytes_per_second])
         });
         let mut chunks = axum::body::Body::from_stream(sent).into_data_stream();
-        let (mut patience, mut arrived) = (Patience::new(), 0);
+        let mut patience = Patience::new();
+        let mut arrived = 0;
         while let Ok(chunk) = next_chunk(&mut chunks, &mut patience, arrived).await {
             let Some(chunk) = chunk else { return true };
             arrived += chunk.len();

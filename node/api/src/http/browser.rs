@@ -12,7 +12,8 @@ use std::net::IpAddr;
 
 pub fn check(head: &Parts, is_own: impl Fn(&str) -> bool) -> Result<(), ProblemDetails> {
     let header = |name: &str| head.headers.get(name).map(|value| value.to_str().unwrap_or_default());
-    let (origin, site) = (header("origin"), header("sec-fetch-site"));
+    let origin = header("origin");
+    let site = header("sec-fetch-site");
     if origin.is_none()
         && site.is_none()
         && !header("user-agent").is_some_and(|agent| agent.starts_with("Mozilla/"))

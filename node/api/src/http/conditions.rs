@@ -57,10 +57,11 @@ fn indexes(tags: &[Tag]) -> Vec<u64> {
 }
 
 fn never_matches(tags: &[Tag]) -> ProblemDetails {
-    ProblemDetails::from(Code::CasMismatch).because(match tags.contains(&Tag::Weak) {
-        true => "If-Match has a weak ETag, as a compressing proxy makes it, and so never matches; send update_index, or leave out W/",
-        false => "If-Match names no ETag of a node; send the ETag or the update_index of a read",
-    })
+    ProblemDetails::from(Code::CasMismatch).because(if tags.contains(&Tag::Weak) {
+"If-Match has a weak ETag, as a compressing proxy makes it, and so never matches; send update_index, or leave out W/"
+} else {
+"If-Match names no ETag of a node; send the ETag or the update_index of a read"
+})
 }
 
 impl Conditions {

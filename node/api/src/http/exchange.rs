@@ -65,8 +65,8 @@ impl Exchange {
         let group = group.unwrap_or("0");
         let group_id =
             group.parse().map_err(|_| ProblemDetails::invalid("a group is a number, like 1").at(group))?;
-        let (key, query) =
-            (query::decode(key), Query::parse(head.uri.query().unwrap_or_default(), route.parameters())?);
+        let key = query::decode(key);
+        let query = Query::parse(head.uri.query().unwrap_or_default(), route.parameters())?;
         let keyspace =
             keyspace.map(|name| Address::new(&query::decode(name), query.text(PARTITION))).transpose()?;
         if keyspace.is_none() {

@@ -33,7 +33,8 @@ const HEADERS: [(&str, &str); 10] = [
 fn document() -> Value {
     let settings = SchemaSettings::draft2020_12()
         .with(|settings| settings.definitions_path = "/components/schemas".into());
-    let (mut schemas, mut paths) = (settings.into_generator(), json!({}));
+    let mut schemas = settings.into_generator();
+    let mut paths = json!({});
     for route in ROUTES {
         paths[route.path][route.method.to_lowercase()] = operation(route, route.path, &mut schemas);
         if let Some(path) = route.path_in_keyspace() {

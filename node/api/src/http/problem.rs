@@ -50,7 +50,8 @@ impl ProblemDetails {
     /// A definite failure.
     pub fn new(status: StatusCode, code: &'static str, detail: impl Into<Box<str>>) -> ProblemDetails {
         let header = (status == StatusCode::UNAUTHORIZED).then(|| ("www-authenticate", "Bearer".into()));
-        let (title, outcome) = (status.canonical_reason().unwrap_or_default(), Effect::DidNotHappen);
+        let title = status.canonical_reason().unwrap_or_default();
+        let outcome = Effect::DidNotHappen;
         ProblemDetails {
             title,
             status: status.as_u16(),

@@ -177,7 +177,8 @@ impl Route {
     /// Reads a path of this route.
     pub fn matches<'p>(&self, path: &'p str) -> Option<Named<'p>> {
         let mut parts = path.splitn(self.path.split('/').count(), '/');
-        let (mut named, mut is_keyspace) = (Named::default(), false);
+        let mut named = Named::default();
+        let mut is_keyspace = false;
         for expected in self.path.split('/') {
             match (expected, parts.next()) {
                 ("groups", Some("keyspaces")) => is_keyspace = true,

@@ -209,11 +209,10 @@ pub fn lines(nodes: &[v1::Node]) -> String {
 fn escape(bytes: &[u8], text: &mut String) {
     for chunk in bytes.utf8_chunks() {
         for character in chunk.valid().chars() {
-            match character.is_control() || character == '\\' {
-                true => {
-                    text.extend(character.encode_utf8(&mut [0; 4]).as_bytes().escape_ascii().map(char::from))
-                }
-                false => text.push(character),
+            if character.is_control() || character == '\\' {
+                text.extend(character.encode_utf8(&mut [0; 4]).as_bytes().escape_ascii().map(char::from))
+            } else {
+                text.push(character)
             }
         }
         text.extend(chunk.invalid().escape_ascii().map(char::from));

@@ -111,7 +111,8 @@ impl Router<'_> {
             let positions = positions_in(shard, keys);
             if positions.is_empty() { None } else { Some(part(&positions)) }
         };
-        let (mut answers, mut positions) = (Vec::new(), Vec::new());
+        let mut answers = Vec::new();
+        let mut positions = Vec::new();
         for (shard, mut answer) in self.write_each::<C>(request).await? {
             let own = positions_in(&shard, keys);
             if answer.codes.len() > own.len() {
@@ -143,7 +144,8 @@ impl Router<'_> {
         request: &BatchGetRequest,
         is_page: bool,
     ) -> Result<BatchGetResponse, Failure> {
-        let (keys, key_bytes) = (&request.keys, check_keys(&request.keys)?);
+        let keys = &request.keys;
+        let key_bytes = check_keys(&request.keys)?;
         let only = self.only_shard("", keys.iter().map(|key| &key[..]));
         if let Ok(shard) = only {
             return self.ask::<C>(shard, request.clone()).await;
@@ -165,17 +167,21 @@ impl Router<'_> {
             }
         }
         let asked: Vec<_> = of_shards.iter().map(|(shard, at)| self.ask::<C>(*shard, part(at))).collect();
-        let (mut answers, mut bytes) = (stream::iter(asked).buffered(READS_AT_ONCE), 0);
+        let mut answers = stream::iter(asked).buffered(READS_AT_ONCE);
+        let mut bytes = 0;
         for (_, positions) in &of_shards {
             let answer = answers.next().await.ok_or_else(not_a_result)??;
             hold.grow(answer.encoded_len());
             bytes += answer.encoded_len();
             lags.push(answer.lag_ms);
             positions.iter().zip(answer.items).for_each(|(at, item)| items[*at] = Some(item));
-            match bytes > ANSWER_BYTES_MAX + key_bytes {
-                true if is_page => break,
-                true => return Err(too_large()),
-                false => {}
+            if bytes > ANSWER_BYTES_MAX + key_bytes {
+                if is_page {
+                    break;
+                } else {
+                    return Err(too_large());
+                }
+            } else {
             }
         }
         let items = first_items(items, if is_page { GET_PAGE_BYTES_MAX } else { usize::MAX });
@@ -230,12 +236,14 @@ fn join_writes(
             ..Default::default()
         });
     }
-    let (mut codes, mut indexes) = (vec![Code::AbovePartition.into(); count], vec![0; count]);
+    let mut codes = vec![Code::AbovePartition.into(); count];
+    let mut indexes = vec![0; count];
     for (answer, positions) in answers.into_iter().zip(positions) {
         // A part that was refused as a whole has no codes of its own.
         let results = answer.codes.into_iter().chain(std::iter::repeat(answer.code));
         for (at, code) in positions.into_iter().zip(results) {
-            (codes[at], indexes[at]) = (code, answer.index);
+            codes[at] = code;
+            indexes[at] = answer.index;
         }
     }
     Ok(BatchWriteResponse { codes, indexes, ..Default::default() })

@@ -35,7 +35,8 @@ impl Router<'_> {
         let _hold = self.hold(LIST_BYTES_MAX)?;
         let asked =
             Vec::from_iter((0..self.keyspace.shards).map(|shard| self.ask::<C>(shard, request.clone())));
-        let (mut answers, mut page) = (stream::iter(asked).buffer_unordered(SHARDS_AT_ONCE), Page::default());
+        let mut answers = stream::iter(asked).buffer_unordered(SHARDS_AT_ONCE);
+        let mut page = Page::default();
         while let Some(answer) = answers.next().await.transpose()? {
             page = page.merge(page_of(answer), limit);
         }
@@ -45,7 +46,8 @@ impl Router<'_> {
     /// Refuses a moment that is an index, because the indexes of different shards cannot be compared.
     fn check_time(&self, key: &[u8], moment: Option<Moment>) -> Result<(), Failure> {
         let Some(Moment { at: Some(At::Index(_)) }) = moment else { return Ok(()) };
-        let (key, name) = (shown(key), &self.keyspace.name);
+        let key = shown(key);
+        let name = &self.keyspace.name;
         let message =
             format!("{key} spans partitions of {name}, which have no common index; give a time instead");
         Err(Failure::invalid(message).in_field("moment"))

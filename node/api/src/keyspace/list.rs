@@ -64,7 +64,8 @@ impl Router<'_> {
     ) -> Result<Page, Failure> {
         // Reserve memory as pages arrive, so that listings that wait for a stopped shard hold only what they have
         // received.
-        let (mut holds, mut unreserved) = (Vec::new(), LIST_BYTES_MAX);
+        let mut holds = Vec::new();
+        let mut unreserved = LIST_BYTES_MAX;
         loop {
             let ask = |(shard, after, room)| {
                 self.ask::<C>(shard, question(after, room)).map_ok(move |page| (shard, page))
@@ -137,7 +138,9 @@ impl Router<'_> {
         };
         nodes.iter_mut().filter(is_above).for_each(|node| *node = implicit(&node.key));
         all.directory = (all.code() == Code::Success).then(|| implicit(&request.key));
-        (all.matched, all.next, all.bytes) = (nodes.len() as u32, next, request.bytes_before);
+        all.matched = nodes.len() as u32;
+        all.next = next;
+        all.bytes = request.bytes_before;
         // The shards have also examined nodes beyond the end. Only without a filter is their number known.
         if request.search.is_empty() && !request.temporary {
             all.scanned = all.matched.into();
@@ -169,7 +172,8 @@ impl Router<'_> {
         let Some(path) = read_after(&token, continuation) else { return Ok(invalid_key()) };
         let after =
             if key.is_empty() || path.is_empty() { path } else { [&key[..], &path].join(&b'.').into() };
-        let (key, limit) = (key.clone(), nodes_max(limit));
+        let key = key.clone();
+        let limit = nodes_max(limit);
         let scan = ScanRequest { consistency, key, after, recursive, limit, keys_only, ..Default::default() };
         let ScanResponse { code, lag_ms, mut nodes, next, cursor, .. } = self.scan(&scan).await?;
         // A scan keeps the values of lock entries.

@@ -81,7 +81,8 @@ impl Service {
         let rate_limits = limits.filter(|limits| !limits.is_unlimited()).collect();
         let replica_counts = seen.iter().filter_map(|it| catalog.replica_count(it.number)).collect();
         let keyspaces = seen.into_iter().map(shown).collect();
-        let (hidden, last_number) = (hidden.len() as u32, catalog.last_number);
+        let hidden = hidden.len() as u32;
+        let last_number = catalog.last_number;
         v1::ListKeyspacesResponse { keyspaces, hidden, last_number, rate_limits, replica_counts }
     }
 }

@@ -63,7 +63,8 @@ impl Merge {
 
     /// The shards to ask next, after which keys, and for how much. Empty once the page is complete.
     pub fn questions(&mut self) -> Vec<(u32, Bytes, Room)> {
-        let (fitting, order) = (self.sort(), self.order);
+        let fitting = self.sort();
+        let order = self.order;
         let last = self.is_full(fitting).then(|| &self.nodes[fitting - 1].key);
         let stops = self.rests.iter().filter(|rest| !rest.may_continue).map(|rest| &rest.after);
         let end = stops.chain(last).min_by(|a, b| order(a, b)).cloned();
@@ -79,8 +80,8 @@ impl Merge {
     /// How much to request from each shard: its share plus a margin, because hashing makes the count vary by about its
     /// square root.
     fn share(&self, shards: usize) -> Room {
-        let (nodes, bytes) =
-            (self.room.nodes.div_ceil(shards.max(1) as u32), self.room.bytes / shards.max(1));
+        let nodes = self.room.nodes.div_ceil(shards.max(1) as u32);
+        let bytes = self.room.bytes / shards.max(1);
         Room {
             nodes: nodes.saturating_add(3 * nodes.isqrt()).min(self.room.nodes),
             bytes: (bytes + bytes / 5).min(self.room.bytes),
@@ -123,7 +124,8 @@ impl Merge {
 
     /// Returns the page. Call it once [`Merge::questions`] is empty.
     pub fn finish(mut self) -> Page {
-        let (fitting, order) = (self.sort(), self.order);
+        let fitting = self.sort();
+        let order = self.order;
         let is_full = self.is_full(fitting);
         let has_more = fitting < self.nodes.len() || !self.rests.is_empty();
         let mut nodes = self.nodes;
@@ -166,7 +168,8 @@ mod tests {
             ..Node::default()
         };
         let step = |shard: u32, after: Bytes, room: Room| {
-            let (mut page, mut used) = (Page::default(), 0);
+            let mut page = Page::default();
+            let mut used = 0;
             let own = keys.iter().filter(|(key, (shards, _))| {
                 shards >> shard & 1 == 1 && by_segment(key.as_bytes(), &after).is_gt()
             });
@@ -182,7 +185,8 @@ mod tests {
             }
             Page { nodes: page.nodes, ..Page::default() }
         };
-        let (mut listed, mut after) = (Vec::new(), Some(Bytes::new()));
+        let mut listed = Vec::new();
+        let mut after = Some(Bytes::new());
         while let Some(key) = after {
             let mut merge = Merge::new(by_segment, Room { nodes, bytes }, 8, &key);
             while let questions = merge.questions()

@@ -122,7 +122,8 @@ impl Router<'_> {
         what: &str,
         keys: impl IntoIterator<Item = &'k [u8]>,
     ) -> Result<u32, Failure> {
-        let (keyspace, mut first) = (&*self.keyspace, None);
+        let keyspace = &*self.keyspace;
+        let mut first = None;
         for key in keys.into_iter().filter(|key| check_key_or_root(key).is_ok()) {
             let above = || Failure::new(Reason::AbovePartition, partition::explain_above(keyspace, key));
             let partition = partition::of(key, keyspace.partition_depth).ok_or_else(above)?;
@@ -212,7 +213,8 @@ impl Router<'_> {
             }
         }
         let failures = || results.iter().filter_map(|result| result.as_ref().err());
-        let (failed, all) = (failures().count(), results.len());
+        let failed = failures().count();
+        let all = results.len();
         match failures().max_by_key(|failure| failure.outcome_unknown).cloned() {
             None => results.into_iter().collect(),
             Some(failure) if failed == all => Err(failure),

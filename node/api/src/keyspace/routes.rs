@@ -159,7 +159,8 @@ impl Router<'_> {
         if let Some(key) = &self.address.partition
             && let Some(partition @ [_, ..]) = partition::of(key, self.keyspace.partition_depth)
         {
-            let (session, partition) = (request.session.clone(), key.slice_ref(partition));
+            let session = request.session.clone();
+            let partition = key.slice_ref(partition);
             let narrow = DropPartitionRequest { group_id: 0, session, partition };
             match self.write_owned::<calls::DropPartition>(&narrow).await {
                 // A leader of 0.24.0 or earlier can only cover its whole shard.

@@ -92,9 +92,10 @@ impl ShardWatch {
         };
         // A shard without a cursor must not be missing, because it could not catch up later.
         let may_be_missing = watch.caller.allows_missing && watch.request.cursor.is_some();
-        let first = match may_be_missing {
-            true => timeout(OPENING_TIME_MAX, watch.connect()).await.ok(),
-            false => Some(watch.connect().await),
+        let first = if may_be_missing {
+            timeout(OPENING_TIME_MAX, watch.connect()).await.ok()
+        } else {
+            Some(watch.connect().await)
         };
         // The deadline was for the first response.
         watch.caller.deadline = None;
@@ -114,7 +115,8 @@ impl ShardWatch {
     }
 
     fn begin_with(&mut self, first: WatchEventsResponse) -> Option<WatchEnd> {
-        let (next, end) = (first.cursor.unwrap_or_default(), first.end);
+        let next = first.cursor.unwrap_or_default();
+        let end = first.end;
         let before_events =
             first.events.first().map(|event| WatchCursor { index: event.index, skip: 0, ..next });
         self.request.cursor.get_or_insert(before_events.unwrap_or(next));
@@ -160,14 +162,16 @@ impl ShardWatch {
             };
             let bytes = waiting.iter().flatten().map(Message::encoded_len).sum::<usize>();
             let mut turn = pin!(sender.reserve());
-            let in_time = match bytes > self.waiting_bytes_max {
-                true => timeout(SLOW_AFTER, &mut turn).await.ok(),
-                false => Some(turn.as_mut().await),
+            let in_time = if bytes > self.waiting_bytes_max {
+                timeout(SLOW_AFTER, &mut turn).await.ok()
+            } else {
+                Some(turn.as_mut().await)
             };
             let turn = match in_time {
                 Some(turn) => turn.ok()?,
                 None => {
-                    (waiting, self.responses) = (None, None);
+                    waiting = None;
+                    self.responses = None;
                     turn.await.ok()?
                 }
             };

@@ -112,7 +112,8 @@ impl Router<'_> {
         if cursor.positions.iter().any(|at| at.shard >= map.shards || at.level > map.level(at.shard)) {
             map = self.service.resolve(&map.name, true, self.service.deadline_of(self.caller)).await?;
         }
-        let (mut open, mut found) = (vec![map.shard(0).ancestor(0)], Vec::new());
+        let mut open = vec![map.shard(0).ancestor(0)];
+        let mut found = Vec::new();
         while let Some(shard) = open.pop() {
             match cursor.positions.iter().find(|at| (at.shard, at.level) == (shard.number, shard.level)) {
                 _ if part_for(&shard, request).is_none() => {}
@@ -143,8 +144,8 @@ impl Router<'_> {
             },
         };
         let watched = shards.iter().filter(|(shard, _)| part_for(shard, request).is_some()).count();
-        let (group, cost) =
-            (GroupId(self.keyspace.group_id(0)), Cost::of_watch(watched, request.encoded_len()));
+        let group = GroupId(self.keyspace.group_id(0));
+        let cost = Cost::of_watch(watched, request.encoded_len());
         self.service.limit_watch(self.caller, group, cost, from.is_some()).await?;
         self.caller.is_admitted = true;
         let mut opening = Vec::new();
@@ -174,8 +175,11 @@ impl Merged {
         let cursor = Cursor { positions: watches.iter().map(ShardWatch::position).collect() };
         let (sender, arrivals) = mpsc::channel(1);
         let tasks = watches.into_iter().map(|watch| watch.deliver(sender.clone())).collect();
-        let (service, caller, missing) = (router.service.clone(), router.caller, BTreeMap::new());
-        let (unheard, sent) = (Some(BTreeSet::new()), clock::now());
+        let service = router.service.clone();
+        let caller = router.caller;
+        let missing = BTreeMap::new();
+        let unheard = Some(BTreeSet::new());
+        let sent = clock::now();
         let keyspace = v1::Keyspace::clone(&router.keyspace);
         let mut merged =
             Merged { service, caller, cursor, missing, unheard, keyspace, arrivals, sender, sent, tasks };

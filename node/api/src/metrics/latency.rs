@@ -42,7 +42,8 @@ impl LatencySum {
 
     /// The percentile, or `None` if there were no operations.
     pub fn percentile_ms(&self, percent: u64) -> Option<f64> {
-        let (rank, mut seen) = ((self.0.iter().sum::<u64>() * percent).div_ceil(100).max(1), 0);
+        let rank = (self.0.iter().sum::<u64>() * percent).div_ceil(100).max(1);
+        let mut seen = 0;
         let bucket = self.0.iter().position(|count| {
             seen += count;
             seen >= rank

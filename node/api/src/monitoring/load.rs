@@ -130,7 +130,8 @@ impl Service {
     /// Takes a sample at the end of every interval of the wall clock, so that all nodes do it at about the same time.
     pub(crate) async fn keep_history(&self, task: Task) -> Infallible {
         loop {
-            let (start, now_ms) = (clock::now(), clock::wall_ms());
+            let start = clock::now();
+            let now_ms = clock::wall_ms();
             tokio::time::sleep(Duration::from_millis(nearest_end(now_ms) + INTERVAL_MS - now_ms)).await;
             let end = clock::now();
             let sample = Sample {
@@ -179,7 +180,8 @@ fn nearest_end(time_ms: u64) -> u64 {
 
 /// Adds up the histories of several nodes. Each comes with the time at which it arrived.
 fn merge(histories: Vec<(Samples, u64)>) -> Vec<Interval> {
-    let (mut intervals, mut complete_ms) = (BTreeMap::<u64, Vec<Sample>>::new(), u64::MAX);
+    let mut intervals = BTreeMap::<u64, Vec<Sample>>::new();
+    let mut complete_ms = u64::MAX;
     for (Samples { samples }, arrived_ms) in histories {
         let end = |sample: &Sample| nearest_end(arrived_ms.saturating_sub(sample.age_ms));
         // Skip an interval that some nodes have not finished yet: it would look like a drop in load.

@@ -199,7 +199,8 @@ impl Service {
     }
 
     async fn cluster_status(&self) -> Status {
-        let (nodes, time_ms) = (self.0.peers.nodes(), clock::wall_ms());
+        let nodes = self.0.peers.nodes();
+        let time_ms = clock::wall_ms();
         let (reports, temporary) = self.collect_reports(&nodes).await;
         let mut reports = reports.at(UNIX_EPOCH + Duration::from_millis(time_ms));
         let catalog = self.0.store.catalog();
@@ -241,7 +242,9 @@ impl Service {
                 if is_own { Ok(self.report()) } else { self.0.peers.ask_node::<Report>(node, METHOD).await },
             )
         };
-        let (mut by_node, mut replicas, mut temporary) = (BTreeMap::new(), Vec::new(), Temporary::new());
+        let mut by_node = BTreeMap::new();
+        let mut replicas = Vec::new();
+        let mut temporary = Temporary::new();
         for (node, answer) in
             futures::future::join_all(nodes.iter().map(|node| ask(NodeId(node.node_id)))).await
         {

@@ -23,7 +23,8 @@ impl Service {
     }
 
     pub(super) fn own_health(&self) -> v1::NodeHealth {
-        let (store, access) = (&self.0.store, &self.0.access);
+        let store = &self.0.store;
+        let access = &self.0.access;
         // If the smallest request is refused, all requests are.
         let room = self
             .check_disk_queue()

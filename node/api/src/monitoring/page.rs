@@ -163,7 +163,8 @@ impl Page {
 
     fn groups_summary(&self) -> String {
         let count = |filter: fn(&&GroupRow) -> bool| self.replicas().filter(filter).count();
-        let (leaders, not_ready) = (count(|group| group.role == "leader"), count(|group| !group.is_ready));
+        let leaders = count(|group| group.role == "leader");
+        let not_ready = count(|group| !group.is_ready);
         let mut text = format!("{} on this node, {leaders} led by it", self.replicas().count());
         if not_ready > 0 {
             text = format!("{text}, {}", badge("bad", &format!("{not_ready} not ready")));
@@ -235,7 +236,8 @@ impl NodeRow {
             _ => "bad",
         };
         let contact = self.last_contact_ms.map_or_else(String::new, |ms| format!("{} ago", duration(ms)));
-        let (client, peer) = (escape(&self.client_address), escape(&self.peer_address));
+        let client = escape(&self.client_address);
+        let peer = escape(&self.peer_address);
         row(&[format!("n{}", self.node_id), badge(class, self.state), client, peer, contact])
     }
 }
@@ -274,9 +276,10 @@ impl GroupRow {
 
     fn members(&self) -> String {
         let list = |ids: &[u64]| ids.iter().map(|id| format!("n{id}")).collect::<Vec<_>>().join(" ");
-        match self.learners.is_empty() {
-            true => list(&self.voters),
-            false => format!("{} <i>+ learners: {}</i>", list(&self.voters), list(&self.learners)),
+        if self.learners.is_empty() {
+            list(&self.voters)
+        } else {
+            format!("{} <i>+ learners: {}</i>", list(&self.voters), list(&self.learners))
         }
     }
 

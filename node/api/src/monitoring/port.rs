@@ -83,7 +83,8 @@ impl MonitoringPort {
     }
 
     fn view(&self) -> Page {
-        let (store, access) = (&self.service.0.store, &self.service.0.access);
+        let store = &self.service.0.store;
+        let access = &self.service.0.access;
         let nodes = store.list_nodes().nodes;
         let mut notices = self.notices.clone();
         notices.extend(access.entrance.tls.problem().into_iter().chain(access.problem()));
@@ -114,7 +115,8 @@ async fn metrics(State(port): Shared) -> impl IntoResponse {
     let service = &port.service.0;
     service.metrics.inflight_bytes.set(service.budget.used() as i64);
     service.metrics.connection_bytes.set(service.ledger.held() as i64);
-    let (identity, groups) = (service.store.identity(), statuses(&service.store));
+    let identity = service.store.identity();
+    let groups = statuses(&service.store);
     let catalog = service.store.catalog();
     let text = port.groups.scrape(&identity, &groups, &catalog, || {
         port.groups.set_activities(&catalog, &port.service.activities());

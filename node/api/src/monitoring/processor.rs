@@ -26,9 +26,10 @@ impl ProcessorWatch {
         let (before, load) = &mut *self.0.lock();
         let processor_percent = (100.0 * used.saturating_sub(*before).div_duration_f64(allowed)) as u32;
         let busy_ms = load.as_ref().map_or(0, |load| load.busy_ms);
-        let busy_ms = match processor_percent >= BUSY_PERCENT {
-            true => BUSY_MS_MAX.min(busy_ms + length_ms),
-            false => busy_ms.saturating_sub(LULL_WEIGHT * length_ms),
+        let busy_ms = if processor_percent >= BUSY_PERCENT {
+            BUSY_MS_MAX.min(busy_ms + length_ms)
+        } else {
+            busy_ms.saturating_sub(LULL_WEIGHT * length_ms)
         };
         let rate = |(id, count): (&u32, &u64)| GroupLoad {
             group_id: *id,

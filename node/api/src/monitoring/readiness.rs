@@ -73,7 +73,8 @@ impl Service {
     /// Whether the node needs others but can call none. Its replicas may still receive entries, and so be ready, but it
     /// cannot forward a call.
     fn is_cut_off(&self) -> bool {
-        let (links, groups) = (self.0.transport.links(), self.0.store.groups());
+        let links = self.0.transport.links();
+        let groups = self.0.store.groups();
         !links.is_empty()
             && links.iter().all(|link| !link.connected && link.unanswered_ms > WAIT_MS_MAX)
             && (groups.is_empty() || !groups.iter().all(Group::is_leader))
@@ -81,7 +82,8 @@ impl Service {
 
     /// The certificate or rules that the node lacks, and why.
     fn awaited_file(&self) -> Option<String> {
-        let (access, tls) = (&self.0.access, &self.0.access.entrance.tls);
+        let access = &self.0.access;
+        let tls = &self.0.access.entrance.tls;
         if !tls.is_ready() {
             return Some(format!("a certificate: {}", tls.problem().unwrap_or_default()));
         }

@@ -94,7 +94,8 @@ impl<S: AsyncWrite + Unpin> AsyncWrite for Corked<S> {
         context: &mut Context<'_>,
         slices: &[IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
-        let (inner, bytes) = (&mut *self.0.lock(), slices.iter().map(|slice| slice.len()).sum());
+        let inner = &mut *self.0.lock();
+        let bytes = slices.iter().map(|slice| slice.len()).sum();
         let written = if inner.collected.len() + bytes > COLLECTED_BYTES_MAX {
             inner.poll_write_behind(context, slices)
         } else {
@@ -131,7 +132,8 @@ mod tests {
     #[tokio::test]
     async fn small_writes_wait_for_the_end_of_the_turn() {
         let (near, mut far) = duplex(100);
-        let (mut corked, mut read) = (Corked::new(near, Intake::new(1)), [0; 100]);
+        let mut corked = Corked::new(near, Intake::new(1));
+        let mut read = [0; 100];
         for part in ["one", "two"] {
             corked.write_all(part.as_bytes()).await.unwrap();
             corked.flush().await.unwrap();

@@ -50,7 +50,8 @@ type Answer = BoxFuture<'static, Result<Response<Body>, Status>>;
 impl Gate {
     /// Begins a call. Also returns whether it is light; see [`calls::is_light`].
     pub fn answer(&self, request: Request<Incoming>) -> (bool, impl Future<Output = Response<Body>> + use<>) {
-        let (request, service) = (request.map(Body::new), self.service.clone());
+        let request = request.map(Body::new);
+        let service = self.service.clone();
         if !is_grpc(&request) {
             return (
                 false,
@@ -139,9 +140,11 @@ impl Gate {
         pass: Option<Pass>,
         request: Request<Body>,
     ) -> Result<Answer, Status> {
-        let (service, (mut head, mut body)) = (self.service.clone(), request.into_parts());
+        let service = self.service.clone();
+        let (mut head, mut body) = request.into_parts();
         if let Some(pass) = pass {
-            let (requests, path) = (Arriving::new(self.account.clone(), body), head.uri.path());
+            let requests = Arriving::new(self.account.clone(), body);
+            let path = head.uri.path();
             if path.starts_with("/dtkv.v1.Kv/") {
                 if self.is_late {
                     service.check_late().map_err(|failure| service.status(caller, failure))?;

@@ -63,7 +63,8 @@ impl<F: Future<Output = ()> + Send + 'static> hyper::rt::Executor<F> for Calls {
 pub(super) async fn serve(gate: Gate, connection: Connection, closing: impl Future) {
     let options = &gate.service.0.options;
     let wire = Wire::of_node(connection, KEEP_ALIVE);
-    let (calls, stream) = (Calls::default(), cork(wire, options.streams_per_connection_max));
+    let calls = Calls::default();
+    let stream = cork(wire, options.streams_per_connection_max);
     let answer = service_fn(|request: hyper::Request<Incoming>| {
         let (is_light, response) = gate.answer(request);
         calls.0.lock().is_light = is_light;
@@ -71,7 +72,8 @@ pub(super) async fn serve(gate: Gate, connection: Connection, closing: impl Futu
     });
     let served = builder(calls.clone(), options.inflight_bytes_max, options.streams_per_connection_max)
         .serve_connection(TokioIo::new(stream.clone()), answer);
-    let (mut served, mut closing) = (pin!(served), pin!(closing.fuse()));
+    let mut served = pin!(served);
+    let mut closing = pin!(closing.fuse());
     let mut running = FuturesUnordered::new();
     // An error means that the client has gone, or has sent something other than HTTP/2.
     poll_fn(|context| {

@@ -102,10 +102,12 @@ impl Intake {
         let mut rest = bytes;
         while !rest.is_empty() && self.debt < self.debt_max {
             let skipped = self.skipped.min(rest.len());
-            (self.skipped, rest) = (self.skipped - skipped, &rest[skipped..]);
+            self.skipped = self.skipped - skipped;
+            rest = &rest[skipped..];
             let (part, after) = rest.split_at(rest.len().min(HEAD_BYTES - self.head_bytes));
             self.head[self.head_bytes..][..part.len()].copy_from_slice(part);
-            (self.head_bytes, rest) = (self.head_bytes + part.len(), after);
+            self.head_bytes = self.head_bytes + part.len();
+            rest = after;
             if self.head_bytes == HEAD_BYTES {
                 self.begin_frame();
             }
@@ -115,7 +117,8 @@ impl Intake {
 
     fn begin_frame(&mut self) {
         let [high, middle, low, _kind, _flags, stream @ ..] = self.head;
-        (self.head_bytes, self.skipped) = (0, u32::from_be_bytes([0, high, middle, low]) as usize);
+        self.head_bytes = 0;
+        self.skipped = u32::from_be_bytes([0, high, middle, low]) as usize;
         if std::mem::replace(&mut self.stream, stream) != stream {
             self.debt += SENT_BYTES_PER_FRAME;
         }

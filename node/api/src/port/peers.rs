@@ -77,7 +77,8 @@ impl Service {
     }
 
     async fn answer_call(&self, group: GroupId, call: pb::ForwardedCall) -> Result<Body, Failure> {
-        let (request, timeout) = (call.request, Duration::from_micros(call.timeout_us).min(TIMEOUT_MAX));
+        let request = call.request;
+        let timeout = Duration::from_micros(call.timeout_us).min(TIMEOUT_MAX);
         let principal = Principal { identity: call.identity, person: call.person };
         let pass = || {
             let pass = self.0.access.vouched_for("", &principal);

@@ -68,7 +68,8 @@ impl Quotas {
         group: &Group,
         ops: &[u8],
     ) -> Result<(), Failure> {
-        let (name, limit) = (&keyspace.name, limit(keyspace));
+        let name = &keyspace.name;
+        let limit = limit(keyspace);
         let Some(scope) = scope::first(ops) else { return Ok(()) };
         if used < limit {
             return Ok(());
@@ -99,7 +100,8 @@ impl Quotas {
     }
 
     fn ration_session(&self, keyspace: &Keyspace, group: &Group, ops: &[u8]) -> Result<(), Failure> {
-        let (name, limit) = (&keyspace.name, limit(keyspace));
+        let name = &keyspace.name;
+        let limit = limit(keyspace);
         let kind = usize::from(admission::grows(ops));
         if self.by_name.lock().entry(name.clone()).or_default().new_sessions[kind].take(limit, clock::now()) {
             return Ok(());
@@ -130,7 +132,8 @@ mod tests {
 
     #[test]
     fn rationed_sessions_never_stop_and_fill_about_one_limit_in_their_life() {
-        let (mut ration, began) = (Ration::default(), clock::now());
+        let mut ration = Ration::default();
+        let began = clock::now();
         let in_second = |second| {
             let now = began + Duration::from_secs(second);
             (0..2_000).take_while(|_| ration.take(LIMIT_BYTES_MIN, now)).count()

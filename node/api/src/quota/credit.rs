@@ -152,7 +152,8 @@ mod tests {
 
     #[test]
     fn a_step_keeps_its_keys_until_it_is_applied() {
-        let (all, step) = (Reservations::default(), reserved("a", Use::Credit));
+        let all = Reservations::default();
+        let step = reserved("a", Use::Credit);
         all.add(&step, 7).unwrap();
         step.last_index.set(9).unwrap();
         for used_for in [Use::Overwrite, Use::Credit] {

@@ -49,7 +49,8 @@ mod tests {
     #[test]
     fn it_has_the_same_size_however_far_the_quota_was_passed() {
         for start in [QUOTA, 20 * QUOTA] {
-            let (mut reserve, mut used) = (Reserve::new(QUOTA), start);
+            let mut reserve = Reserve::new(QUOTA);
+            let mut used = start;
             for (has_lock, margins) in [(false, 2), (true, 3)] {
                 while reserve.admit(used, WRITE, has_lock) {
                     used += WRITE;

@@ -104,7 +104,9 @@ mod tests {
 
     /// Offers calls, each after a pause. Returns when each admitted one begins and its amount, and the time that has passed.
     fn admitted(calls: impl IntoIterator<Item = (f64, f64)>) -> (Vec<(f64, f64)>, f64) {
-        let (mut bucket, mut now, mut begun) = (Bucket::new(RATE as u64), 0.0, Vec::new());
+        let mut bucket = Bucket::new(RATE as u64);
+        let mut now = 0.0;
+        let mut begun = Vec::new();
         for (pause, amount) in calls {
             now += pause;
             bucket.refill(pause);
@@ -179,7 +181,8 @@ mod tests {
 
     #[test]
     fn a_flood_of_large_answers_gets_the_rate() {
-        let (mut bucket, mut bytes) = (Bucket::new(RATE as u64), 0.0);
+        let mut bucket = Bucket::new(RATE as u64);
+        let mut bytes = 0.0;
         for _ in 0..10_000 {
             bucket.refill(0.1);
             if bucket.delay(1.0, false) <= 0.0 {

@@ -58,9 +58,10 @@ impl Cost {
 
     /// The first call of a connection pays one more operation for accepting it, as debt with its answer.
     pub fn with_connection(self, is_first: bool) -> Cost {
-        match is_first {
-            true => Cost { is_first_call: true, cpu_us: self.cpu_us + CONNECTION_US, ..self },
-            false => self,
+        if is_first {
+            Cost { is_first_call: true, cpu_us: self.cpu_us + CONNECTION_US, ..self }
+        } else {
+            self
         }
     }
 

@@ -209,10 +209,12 @@ mod tests {
 
     #[test]
     fn concurrent_reads_pay_for_their_answers_in_advance() {
-        let (began, read) = (clock::now(), Cost::of_request(Access::Read, 1, 0));
+        let began = clock::now();
+        let read = Cost::of_request(Access::Read, 1, 0);
         let mut usage = Usage::new(RateLimits { bytes_per_second: 1_000, ..Default::default() }, began);
         (0..100).for_each(|_| usage.charge_answer(read, 0, 500, began));
-        let (now, prepaid) = (began + 60 * SECOND, usage.prepayment(read));
+        let now = began + 60 * SECOND;
+        let prepaid = usage.prepayment(read);
         let admitted = (0..100).filter(|_| usage.reserve(read, 2 * SECOND, now).is_ok()).count();
         assert_eq!(admitted, 6);
         (0..admitted).for_each(|_| usage.charge_answer(read, prepaid, 0, now));
@@ -222,7 +224,8 @@ mod tests {
     #[test]
     fn one_large_answer_does_not_raise_the_prepayment_but_a_mixed_flood_does() {
         let prepayment_after = |answers: &[usize]| {
-            let (now, read) = (clock::now(), Cost::of_request(Access::Read, 1, 0));
+            let now = clock::now();
+            let read = Cost::of_request(Access::Read, 1, 0);
             let mut usage = Usage::new(RateLimits { bytes_per_second: 1_000_000, ..Default::default() }, now);
             answers.iter().for_each(|bytes| usage.charge_answer(read, 0, *bytes, now));
             usage.prepayment(read)
@@ -236,7 +239,8 @@ mod tests {
     #[test]
     fn a_cancelled_call_delays_no_other_and_leaves_the_rates() {
         for operations in [10, 20] {
-            let (now, cost) = (clock::now(), write(operations, 0));
+            let now = clock::now();
+            let cost = write(operations, 0);
             let mut usage = Usage::new(RateLimits { operations_per_second: 10, ..Default::default() }, now);
             assert_eq!(usage.reserve(cost, Duration::ZERO, now), Ok(Duration::ZERO));
             let delay = usage.reserve(cost, 2 * SECOND, now).expect("a reservation");

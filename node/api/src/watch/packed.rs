@@ -123,7 +123,9 @@ impl Service {
         let gone = CancellationToken::new();
         let (report, error) = oneshot::channel();
         let pass = Arc::new(Mutex::new(pass));
-        let (service, read_as, read_into) = (self.clone(), pass.clone(), outbox.clone());
+        let service = self.clone();
+        let read_as = pass.clone();
+        let read_into = outbox.clone();
         tokio::spawn(gone.clone().run_until_cancelled_owned(async move {
             let reading = async {
                 tokio::select! {

@@ -94,12 +94,13 @@ impl Service {
         request.prepare()?;
         let mut permit = Permit::new(pass, &request)?;
         if !caller.is_admitted {
-            let (cost, is_resumed) =
-                (Cost::of_watch(1, request.encoded_len()), request.resumes_at().is_some());
+            let cost = Cost::of_watch(1, request.encoded_len());
+            let is_resumed = request.resumes_at().is_some();
             self.limit_watch(caller, request.group(), cost, is_resumed).await?;
         }
         let _hold = self.0.watch_budgets.take_stream(request.group(), request.encoded_len())?;
-        let (service, principal) = (self.clone(), Principal::default());
+        let service = self.clone();
+        let principal = Principal::default();
         let mut watcher = Watcher {
             service,
             caller,
@@ -222,7 +223,8 @@ impl<W: Plain> Watcher<W> {
 
     /// Moves the watch to the half that has its partition. Its position is valid in both.
     fn follow_split(&mut self) -> Option<()> {
-        let (home, key) = (self.home.as_deref_mut()?, self.request.keys().pop()?);
+        let home = self.home.as_deref_mut()?;
+        let key = self.request.keys().pop()?;
         let half = home.halves().into_iter().find(|half| half.is_valid() && !half.excludes(&key))?;
         self.request.set_group(self.request.group().0 - home.number + half.number);
         self.caller.stamp = half.stamp();
@@ -231,8 +233,9 @@ impl<W: Plain> Watcher<W> {
     }
 
     async fn connect_to_group(&mut self, deadline: Instant) -> Result<W::Response, Failure> {
-        let (service, group, bytes) =
-            (self.service.clone(), self.request.group(), self.request.encoded_len());
+        let service = self.service.clone();
+        let group = self.request.group();
+        let bytes = self.request.encoded_len();
         let mut route = Route::new(&service.0.peers, self.caller, group, Needs::AnyReplica, deadline, bytes);
         let mut target = route.first().await?;
         loop {
@@ -245,7 +248,8 @@ impl<W: Plain> Watcher<W> {
 
     /// Looks for a replica whose history reaches further back. After a restart, a node has almost none.
     async fn find_history(&mut self) -> Option<W::Response> {
-        let (service, deadline) = (self.service.clone(), self.deadline());
+        let service = self.service.clone();
+        let deadline = self.deadline();
         let mut nodes = service.0.peers.survey(self.request.group());
         while let Some((node, replica)) = nodes.next().await {
             if replica.is_ok()
@@ -301,7 +305,8 @@ impl<W: Plain> Watcher<W> {
 }
 
 fn check_keys<'a>(keys: impl ExactSizeIterator<Item = &'a Bytes> + Clone) -> Result<(), Failure> {
-    let (count, bytes) = (keys.len(), keys.clone().map(Bytes::len).sum::<usize>());
+    let count = keys.len();
+    let bytes = keys.clone().map(Bytes::len).sum::<usize>();
     if !(1..=WATCH_KEYS_MAX).contains(&count) || bytes > WATCH_KEYS_BYTES_MAX {
         let message = format!(
             "a watch takes 1 to {WATCH_KEYS_MAX} keys of {WATCH_KEYS_BYTES_MAX} bytes together, this one has {count} of \

@@ -83,7 +83,8 @@ impl Turns {
     }
 
     pub fn waiter(self: &Arc<Self>, group: GroupId) -> Arc<Waiter> {
-        let (turns, flow) = (Arc::downgrade(self), FlowId::of(group.0));
+        let turns = Arc::downgrade(self);
+        let flow = FlowId::of(group.0);
         Arc::new(Waiter { turns, flow, task: AtomicWaker::new(), is_queued: AtomicBool::new(false) })
     }
 
@@ -119,7 +120,8 @@ impl Turns {
 
     /// Dequeues the waiters of the next round. Also returns whether the queues are now empty.
     fn next_pass(&self) -> (Vec<Arc<Waiter>>, bool) {
-        let (mut state, mut chosen) = (self.state.lock(), Vec::new());
+        let mut state = self.state.lock();
+        let mut chosen = Vec::new();
         for waiters in state.waiting.values_mut() {
             let count = waiters.len().min(self.per_pass);
             chosen.extend(waiters.drain(..count));
@@ -152,7 +154,8 @@ mod tests {
 
     #[tokio::test]
     async fn a_watch_does_not_wait_behind_those_of_another_keyspace() {
-        let (turns, woken) = (Turns::new(Handle::current()), Arc::new(Mutex::new(Vec::new())));
+        let turns = Turns::new(Handle::current());
+        let woken = Arc::new(Mutex::new(Vec::new()));
         for group in std::iter::repeat_n(1, FLOOD).chain([2]) {
             let task = Waker::from(Arc::new(Task(group, woken.clone())));
             let waker = turns.waiter(GroupId(group)).waker(&task);
@@ -170,7 +173,8 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn watches_that_are_not_polled_delay_no_other() {
-        let (turns, began) = (Turns::new(Handle::current()), tokio::time::Instant::now());
+        let turns = Turns::new(Handle::current());
+        let began = tokio::time::Instant::now();
         for _ in 0..FLOOD {
             turns.waiter(GroupId(1)).waker(Waker::noop()).wake();
         }

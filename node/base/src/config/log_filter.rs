@@ -44,7 +44,8 @@ impl LogFilter {
 
     /// A warning if this build cannot log at the given level.
     pub fn notice(&self) -> Option<String> {
-        let (given, max) = (&self.given, STATIC_MAX_LEVEL);
+        let given = &self.given;
+        let max = STATIC_MAX_LEVEL;
         self.is_lowered.then(|| {
             format!("log level {given:?}: this build contains no lines below {max}, so it logs as {max}")
         })
@@ -63,7 +64,8 @@ impl FromStr for LogFilter {
     fn from_str(given: &str) -> Result<LogFilter, String> {
         let parts: Vec<&str> = given.split(',').map(str::trim).filter(|part| !part.is_empty()).collect();
         let is_for_all = parts.iter().any(|part| level(part).is_some());
-        let (mut directives, mut is_lowered) = (Vec::new(), false);
+        let mut directives = Vec::new();
+        let mut is_lowered = false;
         for part in parts {
             let (target, wanted) = split(part, is_for_all)?;
             let target = current_name(target);

@@ -125,7 +125,8 @@ impl Config {
         within(problems, "raft.election_timeout_max_ms", raft.election_timeout_max_ms, 50, 120_000);
         within(problems, "raft.heartbeat_interval_ms", raft.heartbeat_interval_ms, 10, 20_000);
         within(problems, "raft.park_after_ms", raft.park_after_ms, 0, 86_400_000);
-        let (min, max) = (raft.election_timeout_min_ms, raft.election_timeout_max_ms);
+        let min = raft.election_timeout_min_ms;
+        let max = raft.election_timeout_max_ms;
         if max < min + min / 4 {
             let problem = format!(
                 "must exceed raft.election_timeout_min_ms ({min}) by at least a quarter, or followers start elections at the same time"
@@ -138,7 +139,8 @@ impl Config {
             );
             problems.push(("raft.heartbeat_interval_ms", problem));
         }
-        let (kib, gib) = (ByteSize(1 << 10), ByteSize(1 << 30));
+        let kib = ByteSize(1 << 10);
+        let gib = ByteSize(1 << 30);
         within(
             problems,
             "raft.snapshot_bytes_per_second",
@@ -159,7 +161,8 @@ impl Config {
     }
 
     fn validate_peers(&self, problems: &mut Problems) {
-        let (peers, gib) = (&self.peers, 1 << 30);
+        let peers = &self.peers;
+        let gib = 1 << 30;
         within(problems, "peers.ping_interval_ms", peers.ping_interval_ms, 10, 60_000);
         within(problems, "peers.silent_pings_max", peers.silent_pings_max, 2, 1_000);
         within(problems, "peers.connect_timeout_ms", peers.connect_timeout_ms, 10, 60_000);
@@ -186,7 +189,8 @@ impl Config {
     }
 
     fn validate_sizes(&self, problems: &mut Problems) {
-        let (engine, limits) = (&self.engine, &self.limits);
+        let engine = &self.engine;
+        let limits = &self.limits;
         let gib = 1 << 30;
         within(
             problems,
@@ -245,7 +249,9 @@ impl Config {
 
     fn validate_watch(&self, problems: &mut Problems) {
         let watch = &self.watch;
-        let (zero, kib64, gib64) = (ByteSize(0), ByteSize(64 << 10), ByteSize(64 << 30));
+        let zero = ByteSize(0);
+        let kib64 = ByteSize(64 << 10);
+        let gib64 = ByteSize(64 << 30);
         within(problems, "watch.history_bytes_max", watch.history_bytes_max, zero, gib64);
         within(problems, "watch.history_group_bytes_max", watch.history_group_bytes_max, zero, gib64);
         within(problems, "watch.history_age_ms", watch.history_age_ms, 0, 86_400_000);

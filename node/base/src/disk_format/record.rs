@@ -105,7 +105,8 @@ mod tests {
 
     #[test]
     fn node_records_have_golden_bytes_and_come_back() {
-        let (cluster_id, incarnation) = ("c".to_owned(), "i".to_owned());
+        let cluster_id = "c".to_owned();
+        let incarnation = "i".to_owned();
         check(
             storage::Identity {
                 cluster_id,
@@ -117,7 +118,9 @@ mod tests {
             },
             "010a016310011a016920ac022801",
         );
-        let (peer_address, client_address, incarnation) = ("p".to_owned(), "c".to_owned(), "i".to_owned());
+        let peer_address = "p".to_owned();
+        let client_address = "c".to_owned();
+        let incarnation = "i".to_owned();
         check(
             storage::NodeAddress { node_id: 1, peer_address, client_address, incarnation, tombstone: true },
             "0108011201701a01632201692801",

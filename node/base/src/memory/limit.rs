@@ -99,7 +99,8 @@ mod tests {
         let max = |group: &str| format!("sys/fs/cgroup/{group}memory.max");
         assert_eq!(limit(&[own]), None);
         assert_eq!(limit(&[own, (&max("pods/one/store/"), "max\n")]), None);
-        let (outer, inner) = (max("pods/one/"), max("pods/one/store/"));
+        let outer = max("pods/one/");
+        let inner = max("pods/one/store/");
         assert_eq!(limit(&[own, (&outer, "700\n"), (&inner, "900\n")]), Some(700));
         assert_eq!(limit(&[own, (&outer, "max\n"), (&inner, "900\n")]), Some(900));
         // The container sees its own group as the topmost one.
@@ -109,7 +110,8 @@ mod tests {
 
     #[test]
     fn memory_high_lowers_only_the_soft_limit() {
-        let (own, max) = (("proc/self/cgroup", "0::/a\n"), ("sys/fs/cgroup/a/memory.max", "900\n"));
+        let own = ("proc/self/cgroup", "0::/a\n");
+        let max = ("sys/fs/cgroup/a/memory.max", "900\n");
         for (high, soft) in [("700\n", 700), ("max\n", 900), ("1000\n", 900)] {
             let found = limits(&[own, max, ("sys/fs/cgroup/memory.high", high)]);
             assert_eq!(found.unwrap(), MemoryLimits { hard: 900, soft });

@@ -115,7 +115,8 @@ fn parse(rest: &[u8], number: u32) -> Parsed<'_> {
         return Parsed::Padding;
     };
     let length = usize::from(u16::from_le_bytes([low, high]));
-    let (is_zeros, is_recyclable) = (kind == 0 && length == 0, RECYCLABLE.contains(&kind));
+    let is_zeros = kind == 0 && length == 0;
+    let is_recyclable = RECYCLABLE.contains(&kind);
     if rest.len() < RECYCLABLE_HEADER_BYTES && (is_zeros || is_recyclable) {
         return Parsed::Padding;
     }

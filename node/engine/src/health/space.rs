@@ -216,7 +216,8 @@ impl SpaceWatch {
         is_urgent: bool,
     ) -> Option<CheckpointRoom> {
         let copies = if is_urgent { 1 } else { STATE_COPIES };
-        let (bytes, room) = (copies * rewritten_bytes, self.room(Limit::Checkpoints));
+        let bytes = copies * rewritten_bytes;
+        let room = self.room(Limit::Checkpoints);
         let is_small = rewritten_bytes <= SMALL_REWRITE_BYTES_MAX;
         let promise = |promised: u64| (is_small || promised + bytes <= room).then_some(promised + bytes);
         self.promised.fetch_update(Ordering::Relaxed, Ordering::Relaxed, promise).ok()?;
@@ -324,7 +325,8 @@ impl SpaceWatch {
     /// The free space below which growth, entries and snapshots stop. `owed` bytes are yet to be written, and renewals
     /// and removes may add `possible` more.
     fn floors(&self, total: u64, owed: u64, possible: u64) -> [u64; 3] {
-        let (usual, margin) = (capacity::disk_reserve_min(total), capacity::disk_margin(total));
+        let usual = capacity::disk_reserve_min(total);
+        let margin = capacity::disk_margin(total);
         match self.configured_reserve.or(planted::has(Mistake::ReserveIgnoresOwed).then_some(usual)) {
             None => [capacity::disk_reserve(total, owed + possible), owed + margin / 2, owed + margin / 4],
             Some(reserve) => {
@@ -417,7 +419,8 @@ mod tests {
             watch.set_logs(Logs { bytes: 20_000, unsaved_bytes: 5_000, ..Logs::default() });
             free.store(0, Ordering::Relaxed);
             watch.look();
-            let (state, stops) = (watch.state(), reserve > 0);
+            let state = watch.state();
+            let stops = reserve > 0;
             assert_eq!((state.reserve_bytes, state.is_low, state.is_exhausted), (reserve, stops, stops));
             assert_eq!(watch.room(Limit::Snapshots) == 0, stops);
         }

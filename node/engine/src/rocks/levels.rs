@@ -62,7 +62,8 @@ impl Levels {
     pub(super) fn new(files: Vec<LiveFile>, base: usize) -> Levels {
         let mut tables: [Vec<Table>; LEVELS] = Default::default();
         for file in files {
-            let (level, bytes) = (LAST.min(file.level as usize), file.size as u64);
+            let level = LAST.min(file.level as usize);
+            let bytes = file.size as u64;
             // After a start, RocksDB has not read the counts of all tables.
             let share = (bytes * file.num_deletions).checked_div(file.num_entries).unwrap_or(bytes);
             tables[level].push(Table {

@@ -105,7 +105,8 @@ mod tests {
 
     #[test]
     fn only_a_deletion_that_reaches_the_end_lowers_it() {
-        let (id, mut ends) = (GroupId(1), LogEnds::default());
+        let id = GroupId(1);
+        let mut ends = LogEnds::default();
         let put = |index| WriteOp::put(Family::Log, disk_format::log_key(id, index), "an entry");
         let delete = |from, to| WriteOp::delete_range(Family::Log, disk_format::log_range(id, from, to));
         for (op, end) in

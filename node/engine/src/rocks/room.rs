@@ -150,7 +150,8 @@ impl Rocks {
     /// Reads all records of a family, which verifies their blocks. None if that fails or is interrupted.
     pub(crate) fn measure(&self, family: Family, is_interrupted: impl Fn() -> bool) -> Option<Measured> {
         let written = self.accounts.written(family);
-        let (mut live, mut is_whole) = (LiveBytes::new(self.usual_table_bytes() / TABLE_DIVISOR), true);
+        let mut live = LiveBytes::new(self.usual_table_bytes() / TABLE_DIVISOR);
+        let mut is_whole = true;
         let add = |record: io::Result<Record>| {
             is_whole = record.map(|(key, value)| live.add(&key, &value)).is_ok() && !is_interrupted();
             is_whole
@@ -171,7 +172,8 @@ impl Rocks {
         if family == Family::Log {
             return self.log_output(log_bytes);
         }
-        let (levels, live) = (self.levels(family), measured.map(|measured| &measured.live));
+        let levels = self.levels(family);
+        let live = measured.map(|measured| &measured.live);
         let step = levels
             .output_of_base(live)
             .max(levels.output_of_widest(range, live))

@@ -55,7 +55,8 @@ pub(super) fn run(
     cache: &Cache,
 ) -> io::Result<Vec<Family>> {
     let settings = |family| tuning::family(family, options, cache);
-    let (mut resumed, mut kept) = (Vec::new(), Vec::new());
+    let mut resumed = Vec::new();
+    let mut kept = Vec::new();
     // Load the log ends and resume interrupted rewrites first. Both compare sequence numbers, which a rewrite may
     // raise.
     let ends = LogEnds::load(log);
@@ -167,7 +168,8 @@ fn write_copy(
     let mut copy =
         Copier { database, family: handle(database, family), table, is_empty: true, is_whole: true };
     let written = copy.all(family, replicas).and_then(|()| copy.finish());
-    let (is_empty, is_whole) = (copy.is_empty, copy.is_whole);
+    let is_empty = copy.is_empty;
+    let is_whole = copy.is_whole;
     drop(copy);
     written
         .map_err(|error| copy_error(database, family, error))
@@ -306,7 +308,8 @@ impl Copier<'_> {
     }
 
     fn log(&mut self, id: GroupId, first: u64, end: u64) -> Copied {
-        let (mut from, to) = (disk_format::log_key(id, first).to_vec(), disk_format::group_log_range(id).1);
+        let mut from = disk_format::log_key(id, first).to_vec();
+        let to = disk_format::group_log_range(id).1;
         let mut unreadable = 0;
         while !self.range(&mut from, &to)? {
             let (key, after) = from.split_at(size_of_val(&disk_format::log_key(id, 0)));

@@ -44,9 +44,11 @@ fn key(group: GroupId, number: u32) -> Vec<u8> {
 
 impl Disk {
     fn new() -> Disk {
-        let (directory, capacity) = (tempfile::tempdir().unwrap(), Arc::new(AtomicU64::new(1 << 30)));
+        let directory = tempfile::tempdir().unwrap();
+        let capacity = Arc::new(AtomicU64::new(1 << 30));
         let failures = Arc::<parking_lot::Mutex<Vec<String>>>::default();
-        let (limit, causes) = (capacity.clone(), failures.clone());
+        let limit = capacity.clone();
+        let causes = failures.clone();
         let disk_probe: DiskProbe = Arc::new(move |path| {
             Ok(DiskSize {
                 free: limit.load(Ordering::Relaxed).saturating_sub(state_bytes(path)),

@@ -474,7 +474,8 @@ fn complete(done: Option<Completion>, result: impl FnOnce() -> io::Result<()>) {
 
 pub(crate) fn spawn(commit: &Arc<Commit>) -> Vec<Thread> {
     let one = |number| {
-        let (commit, plot) = (commit.clone(), Plot::here());
+        let commit = commit.clone();
+        let plot = Plot::here();
         let run = move || {
             plot.enter();
             if catch_unwind(AssertUnwindSafe(|| commit.run())).is_err() {

@@ -95,7 +95,9 @@ mod tests {
 
     #[test]
     fn a_small_write_overtakes_the_backlog_of_another_flow_and_a_barrier() {
-        let (large, small, barrier) = ((Some(1), 100), (Some(2), 1), (None, 0));
+        let large = (Some(1), 100);
+        let small = (Some(2), 1);
+        let barrier = (None, 0);
         let taken = batches(&[large, large, barrier, large, small]);
         assert_eq!(taken, [vec![0, 4], vec![1, 2], vec![3]]);
     }

@@ -83,8 +83,10 @@ impl Reclaimer {
     }
 
     fn run(&self, task: &Task) {
-        let (mut destroyed, mut is_shrink_due) = (BTreeSet::new(), false);
-        let (mut interval_began, mut logged) = (clock::now(), self.rocks.logged_bytes());
+        let mut destroyed = BTreeSet::new();
+        let mut is_shrink_due = false;
+        let mut interval_began = clock::now();
+        let mut logged = self.rocks.logged_bytes();
         let mut scrubbed = clock::now();
         while let Some((mut new, is_disk_low)) = self.wait() {
             is_shrink_due |= !new.is_empty() || is_disk_low;
@@ -102,7 +104,8 @@ impl Reclaimer {
                     self.shrink_log_files();
                 }
                 self.merge_small_tables();
-                (interval_began, logged) = (clock::now(), self.rocks.logged_bytes());
+                interval_began = clock::now();
+                logged = self.rocks.logged_bytes();
             }
             if scrubbed.elapsed() >= SCRUB_INTERVAL {
                 self.is_sound(Family::Meta);

@@ -127,7 +127,8 @@ impl Settler {
             };
             if is_due || state.stopping {
                 // State that is written from now on may miss this flush.
-                (state.written, state.is_wanted) = (None, false);
+                state.written = None;
+                state.is_wanted = false;
                 return Ok((has_news, state.stopping));
             }
             if has_news {
@@ -140,7 +141,8 @@ impl Settler {
 }
 
 pub(crate) fn spawn(settler: &Arc<Settler>, commit: &Arc<Commit>, supervisor: &Supervisor) -> Thread {
-    let (settler, commit) = (settler.clone(), commit.clone());
+    let settler = settler.clone();
+    let commit = commit.clone();
     let run = move |task| {
         if let Err(cause) = settler.run(&task) {
             commit.fail(&format!("flush of the state: {cause}"), Vec::new());

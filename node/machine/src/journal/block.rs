@@ -292,7 +292,8 @@ mod tests {
     use proptest::prelude::*;
 
     fn record() -> Vec<u8> {
-        let (small, large) = (Arc::from(&b"v"[..]), Arc::from(vec![7; SMALL_VALUE_BYTES_MAX + 1]));
+        let small = Arc::from(&b"v"[..]);
+        let large = Arc::from(vec![7; SMALL_VALUE_BYTES_MAX + 1]);
         let at = Point { index: 1, time_ms: 2 };
         let first = Change { at, author: b"me", key: b"a", before: Before::Absent, is_removal: false };
         let changes = [

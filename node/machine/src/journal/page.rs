@@ -71,7 +71,8 @@ impl Paged for Edit {
 /// Changes sort newest first.
 impl Paged for KeyChange {
     fn position(&self) -> Bytes {
-        let (time, index) = ((!self.time_ms).to_be_bytes(), (!self.index).to_be_bytes());
+        let time = (!self.time_ms).to_be_bytes();
+        let index = (!self.index).to_be_bytes();
         [&time[..], &index, &Query::position_of(&self.key)].concat().into()
     }
 }

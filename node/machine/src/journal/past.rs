@@ -75,7 +75,8 @@ impl Past {
 
     /// The numbers of the blocks that have values of a key, and the number of those values.
     pub fn values_of(&self, key: &[u8], is_recursive: bool) -> (Vec<u64>, u64) {
-        let (mut numbers, mut values) = (Vec::new(), 0);
+        let mut numbers = Vec::new();
+        let mut values = 0;
         for (number, block) in self.blocks.iter().filter(|(_, block)| is_recursive || may_concern(block, key))
         {
             let is_meant =
@@ -135,7 +136,8 @@ struct Search<'a> {
 
 impl<'a> Search<'a> {
     fn new(wanted: &[(&'a [u8], u64)]) -> Search<'a> {
-        let (is_wanted, found) = (vec![false; 1 << u16::BITS], vec![None; wanted.len()]);
+        let is_wanted = vec![false; 1 << u16::BITS];
+        let found = vec![None; wanted.len()];
         let first_key = wanted.first().map(|(key, _)| *key);
         let only_key = first_key.filter(|first| wanted.iter().all(|(key, _)| key == first));
         let mut search = Search { waiting: BTreeMap::new(), is_wanted, only_key, found, open: 0 };
@@ -210,9 +212,10 @@ fn unknown() -> KeyState {
 
 /// The past state of an unchanged key: its present kind and value, without the metadata that the journal does not keep.
 fn unchanged(present: &KeyState) -> KeyState {
-    match present.exists() {
-        true => KeyState { kind: present.kind, value: present.value.clone(), ..KeyState::default() },
-        false => KeyState::default(),
+    if present.exists() {
+        KeyState { kind: present.kind, value: present.value.clone(), ..KeyState::default() }
+    } else {
+        KeyState::default()
     }
 }
 

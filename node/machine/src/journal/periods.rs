@@ -56,7 +56,8 @@ fn position_of(periods: &[Period], index: u64) -> usize {
 /// Begins the first period with the entry at `index`. Changes that were recorded in format 9 get an unmeasured period
 /// before it.
 pub(super) fn begin(head: &mut JournalHead, index: u64, now: Clocks, previous_clock_ms: u64) {
-    let (horizon, latest) = (head.horizon.unwrap_or_default(), head.latest.unwrap_or_default());
+    let horizon = head.horizon.unwrap_or_default();
+    let latest = head.latest.unwrap_or_default();
     if horizon.index < index {
         let skew_ms = signed(latest.time_ms) - signed(previous_clock_ms);
         head.periods.push(new_period(Kind::Unmeasured, horizon, skew_ms));

@@ -34,7 +34,8 @@ impl Journal {
         while *room > 0
             && let Some(number) = self.outgoing.as_mut().and_then(|outgoing| outgoing.pop_first())
         {
-            let (key, block) = (journal_block_key(number), self.blocks.get(&number));
+            let key = journal_block_key(number);
+            let block = self.blocks.get(&number);
             // The whole block counts, which bounds the time for which the machine is locked.
             *room = room.saturating_sub(key.len() + block.map_or(0, |block| block.bytes() as usize));
             let half =

@@ -85,7 +85,8 @@ impl Journal {
         while room > 0
             && let Some((number, block)) = self.stored.frozen.pop_first()
         {
-            let (key, record) = (journal_block_key(number).to_vec(), block.map(|block| block.encode()));
+            let key = journal_block_key(number).to_vec();
+            let record = block.map(|block| block.encode());
             let record =
                 if record.is_some() && planted::has(Mistake::JournalNotSaved) { None } else { record };
             room = room.saturating_sub(key.len() + record.as_ref().map_or(0, Vec::len));

@@ -116,7 +116,8 @@ impl Timeline {
     /// The timeline as a reader sees it now. It includes a jump of the clock since the last entry, which the log may
     /// record only later.
     pub fn seen_at(head: &JournalHead, present: Present) -> Timeline {
-        let (mut periods, latest) = (periods_of(head), head.latest.unwrap_or_default());
+        let mut periods = periods_of(head);
+        let latest = head.latest.unwrap_or_default();
         if let Some(skew_ms) = periods.last().and_then(|last| skew_after_jump(last, latest, present)) {
             let first = Point { index: latest.index + 1, time_ms: present.time_ms };
             periods.push(new_period(Kind::Resumed, first, skew_ms));
@@ -155,9 +156,10 @@ impl Timeline {
 
 /// The periods of a journal. One of format 9 counts as a single unmeasured period.
 fn periods_of(head: &JournalHead) -> Vec<Period> {
-    match head.periods.is_empty() {
-        true => vec![new_period(Kind::Unmeasured, head.horizon.unwrap_or_default(), 0)],
-        false => head.periods.clone(),
+    if head.periods.is_empty() {
+        vec![new_period(Kind::Unmeasured, head.horizon.unwrap_or_default(), 0)]
+    } else {
+        head.periods.clone()
     }
 }
 
@@ -203,11 +205,13 @@ fn contradict(periods: &[Period], earlier: usize, later: usize) -> bool {
 
 /// Whether the jump at `end` returns to the level that the jump at `start` has left.
 fn is_excursion(periods: &[Period], start: usize, end: usize) -> bool {
-    let (lost_ms, jump_ms) = (lost_in(periods, start, end), jump_at(periods, end));
-    let is_return = match jump_ms > 0 {
-        true => contradict(periods, start - 1, end - 1),
+    let lost_ms = lost_in(periods, start, end);
+    let jump_ms = jump_at(periods, end);
+    let is_return = if jump_ms > 0 {
+        contradict(periods, start - 1, end - 1)
+    } else {
         // Many restarts add up to a rise too, but none of them is as large as the fall.
-        false => !(0..-jump_ms - TOLERANCE_MS).contains(&jump_at(periods, start)),
+        !(0..-jump_ms - TOLERANCE_MS).contains(&jump_at(periods, start))
     };
     is_return && (-TOLERANCE_MS..=TOLERANCE_MS.max(jump_ms.abs() / LOSS_DIVISOR)).contains(&lost_ms)
 }
@@ -227,7 +231,8 @@ fn verdicts(periods: &[Period]) -> Vec<Verdict> {
 
 /// Marks excursions as wrong, by matching jumps like parentheses.
 fn find_excursions(periods: &[Period], verdicts: &mut [Verdict]) {
-    let (mut open, mut excursions) = (Vec::new(), Vec::new());
+    let mut open = Vec::new();
+    let mut excursions = Vec::new();
     for end in (1..periods.len()).filter(|at| jump_at(periods, *at).abs() > TOLERANCE_MS) {
         match open.iter().rposition(|start| is_excursion(periods, *start, end)) {
             Some(matched) => {
@@ -289,7 +294,8 @@ fn unmeasured_span(period: &Period, trusted_before: Option<&Period>) -> Span {
 /// Computes the error bounds of a measured period. If it is not trusted, its true skew lies between those of the
 /// trusted periods around it. The bounds also include the recorded times, in case the verdict is wrong.
 fn measured_span(periods: &[Period], verdicts: &[Verdict], at: usize) -> Span {
-    let (own, is_trusted) = (&periods[at], |other: &usize| verdicts[*other] == Verdict::Trusted);
+    let own = &periods[at];
+    let is_trusted = |other: &usize| verdicts[*other] == Verdict::Trusted;
     let mut span = Span::exact(first_of(own).index..u64::MAX, own.kind());
     let before = (0..at).rfind(is_trusted);
     let after = (at..periods.len()).find(is_trusted).unwrap_or(at);
@@ -331,9 +337,11 @@ fn corrected_after_restart(periods: &[Period], verdicts: &[Verdict], at: usize) 
         |later: &usize| clock_of(&periods[*later]) - clock_of(&periods[restart]) <= CORRECTED_WITHIN_MS;
     let soon = (at..periods.len()).take_while(is_soon);
     let trusted = Vec::from_iter(soon.filter(|other| verdicts[*other] == Verdict::Trusted));
-    let (mut stepped_ms, mut drifted_ms) = (0_i64, 0_i64);
+    let mut stepped_ms = 0_i64;
+    let mut drifted_ms = 0_i64;
     for pair in trusted.windows(2).filter(|pair| has_lost_no_time(periods, pair[0], pair[1])) {
-        let (earlier, later) = (&periods[pair[0]], &periods[pair[1]]);
+        let earlier = &periods[pair[0]];
+        let later = &periods[pair[1]];
         // A range beyond that of one period comes from merged restarts.
         let rise_ms = later.skew_min_ms - earlier.skew_min_ms.max(earlier.skew_max_ms - SKEW_RANGE_MS);
         let drift_max_ms =
@@ -355,7 +363,8 @@ fn has_lost_no_time(periods: &[Period], earlier: usize, later: usize) -> bool {
 /// Bounds each span from above by the next one: no entry happened after an entry with a higher index.
 fn bound_by_later(periods: &[Period], spans: &mut [Span]) {
     for later in (1..spans.len()).rev() {
-        let (first, next) = (first_of(&periods[later]), spans[later].clone());
+        let first = first_of(&periods[later]);
+        let next = spans[later].clone();
         let span = &mut spans[later - 1];
         span.indexes.end = first.index;
         span.ceiling_ms = next.latest(first.time_ms);

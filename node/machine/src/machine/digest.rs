@@ -65,7 +65,8 @@ impl Machine {
 /// # Errors
 /// When they cannot be read.
 pub fn walk_records(records: &mut impl SortedRecords) -> io::Result<Walked> {
-    let (empty, mut tally) = (Machine::default(), Tally::default());
+    let empty = Machine::default();
+    let mut tally = Tally::default();
     // Root and machine have no record until they change.
     let mut own = |key: &[u8]| {
         let Some((_, record)) = records.seek(key)?.filter(|(found, _)| *found == key) else {
@@ -76,7 +77,8 @@ pub fn walk_records(records: &mut impl SortedRecords) -> io::Result<Walked> {
     };
     let root = own(b"")?.or_else(|| empty.tree.records().next().map(|(_, record)| record));
     let own_record = own(&MACHINE_KEY)?.unwrap_or_else(|| empty.record().encode());
-    let (mut tree, mut nodes) = (TreeHasher::default(), 1);
+    let mut tree = TreeHasher::default();
+    let mut nodes = 1;
     tree.add(b"", &root.unwrap_or_default());
     walk_nodes(records, |key, record| {
         tree.add(key, record);
@@ -101,7 +103,8 @@ pub fn walk_records(records: &mut impl SortedRecords) -> io::Result<Walked> {
 /// here, because it is below `a`.
 fn walk_nodes(records: &mut impl SortedRecords, mut visit: impl FnMut(&[u8], &[u8])) -> io::Result<()> {
     // The directory that is being walked, with its dot, and where its next child may be.
-    let (mut dir, mut from) = (Vec::new(), vec![disk_format::NODE_KEY_BYTE_MIN]);
+    let mut dir = Vec::new();
+    let mut from = vec![disk_format::NODE_KEY_BYTE_MIN];
     loop {
         let Some((key, record)) = records.seek(&from)?.filter(|(key, _)| key.starts_with(&dir)) else {
             if dir.pop().is_none() {

@@ -256,7 +256,8 @@ proptest! {
 /// Applies N entries, drains a checkpoint in pieces while M more are applied, restores from it and applies
 /// the M entries again. State and answers must equal those of N + M.
 fn restore_and_replay((before, after, checkpoints, piece): Course) -> Result<(), TestCaseError> {
-    let (mut machine, mut disk) = (Machine::new(BOUNDS), Disk::default());
+    let mut machine = Machine::new(BOUNDS);
+    let mut disk = Disk::default();
     for (index, entry) in before.iter().enumerate() {
         apply(&mut machine, index as u64 + 1, &packed_entry(entry));
         if checkpoints.contains(&index) {
@@ -268,8 +269,10 @@ fn restore_and_replay((before, after, checkpoints, piece): Course) -> Result<(),
         }
     }
     machine.freeze_dirty();
-    let (fixed, mut changes) = (machine.digest(), Changes::default());
-    let (mut is_drained, mut answers) = (false, Vec::new());
+    let fixed = machine.digest();
+    let mut changes = Changes::default();
+    let mut is_drained = false;
+    let mut answers = Vec::new();
     for (n, entry) in after.iter().enumerate() {
         answers.push(apply(&mut machine, (before.len() + n + 1) as u64, &packed_entry(entry)));
         is_drained = is_drained || machine.drain_frozen(piece, &mut changes);

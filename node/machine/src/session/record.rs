@@ -59,7 +59,9 @@ pub(super) fn decode(bytes: &[u8]) -> Result<Client, &'static str> {
         return Err("its format version is unknown; it was written by a newer release or is damaged");
     }
     let mut number = || take_u64(&mut rest).ok_or(CUT);
-    let (acknowledged_below, lost_below, began_at) = (number()?, number()?, number()?);
+    let acknowledged_below = number()?;
+    let lost_below = number()?;
+    let began_at = number()?;
     let used = Moment { index: number()?, clock_ms: number()? };
     let mut client = Client::new(used, began_at);
     client.doubtful_until_ms = if version == VERSION { 0 } else { number()? };
@@ -87,7 +89,8 @@ fn take_u64(rest: &mut &[u8]) -> Option<u64> {
 }
 
 fn take_answer(rest: &mut &[u8]) -> Option<StoredAnswer> {
-    let (sequence, index) = (take_u64(rest)?, take_u64(rest)?);
+    let sequence = take_u64(rest)?;
+    let index = take_u64(rest)?;
     let results = match u32::from_le_bytes(take(rest, 4)?.try_into().ok()?) {
         NOT_KEPT => None,
         len => Some(Arc::from(take(rest, len as usize)?)),
@@ -123,7 +126,8 @@ mod tests {
 
     #[test]
     fn version_2_adds_the_end_of_the_doubt() {
-        let (first, mut client) = (encode(&sample()), sample());
+        let first = encode(&sample());
+        let mut client = sample();
         client.doubtful_until_ms = 9;
         let golden = [&[2], &first[1..41], &[9, 0, 0, 0, 0, 0, 0, 0], &first[41..]].concat();
         assert_eq!(encode(&client), golden);
@@ -132,7 +136,8 @@ mod tests {
 
     #[test]
     fn version_3_adds_the_end_of_the_pin() {
-        let (first, mut client) = (encode(&sample()), sample());
+        let first = encode(&sample());
+        let mut client = sample();
         client.pinned_until_ms = Some(9);
         let golden = [&[3], &first[1..41], &[0; 8], &[9, 0, 0, 0, 0, 0, 0, 0], &first[41..]].concat();
         assert_eq!(encode(&client), golden);

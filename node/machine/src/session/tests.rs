@@ -157,7 +157,8 @@ fn large_answers_make_room_before_any_session_does() {
     ] {
         let mut sessions = Sessions::new(Bounds::default());
         sessions.set_format(format);
-        let (key, results) = (|number: u64| scope(u128::from(number).to_le_bytes(), 1), vec![1; 250_000]);
+        let key = |number: u64| scope(u128::from(number).to_le_bytes(), 1);
+        let results = vec![1; 250_000];
         run(&mut sessions, at(1), key(1), b"small");
         (2..=300).for_each(|number| drop(run(&mut sessions, at(number), key(number), &results)));
         assert!(sessions.bytes() <= limits::SESSIONS_BYTES_MAX as u64);
@@ -202,7 +203,8 @@ fn a_first_attempt_that_its_retry_has_overtaken_is_recognized_however_many_clien
 
 #[test]
 fn a_retry_is_refused_until_its_session_can_be_pinned() {
-    let (mut sessions, third) = (Sessions::new(BOUNDS), [3; 16]);
+    let mut sessions = Sessions::new(BOUNDS);
+    let third = [3; 16];
     run(&mut sessions, at(1), retry(scope(ME, 1)), b"");
     run(&mut sessions, at(2), retry(scope(OTHER, 1)), b"");
     assert_eq!(run(&mut sessions, at(3), retry(scope(third, 1)), b""), EntryResult::Expired);
@@ -363,7 +365,9 @@ fn image(sessions: &Sessions) -> BTreeMap<ClientId, Vec<u8>> {
 
 /// Checks that both make the same decisions for the same scopes, and that the limits hold.
 fn compare(steps: Vec<(Scope, u64, usize)>) -> Result<(), TestCaseError> {
-    let (mut sessions, mut model, mut now) = (Sessions::new(BOUNDS), Model::default(), 0);
+    let mut sessions = Sessions::new(BOUNDS);
+    let mut model = Model::default();
+    let mut now = 0;
     let mut applied = BTreeMap::new();
     for (index, (scope, pause, size)) in steps.into_iter().enumerate() {
         now += pause + 1;

@@ -177,9 +177,10 @@ impl Tree {
 
     fn apply_item(&mut self, at: ApplyContext, item: &Op<'_>, caller: Option<ClientId>) -> Code {
         let has_extension = item.options() & (SESSION | TTL | EXPECT_INDEX | GUARD) != 0;
-        match item.kind.operation().in_batch && !has_extension {
-            true => self.apply_one(at, item, caller),
-            false => Code::ClientReqError,
+        if item.kind.operation().in_batch && !has_extension {
+            self.apply_one(at, item, caller)
+        } else {
+            Code::ClientReqError
         }
     }
 
@@ -242,7 +243,8 @@ impl Tree {
 
 /// The number of items in a batch, or `None` if they are malformed or outside the limits.
 fn batch_items(bytes: &[u8]) -> Option<u16> {
-    let (mut items, mut item_bytes) = (0, 0);
+    let mut items = 0;
+    let mut item_bytes = 0;
     for item in packed::ops(bytes) {
         let item = item.ok()?;
         items += 1;

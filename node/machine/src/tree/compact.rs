@@ -39,7 +39,8 @@ impl Tree {
     }
 
     fn move_node(&mut self, from: Slot) {
-        let (key, parent) = (self.slab[from].key.clone(), self.slab[from].parent);
+        let key = self.slab[from].key.clone();
+        let parent = self.slab[from].parent;
         self.withdraw(from);
         self.index.remove(&key, from);
         let to = self.slab.move_forward(from);

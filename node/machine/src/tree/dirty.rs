@@ -155,7 +155,8 @@ impl Tree {
         }
         let changes = &mut self.changes;
         if changes.frozen.is_empty() {
-            (changes.frozen, changes.frozen_sets) = (std::mem::take(&mut changes.dirty), 1);
+            changes.frozen = std::mem::take(&mut changes.dirty);
+            changes.frozen_sets = 1;
         } else {
             // Merge the sets without updating the marks, because there may be millions of nodes.
             changes.frozen.append(&mut changes.dirty);
@@ -170,7 +171,9 @@ impl Tree {
         if !cfg!(debug_assertions) || self.nodes > NODES_MAX || self.has_detached() {
             return;
         }
-        let (mut nodes, mut bytes, mut ttls) = (1, self.slab[ROOT].heap_bytes(), 0);
+        let mut nodes = 1;
+        let mut bytes = self.slab[ROOT].heap_bytes();
+        let mut ttls = 0;
         for node in Walk::new(self, ROOT, true) {
             nodes += 1;
             bytes += node.heap_bytes();

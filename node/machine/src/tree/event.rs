@@ -102,7 +102,8 @@ impl Events {
 
     #[inline]
     fn share(&self, value: &[u8]) -> Bytes {
-        let (ops, part) = (self.ops.as_ptr_range(), value.as_ptr_range());
+        let ops = self.ops.as_ptr_range();
+        let part = value.as_ptr_range();
         if ops.start <= part.start && part.end <= ops.end {
             self.ops.slice_ref(value)
         } else {

@@ -221,7 +221,8 @@ mod tests {
         let mut tree = Tree::new();
         let at = ApplyContext { index: 1, time_ms: 1, clock_ms: 1, format: 0 };
         tree.apply(at, &pack(&[put(b"flag", b"10")]), &mut Vec::new()).unwrap();
-        let (large, deep) = ([0; REGISTRATION_BYTES_MAX], "d.".repeat(100) + "k");
+        let large = [0; REGISTRATION_BYTES_MAX];
+        let deep = "d.".repeat(100) + "k";
         let batch = pack(&[put(b"flag", b"1"), put(b"new", b"")]);
         let cases = [
             (Op::new(Kind::Remove, b"flag", b""), Demand::Nothing),

@@ -47,7 +47,9 @@ impl Tree {
 
     /// Removes some of the foreign nodes after a key, without events. Returns where to continue; None at the end.
     pub(crate) fn shed(&mut self, at: ApplyContext, after: &[u8]) -> Option<Arc<[u8]>> {
-        let (mut leaves, mut passed, mut is_done) = (Vec::new(), None, true);
+        let mut leaves = Vec::new();
+        let mut passed = None;
+        let mut is_done = true;
         let mut visited = 0;
         for (slot, node) in Walk::after(self, ROOT, after, true).with_slots() {
             let has_advanced = passed.is_some() || !leaves.is_empty();

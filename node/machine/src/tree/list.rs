@@ -96,7 +96,8 @@ pub(super) fn fill_page<'a>(
 ) -> ListPage {
     let limit = if limit == 0 { usize::MAX } else { limit as usize };
     let mut page = ListPage::default();
-    let (mut bytes, mut last) = (0, None);
+    let mut bytes = 0;
+    let mut last = None;
     for node in nodes {
         bytes += listed_bytes(node, keys_only);
         let full = page.nodes.len() >= limit || bytes > LIST_BYTES_MAX;

@@ -114,7 +114,8 @@ impl Node {
 
     /// Moves the node out, and leaves in its place a removed node that needs no draining.
     pub(super) fn take(&mut self) -> Node {
-        let (key, body) = (Arc::default(), Body::Value(Arc::default()));
+        let key = Arc::default();
+        let body = Body::Value(Arc::default());
         let removed = Node {
             key,
             body,

@@ -69,7 +69,8 @@ impl Sample {
     /// largest nodes are cut to fit it (winsorizing).
     fn cap_outliers(&mut self) {
         self.nodes.sort_by_key(|(_, bytes)| *bytes);
-        let (mut left_bytes, count) = (self.expected_bytes, self.nodes.len());
+        let mut left_bytes = self.expected_bytes;
+        let count = self.nodes.len();
         for (at, (_, bytes)) in self.nodes.iter_mut().enumerate() {
             *bytes = (*bytes).min(left_bytes / (count - at) as u64);
             left_bytes -= *bytes;

@@ -62,8 +62,10 @@ impl<'a> ScanQuery<'a> {
     }
 
     fn step(&self, nodes: impl Iterator<Item = &'a Node>) -> ScanPage {
-        let (mut page, mut last) = (ScanPage { bytes: self.bytes_before, ..ScanPage::default() }, None);
-        let (search, mut folded) = (self.search.to_ascii_lowercase(), Vec::new());
+        let mut page = ScanPage { bytes: self.bytes_before, ..ScanPage::default() };
+        let mut last = None;
+        let search = self.search.to_ascii_lowercase();
+        let mut folded = Vec::new();
         let finder = Finder::new(&search);
         let mut is_found = |key: &[u8]| {
             folded.clear();
@@ -82,7 +84,8 @@ impl<'a> ScanQuery<'a> {
             if let Some(last) = last.replace(node)
                 && (is_full || is_long)
             {
-                (page.next, page.is_full) = (last.key.to_vec(), is_full);
+                page.next = last.key.to_vec();
+                page.is_full = is_full;
                 break;
             }
             page.bytes = bytes as u32;

@@ -107,7 +107,8 @@ impl Slab {
     /// needed, or if it has reached the first chunk with a free slot.
     pub(super) fn next_to_move(&mut self) -> Option<Slot> {
         if self.unvisited == 0 {
-            let (holes, slots) = (self.holes(), self.slots());
+            let holes = self.holes();
+            let slots = self.slots();
             self.lasting_holes = self.lasting_holes.min(holes);
             if holes - self.lasting_holes <= CHUNK.max(slots / HOLES_PART) {
                 return None;
@@ -259,7 +260,8 @@ mod tests {
             let index_bytes: usize = tree.index.shards.iter().map(HashTable::allocation_size).sum();
             sizes.push((slots, index_bytes));
         }
-        let (full, emptied) = (sizes[0], sizes[1]);
+        let full = sizes[0];
+        let emptied = sizes[1];
         assert!(emptied.0 < full.0 / 100 && emptied.1 < full.1 / 10, "{sizes:?}");
     }
 }

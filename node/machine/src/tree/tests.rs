@@ -50,7 +50,8 @@ impl Fixture {
 
     /// Puts values of this size in one entry, with their directories.
     pub(crate) fn put_all(&mut self, keys: impl IntoIterator<Item = String>, value_bytes: usize) {
-        let (keys, value) = (Vec::from_iter(keys), "v".repeat(value_bytes));
+        let keys = Vec::from_iter(keys);
+        let value = "v".repeat(value_bytes);
         let puts = keys.iter().map(|key| Op { create_parents: true, ..op(Kind::Put, key, &value) });
         self.apply_all(&Vec::from_iter(puts));
         self.tree.take_events();
@@ -65,7 +66,8 @@ impl Fixture {
     /// Applies the operations as one log entry and returns their packed results.
     pub(crate) fn apply_all(&mut self, ops: &[Op<'_>]) -> Vec<u8> {
         self.index += 1;
-        let (mut packed, mut results) = (Vec::new(), Vec::new());
+        let mut packed = Vec::new();
+        let mut results = Vec::new();
         ops.iter().for_each(|op| op.pack(&mut packed));
         let at = ApplyContext { clock_ms: self.clock_ms, format: self.format, ..context(self.index) };
         self.tree.apply(at, &packed, &mut results).unwrap();

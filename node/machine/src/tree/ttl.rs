@@ -142,15 +142,19 @@ impl Tree {
     /// Returns a batch of nodes whose TTL has expired, earliest deadline first, starting after `after`. Removing the
     /// batch is about as much work as removing `limit` nodes.
     pub fn due(&self, clock_ms: u64, after: Option<&Due>, limit: usize) -> Vec<Due> {
-        let from = after.map_or(Bound::Unbounded, |last| match planted::has(Mistake::DueSkipped) {
-            true => Bound::Included((last.deadline_ms + 1, Slot(0))),
-            false => Bound::Excluded((last.deadline_ms, last.slot)),
+        let from = after.map_or(Bound::Unbounded, |last| {
+            if planted::has(Mistake::DueSkipped) {
+                Bound::Included((last.deadline_ms + 1, Slot(0)))
+            } else {
+                Bound::Excluded((last.deadline_ms, last.slot))
+            }
         });
         self.due_from(from, clock_ms, limit)
     }
 
     fn due_from(&self, from: Bound<(u64, Slot)>, clock_ms: u64, limit: usize) -> Vec<Due> {
-        let (mut due, mut weight) = (Vec::new(), 0);
+        let mut due = Vec::new();
+        let mut weight = 0;
         for (deadline_ms, slot) in self.ttls.deadlines.range((from, Bound::Unbounded)) {
             if weight >= limit || expiry_clock(clock_ms) <= *deadline_ms {
                 break;
@@ -217,7 +221,8 @@ impl Tree {
         self.count_renewal(slot);
         let deadline = ttl.deadline_ms();
         if let Some(current) = &mut self.change(slot).ttl {
-            let (before, old_len) = (current.deadline_ms(), current.label_len() as u64);
+            let before = current.deadline_ms();
+            let old_len = current.label_len() as u64;
             **current = Ttl { label: ttl.label.or_else(|| current.label.take()), ..ttl };
             let new_len = current.label_len() as u64;
             self.bytes = self.bytes - old_len + new_len;

@@ -24,7 +24,8 @@ struct Keyed<T> {
 
 /// The key and every directory above it, the root first, each with its hash.
 fn path(key: &[u8], root: u64) -> impl Iterator<Item = (&[u8], u64)> {
-    let (mut hash, mut next) = (root, 0);
+    let mut hash = root;
+    let mut next = 0;
     let segments = key.split(|byte| *byte == b'.').filter(|segment| !segment.is_empty());
     let below = segments.map(move |segment| {
         work::add(segment.len());

@@ -67,7 +67,8 @@ struct Subscriber {
 impl Hub {
     /// The hub of a replica that has applied everything up to `applied`.
     pub fn new(group: GroupId, applied: u64, options: &WatchOptions) -> Hub {
-        let (bytes, age) = (options.history_bytes_max, options.history_age_max);
+        let bytes = options.history_bytes_max;
+        let age = options.history_age_max;
         Hub {
             group,
             history: Mutex::new(History::new(applied, bytes, age, options.node.clone())),

@@ -157,7 +157,8 @@ fn kinds_wanted(kinds: &[v1::EventKind]) -> u8 {
 
 impl Outbox {
     pub fn new(options: OutboxOptions) -> Arc<Outbox> {
-        let (state, news_sent) = (Mutex::default(), Notify::new());
+        let state = Mutex::default();
+        let news_sent = Notify::new();
         static CREATED: AtomicUsize = AtomicUsize::new(0);
         let id = CREATED.fetch_add(1, Ordering::Relaxed);
         Arc::new(Outbox { id, options, state, news_sent, waker: AtomicWaker::new() })
@@ -203,7 +204,9 @@ impl Outbox {
         hub: &Arc<Hub>,
         source: Arc<dyn Source>,
     ) -> Result<bool, Failure> {
-        let (id, key, generation) = (request.id, request.key.clone(), source.generation());
+        let id = request.id;
+        let key = request.key.clone();
+        let generation = source.generation();
         let is_of_another = ![0, generation].contains(&request.generation);
         self.insert(&request, is_of_another, hub, source)?;
         match hub.register(&key, self, id) {
@@ -258,7 +261,8 @@ impl Outbox {
                 Mode::Events { next: Position::of_entry(u64::MAX), is_live: false, kinds }
             }
         };
-        let (hub, key) = (hub.clone(), request.key.clone());
+        let hub = hub.clone();
+        let key = request.key.clone();
         hub.metrics().watches.inc();
         let watch =
             Watch { hub, source, key, keys_only: request.keys_only, mode, _hold: request.hold.clone() };
@@ -322,9 +326,10 @@ impl Outbox {
     pub fn refuse(&self, id: u32, failure: v1::Failure) {
         let ended = v1::WatchEnded { watch_ids: vec![id], failure: Some(failure), ..Default::default() };
         let mut state = self.state.lock();
-        match state.watches.contains_key(&id) {
-            true => state.refused.push_back(ended),
-            false => state.ended.push_back(ended),
+        if state.watches.contains_key(&id) {
+            state.refused.push_back(ended)
+        } else {
+            state.ended.push_back(ended)
         }
         drop(state);
         self.waker.wake();

@@ -135,7 +135,10 @@ impl Stream {
             watches_max: 10_000,
             progress_interval: Duration::from_secs(5),
         });
-        let (created, ended, progress, delivered) = (Vec::new(), Vec::new(), Vec::new(), Vec::new());
+        let created = Vec::new();
+        let ended = Vec::new();
+        let progress = Vec::new();
+        let delivered = Vec::new();
         Stream { outbox, dealt_with: 0, created, ended, progress, delivered, without_values: Vec::new() }
     }
 
@@ -295,7 +298,8 @@ fn a_resumed_watch_rests_although_the_last_entry_has_no_events() {
         }
     }
     holds_unless(Mistake::LiveOnlyAfterEvent, || {
-        let (mut fixture, mut stream) = (Fixture::new(), Stream::new());
+        let mut fixture = Fixture::new();
+        let mut stream = Stream::new();
         fixture.apply(&[put("a")]);
         fixture.apply(&[]);
         fixture.watch_events(&stream, 1, "a", Some(1));
@@ -445,7 +449,8 @@ fn what_is_cancelled_or_closed_is_forgotten() {
 
 #[test]
 fn a_grant_of_a_lock_is_told_to_who_watches_the_entry_and_a_renewal_to_nobody() {
-    let (holder, waiter) = ([1; 16], [2; 16]);
+    let holder = [1; 16];
+    let waiter = [2; 16];
     let by = |client, op| Op { session: Some((client, 0)), ..op };
     let wait = 60_000u64.to_le_bytes();
     let try_lock = Op { ttl_ms: Some(60_000), ..Op::new(Kind::TryLock, b"l", &wait) };

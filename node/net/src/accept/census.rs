@@ -91,7 +91,8 @@ impl Census {
     pub fn clients(&self, is_tls: bool, with_addresses: bool) -> v1::ClientConnections {
         let state = self.state.lock();
         let open = || state.open.values().filter(|origin| origin.is_tls == is_tls && is_client(origin));
-        let (count, (left, last)) = (open().count() as u32, state.left[usize::from(is_tls)]);
+        let count = open().count() as u32;
+        let (left, last) = state.left[usize::from(is_tls)];
         let mut addresses = BTreeSet::new();
         if with_addresses {
             addresses.extend(open().map(|origin| origin.address));

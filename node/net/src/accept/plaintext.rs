@@ -11,9 +11,10 @@ const READ_BYTES_MAX: u64 = 256 << 10;
 
 /// Speaks just enough HTTP for a client to show why it is refused.
 pub(super) async fn ask_for_tls(mut socket: TcpStream, is_http1: bool, patience: Duration) -> io::Result<()> {
-    match is_http1 {
-        true => socket.write_all(bad_request().as_bytes()).await?,
-        false => go_away(&mut socket, patience).await?,
+    if is_http1 {
+        socket.write_all(bad_request().as_bytes()).await?
+    } else {
+        go_away(&mut socket, patience).await?
     }
     // Drain the input: closing with unread bytes would send a TCP reset, and the client would lose the message.
     timeout(patience, tokio::io::copy(&mut socket.take(READ_BYTES_MAX), &mut tokio::io::sink()))
@@ -42,7 +43,8 @@ async fn go_away(socket: &mut TcpStream, patience: Duration) -> io::Result<()> {
     let frame =
         |kind: u8, payload: &[u8]| [&[0, 0, payload.len() as u8, kind, 0, 0, 0, 0, 0], payload].concat();
     let (reader, mut writer) = socket.split();
-    let (mut reader, mut sink) = (reader.take(READ_BYTES_MAX), tokio::io::sink());
+    let mut reader = reader.take(READ_BYTES_MAX);
+    let mut sink = tokio::io::sink();
     writer.write_all(&frame(SETTINGS, &[])).await?;
     // Wait for the first call: clients show the message only if a call fails with it.
     let first_call = async {

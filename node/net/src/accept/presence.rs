@@ -61,7 +61,8 @@ impl Presence {
     /// both protocols do each time they are woken.
     pub(super) fn adjust(&self, socket: &TcpStream, context: &Context<'_>) -> io::Result<()> {
         self.connection.register(context.waker());
-        let (socket, is_wanted) = (SockRef::from(socket), self.probing.load(Ordering::Relaxed) > 0);
+        let socket = SockRef::from(socket);
+        let is_wanted = self.probing.load(Ordering::Relaxed) > 0;
         if self.is_probed.swap(is_wanted, Ordering::Relaxed) == is_wanted {
             return Ok(());
         }

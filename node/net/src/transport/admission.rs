@@ -76,7 +76,8 @@ struct Candidate {
 impl Admissions {
     /// Records a hello of a process that is not accepted.
     fn candidate(&mut self, node: NodeId, process: &Process) -> &mut Candidate {
-        let (key, now) = ((node, process.clone()), clock::now());
+        let key = (node, process.clone());
+        let now = clock::now();
         self.expire();
         if self.candidates.len() >= CANDIDATES_MAX && !self.candidates.contains_key(&key) {
             let oldest = self.candidates.iter().min_by_key(|(_, candidate)| candidate.last_hello);
@@ -169,7 +170,8 @@ impl Shared {
     /// Starts or joins a probe of the accepted process, or returns `None` if the sender needs none. The probe is a
     /// task, because it may take longer than any one hello waits.
     fn start_decision(self: &Arc<Self>, theirs: &pb::Hello, is_dialled: bool) -> Option<Decision> {
-        let (node, process) = (NodeId(theirs.node_id), Process::of(theirs));
+        let node = NodeId(theirs.node_id);
+        let process = Process::of(theirs);
         let mut admissions = self.admissions.lock();
         let accepted = self.accepted(&admissions, node).unwrap_or_else(|| process.clone());
         if accepted.is(&process) {
@@ -183,7 +185,8 @@ impl Shared {
         let (sender, decision) = oneshot::channel();
         let decision = candidate.decision.insert(decision.shared()).clone();
         drop(admissions);
-        let (shared, theirs) = (self.clone(), theirs.clone());
+        let shared = self.clone();
+        let theirs = theirs.clone();
         self.spawn(async move {
             let probe = shared.probe_process(&accepted, &theirs, is_dialled);
             if let Some(answer) = shared.stop.run_until_cancelled(probe).await {
@@ -196,7 +199,8 @@ impl Shared {
 
     /// Accepts or refuses a candidate after a probe. `probed` was the accepted process when the probe began.
     fn decide(&self, probed: &Process, theirs: &pb::Hello, answer: Option<Answer>) -> Result<(), Refusal> {
-        let (node, process) = (NodeId(theirs.node_id), Process::of(theirs));
+        let node = NodeId(theirs.node_id);
+        let process = Process::of(theirs);
         let mut admissions = self.admissions.lock();
         let is_outdated = admissions.accepted.get(&node).is_some_and(|accepted| !accepted.is(probed));
         let candidate = admissions.candidates.get_mut(&(node, process.clone()));

@@ -221,7 +221,9 @@ impl Session {
     /// When the stream has closed. The session cannot be used any more.
     pub fn send(&mut self, request: pb::AppendRequest) -> Result<(), Failure> {
         let body = Some(Body::Append(request));
-        let (group_id, generation, call) = (self.group.0, self.generation, self.attached.id);
+        let group_id = self.group.0;
+        let generation = self.generation;
+        let call = self.attached.id;
         let message = pb::Message { group_id, generation, call, body };
         let bytes = message.encoded_len();
         let link = &self.attached.link;

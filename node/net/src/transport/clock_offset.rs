@@ -30,7 +30,9 @@ impl Peer {
     pub(super) fn clock_offset_ms(&self, ping_interval: Duration) -> Option<i64> {
         let PeerClock { wall_ms, asked_at, answered_at } = self.recent_clock(ping_interval)?;
         // The thread may pause between two readings, which adds to the uncertainty.
-        let (now_before, own_ms, now_after) = (clock::now(), clock::wall_ms(), clock::now());
+        let now_before = clock::now();
+        let own_ms = clock::wall_ms();
+        let now_after = clock::now();
         let earliest_ms = wall_ms.saturating_add((now_before - answered_at).as_millis() as u64);
         let uncertainty = (answered_at - asked_at) + (now_after - now_before);
         Some(certain_offset_ms(earliest_ms, own_ms, uncertainty))

@@ -104,10 +104,12 @@ async fn connect<F>(
 where
     F: Future<Output = Result<Box<dyn Duplex>, StdError>> + Send + 'static,
 {
-    let (meter, keep_alive) = (Arc::<Meter>::default(), options.keep_alive_interval);
+    let meter = Arc::<Meter>::default();
+    let keep_alive = options.keep_alive_interval;
     let measured = meter.clone();
     let open_wire = move |uri| {
-        let (opening, meter) = (open(uri), measured.clone());
+        let opening = open(uri);
+        let meter = measured.clone();
         async move { opening.await.map(|stream| Wire::new(stream, meter, keep_alive, ())) }
     };
     let client = PeerClient::new(network::connect_over(endpoint, open_wire).await?)

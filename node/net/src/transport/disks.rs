@@ -47,7 +47,8 @@ pub fn begin_run(history: &mut DiskHistory, began: u64) {
 
 impl Own {
     fn stamp(&self) -> Option<DiskStamp> {
-        let (era, run) = (self.history.era, self.history.runs.last()?.id);
+        let era = self.history.era;
+        let run = self.history.runs.last()?.id;
         Some(DiskStamp { era, run, sequence: self.acknowledged.load(Ordering::Acquire) })
     }
 

@@ -18,7 +18,9 @@ pub struct EarlyPort {
 impl Transport {
     /// Begins to answer probes on the peer port.
     pub fn answer_probes(&self, listener: impl Into<Listener>) -> EarlyPort {
-        let (transport, listener, mut server) = (self.clone(), listener.into(), JoinSet::new());
+        let transport = self.clone();
+        let listener = listener.into();
+        let mut server = JoinSet::new();
         server.spawn(async move { transport.run_server(listener).await });
         EarlyPort { transport: self.clone(), server }
     }

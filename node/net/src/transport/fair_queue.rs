@@ -173,7 +173,8 @@ mod tests {
             body: Some(Body::Forwarded(pb::ForwardedCall { timeout_us, ..pb::ForwardedCall::default() })),
             ..pb::Message::default()
         };
-        let (mut queue, now) = (FairQueue::default(), clock::now());
+        let mut queue = FairQueue::default();
+        let now = clock::now();
         queue.push(call(5_000), 10, now);
         assert_eq!(queue.pop(10, now + Duration::from_millis(2)), Some((call(3_000), 10)));
     }

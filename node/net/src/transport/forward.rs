@@ -144,7 +144,8 @@ impl ForwardLane {
         let mut health = self.health.lock();
         health.passed = health.passed.max(Some(sent));
         if bytes >= LARGE_BYTES_MIN {
-            (health.large_passed, health.doubts_large) = (health.large_passed.max(Some(sent)), false);
+            health.large_passed = health.large_passed.max(Some(sent));
+            health.doubts_large = false;
         }
     }
 
@@ -199,9 +200,10 @@ impl Transport {
     /// Like [`Transport::forwarder`], for a renewal, or a lookup that renewals may wait for.
     pub fn urgent_forwarder(&self, to: NodeId) -> Forwarder<'_> {
         let usual = self.forwarder(to);
-        match usual.is_busy() && usual.peer.bypass.failed_link().is_none() {
-            true => Forwarder { connection: Connection::Bypass, ..usual },
-            false => usual,
+        if usual.is_busy() && usual.peer.bypass.failed_link().is_none() {
+            Forwarder { connection: Connection::Bypass, ..usual }
+        } else {
+            usual
         }
     }
 
@@ -284,14 +286,17 @@ impl Forwarder<'_> {
     /// # Errors
     /// When it does not. The failure is definite.
     pub async fn check(&self, bytes: usize, deadline: Instant) -> Result<(), Failure> {
-        let (to, lane) = (self.peer(), self.lane());
-        let (options, began) = (&self.shared.options, clock::now());
+        let to = self.peer();
+        let lane = self.lane();
+        let options = &self.shared.options;
+        let began = clock::now();
         let works = || lane.passed(bytes).is_some_and(|sent| sent + options.ping_interval >= began);
         if works() || planted::has(Mistake::LaneNotProbed) {
             return Ok(());
         }
         let patience = options.connect_timeout + options.ping_interval * (options.silent_pings_max + 2);
-        let (deadline, had_stalled) = (deadline.min(began + patience), lane.has_stalled());
+        let deadline = deadline.min(began + patience);
+        let had_stalled = lane.has_stalled();
         let check = async {
             let _turn = lane.probing.lock().await;
             if !works() && lane.has_stalled() == had_stalled {
@@ -332,7 +337,8 @@ impl Forwarder<'_> {
         while lane.is_offered().is_none() && !self.peer.is_lost() && clock::now() < deadline {
             tokio::time::sleep(HELLO_INTERVAL).await;
         }
-        let (bytes, sent) = (message.encoded_len(), clock::now());
+        let bytes = message.encoded_len();
+        let sent = clock::now();
         let usual = self.shared.link(self.peer(), pb::Lane::Forward)?;
         if sent >= deadline {
             return Err(expired(self.peer(), GroupId(message.group_id)));

@@ -163,7 +163,8 @@ fn same_protocol(hello: &pb::Hello) -> Result<(), Refusal> {
 }
 
 fn same_cluster(identity: &Identity, hello: &pb::Hello) -> Result<(), Refusal> {
-    let (ours, theirs) = (&identity.cluster_id, &hello.cluster_id);
+    let ours = &identity.cluster_id;
+    let theirs = &hello.cluster_id;
     let me = identity.node;
     if ours.is_empty() {
         return Err(Refusal::new(
@@ -188,7 +189,8 @@ fn same_cluster(identity: &Identity, hello: &pb::Hello) -> Result<(), Refusal> {
 }
 
 fn meant_for_us(identity: &Identity, hello: &pb::Hello) -> Result<(), Refusal> {
-    let (me, meant) = (identity.node, NodeId(hello.to_node_id));
+    let me = identity.node;
+    let meant = NodeId(hello.to_node_id);
     if hello.node_id == 0 || hello.incarnation.is_empty() {
         return Err(Refusal::new("malformed", "a hello needs a node id and an incarnation".into()));
     }

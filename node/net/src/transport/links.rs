@@ -24,9 +24,10 @@ impl Peer {
     fn report(&self, address: Option<String>, ping_interval: Duration) -> v1::PeerLink {
         let lanes = || [&self.control, &self.append].into_iter().chain(self.forward.failed_link());
         let silence_of = |link: &Arc<Link>| link.undialled().map_or_else(|| link.silence(), |(time, _)| time);
-        let silence = match planted::has(Mistake::LinkJudgedByContact) {
-            true => self.last_contact().unwrap_or_default(),
-            false => lanes().map(silence_of).max().unwrap_or_default(),
+        let silence = if planted::has(Mistake::LinkJudgedByContact) {
+            self.last_contact().unwrap_or_default()
+        } else {
+            lanes().map(silence_of).max().unwrap_or_default()
         };
         let millis = |time: Duration| time.as_millis() as u64;
         v1::PeerLink {

@@ -183,7 +183,9 @@ impl Link {
         let mut state = self.state.lock();
         if state.meter.has_moved() {
             let now = clock::now();
-            (state.answered, state.moved, state.is_answered) = (now, Some(now), true);
+            state.answered = now;
+            state.moved = Some(now);
+            state.is_answered = true;
             state.outbound.send_receipt();
         }
         let is_open = matches!(state.phase, Phase::Connected) && !state.cut.is_cancelled();
@@ -200,7 +202,8 @@ impl Link {
             let _ = state.outbound.push(ping());
             return false;
         }
-        (state.stalled, state.silent_pings) = (Some((clock::now(), stalls + 1)), 0);
+        state.stalled = Some((clock::now(), stalls + 1));
+        state.silent_pings = 0;
         state.cut.cancel();
         true
     }
@@ -515,8 +518,9 @@ impl Link {
 
     fn obey_tunnel_requests(&self, shared: &Arc<Shared>, messages: &[pb::Message]) {
         for _ in messages.iter().filter(|message| matches!(message.body, Some(Body::TunnelRequest(_)))) {
-            let (peer, stop, opening) =
-                (self.peer, shared.stop.clone(), shared.clone().open_tunnel(self.peer));
+            let peer = self.peer;
+            let stop = shared.stop.clone();
+            let opening = shared.clone().open_tunnel(self.peer);
             shared.spawn(async move {
                 if let Some(Err(obstacle)) = stop.run_until_cancelled(opening).await {
                     tracing::debug!(%peer, "cannot open a tunnel: {}", obstacle.text);

@@ -195,8 +195,10 @@ impl State {
     /// Like [`State::cut`], for a fair queue. The peer reads a whole batch before it acts, so small messages never
     /// share a batch with a large one.
     fn cut_fairly(&mut self, limits: &QueueLimits) -> (Vec<pb::Message>, usize) {
-        let (bytes_max, now) = (limits.batch_bytes_max.min(GATHERED_BYTES), clock::now());
-        let (mut messages, mut bytes) = (Vec::new(), 0);
+        let bytes_max = limits.batch_bytes_max.min(GATHERED_BYTES);
+        let now = clock::now();
+        let mut messages = Vec::new();
+        let mut bytes = 0;
         while messages.len() < limits.batch_messages_max {
             let free = if messages.is_empty() { usize::MAX } else { bytes_max.saturating_sub(bytes) };
             let Some((message, size)) = self.flows.pop(free, now) else { break };
@@ -212,13 +214,15 @@ impl State {
         if self.bytes <= limits.batch_bytes_max && self.messages.len() <= limits.batch_messages_max {
             return (std::mem::take(&mut self.messages), std::mem::take(&mut self.bytes));
         }
-        let (mut count, mut bytes) = (0, 0);
+        let mut count = 0;
+        let mut bytes = 0;
         for message in self.messages.iter().take(limits.batch_messages_max) {
             let next = message.encoded_len();
             if count > 0 && bytes + next > limits.batch_bytes_max {
                 break;
             }
-            (count, bytes) = (count + 1, bytes + next);
+            count = count + 1;
+            bytes = bytes + next;
         }
         self.bytes -= bytes;
         (self.messages.drain(..count).collect(), bytes)

@@ -120,7 +120,8 @@ impl Peer for PeerService {
     type TunnelStream = BoxStream<'static, Result<pb::TunnelChunk, Status>>;
 
     async fn exchange(&self, request: Request<Streaming<pb::Batch>>) -> Result<Response<Replies>, Status> {
-        let (caller, mut stream) = (caller(&request)?, request.into_inner());
+        let caller = caller(&request)?;
+        let mut stream = request.into_inner();
         let theirs = self.first_hello(&mut stream, hello::in_batch).await?;
         if theirs.is_probe {
             return self.answer_probe(&caller, &theirs).map(Response::new);
@@ -135,7 +136,8 @@ impl Peer for PeerService {
         &self,
         request: Request<Streaming<pb::TunnelChunk>>,
     ) -> Result<Response<Self::TunnelStream>, Status> {
-        let (caller, mut stream) = (caller(&request)?, request.into_inner());
+        let caller = caller(&request)?;
+        let mut stream = request.into_inner();
         let theirs = self.first_hello(&mut stream, |chunk| chunk.hello).await?;
         self.0.admit(&caller, &theirs).await?;
         let leaving = self.0.accept_tunnel(NodeId(theirs.node_id), stream)?;
@@ -173,7 +175,9 @@ impl PeerService {
 
     /// Answers a probe with this process's hello, even if it is fenced. Stores nothing from the peer's hello.
     fn answer_probe(&self, caller: &Caller, theirs: &pb::Hello) -> Result<Replies, Status> {
-        let (shared, identity, lane) = (&self.0, self.0.identity(), pb::Lane::Append);
+        let shared = &self.0;
+        let identity = self.0.identity();
+        let lane = pb::Lane::Append;
         shared.check_run_known()?;
         let checked = shared.check_certificate(caller, theirs);
         let checked = checked.and_then(|()| hello::check(&identity, &shared.book, theirs));
@@ -194,7 +198,8 @@ impl PeerService {
         outbound.greet(shared.hello(&shared.identity(), from, lane));
         outbound.open();
         // Both ends watch whether the other one is alive.
-        let (peer, cut) = (shared.watch(from), shared.stop.child_token());
+        let peer = shared.watch(from);
+        let cut = shared.stop.child_token();
         if lane == pb::Lane::Control && theirs.opens_tunnels {
             peer.tunnels.set_doorbell(Doorbell { answers: outbound.clone(), closed: cut.clone() });
         }

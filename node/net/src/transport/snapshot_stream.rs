@@ -68,7 +68,8 @@ impl fmt::Display for StreamSum {
 fn count_records(mut chunk: &[u8]) -> Option<u64> {
     let mut count = 0;
     while !chunk.is_empty() {
-        let (key, value) = (chunk.try_get_u32_le().ok()?, chunk.try_get_u32_le().ok()?);
+        let key = chunk.try_get_u32_le().ok()?;
+        let value = chunk.try_get_u32_le().ok()?;
         chunk = chunk.get((key as usize).checked_add(value as usize)?..)?;
         count += 1;
     }
@@ -132,7 +133,8 @@ impl Refused {
     /// Waits until one refused snapshot may retry: when another one from this node has finished, or periodically,
     /// because snapshots from other nodes end unnoticed.
     pub async fn turn(&self) {
-        let (mut due, now) = (self.line.lock().await, clock::now());
+        let mut due = self.line.lock().await;
+        let now = clock::now();
         let at = due.filter(|at| *at > now).unwrap_or(now + ATTEMPT_INTERVAL);
         *due = Some(at);
         let _ = tokio::time::timeout_at(at.into(), self.room.notified()).await;
@@ -360,7 +362,8 @@ pub(super) async fn send(
     if header.format > 0 && !shared.watch(to).append.is_connected() {
         return Err(unreachable(to, "it is not connected"));
     }
-    let (group, peer) = (GroupId(header.group_id), shared.watch(to));
+    let group = GroupId(header.group_id);
+    let peer = shared.watch(to);
     let own = peer.first_snapshot.clone().try_acquire_owned();
     let Ok(permit) = own.or_else(|_| shared.extra_snapshots.clone().try_acquire_owned()) else {
         let text = "this node is already sending as many snapshots as its memory allows; try again later";
@@ -376,7 +379,8 @@ pub(super) async fn send(
     let chunks = Chunks::new(shared.clone(), records);
     let progress = Arc::new(Progress::default());
     let idle_max = shared.options.snapshot_idle_timeout;
-    let (stop, began) = (shared.stop.clone(), clock::now());
+    let stop = shared.stop.clone();
+    let began = clock::now();
     let outgoing = Outgoing {
         key: (to, group),
         shared,

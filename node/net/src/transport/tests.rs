@@ -49,7 +49,8 @@ impl Recorder {
             permit.forget();
             return reply.send(answer);
         }
-        let (gate, reply) = (self.gate.clone(), reply.clone());
+        let gate = self.gate.clone();
+        let reply = reply.clone();
         tokio::spawn(async move {
             gate.acquire().await.unwrap().forget();
             reply.send(answer);
@@ -76,7 +77,8 @@ impl Inbound for Recorder {
         _from: NodeId,
         header: pb::SnapshotHeader,
     ) -> BoxFuture<'static, Result<Box<dyn SnapshotSink>, Failure>> {
-        let (recorder, gate) = (self.itself.upgrade().unwrap(), self.snapshot_gate.clone());
+        let recorder = self.itself.upgrade().unwrap();
+        let gate = self.snapshot_gate.clone();
         async move {
             if header.group_id == 404 {
                 return Err(Failure::group_not_found(GroupId(404)));
@@ -227,7 +229,8 @@ async fn bind(address: &str) -> TcpListener {
 
 /// Two nodes that know each other.
 async fn pair() -> (Node, Node) {
-    let (a, b) = (Node::start(1, |_, _| {}).await, Node::start(2, |_, _| {}).await);
+    let a = Node::start(1, |_, _| {}).await;
+    let b = Node::start(2, |_, _| {}).await;
     a.knows(&b);
     (a, b)
 }
@@ -278,7 +281,8 @@ fn header(group: u32) -> pb::SnapshotHeader {
 #[tokio::test]
 async fn messages_of_many_groups_keep_their_order_and_share_batches() {
     let no_pings = |_: &mut Identity, options: &mut TransportOptions| options.ping_interval = PATIENCE;
-    let (a, mut b) = (Node::start(1, no_pings).await, Node::start(2, no_pings).await);
+    let a = Node::start(1, no_pings).await;
+    let mut b = Node::start(2, no_pings).await;
     a.knows(&b);
     a.reach(NodeId(2)).await;
     b.next_message().await;
@@ -318,10 +322,8 @@ async fn calls_are_answered_refused_or_time_out() {
 
 #[tokio::test]
 async fn a_session_pipelines_up_to_its_bound_and_answers_in_order() {
-    let (a, b) = (
-        Node::start(1, |_, options| options.session_requests_max = 4).await,
-        Node::start(2, |_, _| {}).await,
-    );
+    let a = Node::start(1, |_, options| options.session_requests_max = 4).await;
+    let b = Node::start(2, |_, _| {}).await;
     a.knows(&b);
     let gate = b.recorder.gate.clone();
     gate.forget_permits(usize::MAX);
@@ -340,10 +342,8 @@ async fn a_session_pipelines_up_to_its_bound_and_answers_in_order() {
 
 #[tokio::test]
 async fn the_budget_of_a_peer_bounds_all_its_sessions() {
-    let (a, mut b) = (
-        Node::start(1, |_, options| options.append_bytes_max = 10_000).await,
-        Node::start(2, |_, _| {}).await,
-    );
+    let a = Node::start(1, |_, options| options.append_bytes_max = 10_000).await;
+    let mut b = Node::start(2, |_, _| {}).await;
     a.knows(&b);
     b.recorder.gate.forget_permits(usize::MAX);
     let mut first = a.transport.session(NodeId(2), GroupId(1), 0).unwrap();
@@ -415,7 +415,8 @@ async fn a_peer_learns_who_knocks_and_can_answer_its_calls() {
 }
 
 async fn refusal(change: impl FnOnce(&mut Identity), prepare: impl FnOnce(&Node)) -> (String, Node) {
-    let (a, b) = (Node::start(1, |identity, _| change(identity)).await, Node::start(2, |_, _| {}).await);
+    let a = Node::start(1, |identity, _| change(identity)).await;
+    let b = Node::start(2, |_, _| {}).await;
     a.knows(&b);
     prepare(&b);
     let message = eventually("a refusal that names the address", || async {
@@ -452,7 +453,8 @@ async fn a_node_that_answers_for_another_is_refused() {
 
 #[tokio::test]
 async fn a_node_without_a_cluster_speaks_only_after_joining() {
-    let (a, b) = (Node::start(1, |me, _| me.cluster_id.clear()).await, Node::start(2, |_, _| {}).await);
+    let a = Node::start(1, |me, _| me.cluster_id.clear()).await;
+    let b = Node::start(2, |_, _| {}).await;
     a.knows(&b);
     let failure = a.ask(NodeId(2)).await.unwrap_err();
     assert!(failure.message.contains("not joined a cluster"), "{failure}");
@@ -504,10 +506,8 @@ async fn a_snapshot_that_cannot_be_read_or_is_refused_fails_and_leaves_nothing()
 
 #[tokio::test]
 async fn a_cancelled_snapshot_leaves_nothing() {
-    let (a, mut b) = (
-        Node::start(1, |_, options| options.snapshot_bytes_per_second = 1_000_000).await,
-        Node::start(2, |_, _| {}).await,
-    );
+    let a = Node::start(1, |_, options| options.snapshot_bytes_per_second = 1_000_000).await;
+    let mut b = Node::start(2, |_, _| {}).await;
     a.knows(&b);
     let sending = a.transport.send_snapshot(NodeId(2), header(1), iterate(records(100_000)));
     tokio::select! {
@@ -520,10 +520,8 @@ async fn a_cancelled_snapshot_leaves_nothing() {
 
 #[tokio::test]
 async fn each_attempt_of_a_snapshot_counts_its_bytes_from_zero() {
-    let (a, mut b) = (
-        Node::start(1, |_, options| options.snapshot_bytes_per_second = 1_000_000).await,
-        Node::start(2, |_, _| {}).await,
-    );
+    let a = Node::start(1, |_, options| options.snapshot_bytes_per_second = 1_000_000).await;
+    let mut b = Node::start(2, |_, _| {}).await;
     a.knows(&b);
     let sent_bytes = || a.transport.snapshot_sent_bytes(NodeId(2), GroupId(1));
     for _ in 0..2 {
@@ -564,10 +562,8 @@ async fn second_snapshot_is_refused_for_now(
     limit: Limit,
     counts: [u64; 2],
 ) {
-    let (a, b) = (
-        Node::start(1, |_, options| options.extra_snapshots_max = extra_max).await,
-        Node::start(2, |_, options| options.snapshots_incoming_max = incoming_max).await,
-    );
+    let a = Node::start(1, |_, options| options.extra_snapshots_max = extra_max).await;
+    let b = Node::start(2, |_, options| options.snapshots_incoming_max = incoming_max).await;
     a.knows(&b);
     b.recorder.snapshot_gate.forget_permits(usize::MAX);
     let first = tokio::spawn(a.transport.send_snapshot(NodeId(2), header(1), iterate(records(10))));

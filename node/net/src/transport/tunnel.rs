@@ -71,8 +71,8 @@ impl Shared {
 
     /// The channel for tunnel requests, if the peer supports tunnels and was heard recently.
     pub(super) fn doorbell(&self, node: NodeId) -> Option<Doorbell> {
-        let (peer, silence_max) =
-            (self.peer(node)?, self.options.ping_interval * self.options.silent_pings_max);
+        let peer = self.peer(node)?;
+        let silence_max = self.options.ping_interval * self.options.silent_pings_max;
         let doorbell = peer.tunnels.control.lock().clone()?;
         if doorbell.closed.is_cancelled() || peer.last_contact()? > silence_max {
             return None;

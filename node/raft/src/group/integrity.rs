@@ -105,7 +105,8 @@ impl Integrity {
         replica: &Replica,
         is_new: bool,
     ) -> io::Result<Integrity> {
-        let (id, epoch) = (replica.id(), replica.epoch());
+        let id = replica.id();
+        let epoch = replica.epoch();
         let stored = engine.get(Family::Meta, &MetaKey::Group(id, GroupKind::Verdict).encode())?;
         let mut verdict: Verdict =
             stored.map(|bytes| disk_format::decode_record(&bytes)).transpose()?.unwrap_or_default();
@@ -207,10 +208,10 @@ impl Group {
             // A new state would not repair its log.
             return None;
         }
-        let work = match self.is_damaged() {
-            true if self.is_leader() && self.has_successor() => Work::HandOver,
-            true => Work::Repair,
-            false => self.comparison_work(now)?,
+        let work = if self.is_damaged() {
+            if self.is_leader() && self.has_successor() { Work::HandOver } else { Work::Repair }
+        } else {
+            self.comparison_work(now)?
         };
         let known = self.0.integrity.known.lock();
         let must_wait = known.attempts.is_some_and(|(last, _, again)| last == work && now < again);

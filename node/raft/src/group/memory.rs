@@ -68,7 +68,8 @@ impl Group {
         if !self.has_disk_for(append) {
             return Err(self.lacks_disk_for(Limit::FollowerDisk, "entries that grow the data"));
         }
-        let (memory, bytes) = (&self.0.options.memory, offer::bytes(append));
+        let memory = &self.0.options.memory;
+        let bytes = offer::bytes(append);
         let is_busy = || {
             Failure::overloaded(
                 Limit::FollowerMemory,
@@ -101,7 +102,8 @@ impl Group {
 
     /// The failure for `what` when the disk lacks space for it.
     pub(super) fn lacks_disk_for(&self, limit: Limit, what: &str) -> Failure {
-        let (me, free) = (self.node_id(), self.0.log.engine().disk_space().free_bytes);
+        let me = self.node_id();
+        let free = self.0.log.engine().disk_space().free_bytes;
         let message = format!(
             "the disk of {me} has no room for {what}: {free} bytes are free. Remove keys, move groups to other nodes, or \
              enlarge the disk"

@@ -70,7 +70,9 @@ impl Copier {
     /// # Errors
     /// When the attempt has ended, or the state may be wrong.
     pub async fn next_piece(&mut self, mut room: usize) -> Result<(Piece, Option<u64>), Failure> {
-        let (mut nodes, mut sessions, mut journal) = (Vec::new(), Vec::new(), Vec::new());
+        let mut nodes = Vec::new();
+        let mut sessions = Vec::new();
+        let mut journal = Vec::new();
         let (last_slice, index) = loop {
             let slice_bytes = room.min(SLICE_BYTES);
             let mut unused = slice_bytes;

@@ -62,9 +62,10 @@ impl Group {
         let stopped = if stopped.is_some() && is_reviving() { None } else { stopped };
         let broken = self.fatal_error().map(|fatal_error| fatal_error.cause.clone());
         let contradiction = self.is_contradicted().then(|| self.contradiction());
-        let (state, leader) = match self.0.contact.has_resigned() {
-            true => (ServerState::Follower, None),
-            false => (metrics.state, metrics.current_leader),
+        let (state, leader) = if self.0.contact.has_resigned() {
+            (ServerState::Follower, None)
+        } else {
+            (metrics.state, metrics.current_leader)
         };
         let state = if broken.is_some() { ServerState::Shutdown } else { state };
         let runs = broken.is_none() && contradiction.is_none() && stopped.is_none();

@@ -94,7 +94,8 @@ impl Store {
     /// releases know no priorities, and would keep returning the groups of a node with a low one. They would also keep
     /// offering leadership to a damaged replica.
     pub(super) fn candidacy(&self) -> (bool, pb::Candidacy) {
-        let (takes_leaders, priority) = (self.takes_leaders(), self.0.options.leader_priority);
+        let takes_leaders = self.takes_leaders();
+        let priority = self.0.options.leader_priority;
         let lost = self.0.peers.watched().into_iter().filter(|node| self.0.peers.is_lost(*node));
         let candidacy = pb::Candidacy { takes_leaders, priority, lost: lost.map(|node| node.0).collect() };
         (takes_leaders && priority >= PRIORITY_DEFAULT && !self.roles().is_any_damaged, candidacy)
@@ -111,7 +112,8 @@ impl Store {
         takers.retain(|(node, other)| {
             !paused.nodes.contains_key(node) && other.lost.iter().all(|lost| self.0.peers.is_lost(*lost))
         });
-        let (priority, mut leads) = (self.0.options.leader_priority, self.roles().led_count());
+        let priority = self.0.options.leader_priority;
+        let mut leads = self.roles().led_count();
         let most = takers.iter().map(|(_, other)| match other.priority.cmp(&priority) {
             std::cmp::Ordering::Greater => PREFERRED_AT_ONCE + leads / 50,
             std::cmp::Ordering::Equal if evens_out => surplus(leads, other.leads),
@@ -196,7 +198,8 @@ mod tests {
     #[test]
     fn leaders_are_evened_out_and_then_stay() {
         for start in [[60, 0, 0], [0, 60, 1], [3, 0, 0], [1_000, 10, 500], [20, 20, 20]] {
-            let (mut nodes, mut rounds) = (start, 0);
+            let mut nodes = start;
+            let mut rounds = 0;
             loop {
                 let most = (0..3).max_by_key(|node| nodes[*node]).unwrap_or_default();
                 let least = (0..3).min_by_key(|node| nodes[*node]).unwrap_or_default();
@@ -208,7 +211,8 @@ mod tests {
                 nodes[least] += moved;
                 rounds += 1;
             }
-            let (most, least) = (nodes.iter().max().copied(), nodes.iter().min().copied());
+            let most = nodes.iter().max().copied();
+            let least = nodes.iter().min().copied();
             let apart = most.zip(least).map(|(most, least)| most - least);
             assert!(apart.is_some_and(|apart| apart <= 1 + nodes[0] / 15), "{start:?} became {nodes:?}");
             assert!(rounds <= 100, "{start:?} took {rounds} rounds");

@@ -44,7 +44,8 @@ pub(super) async fn run(store: Weak<Inner>, task: Task) {
 impl Store {
     /// Destroys a replica and ends its generation. The caller holds `changing`.
     pub(super) async fn end_generation(&self, descriptor: &pb::Descriptor) -> Result<(), Failure> {
-        let (group_id, generation) = (descriptor.group_id, descriptor.generation);
+        let group_id = descriptor.group_id;
+        let generation = descriptor.generation;
         self.destroy(descriptor, 0, true).await?;
         let last_index = self.tombstone_of(GroupId(group_id))?.last_index;
         let end = peer::GroupEnd { group_id, generation, last_index };
@@ -149,7 +150,9 @@ impl Store {
             let question = peer::Message { body: Some(Body::FateQuery(query.clone())), ..Default::default() };
             self.0.transport.call_within(ASK_TIMEOUT, node, peer::Lane::Control, question)
         };
-        let (mut ended, mut held, mut left_out) = (BTreeSet::new(), BTreeSet::new(), BTreeSet::new());
+        let mut ended = BTreeSet::new();
+        let mut held = BTreeSet::new();
+        let mut left_out = BTreeSet::new();
         for answer in join_all(self.connected_peers().into_iter().map(ask)).await.into_iter().flatten() {
             if let Some(Body::Fates(fates)) = answer.body {
                 ended.extend(fates.ended);

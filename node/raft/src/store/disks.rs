@@ -37,7 +37,8 @@ pub(super) async fn run(store: Weak<Inner>, task: Task) {
     let parts =
         store.upgrade().map(|inner| (inner.transport.disks().clone(), inner.options.roll_call.interval));
     let Some((disks, interval)) = parts else { return };
-    let (mut stamp, mut stamped_at) = (0, clock::now());
+    let mut stamp = 0;
+    let mut stamped_at = clock::now();
     loop {
         let is_new_era = tokio::time::timeout(interval, disks.new_era()).await.is_ok();
         let Some(store) = store.upgrade().map(Store) else { return };
@@ -184,7 +185,9 @@ impl Store {
             return Ok(false);
         }
         let ask = async |node: NodeId| {
-            let (group_id, generation, body) = (group.group_id, group.generation, Body::HistoryQuery(true));
+            let group_id = group.group_id;
+            let generation = group.generation;
+            let body = Body::HistoryQuery(true);
             let question = peer::Message { group_id, generation, call: 0, body: Some(body) };
             match self.0.transport.call_within(ASK_TIMEOUT, node, peer::Lane::Control, question).await {
                 Ok(answer) => Ok(answer.body != Some(Body::HasHistory(false))),

@@ -26,7 +26,9 @@ impl StoreInbound {
 
 fn refuse(message: &pb::Message, reply: &ReplySender, why: String) {
     let body = Some(pb::message::Body::Refused(why));
-    let (group_id, generation, call) = (message.group_id, message.generation, message.call);
+    let group_id = message.group_id;
+    let generation = message.generation;
+    let call = message.call;
     reply.send(pb::Message { group_id, generation, call, body });
 }
 
@@ -120,18 +122,22 @@ impl Inbound for StoreInbound {
                 return Err(Failure::precondition(why));
             }
             // Memory is no reason to refuse: the snapshot may be smaller than the state, and is loaded only if it fits.
-            match group.is_damaged() {
-                // An unloaded replica applies no removal, so only a new state frees its disk. Nothing has to be
-                // quarantined.
-                true if group.unloaded_bytes().is_some() => {}
-                // A repair may use the reserve for histories and renewals.
-                true if !store.0.engine.disk_space().is_low_at_base_reserve() => {}
-                true => store.check_disk_space().map_err(|failure| group.note_repair_failure(failure))?,
-                false if planted::has(Mistake::FullNodeRefusesSnapshot) => store.check_space()?,
+            if group.is_damaged() {
+                if group.unloaded_bytes().is_some() {
+                    // An unloaded replica applies no removal, so only a new state frees its disk. Nothing has to be
+                    // quarantined.
+                } else if !store.0.engine.disk_space().is_low_at_base_reserve() {
+                    // A repair may use the reserve for histories and renewals.
+                } else {
+                    store.check_disk_space().map_err(|failure| group.note_repair_failure(failure))?
+                }
+            } else if planted::has(Mistake::FullNodeRefusesSnapshot) {
+                store.check_space()?
+            } else if group.has_checkpoint() {
                 // The snapshot may be smaller than the stored state that it replaces, so the disk is only checked for
                 // each chunk.
-                false if group.has_checkpoint() => {}
-                false => store.check_disk_space()?,
+            } else {
+                store.check_disk_space()?
             }
             store.reach_format(header.format)?;
             group.touch();

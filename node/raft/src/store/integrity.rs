@@ -41,7 +41,8 @@ pub(super) async fn run(store: Weak<Inner>, task: Task) {
     for round in (0..PARKED_ROUNDS).cycle() {
         tokio::time::sleep(interval).await;
         let Some(inner) = store.upgrade() else { return };
-        let (now, groups) = (clock::now(), inner.groups.read());
+        let now = clock::now();
+        let groups = inner.groups.read();
         let asked =
             groups.values().filter(|group| !group.is_parked() || group.id().0 % PARKED_ROUNDS == round);
         let mut due: Vec<_> = asked.filter_map(|group| Some((group.integrity_work(now)?, group))).collect();
@@ -79,7 +80,8 @@ impl Store {
     /// Drops a stored state whose progress record is unreadable. To be called before a replica is opened.
     pub(super) async fn drop_unreadable_state(&self, descriptor: &pb::Descriptor) -> io::Result<()> {
         let id = GroupId(descriptor.group_id);
-        let (engine, files) = (self.0.engine.clone(), self.0.set_aside.clone());
+        let engine = self.0.engine.clone();
+        let files = self.0.set_aside.clone();
         if !unreadable::lacks_progress(&engine, id)? {
             return Ok(());
         }
@@ -105,7 +107,8 @@ impl Store {
             let is_saved = self.0.started.elapsed() >= steady_after.min(DAMAGED_RUN_MIN)
                 && !self.groups().iter().any(Group::is_repairing_from_memory);
             if is_saved {
-                let (needed, spare) = (engine.rewrite_bytes(), engine.spare_disk_bytes());
+                let needed = engine.rewrite_bytes();
+                let spare = engine.spare_disk_bytes();
                 if needed <= spare {
                     break;
                 }
@@ -120,7 +123,8 @@ impl Store {
             }
             tokio::time::sleep(REPAIRED_INTERVAL).await;
         }
-        let (from, to) = (disk_format::all_groups_meta_range().0, [u8::MAX]);
+        let from = disk_format::all_groups_meta_range().0;
+        let to = [u8::MAX];
         let unreadable = engine.scan(Family::Meta, &from, &to).find_map(Result::err);
         if let Some(error) = unreadable {
             tracing::error!(
@@ -137,9 +141,11 @@ impl Store {
     /// A damaged table of the log may end the node before [`Store::save_from_damaged_table`] is done. This lets the engine
     /// wait for the checkpoints first.
     pub(super) fn set_rescue(&self) {
-        let (store, runtime) = (Arc::downgrade(&self.0), tokio::runtime::Handle::current());
+        let store = Arc::downgrade(&self.0);
+        let runtime = tokio::runtime::Handle::current();
         self.0.engine.set_rescue(Arc::new(move || {
-            let (store, (running, ended)) = (store.clone(), mpsc::channel::<()>());
+            let store = store.clone();
+            let (running, ended) = mpsc::channel::<()>();
             runtime.spawn(async move {
                 if let Some(store) = store.upgrade().map(Store) {
                     store.store_applied().await;

@@ -120,7 +120,8 @@ impl Store {
         if records.is_empty() {
             return;
         }
-        let (transport, checksum) = (&self.0.transport, xxh3_64(&records));
+        let transport = &self.0.transport;
+        let checksum = xxh3_64(&records);
         let message = |body| peer::Message { body: Some(body), ..Default::default() };
         let share = |node: NodeId| {
             let question = message(Body::RecordsQuery(checksum));

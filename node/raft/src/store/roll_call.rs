@@ -84,7 +84,8 @@ pub(super) async fn run(store: Weak<Inner>, task: Task) {
     let Some(options) = store.upgrade().map(|inner| inner.options.roll_call) else { return };
     let mut interval = tokio::time::interval(options.interval);
     interval.set_missed_tick_behavior(MissedTickBehavior::Delay);
-    let (mut before, mut forgotten) = (dtkv_node_base::clock::now(), dtkv_node_base::clock::now());
+    let mut before = dtkv_node_base::clock::now();
+    let mut forgotten = dtkv_node_base::clock::now();
     let mut resumed = before;
     loop {
         interval.tick().await;
@@ -213,7 +214,8 @@ impl Store {
         let reached: Vec<u64> = self.0.peers.reached().into_iter().map(|node| node.0).collect();
         let is_slow = |node| self.0.peers.is_slow(node) || self.0.transport.is_forwarding_jammed(node);
         let slow = reached.iter().copied().filter(|node| is_slow(NodeId(*node))).collect();
-        let (roles, reviews) = (self.roles(), self.0.progress.lock());
+        let roles = self.roles();
+        let reviews = self.0.progress.lock();
         let mut reply =
             pb::RollCallReply { reached, slow, asker_is_mute, cannot_forward, ..Default::default() };
         for (id, asked_term) in roll.groups.iter().zip(&roll.terms) {

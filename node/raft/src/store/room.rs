@@ -142,8 +142,8 @@ impl Store {
     }
 
     fn check_members(&self, group: &Group, ops: &[u8], in_flight: u64) -> Result<(), Failure> {
-        let (members, own) =
-            (&self.0.member_room, room_in_flight(self.memory().room(), self.0.engine.disk_room()));
+        let members = &self.0.member_room;
+        let own = room_in_flight(self.memory().room(), self.0.engine.disk_room());
         let admitted = members.admitted_bytes.load(Ordering::Relaxed);
         let of_others = members.least_room.load(Ordering::Relaxed).saturating_sub(admitted);
         if own.min(of_others) > in_flight || !group.is_leader() {
@@ -177,7 +177,8 @@ impl Store {
 
     /// The last report of each member of a group. A node with much headroom sends none.
     pub fn member_reports(&self, group: &Group) -> Vec<(NodeId, Option<MemoryReport>)> {
-        let (nodes, own) = (group.member_nodes(), self.report());
+        let nodes = group.member_nodes();
+        let own = self.report();
         let reports = self.0.member_room.reports.read();
         let report_of = |node: NodeId| {
             if node == self.node_id() { Some(own.clone()) } else { Some(reports.get(&node)?.1.clone()) }
@@ -254,7 +255,8 @@ impl Store {
     }
 
     fn report(&self) -> MemoryReport {
-        let (memory, state) = (self.memory(), self.memory().state());
+        let memory = self.memory();
+        let state = self.memory().state();
         MemoryReport {
             room_bytes: memory.room(),
             has_reserve: memory.has_reserve(),
@@ -336,7 +338,8 @@ fn judge_disk(
     match demand {
         Demand::Nothing => Ok(()),
         _ if disk.is_exhausted || (disk.is_low && demand == Demand::Growth) => {
-            let (served, advice) = (served(!disk.is_exhausted), disk_advice(own_disk));
+            let served = served(!disk.is_exhausted);
+            let advice = disk_advice(own_disk);
             let message = format!(
                 "the disk of {node} is nearly full: {free_bytes} bytes are free, node.disk_reserve_bytes is \
                  {reserve_bytes}; {served} until there is more. {advice}"
@@ -386,9 +389,10 @@ fn oversized(node: NodeId, group: GroupId) -> Failure {
 }
 
 fn served(has_reserve: bool) -> &'static str {
-    match has_reserve {
-        true => "its groups accept no writes that grow the data",
-        false => "its groups serve only reads, renewals and removes",
+    if has_reserve {
+        "its groups accept no writes that grow the data"
+    } else {
+        "its groups serve only reads, renewals and removes"
     }
 }
 
@@ -411,12 +415,14 @@ fn is_short(report: &MemoryReport) -> bool {
 /// Fits the caches to the headroom and reports it, regularly and when the memory changes, until the store is dropped.
 pub(super) async fn report(store: Weak<Inner>, task: Task) {
     let Some(memory) = store.upgrade().map(|inner| inner.options.memory.clone()) else { return };
-    let (mut sent, mut sent_at) = (MemoryReport::default(), clock::now());
+    let mut sent = MemoryReport::default();
+    let mut sent_at = clock::now();
     let mut unexhausted_at = clock::now();
     loop {
         let _ = tokio::time::timeout(REPORT_INTERVAL, memory.changed()).await;
         let Some(store) = store.upgrade().map(Store) else { return };
-        let (room, options) = (memory.room(), &store.0.options.group);
+        let room = memory.room();
+        let options = &store.0.options.group;
         options.log_budget.fit(room / CACHE_PART);
         options.watch.node.fit(room / CACHE_PART);
         let cached = options.log_budget.reclaimable_bytes() + options.watch.node.reclaimable_bytes();
@@ -526,10 +532,8 @@ mod tests {
     #[test]
     fn the_disk_of_a_member_counts_if_its_release_reports_it() {
         for (disk, is_limit) in [(Some(DiskReport::default()), true), (None, false)] {
-            let (members, report) = (
-                MemberRoom::default(),
-                MemoryReport { room_bytes: 1 << 40, disk, ..MemoryReport::default() },
-            );
+            let members = MemberRoom::default();
+            let report = MemoryReport { room_bytes: 1 << 40, disk, ..MemoryReport::default() };
             assert_eq!(is_short(&report), is_limit);
             members.update(Some((NodeId(2), report)));
             assert_eq!(members.least_room.load(Ordering::Relaxed) == 0, is_limit);

@@ -115,7 +115,8 @@ fn nothing_that_a_seed_does_breaks_a_promise() {
             some.iter().map(|&seed| (seed, std::thread::spawn(move || simulate(seed)))).collect();
         for (seed, thread) in running {
             let Ok(report) = thread.join() else { panic!("seed {seed} did not come to an end") };
-            let (wrong, done) = (report.violations.join("\n  "), report.done.join("\n  "));
+            let wrong = report.violations.join("\n  ");
+            let done = report.done.join("\n  ");
             assert!(wrong.is_empty(), "seed {seed}:\n  {wrong}\nafter\n  {done}\n{:?}", report.counts);
             report.counts.into_iter().for_each(|(what, count)| *counts.entry(what).or_default() += count);
             answered += report.answered;

@@ -48,7 +48,8 @@ pub const PATIENT_PINGS: u32 = 100;
 
 /// An address for a node. It has a loopback IP of its own, so that no other test takes its port while it is down.
 pub fn new_address(id: u64) -> v1::NodeAddress {
-    let (a, b) = (rand::random_range(1..255), rand::random_range(0..255));
+    let a = rand::random_range(1..255);
+    let b = rand::random_range(0..255);
     let address = format!("127.{a}.{b}.{id}:{}", rand::random_range(21_000..31_000));
     v1::NodeAddress { node_id: id, client_address: address.clone(), peer_address: address }
 }

@@ -25,7 +25,8 @@ const PARKED_TURNS: u32 = 256;
 pub(super) async fn run(store: Weak<Inner>, task: Task) {
     let Some(interval) = store.upgrade().map(|inner| inner.options.tick_interval) else { return };
     let mut eviction: Option<tokio::task::JoinHandle<()>> = None;
-    let (mut turns, mut idle_turns) = ((0..PARKED_TURNS).cycle(), 0);
+    let mut turns = (0..PARKED_TURNS).cycle();
+    let mut idle_turns = 0;
     let mut busy = Vec::new();
     loop {
         // Batch the ticks of an idle node, because waking up is most of what it costs.
@@ -55,7 +56,8 @@ impl Store {
     /// Runs the replicas of one slot, and returns whether any of them is awake. The `busy` ones purge their logs in the
     /// other slots as well, because the engine has to write entries that are purged late to table files.
     fn tick(&self, turn: u32, busy: &mut Vec<GroupId>) -> bool {
-        let (groups, mut is_any_awake) = (self.0.groups.read(), false);
+        let groups = self.0.groups.read();
+        let mut is_any_awake = false;
         let share = self.0.options.group.log_tail_bytes / groups.len().max(1) as u64;
         let log_tail_bytes = share.min(LOG_TAIL_BYTES_MAX);
         busy.retain(|id| id.0 % TURNS != turn % TURNS);

@@ -76,7 +76,8 @@ impl Case {
     pub fn random(random: &mut StdRng, is_read: bool) -> Case {
         let writes = [Kind::Put, Kind::Remove, Kind::CompareAndSet, Kind::Batch, Kind::Txn, Kind::Txn];
         let kind = if is_read { Kind::Get } else { writes[random.random_range(0..writes.len())] };
-        let (mut case, is_guarded) = (Case::default(), !is_read && random.random_ratio(1, 5));
+        let mut case = Case::default();
+        let is_guarded = !is_read && random.random_ratio(1, 5);
         case.packed = case.pack(random, kind, is_guarded);
         case
     }
@@ -88,7 +89,8 @@ impl Case {
     }
 
     fn pack(&mut self, random: &mut StdRng, kind: Kind, is_guarded: bool) -> Vec<u8> {
-        let (mut inner, mut packed) = (Vec::new(), Vec::new());
+        let mut inner = Vec::new();
+        let mut packed = Vec::new();
         let op = match kind {
             Kind::Get => Op::new(kind, self.key(random, &["read"]), b""),
             Kind::Put => Op::new(kind, self.key(random, &["write"]), b"changed"),

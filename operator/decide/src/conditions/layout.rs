@@ -65,7 +65,8 @@ pub(super) fn placement(draft: &Draft, counts: &GroupCounts) -> Condition {
 
 /// The zones that have machines but no node, if the groups need them to survive the loss of a zone.
 fn unused_zones(draft: &Draft) -> Option<String> {
-    let (facts, cluster) = (draft.facts, draft.cluster());
+    let facts = draft.facts;
+    let cluster = draft.cluster();
     let used: BTreeSet<String> = facts.staying().map(|id| facts.zone_of(id)).collect::<Option<_>>()?;
     let could_survive = cluster.zones.len().min(cluster.policy.replicas as usize) >= ZONES_FOR_SURVIVAL;
     (could_survive && used.len() < ZONES_FOR_SURVIVAL).then(|| list(cluster.zones.difference(&used)))

@@ -48,7 +48,8 @@ pub(super) fn ready(draft: &Draft, available: &Condition) -> Condition {
 }
 
 fn as_specified(draft: &Draft) -> String {
-    let (kept, least) = (draft.facts.wanted_nodes(), draft.cluster().policy.nodes as usize);
+    let kept = draft.facts.wanted_nodes();
+    let least = draft.cluster().policy.nodes as usize;
     let mut message = "all groups have a leader, and all nodes are as specified".to_owned();
     if kept > least {
         message += &format!(
@@ -92,7 +93,8 @@ fn storage_class(draft: &Draft) -> Option<Unfinished> {
 }
 
 fn size(draft: &Draft) -> Option<Unfinished> {
-    let (there, wanted) = (draft.facts.nodes.len(), draft.facts.wanted_nodes());
+    let there = draft.facts.nodes.len();
+    let wanted = draft.facts.wanted_nodes();
     let blocked =
         problem(draft, ProblemKind::NodesNeverServed).or_else(|| problem(draft, ProblemKind::ScaleInBlocked));
     let in_progress = || {
@@ -108,7 +110,8 @@ fn size(draft: &Draft) -> Option<Unfinished> {
 }
 
 fn groups(draft: &Draft) -> Option<Unfinished> {
-    let (made, policy) = (draft.cluster().identity.groups, &draft.cluster().policy);
+    let made = draft.cluster().identity.groups;
+    let policy = &draft.cluster().policy;
     if made < policy.groups {
         let in_progress = || ("AddingGroups", format!("{made} of {} groups exist", policy.groups));
         let blocked = problem(draft, ProblemKind::CannotPlaceGroups);

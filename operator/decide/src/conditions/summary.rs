@@ -29,7 +29,8 @@ pub struct Summary {
 impl Summary {
     /// Summarizes a finished draft. The caller sets `is_stalled`, which depends on earlier reconciles.
     pub fn of(draft: &Draft, mut operation: Option<Operation>, counts: &GroupCounts) -> Summary {
-        let (obstacles, is_paused) = (&draft.cluster().obstacles, draft.cluster().policy.paused);
+        let obstacles = &draft.cluster().obstacles;
+        let is_paused = draft.cluster().policy.paused;
         let available = available(draft, operation.as_ref(), counts);
         let ready = with_obstacles(draft, ready::ready(draft, &available));
         if let Some(operation) = operation.as_mut()
@@ -156,13 +157,15 @@ fn down(draft: &Draft) -> Option<Cause> {
 
 /// Whether a node that was just added answers, and is about to join or to pass its readiness probe.
 fn is_starting(draft: &Draft, id: NodeId) -> bool {
-    let (node, store) = (&draft.facts.nodes[&id], draft.cluster().nodes[&id].store.answer());
+    let node = &draft.facts.nodes[&id];
+    let store = draft.cluster().nodes[&id].store.answer();
     let is_joining = !node.lost && store.is_some_and(|store| store.cluster_id.is_none());
     (node.joined || is_joining) && object(draft, id).is_some_and(|object| object.never_served)
 }
 
 fn under_replicated(draft: &Draft) -> String {
-    let (groups, replicas) = (&draft.facts.groups, draft.cluster().policy.replicas);
+    let groups = &draft.facts.groups;
+    let replicas = draft.cluster().policy.replicas;
     let sick = groups.iter().filter(|(_, group)| group.health != Health::Healthy);
     let small = groups.iter().filter(|(_, group)| group.has_fewer_voters(replicas));
     let parts = [

@@ -19,11 +19,12 @@ pub enum Phase {
 impl Phase {
     /// The phase at the time of the observation.
     pub fn of(facts: &Facts) -> Phase {
-        match facts.cluster.identity.bootstrapped {
-            false if groups::are_unrecorded(facts) => Phase::Recovery,
-            false => Phase::Bootstrap,
-            true if facts.all_confirmed() => Phase::Normal,
-            true => Phase::Leaderless,
+        if facts.cluster.identity.bootstrapped {
+            if facts.all_confirmed() { Phase::Normal } else { Phase::Leaderless }
+        } else if groups::are_unrecorded(facts) {
+            Phase::Recovery
+        } else {
+            Phase::Bootstrap
         }
     }
 }

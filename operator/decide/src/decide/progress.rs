@@ -44,7 +44,8 @@ pub(crate) fn watch(draft: &mut Draft, operation: Option<&Operation>, unready: O
         progress.grace_until = cluster.now + STALLED_AFTER;
     }
     let intended = if kind == Some(OperationKind::RollOut) { cluster.policy.upgrade.min_ready } else { 0 };
-    let (deadline, grace_until) = (progress.since + intended + STALLED_AFTER, progress.grace_until);
+    let deadline = progress.since + intended + STALLED_AFTER;
+    let grace_until = progress.grace_until;
     if cluster.now < deadline || is_copying(draft, deadline) {
         return false;
     }
@@ -68,8 +69,10 @@ fn is_copying(draft: &Draft, deadline: Seconds) -> bool {
 /// A hash of the specification and of the results of work. It leaves out the state that also changes through failed
 /// attempts, faults and writes: learners, readiness, indexes.
 fn state(facts: &Facts, kind: Option<OperationKind>) -> u64 {
-    let (cluster, mut hasher) = (facts.cluster, DefaultHasher::new());
-    let (policy, identity) = (&cluster.policy, &cluster.identity);
+    let cluster = facts.cluster;
+    let mut hasher = DefaultHasher::new();
+    let policy = &cluster.policy;
+    let identity = &cluster.identity;
     kind.map(OperationKind::reason).hash(&mut hasher);
     (cluster.generation, &policy.revision).hash(&mut hasher);
     (identity.bootstrapped, identity.groups).hash(&mut hasher);

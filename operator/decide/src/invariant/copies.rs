@@ -21,8 +21,8 @@ pub fn last_copy_stays(cluster: &Cluster, _: &[Step], step: &Step) -> Result<(),
         Step::DestroyReplica { node, group, .. } => {
             let Some(group) = cluster.groups.get(group) else { return Ok(()) };
             let generation = |node: NodeId| group.replicas.get(&node).map_or(0, |it| it.end.generation);
-            let (its, leading) =
-                (generation(*node), group.leader.as_ref().map_or(0, |it| generation(it.node)));
+            let its = generation(*node);
+            let leading = group.leader.as_ref().map_or(0, |it| generation(it.node));
             // Nodes before 0.20.0 report generation 0.
             says(its == leading || its == 0 || leading == 0, "the replica is of another generation")
         }

@@ -117,7 +117,8 @@ fn a_layout_that_differs_from_its_record_is_refused() {
 fn a_full_disk_takes_nothing() {
     let mut picture = picture(4, &all(3), 9, 3, 0, ZoneRule::Preferred);
     let new = picture.sites.get_mut(&4).unwrap();
-    (new.capacity, new.headroom.disk_bytes) = (100 << 20, Some(1 << 20));
+    new.capacity = 100 << 20;
+    new.headroom.disk_bytes = Some(1 << 20);
     assert_eq!(plan_replicas(&picture, &Between::default(), usize::MAX).moves, []);
 }
 
@@ -229,7 +230,8 @@ proptest! {
 fn groups_are_not_misplaced_by_unknown_zones() {
     let mut picture = picture(4, &[1, 2, 3], 4, 3, 3, ZoneRule::Required);
     for site in picture.sites.values_mut().take(2) {
-        (site.zone, site.is_place_unknown) = (String::new(), true);
+        site.zone = String::new();
+        site.is_place_unknown = true;
     }
     assert_eq!(Board::new(&picture).misplaced().count(), 0);
     assert!(plan_zones(&picture, 9).moves.is_empty());

@@ -51,7 +51,9 @@ impl World {
                 Ok(())
             }
             Step::CreateNode { node, zone, replaces, addition } => {
-                let (zone, replaces, addition) = (zone.clone(), *replaces, Some(*addition));
+                let zone = zone.clone();
+                let replaces = *replaces;
+                let addition = Some(*addition);
                 self.create_node(*node, NodeObject { zone, replaces, addition, ..NodeObject::default() })
             }
             Step::AdoptNode { node, zone } => self.adopt(*node, zone.clone()),
@@ -64,7 +66,8 @@ impl World {
             Step::CreatePod { node } => self.create_pod(*node),
             Step::ExpandVolume { node, bytes } => {
                 let volume = self.volumes.get_mut(node).ok_or("no volume")?;
-                (volume.requested, volume.capacity) = (*bytes, *bytes);
+                volume.requested = *bytes;
+                volume.capacity = *bytes;
                 Ok(())
             }
             _ => self.mark(step),
@@ -196,7 +199,8 @@ impl World {
             self.judge_removal(node, "its pod was deleted");
         }
         if let Some(pod) = self.pods.get_mut(&node) {
-            (pod.terminating, pod.ready_since) = (true, None);
+            pod.terminating = true;
+            pod.ready_since = None;
         }
         Ok(())
     }

@@ -152,7 +152,8 @@ impl World {
             Event::Evict(first) => self.evict(first),
             Event::KillPod(node) => {
                 if let Some(pod) = self.some_node(node).and_then(|node| self.pods.get_mut(&node)) {
-                    (pod.terminating, pod.ready_since) = (true, None);
+                    pod.terminating = true;
+                    pod.ready_since = None;
                 }
             }
             Event::Sick(node, time) => {
@@ -255,7 +256,8 @@ impl World {
         volume.lost = loss == Loss::Told;
         self.history.gone(node);
         if let Some(pod) = self.pods.get_mut(&node) {
-            (pod.ready_since, pod.unready_since) = (None, Some(self.now));
+            pod.ready_since = None;
+            pod.unready_since = Some(self.now);
         }
     }
 
@@ -385,8 +387,11 @@ impl World {
         self.bring_back();
         self.reunite();
         self.cordoned.clear();
-        (self.blackout, self.keyspaces.unreadable) = (0, 0);
-        (self.places.full, self.places.unreadable, self.places.vanishing) = (0, 0, 0);
+        self.blackout = 0;
+        self.keyspaces.unreadable = 0;
+        self.places.full = 0;
+        self.places.unreadable = 0;
+        self.places.vanishing = 0;
         self.places.closed.clear();
         self.change_specification();
         self.policy.paused = false;

@@ -15,14 +15,15 @@ impl World {
         for (mut entry, split) in
             Vec::from_iter(splitting.filter_map(|entry| Some((entry.clone(), entry.split()?.clone()))))
         {
-            let (parent, child) =
-                (entry.group_id(entry.parent_of(split.shard).unwrap().number), entry.group_id(split.shard));
+            let parent = entry.group_id(entry.parent_of(split.shard).unwrap().number);
+            let child = entry.group_id(split.shard);
             if !self.groups.contains_key(&child) {
                 self.seed(child, split.nodes[0], 0, Origin::Empty);
                 let mut replica = self.disk(split.nodes[0]).unwrap().replicas[&child].clone();
                 replica.config.voters.extend(&split.nodes);
                 let truth = self.groups.get_mut(&child).unwrap();
-                (truth.config, truth.is_spare) = (replica.config.clone(), true);
+                truth.config = replica.config.clone();
+                truth.is_spare = true;
                 for node in &split.nodes {
                     self.disk_mut(*node).unwrap().replicas.insert(child, replica.clone());
                 }
@@ -30,7 +31,9 @@ impl World {
                 let half = self.groups[&parent].bytes / 2;
                 for id in [parent, child] {
                     let truth = self.groups.get_mut(&id).unwrap();
-                    (truth.bytes, truth.is_spare, truth.keyspace) = (half, false, Some(entry.name.clone()));
+                    truth.bytes = half;
+                    truth.is_spare = false;
+                    truth.keyspace = Some(entry.name.clone());
                 }
                 entry.shards += 1;
                 entry.growth.as_mut().unwrap().split = None;
@@ -42,7 +45,8 @@ impl World {
 
 fn with_carts(max_shards: u32, max_nodes: Option<u32>) -> (World, Operator) {
     let (mut world, mut operator) = settled(policy(3, 1, 3));
-    (world.memory_limit, world.policy.max_nodes) = (Some(1024 * MIB), max_nodes);
+    world.memory_limit = Some(1024 * MIB);
+    world.policy.max_nodes = max_nodes;
     world.want("carts", 1, 0);
     world.keyspaces.wanted.get_mut("carts").unwrap().max_shards = max_shards;
     settle(&mut world, &mut operator);

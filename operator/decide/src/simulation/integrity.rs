@@ -85,7 +85,8 @@ fn a_node_stays_while_it_keeps_a_state_set_aside() {
     let (mut world, mut operator) = settled(policy(4, 4, 3));
     world.disk_mut(4).unwrap().states_set_aside = 1;
     world.objects.get_mut(&4).unwrap().remove_first = true;
-    (world.policy.nodes, world.policy.delete_scaled_volumes) = (3, true);
+    world.policy.nodes = 3;
+    world.policy.delete_scaled_volumes = true;
     events(&mut world, &mut operator, 200);
     assert!(world.runs(4) && world.disk(4).unwrap().replicas.is_empty());
     let decision = operator.decide(&mut world);

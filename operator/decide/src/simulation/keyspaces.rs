@@ -173,7 +173,8 @@ impl World {
 
     /// One step of the restore of the keyspace `restored`. Returns whether there was one.
     pub fn restore_keyspace(&mut self, shards: u32, nodes: &[NodeId]) -> bool {
-        let (name, backup) = ("restored".to_owned(), "c/b".to_owned());
+        let name = "restored".to_owned();
+        let backup = "c/b".to_owned();
         let ready = Keyspace {
             name: name.clone(),
             number: 1,

@@ -53,7 +53,8 @@ impl World {
 
     pub fn headroom(&self, node: NodeId) -> Headroom {
         let Some(disk) = self.disk(node) else { return Headroom::default() };
-        let (data, total) = (self.data_bytes(node), self.volumes[&node].capacity);
+        let data = self.data_bytes(node);
+        let total = self.volumes[&node].capacity;
         let free = total.saturating_sub(self.used(disk));
         Headroom {
             memory_bytes: self

@@ -191,7 +191,8 @@ fn assert_spread(world: &World, members: &BTreeSet<u64>) {
     }
     let count = |node: &u64| world.in_use().filter(|(_, group)| group.config.voters.contains(node)).count();
     let counts: Vec<usize> = members.iter().map(count).collect();
-    let (least, most) = (counts.iter().min().unwrap(), counts.iter().max().unwrap());
+    let least = counts.iter().min().unwrap();
+    let most = counts.iter().max().unwrap();
     assert!(most - least <= 2.max(most / 5), "replicas {counts:?}");
 }
 
@@ -208,7 +209,8 @@ pub fn run(policy: Policy, zones: usize, seed: u64, events: &[Event]) {
 
 /// A cluster that is stable.
 pub fn settled(policy: Policy) -> (World, Operator) {
-    let (mut world, mut operator) = (World::new(policy, 0, 7), Operator::new());
+    let mut world = World::new(policy, 0, 7);
+    let mut operator = Operator::new();
     settle(&mut world, &mut operator);
     (world, operator)
 }
@@ -228,7 +230,8 @@ pub fn events(world: &mut World, operator: &mut Operator, rounds: usize) -> Vec<
 pub fn found_again(seed: u64) -> (World, Operator) {
     let mut policy = policy(3, 4, 3);
     policy.zones = ZoneRule::Required;
-    let (mut world, mut operator) = (World::new(policy, 3, seed), Operator::new());
+    let mut world = World::new(policy, 3, seed);
+    let mut operator = Operator::new();
     settle(&mut world, &mut operator);
     live_through(&mut world, &mut operator, &[Event::Recreate]);
     assert!(world.objects.is_empty());

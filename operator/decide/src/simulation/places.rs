@@ -102,7 +102,8 @@ impl World {
         for node in waiting {
             let Some(zone) = self.zone_for(node) else { continue };
             let Some(pod) = self.pods.get_mut(&node) else { continue };
-            (pod.zone, pod.unplaced_since) = (zone.clone(), None);
+            pod.zone = zone.clone();
+            pod.unplaced_since = None;
             let follows = self.places.disks == Disks::WithPods;
             if follows && let Some(volume) = self.volumes.get_mut(&node) {
                 bind(volume, zone.into_iter().collect());
@@ -168,7 +169,8 @@ impl World {
         for node in seen.nodes.values_mut() {
             node.pod.iter_mut().for_each(|pod| (pod.zone, pod.cordoned) = (None, false));
             if let Some(volume) = &mut node.volume {
-                (volume.zone, volume.binding) = (None, Binding::Open);
+                volume.zone = None;
+                volume.binding = Binding::Open;
                 volume.zones.clear();
             }
         }

@@ -16,7 +16,8 @@ const LIMIT: u64 = 1_024 * MIB;
 /// A cluster whose groups together take this percentage of the headroom of an empty node.
 fn filled(nodes: u32, groups: u32, percent: u64) -> (World, Operator) {
     let (mut world, operator) = settled(policy(nodes, groups, 3));
-    (world.memory_limit, world.policy.memory_limit) = (Some(LIMIT), Some(LIMIT));
+    world.memory_limit = Some(LIMIT);
+    world.policy.memory_limit = Some(LIMIT);
     world.policy.rebalance.back_off = 100_000;
     world.groups.values_mut().for_each(|group| group.bytes = 0);
     let bytes = world.headroom(1).memory_bytes.unwrap() / 100 * percent / u64::from(groups);
@@ -55,7 +56,8 @@ fn a_lost_node_is_replaced_by_one_of_the_same_size_that_is_nearly_full_afterward
         world.happen(&Event::LoseVolume(1));
         settle(&mut world, &mut operator);
         assert_wanted(&world, &mut operator);
-        let (data, headroom) = (world.data_bytes(4), world.headroom(4).memory_bytes.unwrap());
+        let data = world.data_bytes(4);
+        let headroom = world.headroom(4).memory_bytes.unwrap();
         assert!(data >= 9 * headroom && !world.lacks_memory(4), "{data} {headroom}");
     }
 }
@@ -81,7 +83,8 @@ fn a_repair_that_fits_nowhere_says_what_is_missing_and_lets_the_successor_restar
 fn a_node_is_added_for_a_repair_only_if_that_helps() {
     for is_enough in [false, true] {
         let (mut world, mut operator) = with_small_successor();
-        (world.policy.max_nodes, world.policy.upgrade.automatic) = (Some(9), false);
+        world.policy.max_nodes = Some(9);
+        world.policy.upgrade.automatic = false;
         if is_enough {
             world.policy.revision = "more memory".into();
         }
@@ -97,7 +100,8 @@ fn groups_that_fit_nowhere_hold_up_no_other() {
     let (mut world, mut operator) = settled(policy(2, 12, 1));
     world.memory_limit = Some(64 * LIMIT);
     world.groups.iter_mut().for_each(|(id, group)| group.bytes = if *id < 12 { 200 * MIB } else { MIB });
-    (world.policy.nodes, world.policy.rebalance.mode) = (3, RebalanceMode::Manual);
+    world.policy.nodes = 3;
+    world.policy.rebalance.mode = RebalanceMode::Manual;
     await_pod(&mut world, &mut operator, 3);
     set_limit(&mut world, 3, LIMIT / 4);
     world.policy.replicas = 3;
@@ -164,7 +168,8 @@ fn a_learner_is_removed_when_its_snapshot_stops_or_exceeds_the_limit() {
         (1..2_000).find(|second| {
             let leader = cluster.groups.get_mut(&1).unwrap().leader.as_mut().unwrap();
             let peer = leader.peers.get_mut(&4).unwrap();
-            (peer.gets_snapshot, peer.snapshot_sent) = (true, Some(second * sent_per_second));
+            peer.gets_snapshot = true;
+            peer.snapshot_sent = Some(second * sent_per_second);
             // The operator has no steady clock.
             cluster.now = if *second == 5 { cluster.now - 10 } else { cluster.now + 1 };
             let decision = decide(&cluster);
@@ -209,7 +214,8 @@ fn an_unloaded_voter_waits_only_for_a_roll_out_that_will_load_it() {
         let small = voters(&world, 1)[0];
         set_limit(&mut world, small, LIMIT / 2);
         world.unload(small, 1);
-        (world.policy.revision, world.policy.memory_limit) = ("r2".into(), Some(limit));
+        world.policy.revision = "r2".into();
+        world.policy.memory_limit = Some(limit);
         world.policy.upgrade.automatic = is_automatic;
         settle(&mut world, &mut operator);
         assert_eq!(!voters(&world, 1).contains(&small), moves, "{limit} {is_automatic}");
@@ -251,7 +257,8 @@ fn missing_voters_come_before_a_drain_and_before_balance() {
     for is_drain in [false, true] {
         let (mut world, mut operator) = settled(policy(6, 12, 3));
         world.objects.get_mut(&6).unwrap().drain_requested = is_drain;
-        (world.policy.nodes, world.policy.rebalance.moves) = (7, 1);
+        world.policy.nodes = 7;
+        world.policy.rebalance.moves = 1;
         while world.groups.values().all(|group| group.config.learners.is_empty()) {
             events(&mut world, &mut operator, 1);
         }

@@ -45,7 +45,8 @@ fn change() -> impl Strategy<Value = Change> {
 fn crowded(nodes: u32, max_nodes: Option<u32>) -> (World, Operator) {
     let mut world = World::new(policy(nodes, 6, 3), 3, 1);
     let mut operator = Operator::new();
-    (world.memory_limit, world.policy.max_nodes) = (Some(1024 * MIB), max_nodes);
+    world.memory_limit = Some(1024 * MIB);
+    world.policy.max_nodes = max_nodes;
     settle(&mut world, &mut operator);
     world.groups.values_mut().for_each(|group| group.bytes = MIB);
     for pod in world.pods.values() {
@@ -153,7 +154,8 @@ fn a_waiting_node_takes_neither_the_machine_nor_the_quota_of_a_voter() {
 fn the_successor_of_a_lost_node_gets_its_place_before_a_node_of_another_zone() {
     let (mut world, mut operator) = crowded(3, None);
     world.places.machines.clear();
-    (world.places.quota, world.policy.nodes) = (Some(3), 4);
+    world.places.quota = Some(3);
+    world.policy.nodes = 4;
     work(&mut world, &mut operator, 60);
     let before = redundancy(&world);
     let lost = (1..=3).find(|node| world.objects[node].zone != world.objects[&4].zone).unwrap();
@@ -282,7 +284,8 @@ fn nodes_without_a_record_stay() {
 #[test]
 fn a_cluster_stalls_only_after_ten_minutes_and_recovers_with_the_next_edit() {
     let (mut world, mut operator) = crowded(3, None);
-    (world.places.quota, world.policy.nodes) = (Some(3), 4);
+    world.places.quota = Some(3);
+    world.policy.nodes = 4;
     let decision = work(&mut world, &mut operator, 550);
     assert_eq!(
         (says(&decision, "Progressing"), find(&decision, "Stalled")),

@@ -88,7 +88,8 @@ impl World {
     /// A committed change reaches all live voters that were not behind.
     fn spread(&mut self, id: GroupId, before: u64) {
         let Some(truth) = self.groups.get(&id) else { return };
-        let (commit, voters) = (truth.commit, truth.config.voters.clone());
+        let commit = truth.commit;
+        let voters = truth.config.voters.clone();
         for node in voters.into_iter().chain(truth.config.outgoing.clone()) {
             let lives = self.lives(node);
             let replica = self.disk_mut(node).and_then(|disk| disk.replicas.get_mut(&id));
@@ -109,7 +110,8 @@ impl World {
         let writes = if truth.is_spare { 0 } else { writes };
         truth.commit += writes;
         truth.bytes += writes << 10;
-        let (commit, config) = (truth.commit, truth.config.clone());
+        let commit = truth.commit;
+        let config = truth.config.clone();
         for node in crate::facts::named(&config) {
             if !self.lives(node) {
                 continue;
@@ -223,7 +225,8 @@ impl World {
             self.groups.entry(group).or_insert(Truth { is_spare: group > CATALOG_GROUP, ..Truth::default() });
         if truth.config.voters.is_empty() && node == begins {
             truth.config = Config { index: 1, committed: true, voters: members.clone(), ..Config::default() };
-            (truth.commit, truth.bytes) = (1, bytes);
+            truth.commit = 1;
+            truth.bytes = bytes;
             let config = truth.config.clone();
             if group >= CATALOG_GROUP
                 && let Some(disk) = self.disk_mut(node)

@@ -242,8 +242,10 @@ impl World {
         let volume = self.volumes.get(&node);
         let usable = volume.is_some_and(|volume| !volume.lost);
         let uid = volume.map(|volume| volume.uid.clone()).unwrap_or_default();
-        let (sick, placed) = (self.sick.contains_key(&node), self.has_machine(node));
-        let (now, cordoned) = (self.now, self.cordoned.contains(&node));
+        let sick = self.sick.contains_key(&node);
+        let placed = self.has_machine(node);
+        let now = self.now;
+        let cordoned = self.cordoned.contains(&node);
         let Some(pod) = self.pods.get_mut(&node) else { return };
         pod.cordoned = cordoned;
         let fine =
@@ -361,8 +363,10 @@ impl World {
         let replica = |(node, disk): (NodeId, &Disk)| {
             let replica = disk.replicas.get(&id)?;
             let leader = self.groups.get(&id).and_then(|group| group.leader);
-            let (config, doubt) = (replica.config.clone(), replica.doubt.clone());
-            let (end, origin) = (replica.end(), replica.origin.clone());
+            let config = replica.config.clone();
+            let doubt = replica.doubt.clone();
+            let end = replica.end();
+            let origin = replica.origin.clone();
             let is_unloaded = self.is_unloaded(node, id);
             let failure = is_unloaded.then(|| "it does not fit".to_owned());
             Some((

@@ -38,9 +38,10 @@ pub fn due<'a>(
 /// Builds the test cluster: one node, with the original's placement. If the original has TLS, the copy refuses all
 /// clients.
 pub fn cluster(schedule: &DtKvBackupSchedule, original: &DtKvCluster, backup: &DtKvBackup) -> DtKvCluster {
-    let (from, test) = (original.spec.clone(), schedule.spec.restore_test.clone().unwrap_or_default());
-    let (made, has_tls) =
-        (backup.status.clone().unwrap_or_default(), original.tls_stage() != TlsStage::Plaintext);
+    let from = original.spec.clone();
+    let test = schedule.spec.restore_test.clone().unwrap_or_default();
+    let made = backup.status.clone().unwrap_or_default();
+    let has_tls = original.tls_stage() != TlsStage::Plaintext;
     let mut spec = DtKvClusterSpec {
         image: from.image,
         image_pull_policy: from.image_pull_policy,
@@ -58,13 +59,16 @@ pub fn cluster(schedule: &DtKvBackupSchedule, original: &DtKvCluster, backup: &D
     spec.pod_template.metadata.labels = backup.spec.to.pod_metadata.clone().unwrap_or_default().labels;
     spec.storage.size = test.storage_size.unwrap_or(from.storage.size);
     spec.storage.storage_class_name = test.storage_class_name.or(from.storage.storage_class_name);
-    (spec.storage.when_deleted, spec.storage.when_scaled) = (Retention::Delete, Retention::Delete);
+    spec.storage.when_deleted = Retention::Delete;
+    spec.storage.when_scaled = Retention::Delete;
     spec.placement.node_selector = from.placement.node_selector;
     spec.placement.tolerations = from.placement.tolerations;
     spec.placement.affinity =
         from.placement.affinity.map(|it| Affinity { node_affinity: it.node_affinity, ..Affinity::default() });
     let source = &mut spec.bootstrap.get_or_insert_default().backup;
-    (source.from, source.id, source.copy) = (backup.spec.to.clone(), made.id.unwrap_or_default(), true);
+    source.from = backup.spec.to.clone();
+    source.id = made.id.unwrap_or_default();
+    source.copy = true;
     let mut cluster = DtKvCluster::new(&names::restore_test(&schedule.name_any()), spec);
     cluster.owner_references_mut().extend(schedule.controller_owner_ref(&()));
     cluster
@@ -109,19 +113,21 @@ mod tests {
         schedule.spec.restore_test.get_or_insert_default().every = "2d".to_owned();
         let mut backup = DtKvBackup::new("b", Default::default());
         let status = backup.status.get_or_insert_default();
-        (status.phase, status.id) = (Some(BackupPhase::Completed), Some("old/b".to_owned()));
+        status.phase = Some(BackupPhase::Completed);
+        status.id = Some("old/b".to_owned());
         status.restored_at = Some(Time(at(7)));
         (schedule, DtKvCluster::new("orders", DtKvClusterSpec::new("0.20.0")), [backup])
     }
 
     #[test]
     fn a_failed_test_is_repeated_with_the_next_backup() {
-        let ((schedule, _, backups), mut status) = (objects(), DtKvBackupScheduleStatus::default());
+        let (schedule, _, backups) = objects();
+        let mut status = DtKvBackupScheduleStatus::default();
         let hour =
             |status: &_| (0..99).find(|hour| due(&schedule, status, &backups, at(hour * 3_600)).is_some());
         assert_eq!(hour(&status), Some(0));
-        (status.last_restore_test, status.last_restore_test_at) =
-            (Some(RestoreTestResult::Failed), Some(Time(at(0))));
+        status.last_restore_test = Some(RestoreTestResult::Failed);
+        status.last_restore_test_at = Some(Time(at(0)));
         assert_eq!(hour(&status), Some(48));
         status.last_success_at = Some(Time(at(1)));
         assert_eq!(hour(&status), Some(1));

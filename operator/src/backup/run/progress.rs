@@ -65,15 +65,18 @@ pub fn has_paused(status: &DtKvBackupStatus, grace_limit: Option<u64>, now: Time
 }
 
 pub fn held_up(status: &mut DtKvBackupStatus, created: Timestamp, why: &str, now: Timestamp) {
-    match now < status.ended_at.as_ref().map_or(created, |ended| ended.0) + PENDING_MAX {
-        true => set(status, Pending, why),
-        false => end(status, Failed, &format!("it could not begin for {PENDING_MAX:#}; {why}"), now),
+    if now < status.ended_at.as_ref().map_or(created, |ended| ended.0) + PENDING_MAX {
+        set(status, Pending, why)
+    } else {
+        end(status, Failed, &format!("it could not begin for {PENDING_MAX:#}; {why}"), now)
     }
 }
 
 pub fn begun(status: &mut DtKvBackupStatus, pod: String, at: Timestamp) {
     *status.attempts.get_or_insert(0) += 1;
-    (status.pod, status.started_at, status.ended_at) = (Some(pod), Some(Time(at)), None);
+    status.pod = Some(pod);
+    status.started_at = Some(Time(at));
+    status.ended_at = None;
     set(status, Running, "its pod starts");
 }
 
@@ -104,9 +107,10 @@ pub fn follow(status: &mut DtKvBackupStatus, outcome: Outcome, now: Timestamp) {
                 prune_error,
                 not_whole,
             }) => {
-                (status.id, status.manifest_sha256) =
-                    (Some(format!("{cluster_id}/{id}")), Some(manifest_sha256));
-                (status.groups, status.bytes) = (Some(groups), Some(bytes));
+                status.id = Some(format!("{cluster_id}/{id}"));
+                status.manifest_sha256 = Some(manifest_sha256);
+                status.groups = Some(groups);
+                status.bytes = Some(bytes);
                 let pruned = match prune_error {
                     Some(why) => format!("{NOT_PRUNED}: {why}"),
                     None => format!("{} removed", count(pruned, "older backup")),
@@ -137,7 +141,8 @@ pub fn set_conditions(status: &mut DtKvBackupStatus, generation: Option<i64>, no
 }
 
 fn set(status: &mut DtKvBackupStatus, phase: BackupPhase, message: &str) {
-    (status.phase, status.message) = (Some(phase), Some(shortened(message)));
+    status.phase = Some(phase);
+    status.message = Some(shortened(message));
 }
 
 pub fn end(status: &mut DtKvBackupStatus, phase: BackupPhase, message: &str, now: Timestamp) {

@@ -58,10 +58,13 @@ pub fn overdue(schedule: &DtKvBackupSchedule, status: &Status, cron: Option<&Cro
 /// The backup for a planned time.
 pub fn backup(schedule: &DtKvBackupSchedule, status: &Status, planned: Timestamp) -> DtKvBackup {
     let name = format!("{}-{}", schedule.name_any(), planned.strftime(PLANNED));
-    let (mut backup, from) = (DtKvBackup::new(&name, Default::default()), schedule.spec.clone());
+    let mut backup = DtKvBackup::new(&name, Default::default());
+    let from = schedule.spec.clone();
     backup.metadata.labels = Some(names::cluster_labels(&from.cluster_ref.name));
     backup.owner_references_mut().extend(schedule.controller_owner_ref(&()));
-    (backup.spec.cluster_ref, backup.spec.to, backup.spec.rate) = (from.cluster_ref, from.to, from.rate);
+    backup.spec.cluster_ref = from.cluster_ref;
+    backup.spec.to = from.to;
+    backup.spec.rate = from.rate;
     // Do not prune during a restore test: that could remove the backup under test.
     backup.spec.keep = if status.testing.is_none() { from.keep } else { None };
     backup
@@ -131,7 +134,8 @@ mod tests {
             let mut backup = DtKvBackup::new(&day.to_string(), Default::default());
             backup.metadata.creation_timestamp = Some(Time(at(day * DAY)));
             let status = backup.status.get_or_insert_default();
-            (status.phase, status.ended_at) = (Some(*phase), Some(Time(at(day * DAY + 9))));
+            status.phase = Some(*phase);
+            status.ended_at = Some(Time(at(day * DAY + 9)));
             backup
         };
         (0..).zip(phases).map(one).collect()
@@ -140,8 +144,8 @@ mod tests {
     #[test]
     fn one_backup_makes_up_for_all_missed_times() {
         let cron = Cron::parse("@daily", None).expect("valid");
-        let (mut schedule, mut status) =
-            (DtKvBackupSchedule::new("nightly", Default::default()), Status::default());
+        let mut schedule = DtKvBackupSchedule::new("nightly", Default::default());
+        let mut status = Status::default();
         for (planned, now) in [(0, 5), (DAY, 380 * DAY + 5), (381 * DAY, 381 * DAY), (382 * DAY, 0)] {
             assert_eq!(next(&schedule, &status, &cron), Some(at(planned)));
             status.last_scheduled_at = Some(Time(at(now)));
@@ -157,7 +161,8 @@ mod tests {
 
     #[test]
     fn each_backup_is_counted_once() {
-        let (backups, mut status) = (daily(&[Failed, Failed, Completed, Running]), Status::default());
+        let backups = daily(&[Failed, Failed, Completed, Running]);
+        let mut status = Status::default();
         for (name, failures) in [("0", 1), ("1", 2), ("deleted", 2), ("2", 0), ("3", 0)] {
             status.active = Some(name.to_owned());
             count(&mut status, &backups);
@@ -215,8 +220,8 @@ mod tests {
 
     #[test]
     fn nothing_is_pruned_during_a_restore_test() {
-        let (mut schedule, mut status) =
-            (DtKvBackupSchedule::new("nightly", Default::default()), Status::default());
+        let mut schedule = DtKvBackupSchedule::new("nightly", Default::default());
+        let mut status = Status::default();
         schedule.spec.keep.get_or_insert_default().last = Some(1);
         assert_eq!(backup(&schedule, &status, at(0)).spec.keep, schedule.spec.keep);
         status.testing = Some("earlier".to_owned());

@@ -25,7 +25,8 @@ pub(super) async fn change<K: Kind>(
         }
         let Some(mut change) = wanted(*id, object) else { continue };
         change["metadata"]["resourceVersion"] = json!(object.resource_version());
-        let (kind, name) = (K::kind(&()), object.name_any());
+        let kind = K::kind(&());
+        let name = object.name_any();
         let changed = match api.merge::<K>(&name, &change).await {
             Ok(changed) if wanted(*id, &changed).is_some() => {
                 *object = changed;

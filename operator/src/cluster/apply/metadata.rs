@@ -25,7 +25,8 @@ pub(super) async fn keep(
     blueprint: &Blueprint<'_>,
     objects: &mut Objects,
 ) -> Result<(), Failure> {
-    let (cluster, uid) = (objects.cluster.name_any(), objects.uid().to_owned());
+    let cluster = objects.cluster.name_any();
+    let uid = objects.uid().to_owned();
     let owner = objects.cluster.controller_owner_ref(&()).map(|owner| vec![owner]);
     let has_volumes = objects.has_volumes();
     let claims: BTreeMap<NodeId, Claim> =
@@ -99,10 +100,7 @@ pub async fn retain_volumes(api: &Namespaced, objects: &mut Objects) -> Result<(
 pub(super) fn labels<K: Resource>(object: &K, cluster: &str, id: NodeId) -> Map<String, Value> {
     let mut wanted = names::selected_labels(cluster, id);
     wanted.retain(|name, value| object.labels().get(name) != Some(value));
-    match wanted.is_empty() {
-        true => Map::new(),
-        false => Map::from_iter([("labels".to_owned(), json!(wanted))]),
-    }
+    if wanted.is_empty() { Map::new() } else { Map::from_iter([("labels".to_owned(), json!(wanted))]) }
 }
 
 /// Wraps a metadata patch into a patch of the whole object; `None` if it is empty.

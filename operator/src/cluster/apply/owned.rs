@@ -63,8 +63,8 @@ mod tests {
         assert_eq!(has_more(&live(names::MANAGER, &fields(9332)), &wanted), Some(false));
         assert_eq!(has_more(&live(names::MANAGER, &fields(9333)), &wanted), Some(true));
         assert_eq!(has_more(&live("kubectl", &fields(9333)), &wanted), None);
-        let (kept, dropped) =
-            (json!({"f:data": {"f:new": {}}}), json!({"f:data": {"f:new": {}, "f:old": {}}}));
+        let kept = json!({"f:data": {"f:new": {}}});
+        let dropped = json!({"f:data": {"f:new": {}, "f:old": {}}});
         let wanted = json!({"data": {"new": "x"}});
         assert_eq!(has_more(&live(names::MANAGER, &kept), &wanted), Some(false));
         assert_eq!(has_more(&live(names::MANAGER, &dropped), &wanted), Some(true));

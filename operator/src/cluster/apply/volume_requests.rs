@@ -45,7 +45,8 @@ fn lowered(claim: &PersistentVolumeClaim, wanted: u64) -> Option<u64> {
         return None;
     }
     let requests = claim.spec.as_ref()?.resources.as_ref()?.requests.as_ref();
-    let (requested, has) = (storage(requests)?, capacity(claim)?);
+    let requested = storage(requests)?;
+    let has = capacity(claim)?;
     let bytes = wanted.max(has + STEP);
     (bytes < requested).then_some(bytes)
 }
@@ -74,7 +75,8 @@ mod tests {
             }))
             .expect("a claim")
         };
-        let (gi, above) = (1 << 30, (1 << 30) + STEP);
+        let gi = 1 << 30;
+        let above = (1 << 30) + STEP;
         for (requested, is_failed, wanted, expected) in [
             ("20Gi", true, gi, Some(above)),
             ("20Gi", true, 5 * gi, Some(5 * gi)),

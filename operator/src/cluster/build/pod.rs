@@ -99,7 +99,8 @@ impl Blueprint<'_> {
         let mut ports =
             vec![("peer", names::PORT_PEER), ("client", names::PORT_CLIENT), ("http", names::PORT_HTTP)];
         ports.extend(spec.external.is_some().then_some(("external", names::PORT_EXTERNAL)));
-        let (name, namespace) = (&self.name, &self.namespace);
+        let name = &self.name;
+        let namespace = &self.namespace;
         let environment = [
             ("DTKV_NODE_ID", node.to_string()),
             ("DTKV_LISTEN_ADVERTISED_PEER", names::peer_address(name, namespace, node)),

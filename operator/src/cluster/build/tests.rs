@@ -120,7 +120,8 @@ fn another_image_of_the_operator_reaches_new_pods_and_restarts_none() {
         let pod = blueprint.pod(&blueprint.node(1, None, None));
         (blueprint.revision(), pod["spec"]["containers"][0]["image"].clone())
     };
-    let (old, new) = (pod("dtkv/node"), pod("mirror.example/dtkv/node"));
+    let old = pod("dtkv/node");
+    let new = pod("mirror.example/dtkv/node");
     assert_eq!(old.0, new.0);
     assert_eq!(new.1, "mirror.example/dtkv/node:0.1.0");
 }
@@ -188,7 +189,8 @@ fn pods_name_no_user_where_the_kubernetes_cluster_assigns_it() {
         let blueprint = Blueprint::new(&cluster, "dtkv/node").with_assigned_users(are_assigned);
         blueprint.pod(&blueprint.node(1, None, None))["spec"]["securityContext"].clone()
     };
-    let (mut fixed, assigned) = (security(false), security(true));
+    let mut fixed = security(false);
+    let assigned = security(true);
     for field in ["runAsUser", "runAsGroup", "fsGroup"] {
         assert_eq!(fixed.as_object_mut().expect("object").remove(field), Some(json!(65_532)), "{field}");
     }

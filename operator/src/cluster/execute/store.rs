@@ -48,7 +48,8 @@ impl Executor<'_> {
                 stores.count("AddNodes", node.add_nodes(addresses(cluster, &ids(others)))).await
             }
             Step::Bootstrap { group, members, preferred_leader, layout_hash, .. } => {
-                let (cluster_id, members) = (id(), ids(members));
+                let cluster_id = id();
+                let members = ids(members);
                 let call = node.bootstrap(&cluster_id, *group, members, layout_hash, Some(*preferred_leader));
                 stores.count("Bootstrap", call).await.map(drop)
             }
@@ -141,7 +142,8 @@ fn called(step: &Step) -> Option<NodeId> {
 }
 
 fn address(cluster: &DtKvCluster, node: NodeId) -> NodeAddress {
-    let (name, namespace) = (cluster.name_any(), cluster.namespace().unwrap_or_default());
+    let name = cluster.name_any();
+    let namespace = cluster.namespace().unwrap_or_default();
     NodeAddress {
         node_id: node,
         peer_address: names::peer_address(&name, &namespace, node),

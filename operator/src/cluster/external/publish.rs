@@ -27,7 +27,8 @@ pub async fn publish(
         .iter()
         .map(|(node_id, address)| ExternalAddress { node_id: *node_id, address: address.clone() })
         .collect();
-    let (uid, cluster_id) = (objects.uid(), &observed.identity.cluster_id);
+    let uid = objects.uid();
+    let cluster_id = &observed.identity.cluster_id;
     // Skips nodes that have not joined this cluster.
     let is_ours = |id: &NodeId| {
         let store = observed.nodes.get(id).and_then(|node| node.store.answer());
@@ -65,7 +66,8 @@ async fn correct(
     wanted: &[ExternalAddress],
     epoch: &Result<u64, String>,
 ) -> Result<(), String> {
-    let (stores, text) = (&context.stores, |error: dtkv_client::Error| error.to_string());
+    let stores = &context.stores;
+    let text = |error: dtkv_client::Error| error.to_string();
     let node = stores.node(uid, id, address, None).map_err(text)?;
     let known = stores.count("ListExternalAddresses", node.list_external_addresses()).await.map_err(text)?;
     if known.addresses == wanted {

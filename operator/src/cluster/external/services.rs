@@ -44,7 +44,8 @@ pub async fn ensure(
         .map(|object| one((object.spec.node_id, node(&objects.cluster, object, wanted))))
         .collect();
     let ensured: Vec<_> = stream::iter(nodes).buffer_unordered(AT_ONCE).collect().await;
-    let (mut nodes, mut refused) = (BTreeMap::new(), None);
+    let mut nodes = BTreeMap::new();
+    let mut refused = None;
     for (id, outcome) in ensured {
         match outcome {
             Ok(service) => drop(nodes.insert(id, service)),
@@ -110,7 +111,8 @@ pub(super) fn first(cluster: &DtKvCluster, wanted: &External) -> Service {
 
 /// The Service of a node. It includes a node that is not ready, because clients need the leader of each group.
 pub(super) fn node(cluster: &DtKvCluster, node: &DtKvNode, wanted: &External) -> Service {
-    let (name, id) = (cluster.name_any(), node.spec.node_id);
+    let name = cluster.name_any();
+    let id = node.spec.node_id;
     let metadata = ObjectMeta {
         name: Some(names::external_node_service(&name, id)),
         labels: Some(names::node_labels(&name, id)),

@@ -71,7 +71,8 @@ pub fn admit(
     if matches!(catalog, Catalog::Unreadable) {
         return admitted;
     }
-    let (mut cluster, mut namespaces) = (Taken::default(), BTreeMap::<&str, Taken>::new());
+    let mut cluster = Taken::default();
+    let mut namespaces = BTreeMap::<&str, Taken>::new();
     for entry in catalog.entries() {
         let taken = Taken { keyspaces: 1, shards: entry.shards_with_split(), bytes: charge(entry, sizes) };
         cluster.add(taken);
@@ -83,7 +84,8 @@ pub fn admit(
     for object in objects {
         let is_its = |it: &&Allowance| object.metadata.namespace.as_ref() == Some(&it.namespace);
         let Some(allowance) = allowances.iter().find(is_its) else { continue };
-        let (name, namespace) = (object.keyspace(), namespaces.entry(&allowance.namespace).or_default());
+        let name = object.keyspace();
+        let namespace = namespaces.entry(&allowance.namespace).or_default();
         let outcome = wish(object).and_then(|wanted| {
             check_not_lost(object, catalog)?;
             let more = growth(&wanted, catalog.entry(&name), allowance, sizes)?;
@@ -118,7 +120,8 @@ fn charge(entry: &Keyspace, sizes: &Sizes) -> u64 {
 }
 
 fn wish(object: &DtKvKeyspace) -> Result<Wanted, Finding> {
-    let (partition_depth, shards) = (object.spec.partition_depth, object.spec.shards);
+    let partition_depth = object.spec.partition_depth;
+    let shards = object.spec.shards;
     check_name(&object.keyspace()).and(check_shape(partition_depth, shards)).map_err(|why| (INVALID, why))?;
     let quota_bytes = match &object.spec.quota {
         Some(quota) => quantity::bytes(&quota.0)

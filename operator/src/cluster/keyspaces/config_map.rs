@@ -29,7 +29,8 @@ pub fn data(object: &DtKvKeyspace, trust: [(&'static str, Option<&str>); 2]) -> 
 /// Creates or updates the ConfigMap. Avoids server-side apply, which would take over a foreign ConfigMap that appears
 /// meanwhile.
 pub async fn keep(api: &Namespaced, object: &DtKvKeyspace, data: &Data) -> Result<(), Failure> {
-    let (own, name) = (object.name_any(), names::keyspace_config(&object.name_any()));
+    let own = object.name_any();
+    let name = names::keyspace_config(&object.name_any());
     let Some(live) = api.get::<ConfigMap>(&name).await? else {
         let owner = object.owner_ref(&()).map(|it| OwnerReference { controller: Some(true), ..it });
         let labels = json!({names::LABEL_KEYSPACE: own, "app.kubernetes.io/managed-by": names::MANAGER});

@@ -76,7 +76,8 @@ impl Histories {
         if is_whole && (updates_usage || status.horizon.is_none()) {
             set_figures(&mut status, &view, now);
         }
-        (status.age, status.size_bytes) = (view.age(), view.size_bytes);
+        status.age = view.age();
+        status.size_bytes = view.size_bytes;
         let cause = if view.is_limited_by_quota { " (a quarter of the quota)" } else { "" };
         status.usage =
             format!("{}, {} of {}{cause}", status.age, size(status.used_bytes), size(view.size_bytes));

@@ -71,7 +71,8 @@ impl Report<'_> {
     }
 
     async fn write_one(&self, api: &Namespaced, object: &DtKvKeyspace, updates_usage: bool) {
-        let (api, keyspace) = (api.within(&object.namespace().unwrap_or_default()), object.keyspace());
+        let api = api.within(&object.namespace().unwrap_or_default());
+        let keyspace = object.keyspace();
         let mut wanted = status::of(object);
         wanted.enforced = self.security.is_enforced.or(wanted.enforced);
         match self.observed.catalog.entry(&keyspace) {
@@ -102,7 +103,8 @@ impl Report<'_> {
         }
         let finding = ready.err().unwrap_or_else(|| self.conclusion(object));
         status::set_ready(&mut wanted, finding, self.is_wait_expected);
-        let (name, live) = (object.name_any(), object.status.as_ref().map(json));
+        let name = object.name_any();
+        let live = object.status.as_ref().map(json);
         if let Err(failure) = crate::cluster::status::write::<DtKvKeyspace>(&api, &name, live, &wanted).await
         {
             tracing::warn!(keyspace, %failure, "cannot write the status of a keyspace");
@@ -151,7 +153,8 @@ impl Report<'_> {
 
     fn check_store(&self, object: &DtKvKeyspace) -> Result<(), Finding> {
         let keyspace = object.keyspace();
-        let (entry, wait) = (self.observed.catalog.entry(&keyspace), self.waits.get(&keyspace));
+        let entry = self.observed.catalog.entry(&keyspace);
+        let wait = self.waits.get(&keyspace);
         let pause = self.observed.is_paused_by_user().then_some("the cluster is paused");
         let obstacle = pause.or(wait.map(String::as_str));
         let waiting = |reason| (reason, obstacle.unwrap_or(WAITING).to_owned());

@@ -46,7 +46,8 @@ pub fn set(
     warning: Option<&str>,
 ) {
     if let Some(warning) = warning {
-        let (generation, now) = (status.observed_generation, Timestamp::now());
+        let generation = status.observed_generation;
+        let now = Timestamp::now();
         condition::set(
             &mut status.conditions,
             RESTORED,

@@ -41,7 +41,8 @@ pub fn is_wait_expected(decision: &Decision, is_paused: bool) -> bool {
 
 /// Sets the condition from the reason and message of `Ready`.
 pub(super) fn set(status: &mut DtKvKeyspaceStatus, ready: &Finding, is_wait_expected: bool, now: Timestamp) {
-    let (reason, message) = (ready.0, &ready.1);
+    let reason = ready.0;
+    let message = &ready.1;
     let reason =
         if is_wait_expected && ENDED_BY_CLUSTER.contains(&reason) { WAITING_FOR_CLUSTER } else { reason };
     let generation = status.observed_generation;

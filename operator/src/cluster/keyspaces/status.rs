@@ -20,7 +20,8 @@ pub const INVALID: &str = "Invalid";
 /// The object's current status, with `observedGeneration` and the keyspace name brought up to date.
 pub fn of(object: &DtKvKeyspace) -> DtKvKeyspaceStatus {
     let mut status = object.status.clone().unwrap_or_default();
-    (status.observed_generation, status.keyspace) = (object.metadata.generation, Some(object.keyspace()));
+    status.observed_generation = object.metadata.generation;
+    status.keyspace = Some(object.keyspace());
     status
 }
 
@@ -41,7 +42,9 @@ pub fn set_ready(status: &mut DtKvKeyspaceStatus, finding: Finding, is_wait_expe
 }
 
 pub fn clear_figures(status: &mut DtKvKeyspaceStatus) {
-    (status.growth, status.history, status.rate_limits) = (None, None, None);
+    status.growth = None;
+    status.history = None;
+    status.rate_limits = None;
     (status.used_bytes, status.quota_bytes, status.usage, status.shards, status.serving_shards) =
         Default::default();
     status.conditions.retain(|it| it.type_ != WITHIN_QUOTA);
@@ -57,14 +60,16 @@ pub fn set_figures(status: &mut DtKvKeyspaceStatus, entry: &Keyspace, measured: 
         |shown: &u64| shown.abs_diff(measured) <= shown / 32 && is_full(*shown) == is_full(measured);
     let used = status.used_bytes.filter(is_close).unwrap_or(measured);
     let usage = quota.map_or_else(|| size(used), |quota| format!("{} of {}", size(used), size(quota)));
-    let (reason, message) = match is_full(used) {
-        true => (
+    let (reason, message) = if is_full(used) {
+        (
             "QuotaExceeded",
             format!("{usage}: writes that grow the data are refused; remove keys, or raise spec.quota"),
-        ),
-        false => ("BelowQuota", usage.clone()),
+        )
+    } else {
+        ("BelowQuota", usage.clone())
     };
-    let (holds, generation) = ((!is_full(used)).into(), status.observed_generation);
+    let holds = (!is_full(used)).into();
+    let generation = status.observed_generation;
     condition::set(
         &mut status.conditions,
         WITHIN_QUOTA,
@@ -75,8 +80,11 @@ pub fn set_figures(status: &mut DtKvKeyspaceStatus, entry: &Keyspace, measured: 
         Timestamp::now(),
     );
     status.conditions.retain(|it| it.type_ != WITHIN_QUOTA || quota.is_some());
-    (status.used_bytes, status.quota_bytes, status.usage) = (Some(used), quota, Some(usage));
-    (status.shards, status.serving_shards) = (Some(entry.shards), Some(serving));
+    status.used_bytes = Some(used);
+    status.quota_bytes = quota;
+    status.usage = Some(usage);
+    status.shards = Some(entry.shards);
+    status.serving_shards = Some(serving);
 }
 
 #[cfg(test)]
@@ -85,8 +93,8 @@ mod tests {
 
     #[test]
     fn a_small_change_shows_only_if_it_crosses_the_quota() {
-        let (mut status, entry) =
-            (DtKvKeyspaceStatus::default(), Keyspace { quota_bytes: 1_024, ..Keyspace::default() });
+        let mut status = DtKvKeyspaceStatus::default();
+        let entry = Keyspace { quota_bytes: 1_024, ..Keyspace::default() };
         for (measured, shown, has_room) in
             [(1_000, "1000 of 1Ki", true), (1_023, "1000 of 1Ki", true), (1_024, "1Ki of 1Ki", false)]
         {

@@ -60,7 +60,8 @@ async fn finding(
     managed: &[Option<String>],
     clusters: &mut Clusters,
 ) -> Option<Finding> {
-    let (cluster, own) = (object.cluster(), object.namespace()?);
+    let cluster = object.cluster();
+    let own = object.namespace()?;
     let (namespace, name) = &cluster;
     if !managed.iter().any(|it| it.as_ref().is_none_or(|it| it == namespace)) {
         let ready = object.status.as_ref().and_then(|it| condition::get(&it.conditions, condition::READY));
@@ -103,7 +104,8 @@ async fn write(api: &Namespaced, object: &DtKvKeyspace, finding: Finding) {
     }
     // Write conditionally on the resource version, because the cluster may have appeared and written a status
     // meanwhile.
-    let (api, version) = (api.within(&object.namespace().unwrap_or_default()), object.resource_version());
+    let api = api.within(&object.namespace().unwrap_or_default());
+    let version = object.resource_version();
     let written = api
         .apply_status::<Named<DtKvKeyspace>>(
             &object.name_any(),

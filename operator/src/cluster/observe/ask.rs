@@ -243,8 +243,8 @@ fn store(answer: &NodeAnswer) -> Store {
 }
 
 fn loaded(identity: &IdentityResponse) -> Loaded {
-    let (tls, access) =
-        (identity.tls.clone().unwrap_or_default(), identity.access.clone().unwrap_or_default());
+    let tls = identity.tls.clone().unwrap_or_default();
+    let access = identity.access.clone().unwrap_or_default();
     let clients = |seen: ClientConnections| Clients { idle: seen.idle_ms / 1_000, addresses: seen.addresses };
     Loaded {
         certificate: tls.certificate,

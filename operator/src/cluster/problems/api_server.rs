@@ -201,7 +201,8 @@ mod tests {
             Step::CreatePod { node: 1 },
             Step::EvictLeaders { node: 2, ttl_ms: 1 },
         ];
-        let (mut refusals, now) = (Refusals::default(), Instant::now());
+        let mut refusals = Refusals::default();
+        let now = Instant::now();
         refusals.note(ApiRequest::from(&steps[0]), &refused(), now);
         assert_eq!(refusals.pass(steps.to_vec(), now), steps[2..]);
         assert_eq!(refusals.pass(steps.to_vec(), now + LONGEST), steps);
@@ -214,14 +215,16 @@ mod tests {
         let addition = Addition { reason: AddedFor::Specification, autoscaled_nodes: 0, has_joined: false };
         let make = Step::CreateNode { node: 4, zone: None, replaces: None, addition };
         let steps = [Step::CreatePod { node: 1 }, make.clone(), Step::DeleteNode { node: 2 }];
-        let (mut refusals, now) = (Refusals::default(), Instant::now());
+        let mut refusals = Refusals::default();
+        let now = Instant::now();
         refusals.note(ApiRequest::from(&make), &refused(), now);
         assert_eq!(refusals.pass(steps.to_vec(), now), steps[..1]);
     }
 
     #[test]
     fn repeated_refusals_are_reported_and_retried_every_minute() {
-        let (mut refusals, now) = (Refusals::default(), Instant::now());
+        let mut refusals = Refusals::default();
+        let now = Instant::now();
         refusals.note(ApiRequest::Budget, &refused(), now);
         assert_eq!(refusals.lasting().count(), 0);
         (0..20).for_each(|_| refusals.note(ApiRequest::Budget, &refused(), now));

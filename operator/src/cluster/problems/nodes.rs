@@ -30,7 +30,9 @@ impl NodeProblems {
     /// Collects the problems that pods, volume claims and nodes report.
     pub fn of(objects: &Objects, observed: &Cluster, now: Timestamp) -> NodeProblems {
         let found = |(id, node): (&NodeId, &Node)| {
-            let (pod, claim, object) = (objects.pods.get(id), objects.volumes.get(id), objects.nodes.get(id));
+            let pod = objects.pods.get(id);
+            let claim = objects.volumes.get(id);
+            let object = objects.nodes.get(id);
             let is_moved = observed.memory.unplaced.contains_key(id);
             let awaits_pod = pod.is_none() && wants_pod(*id, node, &observed.memory);
             let problem = pod

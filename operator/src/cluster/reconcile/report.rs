@@ -37,7 +37,8 @@ impl Reconcile<'_> {
         if obstacles != observed.obstacles {
             observed.obstacles = obstacles;
             let Decision { conditions, operation, .. } = decide(observed);
-            (decision.conditions, decision.operation) = (conditions, operation);
+            decision.conditions = conditions;
+            decision.operation = operation;
         }
         let security = Report::new(security, self.context, objects);
         security.add_to(decision);
@@ -84,7 +85,8 @@ impl Reconcile<'_> {
         let written =
             status::write_all(&self.api, objects, observed, decision, &findings, refusals, now).await;
         self.context.remember(objects.uid(), |remembered| remembered.refusals = refusals.clone());
-        let (context, waits) = (self.context, &decision.keyspaces);
+        let context = self.context;
+        let waits = &decision.keyspaces;
         let of_keyspaces = keyspaces::report::Report {
             context,
             objects,

@@ -244,7 +244,8 @@ impl State {
     }
 
     fn patch(&mut self, name: String, call: &Call) -> ApiResponse {
-        let (key, body) = ((call.plural.clone(), name), &call.body);
+        let key = (call.plural.clone(), name);
+        let body = &call.body;
         let mut object = match self.find(&key.0, &key.1) {
             Err(_) if call.is_apply && !call.is_status => return Ok(self.store(key, body.clone())),
             found => found?,

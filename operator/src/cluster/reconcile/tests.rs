@@ -253,7 +253,8 @@ async fn a_reconcile_that_panics_fails_like_any_other_and_is_counted() {
 #[tokio::test(start_paused = true)]
 async fn a_cluster_that_was_deleted_is_forgotten() {
     let (server, context) = made().await;
-    let (metrics, stop) = (context.metrics.clone(), CancellationToken::new());
+    let metrics = context.metrics.clone();
+    let stop = CancellationToken::new();
     let is_known = || String::from_utf8(metrics.render()).expect("text").contains("cluster=\"orders\"");
     assert!(is_known());
     let controller =

@@ -81,7 +81,8 @@ impl Rules {
         let name = names::access(&keeper.name);
         let map = keeper.read_map(&name).await?;
         let text = file(map.as_ref(), ACCESS_FILE);
-        let (mut live, hash) = (AccessFile::parse(text).ok(), fingerprint(text.as_bytes()));
+        let mut live = AccessFile::parse(text).ok();
+        let hash = fingerprint(text.as_bytes());
         let mut record: Record = serde_json::from_str(file(map.as_ref(), RECORD)).unwrap_or_default();
         // Validate the namespaces, because they become parts of URLs.
         record.published_in.retain(|namespace| is_label(namespace));

@@ -101,7 +101,8 @@ async fn own(keeper: &Keeper<'_>, trust: &Trust) -> Result<Authorities, Failure>
     let load = |keys| Authority::load(stored.pair(keys)?).ok().filter(|ca| left(ca) > 0);
     let request = cluster.annotations().get(ANNOTATION_ROTATE_CA).map(String::as_str);
     let is_requested = request.is_some() && request != stored.annotation(ANNOTATION_ROTATE_CA);
-    let (current, previous) = (load([CERTIFICATE, KEY]), load(PREVIOUS));
+    let current = load([CERTIFICATE, KEY]);
+    let previous = load(PREVIOUS);
     let was_lost = current.is_none() && !trust.pem.is_empty();
     let signs = current.as_ref().is_some_and(|ca| trust.signs(ca.certificate()));
     let (current, previous) = match current {
@@ -111,7 +112,8 @@ async fn own(keeper: &Keeper<'_>, trust: &Trust) -> Result<Authorities, Failure>
             if signs { old } else { previous },
         ),
     };
-    let (new, old) = (current.pair(), previous.as_ref().map(Authority::pair));
+    let new = current.pair();
+    let old = previous.as_ref().map(Authority::pair);
     let data = [
         (CERTIFICATE, Some(new.certificate.as_str())),
         (KEY, Some(new.key.as_str())),

@@ -30,7 +30,8 @@ pub async fn set(
 }
 
 async fn set_in(keeper: &Keeper<'_>, namespace: &str, trust: Option<&Trust>) -> Result<(), Failure> {
-    let (api, key) = (keeper.api.within(namespace), names::audience(&keeper.name, &keeper.namespace));
+    let api = keeper.api.within(namespace);
+    let key = names::audience(&keeper.name, &keeper.namespace);
     let certificates = |pem: &str| valid(keeper, pem).iter().map(|ca| ca.pem()).collect::<String>();
     let wanted = BTreeMap::from([
         (format!("{key}.with-roots"), trust.map(|it| certificates(&it.with_roots))),

@@ -90,8 +90,8 @@ pub async fn ensure(
             return Ok(live);
         }
     }
-    let (types, metadata) =
-        (TypeMeta::resource::<Certificate>(), keeper.metadata(&holder.secret, &holder.owner));
+    let types = TypeMeta::resource::<Certificate>();
+    let metadata = keeper.metadata(&holder.secret, &holder.owner);
     match keeper.api.apply(&Certificate { types, metadata, spec, status: Value::Null }).await {
         Err(Failure::Api { error, .. }) if is_not_found(&error) => {
             Err(Failure::Unusable("spec.tls.issuerRef needs cert-manager; install it".to_owned()))
@@ -104,8 +104,8 @@ fn spec(keeper: &Keeper<'_>, issuer: &IssuerRef, holder: &Holder) -> Value {
     let (addresses, hosts): (Vec<_>, Vec<_>) =
         holder.names().partition(|name| name.parse::<IpAddr>().is_ok());
     let hours = |seconds| format!("{}h0m0s", seconds / 3_600);
-    let (kind, group) =
-        (issuer.kind.as_deref().unwrap_or("Issuer"), issuer.group.as_deref().unwrap_or(GROUP));
+    let kind = issuer.kind.as_deref().unwrap_or("Issuer");
+    let group = issuer.group.as_deref().unwrap_or(GROUP);
     let (algorithm, size) = keeper.tls.key_type.unwrap_or_default().algorithm_and_size();
     let mut spec = json!({
         "secretName": holder.issued_secret(),
@@ -131,9 +131,10 @@ fn spec(keeper: &Keeper<'_>, issuer: &IssuerRef, holder: &Holder) -> Value {
 /// The common name for an identity, which Vault and Venafi require. A name that is too long is replaced by a hash. Some
 /// issuers copy the common name to the DNS names, so the replacement must not be a valid identity.
 fn common_name(identity: String) -> String {
-    match identity.len() <= COMMON_NAME_BYTES_MAX {
-        true => identity,
-        false => format!("{:.32}.dtkv.internal", fingerprint(identity.as_bytes())),
+    if identity.len() <= COMMON_NAME_BYTES_MAX {
+        identity
+    } else {
+        format!("{:.32}.dtkv.internal", fingerprint(identity.as_bytes()))
     }
 }
 

@@ -18,7 +18,8 @@ pub fn has_tls(spec: &DtKvClusterSpec) -> bool {
 
 /// The errors in `spec.tls` and `spec.access` that can be found without reading other objects.
 pub fn spec_errors(cluster: &DtKvCluster) -> Vec<String> {
-    let (spec, mut spec_errors) = (&cluster.spec, Vec::new());
+    let spec = &cluster.spec;
+    let mut spec_errors = Vec::new();
     let is_new = cluster.status.as_ref().is_none_or(|status| status.cluster_id.is_none());
     let is_on = cluster.tls_mode() != TlsMode::Disabled || (is_new && spec.tls.is_none() && has_tls(spec));
     if is_on && !has_tls(spec) {

@@ -12,7 +12,8 @@ const READ_EVERY: Seconds = 60;
 /// The ServiceAccount token issuer of the Kubernetes cluster, cached for a minute. The keys come from the API server,
 /// never from the issuer's URL.
 pub async fn read(keeper: &Keeper<'_>) -> Result<Issuer, Failure> {
-    let (context, uid) = (keeper.context, keeper.objects.uid());
+    let context = keeper.context;
+    let uid = keeper.objects.uid();
     if let Some((read_at, issuer)) = context.remember(uid, |known| known.token_issuer.clone())
         && keeper.now.abs_diff(read_at) < READ_EVERY
     {

@@ -25,7 +25,8 @@ pub fn are_readable(objects: &Objects) -> bool {
 
 /// The rules that fit into `room` bytes. Namespaces that could not be read keep their rules from `live`.
 pub fn rules(keyspaces: &Keyspaces, live: Vec<Rule>, mut room: usize) -> (Vec<Rule>, LeftOut) {
-    let (mut wanted, mut left_out) = (live, LeftOut::new());
+    let mut wanted = live;
+    let mut left_out = LeftOut::new();
     wanted.retain(|rule| keyspaces.unread.contains_key(namespace(rule)));
     for object in keyspaces.objects.iter().filter(|object| !object.asks_to_destroy()) {
         for (at, access) in object.spec.access.iter().enumerate() {
@@ -47,7 +48,8 @@ pub fn rules(keyspaces: &Keyspaces, live: Vec<Rule>, mut room: usize) -> (Vec<Ru
     namespaces.sort_by_cached_key(|rules| rules.iter().map(|(bytes, _)| bytes).sum::<usize>());
     let mut fitting = Vec::new();
     for (waiting, rules) in (1..=namespaces.len()).rev().zip(namespaces) {
-        let (share, mut taken) = (NAMESPACE_BYTES_MAX.min(room / waiting), 0);
+        let share = NAMESPACE_BYTES_MAX.min(room / waiting);
+        let mut taken = 0;
         for (bytes, rule) in rules {
             if taken + bytes <= share {
                 taken += bytes;

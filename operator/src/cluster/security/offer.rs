@@ -71,7 +71,8 @@ impl Offer {
     ) -> Result<(), Failure> {
         let trust = &certificates.trust;
         let mut files = holder.trusted_files(trust).to_vec();
-        let (mut is_outdated, mut verdict) = (false, Ok(()));
+        let mut is_outdated = false;
+        let mut verdict = Ok(());
         if let Ok(issued) = &self.issued {
             let leaf = certificates.usable(holder, Some(issued.pair.clone())).ok().map(|(leaf, _)| leaf);
             is_outdated = leaf.as_ref().is_none_or(|leaf| may_have_successor(keeper, trust, issued, leaf));
@@ -134,9 +135,10 @@ impl Offer {
         keeper.issuance(|known| known.has_unknown_ca = true);
         let why =
             format!("the CA of Certificate {} has signed no usable certificate for a node", holder.secret);
-        match self.requests.is_some_and(|it| keeper.now.abs_diff(it.first) > PATIENCE) {
-            true => Failure::Unusable(format!("{why}; see the condition TlsReady of the cluster")),
-            false => Failure::Waiting(why),
+        if self.requests.is_some_and(|it| keeper.now.abs_diff(it.first) > PATIENCE) {
+            Failure::Unusable(format!("{why}; see the condition TlsReady of the cluster"))
+        } else {
+            Failure::Waiting(why)
         }
     }
 

@@ -23,8 +23,8 @@ async fn write(api: &Namespaced, cluster: &str) -> Result<(), Failure> {
         return Ok(());
     }
     for object in objects {
-        let (mut wanted, generation) =
-            (object.status.clone().unwrap_or_default(), object.metadata.generation);
+        let mut wanted = object.status.clone().unwrap_or_default();
+        let generation = object.metadata.generation;
         let message = format!(
             "there is no DtKvCluster {cluster} in this namespace; a DtKvAccess belongs in the namespace of its cluster"
         );

@@ -54,7 +54,8 @@ pub fn wanted(
         let matching = loaded.iter().filter(|(_, node)| node.as_ref().map(|it| it.supports_oidc) == support);
         matching.map(|(id, _)| *id).collect::<Vec<_>>()
     };
-    let (too_old, silent) = (with(Some(false)), with(None));
+    let too_old = with(Some(false));
+    let silent = with(None);
     if !too_old.is_empty() {
         let advice = "raise spec.version of the cluster, or wait for the upgrade to finish";
         return Err((

@@ -68,8 +68,9 @@ impl<'a> Report<'a> {
 
     /// The security state that the reports on keyspaces need.
     pub fn for_keyspaces(&self) -> ForKeyspaces<'a> {
-        let (cluster, rules, trust) =
-            (&self.objects.cluster, &self.security.rules, &self.security.certificates.trust);
+        let cluster = &self.objects.cluster;
+        let rules = &self.security.rules;
+        let trust = &self.security.certificates.trust;
         let enforces = cluster.access_mode() == AccessMode::Enforce;
         let is_behind = self.answered().any(|(_, node)| rules.file.as_ref() != Some(&node.access_file));
         // A client uses TLS as soon as it finds a CA, so it switches only when all pods accept the new way.
@@ -149,7 +150,8 @@ impl<'a> Report<'a> {
     pub async fn write_grants(&self, api: &Namespaced, now: Timestamp) -> Result<(), Failure> {
         let mut outcome = Ok(());
         for grant in &self.security.rules.grants {
-            let (object, generation) = (&grant.object, grant.object.metadata.generation);
+            let object = &grant.object;
+            let generation = grant.object.metadata.generation;
             let (holds, reason, message) =
                 grant.problem().map_or_else(|| self.access(), |(reason, why)| (false, reason, why));
             let mut wanted = object.status.clone().unwrap_or_default();
@@ -179,7 +181,8 @@ impl<'a> Report<'a> {
     /// The condition `TrustPublished` of a grant. It is separate from `Ready`, because applications may get the CAs in
     /// another way.
     fn published(&self, grant: &Grant) -> Option<Verdict> {
-        let (namespaces, cluster) = (grant.namespaces(), &self.objects.cluster);
+        let namespaces = grant.namespaces();
+        let cluster = &self.objects.cluster;
         if namespaces.is_empty() {
             return None;
         }
@@ -259,7 +262,8 @@ impl<'a> Report<'a> {
     }
 
     fn failed(&self, failure: &Failure) -> Verdict {
-        let (cluster, text) = (&self.objects.cluster, failure.to_string());
+        let cluster = &self.objects.cluster;
+        let text = failure.to_string();
         let is_open = self.security.has_stage && cluster.tls_stage() == TlsStage::Plaintext;
         let risk = if is_open { "NOTHING IS ENCRYPTED: " } else { "" };
         if !failure.is_not_permitted() || !text.contains("resource \"secrets\"") {
@@ -275,7 +279,8 @@ impl<'a> Report<'a> {
 
     fn migration(&self) -> Option<Verdict> {
         let cluster = &self.objects.cluster;
-        let (stage, mode) = (cluster.tls_stage(), cluster.tls_mode());
+        let stage = cluster.tls_stage();
+        let mode = cluster.tls_mode();
         let members = migration::members(self.objects, &self.answers);
         if stage == mode.into() && members.iter().all(|member| member.pod.is_none_or(|pod| pod == stage)) {
             return None;
@@ -296,7 +301,8 @@ impl<'a> Report<'a> {
         } else {
             format!("clients speak {way}: {}; {advice}; ", list(addresses))
         };
-        let (minutes, annotation) = (QUIET / 60, migration::annotation(cluster));
+        let minutes = QUIET / 60;
+        let annotation = migration::annotation(cluster);
         let wait = format!(
             "waiting until no node has seen a {way} client for {minutes} minutes, or for the annotation {annotation}=true"
         );

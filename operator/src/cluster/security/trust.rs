@@ -77,7 +77,10 @@ impl Trust {
             (PARENTS, &json!(parents).to_string()),
         ];
         keeper.write_map(&names::trust(&keeper.name), self.live.as_ref(), &files).await?;
-        (self.pem, self.with_roots, self.phases, self.parents) = (pem, with_roots, phases, parents);
+        self.pem = pem;
+        self.with_roots = with_roots;
+        self.phases = phases;
+        self.parents = parents;
         Ok(())
     }
 

@@ -37,7 +37,8 @@ pub fn all(security: &Security, cluster: &str) -> Vec<Warning> {
 
 /// The warnings that the condition `TlsReady` repeats.
 pub fn of_ca(security: &Security) -> Vec<Warning> {
-    let (certificates, mut all) = (&security.certificates, Vec::new());
+    let certificates = &security.certificates;
+    let mut all = Vec::new();
     // By default, cert-manager replaces a CA with 30 days left, and nobody has to act during the overlap.
     let has_successor = certificates.trust.announced().next().is_some();
     let soon = SystemTime::now() + Duration::from_secs(if has_successor { RENEW_BEFORE } else { LIFETIME });

@@ -60,8 +60,8 @@ mod tests {
         for (setting, mib) in
             [("512MiB", 512), ("1 GiB", 1_024), ("1048576", 1), ("0", 2_048), ("4GiB", 2_048)]
         {
-            let (resources, settings) =
-                (json!({"limits": {"memory": "2Gi"}}), json!({"node.memory_bytes": setting}));
+            let resources = json!({"limits": {"memory": "2Gi"}});
+            let settings = json!({"node.memory_bytes": setting});
             let spec = json!({"version": "0.1.0", "resources": resources, "settings": settings});
             assert_eq!(limit_of(&serde_json::from_value(spec).expect("a specification")), Some(mib << 20));
         }

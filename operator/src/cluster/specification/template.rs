@@ -24,7 +24,8 @@ pub(crate) const NOT_READ: [u16; 4] = [401, 429, 503, 504];
 pub async fn check(api: &Namespaced, context: &Context, cluster: &DtKvCluster) -> Result<(), String> {
     let blueprint = Blueprint::new(cluster, &context.node_image);
     let Some(field) = blueprint.unknown_field() else { return Ok(()) };
-    let (uid, revision) = (cluster.uid().unwrap_or_default(), blueprint.revision());
+    let uid = cluster.uid().unwrap_or_default();
+    let revision = blueprint.revision();
     if let Some((of, answer)) = context.remembered(&uid).template
         && of == revision
     {

@@ -227,7 +227,8 @@ fn check_settings(settings: &BTreeMap<String, String>, spec_errors: &mut Vec<Str
 }
 
 fn check_resources(spec: &DtKvClusterSpec, spec_errors: &mut Vec<String>) {
-    let (requests, limits) = (&spec.resources.requests, &spec.resources.limits);
+    let requests = &spec.resources.requests;
+    let limits = &spec.resources.limits;
     for (kind, quantities) in [("requests", requests), ("limits", limits)] {
         for (name, amount) in quantities.iter().flatten() {
             if quantity::parse(&amount.0).is_none_or(|amount| amount < 0.0) {

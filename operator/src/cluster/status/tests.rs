@@ -32,7 +32,8 @@ fn node(version: &str) -> Node {
 #[test]
 fn status_does_not_differ_when_nothing_changed() {
     let decision = Decision { conditions: vec![decided(Truth::True)], ..Decision::default() };
-    let (mut object, observed) = (object(), Cluster::empty());
+    let mut object = object();
+    let observed = Cluster::empty();
     let first = cluster_status(&object, &observed, &decision, None, at(100));
     object.status = Some(DtKvClusterStatus { cluster_id: Some("id".to_owned()), ..first.clone() });
     let second = cluster_status(&object, &observed, &decision, None, at(200));

@@ -25,7 +25,8 @@ fn list(known: &mut Known, machines: Machines<'_>, now: Instant) {
 
 /// The state after a watch has listed these machines.
 fn known(machines: Machines<'_>) -> (Known, Instant) {
-    let (mut known, now) = (Known::default(), Instant::now());
+    let mut known = Known::default();
+    let now = Instant::now();
     list(&mut known, machines, now);
     (known, now)
 }
@@ -88,7 +89,8 @@ fn a_machine_without_an_object_keeps_its_zone_and_is_gone_after_40_s() {
 
 #[test]
 fn what_a_broken_watch_does_not_have_is_not_known() {
-    let (mut none, begun) = (Known::default(), Instant::now());
+    let mut none = Known::default();
+    let begun = Instant::now();
     assert_eq!(none.machine("m", ZONE, begun), Machine::Unknown, "before the first list");
 
     let (mut known, mut now) = known(&[("n", json!({}))]);

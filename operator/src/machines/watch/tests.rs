@@ -60,9 +60,12 @@ impl State {
             let found = self.machines.iter().find(|machine| machine.0 == name);
             return found.map(object).ok_or((StatusCode::NOT_FOUND, "NotFound"));
         }
-        let is_asked_for = |(_, hostname): &&(&str, &str)| match query.contains("labelSelector") {
-            true => query.ends_with(&format!("labelSelector=kubernetes.io%2Fhostname%3D{hostname}")),
-            false => !self.is_behind,
+        let is_asked_for = |(_, hostname): &&(&str, &str)| {
+            if query.contains("labelSelector") {
+                query.ends_with(&format!("labelSelector=kubernetes.io%2Fhostname%3D{hostname}"))
+            } else {
+                !self.is_behind
+            }
         };
         let items: Vec<Value> = self.machines.iter().filter(is_asked_for).map(object).collect();
         Ok(

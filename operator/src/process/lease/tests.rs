@@ -147,7 +147,8 @@ async fn keep_for(election: &mut Election, renewals: u32) -> Result<(), Lost> {
 #[tokio::test(start_paused = true)]
 async fn one_of_two_candidates_wins_and_the_other_waits_until_it_is_released() {
     let server = Server::default();
-    let (mut a, mut b) = (server.election("a"), server.election("b"));
+    let mut a = server.election("a");
+    let mut b = server.election("b");
     a.acquire().await;
     assert_eq!(server.holder().as_deref(), Some("a"));
     let standby = tokio::spawn(async move { b.acquire().await });
@@ -204,7 +205,8 @@ async fn lost_answer_to_a_renewal_does_not_cost_the_lease() {
 #[tokio::test(start_paused = true)]
 async fn of_two_candidates_that_see_the_same_free_lease_one_wins() {
     let server = Server::default();
-    let (mut a, mut b) = (server.election("a"), server.election("b"));
+    let mut a = server.election("a");
+    let mut b = server.election("b");
     let won = tokio::join!(a.attempt(), b.attempt());
     let winners = [&won.0, &won.1].into_iter().filter(|verdict| matches!(verdict, Ok(Verdict::Mine))).count();
     assert_eq!(winners, 1, "{won:?}");

@@ -18,7 +18,8 @@ const UNCLEAR_UNITS: [&str; 7] = ["M", "mo", "month", "months", "y", "year", "ye
 pub fn read(text: &str) -> Result<Option<SignedDuration>, String> {
     let text = text.strip_prefix('-').or(text.strip_suffix("ago")).unwrap_or(text).trim_end();
     let one = text.strip_prefix("an ").or(text.strip_prefix("a ")).map(|unit| format!("1{unit}"));
-    let (mut rest, mut seconds) = (one.as_deref().unwrap_or(text), 0.0);
+    let mut rest = one.as_deref().unwrap_or(text);
+    let mut seconds = 0.0;
     loop {
         let (number, after) = split_while(rest, |c| c.is_ascii_digit() || c == '.');
         let (unit, after) = split_while(after, char::is_alphabetic);

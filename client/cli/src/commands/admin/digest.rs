@@ -108,7 +108,8 @@ impl Samples {
     }
 
     fn replicas(&self) -> Vec<ReplicaDigest> {
-        let (latest, nothing) = (self.latest(), BTreeMap::new());
+        let latest = self.latest();
+        let nothing = BTreeMap::new();
         let (index, met) = self.meeting().unwrap_or((0, &nothing));
         let is_alone = latest.len() + self.silent.len() == 1;
         let mut replicas: Vec<ReplicaDigest> = latest

@@ -41,7 +41,8 @@ pub async fn set(context: &Context, addresses: Vec<(u64, String)>) -> Result<Exi
     }
     let wanted: Vec<ExternalAddress> =
         addresses.into_iter().map(|(node_id, address)| ExternalAddress { node_id, address }).collect();
-    let (admin, wanted) = (&admin, &wanted);
+    let admin = &admin;
+    let wanted = &wanted;
     let sent = join_all(nodes.iter().map(|node| async move {
         let at = |error: &Error| error.context(format!("n{}", node.address.node_id));
         node.identity.as_ref().map_err(at)?;

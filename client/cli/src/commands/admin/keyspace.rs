@@ -96,7 +96,8 @@ async fn create(context: &Context, new: NewKeyspace, rates: RateLimitArgs) -> Ou
     let limits = rate_limits::set(&admin, &entry.name, rates).await;
     let limits =
         limits.map_err(|error| explained(error.after(format!("keyspace {} is ready", entry.name))))?;
-    let (depth, rule) = (entry.partition_depth, "its partition; a transaction or lock stays within one");
+    let depth = entry.partition_depth;
+    let rule = "its partition; a transaction or lock stays within one";
     let meaning = match depth {
         0 => "one tree on one shard for good; a transaction or lock can cover any keys".to_owned(),
         1 => format!("the first segment of a key is {rule}"),
@@ -157,11 +158,15 @@ struct Changes {
 
 async fn set(context: &Context, name: &str, changes: Changes) -> Outcome {
     let Changes { quota, rates, history, replicas, shards, max_shards } = changes;
-    let (admin, mut entry) = (patient(context), Keyspace::default());
+    let admin = patient(context);
+    let mut entry = Keyspace::default();
     // `entry` has a name once a step has succeeded.
-    let failed = |error: Error, entry: &Keyspace| match entry.name.is_empty() {
-        true => explained(error),
-        false => explained(error).then("Other settings have changed; see dtkv keyspace show."),
+    let failed = |error: Error, entry: &Keyspace| {
+        if entry.name.is_empty() {
+            explained(error)
+        } else {
+            explained(error).then("Other settings have changed; see dtkv keyspace show.")
+        }
     };
     if let Some(max_shards) = max_shards {
         entry = admin.keyspace_set_max_shards(name, max_shards).await.map_err(explained)?;
@@ -222,12 +227,13 @@ fn history_line(entry: &Keyspace) -> String {
 }
 
 fn growth(entry: &Keyspace) -> String {
-    match entry.max_shards > entry.shards {
-        true => format!(
+    if entry.max_shards > entry.shards {
+        format!(
             "\nit grows to at most {} shards while dtkv cluster rebalance --follow runs",
             entry.max_shards
-        ),
-        false => String::new(),
+        )
+    } else {
+        String::new()
     }
 }
 
@@ -251,9 +257,10 @@ async fn destroy(context: &Context, name: &str, yes: bool, despite_operator: boo
         confirm(false, &format!("This destroys keyspace {name} for good: {keys}, {}.", view.usage()))?;
     }
     let admin = if despite_operator { overruling(context).await? } else { patient(context) };
-    match admin.keyspace_destroy(name).await.map_err(explained)? {
-        true => Ok(Confirmation::new(format!("keyspace {name} destroyed"), json!({ "name": name }))),
-        false => Err(not_found(name)),
+    if admin.keyspace_destroy(name).await.map_err(explained)? {
+        Ok(Confirmation::new(format!("keyspace {name} destroyed"), json!({ "name": name })))
+    } else {
+        Err(not_found(name))
     }
 }
 
@@ -287,9 +294,8 @@ async fn repair(
     let mut json = json!({ "repaired": written.iter().map(json_of).collect::<Value>() });
     if let Some(name) = accept_loss {
         let replaced = admin.keyspace_replace_lost_shards(name, shards).await;
-        let replaced = replaced.map_err(|error| match written.is_empty() {
-            true => failed(error),
-            false => explained(error.after("the catalog is repaired")),
+        let replaced = replaced.map_err(|error| {
+            if written.is_empty() { failed(error) } else { explained(error.after("the catalog is repaired")) }
         })?;
         lines.extend(replaced.iter().map(|it| match it.recovered_from {
             Some(ancestor) => format!(
@@ -350,7 +356,8 @@ async fn note_lost_shards(context: &Context) {
     let Ok((report, listed)) = tokio::try_join!(admin.groups(), admin.keyspaces(false)) else { return };
     let is_lost = |id: u32| report.groups.binary_search_by_key(&id, |group| group.group_id).is_err();
     for entry in listed.keyspaces.iter().filter(|entry| entry.state() == State::Ready) {
-        let (name, lost) = (&entry.name, entry.group_ids().filter(|id| is_lost(*id)).count());
+        let name = &entry.name;
+        let lost = entry.group_ids().filter(|id| is_lost(*id)).count();
         if lost > 0 {
             eprintln!(
                 "dtkv: note: {name} has lost {}; restore them with dtkv backup restore URL --keyspaces {name}, or give \
@@ -373,7 +380,8 @@ async fn views(context: &Context) -> Result<(Vec<KeyspaceView>, u32), CommandErr
     let admin = context.admin().with_shards();
     let (nodes, groups, listed) = tokio::try_join!(admin.nodes(), admin.groups(), admin.keyspaces(false))?;
     note_silence(&groups);
-    let (hidden, reports) = (listed.hidden, Reports::new(&nodes, &groups).with_keyspaces(listed));
+    let hidden = listed.hidden;
+    let reports = Reports::new(&nodes, &groups).with_keyspaces(listed);
     let reports = reports.at(SystemTime::now());
     Ok((KeyspaceView::all(&reports, &health::assess(&reports)), hidden))
 }

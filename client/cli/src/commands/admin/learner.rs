@@ -34,7 +34,8 @@ pub async fn check_loaded(
     node: u64,
     timeout: Duration,
 ) -> Result<(), CommandError> {
-    let (id, deadline) = (leader.group_id, Instant::now() + timeout);
+    let id = leader.group_id;
+    let deadline = Instant::now() + timeout;
     loop {
         let own = match context.admin().node(node).group_status(id, false).await {
             Ok(own) => own,
@@ -73,7 +74,8 @@ fn fault(leader: &GroupStatus, own: &GroupStatus) -> Option<String> {
     } else {
         return None;
     };
-    let (id, node) = (leader.group_id, own.node_id);
+    let id = leader.group_id;
+    let node = own.node_id;
     let voters = Vec::from_iter(leader.voters.iter().map(u64::to_string)).join(",");
     Some(format!(
         "the replica of g{id} on n{node} {cause}, so it cannot become a voter; {advice}, or remove the learners with \

@@ -207,7 +207,8 @@ mod tests {
     #[test]
     fn an_unloaded_replica_need_not_be_given_up() {
         let mut group = group(&[(1, true, (1, 5)), (2, true, (1, 6)), (3, false, (2, 9))]);
-        (group.replicas[2].failure, group.replicas[2].unloaded_bytes) = ("no room".into(), 1);
+        group.replicas[2].failure = "no room".into();
+        group.replicas[2].unloaded_bytes = 1;
         assert_eq!(choose(&group, &[], &[]), Ok(vec![2]));
     }
 

@@ -73,7 +73,8 @@ pub async fn repair(context: &Context, args: RepairArgs) -> Result<Exit, Command
 
 /// The members other than the source: those with a running replica, and those without.
 fn targets(group: &GroupView, from: u64) -> Result<(Vec<u64>, Vec<u64>), CommandError> {
-    let (mut running, mut absent) = (Vec::new(), Vec::new());
+    let mut running = Vec::new();
+    let mut absent = Vec::new();
     for replica in group.replicas.iter().filter(|replica| replica.member != "none") {
         let runs =
             replica.failure.is_empty() && !matches!(replica.role, "unreachable" | "missing" | "stopped");
@@ -84,7 +85,8 @@ fn targets(group: &GroupView, from: u64) -> Result<(Vec<u64>, Vec<u64>), Command
         }
     }
     if !running.contains(&from) {
-        let (id, candidates) = (group.group_id, nodes(&running));
+        let id = group.group_id;
+        let candidates = nodes(&running);
         return Err(CommandError::refused(format!(
             "n{from} has no running replica of group {id}; these members have one: {candidates}; nothing was changed"
         )));

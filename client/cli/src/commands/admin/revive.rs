@@ -174,7 +174,8 @@ async fn carry_out(context: &Context, proposal: &Proposal, lines: &mut Vec<Strin
     let ids: Vec<u32> = all_revived.map(|group| group.group_id).collect();
     let placed = admin.place_missing_voters(&ids).await?;
     for group in &groups {
-        let (id, GroupInfo { voters, learners, leader, .. }) = (group.group_id, group);
+        let id = group.group_id;
+        let GroupInfo { voters, learners, leader, .. } = group;
         if ids.contains(&id) {
             let is_closed = !group.is_numbered() && id != CATALOG_GROUP && group.shard().is_none();
             let was_dropped = format!("g{id} was dropped: its split is undone, and its parent has the keys.");

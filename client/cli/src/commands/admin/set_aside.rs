@@ -27,7 +27,8 @@ async fn list(context: &Context) -> Result<Exit, CommandError> {
     let admin = context.admin();
     let nodes: Vec<NodeInfo> = admin.nodes().await?.into_iter().filter(|node| !node.tombstone).collect();
     let answers = join_all(nodes.iter().map(|node| states_of(&admin, node))).await;
-    let (mut states, mut exit) = (Vec::new(), Exit::Done);
+    let mut states = Vec::new();
+    let mut exit = Exit::Done;
     for (node_id, answer) in nodes.iter().map(|node| node.address.node_id).zip(answers) {
         match answer {
             Ok(found) => states.extend(found.into_iter().map(|state| State::new(node_id, state))),
@@ -61,7 +62,9 @@ async fn find(context: &Context, node: u64, name: &str) -> Result<SetAside, Comm
 
 async fn show(context: &Context, node: u64, name: &str) -> Result<Exit, CommandError> {
     find(context, node, name).await?;
-    let (node, mut offset, mut pending) = (context.admin().node(node), 0, Vec::new());
+    let node = context.admin().node(node);
+    let mut offset = 0;
+    let mut pending = Vec::new();
     loop {
         let part = node.read_set_aside(name, offset).await?;
         offset += part.len() as u64;

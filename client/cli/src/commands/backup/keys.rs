@@ -17,8 +17,9 @@ impl Run<'_> {
     }
 
     pub(super) async fn ls_keys(&self, args: &LsKeysArgs) -> Outcome {
-        let (backup, source, prefix) =
-            (self.open(&args.url, None).await?, self.source(), args.prefix.0.as_bytes());
+        let backup = self.open(&args.url, None).await?;
+        let source = self.source();
+        let prefix = args.prefix.0.as_bytes();
         let mut listing =
             Listing { out: BufWriter::new(io::stdout()), layout: self.settings.layout, keys: 0 };
         let mut is_found = prefix.is_empty();
@@ -40,7 +41,9 @@ impl Run<'_> {
     }
 
     pub(super) async fn get(&self, args: &BackupGetArgs) -> Outcome {
-        let (backup, source, key) = (self.open(&args.url, None).await?, self.source(), args.key.0.as_bytes());
+        let backup = self.open(&args.url, None).await?;
+        let source = self.source();
+        let key = args.key.0.as_bytes();
         let found = backup.get(&source, key).await?.ok_or_else(|| missing(&source, key))?;
         let mut json = describe(&found);
         // Keep the value out of the result file.

@@ -13,7 +13,8 @@ use serde_json::{Value, json};
 
 impl Run<'_> {
     pub(super) async fn put_back(&self, args: &PutBackArgs) -> Outcome {
-        let (backup, Settings { group, keyspace, .. }) = (self.open(&args.url, None).await?, self.settings);
+        let backup = self.open(&args.url, None).await?;
+        let Settings { group, keyspace, .. } = self.settings;
         let [prefix, to] =
             [&args.prefix, args.to.as_ref().unwrap_or(&args.prefix)].map(|key| key.0.clone().into_bytes());
         let options = Options {

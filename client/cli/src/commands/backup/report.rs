@@ -47,7 +47,8 @@ pub fn groups_and(groups: usize, others: usize, noun: &str) -> String {
 }
 
 pub fn created(backup: &Backup, pruned: &Pruned) -> Confirmation {
-    let (manifest, lack) = (&backup.manifest, lack(&backup.manifest));
+    let manifest = &backup.manifest;
+    let lack = lack(&backup.manifest);
     let state = if lack.is_some() { "is usable, but not whole" } else { "is complete" };
     let mut lines = vec![format!("{} {state}: {}", backup.location, extent(manifest))];
     lines.extend(lack.clone());

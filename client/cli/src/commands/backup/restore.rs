@@ -140,13 +140,14 @@ fn restored_report(backup: &Backup, outcome: &Outcome) -> Confirmation {
         format!("{} with {has}", count(*groups, "group"))
     }));
     if voters.iter().any(|it| it.voters < it.wanted) {
-        lines.push(match leaves_voters {
-            true => "an operator adds the other voters; without one, repeat this without --seeds-only".to_owned(),
-            false => format!(
+        lines.push(if leaves_voters {
+"an operator adds the other voters; without one, repeat this without --seeds-only".to_owned()
+} else {
+format!(
                 "there are too few nodes ({}). Add more with dtkv cluster add-nodes, and repeat this with the URL above",
                 nodes(takers)
-            ),
-        });
+            )
+});
     }
     let (replaced, lacking) = match standing {
         Standing::Finished(replaced) => (replaced.as_deref(), None),
@@ -177,11 +178,10 @@ fn taken_over(cluster_id: &str) -> String {
 }
 
 fn unfinished(lacking: &Parts) -> String {
-    let next = match lacking.is_empty() {
-        true => "When you have restored all parts, run dtkv backup finish-restore".to_owned(),
-        false => {
-            format!("The cluster lacks {lacking}; restore that, or see dtkv backup finish-restore --help")
-        }
+    let next = if lacking.is_empty() {
+        "When you have restored all parts, run dtkv backup finish-restore".to_owned()
+    } else {
+        format!("The cluster lacks {lacking}; restore that, or see dtkv backup finish-restore --help")
     };
     format!(
         "the restore is not finished, so whole backups are refused, and any clients of a lost cluster wait. {next}"

@@ -54,7 +54,8 @@ impl Report for Counts {
 }
 
 pub async fn run(context: &Context, args: &FloodArgs) -> Result<Exit, CommandError> {
-    let (target, counts) = (Target::prepare(context).await?, Counts::default());
+    let target = Target::prepare(context).await?;
+    let counts = Counts::default();
     let flood = target.flood(args.kind, args.callers, Retry::AtOnce, &counts);
     let _ = tokio::time::timeout(args.duration, flood).await;
     context.print(&counts)?;
@@ -159,7 +160,8 @@ impl Target<'_> {
                 self.store.put(shared_key(KEYS, number), "v").await.map(drop)
             }
             Flood::Locks => {
-                let (key, session) = (shared_key(LOCKS, number), self.new_client(0));
+                let key = shared_key(LOCKS, number);
+                let session = self.new_client(0);
                 let lock =
                     v1::TryLockRequest { group_id: 0, key, session, hold_ms: LOCK_MS, wait_ms: LOCK_MS };
                 kv.try_lock(self.unary(lock)).await.map(drop).map_err(failed)

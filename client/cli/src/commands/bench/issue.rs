@@ -44,9 +44,10 @@ impl Submitted {
     #[inline]
     pub fn issue(&self, drawn: Drawn, done: impl FnOnce(IssueResult) + Send + 'static) {
         let key = &self.work.keys[drawn.key];
-        let op = match drawn.is_read {
-            true => Op::new(Kind::Get, key, b""),
-            false => Op::new(Kind::Put, key, &self.work.value),
+        let op = if drawn.is_read {
+            Op::new(Kind::Get, key, b"")
+        } else {
+            Op::new(Kind::Put, key, &self.work.value)
         };
         self.groups[drawn.group].submit(&op, move |result| done(outcome(result.as_ref())));
     }
@@ -65,14 +66,16 @@ impl Awaited {
     }
 
     async fn issue(&self, drawn: Drawn) -> IssueResult {
-        let (group, key) = (&self.groups[drawn.group], &self.work.keys[drawn.key]);
-        match drawn.is_read {
-            true => match group.get(key).await {
+        let group = &self.groups[drawn.group];
+        let key = &self.work.keys[drawn.key];
+        if drawn.is_read {
+            match group.get(key).await {
                 Ok(Some(_)) => Ok(()),
                 Ok(None) => Err(Code::NotFound.as_str_name().into()),
                 Err(error) => Err(reason(&error)),
-            },
-            false => group.put(key, &self.work.value).await.map(drop).map_err(|error| reason(&error)),
+            }
+        } else {
+            group.put(key, &self.work.value).await.map(drop).map_err(|error| reason(&error))
         }
     }
 }
@@ -135,15 +138,12 @@ impl Unary {
                 Some(shard) => (0, self.targets[shard as usize].1.clone()),
                 None => self.targets[drawn.group].clone(),
             };
-        let code = match drawn.is_read {
-            true => {
-                let request = GetRequest { group_id, key, consistency: self.consistency };
-                kv.get(self.request(request)).await.map(|answer| answer.into_inner().code())
-            }
-            false => {
-                let request = PutRequest { group_id, key, value: self.value.clone(), ..Default::default() };
-                kv.put(self.request(request)).await.map(|answer| answer.into_inner().code())
-            }
+        let code = if drawn.is_read {
+            let request = GetRequest { group_id, key, consistency: self.consistency };
+            kv.get(self.request(request)).await.map(|answer| answer.into_inner().code())
+        } else {
+            let request = PutRequest { group_id, key, value: self.value.clone(), ..Default::default() };
+            kv.put(self.request(request)).await.map(|answer| answer.into_inner().code())
         };
         code.map_err(|status| reason(&Error::from(&status))).and_then(of_code)
     }

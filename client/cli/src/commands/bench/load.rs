@@ -106,7 +106,8 @@ fn produce_submitted(lane: &Arc<Lane>, work: &Work, pace: Option<Pace>, connecti
 /// Starts awaited operations on a schedule, with a task for each.
 fn produce_spawned(lane: &Arc<Lane>, work: &Work, pace: Pace, connection: &impl Issue, runtime: &Handle) {
     produce(lane, work, Some(pace), |drawn, since| {
-        let (lane, connection) = (lane.clone(), connection.clone());
+        let lane = lane.clone();
+        let connection = connection.clone();
         runtime.spawn(async move {
             let outcome = connection.issue(drawn).await;
             lane.done(drawn.is_read, since, outcome);
@@ -152,8 +153,10 @@ impl Workers {
             }
             return Ok(());
         };
-        let (lane, work, connection, runtime) =
-            (lane.clone(), work.clone(), connection.clone(), Handle::current());
+        let lane = lane.clone();
+        let work = work.clone();
+        let connection = connection.clone();
+        let runtime = Handle::current();
         self.thread(move || produce_spawned(&lane, &work, pace, &connection, &runtime))
     }
 
@@ -168,7 +171,9 @@ impl Workers {
             Connection::Awaited(connection) => self.awaited(lane, work, pace, connection),
             Connection::Unary(connection) => self.awaited(lane, work, pace, connection),
             Connection::Submitted(connection) => {
-                let (lane, work, connection) = (lane.clone(), work.clone(), connection.clone());
+                let lane = lane.clone();
+                let work = work.clone();
+                let connection = connection.clone();
                 self.thread(move || produce_submitted(&lane, &work, pace, &connection))
             }
         }
@@ -248,7 +253,8 @@ pub async fn measure(
 
 /// Distributes the operations in flight over the connections.
 fn lanes(connections: usize, in_flight: usize, recorder: &Arc<Recorder>) -> Vec<Arc<Lane>> {
-    let (each, more) = (in_flight / connections, in_flight % connections);
+    let each = in_flight / connections;
+    let more = in_flight % connections;
     let lane = |number| {
         let gate = Gate::new(each + usize::from(number < more));
         Arc::new(Lane { number, gate, recorder: recorder.clone() })
@@ -260,16 +266,19 @@ fn lanes(connections: usize, in_flight: usize, recorder: &Arc<Recorder>) -> Vec<
 async fn watch(recorder: &Recorder, time: Duration, mut report: impl FnMut(u64, u64)) -> Vec<u64> {
     let end = tokio::time::Instant::now() + time;
     let mut rates = Vec::new();
-    let (mut before, mut last) = (recorder.answers(), Instant::now());
+    let mut before = recorder.answers();
+    let mut last = Instant::now();
     for second in 1..=time.as_secs() {
         let next = end - time + Duration::from_secs(second);
         tokio::time::sleep_until(next).await;
-        let (answers, now) = (recorder.answers(), Instant::now());
+        let answers = recorder.answers();
+        let now = Instant::now();
         // Use the time that has really passed: on a busy machine, the task may wake up late.
         let rate = (answers - before) as f64 / (now - last).as_secs_f64();
         rates.push(rate.round() as u64);
         report(second, rate.round() as u64);
-        (before, last) = (answers, now);
+        before = answers;
+        last = now;
     }
     tokio::time::sleep_until(end).await;
     rates

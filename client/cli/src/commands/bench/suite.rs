@@ -220,15 +220,19 @@ impl Progress<'_> {
     fn starts(&self, number: usize) {
         let turn = &self.turns[number];
         let groups = count(self.stages[turn.stage].groups as usize, "group");
-        let (round, program, left) = (turn.round, PROGRAMS[turn.program], self.left(number));
+        let round = turn.round;
+        let program = PROGRAMS[turn.program];
+        let left = self.left(number);
         self.show(&format!("round {round}  {program:7}  starts a cluster with {groups}; about {left} left"));
     }
 
     fn measured(&self, turn: &Turn, load: Load, run: &Run) {
         let p99 = run.latency.as_ref().map_or("-".into(), |latency| micros(latency.p99_us));
         let failed = if run.failed > 0 { format!("  {} failed", run.failed) } else { String::new() };
-        let (round, program, load, rate) =
-            (turn.round, PROGRAMS[turn.program], name(load), run.ops_per_second);
+        let round = turn.round;
+        let program = PROGRAMS[turn.program];
+        let load = name(load);
+        let rate = run.ops_per_second;
         self.show(&format!("round {round}  {program:7}  {load:12}  {rate:>9} ops/s  p99 {p99:>7}{failed}"));
     }
 }

@@ -108,7 +108,8 @@ struct Measured {
 }
 
 async fn measure(context: &Context, shared: &Shared, time: Duration) -> Measured {
-    let (cpu_before, started) = (cpu_time(), Instant::now());
+    let cpu_before = cpu_time();
+    let started = Instant::now();
     let writes_before = shared.writes.load(Relaxed);
     shared.is_measuring.store(true, Relaxed);
     tokio::time::sleep(time).await;
@@ -242,7 +243,8 @@ async fn write(
         }
         group.ready().await;
         value[..8].copy_from_slice(&number.to_le_bytes());
-        let (shared, key) = (shared.clone(), &keys[number as usize % keys.len()]);
+        let shared = shared.clone();
+        let key = &keys[number as usize % keys.len()];
         group.submit(&Op::new(Kind::Put, key.as_bytes(), &value), move |outcome| match outcome {
             Ok(_) => {
                 shared.acknowledged[number as usize].store(shared.now_ns(), Relaxed);

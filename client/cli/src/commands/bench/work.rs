@@ -92,7 +92,9 @@ mod tests {
     fn every_key_and_group_is_drawn_and_the_mix_holds() {
         let work = Work::new(3, 0, &args(&["--mix", "25", "--keys", "10"]));
         let mut dice = Dice::new();
-        let (mut keys, mut groups, mut reads) = ([0; 10], [0; 3], 0);
+        let mut keys = [0; 10];
+        let mut groups = [0; 3];
+        let mut reads = 0;
         for _ in 0..10_000 {
             let drawn = work.draw(&mut dice);
             keys[drawn.key] += 1;

@@ -26,7 +26,8 @@ impl Report for Made {
 }
 
 pub fn run(TokenArgs { name, dir, ca }: TokenArgs, layout: Layout) -> Result<Exit, CommandError> {
-    let (secret, directory) = (token::generate(&name)?, dir.display().to_string());
+    let secret = token::generate(&name)?;
+    let directory = dir.display().to_string();
     let (old, _) = of_holder(&dir)?;
     // Never overwrite a token: its clients would send the new one before any node knows it.
     if let Some(old) = old.token {
@@ -36,7 +37,8 @@ pub fn run(TokenArgs { name, dir, ca }: TokenArgs, layout: Layout) -> Result<Exi
         )));
     }
     let (ca, chain) = ca.map(|ca| trusted(&ca).map_err(in_directory(&ca))).transpose()?.unzip();
-    let (identity, hash) = (format!("token:{name}"), token::hash(&secret));
+    let identity = format!("token:{name}");
+    let hash = token::hash(&secret);
     let files = Files { ca, token: Some(secret), ..Files::default() };
     write(&files, &dir)?;
     if let Some(trusted) = &files.ca {

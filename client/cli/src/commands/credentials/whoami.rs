@@ -24,12 +24,14 @@ impl Report for Caller {
         let mut rows = vec![("identity", self.identity.clone()), ("access", format!("{}{open}", self.mode))];
         rows.extend(self.rules.iter().map(|rule| ("rule", rule.clone())));
         let has_rule = self.rules.iter().any(|rule| rule.split([' ', ',']).any(|word| word == "operate"));
-        let may_operate = match self.may_operate {
-            true if self.mode == "enforce" && !has_rule => {
+        let may_operate = if self.may_operate {
+            if self.mode == "enforce" && !has_rule {
                 "only from the node's own machine or pod, as in this call"
+            } else {
+                "yes"
             }
-            true => "yes",
-            false => "no",
+        } else {
+            "no"
         };
         rows.push(("may operate", may_operate.to_owned()));
         if !self.owner_prefix.is_empty() {

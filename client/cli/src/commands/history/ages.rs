@@ -48,7 +48,8 @@ fn correction(store_ms: u64, asked_ms: u64, answered_ms: u64) -> Result<i64, Com
     if store_ms.abs_diff(nearest_ms) <= CORRECTION_MS_MAX {
         return Ok(store_ms.cast_signed() - nearest_ms.cast_signed());
     }
-    let (own, store) = (When::Time(answered_ms), When::Time(store_ms));
+    let own = When::Time(answered_ms);
+    let store = When::Time(store_ms);
     let message =
         format!("an age is ambiguous, because it is {own} on this machine and {store} for the store");
     Err(CommandError::refused(message)

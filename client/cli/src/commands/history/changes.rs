@@ -55,7 +55,8 @@ struct ChangeView<'a> {
 }
 
 pub async fn run(context: &Context, mut args: HistoryArgs) -> Result<Exit, CommandError> {
-    let (group, key) = (context.group(), args.key.as_ref().map_or("", |key| &key.0));
+    let group = context.group();
+    let key = args.key.as_ref().map_or("", |key| &key.0);
     // The root itself never changes.
     let is_recursive = args.recursive || key.is_empty();
     super::correct_ages(&group, key, args.since.iter_mut().chain(&mut args.until)).await?;
@@ -181,7 +182,8 @@ impl<'a> Changes<'a> {
             edit: EditView::new(&change.key, [&change.before, &change.after], !args.keys_only),
             folded: change.folded.as_ref(),
         };
-        let (index, time_ms) = (Some(found.horizon_index).filter(|index| *index > 0), found.horizon_ms);
+        let index = Some(found.horizon_index).filter(|index| *index > 0);
+        let time_ms = found.horizon_ms;
         Changes {
             key: key_text(key.as_bytes()),
             since: args.since,
@@ -212,7 +214,8 @@ impl ChangeView<'_> {
             return self.edit.text();
         };
         let place = if directory.is_empty() { String::new() } else { format!(" in {}", key_text(directory)) };
-        let (keys, index) = (created + changed + removed, self.index);
+        let keys = created + changed + removed;
+        let index = self.index;
         format!(
             "* {keys} keys{place}: {created} created, {changed} changed, {removed} removed; --index {index} lists them\n"
         )

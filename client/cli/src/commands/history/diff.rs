@@ -22,7 +22,8 @@ struct Diff<'a> {
 
 pub async fn run(context: &Context, args: DiffArgs) -> Result<Exit, CommandError> {
     let DiffArgs { key, mut from, mut to, keys_only } = args;
-    let (group, shown) = (context.group(), key_text(key.0.as_bytes()));
+    let group = context.group();
+    let shown = key_text(key.0.as_bytes());
     super::correct_ages(&group, &key.0, [&mut from, &mut to]).await?;
     let edits = group.diff(&key.0, from.into(), to.into()).try_collect::<Vec<Edit>>().await;
     let edits = edits.map_err(|error| error.context(format!("{shown} from {from} to {to}")))?;

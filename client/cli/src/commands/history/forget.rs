@@ -17,7 +17,8 @@ const PRESENT: &str =
     "A present value is not erased, and enters the history when it is overwritten or removed.";
 
 pub async fn run(context: &Context, key: &str, is_recursive: bool, yes: bool) -> Result<Exit, CommandError> {
-    let (group, shown) = (context.group(), key_text(key.as_bytes()));
+    let group = context.group();
+    let shown = key_text(key.as_bytes());
     // Check that there is a history before asking for confirmation. Ignore other errors, because a caller may have the
     // right to operate without the right to read.
     let probe = group.history(key, HistoryOptions::default().keys_only(true).limit(1)).await;

@@ -49,7 +49,8 @@ async fn warning(group: &Group, key: &str, depth: u32) -> Result<Option<String>,
 
 /// The partition keys at or below `key`, each of which is removed atomically. Returns `None` if there are too many.
 async fn parts(group: &Group, key: &str, depth: u32) -> Result<Option<Vec<Bytes>>, Error> {
-    let (mut parts, mut open) = (Vec::new(), vec![Bytes::copy_from_slice(key.as_bytes())]);
+    let mut parts = Vec::new();
+    let mut open = vec![Bytes::copy_from_slice(key.as_bytes())];
     while let Some(key) = open.pop() {
         if partition::of(&key, depth).is_some() {
             parts.push(key);

@@ -105,7 +105,8 @@ impl<'a> WayBack<'a> {
     ) -> Result<WayBack<'a>, CommandError> {
         let keyspace = group.keyspace().await?.unwrap_or_default();
         let last = if in_batches { last_change(group, key).await? } else { None };
-        let (key, depth) = (key.as_bytes(), keyspace.partition_depth);
+        let key = key.as_bytes();
+        let depth = keyspace.partition_depth;
         let written = plan.changes().next().and_then(|edit| partition::of(&edit.key, depth));
         let spans_partitions = partition::of(key, depth).is_none();
         let key_in_partition = if spans_partitions { written.unwrap_or(key) } else { key };
@@ -114,11 +115,13 @@ impl<'a> WayBack<'a> {
     }
 
     fn command(&self, outcome: &Outcome<'_>) -> Option<String> {
-        let (key, to, flag) = match outcome.in_batches {
-            true => (self.key, When::Time(self.last_change_ms?), " --in-batches"),
-            false => (self.key_in_partition, When::Index(outcome.index?.checked_sub(1)?), ""),
+        let (key, to, flag) = if outcome.in_batches {
+            (self.key, When::Time(self.last_change_ms?), " --in-batches")
+        } else {
+            (self.key_in_partition, When::Index(outcome.index?.checked_sub(1)?), "")
         };
-        let (key, options) = (shell_word(&key_text(key)), format!("--to {}{flag}", to.word()));
+        let key = shell_word(&key_text(key));
+        let options = format!("--to {}{flag}", to.word());
         let arguments =
             if key.starts_with('-') { format!("{options} -- {key}") } else { format!("{key} {options}") };
         Some(format!("dtkv -K {} rollback {arguments}", self.keyspace))

@@ -54,7 +54,8 @@ impl Batching {
     ) -> impl Iterator<Item = io::Result<Vec<Change>>> {
         let mut changes = changes.peekable();
         std::iter::from_fn(move || {
-            let (mut batch, mut total) = (Vec::new(), 0);
+            let mut batch = Vec::new();
+            let mut total = 0;
             while let Some(change) = changes.next_if(|change| {
                 total += change.as_ref().map_or(0, weight);
                 batch.is_empty() || (batch.len() < self.items_max && total <= self.weight_max)

@@ -50,7 +50,8 @@ impl<'a> Report<'a> {
     /// Prints the changes. Only a dry run shows values, so that no secrets end up in deployment logs.
     pub fn print_changes(&self) -> io::Result<()> {
         to_stdout(|out| {
-            let (mut seen, mut hidden) = (HashMap::new(), 0);
+            let mut seen = HashMap::new();
+            let mut hidden = 0;
             for change in self.changes.plan.changes() {
                 let change = change?;
                 let nth = *seen.entry(change.action).and_modify(|nth| *nth += 1).or_insert(1);
@@ -96,7 +97,8 @@ impl<'a> Report<'a> {
 }
 
 pub fn line(change: &Change, difference: Option<Difference>, has_values: bool) -> String {
-    let (key, own) = (show(&change.key), dtkv_client::names::OWN_VALUE);
+    let key = show(&change.key);
+    let own = dtkv_client::names::OWN_VALUE;
     let sign = match change.action {
         Action::Moved => return format!("> {key} moves to {key}.{own}"),
         Action::Collapsed => return format!("> {key}.{own} moves to {key}"),

@@ -60,7 +60,8 @@ impl Ledger {
     fn read(&mut self, events: &[Marked]) {
         let mut matched: Vec<(&[u8], (u64, u64))> = Vec::new();
         for Marked { event, .. } in events.iter().rev() {
-            let (key, id) = (&event.key[..], (self.hasher.hash_one(&event.key[..]), event.index));
+            let key = &event.key[..];
+            let id = (self.hasher.hash_one(&event.key[..]), event.index);
             if self.expected.contains(&id) {
                 matched.push((key, id));
             }
@@ -157,7 +158,8 @@ impl<'a> Audit<'a> {
 
     /// Reads the events of all writes that the target has committed by now.
     pub async fn catch_up(&mut self) -> Result<(), Error> {
-        let (side, goal) = (self.side, self.side.latest_cursor().await?);
+        let side = self.side;
+        let goal = self.side.latest_cursor().await?;
         self.feed.iter().for_each(Feed::request_progress);
         let reach = async {
             while !self.has_gap() && !state::has_reached(&self.cursor, &goal) {
@@ -182,7 +184,8 @@ impl<'a> Audit<'a> {
             Err(error) => return Err(self.side.named(&error)),
         };
         if !is_complete {
-            (self.feed, self.ledger) = (None, Ledger::default());
+            self.feed = None;
+            self.ledger = Ledger::default();
         } else if !self.has_suspects() {
             self.clean_cursor = self.cursor.clone();
         }

@@ -163,7 +163,8 @@ impl Page {
         totals: &mut Totals,
         write: &mut impl AsyncFnMut(Vec<Change>) -> Result<(), Stop>,
     ) -> Result<(), Stop> {
-        let (mut changes, mut bytes) = (Vec::new(), 0);
+        let mut changes = Vec::new();
+        let mut bytes = 0;
         loop {
             let next = self.nodes.front().map(|next| &next.key);
             let end = next.or(self.through.as_ref());

@@ -25,9 +25,10 @@ pub async fn run(mirror: &Mirror) -> Result<Exit, CommandError> {
     if let Found::Foreign(why) = found {
         output::log(&format!("note: {why}, so these changes need --once --overwrite"));
     }
-    let text = |change: &Change| match context.is_for_people() {
-        true => line(change, None, true) + "\n",
-        false => {
+    let text = |change: &Change| {
+        if context.is_for_people() {
+            line(change, None, true) + "\n"
+        } else {
             let [value, old] = [&change.value, &change.old].map(|bytes| bytes.as_deref().map(JsonBytes));
             json_line(&Item { action: change.action, key: JsonBytes(&change.key), value, old })
         }
@@ -42,9 +43,10 @@ pub async fn run(mirror: &Mirror) -> Result<Exit, CommandError> {
             return Err(error.without_changes());
         }
     }
-    match context.is_for_people() {
-        true => context.print(&totals)?,
-        false => output::write(json_line(&totals))?,
+    if context.is_for_people() {
+        context.print(&totals)?
+    } else {
+        output::write(json_line(&totals))?
     }
     Ok(Exit::Done)
 }

@@ -44,7 +44,8 @@ impl Probe {
     }
 
     async fn ask(&self, source: &Side, known: &mut WatchCursor) -> Result<(), CommandError> {
-        let (time, next_at) = (Timestamp::now(), Instant::now() + INTERVAL);
+        let time = Timestamp::now();
+        let next_at = Instant::now() + INTERVAL;
         *known = source.cursor_after(known).await?;
         let mark_due = Some(Instant::now() + MARK_DELAY);
         self.latest.set(Some(Goal { cursor: known.clone(), time, mark_due }));

@@ -72,7 +72,8 @@ impl Side {
     where
         F: Future<Output = Result<T, Error>>,
     {
-        let (began, mut delay) = (Instant::now(), RETRY_DELAY_FIRST);
+        let began = Instant::now();
+        let mut delay = RETRY_DELAY_FIRST;
         loop {
             let error = match call().await {
                 Ok(result) => return Ok(result),

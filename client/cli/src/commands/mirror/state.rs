@@ -38,7 +38,8 @@ impl OwnKeys {
             segments.resize(segments.len().max(depth as usize), b"%");
         }
         let key = |last: &str| [&segments.join(&b'.'), last.as_bytes()].join(&b'.');
-        let (lock, state) = (key("lock"), key("state"));
+        let lock = key("lock");
+        let state = key("state");
         check_lock_key(&lock).map_err(|_| {
             CommandError::usage("the key is too long to name a lock; mirror a directory above it")
         })?;
@@ -99,7 +100,8 @@ mod as_text {
 
 /// Whether `check` holds for every pair of positions whose shards overlap.
 fn holds(one: &WatchCursor, other: &WatchCursor, check: impl Fn(&Position, &Position) -> bool) -> bool {
-    let (one, other) = (one.positions(), other.positions());
+    let one = one.positions();
+    let other = other.positions();
     let holds_for = |own: &Position| other.iter().all(|theirs| !own.overlaps(theirs) || check(own, theirs));
     !one.is_empty() && !other.is_empty() && one.iter().all(holds_for)
 }

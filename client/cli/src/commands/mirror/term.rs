@@ -215,7 +215,8 @@ impl<'a> Term<'a> {
         self.audit = Audit::new(target, target.latest_cursor().await?);
         self.feed = Some(source.group.feed(&source.dir, &cursor, false));
         self.comparison = Some(Comparison::new(source, target, cursor.clone()));
-        (self.cursor, self.has_caught_up) = (cursor, false);
+        self.cursor = cursor;
+        self.has_caught_up = false;
         metrics.begin_comparison();
         self.save().await
     }
@@ -255,7 +256,8 @@ impl<'a> Term<'a> {
             // Saving fails if the state was removed. The target then has new writers, whose keys must not be
             // overwritten.
             self.save().await?;
-            let (number, first) = (changes.len(), show(&first.key));
+            let number = changes.len();
+            let first = show(&first.key);
             self.writer.copy(changes).await?;
             log(&format!("repaired {} that another writer had changed, like {first}", count(number, "key")));
             metrics.record_repaired(number);

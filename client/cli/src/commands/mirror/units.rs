@@ -76,7 +76,8 @@ impl Lane {
 /// Marks the changes that a later one implies. The events of a recursive removal come bottom-up, and the last one
 /// implies all of them. The events of new parents directly precede the key that created them.
 fn covered(write: &[Change]) -> Vec<bool> {
-    let (mut is_covered, mut removed) = (vec![false; write.len()], None::<&[u8]>);
+    let mut is_covered = vec![false; write.len()];
+    let mut removed = None::<&[u8]>;
     for (at, change) in write.iter().enumerate().rev() {
         let is_removal = change.action == Action::Removed;
         let is_child = |next: &Change| next.action != Action::Removed && is_below(&next.key, &change.key);

@@ -125,7 +125,9 @@ impl<'a> Writer<'a> {
 
     /// Writes the differences that a comparison has found, in batches like an import. They are sorted by key.
     pub async fn copy(&self, changes: Vec<Change>) -> Result<(), Error> {
-        let (mut removals, mut new_dirs, mut writes) = (Vec::<Change>::new(), Vec::new(), Vec::new());
+        let mut removals = Vec::<Change>::new();
+        let mut new_dirs = Vec::new();
+        let mut writes = Vec::new();
         for change in changes {
             if change.action == Action::Removed {
                 removals.push(change);

@@ -23,7 +23,8 @@ impl Process {
     fn read(stat: &str) -> Option<Process> {
         let (id, _) = stat.split_once(' ')?;
         let mut words = stat.rsplit_once(')')?.1.split_whitespace();
-        let (state, parent) = (words.next()?, words.next()?);
+        let state = words.next()?;
+        let parent = words.next()?;
         // The state is that of the first thread, which others can outlive.
         let has_other_threads = words.nth(WORDS_BEFORE_THREADS).is_some_and(|threads| threads != "1");
         let has_ended = matches!(state, "Z" | "X") && !has_other_threads;

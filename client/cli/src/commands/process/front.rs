@@ -40,7 +40,8 @@ pub fn run(killed: CommandError) -> Result<Exit, CommandError> {
     let keeper = Pid::from_raw(again.spawn()?.id().cast_signed());
     // Block the signals only after the spawn, or the keeper would inherit the mask.
     let signals = block_signals().map_err(io::Error::from)?;
-    let (mut status, mut has_forwarded_stop) = (None, false);
+    let mut status = None;
+    let mut has_forwarded_stop = false;
     loop {
         if descendants::reap(keeper, &mut status) || status.is_some() {
             return end_as(status).ok_or(killed);

@@ -58,14 +58,17 @@ impl Editor<'_> {
 
     /// Splits at everything that binds less tightly than a comparison.
     fn expressions(&mut self, tokens: &Tokens, is_condition: bool) {
-        let (mut start, mut follows_if, mut follows_not) = (0, false, false);
+        let mut start = 0;
+        let mut follows_if = false;
+        let mut follows_not = false;
         for at in outside_brackets(tokens) {
             let is_attribute = at > 0 && matches!(tokens[at - 1].0, Token::Dot);
             let next_follows_if = match tokens[at].0 {
                 _ if is_attribute => continue,
                 // A `not` elsewhere is part of `not in` or `is not`.
                 Token::Ident("not") if at == start => {
-                    (start, follows_not) = (at + 1, true);
+                    start = at + 1;
+                    follows_not = true;
                     continue;
                 }
                 Token::Ident("and" | "or") => follows_if,
@@ -80,7 +83,9 @@ impl Editor<'_> {
                 _ => None,
             };
             self.operand(&tokens[start..at], function);
-            (start, follows_if, follows_not) = (at + 1, next_follows_if, false);
+            start = at + 1;
+            follows_if = next_follows_if;
+            follows_not = false;
         }
         self.operand(&tokens[start..], (is_condition || follows_if || follows_not).then_some(CONDITION));
     }
@@ -149,7 +154,8 @@ fn is_arithmetic(tokens: &Tokens, at: usize) -> bool {
 
 /// The positions of the tokens outside any brackets, including the outermost brackets themselves.
 fn outside_brackets(tokens: &Tokens) -> Vec<usize> {
-    let (mut positions, mut depth) = (Vec::new(), 0_usize);
+    let mut positions = Vec::new();
+    let mut depth = 0_usize;
     for (at, (token, _)) in tokens.iter().enumerate() {
         if matches!(token, Token::ParenClose | Token::BracketClose | Token::BraceClose) {
             depth = depth.saturating_sub(1);

@@ -56,7 +56,8 @@ pub enum Content {
 /// Runs a template on this thread, and classifies its result.
 pub fn capture<E>(render: impl FnOnce() -> Result<String, E>) -> Result<Content, E> {
     let text = render();
-    let (printed, is_repeated) = (PRINTED.take(), IS_REPEATED.take());
+    let printed = PRINTED.take();
+    let is_repeated = IS_REPEATED.take();
     Ok(match (text?, printed) {
         (text, None) => Content::Text(text),
         (text, Some(bytes)) if text.trim() == MARKER && !is_repeated => Content::Binary(bytes),

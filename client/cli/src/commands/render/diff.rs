@@ -23,7 +23,8 @@ pub fn print(
         if !args.parents {
             file.target.check_directory()?;
         }
-        let (name, old) = (file.name.display().to_string(), file.target.read()?);
+        let name = file.name.display().to_string();
+        let old = file.target.read()?;
         let changed = old.as_ref() != Some(new);
         let mut diff = access_changes(file, &name)?;
         if changed {

@@ -113,7 +113,8 @@ impl Target {
         mode: u32,
         create: impl FnOnce(&tempfile::Builder) -> io::Result<T>,
     ) -> Result<T, CommandError> {
-        let (name, mut builder) = (self.dotted_name(), tempfile::Builder::new());
+        let name = self.dotted_name();
+        let mut builder = tempfile::Builder::new();
         builder
             .prefix(NEXT_VERSION)
             .rand_bytes(RANDOM_BYTES)

@@ -34,7 +34,8 @@ pub fn mask(message: &str, snapshot: &Nodes) -> String {
         }
     }
     found.sort_by_key(|(range, _)| (range.start, std::cmp::Reverse(range.end)));
-    let (mut masked, mut done) = (String::new(), 0);
+    let mut masked = String::new();
+    let mut done = 0;
     for (range, key) in found {
         if range.end > done {
             masked += &format!("{}<value of {}>", &message[done..range.start.max(done)], name_of(key));

@@ -30,7 +30,8 @@ async fn read(path: &Path, is_followed: bool) -> Result<String, CommandError> {
     }
     for _ in 0..ATTEMPTS_MAX {
         // Read on a separate thread: a pipe can block forever, and signals must still end the command.
-        let (own, (sender, text)) = (path.to_owned(), oneshot::channel());
+        let own = path.to_owned();
+        let (sender, text) = oneshot::channel();
         std::thread::spawn(move || sender.send(input::read_file(&own).map_err(|e| e.to_string())));
         let text = text.await.unwrap_or_else(|e| Err(e.to_string()));
         if !is_followed || !is_young(path) {

@@ -50,7 +50,8 @@ impl Stage {
 }
 
 fn fill(farm: &Path, files: &Files, next: &Next) -> io::Result<Vec<PathBuf>> {
-    let (mut paths, mut places) = (Vec::new(), BTreeSet::new());
+    let mut paths = Vec::new();
+    let mut places = BTreeSet::new();
     for (file, next) in files.iter().zip(next) {
         // If the file is a link, others may include it by either name.
         let named = with_real_directory(&file.name)?;

@@ -83,7 +83,8 @@ pub async fn render(
         };
         let (requester, mut requests) = mpsc::unbounded_channel::<Request>();
         let keys = Arc::new(Mutex::new(Keys::new(known, snapshot, requester)));
-        let (mut results, mut notes) = (Vec::new(), Vec::new());
+        let mut results = Vec::new();
+        let mut notes = Vec::new();
         for template in templates {
             let (result, own) = run(template, store, &keys, &mut requests).await?;
             results.push(result);
@@ -121,7 +122,8 @@ async fn run(
     keys: &Arc<Mutex<Keys>>,
     requests: &mut mpsc::UnboundedReceiver<Request>,
 ) -> Result<(Result<Content, Error>, Notes), CommandError> {
-    let (name, mut environment) = (template.name.clone(), template.environment.clone());
+    let name = template.name.clone();
+    let mut environment = template.environment.clone();
     functions::add(&mut environment, keys);
     let render = move || binary::capture(|| environment.get_template(&name)?.render(()));
     let mut thread = tokio::task::spawn_blocking(|| notes::capture(render));

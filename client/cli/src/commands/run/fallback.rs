@@ -67,7 +67,8 @@ impl Fallback {
 
     /// Saves variables that were just read. Only the first of several failures is logged.
     pub async fn save(&mut self, variables: &Variables) {
-        let (path, text) = (self.path.clone(), self.encode(variables, Timestamp::now()));
+        let path = self.path.clone();
+        let text = self.encode(variables, Timestamp::now());
         let writing = tokio::task::spawn_blocking(move || replace(&path, &text));
         let result = match tokio::time::timeout(SAVE_TIMEOUT, writing).await {
             Ok(Ok(result)) => result,
@@ -203,8 +204,8 @@ mod tests {
 
     #[test]
     fn every_damaged_byte_and_every_cut_is_noticed() {
-        let (fallback, variables) =
-            (fallback(None), Variables::from([("A".to_owned(), b"\xff\n"[..].into())]));
+        let fallback = fallback(None);
+        let variables = Variables::from([("A".to_owned(), b"\xff\n"[..].into())]);
         let whole = fallback.encode(&variables, at(0)).into_bytes();
         assert_eq!(fallback.decode(&whole, at(0)).unwrap().0, variables);
         for position in 0..whole.len() {

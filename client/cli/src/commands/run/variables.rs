@@ -68,7 +68,8 @@ fn of_directory<'a>(snapshot: &'a Nodes, directory: &[u8], args: &RunArgs) -> Re
         let start = if directory.is_empty() { 0 } else { directory.len() + 1 };
         let name = name_from(&node.key[start..], args);
         if let Some((other, _)) = sources.insert(name.clone(), (&node.key, value)) {
-            let (one, other) = (name_of(other), name_of(&node.key));
+            let one = name_of(other);
+            let other = name_of(&node.key);
             return Err(format!(
                 "the keys {one} and {other} both give the variable {name}; rename or remove one"
             ));

@@ -66,7 +66,8 @@ impl Input {
 
 /// Reads no further than the end of the command, because `put KEY -` reads the rest of standard input.
 fn next_command(decoder: &mut Decoder) -> Result<Option<String>, Unreadable> {
-    let (mut command, mut splitter) = (String::new(), Splitter::default());
+    let mut command = String::new();
+    let mut splitter = Splitter::default();
     while let Some(line) = decoder.read_line(stdin().lock())? {
         command += &line;
         // Errors are reported when the command is parsed.

@@ -46,14 +46,18 @@ fn signed<'a>(sign: char, lines: &[&'a str]) -> impl Iterator<Item = Line<'a>> {
 
 /// Aligns the lines along a longest common subsequence.
 fn align<'a>(old: &[&'a str], new: &[&'a str]) -> Vec<Line<'a>> {
-    let (mut lines, mut o, mut n) = (Vec::new(), 0, 0);
+    let mut lines = Vec::new();
+    let mut o = 0;
+    let mut n = 0;
     if old.len().saturating_mul(new.len()) <= PAIRS_MAX {
         let common = common_lengths(old, new);
         while o < old.len() && n < new.len() {
-            let line = match old[o] == new[n] {
-                true => (' ', old[o]),
-                false if common[o + 1][n] >= common[o][n + 1] => ('-', old[o]),
-                false => ('+', new[n]),
+            let line = if old[o] == new[n] {
+                (' ', old[o])
+            } else if common[o + 1][n] >= common[o][n + 1] {
+                ('-', old[o])
+            } else {
+                ('+', new[n])
             };
             o += usize::from(line.0 != '+');
             n += usize::from(line.0 != '-');
@@ -69,9 +73,10 @@ fn common_lengths(old: &[&str], new: &[&str]) -> Vec<Vec<u16>> {
     let mut common = vec![vec![0_u16; new.len() + 1]; old.len() + 1];
     for (o, old_line) in old.iter().enumerate().rev() {
         for (n, new_line) in new.iter().enumerate().rev() {
-            common[o][n] = match old_line == new_line {
-                true => common[o + 1][n + 1] + 1,
-                false => common[o + 1][n].max(common[o][n + 1]),
+            common[o][n] = if old_line == new_line {
+                common[o + 1][n + 1] + 1
+            } else {
+                common[o + 1][n].max(common[o][n + 1])
             };
         }
     }
@@ -84,7 +89,10 @@ fn render(lines: &[Line<'_>]) -> String {
             .iter()
             .any(|(sign, _)| *sign != ' ')
     };
-    let (mut text, mut number, mut shown, mut follows_gap) = (String::new(), 0, 0, false);
+    let mut text = String::new();
+    let mut number = 0;
+    let mut shown = 0;
+    let mut follows_gap = false;
     for (at, (sign, line)) in lines.iter().enumerate() {
         number += usize::from(*sign != '+');
         if !is_near_change(at) {

@@ -131,7 +131,9 @@ impl Nodes {
         {
             addresses.rotate_left(at + usize::from(current.has_failed));
         }
-        let (mut untried, mut probes, mut failures) = (addresses.iter(), FuturesUnordered::new(), Vec::new());
+        let mut untried = addresses.iter();
+        let mut probes = FuturesUnordered::new();
+        let mut failures = Vec::new();
         loop {
             if let Some(address) = untried.next() {
                 probes.push(self.probe(address, token));

@@ -56,7 +56,8 @@ impl Relay {
 
     /// Runs until it is dropped, which closes all connections.
     pub async fn serve(self, listener: TcpListener) {
-        let (relay, mut connections) = (Arc::new(self), JoinSet::new());
+        let relay = Arc::new(self);
+        let mut connections = JoinSet::new();
         loop {
             tokio::select! {
                 Some(_) = connections.join_next() => {}

@@ -38,7 +38,8 @@ async fn acquire(store: &Group, name: &str, permits: u32) -> Result<LockGuard> {
     let _gate = store.acquire(format!("{name}.gate"), TTL).await?;
     let mut attempts = JoinSet::new();
     for number in 0..permits {
-        let (store, key) = (store.clone(), format!("{name}.permit-{number}"));
+        let store = store.clone();
+        let key = format!("{name}.permit-{number}");
         attempts.spawn(async move { store.acquire(key, TTL).await });
     }
     // Dropping the other attempts leaves their queues, and releases what they have got.

@@ -131,7 +131,8 @@ fn extra_voters_are_a_fault_except_in_a_move_and_under_an_operator() {
     assert_eq!(detail(|reports| node(reports, 1).operator_epoch = 1), None);
     let joint = |reports: &mut Reports| {
         let leader = &mut reports.groups[0].replicas[0];
-        (leader.config_index, leader.outgoing_voters) = (9, vec![1, 2, 3]);
+        leader.config_index = 9;
+        leader.outgoing_voters = vec![1, 2, 3];
     };
     assert_eq!(detail(joint), None);
 }

@@ -68,7 +68,8 @@ fn a_large_group_gets_time_to_be_installed_or_to_be_sent_by_an_older_node() {
 
 #[test]
 fn a_learner_that_does_not_answer_stalls() {
-    let (mut progress, (status, _)) = (Progress::new(0), at(100, 100));
+    let mut progress = Progress::new(0);
+    let (status, _) = at(100, 100);
     assert_eq!(progress.observe(0, &status, 4, None), Learner::Loading);
     assert_eq!(progress.observe(2 * MINUTE, &status, 4, None), Learner::Stalled);
 }
@@ -80,7 +81,8 @@ fn a_learner_that_has_waited_for_its_vote_may_fall_behind_for_a_moment() {
 
 #[test]
 fn an_unloaded_learner_fails_even_if_it_is_loaded_in_between() {
-    let (mut progress, (status, loaded)) = (Progress::new(0), at(100, 100));
+    let mut progress = Progress::new(0);
+    let (status, loaded) = at(100, 100);
     let unloaded = GroupStatus { unloaded_bytes: 1, ..loaded.clone() };
     assert_eq!(progress.observe(5 * SECOND, &status, 4, Some(&unloaded)), Learner::Loading);
     assert_eq!(progress.observe(14 * SECOND, &status, 4, Some(&unloaded)), Learner::Loading);

@@ -76,7 +76,8 @@ struct Driver {
 impl Driver {
     /// With a goal that the planner could have for the voters 1 to `voters`.
     fn new(voters: u64, count: u64, random: &mut Random) -> Driver {
-        let (old, new) = (1 + random.below(voters), voters + 1 + random.below(NODES - voters));
+        let old = 1 + random.below(voters);
+        let new = voters + 1 + random.below(NODES - voters);
         let goal = match random.below(2) {
             0 if voters < count => Goal { add: Some(new), remove: None, voters: count as usize },
             _ if voters > count => Goal { add: None, remove: Some(old), voters: count as usize },
@@ -102,7 +103,8 @@ impl Driver {
 fn two_drivers_never_take_a_group_past_its_count() {
     for seed in 0..SEEDS {
         let mut random = Random(seed);
-        let (voters, count) = (1 + random.below(5), 1 + random.below(5));
+        let voters = 1 + random.below(5);
+        let count = 1 + random.below(5);
         let mut group = Group {
             leader: 1 + random.below(voters),
             voters: (1..=voters).collect(),

@@ -39,7 +39,8 @@ impl<'a> Ancestor<'a> {
         if let Some((leader, shard)) = leader.zip(leader.and_then(covering)) {
             return Ok(Some(Ancestor { group, leader, shard }));
         }
-        let (name, number) = (group.name(), lost.number);
+        let name = group.name();
+        let number = lost.number;
         if let Some(replica) = group.replicas.iter().find(|replica| covering(replica).is_some()) {
             let advice = match leader {
                 Some(_) => "Wait until that replica has caught up, or remove it from its group",

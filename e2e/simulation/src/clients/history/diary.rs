@@ -67,7 +67,9 @@ pub(super) struct Diary {
 
 impl Diary {
     pub fn new(root: String, limits: Shared<Limits>) -> Shared<Diary> {
-        let (writes, unsure, forgets) = (Vec::new(), Vec::new(), Vec::new());
+        let writes = Vec::new();
+        let unsure = Vec::new();
+        let forgets = Vec::new();
         Rc::new(RefCell::new(Diary { root, limits, writes, unsure, forgets, has_lapses: false, attempts: 0 }))
     }
 
@@ -105,9 +107,10 @@ impl Diary {
     /// Records a write that is about to be sent, and returns its reason.
     pub fn begin(&mut self, state: State) -> String {
         self.attempts += 1;
-        let (reason, changed) =
-            (format!("write {} of {}", self.attempts, self.root), differences(&self.present(), &state));
-        let (state, began) = (Rc::new(state), time::now());
+        let reason = format!("write {} of {}", self.attempts, self.root);
+        let changed = differences(&self.present(), &state);
+        let state = Rc::new(state);
+        let began = time::now();
         self.unsure.push(Write {
             reason: reason.clone(),
             state,

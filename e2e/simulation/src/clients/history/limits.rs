@@ -55,9 +55,10 @@ impl Limits {
 
 pub(super) fn choose(setup: &Setup) -> HistoryLimits {
     let is_large = |node| setup.config(node).node.memory_bytes >= Some(ByteSize::mib(1_024));
-    let sizes = match setup.nodes().all(is_large) && setup.volumes.is_empty() {
-        true => &[SIZE_BYTES_MIN, 4 * SIZE_BYTES_MIN, SIZE_BYTES_MAX, SIZE_BYTES_MAX, SIZE_BYTES_MAX][..],
-        false => &[SIZE_BYTES_MIN],
+    let sizes = if setup.nodes().all(is_large) && setup.volumes.is_empty() {
+        &[SIZE_BYTES_MIN, 4 * SIZE_BYTES_MIN, SIZE_BYTES_MAX, SIZE_BYTES_MAX, SIZE_BYTES_MAX][..]
+    } else {
+        &[SIZE_BYTES_MIN]
     };
     let ages = [0, 5_000, 30_000, AMPLE.age_ms, AMPLE.age_ms, AMPLE.age_ms, AMPLE.age_ms];
     HistoryLimits { age_ms: pick(&mut rand::rng(), &ages), size_bytes: pick(&mut rand::rng(), sizes) }
@@ -66,7 +67,9 @@ pub(super) fn choose(setup: &Setup) -> HistoryLimits {
 /// Sets new limits. The command is killed at random, and retried until it succeeds.
 pub(super) async fn set(program: &Program, limits: &Shared<Limits>, new: HistoryLimits) {
     trace::event(&format!("the history gets {new:?}"));
-    let (admin, name, earlier) = (program.client.admin(), &program.lasting().name, limits.borrow().all.len());
+    let admin = program.client.admin();
+    let name = &program.lasting().name;
+    let earlier = limits.borrow().all.len();
     limits.borrow_mut().all.push((new, Ms::MAX));
     insist("the change of the history", async || Ok(admin.keyspace_set_history(name, new).await?)).await;
     limits.borrow_mut().all[earlier - 1].1 = time::now();

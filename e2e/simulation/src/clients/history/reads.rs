@@ -84,7 +84,9 @@ pub(super) async fn read_whole(program: &Program, group: &Group, diary: &Shared<
 impl<'a> Reader<'a> {
     pub fn new(program: &'a Program, group: Group, diary: &'a Shared<Diary>) -> Reader<'a> {
         let known = diary.borrow();
-        let (root, last_index, forgets) = (known.root.clone(), known.last_index(), known.forgets.clone());
+        let root = known.root.clone();
+        let last_index = known.last_index();
+        let forgets = known.forgets.clone();
         Reader { program, group, diary, root, began: time::now(), last_index, forgets }
     }
 
@@ -127,7 +129,8 @@ impl<'a> Reader<'a> {
     }
 
     fn any_moment(&self) -> Known {
-        let (diary, position) = (self.diary.borrow(), self.any_write());
+        let diary = self.diary.borrow();
+        let position = self.any_write();
         let mut index = diary.writes[position].index;
         if let Some(next) = diary.writes.get(position + 1)
             && !diary.has_lapses
@@ -142,7 +145,8 @@ impl<'a> Reader<'a> {
     }
 
     async fn get(&self) -> Option<()> {
-        let (key, (moment, index)) = (self.any_key(), self.any_moment());
+        let key = self.any_key();
+        let (moment, index) = self.any_moment();
         let found = self.group.get_at(&key, moment).await;
         let may_lack = self.diary.borrow().may_lack_any(&key, index);
         if let Some(node) = self.accept(&key, &[moment], may_lack, found).await? {
@@ -152,7 +156,8 @@ impl<'a> Reader<'a> {
     }
 
     async fn list(&self) -> Option<()> {
-        let ((moment, index), limit) = (self.any_moment(), pick(&mut rand::rng(), &[0, 4]));
+        let (moment, index) = self.any_moment();
+        let limit = pick(&mut rand::rng(), &[0, 4]);
         let listing = self.group.list_all_at(&self.root, moment, ListOptions { limit, ..recursive() });
         let found = listing.try_collect::<Vec<_>>().await;
         let may_lack = self.diary.borrow().may_lack_any(&self.root, index);
@@ -186,7 +191,8 @@ impl<'a> Reader<'a> {
     }
 
     async fn diff(&self) -> Option<()> {
-        let ((from, from_index), (to, to_index)) = (self.any_moment(), self.any_moment());
+        let (from, from_index) = self.any_moment();
+        let (to, to_index) = self.any_moment();
         let found = self.group.diff(&self.root, from, to).try_collect::<Vec<_>>().await;
         if let Some(edits) = self.accept(&self.root, &[from, to], false, found).await? {
             self.check_edits(&self.root, [from_index, to_index], &edits);
@@ -212,7 +218,8 @@ impl<'a> Reader<'a> {
             }
             listed => self.program.answered("a list of a diary", listed).ok()?,
         };
-        let (diary, found) = (self.diary.borrow(), state_of(&self.root, &page.nodes));
+        let diary = self.diary.borrow();
+        let found = state_of(&self.root, &page.nodes);
         let is_unsure =
             page.index > diary.last_index() && diary.unsure.iter().any(|write| *write.state == found);
         let wrong = differences(&diary.state_at(page.index), &found);
@@ -223,11 +230,14 @@ impl<'a> Reader<'a> {
     /// The changes, and the highest horizon of their pages.
     async fn all_changes(&self, key: &str, limit: u32) -> Result<(Vec<KeyChange>, u64), Error> {
         let options = HistoryOptions::default().recursive(key == self.root).limit(limit);
-        let (mut changes, mut horizon, mut after) = (Vec::new(), 0, Bytes::new());
+        let mut changes = Vec::new();
+        let mut horizon = 0;
+        let mut after = Bytes::new();
         loop {
             let page = self.group.history(key, options.clone().after(after)).await?;
             changes.extend(page.changes);
-            (horizon, after) = (horizon.max(page.horizon_index), page.continuation);
+            horizon = horizon.max(page.horizon_index);
+            after = page.continuation;
             if after.is_empty() {
                 return Ok((changes, horizon));
             }
@@ -241,7 +251,8 @@ impl<'a> Reader<'a> {
         self.check_horizon(horizon);
         changes.iter().for_each(|change| self.check_change(change));
 
-        let (diary, is_due) = (self.diary.borrow(), |index: u64| horizon < index && index <= self.last_index);
+        let diary = self.diary.borrow();
+        let is_due = |index: u64| horizon < index && index <= self.last_index;
         let writes = diary.writes.iter().rev().filter(|write| is_due(write.index));
         let expected =
             writes.flat_map(|write| write.changed.iter().map(|changed| (write.index, &changed[..])));
@@ -249,7 +260,8 @@ impl<'a> Reader<'a> {
         let found = changes.iter().filter(|change| is_due(change.index));
         let found = Vec::from_iter(found.map(|change| (change.index, text(&change.key))));
         let same = expected.iter().zip(&found).take_while(|(expected, found)| expected == found).count();
-        let (expected, found) = (expected.get(same), found.get(same));
+        let expected = expected.get(same);
+        let found = found.get(same);
         require!(
             expected == found,
             CHANGES,
@@ -334,7 +346,8 @@ impl<'a> Reader<'a> {
 
     fn check_listing(&self, index: u64, nodes: &[Node]) {
         require!(nodes.is_sorted_by(|a, b| a.key < b.key), PAST, "{} at {index} is not sorted", self.root);
-        let (expected, found) = (self.diary.borrow().state_at(index), state_of(&self.root, nodes));
+        let expected = self.diary.borrow().state_at(index);
+        let found = state_of(&self.root, nodes);
         let wrong = differences(&expected, &found);
         require!(wrong.is_empty(), PAST, "in a listing at {index}, these differ: {wrong:?}");
         for (key, value) in found {
@@ -347,8 +360,8 @@ impl<'a> Reader<'a> {
         let mut missing = differences(&before, &after);
         missing.retain(|key| covers(dir, key));
         for edit in edits {
-            let (key, states) =
-                (text(&edit.key), [&edit.before, &edit.after].map(|it| it.clone().unwrap_or_default()));
+            let key = text(&edit.key);
+            let states = [&edit.before, &edit.after].map(|it| it.clone().unwrap_or_default());
             let has_gap = states.iter().any(|state| state.gap() != Gap::None);
             require!(missing.remove(key) || has_gap, PAST, "the diff of {indexes:?} has {edit:?}");
             indexes.iter().zip(&states).for_each(|(index, state)| self.check_key(key, *index, state));
@@ -357,7 +370,9 @@ impl<'a> Reader<'a> {
     }
 
     fn check_change(&self, change: &KeyChange) {
-        let (diary, key, index) = (self.diary.borrow(), text(&change.key), change.index);
+        let diary = self.diary.borrow();
+        let key = text(&change.key);
+        let index = change.index;
         let acknowledged = diary.writes_through(index).last().filter(|write| write.index == index);
         let unsure: &[_] = if index > diary.last_index() { &diary.unsure[..] } else { &[] };
         // A write that was under way when the history was turned on has no author.

@@ -32,9 +32,11 @@ fn new_diary(number: u32) -> Shared<Diary> {
 
 impl Recovered {
     pub async fn create(program: &Program) -> Recovered {
-        let (admin, new) = (program.client.admin().with_shards(), NewKeyspace::new(NAME).history(AMPLE));
+        let admin = program.client.admin().with_shards();
+        let new = NewKeyspace::new(NAME).history(AMPLE);
         insist("the recovered keyspace", async || Ok(admin.keyspace_create(&new).await?)).await;
-        let (program, diary) = (writes::program_beside(program), RefCell::new(new_diary(0)));
+        let program = writes::program_beside(program);
+        let diary = RefCell::new(new_diary(0));
         Recovered { program, admin, diary, diaries: Cell::new(1) }
     }
 
@@ -58,7 +60,8 @@ impl Recovered {
         time::sleep(4 * SLACK).await;
         insist("the destroy of a history", async || Ok(self.admin.keyspace_destroy(NAME).await?)).await;
         let options = restore::Options { keyspaces: [NAME.to_owned()].into(), ..Default::default() };
-        let (client, progress) = (&self.program.client, Progress::default());
+        let client = &self.program.client;
+        let progress = Progress::default();
         let restore = async || Ok(restore::restore(client, &self.admin, &backup, &options, &progress).await?);
         insist("the restore of a history", restore).await;
 
@@ -102,7 +105,8 @@ impl Recovered {
     /// Checks the past both before and after further writes, which close the gap. Reads of the `lost` moments must be
     /// refused.
     async fn check(&self, lost: &[Moment]) {
-        let (group, diary) = (self.program.client.keyspace(NAME), self.diary.borrow().clone());
+        let group = self.program.client.keyspace(NAME);
+        let diary = self.diary.borrow().clone();
         reads::read_whole(&self.program, &group, &diary).await;
         self.write().await;
         reads::read_whole(&self.program, &group, &diary).await;

@@ -42,7 +42,9 @@ impl Watch {
     }
 
     async fn follow(&mut self, program: &Program) -> Result<(), Status> {
-        let (keys, cursor, kinds) = (vec![DIRECTORY.into()], self.cursor.clone(), self.kinds.clone());
+        let keys = vec![DIRECTORY.into()];
+        let cursor = self.cursor.clone();
+        let kinds = self.kinds.clone();
         let mut request = Request::new(WatchKeyspaceRequest { keys, cursor, kinds, keys_only: false });
         request.metadata_mut().insert(metadata::FORWARD, metadata::FORWARD_ON.parse().expect("ASCII"));
         request.metadata_mut().insert(metadata::KEYSPACE, program.lasting().name.parse().expect("ASCII"));

@@ -104,8 +104,8 @@ impl Writer {
     }
 
     async fn put(&self, key: String, value: Bytes) -> Option<()> {
-        let (mut state, options) =
-            (self.state(), PutOptions { create_parents: true, ..PutOptions::default() });
+        let mut state = self.state();
+        let options = PutOptions { create_parents: true, ..PutOptions::default() };
         self.put_in(&mut state, &key, Some(value.clone()));
         self.write(state, async |group| Ok(group.put_with(&key, &value, options).await?.index)).await
     }
@@ -119,8 +119,8 @@ impl Writer {
     /// Writes a batch, which may contain a key twice.
     async fn put_many(&self) -> Option<()> {
         let items = Vec::from_iter((0..rand::random_range(2..9)).map(|_| (self.any(&VALUES), new_value())));
-        let (mut state, options) =
-            (self.state(), PutOptions { create_parents: true, ..PutOptions::default() });
+        let mut state = self.state();
+        let options = PutOptions { create_parents: true, ..PutOptions::default() };
         for (key, value) in &items {
             self.put_in(&mut state, key, Some(value.clone()));
         }
@@ -128,8 +128,8 @@ impl Writer {
     }
 
     async fn remove(&self, key: String) -> Option<()> {
-        let (mut state, options) =
-            (self.state(), RemoveOptions { recursive: true, ..RemoveOptions::default() });
+        let mut state = self.state();
+        let options = RemoveOptions { recursive: true, ..RemoveOptions::default() };
         state.get(&key)?;
         remove_in(&mut state, &key);
         self.write(state, async |group| Ok(group.remove_with(&key, options).await?.index)).await
@@ -137,12 +137,15 @@ impl Writer {
 
     /// The transaction may remove what it has just created.
     async fn put_and_remove(&self) -> Option<()> {
-        let (mut state, key, value, removed) =
-            (self.state(), self.any(&VALUES), new_value(), self.any(&SUBTREES));
+        let mut state = self.state();
+        let key = self.any(&VALUES);
+        let value = new_value();
+        let removed = self.any(&SUBTREES);
         state.get(&removed)?;
         self.put_in(&mut state, &key, Some(value.clone()));
         remove_in(&mut state, &removed);
-        let (put, remove) = (TxnOp::put(&key, &value).create_parents(), TxnOp::remove(&removed).recursive());
+        let put = TxnOp::put(&key, &value).create_parents();
+        let remove = TxnOp::remove(&removed).recursive();
         self.write(state, async |group| Ok(group.txn().then(put).then(remove).commit().await?.index)).await
     }
 
@@ -154,7 +157,9 @@ impl Writer {
 
     async fn copy(&self) -> Option<()> {
         let ends = pick(&mut rand::rng(), &[["a", "b"], ["b", "a"]]).map(|name| self.any(&[name]));
-        let ([from, to], is_move, mut state) = (&ends, rand::random(), self.state());
+        let [from, to] = &ends;
+        let is_move = rand::random();
+        let mut state = self.state();
         let plan = self.plan_copy(&ends, is_move).await?;
         remove_in(&mut state, to);
         let mut rewritten = Vec::new();
@@ -193,7 +198,8 @@ impl Writer {
     }
 
     async fn apply_outdated_plan(&self) -> Option<()> {
-        let (ends, key) = (["a", "b"].map(|name| self.any(&[name])), self.any(&["a.0", "a.sub.0", "b.0"]));
+        let ends = ["a", "b"].map(|name| self.any(&[name]));
+        let key = self.any(&["a.0", "a.sub.0", "b.0"]);
         self.state().get(&key)?;
         let plan = self.plan_copy(&ends, true).await?;
         self.put(key, new_value()).await?;
@@ -223,7 +229,9 @@ impl Writer {
     }
 
     async fn forget(&self) -> Option<()> {
-        let (key, began, through) = (self.any(&FORGOTTEN), time::now(), self.diary.borrow().last_index());
+        let key = self.any(&FORGOTTEN);
+        let began = time::now();
+        let through = self.diary.borrow().last_index();
         let forget = Forget { key: key.clone(), certain_through: 0, possible_through: u64::MAX };
         self.diary.borrow_mut().forgets.push(forget.clone());
         let is_recursive = key.ends_with("sub") || rand::random();

@@ -55,7 +55,8 @@ async fn grow(program: &Program) -> Written {
 /// Writes the keys one by one while no node is full, until the faults freeze.
 async fn write(program: &Program, group: Group, mut keys: Vec<String>, pause: Ms) -> Written {
     let options = PutOptions { create_parents: true, ..PutOptions::default() };
-    let (value, mut count) = (vec![b'c'; VALUE_BYTES], 0);
+    let value = vec![b'c'; VALUE_BYTES];
+    let mut count = 0;
     while count < keys.len() && time::now() < FAULTS_FREEZE {
         let is_written = program.records.may_grow.get()
             && noted("a write of the cargo", group.put_with(&keys[count], &value, options).await).is_ok();

@@ -84,9 +84,10 @@ impl<'a> Driver<'a> {
         let plan = self.plan().await?;
         let is_cancelled = !plan.steps.is_empty() && time::now() < FAULTS_END && rand::random_bool(0.25);
         let steps = self.take_steps(&plan);
-        let outcome = match is_cancelled {
-            true => tokio::time::timeout(time::ms(spread(&mut rand::rng(), 50, 3_000)), steps).await.ok(),
-            false => Some(steps.await),
+        let outcome = if is_cancelled {
+            tokio::time::timeout(time::ms(spread(&mut rand::rng(), 50, 3_000)), steps).await.ok()
+        } else {
+            Some(steps.await)
         };
         let Some(outcome) = outcome else {
             trace::event("the rebalancer is cancelled");

@@ -129,7 +129,8 @@ impl Files {
         let kept = self.tables[at].min(live[at]);
         let at_once = if family == Family::Log { kept } else { kept.min(self.piece_bytes()) };
         self.require(at_once, &format!("a compaction of the {family:?}"))?;
-        (self.tables[at], self.new_tables[at]) = (kept, 0);
+        self.tables[at] = kept;
+        self.new_tables[at] = 0;
         Ok(())
     }
 
@@ -138,7 +139,8 @@ impl Files {
     }
 
     fn require(&self, bytes: u64, what: &str) -> io::Result<()> {
-        let (free, total) = (self.free_bytes(), self.total_bytes);
+        let free = self.free_bytes();
+        let total = self.total_bytes;
         if bytes <= free {
             return Ok(());
         }
@@ -175,7 +177,8 @@ mod tests {
     fn what_is_owed_is_enough_for_every_family() {
         for (family, least) in [(Family::Log, 400), (Family::State1, 900), (Family::State, 900)] {
             let volume = Volume { total_bytes: 1_000, bytes_per_second: 1 };
-            let (mut files, mut bytes) = (Files { buffer_bytes: 10, ..Files::new(volume) }, 0);
+            let mut files = Files { buffer_bytes: 10, ..Files::new(volume) };
+            let mut bytes = 0;
             while files.free_bytes() >= files.owed_bytes(if family == Family::Log { bytes } else { 0 }) + 30 {
                 bytes += 10;
                 files.write(family, 10).unwrap();

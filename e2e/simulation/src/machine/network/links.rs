@@ -87,7 +87,8 @@ mod tests {
 
     /// The bytes that some connections carry together in 100 ticks of 1,000 bytes, after an idle time.
     fn carried(connections: &[(ProcessId, ProcessId)]) -> usize {
-        let (mut budgets, mut bytes) = (Budgets::default(), 0);
+        let mut budgets = Budgets::default();
+        let mut bytes = 0;
         (0..100).for_each(|_| budgets.refill(1_000));
         for _ in 0..100 {
             budgets.refill(1_000);

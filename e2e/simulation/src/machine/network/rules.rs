@@ -60,8 +60,8 @@ impl fmt::Display for Route {
             Route::Packets(from, to) => write!(f, "packets from {from} to {to}"),
             Route::Dialled(from, to) => write!(f, "connections that {from} dial to {to}"),
             Route::Connection { id, processes, only_answers } => {
-                let ([from, to], part) =
-                    (processes.map(trace::name), if *only_answers { "answers on " } else { "" });
+                let [from, to] = processes.map(trace::name);
+                let part = if *only_answers { "answers on " } else { "" };
                 write!(f, "{part}connection {id} from {from} to {to}")
             }
         }
@@ -126,7 +126,8 @@ impl Rules {
         processes: [ProcessId; 2],
         side: usize,
     ) -> Conditions {
-        let (sender, receiver) = (processes[side], processes[1 - side]);
+        let sender = processes[side];
+        let receiver = processes[1 - side];
         let mut conditions =
             Conditions { is_lost: self.without_power.contains(receiver), ..Conditions::default() };
         if self.is_repaired(sender, receiver) {
@@ -220,7 +221,8 @@ mod tests {
 
     #[test]
     fn one_clean_way_needs_the_other_to_fail_altogether() {
-        let (one, two) = (ProcessSet::of(1), ProcessSet::of(2));
+        let one = ProcessSet::of(1);
+        let two = ProcessSet::of(2);
         let is_clean_one_way = |route, effect| {
             Rules { active: vec![(1, route, effect)], ..Rules::default() }.is_clean_one_way(1, 2)
         };

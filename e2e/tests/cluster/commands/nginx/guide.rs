@@ -55,7 +55,8 @@ async fn the_guide_from_git_to_nginx_prints_what_it_says() -> Result<()> {
 
     let steps = steps(&console(&page));
     ensure!(steps.len() > 15, "only {} commands were found", steps.len());
-    let (mut prelude, mut jobs) = ("exec 2>&1; PATH=$PWD/bin:$PATH\n".to_owned(), Vec::new());
+    let mut prelude = "exec 2>&1; PATH=$PWD/bin:$PATH\n".to_owned();
+    let mut jobs = Vec::new();
     // As a reader does, the test types the indexes that it has seen in place of those on the page.
     let mut seen: HashMap<String, String> = HashMap::new();
     for (command, expected) in steps {

@@ -71,8 +71,10 @@ impl Provider {
         let credentials = Credentials::new(cluster.keys().files(Role::Node(99), SystemTime::now())?)?;
         let tls = TlsAcceptor::from(credentials.server_config(ClientCertificate::Ignored, "http/1.1")?);
         let listener = TcpListener::bind("127.0.0.1:0").await?;
-        let (url, state) = (format!("https://{}", listener.local_addr()?), Arc::<Mutex<State>>::default());
-        let (mut server, shared) = (JoinSet::new(), state.clone());
+        let url = format!("https://{}", listener.local_addr()?);
+        let state = Arc::<Mutex<State>>::default();
+        let mut server = JoinSet::new();
+        let shared = state.clone();
         server.spawn(async move {
             while let Ok((stream, _)) = listener.accept().await {
                 shared.lock().connections += 1;
@@ -137,7 +139,8 @@ impl Provider {
 }
 
 async fn answer(stream: TcpStream, tls: TlsAcceptor, state: Arc<Mutex<State>>) -> Result<()> {
-    let (mut stream, mut head) = (BufReader::new(tls.accept(stream).await?), String::new());
+    let mut stream = BufReader::new(tls.accept(stream).await?);
+    let mut head = String::new();
     while stream.read_line(&mut head).await? > "\r\n".len() {}
     let path = head.split(' ').nth(1).unwrap_or_default();
     state.lock().key_requests += usize::from(path == KEYS);

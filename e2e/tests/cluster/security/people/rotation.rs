@@ -44,7 +44,8 @@ async fn the_first_token_of_a_new_key_is_accepted_and_unknown_keys_are_rate_limi
     cluster.set_rules(&format!("{RULES}{}", second.section("corp"))).await?;
     wait_for_keys(&cluster, 3.0).await?;
     second.publish(&[&next]);
-    let (curl, began) = (Curl::with_tls(&cluster, 1).await?, Instant::now());
+    let curl = Curl::with_tls(&cluster, 1).await?;
+    let began = Instant::now();
     let header = format!("-H 'Authorization: Bearer {}'", next.sign(&second.claims(json!({}))));
     curl.expect(&header, "/v1/whoami", 200).await?;
     for _ in 0..20 {
@@ -87,7 +88,8 @@ async fn cached_keys_outlast_an_outage_and_a_withdrawn_key_ends_its_streams() ->
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn keys_come_only_from_the_named_issuer_over_trusted_tls() -> Result<()> {
     let (cluster, corp) = start("oidc-discovery", refreshing_often()).await?;
-    let (url, plain) = (&corp.url, corp.url.replace("https", "http"));
+    let url = &corp.url;
+    let plain = corp.url.replace("https", "http");
     for (path, document, words) in [
         (
             CONFIGURATION,

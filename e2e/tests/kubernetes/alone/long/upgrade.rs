@@ -77,7 +77,8 @@ async fn apply_keyspace(managed: &Managed, shards: u32, history: Option<Value>) 
 
 /// Runs the `dtkv` of a node's pod in the keyspace.
 async fn dtkv(managed: &Managed, command: &[&str], input: &str) -> Result<String> {
-    let (pod, keyspace) = (managed.pod(1), names::keyspace(managed.namespace.name(), KEYSPACE));
+    let pod = managed.pod(1);
+    let keyspace = names::keyspace(managed.namespace.name(), KEYSPACE);
     let exec = [&["exec", "-i", &pod, "--", "dtkv", "-K", &keyspace], command].concat();
     managed.namespace.run("kubectl", &exec, input).await?.success()
 }

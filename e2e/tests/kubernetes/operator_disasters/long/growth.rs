@@ -20,8 +20,10 @@ const PAUSE_MS: u64 = 135;
 async fn wait_written(store: &Managed, bytes: u64) -> Result<()> {
     let began = Instant::now();
     loop {
-        let (record, carts) = (store.record().await?, store.namespace.get::<DtKvKeyspace>("carts").await?);
-        let (written, status) = (record.total() * VALUE_BYTES, carts.status.context("a status")?);
+        let record = store.record().await?;
+        let carts = store.namespace.get::<DtKvKeyspace>("carts").await?;
+        let written = record.total() * VALUE_BYTES;
+        let status = carts.status.context("a status")?;
         println!(
             "{} MiB on {} nodes in {:?} shards; {:?}",
             written >> 20,
@@ -44,7 +46,8 @@ async fn three_small_nodes_grow_and_split_under_a_writer() -> Result<()> {
         return Ok(());
     }
     let store = Managed::install(Namespace::create("growth").await?, "orders", &["--set", VALUES]).await?;
-    let (namespace, keyspace) = (&store.namespace, names::keyspace(store.namespace.name(), "carts"));
+    let namespace = &store.namespace;
+    let keyspace = names::keyspace(store.namespace.name(), "carts");
     let manifest = std::fs::read_to_string(workspace("crds/examples/growing.yaml"))?;
     // The schedule of the manual is for this name.
     let manifest = manifest.replace("name: growing", "name: orders");

@@ -42,7 +42,8 @@ fn refusal(bytes: &[u8], count: u32, access: Access) -> String {
 fn single_operations_that_break_a_rule_are_answered_with_its_code() {
     let long_key = vec![b'k'; KEY_BYTES_MAX + 1];
     let long_value = vec![b'v'; VALUE_BYTES_MAX + 1];
-    let (lock_key, wait) = (&long_key[..LOCK_KEY_BYTES_MAX + 1], 5u64.to_le_bytes());
+    let lock_key = &long_key[..LOCK_KEY_BYTES_MAX + 1];
+    let wait = 5u64.to_le_bytes();
     let put = |key, value| Op::new(Kind::Put, key, value);
     let cas = Op { has_new_value: true, ..Op::new(Kind::CompareAndSet, b"k", b"v") };
     let get = |key| Op::new(Kind::Get, key, b"");
@@ -153,7 +154,8 @@ fn batches_are_held_to_their_limits() {
 
 #[test]
 fn a_batch_goes_on_if_any_item_can() {
-    let (good, bad) = (Op::new(Kind::Put, b"k", b"v"), Op::new(Kind::Put, b"k.", b"v"));
+    let good = Op::new(Kind::Put, b"k", b"v");
+    let bad = Op::new(Kind::Put, b"k.", b"v");
     let mixed = pack(&[bad, good]);
     assert_eq!(check(&pack(&[Op::new(Kind::Batch, b"", &mixed)]), 1, Access::Write), Ok(Checked::All));
     let hopeless = pack(&[bad, Op { value: b"", ..good }]);

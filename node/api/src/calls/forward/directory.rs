@@ -86,7 +86,8 @@ impl PeerClient {
         since: Option<Instant>,
         deadline: Instant,
     ) -> Result<GroupLocation, Failure> {
-        let (entry, asked) = (self.directory.entry(group), clock::now());
+        let entry = self.directory.entry(group);
+        let asked = clock::now();
         // A group that was not found may have been created since, and a link may have broken.
         let is_usable = |found: &GroupLocation| self.has_way_to(found.leader.unwrap_or(found.replica));
         let counts = |last: &&Lookup| {
@@ -98,7 +99,8 @@ impl PeerClient {
             if let Some(last) = last.as_ref().filter(counts) {
                 return last.location.clone();
             }
-            let (began, location) = (clock::now(), self.look_up(group, &[]).await);
+            let began = clock::now();
+            let location = self.look_up(group, &[]).await;
             location.iter().for_each(|location| self.directory.note_relays(location));
             last.insert(Lookup { began, location }).location.clone()
         };
@@ -112,7 +114,10 @@ impl PeerClient {
     /// search has led here, which are not asked again.
     pub(super) async fn look_up(&self, group: GroupId, askers: &[NodeId]) -> Result<GroupLocation, Failure> {
         let mut answers = self.survey_without(group, askers);
-        let (mut replicas, mut others, mut obstacle, mut last_resort) = (Vec::new(), Vec::new(), None, None);
+        let mut replicas = Vec::new();
+        let mut others = Vec::new();
+        let mut obstacle = None;
+        let mut last_resort = None;
         while let Some((node, answer)) = answers.next().await {
             match answer {
                 Ok(state) if state.ready && state.leader_id == node.0 => {

@@ -91,7 +91,9 @@ mod tests {
     #[test]
     fn a_transaction_in_a_frame_is_judged_by_its_operations() {
         let judge = |op: packed::Op<'_>| {
-            let (mut inner, mut txn, mut ops) = (Vec::new(), Vec::new(), Vec::new());
+            let mut inner = Vec::new();
+            let mut txn = Vec::new();
+            let mut ops = Vec::new();
             op.pack(&mut inner);
             packed::txn::Txn { compares: Vec::new(), then_ops: &[], else_ops: &inner }.pack(&mut txn);
             packed::Op::new(Kind::Txn, b"", &txn).pack(&mut ops);

@@ -20,7 +20,8 @@ pub(super) fn check_reached(moment: Moment, applied: u64, now_ms: u64) -> Result
             format!("index {index} is in the future; the latest is {applied}")
         }
         Some(At::TimeMs(time_ms)) if time_ms > now_ms.saturating_add(CLIENT_AHEAD_MS_MAX) => {
-            let (time, now) = (utc(time_ms), utc(now_ms));
+            let time = utc(time_ms);
+            let now = utc(now_ms);
             format!("{time} is in the future; it is {now} for this node. If a clock is wrong, use an index")
         }
         _ => return Ok(()),

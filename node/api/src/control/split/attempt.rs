@@ -156,7 +156,8 @@ impl Attempt<'_> {
     }
 
     async fn switch(&mut self, until: Instant) -> Result<bool, Failure> {
-        let (group, began) = (&self.leader.group, clock::now());
+        let group = &self.leader.group;
+        let began = clock::now();
         group.drain_writes(until).await;
         self.is_frozen = true;
         let complete_at = self.catch_up(until).await;

@@ -119,7 +119,8 @@ fn lag_of(group: &Group) -> u64 {
 }
 
 fn pack_change(ChangeEntry { name, before, after }: &ChangeEntry) -> Bytes {
-    let (key, mut ops) = (entry_key(name), Vec::new());
+    let key = entry_key(name);
+    let mut ops = Vec::new();
     Op { expect: Some(before), has_new_value: true, ..Op::new(Kind::CompareAndSet, key.as_bytes(), after) }
         .pack(&mut ops);
     ops.into()

@@ -90,7 +90,8 @@ impl Leader {
     }
 
     async fn measured_attempt(&self, split: &Split) -> (Outcome, Result<(), Failure>) {
-        let (term, began) = (self.group.leads(), clock::now());
+        let term = self.group.leads();
+        let began = clock::now();
         let _in_progress = Gauged::new(&self.driver.metrics.in_progress);
         let result = attempt::run(self, split).await;
         let outcome = match result {

@@ -146,7 +146,8 @@ impl<'a> Pipeline<'a> {
     }
 
     fn ask(&self, step: ChildStep) -> impl Future<Output = Result<Answer, Failure>> + use<> {
-        let (client, child) = (self.leader.driver.client.clone(), self.child);
+        let client = self.leader.driver.client.clone();
+        let child = self.child;
         async move {
             let progress = client.commit_in_child(child, step).await?;
             Ok(Answer { progress, at: clock::now() })
@@ -202,7 +203,8 @@ impl<'a> Pipeline<'a> {
     /// Fails if the unsent changes take too much memory. The parent keeps the key of each change until it is sent, so a
     /// slow copy of a busy shard could fill its node.
     fn check_backlog(&self) -> Result<(), Failure> {
-        let (store, keys) = (&self.leader.driver.store, self.leader.group.unsent_changes() as u64);
+        let store = &self.leader.driver.store;
+        let keys = self.leader.group.unsent_changes() as u64;
         let limit = store.memory().room().max(memory_margin(store.memory().state().limit_bytes));
         if keys * UNSENT_CHANGE_BYTES <= limit {
             return Ok(());

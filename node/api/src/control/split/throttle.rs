@@ -106,7 +106,8 @@ impl Throttle {
 
     fn check_disk_queue(&self, load: Load) -> Option<Deferral> {
         let for_clients = if load.is_urgent { 0 } else { self.queue_bytes_max / DISK_QUEUE_DIVISOR };
-        let (waiting, limit) = (self.engine.queue_bytes(), self.queue_bytes_max - for_clients);
+        let waiting = self.engine.queue_bytes();
+        let limit = self.queue_bytes_max - for_clients;
         let node = self.store.node_id();
         deferral(waiting as u64, limit as u64, |_| {
             format!(
@@ -235,7 +236,8 @@ mod tests {
 
     #[test]
     fn a_piece_leaves_a_margin_in_memory_and_on_disk() {
-        let (memory, disk) = ((COPIES + 16) * MIB, (DISK_COPIES + 20) * MIB);
+        let memory = (COPIES + 16) * MIB;
+        let disk = (DISK_COPIES + 20) * MIB;
         assert_eq!(shortage(MIB, false, &report(memory, disk)), None);
         for (report, words) in [
             (report(memory - 9, disk), "n3 lacks 9 bytes of memory"),
@@ -273,7 +275,9 @@ mod tests {
     /// Offers a piece each millisecond to a disk whose reports are 400 ms old. A piece takes all its copies at first, and
     /// only one after two seconds. Returns the MiB that were admitted, and the least headroom.
     fn copy_to_disk(disk_bytes: u64, wanted_mib: u64) -> (u64, u64) {
-        let (began, mut recent, mut admitted) = (clock::now(), SlidingWindow::default(), Vec::<u64>::new());
+        let began = clock::now();
+        let mut recent = SlidingWindow::default();
+        let mut admitted = Vec::<u64>::new();
         let mut least = disk_bytes;
         for ms in 0..30_000_u64 {
             let headroom_at = |ms: u64| {
@@ -281,7 +285,8 @@ mod tests {
                 disk_bytes - admitted.iter().filter(|at| **at < ms).map(copies).sum::<u64>() * MIB
             };
             least = least.min(headroom_at(ms));
-            let (now, stale) = (began + Duration::from_millis(ms), headroom_at(ms.saturating_sub(400)));
+            let now = began + Duration::from_millis(ms);
+            let stale = headroom_at(ms.saturating_sub(400));
             let fits = shortage(recent.bytes(now) + MIB, false, &report(u64::MAX, stale)).is_none();
             if fits && (admitted.len() as u64) < wanted_mib {
                 recent.add(now, MIB);

@@ -57,7 +57,9 @@ impl Service {
         reservation: Option<Reservation>,
         LastWrites(last_writes): &mut LastWrites,
     ) {
-        let (service, group, is_read) = (self.clone(), taken.frame.group_id, taken.frame.read);
+        let service = self.clone();
+        let group = taken.frame.group_id;
+        let is_read = taken.frame.read;
         // A forbidden frame must not wait, take memory, or hurry earlier writes. It changes nothing, so it may overtake them.
         if !pass.allows_any(&taken.frame)
             && let Err(failure) = check_at_entry(&pass, &taken.frame)
@@ -103,7 +105,10 @@ impl Service {
 
     async fn forward_taken(&self, caller: Caller, pass: &Pass, taken: Taken) {
         let Taken { frame, arrived, deadline, ticket, place, replies, .. } = taken;
-        let (id, group, count, access) = (frame.id, frame.group_id, frame.count, Access::of(frame.read));
+        let id = frame.id;
+        let group = frame.group_id;
+        let count = frame.count;
+        let access = Access::of(frame.read);
         let result = self.forward_frame(caller, pass, frame, deadline).await;
         if let (Some(ticket), Ok(reply)) = (ticket, &result) {
             ticket.end(reply.results.len());

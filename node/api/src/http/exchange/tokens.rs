@@ -26,9 +26,10 @@ impl Exchange {
     }
 
     pub fn guard_token(&self, fencing_token: u64) -> String {
-        match self.is_upgrading() {
-            true => format!("{}:{fencing_token}", encode(&self.key)),
-            false => url_token::write_guard(&self.key, fencing_token),
+        if self.is_upgrading() {
+            format!("{}:{fencing_token}", encode(&self.key))
+        } else {
+            url_token::write_guard(&self.key, fencing_token)
         }
     }
 

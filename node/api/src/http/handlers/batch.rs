@@ -73,15 +73,18 @@ pub async fn put(exchange: Exchange) -> HttpResult {
         let key = input::bytes("key", item.key, item.key_base64)?;
         Ok(v1::KeyValue { key, value: input::bytes("value", item.value, item.value_base64)? })
     })?;
-    let (group_id, create_parents, guard) =
-        (exchange.group_id, exchange.query.flag(PARENTS), exchange.guard()?);
+    let group_id = exchange.group_id;
+    let create_parents = exchange.query.flag(PARENTS);
+    let guard = exchange.guard()?;
     let allow_empty = exchange.query.flag(ALLOW_EMPTY);
     let request = v1::BatchPutRequest { group_id, items, create_parents, allow_empty, session: None, guard };
     written(&exchange.write::<calls::BatchPut>(&request).await?)
 }
 
 pub async fn remove(exchange: Exchange) -> HttpResult {
-    let (group_id, session, guard) = (exchange.group_id, exchange.owner()?.session(), exchange.guard()?);
+    let group_id = exchange.group_id;
+    let session = exchange.owner()?.session();
+    let guard = exchange.guard()?;
     let request = v1::BatchRemoveRequest { group_id, keys: keys(&exchange)?, session, guard };
     written(&exchange.write::<calls::BatchRemove>(&request).await?)
 }

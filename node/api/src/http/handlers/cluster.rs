@@ -59,7 +59,8 @@ pub async fn who_am_i(exchange: Exchange) -> HttpResult {
     let v1::WhoAmIResponse { identity, mode, may_operate, not_after, owner_prefix, .. } =
         exchange.pass.describe();
     let expires_ms = (not_after > 0).then_some(not_after.saturating_mul(1_000));
-    let (owner_prefix, rights) = (crate::http::tree_node::hex(&owner_prefix), exchange.pass.rights());
+    let owner_prefix = crate::http::tree_node::hex(&owner_prefix);
+    let rights = exchange.pass.rights();
     Ok(reply::json(&Identity {
         may_act_for_owners: exchange.pass.may_act_for_owners(),
         identity,

@@ -160,7 +160,8 @@ async fn watch_shards(exchange: &Exchange, address: &Address, last: Option<Strin
     let caller = Caller { allows_missing: query.flag(ALLOW_MISSING), ..exchange.caller() };
     let responses =
         service.watch_keyspace_events(address, caller, pass.for_call(WATCH_METHOD), request).await?;
-    let (mut last, mut missing) = (Bytes::new(), None);
+    let mut last = Bytes::new();
+    let mut missing = None;
     // Each id has a position for every shard, so the text of all events of a response could be very large.
     let parts =
         responses.map_ok(move |response| stream::iter(one_by_one(&mut last, response).map(Ok))).try_flatten();
@@ -223,7 +224,8 @@ fn changes(
     keys_only: bool,
 ) -> Result<String, ProblemDetails> {
     check_end(response.end)?;
-    let (next, mut text) = (response.cursor.unwrap_or_default(), String::new());
+    let next = response.cursor.unwrap_or_default();
+    let mut text = String::new();
     for change in &response.events {
         let skip = if change.index == cursor.index { cursor.skip.saturating_add(1) } else { 1 };
         *cursor = WatchCursor { index: change.index, skip, ..next };

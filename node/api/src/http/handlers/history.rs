@@ -114,7 +114,8 @@ fn values(exchange: &Exchange) -> Values {
 }
 
 pub async fn list(exchange: Exchange) -> HttpResult {
-    let (query, past) = (&exchange.query, PastRead::of(&exchange)?);
+    let query = &exchange.query;
+    let past = PastRead::of(&exchange)?;
     let index = query.number(WRITE_INDEX).unwrap_or(0);
     let request = v1::ListChangesRequest {
         group_id: exchange.group_id,
@@ -179,8 +180,9 @@ pub async fn diff(exchange: Exchange) -> HttpResult {
 }
 
 pub async fn forget(exchange: Exchange) -> HttpResult {
-    let (group_id, key, recursive) =
-        (exchange.group_id, exchange.key.clone(), exchange.query.flag(RECURSIVE));
+    let group_id = exchange.group_id;
+    let key = exchange.key.clone();
+    let recursive = exchange.query.flag(RECURSIVE);
     let done =
         exchange.call::<calls::ForgetHistory>(&v1::ForgetHistoryRequest { group_id, key, recursive }).await?;
     Ok(reply::json(&Forgotten { erased: done.count }))

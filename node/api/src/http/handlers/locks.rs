@@ -52,12 +52,14 @@ pub struct Queue {
 }
 
 pub async fn acquire(exchange: Exchange) -> HttpResult {
-    let (owner, wait) =
-        (exchange.contender()?, Duration::from_millis(exchange.query.number(WAIT).unwrap_or(0)));
+    let owner = exchange.contender()?;
+    let wait = Duration::from_millis(exchange.query.number(WAIT).unwrap_or(0));
     if wait > TIMEOUT_MAX {
         return Err(ProblemDetails::invalid("wait is at most 1h; repeat the request to wait longer"));
     }
-    let (group_id, key, until) = (exchange.group_id, exchange.key.clone(), clock::now() + wait);
+    let group_id = exchange.group_id;
+    let key = exchange.key.clone();
+    let until = clock::now() + wait;
     let take = v1::TryLockRequest {
         group_id,
         key,
@@ -87,7 +89,8 @@ pub async fn acquire(exchange: Exchange) -> HttpResult {
 /// obstacle.
 async fn make_parents(exchange: &Exchange, take: &v1::TryLockRequest) -> Result<(), Failure> {
     let Some(dot) = exchange.key.iter().rposition(|byte| *byte == b'.') else { return Ok(()) };
-    let (group_id, key) = (exchange.group_id, exchange.key.slice(..dot));
+    let group_id = exchange.group_id;
+    let key = exchange.key.slice(..dot);
     let request = v1::MkdirRequest { group_id, key, create_parents: true, ..Default::default() };
     let caller = exchange.caller_before::<calls::TryLock>(take).await;
     exchange.call_as::<calls::Mkdir>(caller, &request).await.map(drop)
@@ -102,7 +105,8 @@ async fn wait_in_queue(
 ) -> Result<(), Failure> {
     loop {
         let left = until.saturating_duration_since(clock::now());
-        let (hold_ms, wait_ms) = (PLACE.as_millis() as u64, left.min(PLACE).as_millis() as u64);
+        let hold_ms = PLACE.as_millis() as u64;
+        let wait_ms = left.min(PLACE).as_millis() as u64;
         if wait_ms == 0 {
             return Ok(());
         }
@@ -134,8 +138,10 @@ async fn grant(exchange: &Exchange, owner: Owner) -> Result<(), Failure> {
 }
 
 pub async fn renew(exchange: Exchange) -> HttpResult {
-    let (group_id, key, owner, guard) =
-        (exchange.group_id, exchange.key.clone(), exchange.owner()?, exchange.guard()?);
+    let group_id = exchange.group_id;
+    let key = exchange.key.clone();
+    let owner = exchange.owner()?;
+    let guard = exchange.guard()?;
     let mut request = v1::UpdateLeaseRequest {
         group_id,
         key,
@@ -173,7 +179,9 @@ pub async fn release(exchange: Exchange) -> HttpResult {
     if exchange.query.text(OWNER).or(exchange.query.text(AS_OWNER)).is_none() {
         return Err(ProblemDetails::invalid("this call needs ?owner="));
     }
-    let (group_id, key, session) = (exchange.group_id, exchange.key.clone(), exchange.owner()?.session());
+    let group_id = exchange.group_id;
+    let key = exchange.key.clone();
+    let session = exchange.owner()?.session();
     let done = exchange
         .write::<calls::Unlock>(&v1::UnlockRequest { group_id, key, session, guard: exchange.guard()? })
         .await?;
@@ -181,8 +189,9 @@ pub async fn release(exchange: Exchange) -> HttpResult {
 }
 
 pub async fn show(exchange: Exchange) -> HttpResult {
-    let (group_id, key, consistency) =
-        (exchange.group_id, exchange.key.clone(), exchange.query.consistency());
+    let group_id = exchange.group_id;
+    let key = exchange.key.clone();
+    let consistency = exchange.query.consistency();
     let request =
         ScanRequest { group_id, key, consistency, limit: u32::MAX, keys_only: true, ..Default::default() };
     let page = exchange.call::<calls::Scan>(&request).await?;

@@ -74,7 +74,8 @@ pub async fn get(exchange: Exchange) -> HttpResult {
     }
     let request = v1::GetRequest { group_id, key: key.clone(), consistency: query.consistency() };
     let found = exchange.call::<calls::Get>(&request).await?;
-    let (code, v1::GetResponse { node, index, lag_ms, .. }) = (found.code(), found);
+    let code = found.code();
+    let v1::GetResponse { node, index, lag_ms, .. } = found;
     // With the index, the caller can watch for the key from here on.
     let missing = || {
         ProblemDetails::from(code)
@@ -220,21 +221,25 @@ async fn steps(
     mut request: ScanRequest,
     time_max: Option<Duration>,
 ) -> Result<ScanResponse, ProblemDetails> {
-    let (began, limit) = (clock::now(), request.limit);
+    let began = clock::now();
+    let limit = request.limit;
     let mut page = exchange.call::<calls::Scan>(&request).await?;
     accepted(page.code(), &request.key)?;
     while !page.next.is_empty() && !page.is_full && time_max.is_none_or(|time| began.elapsed() < time) {
         // Yield, because a stale read never waits and this loop would starve other tasks.
         tokio::task::yield_now().await;
-        (request.after, request.limit, request.bytes_before) =
-            (page.next, limit.saturating_sub(page.matched), page.bytes);
+        request.after = page.next;
+        request.limit = limit.saturating_sub(page.matched);
+        request.bytes_before = page.bytes;
         let step = exchange.call::<calls::Scan>(&request).await?;
         accepted(step.code(), &request.key)?;
         page.nodes.extend(step.nodes);
         page.scanned += step.scanned;
         page.discovered += step.discovered;
         page.matched += step.matched;
-        (page.next, page.is_full, page.bytes) = (step.next, step.is_full, step.bytes);
+        page.next = step.next;
+        page.is_full = step.is_full;
+        page.bytes = step.bytes;
     }
     Ok(page)
 }

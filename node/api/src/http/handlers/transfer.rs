@@ -111,7 +111,8 @@ impl<'a> Transfer<'a> {
 
     /// Reads a node at a moment of the history or, with `None`, in the present.
     async fn get(&self, key: Bytes, moment: Option<v1::Moment>) -> Result<Option<v1::Node>, Failure> {
-        let (exchange, group_id) = (self.exchange, self.exchange.group_id);
+        let exchange = self.exchange;
+        let group_id = self.exchange.group_id;
         let found = if moment.is_some() {
             let request = v1::GetAtRequest { group_id, key, moment, ..Default::default() };
             exchange.call_as::<calls::GetAt>(admitted(exchange), &request).await?
@@ -128,7 +129,9 @@ impl<'a> Transfer<'a> {
         moment: Option<v1::Moment>,
         continuation: Bytes,
     ) -> Result<v1::ListResponse, Failure> {
-        let (exchange, group_id, recursive) = (self.exchange, self.exchange.group_id, true);
+        let exchange = self.exchange;
+        let group_id = self.exchange.group_id;
+        let recursive = true;
         if moment.is_some() {
             let request =
                 v1::ListAtRequest { group_id, key, recursive, continuation, moment, ..Default::default() };

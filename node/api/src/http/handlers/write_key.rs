@@ -44,20 +44,23 @@ fn hinted(done: v1::WriteResponse, owner: Option<Owner>, hint: Option<&'static s
 
 pub async fn put(exchange: Exchange) -> HttpResult {
     let Exchange { ref key, ref query, ref body, .. } = exchange;
-    let (key, create_parents, ttl_ms, is_dir) =
-        (key.clone(), query.flag(PARENTS), query.number(TTL), query.flag(DIR));
+    let key = key.clone();
+    let create_parents = query.flag(PARENTS);
+    let ttl_ms = query.number(TTL);
+    let is_dir = query.flag(DIR);
     if ttl_ms.is_none() {
         query.refuse(&[OWNER], "without ttl")?;
     }
-    let op = match is_dir {
-        true if body.is_empty() => {
+    let op = if is_dir {
+        if body.is_empty() {
             Op::Mkdir(v1::MkdirRequest { key, create_parents, ttl_ms, ..Default::default() })
+        } else {
+            return Err(ProblemDetails::invalid("a directory has no value; leave out the body, or ?dir"));
         }
-        true => return Err(ProblemDetails::invalid("a directory has no value; leave out the body, or ?dir")),
-        false => {
-            let (value, allow_empty) = (body.clone(), query.flag(ALLOW_EMPTY));
-            Op::Put(v1::PutRequest { key, value, create_parents, ttl_ms, allow_empty, ..Default::default() })
-        }
+    } else {
+        let value = body.clone();
+        let allow_empty = query.flag(ALLOW_EMPTY);
+        Op::Put(v1::PutRequest { key, value, create_parents, ttl_ms, allow_empty, ..Default::default() })
     };
     let owner = ttl_ms.map(|_| exchange.owner()).transpose()?;
     let done = apply(&exchange, op, owner).await?;
@@ -70,7 +73,8 @@ pub async fn put(exchange: Exchange) -> HttpResult {
 }
 
 pub async fn remove(exchange: Exchange) -> HttpResult {
-    let (key, recursive) = (exchange.key.clone(), exchange.query.flag(RECURSIVE));
+    let key = exchange.key.clone();
+    let recursive = exchange.query.flag(RECURSIVE);
     if recursive
         && check_key(&key).is_ok()
         && let Some(keyspace) =
@@ -93,8 +97,9 @@ pub async fn remove(exchange: Exchange) -> HttpResult {
 }
 
 pub async fn renew(exchange: Exchange) -> HttpResult {
-    let (key, ttl_ms, owner) =
-        (exchange.key.clone(), exchange.query.number(TTL).unwrap_or(0), Some(exchange.owner()?));
+    let key = exchange.key.clone();
+    let ttl_ms = exchange.query.number(TTL).unwrap_or(0);
+    let owner = Some(exchange.owner()?);
     let done =
         apply(&exchange, Op::UpdateTtl(v1::UpdateTtlRequest { key, ttl_ms, ..Default::default() }), owner)
             .await?;
@@ -107,7 +112,9 @@ async fn apply(
     op: Op,
     owner: Option<Owner>,
 ) -> Result<v1::WriteResponse, ProblemDetails> {
-    let (group_id, session, guard) = (exchange.group_id, owner.and_then(Owner::session), exchange.guard()?);
+    let group_id = exchange.group_id;
+    let session = owner.and_then(Owner::session);
+    let guard = exchange.guard()?;
     let comparisons = Conditions::of(exchange).comparisons()?;
     let expect_index = comparisons.first().map(|(_, index)| *index);
     match (op, &comparisons[..]) {
@@ -137,7 +144,8 @@ async fn apply(
         }
         (op, comparisons) => {
             let compares = comparisons.iter().map(|comparison| compare(exchange, *comparison)).collect();
-            let (then_ops, else_ops) = (vec![v1::TxnOp { op: Some(op) }], Vec::new());
+            let then_ops = vec![v1::TxnOp { op: Some(op) }];
+            let else_ops = Vec::new();
             let done = exchange
                 .write::<calls::Txn>(&v1::TxnRequest {
                     group_id,

@@ -100,29 +100,33 @@ pub(super) fn all(
 }
 
 fn group(info: &GroupInfo, health: &GroupHealth, temporary: &Temporary) -> Option<GroupStatus> {
-    let (id, leader) = (info.group_id, health.leader);
+    let id = info.group_id;
+    let leader = health.leader;
     let replicas: Vec<_> =
         health.members.iter().map(|(node, own)| replica(info, leader, *node, own)).collect();
     let is_well = |replica: &ReplicaStatus| {
         replica.state == ReplicaState::Ok && replica.integrity != Integrity::Disputed
             || replica.role == Role::Learner
     };
-    let state = match health.can_commit {
-        true if replicas.iter().all(is_well) => GroupState::Ok,
-        true => GroupState::Degraded,
-        false => GroupState::Unavailable,
+    let state = if health.can_commit {
+        if replicas.iter().all(is_well) { GroupState::Ok } else { GroupState::Degraded }
+    } else {
+        GroupState::Unavailable
     };
     let best = info.replicas.iter().max_by_key(|own| (leader == Some(own.node_id), own.applied_index))?;
     let temporary = temporary.get(&best.node_id).and_then(|groups| groups.get(&id)).copied().unwrap_or(0);
-    let (keys, bytes) = (best.tree_nodes.saturating_sub(1), best.tree_bytes);
+    let keys = best.tree_nodes.saturating_sub(1);
+    let bytes = best.tree_bytes;
     Some(GroupStatus { id, state, leader, keys, bytes, temporary, replicas })
 }
 
 fn replica(info: &GroupInfo, leader: Option<u64>, node: u64, health: &ReplicaHealth) -> ReplicaStatus {
-    let role = match info.learners.contains(&node) {
-        true => Role::Learner,
-        false if leader == Some(node) => Role::Leader,
-        false => Role::Follower,
+    let role = if info.learners.contains(&node) {
+        Role::Learner
+    } else if leader == Some(node) {
+        Role::Leader
+    } else {
+        Role::Follower
     };
     let state = match health.fault {
         None => ReplicaState::Ok,

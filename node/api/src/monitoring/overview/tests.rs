@@ -3,9 +3,12 @@ use serde_json::json;
 
 /// The state of a group that n1 leads, followed by that of each replica. Only `up` nodes answer.
 fn states(up: &[u64], change: impl Fn(&mut v1::GroupStatus)) -> String {
-    let report = |node| match up.contains(&node) {
-        true => NodeReport::Answered(Box::default()),
-        false => NodeReport::Silent(String::new()),
+    let report = |node| {
+        if up.contains(&node) {
+            NodeReport::Answered(Box::default())
+        } else {
+            NodeReport::Silent(String::new())
+        }
     };
     let replica = |&node_id: &u64| {
         let role = if node_id == 1 { v1::Role::Leader } else { v1::Role::Follower }.into();
@@ -40,7 +43,8 @@ fn shards_are_listed_only_with_their_keyspace_even_if_no_node_has_them() {
     let carts =
         v1::Keyspace { name: "carts".into(), number: 1, partition_depth: 1, shards: 2, ..Default::default() };
     let replica = |(group_id, of_keyspaces)| {
-        let (role, voters) = (v1::Role::Leader.into(), vec![1]);
+        let role = v1::Role::Leader.into();
+        let voters = vec![1];
         v1::GroupStatus {
             group_id,
             of_keyspaces,

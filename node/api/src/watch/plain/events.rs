@@ -83,7 +83,8 @@ impl Plain for WatchEventsRequest {
             });
         }
         if let Some(through) = changes.progress.filter(|through| *through >= cursor.index) {
-            (cursor.index, cursor.skip) = (through + 1, 0);
+            cursor.index = through + 1;
+            cursor.skip = 0;
         }
         if cursor.generation == 0 {
             cursor.generation = changes.generation;

@@ -78,7 +78,8 @@ fn a_database_that_lacks_a_part_is_refused_and_nothing_is_touched() {
 
 #[test]
 fn an_older_state_beside_a_newer_log_is_refused() {
-    let (whole, older) = (used_directory(), tempfile::tempdir().unwrap());
+    let whole = used_directory();
+    let older = tempfile::tempdir().unwrap();
     copy_unsynced_lost(whole.path(), older.path());
     drop(open(whole.path()).unwrap());
     assert_refused_untouched(whole.path(), "older state", |path| {

@@ -58,12 +58,14 @@ fn counts(engine: &Engine, family: Family) -> [(u64, u64); 3] {
 #[test]
 fn a_start_loses_only_the_damaged_blocks_and_keeps_the_originals() {
     let (directory, engine) = filled();
-    let (path, sequence) = (directory.path(), engine.sequence());
+    let path = directory.path();
+    let sequence = engine.sequence();
     drop(engine);
     ["db", "state"].into_iter().for_each(|database| flip_bit(path, database, b"<g2:50>"));
     for _ in 0..2 {
         let engine = open(path).unwrap();
-        let (log, state) = (counts(&engine, Family::Log), counts(&engine, Family::State));
+        let log = counts(&engine, Family::Log);
+        let state = counts(&engine, Family::State);
         assert_eq!([log[0], log[2], state[0], state[2]], [(RECORDS, 0); 4]);
         assert!(matches!(state[1], (80..RECORDS, 0)), "{state:?}");
         assert!(matches!(log[1], (whole @ 80..RECORDS, empty) if whole + empty == RECORDS), "{log:?}");
@@ -121,7 +123,8 @@ fn after_a_rescue_a_start_knows_where_a_damaged_log_ends() {
 
 #[test]
 fn a_known_end_is_reached_after_any_number_of_unreadable_entries() {
-    let (id, last) = (GROUPS[0], RECORDS + 2 * UNREADABLE_ENTRIES_MAX);
+    let id = GROUPS[0];
+    let last = RECORDS + 2 * UNREADABLE_ENTRIES_MAX;
     let directory = rescued(last);
     let engine = open(directory.path()).unwrap();
     let entry = |index| engine.get(Family::Log, &disk_format::log_key(id, index)).unwrap();
@@ -274,7 +277,8 @@ fn a_start_continues_a_rewrite_that_a_crash_has_interrupted() {
         let path = directory.path();
         copy_unsynced_lost(whole.path(), path);
         let engine = open(path).unwrap();
-        let (database, replicas) = (engine.rocks().database(family), replicas(&engine.rocks().log).unwrap());
+        let database = engine.rocks().database(family);
+        let replicas = replicas(&engine.rocks().log).unwrap();
         damage::mark(database.path()).unwrap();
         write_copy(database, family, &Options::default(), &replicas, path).unwrap();
         drop(engine);
@@ -293,8 +297,10 @@ fn a_start_continues_a_rewrite_that_a_crash_has_interrupted() {
 #[test]
 fn a_copy_does_not_undo_the_writes_that_came_after_it() {
     let (directory, engine) = filled();
-    let (path, key) = (directory.path(), disk_format::progress_key(GROUPS[0]));
-    let (database, replicas) = (&engine.rocks().state, replicas(&engine.rocks().log).unwrap());
+    let path = directory.path();
+    let key = disk_format::progress_key(GROUPS[0]);
+    let database = &engine.rocks().state;
+    let replicas = replicas(&engine.rocks().log).unwrap();
     damage::mark(database.path()).unwrap();
     write_copy(database, Family::State, &Options::default(), &replicas, path).unwrap();
     engine

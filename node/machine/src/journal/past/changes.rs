@@ -86,7 +86,8 @@ impl Past {
             blocks.flat_map(|block| Vec::from_iter(block.changes().filter(is_wanted)).into_iter().rev());
 
         let mut selection = Selection::<Position<'_>, Row<'_>>::new(query.limit);
-        let (mut next_change, mut folded_changes) = (changes.next(), 0);
+        let mut next_change = changes.next();
+        let mut folded_changes = 0;
         while let Some(Change { at, .. }) = next_change
             && selection.end().is_none()
         {

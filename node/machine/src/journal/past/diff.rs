@@ -12,8 +12,10 @@ use dtkv_contract::v1::{Edit, KeyState};
 impl Past {
     /// One page of the keys that have changed between two results of [`Past::index_at`], still without states.
     pub fn pick_edits(&self, query: &Query, indexes: [u64; 2]) -> Page<Edit> {
-        let (earlier, later) = (indexes[0].min(indexes[1]), indexes[0].max(indexes[1]));
-        let (mut selection, after) = (Selection::new(query.limit), query.after_key());
+        let earlier = indexes[0].min(indexes[1]);
+        let later = indexes[0].max(indexes[1]);
+        let mut selection = Selection::new(query.limit);
+        let after = query.after_key();
         for change in self.changes_after(earlier).take_while(|change| change.at.index <= later) {
             let key = match change.before {
                 _ if covers(&query.key, change.key) => change.key,

@@ -67,7 +67,8 @@ fn by_key<'a>(changes: &[Change<'a>], query: &'a Query) -> BTreeMap<Sorted<'a>, 
 }
 
 fn count(write: &[Row<'_>]) -> FoldedWrite {
-    let (mut counts, mut directory) = (FoldedWrite::default(), write[0].key);
+    let mut counts = FoldedWrite::default();
+    let mut directory = write[0].key;
     for row in write {
         match (row.has_existed(), row.is_removed) {
             (false, _) => counts.created += 1,

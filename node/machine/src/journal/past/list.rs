@@ -51,7 +51,8 @@ impl Past {
     /// The keys of a listing that have changed since an index, up to the position `end`, with their states at that
     /// index.
     fn changed_since(&self, query: &Query, index: u64, end: &Bytes) -> Page<(Bytes, KeyState)> {
-        let (after, end) = (query.after_key(), key_at(end));
+        let after = query.after_key();
+        let end = key_at(end);
         let is_listed = |key| is_below(key, &query.key) && (query.recursive || parent(key) == query.key);
         let is_in_page =
             |key| Sorted(key) > Sorted(&after) && (end.is_empty() || Sorted(key) <= Sorted(&end));
@@ -79,7 +80,8 @@ fn to_node(key: Bytes, state: KeyState, query: &Query) -> Result<Option<Node>, U
     {
         return Err(Unreadable::Gap(gap));
     }
-    let (exists, dir) = (state.exists(), state.kind() == Kind::Directory);
+    let exists = state.exists();
+    let dir = state.kind() == Kind::Directory;
     let value = (!dir && !query.keys_only).then_some(state.value);
     Ok(exists.then(|| Node { key, value, dir, ..Node::default() }))
 }

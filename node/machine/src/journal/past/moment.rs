@@ -57,9 +57,10 @@ impl Past {
         let [surely, possibly] = [surely, possibly].map(|index| index.unwrap_or(horizon.index));
         let is_horizon_passed = timeline.span_of(horizon.index).latest(horizon.time_ms) <= time_ms;
         let is_skipped = spans().any(|span| span.skipped.contains(&time_ms));
-        match surely == possibly && is_horizon_passed && !is_skipped {
-            true => Ok(surely),
-            false => Err(Unreadable::Misdated([surely, possibly])),
+        if surely == possibly && is_horizon_passed && !is_skipped {
+            Ok(surely)
+        } else {
+            Err(Unreadable::Misdated([surely, possibly]))
         }
     }
 
@@ -91,9 +92,10 @@ impl Past {
         let blocks = self.numbered_after(horizon);
         let begun = blocks.partition_point(|(_, block)| is_passed(block.first()));
         let (_, block) = blocks[..begun].last()?;
-        let last = match is_passed(block.last()) {
-            true => block.last(),
-            false => block.changes().map(|change| change.at).take_while(|at| is_passed(*at)).last()?,
+        let last = if is_passed(block.last()) {
+            block.last()
+        } else {
+            block.changes().map(|change| change.at).take_while(|at| is_passed(*at)).last()?
         };
         Some(last.index).filter(|index| *index > horizon)
     }

@@ -19,7 +19,8 @@ fn txn_codes(results: &[u8]) -> Vec<Code> {
 }
 
 fn apply_earlier(machine: &mut Machine, index: u64, ops: &[u8]) -> EntryResult {
-    let (at, mut outcome) = (ApplyContext { format: 0, ..at(index) }, EntryResult::default());
+    let at = ApplyContext { format: 0, ..at(index) };
+    let mut outcome = EntryResult::default();
     machine.apply(at, &Bytes::copy_from_slice(ops), &mut outcome).unwrap();
     outcome
 }
@@ -104,7 +105,8 @@ fn an_entry_visits_a_directory_in_vain_only_a_few_times() {
         let work = work::of(|| drop(apply(&mut machine, index, &ops.repeat(256))));
         assert!(work < 2 * FAILED_REMOVES_MAX * KEYS, "{work}");
     }
-    let (mismatch, limited) = (Code::CasMismatch as u8, Code::HasChildren as u8);
+    let mismatch = Code::CasMismatch as u8;
+    let limited = Code::HasChildren as u8;
     let results = apply(&mut machine, 4, &refused.repeat(FAILED_REMOVES_MAX + 1)).results;
     assert_eq!(results, [&[mismatch; FAILED_REMOVES_MAX][..], &[limited]].concat());
     assert_eq!(apply_earlier(&mut machine, 5, &refused.repeat(20)).results, [mismatch; 20]);

@@ -25,7 +25,8 @@ fn restored(format: u32) -> Fixture {
     f.apply_all(&[lock(ME, "held"), lock(OTHER, "queue"), lock(ME, "queue")]);
     f.clock_ms += HOLD_MS - 1;
     f.put("other", "x");
-    let (mut old, mut new) = (Machine::default(), Machine::default());
+    let mut old = Machine::default();
+    let mut new = Machine::default();
     old.tree = f.tree;
     let mut inheritance = Inheritance::new(format, 0);
     for (key, record) in std::collections::BTreeMap::from_iter(old.records()) {
@@ -48,7 +49,8 @@ fn keep_alive(f: &mut Fixture, counts_only_confirmed: bool) -> u32 {
 
 #[test]
 fn expiry_delays_are_not_inherited() {
-    let (mut old, mut new) = (Machine::default(), Machine::default());
+    let mut old = Machine::default();
+    let mut new = Machine::default();
     let at = ApplyContext { index: 1, time_ms: 1, clock_ms: 1, format: FORMAT_VERSION };
     old.record_expiry_delays(at, &[ExpiryDelay { by_ms: 20_000, until_ms: 10_000, is_grace: false }]);
     assert_eq!(old.expiry_delays().len(), 1);

@@ -84,7 +84,8 @@ fn value_at(machine: &Machine, key: &str, index: u64) -> Result<Option<Bytes>, U
 }
 
 fn list_page(machine: &Machine, query: &Query, at: At) -> Result<Page<Node>, Unreadable> {
-    let (past, tree) = (machine.tree.past(), &machine.tree);
+    let past = machine.tree.past();
+    let tree = &machine.tree;
     let present = (tree.key_state(&query.key), tree.permanent_page(query));
     Ok(past.list(query, past.index_at(moment(at), LATER)?, present)?.unwrap_or_default())
 }
@@ -225,7 +226,8 @@ fn what_removals_write_to_the_journal_is_known_in_advance() {
 fn put_many(machine: &mut Machine, index: u64, count: usize, value: &[u8], is_batch: bool) {
     let keys = Vec::from_iter((0..count).map(|number| format!("big.{number}")));
     let put = |key| Op { create_parents: true, ..Op::new(Kind::Put, String::as_bytes(key), value) };
-    let (puts, mut items) = (Vec::from_iter(keys.iter().map(put)), Vec::new());
+    let puts = Vec::from_iter(keys.iter().map(put));
+    let mut items = Vec::new();
     puts.iter().for_each(|put| put.pack(&mut items));
     let batch = [Op::new(Kind::Batch, b"", &items)];
     apply(machine, index, &frame(None, if is_batch { &batch } else { &puts }));

@@ -14,7 +14,8 @@ pub(super) fn map(partition_depth: u32, shards: u32) -> Keyspace {
 }
 
 pub(super) fn shard(map: &Keyspace, number: u32) -> Machine {
-    let (mut machine, definition) = (Machine::default(), map.shard(number).encode_to_vec().into());
+    let mut machine = Machine::default();
+    let definition = map.shard(number).encode_to_vec().into();
     machine.note_shard(Some(&ShardNote { level: map.level(number), definition, ..ShardNote::default() }));
     machine
 }
@@ -42,7 +43,8 @@ pub(super) fn play(machine: &mut Machine, index: u64, step: &Step) -> u8 {
 
 /// Every shard gets every step, and must take only its own. In the one tree, all directories at the top always exist.
 fn behave_like_one_tree((steps, count): (Vec<Step>, u32)) -> Result<(), TestCaseError> {
-    let (map, mut one) = (map(2, count), Machine::default());
+    let map = map(2, count);
+    let mut one = Machine::default();
     let mut shards = Vec::from_iter((0..count).map(|number| shard(&map, number)));
     for top in ["a", "b", "a-", "a!", "a0", "lock", &"s".repeat(22), &"s".repeat(23)] {
         apply(&mut one, 0, &frame(None, &[Op::new(Kind::Mkdir, top.as_bytes(), b"")]));
@@ -79,8 +81,8 @@ fn behave_like_one_tree((steps, count): (Vec<Step>, u32)) -> Result<(), TestCase
             continue;
         }
         for (number, shard) in (0..).zip(&mut shards) {
-            let (code, is_own) =
-                (play(shard, index, &step), refusal.is_some() || map.shard_of(&key) == Some(number));
+            let code = play(shard, index, &step);
+            let is_own = refusal.is_some() || map.shard_of(&key) == Some(number);
             prop_assert!(
                 home.is_none() || code == if is_own { expected } else { Code::WrongShard as u8 },
                 "{code}: {step:?}"
@@ -129,7 +131,8 @@ fn implicit_directories_follow_failed_transactions_and_large_removes() {
         Txn { compares: Vec::new(), then_ops: &frame(None, ops), else_ops: b"" }.pack(&mut value);
         (apply(machine, 1, &frame(None, &[Op::new(Kind::Txn, b"", &value)])).results[0], nodes(machine).len())
     };
-    let (failing, no_parent) = (Op::new(Kind::Put, b"a.b.c.x.y", b"v"), Code::ParentDirNotExists as u8);
+    let failing = Op::new(Kind::Put, b"a.b.c.x.y", b"v");
+    let no_parent = Code::ParentDirNotExists as u8;
     for events_max in [u64::MAX, 0] {
         machine.tree.limit_events(events_max);
         assert_eq!(txn(&mut machine, &[put, failing]), (no_parent, 0));

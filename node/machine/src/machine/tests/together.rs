@@ -48,7 +48,9 @@ fn restart(machine: &mut Machine, disk: &mut Disk) {
 }
 
 fn once_whatever_happens(course: Vec<(Step, Then)>) -> Result<(), TestCaseError> {
-    let (mut machine, mut disk, mut model) = (Machine::default(), Disk::default(), Model::new());
+    let mut machine = Machine::default();
+    let mut disk = Disk::default();
+    let mut model = Model::new();
     let mut sent: Vec<Sent> = Vec::new();
     let mut index = 0;
     for (step, then) in course {
@@ -64,7 +66,8 @@ fn once_whatever_happens(course: Vec<(Step, Then)>) -> Result<(), TestCaseError>
         match then {
             Then::Again(which) if !sent.is_empty() => {
                 index += 1;
-                let (first, mut outcome) = (which.get(&sent), EntryResult::default());
+                let first = which.get(&sent);
+                let mut outcome = EntryResult::default();
                 machine.apply(step.context(index), &first.entry(true), &mut outcome).unwrap();
                 let again = outcome.repeats.first().map(|repeat| (repeat.index, repeat.results.to_vec()));
                 prop_assert_eq!(again.as_ref(), Some(&first.answer));

@@ -60,9 +60,10 @@ impl Tree {
             (Some(holder), Some((slot, entry))) if holder == slot => {
                 // The client keeps its grant and fencing token; only the hold time restarts. But a grant from before a
                 // restore or revival gets a new token, because higher ones may have been issued since.
-                let (code, token) = match self.is_inherited(at, slot) {
-                    true => (Code::Success, self.next_token(at)),
-                    false => (Code::LockBySelf, entry.token),
+                let (code, token) = if self.is_inherited(at, slot) {
+                    (Code::Success, self.next_token(at))
+                } else {
+                    (Code::LockBySelf, entry.token)
                 };
                 let hold_ms = hold_ms.max(self.least_hold_ms(at, slot, wait_ms));
                 let entry = LockEntry { hold_ms, token, ..entry };
@@ -207,7 +208,8 @@ impl Tree {
     fn grant(&mut self, at: ApplyContext, slot: Slot) {
         let node = &self.slab[slot];
         let (Some(entry), Some(ttl)) = (node.lock_entry(), &node.ttl) else { return };
-        let (owner, ttl_index) = (ttl.owner, inherited::next_index(ttl, at));
+        let owner = ttl.owner;
+        let ttl_index = inherited::next_index(ttl, at);
         self.ttls.end_wait(&owner, slot);
         let token = self.next_token(at);
         let held = Ttl { owner, ttl_ms: entry.hold_ms, start_ms: at.clock_ms, ttl_index, label: None };

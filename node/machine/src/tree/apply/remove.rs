@@ -53,9 +53,12 @@ impl Tree {
     /// itself: the nodes that [`Tree::below`] visits depend on the size of this replica's event history.
     fn may_visit(&mut self, dir: Slot) -> bool {
         let mut allowance = std::mem::take(&mut self.allowance);
-        let may_visit = allowance.visit(|limit| match self.slab[dir].child_count() >= limit {
-            true => limit,
-            false => Walk::new(self, dir, true).take(limit).count(),
+        let may_visit = allowance.visit(|limit| {
+            if self.slab[dir].child_count() >= limit {
+                limit
+            } else {
+                Walk::new(self, dir, true).take(limit).count()
+            }
         });
         self.allowance = allowance;
         may_visit

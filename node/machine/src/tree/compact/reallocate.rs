@@ -78,7 +78,8 @@ impl Tree {
             Body::Dir(children) if children.len() == 0 => Body::dir(),
             Body::Dir(children) => Body::Dir(Box::new(std::mem::take(children))),
         };
-        let (parent, key) = (node.parent, node.key.clone());
+        let parent = node.parent;
+        let key = node.key.clone();
         self.adopt(parent, &key, slot);
     }
 }

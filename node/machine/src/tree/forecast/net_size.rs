@@ -226,8 +226,10 @@ mod tests {
     fn an_item_that_fails_creates_no_parent_for_a_later_one() {
         let failing = Op::new(Kind::Put, b"a.b", b"");
         let items = pack(&[failing, Op { create_parents: true, ..Op::new(Kind::Put, b"a.b.c", b"v") }]);
-        let (mut tree, batch) = (Tree::new(), Op::new(Kind::Batch, b"", &items));
-        let (expected, before) = (tree.net_growth(&batch).unwrap().expected, tree.bytes());
+        let mut tree = Tree::new();
+        let batch = Op::new(Kind::Batch, b"", &items);
+        let expected = tree.net_growth(&batch).unwrap().expected;
+        let before = tree.bytes();
         apply(&mut tree, 1, &[batch]);
         assert_eq!(expected, tree.bytes() - before);
     }

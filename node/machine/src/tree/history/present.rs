@@ -35,9 +35,12 @@ impl Tree {
     /// One page of the permanent nodes in a directory, without the implicit ones. The continuation is below the key.
     pub fn permanent_page(&self, query: &Query) -> Page<v1::Node> {
         let dir = if query.key.is_empty() { Some(ROOT) } else { self.find_own(&query.key) };
-        let (after, path_start) = (query.after_key(), query.key.len() + usize::from(!query.key.is_empty()));
+        let after = query.after_key();
+        let path_start = query.key.len() + usize::from(!query.key.is_empty());
         let path = after.get(path_start..).filter(|path| !path.is_empty());
-        let (mut page, mut room, mut last) = (Page::default(), Room::new(query.limit), &b""[..]);
+        let mut page = Page::default();
+        let mut room = Room::new(query.limit);
+        let mut last = &b""[..];
         for node in dir.into_iter().flat_map(|dir| self.walk_from(dir, path, query.recursive)) {
             let is_listed = self.is_permanent(node) && !self.is_above_partitions(&node.key);
             let value = if is_listed && !query.keys_only { shared_value(node) } else { None };

@@ -104,7 +104,9 @@ impl Tree {
     /// cannot use [`Tree::below`].
     fn removed_with(&self, slot: Slot, nodes_left: &mut usize) -> Option<Vec<Slot>> {
         let mut bytes_left = self.journal.call_bytes_max(self.journal_level());
-        let (mut below, mut next, mut visited) = (Vec::new(), Some(slot), 0);
+        let mut below = Vec::new();
+        let mut next = Some(slot);
+        let mut visited = 0;
         while let Some(dir) = next {
             *nodes_left = nodes_left.checked_sub(self.slab[dir].child_count())?;
             for child in self.slab[dir].children().into_iter().flat_map(|children| children.iter()) {

@@ -25,7 +25,8 @@ fn own_entry() -> String {
 fn a_label_outlasts_renewals_grants_and_restarts() {
     for (format, expected) in [(5, None), (6, Some(&b"label"[..]))] {
         let mut f = Fixture { format, ..Fixture::new() };
-        let (mut then_ops, mut txn) = (Vec::new(), Vec::new());
+        let mut then_ops = Vec::new();
+        let mut txn = Vec::new();
         temporary("b").pack(&mut then_ops);
         Txn { compares: Vec::new(), then_ops: &then_ops, else_ops: b"" }.pack(&mut txn);
         f.apply_all(&[by(OTHER, lock()), annotated("an earlier label", temporary("a"))]);

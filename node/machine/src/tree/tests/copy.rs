@@ -18,7 +18,8 @@ struct Split {
 
 impl Split {
     fn begin(keys: impl IntoIterator<Item = String>) -> Split {
-        let (mut parent, mut child) = (Fixture::shard(0), Tree::new());
+        let mut parent = Fixture::shard(0);
+        let mut child = Tree::new();
         parent.put_all(keys, 1);
         let [_, half] = parent.tree.shard().unwrap().halves();
         assert!(half.has(b"a"));
@@ -111,7 +112,8 @@ fn shedding_entries(depth: usize, format: u32) -> u64 {
     let mut parent = Fixture::shard(0);
     parent.put_all((0..40).map(|number| format!("a.{}{number}", "k.".repeat(depth))), 1);
     parent.tree.raise_level();
-    let (mut after, mut entries) = (Some(Arc::<[u8]>::default()), 0);
+    let mut after = Some(Arc::<[u8]>::default());
+    let mut entries = 0;
     while let Some(key) = after {
         entries += 1;
         after = parent.tree.shed(ApplyContext { format, ..context(parent.index + entries) }, &key);

@@ -24,9 +24,12 @@ struct Extra {
 
 impl Extra {
     fn pack(&self) -> Vec<u8> {
-        let writes = self.writes.iter().map(|(key, removes)| match removes {
-            true => Op { recursive: true, ..op(Kind::Remove, key, "") },
-            false => Op { create_parents: true, ..op(Kind::Put, key, "v") },
+        let writes = self.writes.iter().map(|(key, removes)| {
+            if removes {
+                Op { recursive: true, ..op(Kind::Remove, key, "") }
+            } else {
+                Op { create_parents: true, ..op(Kind::Put, key, "v") }
+            }
         });
         let Some(fails) = self.txn else { return pack(&writes.map(|op| by(ME, op)).collect::<Vec<_>>()) };
         let ops: Vec<_> = writes.chain(fails.then(|| op(Kind::Put, "no.parent", "v"))).collect();
@@ -42,19 +45,23 @@ fn course() -> impl Strategy<Value = (Vec<Step>, Vec<Extra>, u64)> {
 }
 
 fn compare((steps, extras, event_bytes): (Vec<Step>, Vec<Extra>, u64)) -> Result<(), TestCaseError> {
-    let (mut eager, mut lazy) = (Tree::new(), Tree::new());
+    let mut eager = Tree::new();
+    let mut lazy = Tree::new();
     lazy.limit_events(event_bytes);
-    let (mut records, mut checkpoint) = (Records::new(), None);
+    let mut records = Records::new();
+    let mut checkpoint = None;
     for (index, (step, extra)) in (1..).zip(steps.iter().zip(extras)) {
         for is_extra in [true, false] {
             let ops = if is_extra { extra.pack() } else { step.pack(&eager) };
-            let (mut results, mut expected) = (Vec::new(), Vec::new());
+            let mut results = Vec::new();
+            let mut expected = Vec::new();
             eager.apply(step.context(index), &ops, &mut expected).unwrap();
             lazy.apply(step.context(index), &ops, &mut results).unwrap();
             prop_assert_eq!(results, expected);
             prop_assert_eq!((lazy.digest(), lazy.visible_count()), (eager.digest(), eager.node_count()));
             prop_assert_eq!(due(&lazy, u64::MAX), due(&eager, u64::MAX));
-            let (events, expected) = (lazy.take_events(), eager.take_events());
+            let events = lazy.take_events();
+            let expected = eager.take_events();
             if lazy.take_event_gap() {
                 prop_assert!(expected.iter().map(Event::bytes).sum::<usize>() as u64 > event_bytes);
             } else {

@@ -192,7 +192,8 @@ fn update_lease_follows_its_table_and_moves_no_index() {
     assert_eq!(unchanged(&mut f, |f| update_lease(f, OTHER, "l", 5)), (LockByOther, 0));
     try_lock(&mut f, OTHER, "l", 50, 50);
     assert_eq!(unchanged(&mut f, |f| update_lease(f, OTHER, "l", 5)), (LockByOther, 0));
-    let (meta, root) = (f.meta("l"), f.meta(""));
+    let meta = f.meta("l");
+    let root = f.meta("");
     f.clock_ms += 30;
     assert_eq!(update_lease(&mut f, ME, "l", 200), (Success, token));
     let (held, ttl) = entry(&f, ME, "l").unwrap();

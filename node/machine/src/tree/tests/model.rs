@@ -48,7 +48,8 @@ impl Model {
     fn changed(&mut self, at: ApplyContext, key: &str) {
         for parent in Model::parents(key) {
             let meta = &mut self.nodes.get_mut(parent).unwrap().meta;
-            (meta.update_index, meta.update_time_ms) = (at.index, at.time_ms);
+            meta.update_index = at.index;
+            meta.update_time_ms = at.time_ms;
         }
     }
 
@@ -411,7 +412,8 @@ impl Model {
             let ttl = entry.ttl.as_mut().filter(|_| !waits);
             renewed += usize::from(ttl.is_some());
             if let Some(ttl) = ttl {
-                (ttl.start_ms, ttl.ttl_index) = (at.clock_ms, at.index);
+                ttl.start_ms = at.clock_ms;
+                ttl.ttl_index = at.index;
             }
         }
         Ok(renewed)
@@ -588,7 +590,8 @@ fn assert_same_ttls(model: &Model, tree: &Tree) {
 
 /// Applies the same steps to the tree and the model. Results, state and order must match after each step.
 pub(super) fn compare(steps: &[Step], take_every: usize) -> Result<(), TestCaseError> {
-    let (mut tree, mut model) = (Tree::new(), Model::new());
+    let mut tree = Tree::new();
+    let mut model = Model::new();
     for (i, step) in steps.iter().enumerate() {
         let at = step.context(i as u64 + 1);
         let mut results = Vec::new();

@@ -37,7 +37,8 @@ fn entry_of(client: [u8; 16], lock: &str) -> String {
 #[test]
 fn keep_alive_renews_nodes_and_held_locks_but_no_place_in_a_queue() {
     let mut f = owned();
-    let (root, waiting) = (f.meta(""), f.ttl(&entry_of(ME, "queue")));
+    let root = f.meta("");
+    let waiting = f.ttl(&entry_of(ME, "queue"));
     let theirs = f.ttl("theirs");
     f.clock_ms += 90;
     assert_eq!(count(&mut f, Kind::KeepAlive, ME), 3);

@@ -25,7 +25,8 @@ fn write_behind(tree: &mut Tree, records: &mut Records) -> usize {
 pub(super) fn write(dirty: Dirty, records: &mut Records) -> usize {
     let keys: BTreeSet<_> = dirty.changed.iter().map(|(key, _)| key).chain(&dirty.removed).collect();
     assert_eq!(keys.len(), dirty.changed.len() + dirty.removed.len(), "each key once");
-    let (mut bytes, mut pointless) = (0, 0);
+    let mut bytes = 0;
+    let mut pointless = 0;
     for key in &dirty.removed {
         pointless += usize::from(records.remove(&key[..]).is_none());
         bytes += key.len();
@@ -179,8 +180,10 @@ fn a_tree_is_loaded_into_the_memory_of_the_one_that_it_replaces() {
         tree.get(key.as_bytes()).ok().and_then(|node| node.value().cloned()).unwrap()
     };
     let places = |tree: &Tree| ["changed", "same", "temporary"].map(|key| value(tree, key).as_ptr());
-    let (before, being_read) = (places(&old.tree), value(&old.tree, "read"));
-    let (mut spares, mut loaded) = (Spares::default(), Tree::new());
+    let before = places(&old.tree);
+    let being_read = value(&old.tree, "read");
+    let mut spares = Spares::default();
+    let mut loaded = Tree::new();
     records.iter().for_each(|(key, record)| spares.keep(&old.tree, key, record));
     drop(old);
     loaded.set_spares(spares);

@@ -9,7 +9,8 @@ use proptest::prelude::*;
 type Buckets = [u64; Shard::HASH_BUCKETS];
 
 fn exact(tree: &Tree) -> Buckets {
-    let (shard, mut buckets) = (tree.shard().unwrap(), Buckets::default());
+    let shard = tree.shard().unwrap();
+    let mut buckets = Buckets::default();
     for node in Walk::new(tree, ROOT, true).without_foreign() {
         buckets[shard.hash_bucket(partition::of(&node.key, 1).unwrap())] += node.heap_bytes();
     }

@@ -6,12 +6,15 @@ use rand::{RngExt, SeedableRng};
 
 /// The keys of all steps, and the number of steps.
 fn scanned(tree: &Tree, query: ScanQuery<'_>) -> (Vec<Arc<[u8]>>, usize) {
-    let (mut keys, mut steps, mut after) = (Vec::new(), 0, query.after.to_vec());
+    let mut keys = Vec::new();
+    let mut steps = 0;
+    let mut after = query.after.to_vec();
     loop {
         let page = tree.scan(&ScanQuery { after: &after, ..query }).unwrap();
         assert!(page.matched <= query.limit && page.matched as usize == page.nodes.len());
         keys.extend(page.nodes.into_iter().map(|node| node.key));
-        (steps, after) = (steps + 1, page.next);
+        steps = steps + 1;
+        after = page.next;
         if after.is_empty() {
             return (keys, steps);
         }
@@ -33,14 +36,16 @@ fn random_key(random: &mut StdRng) -> String {
 fn the_steps_of_a_scan_return_every_match_once_and_in_order() {
     let path = |key: &[u8]| key.split(|byte| *byte == b'.').map(<[u8]>::to_vec).collect::<Vec<_>>();
     for seed in 0..400 {
-        let (mut random, mut fixture) = (StdRng::seed_from_u64(seed), Fixture::new());
+        let mut random = StdRng::seed_from_u64(seed);
+        let mut fixture = Fixture::new();
         fixture.mkdir("a");
         (0..60).for_each(|_| put(&mut fixture, &random_key(&mut random), random.random()));
-        let (key, search) =
-            (["", "a"][random.random_range(0..2)], ["", "b", "A.", "a"][random.random_range(0..4)]);
+        let key = ["", "a"][random.random_range(0..2)];
+        let search = ["", "b", "A.", "a"][random.random_range(0..4)];
         let after = if random.random() { format!("a.{}", random_key(&mut random)) } else { String::new() };
-        let (recursive, temporary, limit) =
-            (random.random(), random.random::<bool>(), random.random_range(1..5));
+        let recursive = random.random();
+        let temporary = random.random::<bool>();
+        let limit = random.random_range(1..5);
 
         let mut expected = fixture
             .tree

@@ -86,9 +86,8 @@ impl Step {
     /// Packs the step for the current state of the tree.
     pub(crate) fn pack(&self, tree: &Tree) -> Vec<u8> {
         let mut packed = Vec::new();
-        let token = |(lock, is_current): &(String, bool)| match is_current {
-            true => tree.lock_token(lock.as_bytes()),
-            false => 1,
+        let token = |(lock, is_current): &(String, bool)| {
+            if is_current { tree.lock_token(lock.as_bytes()) } else { 1 }
         };
         let guard = self.guard.as_ref().map(|guard| (token(guard), guard.0.as_bytes()));
         let session = self.client.map(|client| (client, 0));

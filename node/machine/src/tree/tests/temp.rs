@@ -245,7 +245,8 @@ fn an_expiry_does_nothing_after_a_renewal_or_before_the_time() {
 fn a_wall_clock_that_jumps_has_no_influence() {
     let mut f = Fixture::new();
     let mut applied = |time_ms: u64, clock_ms: u64, op: Op<'_>| {
-        let (mut packed, mut results) = (Vec::new(), Vec::new());
+        let mut packed = Vec::new();
+        let mut results = Vec::new();
         op.pack(&mut packed);
         f.index += 1;
         let at = ApplyContext { time_ms, clock_ms, ..context(f.index) };
@@ -326,7 +327,8 @@ fn readers_see_owner_and_what_is_left() {
 
 #[test]
 fn what_renewals_write_again_is_known_in_advance() {
-    let (mut fixture, value) = (Fixture::new(), "v".repeat(100_000));
+    let mut fixture = Fixture::new();
+    let value = "v".repeat(100_000);
     let sizes = |tree: &Tree| [tree.rewritten_bytes(), tree.rewritable_bytes()].map(|bytes| bytes / 100_000);
     fixture.put("permanent", &value);
     for (owner, key, value) in

@@ -6,7 +6,8 @@ use proptest::prelude::*;
 use std::collections::BTreeMap;
 
 pub(super) fn packed_txn(compares: &[Compare<'_>], then_ops: &[u8], else_ops: &[u8]) -> Vec<u8> {
-    let (mut value, mut packed) = (Vec::new(), Vec::new());
+    let mut value = Vec::new();
+    let mut packed = Vec::new();
     Txn { compares: compares.to_vec(), then_ops, else_ops }.pack(&mut value);
     Op { session: Some((ME, 0)), ..Op::new(Kind::Txn, b"", &value) }.pack(&mut packed);
     packed
@@ -28,7 +29,8 @@ fn txn_result(results: &[u8]) -> TxnResult<'_> {
 impl Fixture {
     fn txn(&mut self, compares: &[Compare<'_>], then_ops: &[Op<'_>], else_ops: &[Op<'_>]) -> Vec<u8> {
         self.index += 1;
-        let (ops, mut results) = (packed_txn(compares, &pack(then_ops), &pack(else_ops)), Vec::new());
+        let ops = packed_txn(compares, &pack(then_ops), &pack(else_ops));
+        let mut results = Vec::new();
         self.tree.apply(context(self.index), &ops, &mut results).unwrap();
         results
     }
@@ -123,7 +125,8 @@ fn compares_look_at_values_and_indexes() {
     let mut f = Fixture::new();
     f.put("a", "m");
     f.mkdir("d");
-    let (created, updated) = (f.index - 1, f.index + 1);
+    let created = f.index - 1;
+    let updated = f.index + 1;
     f.put("a", "m");
     let number = |n: u64| n.to_le_bytes();
     let cases: Vec<(Target, Relation, &str, Vec<u8>, bool)> = vec![
@@ -250,7 +253,8 @@ type Course = (Vec<(Act, Option<ClientId>)>, Vec<Vec<Act>>);
 /// Applies the single operations, then the transactions. The expected result of a transaction comes from a
 /// copy of the tree: it applies the operations one by one, and counts only if all of them succeed.
 pub(super) fn compare((acts, branches): Course) -> Result<(), TestCaseError> {
-    let (mut tree, mut index) = (Tree::new(), 0);
+    let mut tree = Tree::new();
+    let mut index = 0;
     for (act, caller) in &acts {
         index += 1;
         let ops = act.pack(&tree, *caller);
@@ -258,8 +262,10 @@ pub(super) fn compare((acts, branches): Course) -> Result<(), TestCaseError> {
     }
     for branch in branches {
         index += 1;
-        let (mut after, ops) = (copy(&tree), packed_branch(&tree, &branch));
-        let (mut codes, mut failed) = (Vec::new(), None);
+        let mut after = copy(&tree);
+        let ops = packed_branch(&tree, &branch);
+        let mut codes = Vec::new();
+        let mut failed = None;
         for (n, op) in (0..).zip(packed::ops(&ops)) {
             let op = op.unwrap();
             let op = Op { session: Some((ME, 0)), ..op };
@@ -276,7 +282,8 @@ pub(super) fn compare((acts, branches): Course) -> Result<(), TestCaseError> {
                 break;
             }
         }
-        let (before, mut results) = (copy(&tree), Vec::new());
+        let before = copy(&tree);
+        let mut results = Vec::new();
         tree.apply(context(index), &packed_txn(&[], &ops, &[]), &mut results).unwrap();
         let result = txn_result(&results);
         match failed {

@@ -106,10 +106,7 @@ impl Tree {
         // Directories that contain locks come last: the locks may be the owner's, and are then gone by that time.
         owned.sort_by_cached_key(|slot| self.contains_lock(*slot));
         for &slot in &owned {
-            match self.contains_lock(slot) {
-                true => self.abandon(at, slot),
-                false => self.remove_expired(at, slot),
-            }
+            if self.contains_lock(slot) { self.abandon(at, slot) } else { self.remove_expired(at, slot) }
         }
         Ok(owned.len() as u32)
     }

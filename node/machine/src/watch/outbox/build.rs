@@ -81,7 +81,8 @@ impl State {
         );
         let room = (self.acknowledged_bytes + options.window_bytes).saturating_sub(self.sent_bytes);
         if room > 0 {
-            let (bytes_max, notes_last) = (room.min(RESPONSE_BYTES), self.keeps_order);
+            let bytes_max = room.min(RESPONSE_BYTES);
+            let notes_last = self.keeps_order;
             let mut packed = Packed { bytes: Vec::new(), deliveries: 0, bytes_max, notes_last, last: None };
             self.pack_states(&mut packed);
             if planted::has(Mistake::EventOutOfOrder) {

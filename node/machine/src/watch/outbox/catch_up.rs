@@ -65,12 +65,14 @@ impl State {
     pub(super) fn catch_up(&mut self, id: u32) {
         let Some(watch) = self.watches.get(&id) else { return };
         let Mode::Events { next, .. } = watch.mode else { return };
-        let (hub, key) = (watch.hub.clone(), watch.key.clone());
+        let hub = watch.hub.clone();
+        let key = watch.key.clone();
         let group = hub.group();
         let mut catch_up = self.catching_up.remove(&group).unwrap_or_else(|| CatchUp::new(hub, next));
         if next < catch_up.cursor {
             self.note_read(&catch_up);
-            (catch_up.began, catch_up.cursor) = (next, next);
+            catch_up.began = next;
+            catch_up.cursor = next;
         }
         catch_up.by_key.or_default(&key).insert(id);
         self.catching_up.insert(group, catch_up);
@@ -81,7 +83,8 @@ impl State {
         let mut ids = Vec::new();
         for (id, watch) in &mut self.watches {
             if let Mode::Events { next, is_live: is_live @ true, .. } = &mut watch.mode {
-                (*next, *is_live) = (from.max(*next), false);
+                *next = from.max(*next);
+                *is_live = false;
                 ids.push(*id);
             }
         }

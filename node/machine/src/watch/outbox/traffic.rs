@@ -11,7 +11,8 @@ const OVERHEAD_BYTES: usize = 38;
 impl Outbox {
     /// The bytes of each group in deliveries that this outbox has just packed. Watches that have ended are left out.
     pub fn bytes_by_group(&self, packed: &[u8]) -> BTreeMap<GroupId, usize> {
-        let (state, mut bytes) = (self.state.lock(), BTreeMap::new());
+        let state = self.state.lock();
+        let mut bytes = BTreeMap::new();
         for (ids, delivery) in deliveries(packed).flatten() {
             let Some(watch) = ids.iter().find_map(|id| state.watches.get(&id)) else { continue };
             let size = OVERHEAD_BYTES + delivery.key.len() + delivery.value.len();

@@ -16,7 +16,8 @@ fn events_that_wait_keep_no_more_of_their_entries_than_the_queue_may_hold() {
     let mut stream = Stream::with(100, 4 * ENTRY_BYTES as u64);
     fixture.watch_events(&stream, 1, "small", None);
     stream.drain();
-    let (value, mut entries) = (vec![b'v'; ENTRY_BYTES], Vec::new());
+    let value = vec![b'v'; ENTRY_BYTES];
+    let mut entries = Vec::new();
     for _ in 0..100 {
         fixture.apply(&[put("small"), Op::new(Kind::Put, b"large", &value)]);
         entries.extend(fixture.hub.read(fixture.index, 1).unwrap().iter().map(Arc::downgrade));
@@ -37,7 +38,9 @@ fn streams_that_stall_at_different_times_keep_no_more_entries_than_the_node_allo
             ..WatchOptions::default()
         };
         let mut fixture = Fixture { hub: Arc::new(Hub::new(GroupId(1), 0, &options)), ..Fixture::new() };
-        let (value, mut entries, mut streams) = (vec![b'v'; 1 << 20], Vec::new(), Vec::new());
+        let value = vec![b'v'; 1 << 20];
+        let mut entries = Vec::new();
+        let mut streams = Vec::new();
         for _ in 0..STREAMS {
             let mut stream = Stream::with(100, 100);
             fixture.watch_events(&stream, 1, "small", None);
@@ -98,7 +101,8 @@ fn a_stream_that_ends_while_it_takes_a_watch_leaves_nothing_behind() {
     closed.outbox.close();
     assert!(fixture.watch(&closed, asked.clone()).is_err());
     for _ in 0..1000 {
-        let (stream, both) = (Stream::new(), Barrier::new(2));
+        let stream = Stream::new();
+        let both = Barrier::new(2);
         thread::scope(|scope| {
             scope.spawn(|| {
                 both.wait();

@@ -105,7 +105,8 @@ proptest! {
 #[test]
 fn the_answer_does_not_wait_for_the_hub_to_finish_the_entry() {
     for (later, follows) in [(put("b.x"), true), (put("b.y"), false), (remove("a"), false)] {
-        let (mut fixture, mut reader) = (Fixture::new(), Reader::new(true));
+        let mut fixture = Fixture::new();
+        let mut reader = Reader::new(true);
         reader.resume(&fixture, 1 << 20, 1 << 20);
         assert_eq!(reader.poll(), None);
         fixture.apply(&[put("a"), put("c"), later]);

@@ -23,7 +23,8 @@ fn groups(count: u32) -> Vec<Fixture> {
 #[test]
 fn a_live_watch_gets_a_value_that_is_larger_than_the_history() {
     holds_unless(Mistake::DroppedBeforeDispatch, || {
-        let (mut fixture, mut stream) = (groups(1).remove(0), Stream::new());
+        let mut fixture = groups(1).remove(0);
+        let mut stream = Stream::new();
         fixture.watch_events(&stream, 1, "", None);
         stream.drain();
         fixture.apply(&[put_large("a")]);
@@ -37,7 +38,8 @@ fn a_live_watch_gets_a_value_that_is_larger_than_the_history() {
 #[test]
 fn a_large_value_ends_only_the_resumed_watches_that_need_it() {
     holds_unless(Mistake::LargeEntryDropped, || {
-        let (mut fixture, mut stream) = (groups(1).remove(0), Stream::new());
+        let mut fixture = groups(1).remove(0);
+        let mut stream = Stream::new();
         fixture.apply(&[put("small")]);
         fixture.apply(&[put_large("large"), put("small")]);
         fixture.watch_events(&stream, 1, "small", Some(1));
@@ -54,7 +56,8 @@ fn a_large_value_ends_only_the_resumed_watches_that_need_it() {
 #[test]
 fn many_small_values_end_only_the_resumed_watches_that_need_them() {
     holds_unless(Mistake::LargeEntryDropped, || {
-        let (mut fixture, mut stream) = (groups(1).remove(0), Stream::new());
+        let mut fixture = groups(1).remove(0);
+        let mut stream = Stream::new();
         fixture.apply(&[put("other")]);
         fixture.apply(&[Op::new(Kind::Put, b"many", &LARGE[..4000]); 100]);
         fixture.apply(&[put("other")]);
@@ -68,7 +71,8 @@ fn many_small_values_end_only_the_resumed_watches_that_need_them() {
 
 #[test]
 fn entries_wait_for_their_dispatch_while_the_reserve_has_room() {
-    let (mut fixture, mut stream) = (Fixture::with_history(0), Stream::new());
+    let mut fixture = Fixture::with_history(0);
+    let mut stream = Stream::new();
     fixture.watch_events(&stream, 1, "", None);
     stream.drain();
     for _ in 0..10 {
@@ -82,7 +86,8 @@ fn entries_wait_for_their_dispatch_while_the_reserve_has_room() {
 #[test]
 fn a_watch_resumes_behind_a_large_value_that_its_client_has() {
     for has_entry in [true, false] {
-        let (mut fixture, mut stream) = (groups(1).remove(0), Stream::new());
+        let mut fixture = groups(1).remove(0);
+        let mut stream = Stream::new();
         let entry = [put("other"), put_large("a"), put("a")];
         if has_entry {
             fixture.apply(&entry);
@@ -127,7 +132,8 @@ fn entries_that_wait_for_their_dispatch_are_bounded_and_cost_other_groups_no_his
 fn progress_waits_until_all_ended_watches_are_reported() {
     const WATCHES: u32 = 5_000;
     holds_unless(Mistake::ProgressBeforeEnd, || {
-        let (mut fixture, mut stream) = (Fixture::with_history(0), Stream::new());
+        let mut fixture = Fixture::with_history(0);
+        let mut stream = Stream::new();
         fixture.apply(&[put("a")]);
         fixture.watch_state(&stream, 0, "a");
         (1..=WATCHES).for_each(|id| fixture.watch_events(&stream, id, "a", Some(1)));
@@ -140,7 +146,8 @@ fn progress_waits_until_all_ended_watches_are_reported() {
 
 #[test]
 fn a_watch_of_new_events_needs_no_history_before_its_first_response() {
-    let (mut fixture, mut stream) = (groups(1).remove(0), Stream::new());
+    let mut fixture = groups(1).remove(0);
+    let mut stream = Stream::new();
     fixture.watch_events(&stream, 1, "", None);
     fixture.apply(&[put_large("a")]);
     fixture.dispatch();
@@ -150,7 +157,8 @@ fn a_watch_of_new_events_needs_no_history_before_its_first_response() {
 
 #[test]
 fn aligned_watches_begin_with_the_same_entry() {
-    let (mut fixture, mut stream) = (groups(1).remove(0), Stream::new());
+    let mut fixture = groups(1).remove(0);
+    let mut stream = Stream::new();
     fixture.watch_events(&stream, 1, "a", None);
     fixture.apply(&[put("a"), put("b")]);
     fixture.dispatch();

@@ -24,7 +24,9 @@ fn a_child_keeps_events_for_the_watches_of_any_replica_of_its_parent() {
 #[test]
 fn a_leader_keeps_the_events_that_a_watched_follower_keeps() {
     for is_watched in [false, true] {
-        let (mut leader, follower, stream) = (Fixture::new(), Fixture::new(), Stream::new());
+        let mut leader = Fixture::new();
+        let follower = Fixture::new();
+        let stream = Stream::new();
         if is_watched {
             follower.watch_events(&stream, 1, "a", None);
             stream.outbox.cancel(1);

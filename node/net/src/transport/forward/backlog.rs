@@ -272,7 +272,8 @@ mod tests {
         let backlog = Arc::new(Backlog::default());
         let reserve = |write| backlog.reserve(write, Bypass::Usable);
         let _upload = reserve(write(1, 500_000));
-        let (large, follower) = (reserve(write(2, 20_000)), reserve(write(2, 100)));
+        let large = reserve(write(2, 20_000));
+        let follower = reserve(write(2, 100));
         assert!(!follower.takes_bypass());
         drop(large);
         assert!(reserve(write(2, 100)).takes_bypass());
@@ -289,7 +290,8 @@ mod tests {
     fn small_writes_take_the_bypass_only_while_other_groups_have_a_backlog() {
         let backlog = Arc::new(Backlog::default());
         let reserve = |write| backlog.reserve(write, Bypass::Usable);
-        let (earlier, upload) = (reserve(write(2, 100)), reserve(write(1, 500_000)));
+        let earlier = reserve(write(2, 100));
+        let upload = reserve(write(1, 500_000));
         assert!(!earlier.takes_bypass() && !upload.takes_bypass());
         assert!(reserve(write(2, 100)).takes_bypass());
         assert!(!reserve(write(2, SMALL_BYTES_MAX + 1)).takes_bypass());

@@ -67,12 +67,15 @@ impl Link {
         next.outbound.open();
         let first_new = {
             let mut state = self.state.lock();
-            (state.outbound, state.meter) = (next.outbound.clone(), next.meter.clone());
+            state.outbound = next.outbound.clone();
+            state.meter = next.meter.clone();
             state.undialled = None;
             state.next_call
         };
         self.give_up(|id, pending| id < first_new && matches!(pending, Pending::Session(_)));
-        let (link, stop, mut old) = (self.clone(), shared.stop.clone(), old);
+        let link = self.clone();
+        let stop = shared.stop.clone();
+        let mut old = old;
         shared.spawn(async move {
             stop.run_until_cancelled(link.drain(&mut old, first_new)).await;
             old.outbound.close();

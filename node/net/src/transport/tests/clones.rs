@@ -14,7 +14,8 @@ struct Directory {
 
 impl Directory {
     fn of(node: &Node) -> Directory {
-        let (disks, book) = (node.transport.disks(), node.transport.book().list());
+        let disks = node.transport.disks();
+        let book = node.transport.book().list();
         let stamps = book.iter().filter_map(|entry| Some((entry.node.0, disks.remembered(entry.node)?)));
         let stamps = PeerDisks { stamps: stamps.collect() };
         Directory {
@@ -37,7 +38,8 @@ impl Directory {
         change: impl FnOnce(&mut Identity, &mut TransportOptions),
     ) -> Node {
         let node = Node::start_at(id, address, |identity, options| {
-            (options.move_delay, options.reconnect_delay_max) = (Duration::ZERO, Duration::from_millis(20));
+            options.move_delay = Duration::ZERO;
+            options.reconnect_delay_max = Duration::from_millis(20);
             options.silent_pings_max = 200;
             change(identity, options);
         })
@@ -129,7 +131,8 @@ async fn a_clone_that_advertises_the_address_of_the_original_is_refused() {
 #[tokio::test]
 async fn a_starting_original_beats_an_earlier_clone_that_advertises_its_address() {
     let [a, b] = cluster(|options| options.move_delay = 2 * PATIENCE).await;
-    let (directory, identity) = (Directory::of(&b), b.transport.identity());
+    let directory = Directory::of(&b);
+    let identity = b.transport.identity();
     let address = b.stop().await;
     let clone = directory.start_with(2, &anywhere(), |ours, _| *ours = identity.clone()).await;
     assert!(clone.ask(a.id()).await.unwrap_err().message.contains(admission::UNDECIDED_TEXT));
@@ -152,7 +155,8 @@ async fn a_starting_original_beats_an_earlier_clone_that_advertises_its_address(
 #[tokio::test]
 async fn the_original_keeps_its_place_while_it_and_its_peer_and_its_clone_restart() {
     let [a, b] = cluster(|_| {}).await;
-    let (of_a, of_b) = (Directory::of(&a), Directory::of(&b));
+    let of_a = Directory::of(&a);
+    let of_b = Directory::of(&b);
     let clone = of_b.start(2, &anywhere()).await;
     refuses_again(&a).await;
     let address = b.stop().await;
@@ -184,7 +188,8 @@ async fn a_clone_of_an_earlier_release_stays_refused_while_the_original_restarts
         answer.unwrap_err().code() == tonic::Code::AlreadyExists
     };
     eventually("a refusal", is_refused).await;
-    let (directory, address) = (Directory::of(&b), b.stop().await);
+    let directory = Directory::of(&b);
+    let address = b.stop().await;
     eventually("a refusal without the original", is_refused).await;
     assert_accepts(&a, &directory.start(2, &address).await).await;
 }
@@ -207,7 +212,8 @@ async fn an_original_of_an_earlier_release_answers_the_probe_of_a_new_connection
 #[tokio::test]
 async fn a_node_rejoins_although_the_connections_of_its_vanished_machine_are_open() {
     let quick = |options: &mut TransportOptions| {
-        (options.connect_timeout, options.keep_alive_interval) = (Duration::from_millis(300), 2 * PATIENCE);
+        options.connect_timeout = Duration::from_millis(300);
+        options.keep_alive_interval = 2 * PATIENCE;
     };
     let a = Directory::default().start_with(1, &anywhere(), |_, options| quick(options)).await;
     let address = anywhere();
@@ -233,7 +239,8 @@ async fn a_node_rejoins_although_the_connections_of_its_vanished_machine_are_ope
 #[tokio::test]
 async fn a_node_moves_and_then_its_old_machine_is_the_duplicate() {
     let [a, b] = cluster(|_| {}).await;
-    let (directory, old_address) = (Directory::of(&b), b.stop().await);
+    let directory = Directory::of(&b);
+    let old_address = b.stop().await;
     let moved = directory.start(2, &anywhere()).await;
     assert_accepts(&a, &moved).await;
     let _old = directory.start(2, &old_address).await;
@@ -244,7 +251,8 @@ async fn a_node_moves_and_then_its_old_machine_is_the_duplicate() {
 #[tokio::test]
 async fn an_original_that_starts_just_after_its_clone_is_accepted() {
     let [a, b] = cluster(|options| options.move_delay = 2 * PATIENCE).await;
-    let (directory, address) = (Directory::of(&b), b.stop().await);
+    let directory = Directory::of(&b);
+    let address = b.stop().await;
     let clone = directory.start(2, &anywhere()).await;
     assert!(clone.ask(a.id()).await.unwrap_err().message.contains(admission::UNDECIDED_TEXT));
     assert_accepts(&a, &directory.start(2, &address).await).await;
@@ -258,7 +266,8 @@ async fn a_duplicate_replaces_a_node_that_stays_away_but_only_while_all_others_r
     directory.book.retain(|entry| entry.node == a.id());
     let clone = directory.start(2, &anywhere()).await;
     refuses_again(&a).await;
-    let (of_c, address) = (Directory::of(&c), c.stop().await);
+    let of_c = Directory::of(&c);
+    let address = c.stop().await;
     eventually("the loss of n3", || ready(a.transport.0.watch(NodeId(3)).is_lost())).await;
     b.stop().await;
     refuses_again(&a).await;

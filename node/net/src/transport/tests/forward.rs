@@ -9,10 +9,12 @@ type Received = mpsc::UnboundedReceiver<(pb::Message, ReplySender)>;
 /// Two nodes, and the calls that the second one has received.
 async fn forwarding() -> (Node, Node, Received) {
     let options = |_: &mut Identity, options: &mut TransportOptions| {
-        (options.queue_bytes_max, options.silent_pings_max, options.connect_timeout) =
-            (64 << 10, 10_000, PATIENCE);
+        options.queue_bytes_max = 64 << 10;
+        options.silent_pings_max = 10_000;
+        options.connect_timeout = PATIENCE;
     };
-    let (a, b) = (Node::start(1, options).await, Node::start(2, options).await);
+    let a = Node::start(1, options).await;
+    let b = Node::start(2, options).await;
     let peer_address = b.address.clone();
     a.transport.book().put(NodeAddress { node: NodeId(2), peer_address, ..NodeAddress::default() }).unwrap();
     let (calls, received) = mpsc::unbounded_channel();
@@ -73,7 +75,8 @@ async fn a_forwarded_call_to_a_lost_peer_is_unknown_only_if_it_was_sent() {
         forward(&a).await
     };
     let (sent, later) = tokio::join!(forward(&a), lose);
-    let (sent, later) = (sent.unwrap_err(), later.unwrap_err());
+    let sent = sent.unwrap_err();
+    let later = later.unwrap_err();
     assert_eq!(
         (sent.reason, sent.outcome_unknown, later.outcome_unknown),
         (Reason::GroupNotReady, true, false)
@@ -209,7 +212,8 @@ async fn only_its_own_answer_shows_that_the_large_probe_has_passed() {
     for is_own in [true, false] {
         let (a, _b, mut received) = stalled().await;
         let link = link(&a);
-        let ((probe, reply), arrived) = (next_call(&mut received).await, clock::now());
+        let (probe, reply) = next_call(&mut received).await;
+        let arrived = clock::now();
         reply
             .send(pb::Message { call: if is_own { probe.call } else { u64::MAX }, ..pb::Message::default() });
         eventually("the answer arrives", || ready(arrived.elapsed() > link.silence())).await;
@@ -242,7 +246,8 @@ async fn a_jam_is_noticed_although_calls_avoid_the_stalled_lane() {
 async fn the_lane_is_opened_on_a_link_that_has_become_slower_than_the_timeout_for_connections() {
     const TIMEOUT: Duration = Duration::from_millis(300);
     let options = |_: &mut Identity, options: &mut TransportOptions| {
-        (options.silent_pings_max, options.connect_timeout) = (10_000, TIMEOUT);
+        options.silent_pings_max = 10_000;
+        options.connect_timeout = TIMEOUT;
     };
     let link = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let peer_address = link.local_addr().unwrap().to_string();
@@ -251,13 +256,15 @@ async fn the_lane_is_opened_on_a_link_that_has_become_slower_than_the_timeout_fo
         options(identity, transport);
         identity.peer_address.clone_from(&peer_address);
     };
-    let (a, b) = (Node::start(1, options).await, Node::start(2, behind_link).await);
+    let a = Node::start(1, options).await;
+    let b = Node::start(2, behind_link).await;
     b.transport.set_forward_handler(Arc::new(answer_all));
     a.transport.book().put(NodeAddress { node: NodeId(2), peer_address, ..NodeAddress::default() }).unwrap();
     let delay = std::cell::Cell::new(Duration::ZERO);
     let relay = async {
         while let Ok((mut from, _)) = link.accept().await {
-            let (delay, address) = (delay.get(), b.address.clone());
+            let delay = delay.get();
+            let address = b.address.clone();
             tokio::spawn(async move {
                 tokio::time::sleep(delay).await;
                 tokio::io::copy_bidirectional(&mut from, &mut tokio::net::TcpStream::connect(address).await?)
@@ -293,7 +300,8 @@ async fn a_jam_ends_with_the_answer_to_a_probe() {
     };
     let jam = async {
         eventually("the lane is jammed", || ready(looks_jammed())).await;
-        let (link, jammed_at) = (link(&a), clock::now());
+        let link = link(&a);
+        let jammed_at = clock::now();
         let is_answered = || {
             while let Ok((probe, reply)) = received.try_recv() {
                 if probe.call == 0 {

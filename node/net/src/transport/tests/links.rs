@@ -31,7 +31,8 @@ async fn a_quiet_link_has_no_answer_overdue_and_a_broken_one_says_why() {
 /// Passes connections on to `target`, until the returned token freezes those that are open.
 pub(super) async fn proxy(target: String) -> (String, CancellationToken) {
     let listener = bind("127.0.0.1:0").await;
-    let (address, freeze) = (listener.local_addr().unwrap().to_string(), CancellationToken::new());
+    let address = listener.local_addr().unwrap().to_string();
+    let freeze = CancellationToken::new();
     let frozen = freeze.clone();
     tokio::spawn(async move {
         while let Ok((mut near, _)) = listener.accept().await {
@@ -55,9 +56,11 @@ pub(super) async fn proxy(target: String) -> (String, CancellationToken) {
 /// once, so the peer is heard all the time.
 async fn recovers_within(patience: Duration) -> bool {
     let no_keep_alive = |_: &mut Identity, options: &mut TransportOptions| {
-        (options.keep_alive_interval, options.silent_pings_max) = (2 * PATIENCE, 20);
+        options.keep_alive_interval = 2 * PATIENCE;
+        options.silent_pings_max = 20;
     };
-    let (a, mut b) = (Node::start(1, no_keep_alive).await, Node::start(2, no_keep_alive).await);
+    let a = Node::start(1, no_keep_alive).await;
+    let mut b = Node::start(2, no_keep_alive).await;
     let freeze;
     (b.address, freeze) = proxy(b.address.clone()).await;
     a.knows(&b);
@@ -81,7 +84,8 @@ async fn a_silent_connection_for_entries_is_replaced() {
 /// Only roll calls may depose a silent leader, because they wait for the shortest election timeout.
 #[tokio::test]
 async fn a_silent_peer_gets_no_calls_but_is_not_reported_as_ended() {
-    let (mut a, deaf) = (Node::start(1, |_, _| {}).await, bind("127.0.0.1:0").await);
+    let mut a = Node::start(1, |_, _| {}).await;
+    let deaf = bind("127.0.0.1:0").await;
     let peer_address = deaf.local_addr().unwrap().to_string();
     a.transport.book().put(NodeAddress { node: NodeId(2), peer_address, ..NodeAddress::default() }).unwrap();
     a.transport.0.watch(NodeId(2));
@@ -94,7 +98,8 @@ async fn a_silent_peer_gets_no_calls_but_is_not_reported_as_ended() {
 #[tokio::test]
 async fn a_lane_gets_a_ping_only_after_an_interval_without_an_answer() {
     let no_looks = |_: &mut Identity, options: &mut TransportOptions| options.ping_interval = PATIENCE;
-    let (a, b) = (Node::start(1, no_looks).await, Node::start(2, no_looks).await);
+    let a = Node::start(1, no_looks).await;
+    let b = Node::start(2, no_looks).await;
     a.knows(&b);
     let control = a.transport.0.watch(b.id()).control.clone();
     // Each end asks for the other's clock when its lane opens.

@@ -23,7 +23,8 @@ async fn narrow_pair() -> (Node, Node) {
     let link = bind("127.0.0.1:0").await;
     let peer_address = link.local_addr().unwrap().to_string();
     let impatient = |options: &mut TransportOptions| {
-        (options.silent_pings_max, options.keep_alive_interval) = (20, Duration::from_secs(1));
+        options.silent_pings_max = 20;
+        options.keep_alive_interval = Duration::from_secs(1);
     };
     let a = Node::start(1, |_, options| impatient(options)).await;
     let b = Node::start(2, |identity, options| {
@@ -35,7 +36,8 @@ async fn narrow_pair() -> (Node, Node) {
     tokio::spawn(async move {
         while let Ok((near, _)) = link.accept().await {
             let Ok(far) = TcpStream::connect(&target).await else { return };
-            let ((near_read, near_write), (far_read, far_write)) = (near.into_split(), far.into_split());
+            let (near_read, near_write) = near.into_split();
+            let (far_read, far_write) = far.into_split();
             tokio::spawn(trickle(near_read, far_write));
             tokio::spawn(trickle(far_read, near_write));
         }

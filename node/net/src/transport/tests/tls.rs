@@ -19,7 +19,8 @@ impl Certified {
     /// The node calls itself `id` of cluster `c`, whatever its certificate says.
     async fn start(id: u64, mode: TlsMode, ca: &Authority, name: (u64, &str)) -> Certified {
         let patient = |_: &mut Identity, options: &mut TransportOptions| {
-            (options.silent_pings_max, options.connect_timeout) = (10_000, PATIENCE);
+            options.silent_pings_max = 10_000;
+            options.connect_timeout = PATIENCE;
         };
         Certified::start_with(id, mode, ca, name, patient).await
     }
@@ -31,9 +32,11 @@ impl Certified {
         (named, cluster): (u64, &str),
         change: impl FnOnce(&mut Identity, &mut TransportOptions),
     ) -> Certified {
-        let (mut config, directory) = (Config::default(), TempDir::new().unwrap());
-        (config.node.id, config.tls.mode, config.tls.dir) =
-            (Some(named), mode, Some(directory.path().to_owned()));
+        let mut config = Config::default();
+        let directory = TempDir::new().unwrap();
+        config.node.id = Some(named);
+        config.tls.mode = mode;
+        config.tls.dir = Some(directory.path().to_owned());
         let node = Node::start(id, |identity, options| {
             options.entrance = Arc::new(Entrance::new(&config, &prometheus::Registry::new()));
             change(identity, options);

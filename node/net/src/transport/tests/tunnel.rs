@@ -21,7 +21,8 @@ async fn start(id: u64, ca: Option<&Authority>, address: Option<String>) -> Node
 
 /// The second node advertises `address`, and dials the first.
 async fn one_way_pair(address: String, ca: Option<&Authority>) -> (Node, Node) {
-    let (a, b) = (start(1, ca, None).await, start(2, ca, Some(address)).await);
+    let a = start(1, ca, None).await;
+    let b = start(2, ca, Some(address)).await;
     b.knows(&a);
     b.reach(a.id()).await;
     (a, b)
@@ -64,7 +65,8 @@ async fn reach_through_tunnels(ca: Option<&Authority>) {
 #[tokio::test]
 async fn a_tunnel_speaks_only_for_the_node_that_was_dialled() {
     let (a, b) = one_way_pair(free_address().to_string(), None).await;
-    let (peer, doorbell) = (a.transport.0.watch(b.id()), a.transport.0.doorbell(b.id()).unwrap());
+    let peer = a.transport.0.watch(b.id());
+    let doorbell = a.transport.0.doorbell(b.id()).unwrap();
     let mut client = a.transport.0.dial_through(&peer, &doorbell).await.unwrap().client;
     let other = Identity { node: NodeId(3), ..a.transport.identity() };
     let hello = Some(hello::hello(&other, b.id(), pb::Lane::Control));

@@ -153,11 +153,13 @@ impl Group {
     /// Spawns a task that follows the role changes of a newly started Raft core, and detects when the core ends. The
     /// returned channel has the term in which the replica leads, and fires whenever its vote, leader or members change.
     pub(in crate::group) fn watch_raft(&self) -> watch::Receiver<Option<u64>> {
-        let (group, woken) = (Arc::downgrade(&self.0), clock::now());
+        let group = Arc::downgrade(&self.0);
+        let woken = clock::now();
         self.0.raft.tasks.group.get_or_init(|| group.clone());
         self.0.raft.tasks.stop_if_panicked();
         let (raft, is_dismissed) = self.0.raft.get_with_dismissal();
-        let (mut changes, last) = (raft.server_metrics(), raft.metrics());
+        let mut changes = raft.server_metrics();
+        let last = raft.metrics();
         drop(raft);
         let (led_term, led_terms) = watch::channel(None);
         self.spawn("roles", async move {

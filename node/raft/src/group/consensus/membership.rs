@@ -111,10 +111,13 @@ impl Group {
         }
         self.check_before_change(expected_config_index, &voters, &learners).await?;
         let changed = self.change_in_steps(&current, voters, learners, clock::now() + timeout).await;
-        changed.map_err(|failure| match self.config_log_id() == Some(current.log_id) {
-            true => failure,
-            // Some of the entries were committed, or the joint configuration without the final one.
-            false => failure.unknown(),
+        changed.map_err(|failure| {
+            if self.config_log_id() == Some(current.log_id) {
+                failure
+            } else {
+                // Some of the entries were committed, or the joint configuration without the final one.
+                failure.unknown()
+            }
         })
     }
 
@@ -126,7 +129,8 @@ impl Group {
         let Some(node) = self.find_laggard(&new, PROMOTION_LAG_ENTRIES_MAX, deadline).await? else {
             return Ok(());
         };
-        let (id, lag) = (self.id(), self.describe_lag(node));
+        let id = self.id();
+        let lag = self.describe_lag(node);
         Err(Failure::precondition(format!(
             "a new voter of {id} must have caught up, but {lag}; nothing was changed. Run `dtkv group add-learner {} {}`, \
              which creates its replica and waits for it, and retry",
@@ -302,7 +306,8 @@ impl Group {
         {
             return Ok(());
         }
-        let (id, lag) = (self.id(), self.describe_lag(node));
+        let id = self.id();
+        let lag = self.describe_lag(node);
         let message = format!("{node} was added to {id}, but {lag}; add it again to keep waiting");
         Err(Failure::new(Reason::Timeout, message).unknown())
     }

@@ -64,7 +64,8 @@ impl GroupNetwork {
         hub: Arc<Hub>,
         lease: Duration,
     ) -> GroupNetwork {
-        let (me, lease_ms) = (transport.identity().node, lease.as_millis() as u32);
+        let me = transport.identity().node;
+        let lease_ms = lease.as_millis() as u32;
         GroupNetwork {
             transport,
             group,
@@ -261,7 +262,8 @@ impl RaftNetworkV2<TypeConfig> for NetworkClient {
         // openraft continues at this index, also after a deferred snapshot with more entries.
         let index = snapshot.meta.last_log_id.map_or(0, |id| id.index());
         let kept_log = self.network.catch_up.sending(self.target, index);
-        let (transport, target) = (&self.network.transport, self.target);
+        let transport = &self.network.transport;
+        let target = self.target;
         let sending = async {
             let (meta, records, state_bytes) =
                 outgoing(snapshot.meta, snapshot.snapshot, vote.leader_id.term).await?;
@@ -275,7 +277,9 @@ impl RaftNetworkV2<TypeConfig> for NetworkClient {
                     transport.snapshot_turn(target).await;
                     // Report a timeout: after any other error, openraft would back off for seconds although the peer
                     // now has capacity.
-                    let (action, id, timeout) = (RPCTypes::InstallSnapshot, self.network.me, began.elapsed());
+                    let action = RPCTypes::InstallSnapshot;
+                    let id = self.network.me;
+                    let timeout = began.elapsed();
                     Err(StreamingError::Timeout(Timeout { action, id, target, timeout }))
                 }
                 Err(failure) => {
@@ -307,7 +311,8 @@ impl RaftNetworkV2<TypeConfig> for NetworkClient {
         match self.ask(RPCTypes::TransferLeader, body, option.soft_ttl()).await? {
             Body::TransferReply(pb::TransferReply { accepted: true, .. }) => Ok(Ok(())),
             Body::TransferReply(pb::TransferReply { vote: Some(vote), .. }) => {
-                let (expected, actual) = (*req.from_leader(), vote_from_pb(&vote));
+                let expected = *req.from_leader();
+                let actual = vote_from_pb(&vote);
                 Ok(Err(TransferLeaderError::VoteChanged { expected, actual }))
             }
             Body::TransferReply(_) => {

@@ -228,8 +228,9 @@ where
         }
         state.is_dismissed.store(true, Ordering::SeqCst);
         let term = vote.leader_id.term;
-        let (all, data, server) =
-            (state.raft.metrics(), state.raft.data_metrics(), state.raft.server_metrics());
+        let all = state.raft.metrics();
+        let data = state.raft.data_metrics();
+        let server = state.raft.server_metrics();
         state.seen = Some(Seen { term, all: frozen(&all), data: frozen(&data), server: frozen(&server) });
         Some((state.raft.clone(), state.let_go.clone()))
     }
@@ -257,7 +258,9 @@ where
         // Nothing here waits: the log and the state are in memory.
         match tokio::task::unconstrained(start()).now_or_never() {
             Some(Ok((raft, let_go))) => {
-                (state.raft, state.let_go, state.phase) = (raft, let_go, Phase::Awake);
+                state.raft = raft;
+                state.let_go = let_go;
+                state.phase = Phase::Awake;
                 state.is_dismissed = Arc::default();
                 true
             }

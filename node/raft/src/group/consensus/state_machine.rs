@@ -53,7 +53,8 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
                 self.replica.state().map_or(0, |state| state.machine.tree.bytes_of_missing_parents(ops))
             };
             cost::check_memory(&entry, missing, self.replica.memory())?;
-            let (is_own, bytes) = (responder.is_some(), self.replica.loaded_bytes());
+            let is_own = responder.is_some();
+            let bytes = self.replica.loaded_bytes();
             let applied = self.replica.apply(&entry);
             drop(entry);
             // A damaged replica has no results. Dropping the responder reports an unknown outcome.

@@ -67,7 +67,8 @@ impl Group {
     pub async fn transfer_unless_pinned(&self, to: NodeId, timeout: Duration) -> Result<(), Failure> {
         // An election takes two syncs in a row: the successor stores its vote, and then another voter does.
         if 2 * self.peer_sync_time() > timeout {
-            let (me, id) = (self.node_id(), self.id());
+            let me = self.node_id();
+            let id = self.id();
             return Err(Failure::precondition(format!("{me} keeps leading {id} while its syncs are slow")));
         }
         let deadline = clock::now() + timeout;
@@ -168,7 +169,8 @@ impl Group {
                 return Ok(node);
             }
         }
-        let (me, id) = (self.node_id(), self.id());
+        let me = self.node_id();
+        let id = self.id();
         Err(Failure::precondition(format!(
             "{me} still leads {id}: {why}; try again when the replica has caught up, or choose another voter"
         )))
@@ -197,7 +199,8 @@ impl Group {
                 let matched = metrics.replication.as_ref().and_then(|all| all.get(node).copied().flatten());
                 matched.map(|id| id.index()) >= end && !self.0.transport.is_sending_snapshot(*node, self.id())
             };
-            let (found, now) = (candidates.iter().copied().find(has_log), clock::now());
+            let found = candidates.iter().copied().find(has_log);
+            let now = clock::now();
             let is_good =
                 found.is_some() && (found.as_ref() == candidates.first() || now >= began + PREFERRED_DELAY);
             if is_good || now >= until {

@@ -22,8 +22,10 @@ const PROBE_TIMEOUT: Duration = Duration::from_millis(100);
 
 impl Group {
     pub(super) fn comparison_work(&self, now: Instant) -> Option<Work> {
-        let (replica, interval) = (&self.0.replica, self.0.options.compare_interval);
-        let ((written, compared), epoch) = (replica.written_and_compared(), replica.epoch());
+        let replica = &self.0.replica;
+        let interval = self.0.options.compare_interval;
+        let (written, compared) = replica.written_and_compared();
+        let epoch = replica.epoch();
         let mut known = self.0.integrity.known.lock();
         // The replica is sound, so any repair has finished.
         known.repair_failure = None;
@@ -68,7 +70,8 @@ impl Group {
     /// Puts a comparison into the log, unless there is one after this index or was just proposed: a replica that lags asks
     /// again and again, and all tend to ask at the same time.
     pub(super) async fn propose_comparison(&self, after: u64) -> Result<(), Failure> {
-        let (format, now) = (self.0.replica.entry_format(), clock::now());
+        let format = self.0.replica.entry_format();
+        let now = clock::now();
         if format == 0 || !self.is_leader() {
             return Err(Failure::not_leader(self.id(), self.leader()));
         }
@@ -143,10 +146,12 @@ impl Group {
     }
 
     fn conclude(&self, own: &Compared, ruling: &Ruling, reports: &Reports) -> Option<Verdict> {
-        let (id, index, epoch) = (self.id(), own.index, own.epoch);
+        let id = self.id();
+        let index = own.index;
+        let epoch = own.epoch;
         let mut known = self.0.integrity.known.lock();
-        let (mut agreed_index, was_disputed) =
-            (known.verdict.agreed_index, known.verdict.finding() == Finding::Disputed);
+        let mut agreed_index = known.verdict.agreed_index;
+        let was_disputed = known.verdict.finding() == Finding::Disputed;
         if let Ruling::Majority(tally) = ruling {
             known.majority = Some((index, *tally));
         }

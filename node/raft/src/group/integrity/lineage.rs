@@ -21,7 +21,8 @@ const ASK_TIMEOUT: Duration = Duration::from_secs(2);
 impl Group {
     /// What is wrong with a replica whose log contradicts that of its leader, and what to do.
     pub(in crate::group) fn contradiction(&self) -> String {
-        let (id, node) = (self.id(), self.node_id());
+        let id = self.id();
+        let node = self.node_id();
         format!(
             "the replica of {id} on {node} has committed entries that its group does not have, and must be replaced: \
              remove it with dtkv group change, then add it again with dtkv group add-learner"

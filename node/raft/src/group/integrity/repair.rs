@@ -138,7 +138,8 @@ impl Group {
     /// # Errors
     /// When the group has too many such files, or the disk is nearly full or fails.
     pub async fn set_aside(&self, reason: String) -> Result<(), Failure> {
-        let (replica, set_aside) = (self.0.replica.clone(), self.0.integrity.set_aside.clone());
+        let replica = self.0.replica.clone();
+        let set_aside = self.0.integrity.set_aside.clone();
         replica.checkpoint_now().await.map_err(internal)?;
         self.run_repair_step(move || {
             let (viewed, records) = replica.view();
@@ -168,7 +169,8 @@ impl Group {
                 sources.rotate_left(turn);
             }
         }
-        let (epoch, mut refusals) = (self.0.replica.epoch(), Vec::new());
+        let epoch = self.0.replica.epoch();
+        let mut refusals = Vec::new();
         for node in sources {
             let (index_min, index_max) = self.0.replica.repairable_indexes().into_inner();
             let bytes_max = self.copy_bytes_max();
@@ -177,7 +179,8 @@ impl Group {
             match self.ask(node, Body::CopyRequest(request), ASK_TIMEOUT).await {
                 Ok(_) => {
                     let mut known = self.0.integrity.known.lock();
-                    (known.source, known.replaceable_epoch) = (Some(node), Some(epoch));
+                    known.source = Some(node);
+                    known.replaceable_epoch = Some(epoch);
                     return Ok(());
                 }
                 Err(failure) => refusals.push(failure.message),
@@ -191,7 +194,8 @@ impl Group {
 
     /// Begins to send the last checkpoint to a damaged replica.
     pub(super) async fn send_copy(&self, to: NodeId, request: pb::CopyRequest) -> Result<(), Failure> {
-        let (id, replica) = (self.id(), &self.0.replica);
+        let id = self.id();
+        let replica = &self.0.replica;
         match self.integrity().0 {
             Integrity::Damaged => return Err(Failure::precondition("its own state is damaged")),
             Integrity::Disputed if !request.is_chosen => {
@@ -264,7 +268,8 @@ impl Group {
         &self,
         store: fn(&Replica) -> io::Result<(SnapshotMeta, Received)>,
     ) -> Result<(), Failure> {
-        let (_turn, _use) = (self.0.receiving.lock().await, self.keep_awake());
+        let _turn = self.0.receiving.lock().await;
+        let _use = self.keep_awake();
         if !self.is_damaged() {
             return Ok(());
         }
@@ -287,7 +292,8 @@ impl Group {
         };
         {
             let mut known = self.0.integrity.known.lock();
-            (known.closed_index, known.is_inconclusive) = (known.latest.0, true);
+            known.closed_index = known.latest.0;
+            known.is_inconclusive = true;
         }
         self.save_verdict(Verdict { finding: Finding::Agreed.into(), detail: String::new(), ..verdict }).await
     }
@@ -299,11 +305,10 @@ impl Group {
     pub async fn keep_state_of(&self, source: NodeId) -> Result<(), Failure> {
         if source == self.node_id() && self.has_gone_back() {
             // A rolled-back replica would refuse to send its state, after the others have given theirs up.
-            return Err(Failure::precondition(match self.is_contradicted() {
-                true => self.contradiction(),
-                false => {
-                    format!("the replica of {} went back in time; wait until it has caught up", self.id())
-                }
+            return Err(Failure::precondition(if self.is_contradicted() {
+                self.contradiction()
+            } else {
+                format!("the replica of {} went back in time; wait until it has caught up", self.id())
             }));
         }
         if source == self.node_id() {
@@ -331,8 +336,8 @@ impl Group {
         detail: String,
         chosen: Option<NodeId>,
     ) -> Result<(), Failure> {
-        let (epoch, remedy) =
-            (self.0.replica.epoch(), chosen.map_or(Remedy::Peers(Vec::new()), Remedy::Chosen));
+        let epoch = self.0.replica.epoch();
+        let remedy = chosen.map_or(Remedy::Peers(Vec::new()), Remedy::Chosen);
         if !self.0.replica.mark_damaged(epoch, remedy, &detail) {
             let message = format!(
                 "the replica of {} is installing a snapshot; nothing was changed, try again",
@@ -340,7 +345,8 @@ impl Group {
             );
             return Err(Failure::precondition(message));
         }
-        let (finding, chosen_node_id) = (Finding::Damaged.into(), chosen.map_or(0, |node| node.0));
+        let finding = Finding::Damaged.into();
+        let chosen_node_id = chosen.map_or(0, |node| node.0);
         let agreed_index = self.integrity().2;
         self.0.integrity.known.lock().attempts = None;
         self.save_verdict(Verdict {

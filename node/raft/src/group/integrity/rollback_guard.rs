@@ -292,11 +292,13 @@ impl Group {
             let known = self.0.transport.book().list().into_iter().filter(|entry| !entry.tombstone);
             found = self.leader_among(known.map(|entry| entry.node)).await;
         }
-        let (found, rollback_guard) = (found?, &self.0.rollback_guard);
+        let found = found?;
+        let rollback_guard = &self.0.rollback_guard;
         if let Some(source) = rollback_guard.source(era).filter(|source| source.vote == found.vote) {
             return Some(source);
         }
-        let (leader, own) = (NodeId(found.vote.node_id), self.last_committed());
+        let leader = NodeId(found.vote.node_id);
+        let own = self.last_committed();
         let confirmed = self.ask_index(leader, Body::CommittedQuery(false)).await.ok()?.index;
         if !self.fits_log_of(leader, own).await? {
             // Checkpoint first, so that the quarantine file includes the replica's own last writes.

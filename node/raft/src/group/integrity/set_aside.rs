@@ -111,7 +111,8 @@ impl SetAside {
     ) -> io::Result<()> {
         let _writing = self.writing.lock();
         let name = format!("{PREFIX}{}-{index}-{epoch}{SUFFIX}", group.0);
-        let (path, partial) = (self.path(&name)?, self.engine.path().join(PARTIAL));
+        let path = self.path(&name)?;
+        let partial = self.engine.path().join(PARTIAL);
         if path.exists() {
             return Ok(());
         }
@@ -156,7 +157,8 @@ impl SetAside {
     pub fn list(&self) -> io::Result<Vec<v1::SetAside>> {
         let describe = |(group, name): (GroupId, String)| {
             let file = File::open(self.path(&name)?)?;
-            let (metadata, mut first) = (file.metadata()?, Vec::new());
+            let metadata = file.metadata()?;
+            let mut first = Vec::new();
             BufReader::new(file.take(READ_BYTES_MAX)).read_until(b'\n', &mut first)?;
             let Head { index, reason, .. } = serde_json::from_slice(&first).unwrap_or_default();
             let time_ms =
@@ -173,7 +175,8 @@ impl SetAside {
     /// # Errors
     /// `NotFound`, or when the file cannot be read.
     pub fn read(&self, name: &str, offset: u64) -> io::Result<Vec<u8>> {
-        let (mut file, mut data) = (File::open(self.path(name)?)?, Vec::new());
+        let mut file = File::open(self.path(name)?)?;
+        let mut data = Vec::new();
         file.seek(SeekFrom::Start(offset.min(file.metadata()?.len())))?;
         file.take(READ_BYTES_MAX).read_to_end(&mut data).map(|_| data)
     }

@@ -73,8 +73,8 @@ mod tests {
 
     #[test]
     fn only_a_majority_of_the_voters_decides() {
-        let (three, majority): (&[&[u64]], _) =
-            (&[&[1, 2, 3]], |records| Ruling::Majority(tally(records).into()));
+        let three: &[&[u64]] = &[&[1, 2, 3]];
+        let majority = |records| Ruling::Majority(tally(records).into());
         assert_eq!(judge(three, &[(1, 5), (2, 7), (3, 7)]), (majority(7), false));
         assert_eq!(judge(three, &[(1, 5), (2, 5)]), (majority(5), true));
         assert_eq!(judge(three, &[(1, 5), (2, 6), (3, 7)]), (Ruling::Dispute, false));

@@ -38,7 +38,8 @@ pub enum Role {
 
 impl Role {
     pub fn of(metrics: &RaftServerMetrics<TypeConfig>, quorum: &QuorumClock, view: &LeaderView) -> Role {
-        let (me, term) = (metrics.id, metrics.vote.leader_id.term);
+        let me = metrics.id;
+        let term = metrics.vote.leader_id.term;
         // While the disk hangs, `metrics` stays in an earlier term, whose leader would no longer report on this replica.
         if let Some((leader, leaders_term)) = view.leader()
             && !metrics.state.is_leader()
@@ -80,7 +81,8 @@ impl Contact {
         leader_view: Arc<LeaderView>,
         replica: Arc<Replica>,
     ) -> Contact {
-        let (node_id, began) = (raft.node_id(), clock::now());
+        let node_id = raft.node_id();
+        let began = clock::now();
         Contact { node_id, raft, peers, quorum, leader_view, replica, began }
     }
 
@@ -193,10 +195,8 @@ impl Contact {
 
     /// The shortest time within which a majority of the nodes, including this one, was heard.
     fn silence_of_majorities(&self, members: &Membership) -> Option<Duration> {
-        let silence_of = |node| match node == self.node_id {
-            true => Some(Duration::ZERO),
-            false => self.peers.silence(node),
-        };
+        let silence_of =
+            |node| if node == self.node_id { Some(Duration::ZERO) } else { self.peers.silence(node) };
         reached_by_quorum(members, |node| silence_of(node).map(Reverse)).map(|Reverse(silence)| silence)
     }
 }

@@ -95,7 +95,8 @@ impl Group {
         if self.is_leader() && self.member_nodes().contains(&node) {
             self.touch();
             // Replication backs off exponentially while a follower cannot be reached.
-            let (group, nodes) = (self.clone(), [node]);
+            let group = self.clone();
+            let nodes = [node];
             self.spawn(
                 "reset-backoff",
                 async move { drop(group.raft().trigger().reset_backoff(nodes).await) },
@@ -295,8 +296,8 @@ impl Group {
             last_log_id: last_log_id.as_ref().map(log_id_to_pb),
             leader_transfer: false,
         }));
-        let (peers, slow_max) =
-            (&self.0.peers, Duration::from_millis(self.0.options.election_timeout_max_ms));
+        let peers = &self.0.peers;
+        let slow_max = Duration::from_millis(self.0.options.election_timeout_max_ms);
         let is_slow = peers.is_slow(node) && !peers.is_lost(node);
         let timeout = if is_slow { slow_max.max(ASK_TIMEOUT) } else { ASK_TIMEOUT };
         let answer = self.0.transport.call_within(timeout, node, pb::Lane::Control, question).await;
@@ -312,7 +313,8 @@ impl Group {
         let others: BTreeSet<NodeId> = members.voter_ids().filter(|node| *node != self.node_id()).collect();
         let ask = |node| async move { (node, self.ask_for_vote(node, term).await) };
         let mut answers: FuturesUnordered<_> = others.into_iter().map(ask).collect();
-        let (mut granted, mut highest) = (BTreeSet::from([self.node_id()]), term);
+        let mut granted = BTreeSet::from([self.node_id()]);
+        let mut highest = term;
         let mut leaderless = granted.clone();
         while let Some((node, answer)) = answers.next().await {
             let Some(reply) = answer else { continue };

@@ -164,7 +164,8 @@ mod tests {
     #[test]
     fn a_message_that_is_answered_after_the_loss_of_its_node_brings_no_leader_back() {
         let peers = Arc::new(PeerLiveness::default());
-        let (view, leader) = (LeaderView::new(peers.clone()), NodeId(1));
+        let view = LeaderView::new(peers.clone());
+        let leader = NodeId(1);
         peers.watch(leader);
         view.record_leader(leader, 1);
         assert_eq!(view.leader(), Some((leader, 1)));

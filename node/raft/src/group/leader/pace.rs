@@ -93,7 +93,8 @@ mod tests {
 
     /// The shortest and the longest commit time from the 20th second on, of a log that gets an entry each second.
     fn commit_seconds(applied: impl Fn(u64) -> u64) -> [u64; 2] {
-        let (start, mut time) = (dtkv_node_base::clock::now(), CommitTime::default());
+        let start = dtkv_node_base::clock::now();
+        let mut time = CommitTime::default();
         let measure = |second| {
             let now = start + Duration::from_secs(second);
             time.measure(second, applied(second), now);

@@ -348,7 +348,8 @@ mod tests {
 
     #[test]
     fn a_node_that_calls_and_never_answers_is_lost_until_it_answers() {
-        let (peers, silence_max) = (PeerLiveness::default(), Duration::from_secs(60));
+        let peers = PeerLiveness::default();
+        let silence_max = Duration::from_secs(60);
         let long_ago = clock::now() - Duration::from_secs(100);
         let peer = Peer { began: long_ago, unanswered_ms: AtomicU64::new(1), ..Peer::new() };
         peers.all.write().insert(N2, Arc::new(peer));

@@ -192,9 +192,12 @@ impl Group {
 
     /// Whether the nodes of a quorum can store entries.
     pub(in crate::group) fn has_working_quorum(&self, counts_itself: bool) -> bool {
-        let works = |node| match node == self.node_id() {
-            true => counts_itself,
-            false => self.0.peers.can_work(node) || planted::has(Mistake::HangingDisksCounted),
+        let works = |node| {
+            if node == self.node_id() {
+                counts_itself
+            } else {
+                self.0.peers.can_work(node) || planted::has(Mistake::HangingDisksCounted)
+            }
         };
         let members = self.0.raft.server_metrics().borrow_watched().membership_config.clone();
         reached_by_quorum(members.membership(), |node| works(node).then_some(())).is_some()

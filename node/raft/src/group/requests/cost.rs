@@ -56,7 +56,8 @@ pub(in crate::group) fn check_memory(
 }
 
 fn check_room(index: u64, bytes: usize, memory: MemoryState) -> io::Result<()> {
-    let (limit, needed) = (memory.limit_bytes, memory.needed_to_create(bytes));
+    let limit = memory.limit_bytes;
+    let needed = memory.needed_to_create(bytes);
     if bytes <= CREATED_BYTES_MAX || limit == 0 || needed <= limit {
         return Ok(());
     }

@@ -174,7 +174,8 @@ mod tests {
 
     #[test]
     fn a_group_is_among_others_until_they_have_been_quiet_for_a_while() {
-        let (fair_share, start) = (FairShare::default(), clock::now());
+        let fair_share = FairShare::default();
+        let start = clock::now();
         let steps = [(1, 0, false), (1, 1, false), (2, 2, true), (1, 3, true), (1, 11, true), (1, 12, false)];
         for (group, second, expected) in steps {
             let share = fair_share.record(GroupId(group), start + Duration::from_secs(second));
@@ -184,7 +185,8 @@ mod tests {
 
     #[test]
     fn jitter_does_not_narrow_the_window_of_a_group_among_others() {
-        let (mut window, now) = (window(Share::AmongOthers), clock::now());
+        let mut window = window(Share::AmongOthers);
+        let now = clock::now();
         for (second, ms) in (0..).zip([1, 10, 1, 500, 2_000]) {
             window.record(commit(FRAME, ms * MS), now + Duration::from_secs(second));
             assert_eq!(window.bytes(), 8 * FRAME, "after {ms} ms");
@@ -193,14 +195,16 @@ mod tests {
 
     #[test]
     fn proposals_that_were_delayed_together_narrow_the_window_once() {
-        let (mut window, now) = (window(Share::AmongOthers), clock::now());
+        let mut window = window(Share::AmongOthers);
+        let now = clock::now();
         (0..5).for_each(|_| window.record(commit(FRAME, COMMIT_TIME_MAX + MS), now));
         assert_eq!(window.bytes(), 4 * FRAME);
     }
 
     #[test]
     fn a_burst_closes_the_window_before_its_commit_and_then_narrows_it_by_its_delay() {
-        let (mut window, now) = (Window::default(), clock::now());
+        let mut window = Window::default();
+        let now = clock::now();
         window.tick(8 * FRAME, now);
         window.tick(8 * FRAME, now + COMMIT_TIME_MAX);
         assert_eq!(window.bytes(), 32 * FRAME);
@@ -243,12 +247,16 @@ mod tests {
     /// second half that each has used, and the longest commit time in it, which a quiet group would see too.
     fn share_link(groups: usize, mbit: f64, round_trip: Duration) -> (Vec<f64>, Duration) {
         const BYTES: usize = 16 << 10;
-        let (start, half) = (clock::now(), Duration::from_secs(300));
+        let start = clock::now();
+        let half = Duration::from_secs(300);
         let on_wire = Duration::from_secs_f64(BYTES as f64 * 8.0 / (mbit * 1e6));
         let share = if groups == 1 { Share::Alone } else { Share::AmongOthers };
         let mut windows: Vec<_> = (0..groups).map(|_| (window(share), 0)).collect();
-        let (mut now, mut free_at, mut flights) = (start, start, VecDeque::new());
-        let (mut used, mut longest) = (vec![0.0; groups], Duration::ZERO);
+        let mut now = start;
+        let mut free_at = start;
+        let mut flights = VecDeque::new();
+        let mut used = vec![0.0; groups];
+        let mut longest = Duration::ZERO;
         while now < start + 2 * half {
             for (group, (window, in_flight)) in windows.iter_mut().enumerate() {
                 while *in_flight < window.bytes() {

@@ -43,7 +43,8 @@ mod tests {
 
     /// After commits of so many milliseconds, a second apart.
     fn depth_after(commits: &[u64]) -> u32 {
-        let (mut pipelining, began) = (Pipelining::default(), clock::now());
+        let mut pipelining = Pipelining::default();
+        let began = clock::now();
         for (second, took) in (0..).zip(commits) {
             pipelining.note(Duration::from_millis(*took), began + Duration::from_secs(second));
         }

@@ -390,7 +390,9 @@ pub(in crate::group) fn answer_page(
     const ENVELOPE_BYTES: usize = 32;
     let clock_ms = replica.clock_ms();
     let state = replica.state()?;
-    let (mut results, mut count, mut other_bytes) = (Vec::new(), 0, 0);
+    let mut results = Vec::new();
+    let mut count = 0;
+    let mut other_bytes = 0;
     for key in keys {
         let before = results.len();
         state.machine.tree.pack_get(key, clock_ms, &mut results);

@@ -116,7 +116,8 @@ impl Group {
 
     async fn reach_read_index(&self) -> Option<CaughtUp> {
         self.touch();
-        let (replica, at) = (&self.0.replica, clock::now());
+        let replica = &self.0.replica;
+        let at = clock::now();
         let is_sound = || self.is_ready() && !replica.is_disputed();
         let leader = self.leader()?;
         if leader == self.node_id() || !is_sound() {
@@ -168,7 +169,8 @@ impl Group {
 
     /// Waits until this replica has applied what is committed now, but not for long.
     async fn reach_committed_index(&self) {
-        let (group, at) = (self.clone(), clock::now());
+        let group = self.clone();
+        let at = clock::now();
         // On a task, so that the late answer of a distant leader counts for later reads.
         let asking = tokio::spawn(async move {
             let index = group.committed_index().await.ok()?;

@@ -48,11 +48,13 @@ impl Group {
         if ahead.is_empty() {
             return;
         }
-        let (group, hub) = (self.clone(), hub.clone());
+        let group = self.clone();
+        let hub = hub.clone();
         self.spawn("watches-ahead", async move {
-            let committed = match planted::has(Mistake::AheadJudgedByFollower) {
-                true => Ok(group.applied_index()),
-                false => group.committed_index().await,
+            let committed = if planted::has(Mistake::AheadJudgedByFollower) {
+                Ok(group.applied_index())
+            } else {
+                group.committed_index().await
             };
             // The pause below must not keep a stopped replica alive.
             drop(group);

@@ -26,7 +26,9 @@ impl Group {
     /// # Errors
     /// GROUP_NOT_READY when the replica lags or its state is in doubt.
     pub async fn records_from(&self, min_index: u64) -> Result<(LogId, Records), Failure> {
-        let (replica, _use, began) = (&self.0.replica, self.keep_awake(), clock::now());
+        let replica = &self.0.replica;
+        let _use = self.keep_awake();
+        let began = clock::now();
         let not_ready = |why: &str| {
             let message = format!("the replica of {} on {} {why}", self.id(), self.node_id());
             Failure::new(Reason::GroupNotReady, message)
@@ -83,7 +85,8 @@ impl Group {
     ) -> Result<Tally, Failure> {
         self.0.is_reviving.store(true, Ordering::SeqCst);
         self.shutdown().await;
-        let (replica, log) = (self.0.replica.clone(), self.0.log.clone());
+        let replica = self.0.replica.clone();
+        let log = self.0.log.clone();
         // Flush both, because a restart assumes that everything it finds is durable.
         replica.flush_checkpoints().await.and(log.settle().await).map_err(internal)?;
         self.check_log_end(end)?;

@@ -91,7 +91,8 @@ impl Log {
     /// Replaces the vote. A lower term, or a second candidate in one term, could give that term two leaders.
     fn set_vote(&mut self, vote: Vote) {
         if let Some(old) = self.vote {
-            let (term, old_term) = (vote.leader_id.term, old.leader_id.term);
+            let term = vote.leader_id.term;
+            let old_term = old.leader_id.term;
             // The winner of a term may be another node than the one that got this replica's vote.
             let may_keep_term = vote.committed || vote.leader_id == old.leader_id;
             assert!(
@@ -159,7 +160,8 @@ impl LogStore {
     /// # Errors
     /// When the engine fails, or the disk has lost the stored state or a part of it.
     pub fn fit_to_stored_state(&self, stored: Option<LogId>) -> io::Result<()> {
-        let (group, mut log) = (self.0.group, self.0.log.write());
+        let group = self.0.group;
+        let mut log = self.0.log.write();
         let [purged, index] = [log.window.purged(), stored].map(|id| id.map_or(0, |id| id.index()));
         if purged > index {
             return Err(broken(format!(
@@ -361,12 +363,15 @@ impl Shared {
         if found.eq(expected.clone()) {
             return Ok(());
         }
-        let (group, last) = (self.group, expected.end - 1);
+        let group = self.group;
+        let last = expected.end - 1;
         Err(broken(format!("{group}: some of the entries {} to {last} are missing on disk", expected.start)))
     }
 
     fn check_next(&self, window: &Window, entry: &Entry) -> io::Result<()> {
-        let (group, found, next) = (self.group, entry.index(), window.next_index());
+        let group = self.group;
+        let found = entry.index();
+        let next = window.next_index();
         if window.takes(found) {
             return Ok(());
         }
@@ -584,7 +589,8 @@ impl RaftLogStorage<TypeConfig> for LogStore {
             ops.extend(shared.committed_op(&mut log));
             (log.window.next_index().saturating_sub(1), log.window.truncations())
         };
-        let (log, unsynced) = (shared.log.clone(), shared.unsynced.clone());
+        let log = shared.log.clone();
+        let unsynced = shared.unsynced.clone();
         unsynced.fetch_add(1, Ordering::SeqCst);
         let done: Completion = Box::new(move |result| {
             if result.is_ok() {

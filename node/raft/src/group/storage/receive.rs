@@ -107,7 +107,8 @@ impl Group {
             // Not OVERLOADED, after which the sender would not back off.
             return Err(Failure::precondition(self.lacks_disk_for_snapshot().message));
         }
-        let (epoch, database) = (self.0.replica.allocate_epoch(), Database::of_new(&engine));
+        let epoch = self.0.replica.allocate_epoch();
+        let database = Database::of_new(&engine);
         tracing::info!(group = %self.id(), epoch, "receiving a snapshot");
         let mut receiver = Box::new(SnapshotReceiver {
             group: self.clone(),
@@ -135,7 +136,8 @@ impl Group {
 
 impl SnapshotReceiver {
     async fn write(&mut self, ops: Vec<WriteOp>) -> Result<(), Failure> {
-        let (database, engine) = (self.database, self.engine.clone());
+        let database = self.database;
+        let engine = self.engine.clone();
         let written =
             self.writing.insert(tokio::spawn(async move { database.write(&engine, ops).await })).await;
         self.writing = None;
@@ -174,9 +176,13 @@ impl SnapshotReceiver {
     /// Makes the records durable, and then reads them from the disk.
     async fn read_back(&self) -> io::Result<(StreamSum, Tally)> {
         self.engine.settle(self.mark).await?;
-        let (engine, database, id, epoch) = (self.engine.clone(), self.database, self.group.id(), self.epoch);
+        let engine = self.engine.clone();
+        let database = self.database;
+        let id = self.group.id();
+        let epoch = self.epoch;
         let read = self.group.0.replica.tasks.run_blocking("snapshot-read-back", move || {
-            let (mut sum, mut tally) = (StreamSum::default(), Tally::default());
+            let mut sum = StreamSum::default();
+            let mut tally = Tally::default();
             for item in database.records(&engine, id, epoch) {
                 let (key, record) = item?;
                 sum.add(&key, &record);
@@ -249,7 +255,9 @@ impl SnapshotSink for SnapshotReceiver {
             self.received_bytes += bytes as u64;
             self.check_copy_fits()?;
             self.check_disk_has_room(bytes)?;
-            let (family, id, epoch) = (self.database.family(), self.group.id(), self.epoch);
+            let family = self.database.family();
+            let id = self.group.id();
+            let epoch = self.epoch;
             let put = |(key, record): (Bytes, Bytes)| {
                 WriteOp::put(family, disk_format::state_key(id, epoch, &key), record)
             };
@@ -268,7 +276,8 @@ impl SnapshotSink for SnapshotReceiver {
     ) -> BoxFuture<'static, Result<pb::SnapshotReply, Failure>> {
         // Runs as a task of its own. If the caller went away during the installation, the records must not be
         // deleted.
-        let (group, tasks) = (self.group.id(), self.group.0.replica.tasks.clone());
+        let group = self.group.id();
+        let tasks = self.group.0.replica.tasks.clone();
         let install = tasks.run("installation", self.check_and_install(end));
         Box::pin(async move { install.await.unwrap_or_else(|_| Err(Failure::stopping(group))) })
     }
@@ -299,7 +308,8 @@ impl Drop for SnapshotReceiver {
         if !is_offered && self.group.0.replica.epoch() != self.epoch {
             // Without a runtime, the node is stopping, and the next start deletes the records.
             let Ok(runtime) = Handle::try_current() else { return };
-            let (database, engine) = (self.database, self.engine.clone());
+            let database = self.database;
+            let engine = self.engine.clone();
             let ops = vec![database.delete_op(self.group.id(), self.epoch)];
             let mut writing = self.writing.take();
             if planted::has(Mistake::LastChunkKept) {

@@ -209,7 +209,9 @@ impl Replica {
     ) -> io::Result<Replica> {
         let stored = StoredState::find(&engine, id, first_epoch)?;
         let position = stored.progress.as_ref().map(position_of).transpose()?.unwrap_or_default();
-        let (database, epoch, applied) = (stored.database, stored.epoch, position.log_id);
+        let database = stored.database;
+        let epoch = stored.epoch;
+        let applied = position.log_id;
         let account = Arc::new(DataAccount::new(memory));
         let loaded = database.load(&engine, (id, epoch), Spares::default(), &account).and_then(|loaded| {
             if let (Loaded::Machine(machine), Some(expected)) = (&loaded, stored.expected_tally()) {
@@ -412,9 +414,10 @@ impl Replica {
 
     /// See [`Outages::delays_for_entry`].
     pub fn expiry_delays(&self) -> Vec<ExpiryDelay> {
-        match self.engine.format() >= disk_format::FORMAT_DELAY_IN_ENTRY {
-            true => self.outages.delays_for_entry(&self.clock, clock::now()),
-            false => Vec::new(),
+        if self.engine.format() >= disk_format::FORMAT_DELAY_IN_ENTRY {
+            self.outages.delays_for_entry(&self.clock, clock::now())
+        } else {
+            Vec::new()
         }
     }
 
@@ -491,10 +494,13 @@ impl Replica {
 
     /// Applies one committed entry. A damaged replica only advances its applied index, and returns no result.
     pub fn apply(self: &Arc<Self>, entry: &Entry) -> Option<Applied> {
-        let (mut outcome, index) = (EntryResult::default(), entry.log_id.index());
-        let (called, mut state) = (clock::now(), self.state.write());
+        let mut outcome = EntryResult::default();
+        let index = entry.log_id.index();
+        let called = clock::now();
+        let mut state = self.state.write();
         self.assert_is_next(entry, state.applied);
-        let (began, had_detached) = (clock::now(), state.machine.tree.has_detached());
+        let began = clock::now();
+        let had_detached = state.machine.tree.has_detached();
         let deadline = state.machine.next_deadline();
         let (commands, compares) = match &entry.payload {
             EntryPayload::Blank => (None, false),
@@ -558,7 +564,8 @@ impl Replica {
         self.used_bytes.store(state.machine.used_bytes(), Ordering::Relaxed);
         self.known_shard.update(&state.machine);
         let tree = &mut state.machine.tree;
-        let (events, has_gap) = (tree.take_events(), tree.take_event_gap());
+        let events = tree.take_events();
+        let has_gap = tree.take_event_gap();
         if tree.has_detached() && !had_detached {
             self.tasks.spawn("free-detached", free_detached(Arc::downgrade(self)));
         }
@@ -666,9 +673,10 @@ impl Replica {
         // A replica that is woken cannot wait, and needs no records.
         let is_loaded = self.is_loaded.load(Ordering::Acquire);
         let is_waking = !is_loaded && !planted::has(Mistake::ParkedInCheckpoint);
-        let _disk = match is_waking || planted::has(Mistake::SnapshotBetweenPieces) {
-            true => None,
-            false => Some(self.disk.lock().await),
+        let _disk = if is_waking || planted::has(Mistake::SnapshotBetweenPieces) {
+            None
+        } else {
+            Some(self.disk.lock().await)
         };
         let (database, epoch) = self.location();
         let meta = self.checkpoint_meta();

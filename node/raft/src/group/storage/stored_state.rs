@@ -297,7 +297,9 @@ pub fn store<K: AsRef<[u8]>, R: AsRef<[u8]> + Into<Bytes>>(
     (id, database, epoch): (GroupId, Database, u64),
     records: impl Iterator<Item = io::Result<(K, R)>>,
 ) -> io::Result<Tally> {
-    let (mut ops, mut bytes, mut tally) = (vec![database.delete_op(id, epoch)], 0, Tally::default());
+    let mut ops = vec![database.delete_op(id, epoch)];
+    let mut bytes = 0;
+    let mut tally = Tally::default();
     for item in records {
         let (key, record) = item?;
         tally.add(key.as_ref(), record.as_ref());

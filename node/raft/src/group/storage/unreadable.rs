@@ -79,7 +79,8 @@ pub fn drop_entries(
     stored: Option<LogId>,
 ) -> io::Result<bool> {
     let (from, to) = disk_format::group_log_range(id);
-    let (mut purged, mut cut) = (None, None);
+    let mut purged = None;
+    let mut cut = None;
     for item in engine.scan(Family::Log, &from, &to) {
         let (key, record) = item?;
         let Some((_, index)) = disk_format::decode_log_key(&key) else { continue };
@@ -99,7 +100,8 @@ pub fn drop_entries(
         ops.push(WriteOp::delete_range(Family::Log, disk_format::log_range(id, 0, stored.index() + 1)));
     }
     if let Some(cut) = cut {
-        let (index, reason) = (stored.map_or(0, |id| id.index()), "a damaged table had entries of the log");
+        let index = stored.map_or(0, |id| id.index());
+        let reason = "a damaged table had entries of the log";
         set_aside(engine, files, (id, index), reason, entries_from(engine, id, cut))?;
         ops.extend(cut_ops(engine, id, cut)?);
     }

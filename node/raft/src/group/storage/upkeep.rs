@@ -67,7 +67,8 @@ impl Group {
     }
 
     fn note_writes(&self, now: Instant) {
-        let (applied, mut last) = (self.0.replica.applied_index(), self.0.upkeep.written.lock());
+        let applied = self.0.replica.applied_index();
+        let mut last = self.0.upkeep.written.lock();
         let bytes = if applied == last.applied { 0 } else { self.0.log.bytes_after(last.applied) };
         let rate = bytes as f64 / now.saturating_duration_since(last.at).as_secs_f64();
         let before = std::mem::replace(&mut *last, Written { applied, rate, at: now });
@@ -130,9 +131,10 @@ impl Group {
         }
         let options = &self.0.options;
         // A small entry may remove much, and only its checkpoint frees the disk.
-        let interval = match unsaved < SMALL_CHECKPOINT_BYTES_MAX && !self.0.log.engine().is_disk_low() {
-            true => options.small_checkpoint_interval,
-            false => options.checkpoint_interval,
+        let interval = if unsaved < SMALL_CHECKPOINT_BYTES_MAX && !self.0.log.engine().is_disk_low() {
+            options.small_checkpoint_interval
+        } else {
+            options.checkpoint_interval
         };
         let mut last = self.0.upkeep.last_checkpoint.lock();
         let is_due =

@@ -258,7 +258,8 @@ impl Group {
     async fn remove_expired(&self) -> Result<(), Failure> {
         self.await_quorum().await?;
         let clock_ms = self.0.replica.expired_ms();
-        let (mut on_their_way, mut last) = (VecDeque::new(), None);
+        let mut on_their_way = VecDeque::new();
+        let mut last = None;
         loop {
             while on_their_way.len() < ON_THEIR_WAY_MAX {
                 let due = self.0.replica.due(clock_ms, last.as_ref());

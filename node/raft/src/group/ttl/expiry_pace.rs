@@ -40,7 +40,8 @@ impl ExpiryPace {
         if nodes < NODES_MIN {
             return;
         }
-        let (latest, average) = (took.as_nanos() as u64 / nodes as u64, self.node_ns.load(Ordering::Relaxed));
+        let latest = took.as_nanos() as u64 / nodes as u64;
+        let average = self.node_ns.load(Ordering::Relaxed);
         // Smooth the samples, because a thread that was preempted says little about the next entry.
         self.node_ns.store((7 * average + latest) / 8, Ordering::Relaxed);
     }

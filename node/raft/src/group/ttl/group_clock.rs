@@ -223,7 +223,8 @@ mod tests {
         let now = dtkv_node_base::clock::now();
         let replicas = std::array::from_fn(|_| (GroupClock::new(0, now), 0));
         let mut all = Replicas { now, term: 1, log: Vec::new(), replicas };
-        let (mut leader, outages) = (Some(0), [(); 3].map(|()| Outages::default()));
+        let mut leader = Some(0);
+        let outages = [(); 3].map(|()| Outages::default());
         for (waited_ms, step) in steps {
             all.now += Duration::from_millis(waited_ms);
             match (step, leader) {
@@ -241,7 +242,8 @@ mod tests {
                 }
                 (Step::Propose(_), None) => {}
                 (Step::Outage(who, ms), _) => {
-                    let (clock, silence) = (&all.replicas[who].0, Duration::from_millis(ms.min(waited_ms)));
+                    let clock = &all.replicas[who].0;
+                    let silence = Duration::from_millis(ms.min(waited_ms));
                     outages[who].note(Some(Quorum::Heard(silence)), clock, all.now);
                     outages[who].note(Some(Quorum::Lost), clock, all.now);
                     // Half of them end within the term.

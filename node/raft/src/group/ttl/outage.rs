@@ -66,7 +66,9 @@ struct Record {
 
 impl Record {
     fn new(now: Instant) -> Record {
-        let (delays, grace, taken_back) = (Vec::new(), (Duration::ZERO, now), Duration::ZERO);
+        let delays = Vec::new();
+        let grace = (Duration::ZERO, now);
+        let taken_back = Duration::ZERO;
         Record {
             checked_at: now,
             worked_at: now,
@@ -111,7 +113,8 @@ impl Record {
 
     /// Returns the length of the outage, and extends the delays for earlier ones, which must not run out during it.
     fn end_outage(&mut self, now: Instant) -> Duration {
-        let (began, outage) = (self.worked_at, now.saturating_duration_since(self.worked_at));
+        let began = self.worked_at;
+        let outage = now.saturating_duration_since(self.worked_at);
         self.delays.retain(|(_, until)| began < *until);
         self.delays.iter_mut().for_each(|(_, until)| *until += outage);
         if began < self.returns_until {
@@ -242,7 +245,8 @@ impl Outages {
         let outage = record.open_outage(now);
         let lasts = record.delays.iter().map(|(_, until)| until.saturating_duration_since(now - outage));
         let delay = |by: Duration, lasts: Duration, is_grace| {
-            let (by_ms, until_ms) = (by.as_millis() as u64, clock.at(now) + lasts.as_millis() as u64);
+            let by_ms = by.as_millis() as u64;
+            let until_ms = clock.at(now) + lasts.as_millis() as u64;
             (by.min(lasts) >= APART_MIN).then_some(ExpiryDelay { by_ms, until_ms, is_grace })
         };
         let step =
@@ -268,10 +272,12 @@ impl Outages {
     pub fn adopt(&self, delay: ExpiryDelay, proposed_ms: u64, clock: &GroupClock, now: Instant) {
         let mut record = self.0.lock();
         let record = record.get_or_insert_with(|| Record::new(now));
-        let (outage, age) = (record.open_outage(now), clock.at(now).saturating_sub(proposed_ms));
+        let outage = record.open_outage(now);
+        let age = clock.at(now).saturating_sub(proposed_ms);
         if delay.is_grace {
             let until = now + Duration::from_millis(delay.until_ms.saturating_sub(proposed_ms + age));
-            let (by, (own, own_until)) = (Duration::from_millis(delay.by_ms), record.grace);
+            let by = Duration::from_millis(delay.by_ms);
+            let (own, own_until) = record.grace;
             // With a margin, so that rounding does not prolong the leader's own grace with each entry.
             if until >= own_until.max(now) + APART_MIN {
                 record.grace = (by.max(record.grace_at(now)), until);
@@ -387,7 +393,8 @@ mod tests {
 
     #[test]
     fn a_replica_that_has_missed_outages_adopts_each_delay_for_as_long_as_the_leader_has_it() {
-        let (mut leader, mut other) = (Replica::new(), Replica::new());
+        let mut leader = Replica::new();
+        let mut other = Replica::new();
         leader.pass(5_000, WORKS);
         assert_eq!(leader.propose().1, []);
         for outage_ms in [19_900, 900] {
@@ -472,7 +479,8 @@ mod tests {
 
     #[test]
     fn a_grace_neither_hides_a_delay_nor_becomes_one() {
-        let (mut replica, mut other) = (Replica::new(), Replica::new());
+        let mut replica = Replica::new();
+        let mut other = Replica::new();
         replica.pass(20_000, WORKS);
         replica.pass(4_000, Quorum::Lost);
         replica.elect(0);
@@ -489,7 +497,8 @@ mod tests {
 
     #[test]
     fn an_entry_from_the_middle_of_an_outage_adds_the_part_that_a_replica_has_missed() {
-        let (mut leader, mut other) = (Replica::new(), Replica::new());
+        let mut leader = Replica::new();
+        let mut other = Replica::new();
         leader.pass(5_000, WORKS);
         leader.pass(15_000, Quorum::Lost);
         other.pass(18_000, WORKS);
@@ -535,7 +544,8 @@ mod tests {
 
     #[test]
     fn slow_commits_delay_expiries_by_the_longest_of_them() {
-        let (mut leader, mut other) = (Replica::new(), Replica::new());
+        let mut leader = Replica::new();
+        let mut other = Replica::new();
         let commit = |replica: &mut Replica, took_ms: u32| {
             for wait in (1..=took_ms / 100).map(|steps| steps * STEP) {
                 replica.pass(100, Quorum::Heard(wait));

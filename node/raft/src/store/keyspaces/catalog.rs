@@ -152,7 +152,8 @@ impl Store {
     /// When the engine fails.
     pub async fn save_catalog(&self, copy: CatalogCopy, on_use: impl FnOnce()) -> Result<(), Failure> {
         let copy = self.catalog().completed(copy);
-        let (op, catalog) = (records::catalog_op(&copy), Arc::new(Catalog::read(copy)));
+        let op = records::catalog_op(&copy);
+        let catalog = Arc::new(Catalog::read(copy));
         *self.0.catalog.write() = catalog;
         on_use();
         self.0.engine.write(vec![op]).await.map_err(io_failure)

@@ -91,7 +91,8 @@ impl Store {
     /// have applied the entry that opened it, so the map decides.
     pub(in crate::store) fn is_unopened_child(&self, group: &Group) -> bool {
         let is_in_map = || {
-            let (catalog, id) = (self.catalog(), group.id().0);
+            let catalog = self.catalog();
+            let id = group.id().0;
             catalog.of_group(id).is_some_and(|entry| self.current_map(entry).group_ids().contains(&id))
         };
         group.pending_attempt().is_some() && !is_in_map()

@@ -38,7 +38,9 @@ pub(in crate::store) fn check_id(id: GroupId, shard: &v1::Shard) -> Result<(), F
 pub(in crate::store) fn empty_records(
     shard: &v1::Shard,
 ) -> (BoxStream<'static, Result<Bytes, Failure>>, v1::RecordsSum) {
-    let (mut machine, mut hasher, mut chunks) = (Machine::default(), Hasher::default(), Vec::new());
+    let mut machine = Machine::default();
+    let mut hasher = Hasher::default();
+    let mut chunks = Vec::new();
     machine.note_shard(Some(&ShardNote {
         level: shard.level,
         definition: shard.encode_to_vec().into(),
@@ -62,7 +64,8 @@ impl Store {
         request: v1::DefineShardRequest,
     ) -> Result<v1::DefineShardResponse, Failure> {
         self.check_epoch(request.epoch).await?;
-        let (id, shard) = (GroupId(request.group_id), request.shard.unwrap_or_default());
+        let id = GroupId(request.group_id);
+        let shard = request.shard.unwrap_or_default();
         check_id(id, &shard)?;
         self.group(id)?.define_shard(&shard, clock::now() + DEFINE_TIMEOUT).await?;
         Ok(v1::DefineShardResponse {})
@@ -76,11 +79,12 @@ impl Store {
     /// Checks that a new group does not mix shards and numbered groups in the high ids.
     pub(in crate::store) fn check_kind(&self, id: GroupId, is_of_keyspaces: bool) -> Result<(), Failure> {
         if !is_of_keyspaces {
-            return match id.0 >= CATALOG_GROUP && self.knows_catalog() {
-                true => Err(Failure::invalid(format!(
+            return if id.0 >= CATALOG_GROUP && self.knows_catalog() {
+                Err(Failure::invalid(format!(
                     "this cluster has keyspaces, which use the group ids from {CATALOG_GROUP}; choose a lower id"
-                ))),
-                false => Ok(()),
+                )))
+            } else {
+                Ok(())
             };
         }
         let groups = self.0.groups.read();

@@ -10,7 +10,8 @@ use std::sync::Arc;
 impl Store {
     /// Returns a function that says whether this node serves the group to the clients of its previous generation.
     pub(in crate::store) fn admits_owners(&self, group: &Descriptor) -> Box<dyn Fn() -> bool + Send + Sync> {
-        let (store, id) = (Arc::downgrade(&self.0), group.group_id);
+        let store = Arc::downgrade(&self.0);
+        let id = group.group_id;
         let is_shard = shards::is_of_keyspaces(id, &group.layout_hash) && numbers_of(id).is_some();
         Box::new(move || {
             let Some(store) = store.upgrade().map(Store) else { return false };

@@ -132,7 +132,9 @@ impl Store {
         state: &v1::BackupHeader,
     ) -> Result<Tally, Failure> {
         let shard = state.shard.as_ref();
-        let (mut hasher, mut tally, mut bytes) = (Hasher::default(), Tally::default(), 0);
+        let mut hasher = Hasher::default();
+        let mut tally = Tally::default();
+        let mut bytes = 0;
         let mut ops = vec![Database::State.delete_op(id, epoch)];
         let mut inheritance = Inheritance::new(self.0.engine.format(), 0)
             .for_shard(shard.cloned())

@@ -33,8 +33,8 @@ impl Store {
             )));
         }
         let _changing = self.0.changing.lock().await;
-        let (id, end) =
-            (GroupId(request.group_id), LogId { term: request.last_term, index: request.last_index });
+        let id = GroupId(request.group_id);
+        let end = LogId { term: request.last_term, index: request.last_index };
         let group = self.group(id)?;
         let status = group.status_now();
         let replaced = status.origin.as_ref().map(|origin| origin.replaced_generation);
@@ -104,7 +104,8 @@ impl Store {
     ) -> Result<v1::DestroyGroupResponse, Failure> {
         self.check_epoch(request.epoch).await?;
         self.check_cluster(&request.cluster_id)?;
-        let (_changing, id) = (self.0.changing.lock().await, GroupId(request.group_id));
+        let _changing = self.0.changing.lock().await;
+        let id = GroupId(request.group_id);
         let descriptor = records::descriptor(&self.0.engine, id).map_err(io_failure)?;
         let Some(descriptor) = descriptor.filter(|found| found.generation == request.generation) else {
             return Ok(v1::DestroyGroupResponse { destroyed: false });

@@ -51,7 +51,8 @@ impl Store {
         tally: Tally,
         last_index: u64,
     ) -> Result<(Seed, Option<Shard>), Failure> {
-        let (engine, account) = (self.0.engine.clone(), DataAccount::new(self.memory().clone()));
+        let engine = self.0.engine.clone();
+        let account = DataAccount::new(self.memory().clone());
         if !planted::has(Mistake::SeedNotSettled) {
             let mark = engine.write_state(Vec::new()).await.map_err(io_failure)?;
             engine.settle(mark).await.map_err(io_failure)?;
@@ -77,7 +78,8 @@ impl Store {
     }
 
     pub(super) fn check_disk_for(&self, id: GroupId, bytes: u64) -> Result<(), Failure> {
-        let (me, disk) = (self.node_id(), self.0.engine.disk_space());
+        let me = self.node_id();
+        let disk = self.0.engine.disk_space();
         let room = disk.free_bytes.saturating_sub(disk.reserve_bytes);
         if disk.free_bytes > 0 && bytes > room {
             let message =
@@ -111,7 +113,8 @@ impl Store {
         origin: &GroupOrigin,
         is_of_keyspaces: bool,
     ) -> Result<(), Failure> {
-        let (id, replaced) = (seed.group, Some(origin.replaced_generation).filter(|old| *old != 0));
+        let id = seed.group;
+        let replaced = Some(origin.replaced_generation).filter(|old| *old != 0);
         tracing::info!(group = %id, index = seed.index, "switching to a new generation");
         let kept = match replaced {
             Some(generation) if planted::has(Mistake::GenerationKept) => Some(generation),
@@ -144,7 +147,8 @@ impl Store {
 
     /// Makes the seed in a descriptor the stored state of its replica, unless that has happened.
     pub(in crate::store) async fn plant_seed(&self, descriptor: &pb::Descriptor) -> io::Result<()> {
-        let (engine, id) = (&self.0.engine, GroupId(descriptor.group_id));
+        let engine = &self.0.engine;
+        let id = GroupId(descriptor.group_id);
         if let Some(seed) = &descriptor.seed
             && StoredState::find(engine, id, descriptor.first_epoch)?.progress.is_none()
         {

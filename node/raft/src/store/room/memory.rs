@@ -30,7 +30,10 @@ impl Store {
 
     /// Whether a serving group would lose its quorum during a reload of this replica, which does not vote meanwhile.
     fn is_needed_by(&self, group: &Group, waits_for_turn: bool) -> bool {
-        let (me, id, leader, voters) = (self.node_id(), group.id(), group.leader(), group.voter_nodes());
+        let me = self.node_id();
+        let id = group.id();
+        let leader = group.leader();
+        let voters = group.voter_nodes();
         let is_unloaded = |node: NodeId| self.0.member_room.is_unloaded(node, id);
         let stays = |node: NodeId| {
             self.0.transport.is_connected(node) && !(waits_for_turn && node < me && is_unloaded(node))

@@ -158,7 +158,8 @@ impl Audit {
 
     /// Checks the state of a replica.
     pub fn sample(&self, group: &Group) {
-        let (generation, node) = (group.generation(), group.node_id().0);
+        let generation = group.generation();
+        let node = group.node_id().0;
         let status = group.status_now();
         let digest = group.digest();
         let mut seen = self.seen.lock();

@@ -42,7 +42,8 @@ fn name(key: Key) -> String {
 
 impl Clients {
     pub fn new(cluster: Arc<Cluster>) -> Arc<Clients> {
-        let (next_value, next_sequence) = (AtomicU64::new(1), AtomicU64::new(1));
+        let next_value = AtomicU64::new(1);
+        let next_sequence = AtomicU64::new(1);
         Arc::new(Clients {
             cluster,
             origin: Instant::now(),
@@ -71,7 +72,8 @@ impl Clients {
             if running.is_empty() || rng.random_bool(0.1) {
                 leader = *rng_pick(&mut rng, &self.cluster.ids());
             }
-            let (key, action) = (rng.random_range(0..KEYS), self.choose(&mut rng));
+            let key = rng.random_range(0..KEYS);
+            let action = self.choose(&mut rng);
             let lease = if rng.random_bool(0.5) { Consistency::Lease } else { Consistency::Linearizable };
             if let Err(failure) = self.operate(client, leader, key, action, lease).await {
                 leader =

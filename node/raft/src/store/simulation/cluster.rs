@@ -242,7 +242,8 @@ impl Cluster {
         self.network.set_dead(id, true);
         let life = self.lives.fetch_add(1, Ordering::SeqCst) + 1;
         let copy = self.root.path().join(format!("n{id}-{life}"));
-        let (from, to) = (node.directory.clone(), copy.clone());
+        let from = node.directory.clone();
+        let to = copy.clone();
         dtkv_host::thread::spawn_blocking(move || copy_unsynced_lost(&from, &to)).await.expect("a copy");
         self.directories.lock().insert(id, copy);
         let TestNode { store, server } = node.running;
@@ -340,7 +341,9 @@ impl Cluster {
         let mut ops = Vec::new();
         scope.iter().for_each(|scope| scope.pack(&mut ops));
         op.pack(&mut ops);
-        let (ops, count, deadline) = (Bytes::from(ops), 1, clock::now() + timeout);
+        let ops = Bytes::from(ops);
+        let count = 1;
+        let deadline = clock::now() + timeout;
         let written =
             self.ask(id, |group, reply| group.propose(WriteFrame { ops, count, deadline, reply })).await;
         if let (Ok(answer), Some(group)) = (&written, self.group(id)) {

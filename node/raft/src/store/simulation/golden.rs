@@ -148,8 +148,8 @@ fn a_replica_has_no_tree_while_it_installs_a_snapshot_and_never_shows_an_empty_o
         cluster.wait_equal(&[1, 2, 3]).await;
         cluster.network.set_all(3, &cluster.ids(), Flow::Cut);
         cluster.outgrow_log(&[cluster.leader_among(&[1, 2]).await]).await;
-        let (pause, group) =
-            (cluster.plot.pause_next(Spot::Installation), cluster.group(3).expect("it runs"));
+        let pause = cluster.plot.pause_next(Spot::Installation);
+        let group = cluster.group(3).expect("it runs");
         cluster.network.repair();
         eventually("n3 drops its tree", || async { group.status_now().tree_bytes == 0 }).await;
         let stale = cluster.get(3, "key", Consistency::Stale).await;
@@ -220,8 +220,8 @@ fn the_backlog_of_an_import_waits_outside_the_queue_of_the_disk_if_other_groups_
     let fair_share = setup.group.fair_share.clone();
     play_with(setup, async |cluster: Arc<Cluster>| {
         set_members(&cluster, &[1]).await;
-        let (group, engine) =
-            (cluster.group(1).expect("it runs"), cluster.store(1).expect("it runs").0.engine.clone());
+        let group = cluster.group(1).expect("it runs");
+        let engine = cluster.store(1).expect("it runs").0.engine.clone();
         let mut ops = Vec::new();
         Op::new(Kind::Put, b"key", &vec![1; VALUE_BYTES]).pack(&mut ops);
         fair_share.record(GroupId(2), clock::now() + PATIENCE);
@@ -338,14 +338,16 @@ fn a_leader_that_is_cut_off_stops_its_lease_reads_before_another_one_commits() {
         let reading = cluster.clone();
         // When the last successful lease read began. The lease was valid then or later.
         let reader = tokio::spawn(async move {
-            let (mut last, mut refused) = (None, 0);
+            let mut last = None;
+            let mut refused = 0;
             while refused < 5 {
                 let asked = Instant::now();
                 let short = Duration::from_millis(50);
                 match reading.read(1, "key", Consistency::Lease, short).await {
                     Ok((_, value)) => {
                         assert_eq!(value.as_deref(), Some(&b"old"[..]));
-                        (last, refused) = (Some(asked), 0);
+                        last = Some(asked);
+                        refused = 0;
                     }
                     Err(_) => refused += 1,
                 }
@@ -397,7 +399,8 @@ fn a_replica_that_breaks_down_is_reported_and_comes_back_when_its_node_restarts(
     play(async |cluster: Arc<Cluster>| {
         cluster.lead(1).await;
         cluster.put_somewhere("key", b"before").await;
-        let (store, group) = (cluster.store(3).expect("it runs"), cluster.group(3).expect("it runs"));
+        let store = cluster.store(3).expect("it runs");
+        let group = cluster.group(3).expect("it runs");
         eventually("n3 is ready", || async { store.is_ready() }).await;
         group.panic_in_raft().await;
         let why = store.broken_replica(Duration::ZERO).await;

@@ -178,7 +178,8 @@ pub async fn change_members(cluster: &Cluster, wanted: &[u64]) -> Result<u64, St
     let store = cluster.store(leader).ok_or("the leader is gone")?;
     let group = cluster.group(leader).ok_or("the leader is gone")?;
     let before = group.status_now();
-    let (generation, mut expected) = (group.generation(), before.config_index);
+    let generation = group.generation();
+    let mut expected = before.config_index;
     for id in wanted.iter().filter(|id| !before.voters.contains(id)) {
         cluster.network.audit.destroyed(generation, *id, false);
         let request = v1::AddLearnerRequest {

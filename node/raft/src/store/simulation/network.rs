@@ -203,8 +203,10 @@ impl Network {
     /// Delivers a caught message now and waits for the answer.
     pub async fn deliver(&self, caught: Caught) {
         let Some(door) = self.doors.lock().get(&caught.to).and_then(Weak::upgrade) else { return };
-        let (network, question) = (door.network.clone(), Question::of(&caught.message));
-        let (me, from) = (caught.to, caught.from);
+        let network = door.network.clone();
+        let question = Question::of(&caught.message);
+        let me = caught.to;
+        let from = caught.from;
         let (done, mut finished) = mpsc::unbounded_channel();
         let reply = caught.reply.tapped(move |answer| {
             network.audit.answer(me, from, &question, &answer);
@@ -300,7 +302,8 @@ pub struct Door {
 
 impl Door {
     pub fn new(me: u64, store: StoreInbound, network: Arc<Network>, alive: Arc<AtomicBool>) -> Arc<Door> {
-        let (questions, answers) = (Mutex::default(), Arc::default());
+        let questions = Mutex::default();
+        let answers = Arc::default();
         let door = Arc::new(Door { me, store: Arc::new(store), network, alive, questions, answers });
         door.network.doors.lock().insert(me, Arc::downgrade(&door));
         door
@@ -308,8 +311,12 @@ impl Door {
 
     /// Sends the answer back over the simulated network, too.
     fn tap(&self, from: u64, message: &pb::Message, reply: &ReplySender) -> ReplySender {
-        let (network, me, question) = (self.network.clone(), self.me, Question::of(message));
-        let (answers, stream, alive) = (self.answers.clone(), reply.clone(), self.alive.clone());
+        let network = self.network.clone();
+        let me = self.me;
+        let question = Question::of(message);
+        let answers = self.answers.clone();
+        let stream = reply.clone();
+        let alive = self.alive.clone();
         reply.tapped(move |answer| {
             if !alive.load(Ordering::SeqCst) {
                 return;
@@ -331,7 +338,8 @@ impl Door {
     }
 
     fn deliver(&self, from: u64) -> impl Fn(Parcel) + Send + Sync + 'static {
-        let (store, alive) = (self.store.clone(), self.alive.clone());
+        let store = self.store.clone();
+        let alive = self.alive.clone();
         move |parcel| {
             if alive.load(Ordering::SeqCst) {
                 store.message(NodeId(from), parcel.message, parcel.reply);
@@ -343,7 +351,9 @@ impl Door {
     fn double(&self, from: u64, message: &pb::Message, reply: &ReplySender) {
         self.network.count("doubled");
         let network = self.network.clone();
-        let (me, question, alive) = (self.me, Question::of(message), self.alive.clone());
+        let me = self.me;
+        let question = Question::of(message);
+        let alive = self.alive.clone();
         let nowhere = reply.tapped(move |answer| {
             if alive.load(Ordering::SeqCst) {
                 network.audit.answer(me, from, &question, &answer);
@@ -392,7 +402,8 @@ impl Network {
 
 impl Inbound for Door {
     fn message(&self, from: NodeId, message: pb::Message, reply: ReplySender) {
-        let (from, network) = (from.0, &self.network);
+        let from = from.0;
+        let network = &self.network;
         if network.dead.lock().contains(&from) {
             return;
         }
@@ -436,7 +447,9 @@ impl Inbound for Door {
         from: NodeId,
         header: pb::SnapshotHeader,
     ) -> BoxFuture<'static, Result<Box<dyn SnapshotSink>, Failure>> {
-        let (network, me, from) = (self.network.clone(), self.me, from.0);
+        let network = self.network.clone();
+        let me = self.me;
+        let from = from.0;
         let inner = self.store.snapshot(NodeId(from), header);
         async move {
             if !network.passes(from, me).await {

@@ -171,8 +171,9 @@ fn a_lease_that_is_not_checked_again_is_found() {
         play.cluster.lead(1).await;
         let pause = play.cluster.plot.pause_next(Spot::LeaseRead);
         let is_paused = Arc::new(AtomicBool::new(false));
-        let (cluster, reached, runtime) =
-            (play.cluster.clone(), is_paused.clone(), tokio::runtime::Handle::current());
+        let cluster = play.cluster.clone();
+        let reached = is_paused.clone();
+        let runtime = tokio::runtime::Handle::current();
         // On a separate thread, because it will be paused.
         let reader = dtkv_host::thread::spawn_blocking(move || {
             loop {
@@ -233,7 +234,8 @@ fn an_answer_that_counts_for_later_requests_is_found() {
     setup.group.election_timeout_min_ms = 300;
     setup.group.election_timeout_max_ms = 500;
     finds_with(&setup, Mistake::LaterRequestsConfirmed, async |play: Play| {
-        let (cluster, network) = (&play.cluster, &play.cluster.network);
+        let cluster = &play.cluster;
+        let network = &play.cluster.network;
         cluster.put_somewhere("key", b"old").await;
         cluster.lead(1).await;
         play.plant();
@@ -279,7 +281,8 @@ fn an_answer_that_counts_for_later_requests_is_found() {
 #[test]
 fn a_vote_that_was_not_persisted_is_found() {
     finds(Mistake::VoteNotPersisted, async |play: Play| {
-        let (cluster, network) = (&play.cluster, &play.cluster.network);
+        let cluster = &play.cluster;
+        let network = &play.cluster.network;
         cluster.wait_equal(&[1, 2, 3]).await;
         play.plant();
         let apart = || [(1, 2), (1, 3), (2, 3)].map(|(a, b)| network.set_both(a, b, Flow::Cut));
@@ -384,7 +387,8 @@ fn a_checkpoint_without_its_index_is_found() {
         // If both are applied twice, the first one succeeds.
         for (expect, new) in [("2", "3"), ("1", "2")] {
             let mut op = Op::new(Kind::CompareAndSet, b"key", new.as_bytes());
-            (op.expect, op.has_new_value) = (Some(expect.as_bytes()), true);
+            op.expect = Some(expect.as_bytes());
+            op.has_new_value = true;
             let _ = cluster.write(cluster.leader().await, op, PATIENCE).await;
         }
         cluster.wait_checkpointed(&[1, 2, 3]).await;
@@ -472,7 +476,8 @@ fn a_log_purged_before_the_checkpoint_is_durable_is_found() {
 #[test]
 fn a_snapshot_that_becomes_valid_too_early_is_found() {
     finds(Mistake::SnapshotSwitchedEarly, async |play: Play| {
-        let (cluster, network) = (&play.cluster, &play.cluster.network);
+        let cluster = &play.cluster;
+        let network = &play.cluster.network;
         play.plant();
         network.set_all(3, &cluster.ids(), Flow::Cut);
         cluster.outgrow_log(&[cluster.leader_among(&[1, 2]).await]).await;
@@ -492,7 +497,8 @@ fn a_snapshot_that_becomes_valid_too_early_is_found() {
 #[test]
 fn a_snapshot_that_is_deleted_during_its_installation_is_found() {
     finds(Mistake::OfferedSnapshotDeleted, async |play: Play| {
-        let (cluster, network) = (&play.cluster, &play.cluster.network);
+        let cluster = &play.cluster;
+        let network = &play.cluster.network;
         network.set_all(3, &cluster.ids(), Flow::Cut);
         cluster.outgrow_log(&[cluster.leader_among(&[1, 2]).await]).await;
         // A later checkpoint would be sent as another snapshot, which repairs n3.
@@ -572,7 +578,8 @@ fn a_change_on_another_configuration_is_found() {
 #[test]
 fn a_message_of_a_destroyed_group_that_is_taken_is_found() {
     finds(Mistake::GenerationIgnored, async |play: Play| {
-        let (cluster, network) = (&play.cluster, &play.cluster.network);
+        let cluster = &play.cluster;
+        let network = &play.cluster.network;
         play.plant();
         cluster.lead(1).await;
         network.catch(|from, to, message| match (from, to, &message.body) {

@@ -29,7 +29,8 @@ impl Stream {
     }
 
     pub fn watch(&self, cluster: &Cluster, id: u32, mode: WatchMode, index: impl Into<Option<u64>>) {
-        let (key, kinds) = (Arc::from(&b"key"[..]), Vec::new());
+        let key = Arc::from(&b"key"[..]);
+        let kinds = Vec::new();
         let request = WatchRequest {
             id,
             key,

@@ -41,7 +41,8 @@ fn a_late_piece_does_not_hide_that_a_child_has_opened() {
 
 /// A piece with all of a shard that has one temporary node.
 fn piece_with_ttl(attempt: u64) -> Piece {
-    let (mut parent, mut ops) = (Machine::default(), Vec::new());
+    let mut parent = Machine::default();
+    let mut ops = Vec::new();
     Op { session: Some(([1; 16], 0)), ttl_ms: Some(3_600_000), ..Op::new(Kind::Put, b"key", b"v") }
         .pack(&mut ops);
     let at = ApplyContext { index: 1, time_ms: 1, clock_ms: 1, format: FORMAT_VERSION };

@@ -19,7 +19,8 @@ async fn with_fenced_clone() -> (Cluster, TestNode, TempDir) {
     let mut cluster = Cluster::start(2, Options::default()).await;
     cluster.bootstrap(1, &[1]).await;
     cluster.put(cluster.leader(1).await, 1, "k", "v").await.unwrap();
-    let (directory, copy) = (cluster.store(1).0.engine.path().to_owned(), tempfile::tempdir().unwrap());
+    let directory = cluster.store(1).0.engine.path().to_owned();
+    let copy = tempfile::tempdir().unwrap();
     cluster.kill(1).await;
     copy_unsynced_lost(&directory, copy.path());
     cluster.revive(1).await;
@@ -42,7 +43,8 @@ async fn with_fenced_clone() -> (Cluster, TestNode, TempDir) {
 async fn the_clone_of_an_only_voter_commits_nothing() {
     let (cluster, clone, _copy) = with_fenced_clone().await;
     let (sender, answer) = tokio::sync::oneshot::channel();
-    let (ops, deadline) = (pack(Op::new(Kind::Put, b"k", b"lost")), clock::now() + PATIENCE);
+    let ops = pack(Op::new(Kind::Put, b"k", b"lost"));
+    let deadline = clock::now() + PATIENCE;
     let reply = Box::new(move |result| drop(sender.send(result)));
     clone.store.group(GroupId(1)).unwrap().propose(WriteFrame { ops, count: 1, deadline, reply });
     let failure = answer.await.unwrap().unwrap_err();
@@ -59,7 +61,8 @@ async fn the_clone_of_an_only_voter_proposes_no_comparison() {
     let (cluster, clone, _copy) = with_fenced_clone().await;
     let replica = clone.store.group(GroupId(1)).unwrap();
     // By then a regular comparison is due. The request names the last one that was applied: none.
-    let (later, request) = (clock::now() + Duration::from_secs(3_600), Work::Request(0));
+    let later = clock::now() + Duration::from_secs(3_600);
+    let request = Work::Request(0);
     let is_due = || replica.is_leader() && replica.integrity_work(later) == Some(request);
     eventually("the clone leads and wants a comparison", || async { is_due() }).await;
 

@@ -34,7 +34,8 @@ async fn node_of_earlier_format(memory_bytes: u64) -> Cluster {
 fn readers() -> Vec<u8> {
     let mut ops = Vec::new();
     for number in 1..=READERS {
-        let (mut then_ops, mut txn) = (Vec::new(), Vec::new());
+        let mut then_ops = Vec::new();
+        let mut txn = Vec::new();
         Op::new(Kind::Put, format!("k{number}").as_bytes(), b"v").pack(&mut then_ops);
         Op::new(Kind::Get, b"large", b"").pack(&mut then_ops);
         Txn { compares: Vec::new(), then_ops: &then_ops, else_ops: b"" }.pack(&mut txn);

@@ -40,7 +40,8 @@ async fn filled_with(nodes: &[u64], groups: &[u32], options: Options) -> Cluster
         for key in 0..KEYS {
             cluster.put(leader, *group, &format!("k{key:02}"), &value(*group, key)).await.unwrap();
         }
-        let (index, last) = (replica(&cluster, leader, *group).applied_index(), nodes[nodes.len() - 1]);
+        let index = replica(&cluster, leader, *group).applied_index();
+        let last = nodes[nodes.len() - 1];
         eventually("the keys are applied", || async {
             replica(&cluster, last, *group).applied_index() >= index
         })
@@ -314,7 +315,8 @@ async fn the_last_copy_keeps_what_it_cannot_use_and_serves_once_the_loss_is_acce
     let mut cluster = filled(&[1], &[1]).await;
     kill_and_flip(&mut cluster, 1, "db", "<g1:10>").await;
     cluster.revive(1).await;
-    let (store, status) = (cluster.store(1), cluster.status(1, 1));
+    let store = cluster.store(1);
+    let status = cluster.status(1, 1);
     assert!(status.gone_back && store.0.engine.path().join("damaged-tables").exists());
     assert!(store.list_set_aside().await.unwrap().states[0].bytes > 2_000);
     let request = v1::AcceptLossRequest {
@@ -336,7 +338,8 @@ async fn a_last_copy_that_has_lost_everything_leaves_its_node_ready_and_its_keys
     // The first block has the first entry, and with it the voters.
     kill_and_flip(&mut cluster, 1, "db", "<g1:0>").await;
     cluster.revive(1).await;
-    let (store, status) = (cluster.store(1), cluster.status(1, 1));
+    let store = cluster.store(1);
+    let status = cluster.status(1, 1);
     assert!(status.gone_back && status.voters.is_empty() && status.last_term == 0, "{status:?}");
     assert_has_all_keys(&cluster, 1, 2).await;
     eventually("the node is ready", || async { store.is_ready() }).await;

@@ -48,7 +48,8 @@ async fn with_options_and_small_disk(options: Options, node: u64) -> (Cluster, A
 
 /// Whether n1 would admit an operation.
 fn admit(cluster: &Cluster, kind: Kind, key: &str) -> Result<(), Failure> {
-    let (store, mut ops) = (cluster.store(1), Vec::new());
+    let store = cluster.store(1);
+    let mut ops = Vec::new();
     Op::new(kind, key.as_bytes(), if kind == Kind::Put { b"v" } else { b"" }).pack(&mut ops);
     store.check_room(&store.group(GroupId(1))?, &ops, 0)
 }
@@ -60,7 +61,9 @@ async fn wait_refused(cluster: &Cluster, key: &str) {
 
 /// The first write of a client: a transaction that reads a key.
 fn remembered_read(client: u8, key: &[u8]) -> Vec<u8> {
-    let (mut get, mut txn, mut ops) = (Vec::new(), Vec::new(), Vec::new());
+    let mut get = Vec::new();
+    let mut txn = Vec::new();
+    let mut ops = Vec::new();
     Op::new(Kind::Get, key, b"").pack(&mut get);
     Txn { compares: Vec::new(), then_ops: &get, else_ops: b"" }.pack(&mut txn);
     Scope { client_id: [client; 16], sequence: 1, acknowledged_below: 0, operations: 1, is_retry: false }
@@ -309,7 +312,8 @@ async fn a_full_learner_that_lacks_the_data_stops_no_write() {
     cluster.disable_balancing().await;
     cluster.lead(1).await;
     cluster.put(1, 1, "old", "v").await.unwrap();
-    let (store, group) = (cluster.store(1), cluster.store(1).group(GroupId(1)).unwrap());
+    let store = cluster.store(1);
+    let group = cluster.store(1).group(GroupId(1)).unwrap();
     // n3 has no replica, so it never gets the data.
     group.add_learner(NodeId(3), None, false, PATIENCE).await.unwrap();
     eventually("n3 is a learner", || async { group.member_nodes().contains(&NodeId(3)) }).await;
@@ -328,7 +332,8 @@ async fn a_full_learner_that_lacks_the_data_stops_no_write() {
 async fn a_group_does_not_grow_while_its_snapshot_does_not_fit_on_a_member() {
     let (cluster, free) = with_small_disk(3).await;
     cluster.wait_equal(1, &[1, 2, 3]).await;
-    let (replica, engine) = (cluster.store(3).group(GroupId(1)).unwrap(), cluster.store(3).0.engine.clone());
+    let replica = cluster.store(3).group(GroupId(1)).unwrap();
+    let engine = cluster.store(3).0.engine.clone();
     let last_log_id = Some(pb::LogId { term: replica.term(), index: replica.applied_index() + 3 });
     let header = pb::SnapshotHeader { last_log_id, ..pb::SnapshotHeader::default() };
     let mut snapshot = replica.receive_snapshot(engine.clone(), header).await.unwrap();
@@ -357,7 +362,8 @@ async fn a_group_does_not_grow_while_its_snapshot_does_not_fit_on_a_member() {
 async fn a_small_snapshot_is_accepted_although_the_next_compaction_has_no_space() {
     let (cluster, free) = with_small_disk(3).await;
     cluster.wait_equal(1, &[1, 2, 3]).await;
-    let (replica, engine) = (cluster.store(3).group(GroupId(1)).unwrap(), cluster.store(3).0.engine.clone());
+    let replica = cluster.store(3).group(GroupId(1)).unwrap();
+    let engine = cluster.store(3).0.engine.clone();
     // The state of another group, which a compaction would copy.
     let record = WriteOp::put(Family::State, state_key(GroupId(9), 1, b"key"), vec![1; 12 << 20]);
     engine.settle(engine.write_state(vec![record]).await.unwrap()).await.unwrap();

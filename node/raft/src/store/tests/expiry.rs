@@ -44,7 +44,8 @@ async fn nodes_expire_by_themselves_and_never_early() {
     cluster.bootstrap(1, &[1]).await;
     cluster.leader(1).await;
     for (i, ttl_ms) in [300, 1, 150, 20].into_iter().enumerate() {
-        let (key, ttl) = (format!("t{i}"), Duration::from_millis(ttl_ms));
+        let key = format!("t{i}");
+        let ttl = Duration::from_millis(ttl_ms);
         let before = clock::now();
         write(&cluster, 1, Kind::Put, &key, ttl).await;
         is_gone(&cluster, 1, &key).await;
@@ -202,7 +203,8 @@ async fn a_new_leader_goes_on_with_a_ttl_and_does_not_begin_it_again() {
     let mut cluster = Cluster::start(3, Options::default()).await;
     cluster.bootstrap(1, &[1, 2, 3]).await;
     let old = cluster.leader(1).await;
-    let (ttl, waited) = (Duration::from_secs(5), Duration::from_millis(1_500));
+    let ttl = Duration::from_secs(5);
+    let waited = Duration::from_millis(1_500);
     let before = clock::now();
     write(&cluster, old, Kind::Put, "t", ttl).await;
     cluster.wait_equal(1, &[1, 2, 3]).await;
@@ -221,7 +223,8 @@ async fn a_restart_and_a_snapshot_keep_what_is_left() {
     let mut cluster = Cluster::start(3, Options::small_log()).await;
     cluster.bootstrap(1, &[1, 2, 3]).await;
     let leader = cluster.leader(1).await;
-    let (ttl, short) = (Duration::from_secs(3_600), Duration::from_secs(10));
+    let ttl = Duration::from_secs(3_600);
+    let short = Duration::from_secs(10);
     let before = clock::now();
     write(&cluster, leader, Kind::Put, "long", ttl).await;
     write(&cluster, leader, Kind::Put, "short", short).await;
@@ -258,10 +261,12 @@ async fn a_ttl_of_a_leader_that_was_down_does_not_expire_early_at_the_next() {
     // Without TTLs the clock is not recorded, so a restarted node has lost this time.
     let lost = Duration::from_secs(5);
     tokio::time::sleep(lost).await;
-    let (was_down, was_up) = (first % 3 + 1, (first + 1) % 3 + 1);
+    let was_down = first % 3 + 1;
+    let was_up = (first + 1) % 3 + 1;
     cluster.restart(was_down).await;
     cluster.lead(was_down).await;
-    let (before, ttl) = (clock::now(), lost - Duration::from_secs(1));
+    let before = clock::now();
+    let ttl = lost - Duration::from_secs(1);
     write(&cluster, was_down, Kind::Put, "t", ttl).await;
     cluster.lead(was_up).await;
     is_gone(&cluster, was_up, "t").await;
@@ -325,7 +330,8 @@ async fn a_ttl_expires_while_restarted_nodes_take_turns_as_leaders() {
     let mut cluster = Cluster::start(3, Options::default()).await;
     cluster.bootstrap(1, &[1, 2, 3]).await;
     cluster.lead(1).await;
-    let (before, ttl) = (clock::now(), Duration::from_secs(2));
+    let before = clock::now();
+    let ttl = Duration::from_secs(2);
     write(&cluster, 1, Kind::Put, "t", ttl).await;
     // A restart of all nodes loses what is not in the log, and no term lasts as long as the TTL.
     loop {
@@ -352,7 +358,8 @@ async fn a_lock_whose_holder_is_silent_goes_to_the_next() {
     cluster.bootstrap(1, &[1, 2, 3]).await;
     let leader = cluster.leader(1).await;
     let hold = Duration::from_millis(400);
-    let (now, wait) = (0u64.to_le_bytes(), 300_000u64.to_le_bytes());
+    let now = 0u64.to_le_bytes();
+    let wait = 300_000u64.to_le_bytes();
     let held = cluster.write(leader, 1, owned(ME, hold, Op::new(Kind::TryLock, b"l", &now))).await.unwrap();
     let token = PackedResult::Token(Code::Success, held.index);
     assert_eq!(packed::results(&held.results).next(Kind::TryLock), Ok(token));

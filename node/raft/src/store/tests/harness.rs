@@ -370,7 +370,8 @@ impl Cluster {
     ) -> Result<FrameResult, Failure> {
         let ops = Bytes::from(ops);
         when_ready(|| {
-            let (ops, deadline) = (ops.clone(), clock::now() + PATIENCE);
+            let ops = ops.clone();
+            let deadline = clock::now() + PATIENCE;
             self.ask(node, group, move |replica, reply| {
                 replica.propose(WriteFrame { ops, count, deadline, reply })
             })
@@ -394,7 +395,8 @@ impl Cluster {
         key: &str,
         consistency: Consistency,
     ) -> Result<FrameResult, Failure> {
-        let (ops, deadline) = (pack(Op::new(Kind::Get, key.as_bytes(), b"")), clock::now() + PATIENCE);
+        let ops = pack(Op::new(Kind::Get, key.as_bytes(), b""));
+        let deadline = clock::now() + PATIENCE;
         let read =
             |replica: &Group, reply| replica.read(ReadFrame { ops, count: 1, consistency, deadline, reply });
         self.ask(node, group, read).await
@@ -505,7 +507,8 @@ impl Watches {
             watches_max: 100,
             progress_interval: Duration::from_secs(3),
         });
-        let (states, ended) = (Vec::new(), Vec::new());
+        let states = Vec::new();
+        let ended = Vec::new();
         Watches { outbox, acknowledged: 0, created_index: 0, states, events: 0, ended }
     }
 
@@ -526,9 +529,10 @@ impl Watches {
             self.created_index = response.created.last().map_or(self.created_index, |created| created.index);
             for delivery in deliveries(&response.deliveries) {
                 let (_, delivery) = delivery.unwrap();
-                match delivery.kind.is_state() {
-                    true => self.states.push((delivery.kind, delivery.index)),
-                    false => self.events += 1,
+                if delivery.kind.is_state() {
+                    self.states.push((delivery.kind, delivery.index))
+                } else {
+                    self.events += 1;
                 }
             }
             self.ended.extend(response.ended);

@@ -42,7 +42,8 @@ async fn with_small_follower(options: Options) -> Cluster {
 
 async fn fill(cluster: &Cluster, group: u32, values: usize) {
     for number in 0..values {
-        let (key, value) = (format!("data.{number}"), [b'v'; VALUE_BYTES]);
+        let key = format!("data.{number}");
+        let value = [b'v'; VALUE_BYTES];
         let put = Op { create_parents: true, ..Op::new(Kind::Put, key.as_bytes(), &value) };
         cluster.write(1, group, put).await.unwrap();
     }
@@ -58,7 +59,8 @@ fn admit(cluster: &Cluster, key: &str) -> Result<(), Failure> {
 }
 
 fn admit_besides(cluster: &Cluster, key: &str, in_flight: u64) -> Result<(), Failure> {
-    let (store, mut ops) = (cluster.store(1), Vec::new());
+    let store = cluster.store(1);
+    let mut ops = Vec::new();
     Op::new(Kind::Put, key.as_bytes(), b"v").pack(&mut ops);
     store.check_room(&store.group(GroupId(1))?, &ops, in_flight)
 }

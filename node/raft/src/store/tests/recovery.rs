@@ -19,7 +19,9 @@ use std::time::Duration;
 fn header(state: &v1::BackupHeader, records: &Bytes) -> v1::RestoreHeader {
     let mut hasher = Hasher::default();
     hasher.add_chunk(records, unpack(records.clone()).unwrap().len() as u64);
-    let (state, sum, origin) = (Some(state.clone()), Some(hasher.sum()), Some(v1::GroupOrigin::default()));
+    let state = Some(state.clone());
+    let sum = Some(hasher.sum());
+    let origin = Some(v1::GroupOrigin::default());
     v1::RestoreHeader { cluster_id: "c".into(), group_id: 2, state, sum, origin }
 }
 
@@ -107,7 +109,8 @@ async fn a_restore_that_is_refused_leaves_nothing() {
     let (state, good) = back_up(&cluster).await;
     let foreign = Bytes::from([&good[..], &head(b"z", b"?"), b"z?"].concat());
     let twice = Bytes::from(good.repeat(2));
-    let (right, newer) = (header(&state, &good), v1::BackupHeader { data_format: 99, ..state.clone() });
+    let right = header(&state, &good);
+    let newer = v1::BackupHeader { data_format: 99, ..state.clone() };
     let huge = Some(v1::RecordsSum { bytes: u64::MAX, ..Default::default() });
     for (header, records, words) in [
         (right.clone(), Bytes::new(), "but received 0 records"),
@@ -122,14 +125,16 @@ async fn a_restore_that_is_refused_leaves_nothing() {
     ] {
         let failure = restore(&cluster, header, records).await.unwrap_err();
         assert!(failure.message.contains(words) && !failure.outcome_unknown, "{words}: {failure:?}");
-        let (store, (from, to)) = (cluster.store(1), disk_format::group_state_range(GroupId(2)));
+        let store = cluster.store(1);
+        let (from, to) = disk_format::group_state_range(GroupId(2));
         assert!(
             store.group(GroupId(2)).is_err()
                 && store.0.engine.scan(Family::State, &from, &to).next().is_none()
         );
     }
 
-    let (store, empty) = (cluster.store(1).clone(), cluster.bootstrap_request(2, &[1], "empty"));
+    let store = cluster.store(1).clone();
+    let empty = cluster.bootstrap_request(2, &[1], "empty");
     let records = stream::once(async move {
         assert_eq!(store.bootstrap(empty).await.unwrap_err().reason, Reason::GroupNotReady);
         Ok(good)
@@ -152,7 +157,9 @@ async fn a_revival_applies_the_rest_of_the_log_once_and_only_as_proposed() {
         .await;
     let request = |cluster: &Cluster| {
         let v1::GroupStatus { generation, last_term, last_index, .. } = cluster.status(1, 1);
-        let (cluster_id, lost_nodes, proposal) = ("c".into(), vec![2, 3], "ab".into());
+        let cluster_id = "c".into();
+        let lost_nodes = vec![2, 3];
+        let proposal = "ab".into();
         v1::ReviveGroupRequest {
             epoch: 0,
             group_id: 1,

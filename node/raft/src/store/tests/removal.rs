@@ -47,7 +47,8 @@ async fn a_replica_that_is_created_again_helps_no_member_of_an_earlier_configura
     assert!(cluster.store(2).destroy_replica(request).await.unwrap().destroyed);
     let group = cluster.store(1).group(GroupId(1)).unwrap();
     eventually("n2 has an empty replica", || cluster.store(1).ask_for_replica(&group, NodeId(2))).await;
-    let (generation, new) = (group.generation(), cluster.status(1, 1));
+    let generation = group.generation();
+    let new = cluster.status(1, 1);
     drop(group);
     cluster.kill(1).await;
     cluster.restart(2).await;
@@ -78,7 +79,8 @@ async fn the_only_voter_leads_again_after_an_offer_to_one_that_has_just_been_dem
     let group = cluster.store(1).group(GroupId(1)).unwrap();
     eventually("n2 is a learner", || async {
         cluster.lead(1).await;
-        let (voters, learners) = ([NodeId(1)].into(), [NodeId(2)].into());
+        let voters = [NodeId(1)].into();
+        let learners = [NodeId(2)].into();
         group.change_membership(group.status_now().config_index, voters, learners, PATIENCE).await
     })
     .await;

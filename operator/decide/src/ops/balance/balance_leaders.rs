@@ -48,7 +48,8 @@ fn stays(draft: &Draft, group: GroupId) -> bool {
 /// Plans transfers to voters with a higher priority, and off cordoned machines. These do not wait until the whole
 /// cluster has been healthy for `rebalance.calm`, only until the new leader has been ready for that long.
 fn by_priority(draft: &Draft) -> Vec<Transfer> {
-    let (facts, policy) = (draft.facts, &draft.cluster().policy);
+    let facts = draft.facts;
+    let policy = &draft.cluster().policy;
     let sites = &facts.picture.sites;
     let is_steady = |node: NodeId| {
         let ready_since = pod(draft, node).and_then(|pod| pod.ready_since);

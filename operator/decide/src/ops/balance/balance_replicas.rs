@@ -36,7 +36,8 @@ pub fn run(draft: &mut Draft) -> OperationState {
 /// Records balancing as postponed work. Otherwise a cluster that is never healthy for long enough would stay unbalanced
 /// without any report.
 fn note_delay(draft: &mut Draft) {
-    let (facts, policy) = (draft.facts, &draft.cluster().policy);
+    let facts = draft.facts;
+    let policy = &draft.cluster().policy;
     if policy.rebalance.mode == RebalanceMode::Manual {
         return;
     }

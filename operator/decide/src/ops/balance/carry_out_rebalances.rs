@@ -67,9 +67,10 @@ pub fn run(draft: &mut Draft) -> OperationState {
     let mut state = OperationState::Idle;
     for (name, object) in order {
         let may_move = !draft.is_busy() && state == OperationState::Idle;
-        let (status, begun) = match object.status.phase.is_final() {
-            true => (object.status.clone(), OperationState::Idle),
-            false => advance(draft, object, may_move),
+        let (status, begun) = if object.status.phase.is_final() {
+            (object.status.clone(), OperationState::Idle)
+        } else {
+            advance(draft, object, may_move)
         };
         state = state.or(begun);
         draft.rebalances.insert(name.clone(), status);
@@ -225,7 +226,8 @@ fn resume(draft: &Draft, object: &Rebalance, aim: &Aim, may_move: bool) -> Rebal
     let status = object.status.clone();
     let left = aim.len();
     if left == 0 && draft.memory.moves.is_empty() {
-        let (phase, done) = (Phase::Completed, status.total);
+        let phase = Phase::Completed;
+        let done = status.total;
         return RebalanceStatus { phase, done, message: String::new(), ..status };
     }
     let done = status.done.max(status.total.saturating_sub(left));

@@ -111,7 +111,8 @@ fn first_free(cluster: &Cluster) -> NodeId {
 
 /// Whether there were groups, or may have been, and no node has its disk any more.
 fn is_all_lost(draft: &Draft) -> bool {
-    let (cluster, identity) = (draft.cluster(), &draft.cluster().identity);
+    let cluster = draft.cluster();
+    let identity = &draft.cluster().identity;
     let alive = |id: &NodeId| draft.facts.nodes.get(id).is_none_or(|node| !node.lost);
     let has_disk = cluster.nodes.iter().any(|(id, node)| {
         node.volume.as_ref().is_some_and(|volume| !volume.retired && !volume.terminating && !volume.lost)

@@ -214,7 +214,8 @@ mod tests {
     /// Seconds until a new operator promotes the learner that its predecessor added.
     fn time_to_resume(grace_limit: Option<u64>) -> u64 {
         let (mut world, mut operator) = settled(policy(3, 3, 3));
-        (world.policy.nodes, world.policy.grace_limit) = (4, grace_limit);
+        world.policy.nodes = 4;
+        world.policy.grace_limit = grace_limit;
         let mut time_until = |operator: &mut Operator, has_learner: bool| {
             let reached = (0..300).find(|_| {
                 operator.reconcile(&mut world, usize::MAX);

@@ -20,9 +20,10 @@ pub fn run(draft: &mut Draft) -> OperationState {
         );
         draft.warn("QuorumLost", note);
     }
-    let waiting_for = match without.is_empty() {
-        true => "the catalog of keyspaces to be readable".to_owned(),
-        false => format!("a leader of groups {}", list(without.iter().map(|(id, _)| *id))),
+    let waiting_for = if without.is_empty() {
+        "the catalog of keyspaces to be readable".to_owned()
+    } else {
+        format!("a leader of groups {}", list(without.iter().map(|(id, _)| *id)))
     };
     OperationState::blocked(Frozen, "leave everything as it is", waiting_for)
 }

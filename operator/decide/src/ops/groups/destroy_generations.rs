@@ -35,7 +35,8 @@ mod tests {
             let leader: NodeId = group.leader.as_ref().unwrap().node;
             for (node, (generation, replaced)) in [leader, leader % 3 + 1].into_iter().zip(generations) {
                 let replica = group.replicas.get_mut(&node).unwrap();
-                (replica.end.generation, replica.origin) = (generation, Origin::Revival(replaced));
+                replica.end.generation = generation;
+                replica.origin = Origin::Revival(replaced);
             }
             group.set_replaced_apart();
             let decision = decide(&cluster);

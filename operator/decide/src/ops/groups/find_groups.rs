@@ -45,7 +45,8 @@ pub fn run(draft: &mut Draft) -> OperationState {
 /// specified number of voters. Claims of operators before 0.21.0 record no groups, so with those, any lost node may
 /// have had a group on its own.
 fn may_have_lost_groups(draft: &Draft) -> bool {
-    let (facts, cluster) = (draft.facts, draft.cluster());
+    let facts = draft.facts;
+    let cluster = draft.cluster();
     let stores = cluster.nodes.values().filter_map(|node| node.store.answer());
     let known: BTreeSet<_> = stores.flat_map(|store| store.knows.union(&store.tombstones)).copied().collect();
     let mut gone = known.into_iter().filter(|id| facts.nodes.get(id).is_none_or(|node| node.lost));
@@ -89,7 +90,8 @@ mod tests {
                 disk.tombstones.extend(&holders);
                 disk.knows.retain(|id| !holders.contains(id));
             }
-            (world.policy.groups, world.policy.replicas) = (specified, 3);
+            world.policy.groups = specified;
+            world.policy.replicas = 3;
             live_through(&mut world, &mut operator, &[Event::Recreate]);
             world.volumes.values_mut().filter(|_| !is_noted).for_each(|volume| volume.groups = 0);
             events(&mut world, &mut operator, 40);

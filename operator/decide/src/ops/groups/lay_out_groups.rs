@@ -74,10 +74,12 @@ fn missing(draft: &Draft, ready: &[NodeId]) -> Option<String> {
         return Some(format!("an answer from {}, which may have groups", nodes(silent)));
     }
     let is_late = cluster.now.saturating_sub(draft.waiting_since(groups::kind(cluster))) >= LATE_NODES;
-    let wanted = match is_layout_interrupted(draft.facts) {
-        true => draft.facts.nodes.len() as u32,
-        false if is_late || cluster.identity.bootstrapped => cluster.policy.replicas,
-        false => cluster.policy.nodes,
+    let wanted = if is_layout_interrupted(draft.facts) {
+        draft.facts.nodes.len() as u32
+    } else if is_late || cluster.identity.bootstrapped {
+        cluster.policy.replicas
+    } else {
+        cluster.policy.nodes
     };
     let is_enough = ready.len() as u32 >= wanted.max(1) && groups::know_each_other(cluster, ready);
     (!is_enough).then(|| format!("{wanted} nodes that serve and know each other; there are {}", ready.len()))
@@ -132,7 +134,8 @@ mod tests {
     #[test]
     fn a_cluster_recreated_during_its_bootstrap_gets_all_groups() {
         for most in 1..18 {
-            let (mut world, mut operator) = (World::new(policy(4, 6, 3), 0, 7), Operator::new());
+            let mut world = World::new(policy(4, 6, 3), 0, 7);
+            let mut operator = Operator::new();
             let begins = |step: &Step| matches!(step, Step::Bootstrap { .. });
             while !operator.decide(&mut world).steps.iter().any(begins) {
                 operator.reconcile(&mut world, usize::MAX);

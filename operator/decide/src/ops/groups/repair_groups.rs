@@ -19,7 +19,9 @@ pub fn run(draft: &mut Draft) -> OperationState {
     }
     let mut board = repairs::board(draft);
     let mut budget = Budget::of(draft, draft.cluster().policy.rebalance.moves);
-    let (mut working, mut blocked, mut unplaced) = (OperationState::Idle, OperationState::Idle, Vec::new());
+    let mut working = OperationState::Idle;
+    let mut blocked = OperationState::Idle;
+    let mut unplaced = Vec::new();
     for repair in due {
         let (kind, text) = describe(draft, repair);
         if let Some(why) = repair.obstacle(draft) {

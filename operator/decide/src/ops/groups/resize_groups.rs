@@ -11,7 +11,8 @@ use crate::placement::Board;
 use crate::placement::membership::Goal;
 
 pub fn run(draft: &mut Draft) -> OperationState {
-    let (facts, wanted) = (draft.facts, draft.cluster().policy.replicas as usize);
+    let facts = draft.facts;
+    let wanted = draft.cluster().policy.replicas as usize;
     let size = |id: &GroupId| facts.groups[id].leader.map_or(0, |leader| leader.config.voters.len());
     let is_due = |id: &GroupId| {
         size(id) > wanted && facts.groups[id].is_at_rest() && !draft.memory.moves.contains_key(id)

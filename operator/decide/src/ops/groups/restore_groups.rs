@@ -19,7 +19,8 @@ use std::collections::BTreeSet;
 const STEP: &str = "restore the backup";
 
 pub fn run(draft: &mut Draft) -> OperationState {
-    let (facts, cluster) = (draft.facts, draft.cluster());
+    let facts = draft.facts;
+    let cluster = draft.cluster();
     if !await_restore(cluster) {
         match cluster.restore {
             Some(Restore::NoBackup) => draft

@@ -45,16 +45,18 @@ fn propose(facts: &Facts, recovery: &Recovery) -> RecoveryStatus {
     if let Some(why) = obstacle(facts, &recovery.lost) {
         return pending(why);
     }
-    let (proposal, rest) = (recovery.current.clone(), beyond_help(facts));
+    let proposal = recovery.current.clone();
+    let rest = beyond_help(facts);
     let (phase, text) = match &recovery.approved {
         _ if proposal.revivals.is_empty() => return pending(format!("there is no group to revive{rest}")),
         Some(hash) if *hash == proposal.hash || has(Mistake::AnyHashApproves) => (Phase::Running, "approved"),
         Some(_) => (Phase::ProposalReady, "the approval is for another proposal; review this one"),
         None => (Phase::ProposalReady, "acknowledged writes may be lost; review the proposal"),
     };
-    let unknown = match facts.is_catalog_unknown() {
-        true => "; the catalog cannot be read, so the lost nodes may have the last copy of further shards",
-        false => "",
+    let unknown = if facts.is_catalog_unknown() {
+        "; the catalog cannot be read, so the lost nodes may have the last copy of further shards"
+    } else {
+        ""
     };
     RecoveryStatus { phase, proposal, message: format!("{text}{rest}{unknown}") }
 }
@@ -129,9 +131,10 @@ fn carry_out(draft: &mut Draft, recovery: &Recovery) -> RecoveryStatus {
             left.push(revival.source);
         }
     }
-    let (phase, next) = match left.is_empty() {
-        true => finish(draft.facts, recovery),
-        false => (Phase::Running, revive(draft, recovery, left)),
+    let (phase, next) = if left.is_empty() {
+        finish(draft.facts, recovery)
+    } else {
+        (Phase::Running, revive(draft, recovery, left))
     };
     let revivals = &status.proposal.revivals;
     let done = revivals.iter().filter(|revival| revival.is_done).count();
@@ -149,7 +152,8 @@ fn revive(draft: &mut Draft, recovery: &Recovery, left: Vec<Source>) -> String {
         return "; the lost nodes get tombstones".to_owned();
     }
     for source in same.into_iter().take(AT_ONCE) {
-        let (lost, proposal) = (recovery.lost.clone(), recovery.status.proposal.hash.clone());
+        let lost = recovery.lost.clone();
+        let proposal = recovery.status.proposal.hash.clone();
         draft.take(Step::ReviveGroup { source, lost, proposal });
     }
     // A replica also looks different while its node revives it, so this is not final.
@@ -178,19 +182,22 @@ fn shut_out(draft: &mut Draft, lost: &[NodeId]) -> bool {
 /// Waits until the other operations have removed the nodes with a tombstone.
 fn finish(facts: &Facts, recovery: &Recovery) -> (Phase, String) {
     if !facts.all_confirmed() {
-        let rest = match recovery.current.revivals.is_empty() {
-            true => beyond_help(facts),
-            false => "; more groups have no quorum: create another recovery".to_owned(),
+        let rest = if recovery.current.revivals.is_empty() {
+            beyond_help(facts)
+        } else {
+            "; more groups have no quorum: create another recovery".to_owned()
         };
-        return match rest.is_empty() || obstacle(facts, &recovery.lost).is_some() {
-            true => (Phase::Running, "; waiting for a leader of every group".to_owned()),
-            false => (Phase::Completed, rest),
+        return if rest.is_empty() || obstacle(facts, &recovery.lost).is_some() {
+            (Phase::Running, "; waiting for a leader of every group".to_owned())
+        } else {
+            (Phase::Completed, rest)
         };
     }
     let remains = |id: &NodeId| facts.nodes.contains_key(id) && facts.has_tombstone(*id);
     let left: Vec<NodeId> = recovery.lost.iter().copied().filter(remains).collect();
-    match left.is_empty() {
-        true => (Phase::Completed, String::new()),
-        false => (Phase::Running, format!("; removing {}", nodes(left))),
+    if left.is_empty() {
+        (Phase::Completed, String::new())
+    } else {
+        (Phase::Running, format!("; removing {}", nodes(left)))
     }
 }

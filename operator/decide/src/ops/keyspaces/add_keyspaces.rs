@@ -28,8 +28,11 @@ pub fn run(draft: &mut Draft) -> OperationState {
     }
     // A revived catalog may have forgotten numbers.
     let last = cluster.shards().filter_map(|(id, _)| cluster.keyspace_number(id)).fold(last, u32::max);
-    let (mut picture, mut added, mut tries) = (picture(draft), Vec::new(), 0);
-    let (lacking, replicas) = (lacking_majority(draft.facts), cluster.policy.replicas as usize);
+    let mut picture = picture(draft);
+    let mut added = Vec::new();
+    let mut tries = 0;
+    let lacking = lacking_majority(draft.facts);
+    let replicas = cluster.policy.replicas as usize;
     for mut entry in entries {
         entry.number = last + 1 + added.len() as u32;
         if let Err(why) = check(draft, &entry, &added) {

@@ -14,7 +14,8 @@ use dtkv_client::keyspace::{CATALOG_GROUP, DATA_FORMAT};
 use std::collections::BTreeSet;
 
 pub fn run(draft: &mut Draft) -> OperationState {
-    let (cluster, before) = (draft.cluster(), draft.steps.len());
+    let cluster = draft.cluster();
+    let before = draft.steps.len();
     let waiting_for = match (&cluster.catalog, cluster.groups.get(&CATALOG_GROUP)) {
         _ if await_restore(cluster) => Some("the backup of the cluster to be restored".to_owned()),
         _ if !cluster.identity.bootstrapped => Some("the cluster to be created".to_owned()),
@@ -29,15 +30,17 @@ pub fn run(draft: &mut Draft) -> OperationState {
         let waiting_for = waiting_for.as_deref().unwrap_or("the catalog of keyspaces to have a leader");
         missing(cluster).for_each(|(name, _)| draft.keyspace_waits(name, waiting_for));
     }
-    match draft.steps.len() > before {
-        true => OperationState::working(Keyspaces, "create the catalog of keyspaces"),
-        false => OperationState::Idle,
+    if draft.steps.len() > before {
+        OperationState::working(Keyspaces, "create the catalog of keyspaces")
+    } else {
+        OperationState::Idle
     }
 }
 
 /// Bootstraps the catalog, or returns what that has to wait for.
 fn begin(draft: &mut Draft) -> Result<(), String> {
-    let (facts, cluster) = (draft.facts, draft.cluster());
+    let facts = draft.facts;
+    let cluster = draft.cluster();
     if let Some((id, _)) = cluster.groups.range(CATALOG_GROUP..).next() {
         return Err(format!(
             "a person to destroy group {id}, because keyspaces need the ids from {CATALOG_GROUP}"
@@ -72,7 +75,8 @@ fn begin(draft: &mut Draft) -> Result<(), String> {
 /// The catalog's first members: the lowest ids that the zones allow. Loads do not count, so that two operators choose
 /// the same.
 fn first_members(draft: &Draft) -> Result<BTreeSet<NodeId>, String> {
-    let (facts, cluster) = (draft.facts, draft.cluster());
+    let facts = draft.facts;
+    let cluster = draft.cluster();
     let has_room = |id: &NodeId| {
         cluster.nodes[id].store.answer().is_some_and(|store| !store.disk_low && !store.memory_low)
     };

@@ -10,7 +10,8 @@ use dtkv_client::v1::{Keyspace, keyspace::State};
 use std::collections::BTreeSet;
 
 pub fn run(draft: &mut Draft) -> OperationState {
-    let (cluster, most) = (draft.cluster(), draft.steps.len() + STEPS_AT_ONCE);
+    let cluster = draft.cluster();
+    let most = draft.steps.len() + STEPS_AT_ONCE;
     let mut state = OperationState::Idle;
     for entry in cluster.catalog.in_state(State::Creating) {
         if !entry.backup.is_empty() {
@@ -63,7 +64,8 @@ fn advance(draft: &mut Draft, entry: &Keyspace) -> String {
 
 /// Creates the missing replicas of a shard, that of the first leader last.
 fn create(draft: &mut Draft, id: GroupId, nodes: &[NodeId]) {
-    let (facts, group) = (draft.facts, draft.cluster().groups.get(&id));
+    let facts = draft.facts;
+    let group = draft.cluster().groups.get(&id);
     let members: BTreeSet<NodeId> = nodes.iter().copied().collect();
     let lacking = lacking(facts, id, &members);
     let has_begun = group.and_then(Group::config).is_some_and(|config| !config.voters.is_empty());

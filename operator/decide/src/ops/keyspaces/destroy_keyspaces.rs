@@ -12,7 +12,8 @@ use crate::step::Step;
 use dtkv_client::v1::{Keyspace, keyspace::State};
 
 pub fn run(draft: &mut Draft) -> OperationState {
-    let (cluster, most) = (draft.cluster(), draft.steps.len() + STEPS_AT_ONCE);
+    let cluster = draft.cluster();
+    let most = draft.steps.len() + STEPS_AT_ONCE;
     let Some(last_number) = cluster.catalog.last_number() else { return OperationState::Idle };
     let is_due = |entry: &&Keyspace| {
         entry.state() == State::Destroying
@@ -39,7 +40,8 @@ pub fn run(draft: &mut Draft) -> OperationState {
 
 /// Takes the next steps of a keyspace's destruction, and returns what it waits for.
 fn advance(draft: &mut Draft, entry: &Keyspace) -> String {
-    let (cluster, silent) = (draft.cluster(), may_return(draft.facts));
+    let cluster = draft.cluster();
+    let silent = may_return(draft.facts);
     if entry.state() != State::Destroying {
         change(draft, Some(entry), Some(Keyspace { state: State::Destroying.into(), ..entry.clone() }));
     } else if cluster.shards_of(entry).next().is_some() {
@@ -74,7 +76,8 @@ fn destroy(draft: &mut Draft, id: GroupId, group: &Group) {
 /// behind. Defined ones are only reported, unless `spec.destroy` names them: they may have keys, because a revived
 /// catalog can lack its last entries.
 fn destroy_strays(draft: &mut Draft, last_number: u32) {
-    let (facts, cluster) = (draft.facts, draft.cluster());
+    let facts = draft.facts;
+    let cluster = draft.cluster();
     // A node that is starting may not have loaded the definition yet.
     let all_report = !facts.down().any(|node| keeps(facts, node));
     let mut kept = Vec::new();

@@ -6,7 +6,8 @@ use crate::ops::shared::catalog::{CHANGES_AT_ONCE, change, with_limits};
 use dtkv_client::v1::keyspace::State;
 
 pub fn run(draft: &mut Draft) -> OperationState {
-    let (cluster, mut changes) = (draft.cluster(), 0);
+    let cluster = draft.cluster();
+    let mut changes = 0;
     for entry in cluster.catalog.in_state(State::Ready) {
         let Some(wanted) = cluster.keyspaces.get(&entry.name).filter(|wanted| !wanted.destroy) else {
             continue;

@@ -10,7 +10,8 @@ use dtkv_client::v1::Keyspace;
 use dtkv_planner::growth::Verdict;
 
 pub fn run(draft: &mut Draft) -> OperationState {
-    let (cluster, most) = (draft.cluster(), draft.steps.len() + CHANGES_AT_ONCE);
+    let cluster = draft.cluster();
+    let most = draft.steps.len() + CHANGES_AT_ONCE;
     let mut known = None;
     for (entry, wanted) in candidates(cluster) {
         // New limits are being written, and a second change of the entry would fail.

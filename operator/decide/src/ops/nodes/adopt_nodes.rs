@@ -9,7 +9,8 @@ use crate::step::Step;
 
 pub fn run(draft: &mut Draft) -> OperationState {
     let cluster = draft.cluster();
-    let (mut adopted, mut foreign) = (Vec::new(), Vec::new());
+    let mut adopted = Vec::new();
+    let mut foreign = Vec::new();
     for (&node, found) in &cluster.nodes {
         let Some(volume) = adoptable(cluster, found) else { continue };
         if is_of_earlier_store(draft.facts, node) {
@@ -27,9 +28,10 @@ pub fn run(draft: &mut Draft) -> OperationState {
         );
         draft.raise(ProblemKind::ForeignVolumes, text);
     }
-    match adopted.is_empty() {
-        true => OperationState::Idle,
+    if adopted.is_empty() {
+        OperationState::Idle
+    } else {
         // The other operations count nodes by their objects.
-        false => OperationState::working(Repair, format!("adopt {}", nodes(adopted))),
+        OperationState::working(Repair, format!("adopt {}", nodes(adopted)))
     }
 }

@@ -17,7 +17,8 @@ pub fn run(draft: &mut Draft) -> OperationState {
     if !draft.cluster().policy.upgrade.automatic {
         return OperationState::Idle;
     }
-    let (now, grace) = (draft.cluster().now, draft.cluster().policy.grace(BROKEN_AFTER));
+    let now = draft.cluster().now;
+    let grace = draft.cluster().policy.grace(BROKEN_AFTER);
     let broken = |id: &NodeId| {
         let node = &draft.cluster().nodes[id];
         let pod = node.pod.as_ref().filter(|pod| !pod.terminating);

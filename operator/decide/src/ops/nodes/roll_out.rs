@@ -360,7 +360,8 @@ mod tests {
     /// A fourth node is behind as a learner of the returned group.
     fn moving() -> (World, Operator, u32) {
         let (mut world, mut operator) = settled(policy(3, 6, 3));
-        (world.policy.nodes, world.policy.rebalance.catch_up) = (4, 100_000);
+        world.policy.nodes = 4;
+        world.policy.rebalance.catch_up = 100_000;
         let learning = |world: &World| {
             world.groups.iter().find(|(_, group)| group.config.learners.contains(&4)).map(|(id, _)| *id)
         };
@@ -390,7 +391,8 @@ mod tests {
     #[test]
     fn a_learner_that_does_not_fit_replaces_no_voter() {
         let (mut world, mut operator) = settled(policy(3, 6, 3));
-        (world.policy.nodes, world.policy.rebalance.back_off) = (4, 100_000);
+        world.policy.nodes = 4;
+        world.policy.rebalance.back_off = 100_000;
         while !world.pods.contains_key(&4) {
             events(&mut world, &mut operator, 1);
         }

@@ -13,8 +13,10 @@ use crate::ops::shared::room;
 use crate::policy::ReplaceRule;
 
 pub fn run(draft: &mut Draft) -> OperationState {
-    let (now, wait) = (draft.cluster().now, draft.cluster().policy.machine_wait);
-    let (new, optional) = (draft.facts.yielding_nodes(), draft.facts.optional_nodes());
+    let now = draft.cluster().now;
+    let wait = draft.cluster().policy.machine_wait;
+    let new = draft.facts.yielding_nodes();
+    let optional = draft.facts.optional_nodes();
     draft.memory.withdrawn.retain(|id, _| new.contains(id));
     for id in new {
         let is_optional = optional.contains(&id);

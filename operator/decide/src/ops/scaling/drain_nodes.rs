@@ -60,14 +60,15 @@ pub fn run(draft: &mut Draft) -> OperationState {
             format!("node {first} cannot be drained: {why}"),
         );
     }
-    let (text, waiting_for) = (format!("drain node {first}"), format!("{left} replicas to move"));
-    match stalled.len() < leaving.len() {
-        true => OperationState::waiting(kind, text, waiting_for),
-        false if draft.memory.moves.is_empty() => {
-            draft.postpone(text, &waiting_for);
-            OperationState::Idle
-        }
-        false => OperationState::blocked(kind, text, waiting_for),
+    let text = format!("drain node {first}");
+    let waiting_for = format!("{left} replicas to move");
+    if stalled.len() < leaving.len() {
+        OperationState::waiting(kind, text, waiting_for)
+    } else if draft.memory.moves.is_empty() {
+        draft.postpone(text, &waiting_for);
+        OperationState::Idle
+    } else {
+        OperationState::blocked(kind, text, waiting_for)
     }
 }
 

@@ -22,7 +22,8 @@ pub fn run(draft: &mut Draft) -> OperationState {
         draft.facts.nodes[id].departing && !stays(id) && is_empty(draft, *id) && !is_needed()
     };
     let Some(node) = draft.facts.nodes.keys().copied().find(ready) else { return wait(draft) };
-    let (kind, text) = (kind(draft, node), format!("remove node {node}"));
+    let kind = kind(draft, node);
+    let text = format!("remove node {node}");
     if !draft.facts.most_answer(node) {
         return OperationState::waiting(kind, text, "most of the other nodes to answer");
     }
@@ -127,7 +128,8 @@ fn unaware(draft: &Draft, dead: NodeId) -> Vec<NodeId> {
 /// empty. A node that learns of its own tombstone hides its replicas, so its report counts only while no node can have
 /// that tombstone.
 fn disposable_volume<'a>(draft: &Draft<'a>, id: NodeId) -> Option<&'a Volume> {
-    let (cluster, node) = (draft.cluster(), &draft.facts.nodes[&id]);
+    let cluster = draft.cluster();
+    let node = &draft.facts.nodes[&id];
     let stays_away = |other: &NodeId| away(draft, *other) >= cluster.policy.recovery.node_down;
     let may_hide = draft.facts.has_tombstone(id) || unheard(draft.facts).iter().any(stays_away);
     let is_ours = |store: &&Store| node.joined || !node.lost && store.cluster_id.is_none();

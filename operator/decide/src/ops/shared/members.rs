@@ -42,13 +42,15 @@ pub fn take(draft: &mut Draft, id: GroupId, group: &GroupFacts, next: Next) -> b
     let Some(leader) = group.leader else { return false };
     let config = &leader.config;
     let present = if config.outgoing.is_empty() { &config.voters } else { &config.outgoing };
-    let (leader, config_index) = (leader.node, config.index);
+    let leader = leader.node;
+    let config_index = config.index;
     match next {
         Next::TransferLeader { to } => draft.take(Step::TransferLeader { group: id, leader, to }),
         _ if !group.has_majority(present) => false,
         Next::AddLearner { node } => draft.take(Step::AddLearner { group: id, leader, node, config_index }),
         Next::ChangeMembership { voters, learners } => {
-            let (voters, learners) = (BTreeSet::from_iter(voters), BTreeSet::from_iter(learners));
+            let voters = BTreeSet::from_iter(voters);
+            let learners = BTreeSet::from_iter(learners);
             // The planner assumes that the leader is healthy, so count the majority again. It has checked a learner
             // that it promotes.
             let counts = |node: &&NodeId| group.counts(**node) || config.learners.contains(node);

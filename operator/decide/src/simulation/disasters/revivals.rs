@@ -51,7 +51,8 @@ fn an_approved_recovery_revives_exactly_the_groups_without_a_quorum() {
     for seed in 0..dtkv_checker::seeds::at_least(18) {
         let (nodes, replicas, lost) = shapes[seed as usize % 3];
         let (mut world, mut operator) = struck(policy(nodes, 10, replicas), lost);
-        (world.random, world.policy.recovery.replace) = (seed.into(), ReplaceRule::Never);
+        world.random = seed.into();
+        world.policy.recovery.replace = ReplaceRule::Never;
         if seed % 2 == 1 {
             world.objects.remove(&lost[0]);
         }

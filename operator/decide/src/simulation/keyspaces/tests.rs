@@ -27,7 +27,8 @@ fn assert_says(world: &mut World, operator: &mut Operator, name: &str, part: &st
 #[test]
 fn replicas_and_leaders_of_each_keyspace_spread_over_new_nodes() {
     for (seed, (groups, zones)) in (0..).zip([(1, 0), (16, 0), (4, 3), (16, 3)]) {
-        let (mut world, mut operator) = (World::new(policy(3, groups, 3), zones, seed), Operator::new());
+        let mut world = World::new(policy(3, groups, 3), zones, seed);
+        let mut operator = Operator::new();
         world.want("carts", 16, 0);
         world.want("orders", 16, 0);
         settle(&mut world, &mut operator);
@@ -53,7 +54,8 @@ fn the_first_keyspace_outlives_its_operator_and_a_node_at_every_step() {
     let mut renumbered = 0;
     for (rounds, steps) in (0..6).flat_map(|rounds| (0..5).map(move |steps| (rounds, steps))) {
         for fault in [Event::LoseVolume(steps), Event::Nodes(2), Event::Recreate] {
-            let (mut world, mut operator) = (start.clone(), Operator::new());
+            let mut world = start.clone();
+            let mut operator = Operator::new();
             world.want("carts", 2, 0);
             let history = [
                 Event::Wait(rounds),
@@ -73,7 +75,8 @@ fn the_first_keyspace_outlives_its_operator_and_a_node_at_every_step() {
 #[test]
 fn no_node_is_removed_while_the_catalog_is_unreadable() {
     let (mut world, mut operator) = with_carts(4, 4);
-    (world.keyspaces.unreadable, world.policy.nodes) = (u64::MAX, 3);
+    world.keyspaces.unreadable = u64::MAX;
+    world.policy.nodes = 3;
     events(&mut world, &mut operator, 60);
     assert_eq!(world.objects.len(), 4);
     assert!(message(&operator.decide(&mut world), "Available").contains("catalog"));
@@ -175,7 +178,8 @@ fn catalog_and_shards_are_revived_and_a_forgotten_keyspace_is_kept() {
 #[test]
 fn a_keyspace_of_the_backup_is_restored_and_grows() {
     for seed in 0..dtkv_checker::seeds::at_least(9) {
-        let (mut world, mut operator) = (World::new(policy(3, 2, 3), 0, seed.into()), Operator::new());
+        let mut world = World::new(policy(3, 2, 3), 0, seed.into());
+        let mut operator = Operator::new();
         world.backup =
             Some(Backup { groups: seed % 3, shards: 4, damaged: None, needs: None, pod: Restore::Idle });
         world.want("restored", 4, 5);
@@ -193,7 +197,8 @@ fn an_interrupted_restore_of_a_keyspace_is_not_completed_empty_and_blocks_nothin
     let (mut world, mut operator) = settled(policy(4, 1, 3));
     assert!((0..3).all(|_| world.restore_keyspace(2, &[4])));
     world.want("restored", 2, 0);
-    (world.policy.nodes, world.policy.revision) = (3, "r2".into());
+    world.policy.nodes = 3;
+    world.policy.revision = "r2".into();
     settle(&mut world, &mut operator);
     assert_says(&mut world, &mut operator, "restored", "from the backup c/b");
     assert_eq!((world.groups.len(), world.objects.len()), (3, 3));

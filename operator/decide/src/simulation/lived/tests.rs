@@ -38,7 +38,8 @@ fn leaderships_do_not_circle_while_all_voters_of_a_group_are_drained() {
     for node in world.groups[&1].config.voters.clone() {
         world.objects.get_mut(&node).unwrap().remove_first = true;
     }
-    (world.policy.nodes, world.policy.rebalance.moves) = (3, 1);
+    world.policy.nodes = 3;
+    world.policy.rebalance.moves = 1;
     for _ in 0..20 {
         events(&mut world, &mut operator, 1);
         let has_refuge =
@@ -63,7 +64,8 @@ fn a_cordoned_machine_keeps_only_the_leaders_that_have_nowhere_to_go() {
 #[test]
 fn a_leader_whose_followers_are_cordoned_hands_over_to_its_new_replica() {
     let (mut world, mut operator) = lived(policy(3, 8, 3));
-    (world.policy.nodes, world.cordoned) = (4, [1, 2].into());
+    world.policy.nodes = 4;
+    world.cordoned = [1, 2].into();
     let mut has_moved = false;
     for _ in 0..100 {
         for step in operator.reconcile(&mut world, usize::MAX).steps {
@@ -189,7 +191,8 @@ fn a_learner_without_the_entry_that_added_it_has_not_caught_up_with_a_short_log(
     let promotes = |matched: u64| {
         let mut cluster: Cluster = world.observe(operator.epoch, &memory);
         for leader in cluster.groups.values_mut().filter_map(|group| group.leader.as_mut()) {
-            (leader.commit, leader.config.index) = (12, 12);
+            leader.commit = 12;
+            leader.config.index = 12;
             let stored = |node: &NodeId| if *node == 4 { matched } else { 12 };
             leader.peers.iter_mut().for_each(|(node, peer)| peer.matched = stored(node));
         }
@@ -203,7 +206,8 @@ fn a_learner_without_the_entry_that_added_it_has_not_caught_up_with_a_short_log(
 #[test]
 fn work_without_progress_is_reported_with_its_cause_until_it_goes_on() {
     let (mut world, mut operator) = lived(policy(3, 4, 3));
-    (world.policy.revision, world.policy.upgrade.progress_deadline) = ("bad".into(), 100_000);
+    world.policy.revision = "bad".into();
+    world.policy.upgrade.progress_deadline = 100_000;
     assert_eq!(says(&wait(&mut world, &mut operator, 550), "Progressing").0, Truth::True);
     let decision = wait(&mut world, &mut operator, 150);
     assert_eq!(says(&decision, "Progressing"), (Truth::False, "Stalled"));
@@ -220,7 +224,8 @@ fn work_without_progress_is_reported_with_its_cause_until_it_goes_on() {
 #[test]
 fn groups_that_look_unhealthy_before_every_move_stall_the_balancing() {
     let (mut world, mut operator) = lived(policy(3, 4, 3));
-    (world.policy.nodes, world.policy.rebalance.mode) = (6, RebalanceMode::Manual);
+    world.policy.nodes = 6;
+    world.policy.rebalance.mode = RebalanceMode::Manual;
     settle(&mut world, &mut operator);
     world.policy.rebalance.mode = RebalanceMode::Automatic;
     let mut decision = Decision::default();
@@ -240,7 +245,8 @@ fn groups_that_look_unhealthy_before_every_move_stall_the_balancing() {
 #[test]
 fn slow_work_and_a_pause_are_no_stall() {
     let (mut world, mut operator) = lived(policy(3, 4, 3));
-    (world.policy.revision, world.policy.upgrade.min_ready) = ("r2".into(), 400);
+    world.policy.revision = "r2".into();
+    world.policy.upgrade.min_ready = 400;
     for paused in [false, true] {
         world.policy.paused = paused;
         for _ in 0..8 {

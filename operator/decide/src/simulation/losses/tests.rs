@@ -114,13 +114,17 @@ fn deleted_claims_that_still_serve_call_for_a_backup() {
 
 /// A store on the nodes from 4, and the volume of node 1 with another generation of its group.
 fn two_stores() -> (World, Operator) {
-    let (mut world, mut operator) = (World::new(policy(3, 1, 3), 0, 7), Operator::new());
+    let mut world = World::new(policy(3, 1, 3), 0, 7);
+    let mut operator = Operator::new();
     world.identity.next_node_id = 4;
     settle(&mut world, &mut operator);
     let mut disk = world.disk(4).unwrap().clone();
-    (disk.incarnation, disk.knows) = ("old".into(), [2, 3].into());
+    disk.incarnation = "old".into();
+    disk.knows = [2, 3].into();
     let replica = disk.replicas.get_mut(&1).unwrap();
-    (replica.revivals, replica.config.voters, replica.config.index) = (7, [1, 2, 3].into(), 0);
+    replica.revivals = 7;
+    replica.config.voters = [1, 2, 3].into();
+    replica.config.index = 0;
     world.disks.insert("old".into(), disk);
     world.volumes.insert(1, Volume { uid: "old".into(), ..world.volumes[&4].clone() });
     (world, operator)
@@ -160,7 +164,8 @@ fn finds_generations_that_are_mixed() {
 fn the_volume_of_a_node_that_never_reported_being_empty_is_kept() {
     for event in [Event::Away(0b11, 255), Event::Dead(0)] {
         let (mut world, mut operator) = settled(policy(3, 2, 3));
-        (world.policy.delete_scaled_volumes, world.policy.recovery.replace) = (true, ReplaceRule::WhenDown);
+        world.policy.delete_scaled_volumes = true;
+        world.policy.recovery.replace = ReplaceRule::WhenDown;
         world.happen(&event);
         settle(&mut world, &mut operator);
         assert!(!world.objects.contains_key(&1) && world.volumes[&1].retired, "{event:?}");
@@ -170,7 +175,8 @@ fn the_volume_of_a_node_that_never_reported_being_empty_is_kept() {
 #[test]
 fn a_new_operator_keeps_the_volume_of_a_node_that_was_down() {
     let (mut world, mut operator) = settled(policy(4, 2, 3));
-    (world.policy.nodes, world.policy.delete_scaled_volumes) = (3, true);
+    world.policy.nodes = 3;
+    world.policy.delete_scaled_volumes = true;
     world.objects.get_mut(&4).unwrap().remove_first = true;
     world.sick.insert(4, FOREVER);
     world.pods.remove(&4);
@@ -187,7 +193,8 @@ fn a_new_operator_keeps_the_volume_of_a_node_that_was_down() {
 #[test]
 fn the_volume_of_a_node_that_reports_being_empty_is_deleted_although_operators_die() {
     let (mut world, _) = settled(policy(4, 2, 3));
-    (world.policy.nodes, world.policy.delete_scaled_volumes) = (3, true);
+    world.policy.nodes = 3;
+    world.policy.delete_scaled_volumes = true;
     let mut operator = Operator::new();
     for _ in 0..300 {
         if operator.reconcile(&mut world, usize::MAX).steps.iter().any(|it| {
@@ -204,7 +211,8 @@ fn the_volume_of_a_node_that_reports_being_empty_is_deleted_although_operators_d
 fn a_node_that_may_have_a_tombstone_keeps_its_volume_although_it_looks_empty() {
     for is_heard in [true, false] {
         let (mut world, mut operator) = settled(policy(4, 2, 3));
-        (world.policy.nodes, world.policy.delete_scaled_volumes) = (3, true);
+        world.policy.nodes = 3;
+        world.policy.delete_scaled_volumes = true;
         world.objects.get_mut(&4).unwrap().remove_first = true;
         let is_drained = (0..1_000).any(|_| {
             world.tick(3);
@@ -226,7 +234,8 @@ fn the_volume_of_a_node_that_never_had_a_replica_is_deleted_after_a_short_silenc
     for silence in [0, 30] {
         let (mut world, mut operator) = settled(policy(4, 1, 1));
         let spare: Vec<NodeId> = (1..=4).filter(|node| !world.has_replica(*node, 1)).collect();
-        (world.policy.nodes, world.policy.delete_scaled_volumes) = (3, true);
+        world.policy.nodes = 3;
+        world.policy.delete_scaled_volumes = true;
         world.objects.get_mut(&spare[0]).unwrap().remove_first = true;
         world.unreachable.extend((silence > 0).then_some((spare[1], world.now + silence)));
         events(&mut world, &mut operator, 100);
@@ -322,7 +331,8 @@ fn claims_with_an_id_and_empty_disks_give_no_empty_cluster() {
         let (mut world, mut operator) = settled(policy(3, 2, 3));
         let real = hide_disks(&mut world, &mut operator, &[1, 2, 3]);
         for volume in world.volumes.values_mut().filter(|_| is_by_hand) {
-            (volume.groups, volume.is_unnoted) = (0, true);
+            volume.groups = 0;
+            volume.is_unnoted = true;
         }
         events(&mut world, &mut operator, 30);
         let mut cluster = world.observe(operator.epoch, &Default::default());
@@ -339,7 +349,8 @@ fn claims_with_an_id_and_empty_disks_give_no_empty_cluster() {
 
 #[test]
 fn a_cluster_that_was_deleted_before_any_node_joined_starts_on_its_claims() {
-    let (mut world, mut operator) = (World::new(policy(3, 2, 3), 0, 7), Operator::new());
+    let mut world = World::new(policy(3, 2, 3), 0, 7);
+    let mut operator = Operator::new();
     while world.volumes.len() < 3 {
         operator.reconcile(&mut world, usize::MAX);
     }

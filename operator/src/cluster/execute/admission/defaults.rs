@@ -47,8 +47,8 @@ mod tests {
         let spec = json!({"containers": [{"resources": {"limits": {"memory": "1Gi"}}}, {}]});
         let spec = with_defaults(spec, &[range]);
         let expected = |limit: &str, request: &str| {
-            let (limits, requests) =
-                (json!({"cpu": "2", "memory": limit}), json!({"cpu": "1", "memory": request}));
+            let limits = json!({"cpu": "2", "memory": limit});
+            let requests = json!({"cpu": "1", "memory": request});
             json!({"resources": {"limits": limits, "requests": requests}})
         };
         assert_eq!(spec, json!({"containers": [expected("1Gi", "1Gi"), expected("4Gi", "2Gi")]}));

@@ -102,7 +102,8 @@ fn usage(spec: &Value, resource: &str) -> Amount {
     };
     let of = |holder: &Value| holder["resources"][kind][name].as_str().and_then(amount);
     // Init containers run one after the other, beside the sidecars that have started before them.
-    let (mut sidecars, mut peak): (Amount, Amount) = (0, 0);
+    let mut sidecars: Amount = 0;
+    let mut peak: Amount = 0;
     for container in spec["initContainers"].as_array().into_iter().flatten() {
         let own = of(container).unwrap_or(0);
         peak = peak.max(sidecars + own);

@@ -6,7 +6,8 @@ type Existing<'a> = (&'a str, u32, u64, u64);
 
 /// The outcome for objects in shop, which may have 8 shards, 100 bytes, and 500 operations a second for each keyspace.
 fn outcomes(existing: &[Existing<'_>], objects: &[(&str, Value)]) -> Vec<&'static str> {
-    let (mut entries, mut sizes) = (BTreeMap::new(), Sizes::default());
+    let mut entries = BTreeMap::new();
+    let mut sizes = Sizes::default();
     for (number, &(name, shards, quota_bytes, used)) in (1..).zip(existing) {
         let entry = Keyspace {
             name: name.to_owned(),

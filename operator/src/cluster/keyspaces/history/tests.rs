@@ -26,7 +26,8 @@ fn report(object: &mut DtKvKeyspace, limits: HistoryLimits, histories: &Historie
 
 #[test]
 fn only_the_age_off_turns_the_history_off() {
-    let (mut object, histories) = (object(&json!({"age": "24h", "size": "1Mi"})), reported(0, 0));
+    let mut object = object(&json!({"age": "24h", "size": "1Mi"}));
+    let histories = reported(0, 0);
     report(&mut object, DAY, &histories);
     object.spec.history = None;
     assert_eq!((shown(&object).is_some(), wish(&object)), (true, Ok(None)));

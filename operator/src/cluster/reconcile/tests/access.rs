@@ -6,7 +6,8 @@ use tokio::time::{Instant, sleep};
 #[tokio::test(start_paused = true)]
 async fn clusters_are_looked_at_soon_after_they_can_be_read_again() {
     let (server, context) = made().await;
-    let (metrics, stop) = (context.metrics.clone(), CancellationToken::new());
+    let metrics = context.metrics.clone();
+    let stop = CancellationToken::new();
     let is_refused = || {
         let text = String::from_utf8(metrics.render()).expect("text");
         text.contains("dtkv_operator_namespace_refused{namespace=\"shop\"} 1")

@@ -44,7 +44,8 @@ async fn come_back<K: Kind + Serialize>(name: &str) {
         |labels| labels.extend([(names::LABEL_NODE_ID.to_owned(), "2".to_owned())]),
     ];
     let (server, context) = made().await;
-    let (wanted, before) = (labels::<K>(&server, name), all(&server));
+    let wanted = labels::<K>(&server, name);
+    let before = all(&server);
     for (number, change) in changes.into_iter().enumerate() {
         relabel::<K>(&server, name, change);
         once(&context).await.expect("a reconcile");
@@ -61,7 +62,8 @@ async fn labels_of_a_pod_come_back() {
     let (server, context) = made().await;
     relabel::<Pod>(&server, "orders-1", |labels| drop(labels.remove("app.kubernetes.io/component")));
     once(&context).await.expect("a reconcile");
-    let (labels, wanted) = (labels::<Pod>(&server, "orders-1"), names::node_selector("orders"));
+    let labels = labels::<Pod>(&server, "orders-1");
+    let wanted = names::node_selector("orders");
     assert!(wanted.iter().all(|(name, value)| labels.get(name) == Some(value)), "{labels:?}");
 }
 
@@ -88,7 +90,8 @@ async fn all_labels_of_a_cluster_come_back_to_an_operator_that_never_saw_them() 
     once(&context).await.expect("a reconcile");
     assert_eq!(all(&server)["uids"], before["uids"]);
     for id in 1..=3 {
-        let (name, wanted) = (names::node("orders", id), names::selected_labels("orders", id));
+        let name = names::node("orders", id);
+        let wanted = names::selected_labels("orders", id);
         assert_eq!(labels::<Pod>(&server, &name), wanted);
         assert_eq!(labels::<DtKvNode>(&server, &name), wanted);
         assert_eq!(labels::<PersistentVolumeClaim>(&server, &names::volume("orders", id)), wanted);

@@ -46,7 +46,8 @@ async fn warns(server: &Server, of_group: Origin, of_carts: Option<Origin>) -> b
     observed.groups.insert(1, group(of_group));
     let mut entries = BTreeMap::new();
     if let Some(origin) = of_carts {
-        let (name, state) = ("shop.carts".to_owned(), State::Ready.into());
+        let name = "shop.carts".to_owned();
+        let state = State::Ready.into();
         let entry = Keyspace { name, number: 1, shards: 1, state, ..Keyspace::default() };
         observed.groups.insert(entry.group_id(0), group(origin));
         entries.insert(entry.name.clone(), entry);
@@ -55,7 +56,8 @@ async fn warns(server: &Server, of_group: Origin, of_carts: Option<Origin>) -> b
     let api = Namespaced::new(server.client(), "shop", Metrics::default());
     let mut objects = Objects::read(&api, cluster).await.expect("read");
     observed.keyspaces = objects.keyspaces.admit(&objects.cluster.spec.keyspaces, &observed.catalog, &[]).0;
-    let (context, nothing) = (context(server.client()), BTreeMap::new());
+    let context = context(server.client());
+    let nothing = BTreeMap::new();
     let report = Report {
         context: &context,
         objects: &objects,
@@ -106,7 +108,8 @@ async fn a_bootstrap_from_a_location_without_a_schedule_gets_a_warning() {
         (Some("s3://backups/orders/"), false, 0),
         (None, true, 0),
     ] {
-        let (server, mut cluster) = (Server::default(), cluster());
+        let server = Server::default();
+        let mut cluster = cluster();
         let from = json!({"url": "s3://backups/orders"});
         let source = json!({"from": from, "id": "latest", "copy": is_copy, "optional": !is_copy});
         cluster.spec.version = "0.25.0".to_owned();

@@ -148,7 +148,9 @@ async fn restored_objects_get_their_groups_from_the_claims() {
     let old = kept(&server).cluster_id;
     annotate_claims(&server, names::ANNOTATION_GROUPS, "16");
     let mut node: DtKvNode = server.get("orders-1").expect("a node");
-    (node.status, node.metadata.owner_references, node.metadata.uid) = (None, None, None);
+    node.status = None;
+    node.metadata.owner_references = None;
+    node.metadata.uid = None;
     let context = apply_again(&server);
     server.put(&node);
     often(&context).await;
@@ -160,7 +162,8 @@ async fn restored_objects_get_their_groups_from_the_claims() {
 
 #[tokio::test]
 async fn only_a_pod_that_has_read_an_empty_location_means_no_backup() {
-    let (server, mut cluster) = (Server::default(), cluster());
+    let server = Server::default();
+    let mut cluster = cluster();
     let api = Namespaced::new(server.client(), "shop", Metrics::default());
     cluster.spec.bootstrap = Some(Default::default());
     let none = r#"{"no_backup": true}"#;
@@ -177,7 +180,8 @@ async fn only_a_pod_that_has_read_an_empty_location_means_no_backup() {
 #[tokio::test]
 async fn the_pod_of_a_restore_counts_only_for_the_bootstrap_that_it_was_made_for() {
     use crate::backup::restore::start;
-    let (server, mut cluster) = (Server::default(), cluster());
+    let server = Server::default();
+    let mut cluster = cluster();
     let api = Namespaced::new(server.client(), "shop", Metrics::default());
     cluster.spec.bootstrap = Some(Default::default());
     start(&api, &context(server.client()), &cluster).await.expect("a pod");
@@ -198,9 +202,11 @@ async fn the_pod_of_a_restore_counts_only_for_the_bootstrap_that_it_was_made_for
 #[tokio::test]
 async fn the_size_that_a_restore_asks_for_counts_until_the_specification_changes() {
     use crate::backup::restore::{read, start};
-    let (server, mut cluster) = (Server::default(), cluster());
+    let server = Server::default();
+    let mut cluster = cluster();
     let api = Namespaced::new(server.client(), "shop", Metrics::default());
-    (cluster.spec.bootstrap, cluster.metadata.generation) = (Some(Default::default()), Some(1));
+    cluster.spec.bootstrap = Some(Default::default());
+    cluster.metadata.generation = Some(1);
     start(&api, &context(server.client()), &cluster).await.expect("a pod");
     let mut pod: Pod = server.get("orders-c-uid-restore").expect("a pod");
     let result = r#"{"nodes_needed": {"least": 9, "wanted": 12}}"#;

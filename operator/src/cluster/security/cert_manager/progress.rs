@@ -31,9 +31,10 @@ impl Certificate {
                 "Certificate {name} is overdue: check that cert-manager runs, and that the issuer is ready and its requests are approved{said}"
             )));
         }
-        match self.condition("Ready", "True").is_some_and(|it| self.is_current(it)) {
-            true => Ok(()),
-            false => Err(Failure::Waiting(format!("cert-manager has not issued Certificate {name}{said}"))),
+        if self.condition("Ready", "True").is_some_and(|it| self.is_current(it)) {
+            Ok(())
+        } else {
+            Err(Failure::Waiting(format!("cert-manager has not issued Certificate {name}{said}")))
         }
     }
 

@@ -31,7 +31,8 @@ pub fn limits(
 /// Describes the history that a keyspace loses with the settings `after`, if any. An explicitly lowered limit always
 /// counts as a loss, however little the history holds now, so that scripts behave the same each time.
 pub fn loss(view: &KeyspaceView, after: &Keyspace, sets_history: bool) -> Option<String> {
-    let (name, present) = (&view.name, view.history.as_ref()?);
+    let name = &view.name;
+    let present = view.history.as_ref()?;
     // Without limits in the entry, the shards stay as they are.
     after.history?;
     let Some(next) = HistoryView::new(after, &[]) else {

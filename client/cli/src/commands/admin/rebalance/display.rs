@@ -72,7 +72,8 @@ fn few_copies(plan: &Plan, voters: usize, risk: &str) -> Option<String> {
 }
 
 pub fn line(Step { name, change, bytes, .. }: &Step) -> String {
-    let (cause, bytes) = (cause(change.cause), size(*bytes));
+    let cause = cause(change.cause);
+    let bytes = size(*bytes);
     match (change.remove, change.add) {
         (Some(from), Some(to)) => format!("{name}: move from n{from} to n{to} ({cause}, {bytes})"),
         (None, Some(to)) => format!("{name}: add n{to} ({cause}, {bytes})"),

@@ -29,7 +29,8 @@ pub async fn follow(context: &Context, admin: &Admin, args: &RebalanceArgs) -> R
     };
     // Each plan passes the failed learners on to the next one.
     let mut last: Option<Plan> = None;
-    let (mut shown, mut is_first) = (BTreeSet::new(), true);
+    let mut shown = BTreeSet::new();
+    let mut is_first = true;
     loop {
         let planned = match &last {
             Some(last) => admin.plan_again(last).await,
@@ -50,7 +51,8 @@ pub async fn follow(context: &Context, admin: &Admin, args: &RebalanceArgs) -> R
         for message in messages.iter().filter(|message| !shown.contains(*message)) {
             context.print(&Confirmation::new(message, json!({ "note": message })))?;
         }
-        (shown, is_first) = (messages.into_iter().collect(), false);
+        shown = messages.into_iter().collect();
+        is_first = false;
         if done.is_empty() {
             tokio::time::sleep(ROUND_INTERVAL).await;
         }

@@ -21,7 +21,8 @@ pub async fn remove(
 ) -> Result<Exit, CommandError> {
     ids.sort_unstable();
     ids.dedup();
-    let (admin, named) = (patient(context), nodes(&ids));
+    let admin = patient(context);
+    let named = nodes(&ids);
     let running = check_nodes(&admin, &ids, given_up).await?;
     let plan = admin.plan_rebalance(&ids, args.replicas.map(usize::from)).await.map_err(explained)?;
     if !plan.obstacles.is_empty() && !plan.moves_off_leaving_nodes() {
@@ -47,7 +48,8 @@ pub async fn remove(
     let run = run::carry_out(context, &admin, plan).await?;
     run.check_finished(run.rest.moves_off_leaving_nodes())?;
     if !run.rest.obstacles.is_empty() {
-        let (done, stuck) = (count(run.done.len(), "step"), groups(run.rest.obstacles.len()));
+        let done = count(run.done.len(), "step");
+        let stuck = groups(run.rest.obstacles.len());
         let undrain = if running.is_empty() { "" } else { ", or end the drain with dtkv node undrain" };
         let text = format!(
             "{done} done, but {named} cannot be removed yet, because of {stuck}; repeat the command once the cause is \
@@ -82,7 +84,8 @@ async fn check_nodes(admin: &Admin, ids: &[u64], given_up: &[GiveUp]) -> Result<
         let found = leaving.iter().filter(|node| node.identity.is_ok() == answers);
         Vec::from_iter(found.map(|node| node.address.node_id))
     };
-    let (running, lost) = (ids_of(true), ids_of(false));
+    let running = ids_of(true);
+    let lost = ids_of(false);
     if !lost.is_empty() {
         admin.endangered_by(&lost).await?.check(&lost, given_up).map_err(CommandError::refused)?;
     }

@@ -34,7 +34,8 @@ impl Run {
         if !is_unfinished {
             return Ok(());
         }
-        let (done, left) = (count(self.done.len(), "step"), self.rest.steps.len());
+        let done = count(self.done.len(), "step");
+        let left = self.rest.steps.len();
         let lines = [vec![format!("stopped after {done}, with {left} left")], display::obstacles(&self.rest)];
         Err(CommandError::unfinished(lines.concat().join("\n")).then(REPEAT))
     }

@@ -25,16 +25,19 @@ impl Comparison {
         proposal: &mut Proposal,
         endangered: &Endangered,
     ) -> Result<Comparison, CommandError> {
-        let (url, manifest) = (&backup.location, &backup.manifest);
+        let url = &backup.location;
+        let manifest = &backup.manifest;
         if manifest.cluster_id != proposal.cluster_id {
             return Err(CommandError::refused(format!(
                 "{url} is a backup of cluster {}, but this is cluster {}; name one of this cluster, or none",
                 manifest.cluster_id, proposal.cluster_id
             )));
         }
-        let (mut lines, mut outdated) = (Vec::new(), Vec::new());
+        let mut lines = Vec::new();
+        let mut outdated = Vec::new();
         for source in proposal.revivals.iter().map(|revival| revival.source) {
-            let (id, index) = (source.group_id, source.last_index);
+            let id = source.group_id;
+            let index = source.last_index;
             let verdict = match manifest.groups_and_shards().find(|group| group.id == id) {
                 // A backup has the catalog's entries, but not its group.
                 None if id == CATALOG_GROUP => continue,

@@ -118,7 +118,8 @@ async fn throughput(
     let stores = pair(context, keyspace, 1).await?;
     let mut rows = Vec::new();
     for load in [Load::Put, Load::Get] {
-        let (bench, mut rates) = (loads::arguments(load, args)?, [Vec::new(), Vec::new()]);
+        let bench = loads::arguments(load, args)?;
+        let mut rates = [Vec::new(), Vec::new()];
         for turn in loads::turns(args.rounds, 1, stores.len()) {
             let run = measure_load(context, &stores[turn.program], &bench, nodes).await?;
             let what =
@@ -150,7 +151,8 @@ async fn listings(context: &Context, args: &SuiteArgs) -> Result<Vec<Row>, Comma
     let groups: Vec<_> = stores.iter().flat_map(|store| store.open(&context.client)).collect();
     let mut rows = Vec::new();
     for (name, limit) in PAGES {
-        let (warm, mut times) = (Instant::now() + args.warm_up, [Vec::new(), Vec::new()]);
+        let warm = Instant::now() + args.warm_up;
+        let mut times = [Vec::new(), Vec::new()];
         while times[0].is_empty() || warm.elapsed() < args.duration * args.rounds {
             for (group, times) in groups.iter().zip(&mut times) {
                 let begun = Instant::now();

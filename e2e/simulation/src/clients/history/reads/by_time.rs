@@ -76,7 +76,8 @@ impl Reader<'_> {
     }
 
     fn check_near(&self, diary: &Diary, at: Ms, nodes: &[Node]) {
-        let ((from, to), found) = (self.window_around(at), state_of(&diary.root, nodes));
+        let (from, to) = self.window_around(at);
+        let found = state_of(&diary.root, nodes);
         let is_found = |state: &State| *state == found || state.is_empty() && found.len() == 1;
         let possible = states_between(diary, from, to);
         require!(

@@ -56,7 +56,8 @@ fn realm(callback: &str) -> Value {
 
 impl Keycloak {
     pub async fn start(cluster: &Cluster, callback: &str) -> Result<Keycloak> {
-        let (address, tls) = (free_address(), cluster.keys().issue("keycloak", Role::Node(99))?);
+        let address = free_address();
+        let tls = cluster.keys().issue("keycloak", Role::Node(99))?;
         let origin = format!("https://{address}");
         let mut command = Command::new(host::installed("oidc/keycloak/bin/kc.sh", INSTALLER)?);
         command.args(["start", "--optimized", "--cache=local", "--http-host=127.0.0.1", "--log-level=warn"]);

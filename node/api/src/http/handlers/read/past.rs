@@ -16,10 +16,12 @@ pub async fn get(exchange: &Exchange) -> HttpResult {
     let Exchange { group_id, ref key, ref query, .. } = *exchange;
     query.refuse(&[WATCH, FROM, CURSOR, ALLOW_MISSING, SKIP, SEARCH, TEMPORARY, COUNT], "with at")?;
     let past = PastRead::of(exchange)?;
-    let (moment, consistency) = (past.moment(AT)?, query.consistency());
+    let moment = past.moment(AT)?;
+    let consistency = query.consistency();
     let request = v1::GetAtRequest { group_id, key: key.clone(), consistency, moment };
     let found = exchange.call::<calls::GetAt>(&request).await?;
-    let (code, v1::GetResponse { node, index, lag_ms, .. }) = (found.code(), found);
+    let code = found.code();
+    let v1::GetResponse { node, index, lag_ms, .. } = found;
     let at = moment::exact(moment);
     let missing = || {
         ProblemDetails::from(code)
@@ -72,7 +74,8 @@ async fn list(
 }
 
 fn page_of(nodes: &[v1::Node], next: Option<String>) -> Page {
-    let (scanned, matched) = (nodes.len() as u64, nodes.len() as u32);
+    let scanned = nodes.len() as u64;
+    let matched = nodes.len() as u32;
     Page {
         nodes: nodes.iter().map(Node::from).collect(),
         next,

@@ -61,13 +61,15 @@ impl Steps {
         }
         for change in plan.writes().chain(plan.removals()).chain(plan.collapses()) {
             let Change { action, ref key, value, .. } = change?;
-            let (index, upwards) = (indexes.get(&key[..]).copied(), Reverse(depth(key)));
+            let index = indexes.get(&key[..]).copied();
+            let upwards = Reverse(depth(key));
             match action {
                 Action::Created => steps.add(Stage::Write, key, [put(key, value, Some(0))]),
                 Action::Removed => steps.add(Stage::Remove(upwards), key, [remove(key, index)]),
                 Action::Collapsed => {
                     // An earlier step may have written this child, so its index is not known.
-                    let (child, expect) = (own_value(key).into(), value.clone().map(Bytes::from));
+                    let child = own_value(key).into();
+                    let expect = value.clone().map(Bytes::from);
                     let take = v1::CompareAndSetRequest {
                         key: child,
                         expect,
@@ -150,7 +152,9 @@ fn check(steps: &[&Step], results: Vec<Result<Code, Failure>>) -> Result<(), Pro
 
 /// A put or, without a value, a mkdir.
 fn put(key: &[u8], value: Option<Vec<u8>>, expect_index: Option<u64>) -> Op {
-    let (key, create_parents, allow_empty) = (Bytes::copy_from_slice(key), true, true);
+    let key = Bytes::copy_from_slice(key);
+    let create_parents = true;
+    let allow_empty = true;
     let Some(value) = value.map(Bytes::from) else {
         return Op::Mkdir(v1::MkdirRequest { key, create_parents, ..Default::default() });
     };

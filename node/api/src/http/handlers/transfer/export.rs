@@ -105,7 +105,9 @@ async fn children_at(
     dir: &Bytes,
     moment: Option<v1::Moment>,
 ) -> Result<Vec<Bytes>, ProblemDetails> {
-    let (exchange, mut children, mut bytes) = (transfer.exchange, Vec::new(), 0);
+    let exchange = transfer.exchange;
+    let mut children = Vec::new();
+    let mut bytes = 0;
     let mut request = v1::ListAtRequest {
         group_id: exchange.group_id,
         key: dir.clone(),

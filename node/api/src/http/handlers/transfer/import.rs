@@ -93,7 +93,8 @@ impl From<Error> for ProblemDetails {
 }
 
 pub async fn run(exchange: Exchange) -> HttpResult {
-    let (is_write, expected) = (!exchange.query.flag(DRY_RUN), exchange.query.text(PLAN));
+    let is_write = !exchange.query.flag(DRY_RUN);
+    let expected = exchange.query.text(PLAN);
     if is_write && exchange.query.flag(PRUNE) && expected.is_none() {
         return Err(ProblemDetails::invalid(
             "prune needs ?plan; check the changes with ?dry_run, and send its `plan`",
@@ -104,7 +105,8 @@ pub async fn run(exchange: Exchange) -> HttpResult {
         return Ok(reply::json(&result).with_any("dtkv-index", result.index));
     }
     let mut transfer = Transfer::begin(&exchange, is_write).await?;
-    let (comparison, values) = (compare(&mut transfer).await?, shown_values(&exchange));
+    let comparison = compare(&mut transfer).await?;
+    let values = shown_values(&exchange);
     let sizes = comparison.plan.sizes();
     let (mut result, steps) = transfer.compute(move || Ok(comparison.report(values)?)).await?;
     check_plan(&exchange, &result.plan)?;
@@ -132,11 +134,15 @@ async fn needs_headroom(transfer: &Transfer<'_>, sizes: Sizes, writes: usize) ->
     if used_bytes.saturating_sub(freed) + added <= *quota_bytes {
         return Ok(used_bytes + added > *quota_bytes);
     }
-    let need = match used_bytes < *quota_bytes {
-        // A keyspace below its quota takes any single write.
-        true if writes <= 1 => return Ok(false),
-        true => format!("This import adds about {} bytes", added.saturating_sub(freed)),
-        false => "Until then, it accepts only an atomic import that does not grow the data".to_owned(),
+    let need = if used_bytes < *quota_bytes {
+        if writes <= 1 {
+            // A keyspace below its quota takes any single write.
+            return Ok(false);
+        } else {
+            format!("This import adds about {} bytes", added.saturating_sub(freed))
+        }
+    } else {
+        "Until then, it accepts only an atomic import that does not grow the data".to_owned()
     };
     let message = format!(
         "keyspace {name} uses {used_bytes} bytes, and its quota is {quota_bytes}; remove keys or raise the quota. {need}"
@@ -156,10 +162,12 @@ async fn run_atomic(exchange: &Exchange) -> Result<ImportResult, ProblemDetails>
 }
 
 async fn prepare_step(transfer: &mut Transfer<'_>) -> Result<(ImportResult, Vec<v1::Edit>), ProblemDetails> {
-    let (depth, values) = (transfer.partition_depth().await?, shown_values(transfer.exchange));
+    let depth = transfer.partition_depth().await?;
+    let values = shown_values(transfer.exchange);
     let mut readings = Readings::default();
     loop {
-        let (comparison, keyspace) = (compare(transfer).await?, transfer.exchange.find_keyspace().await?);
+        let comparison = compare(transfer).await?;
+        let keyspace = transfer.exchange.find_keyspace().await?;
         let work = move || {
             let refused = |error| {
                 ProblemDetails::from(error).with_hint(Some("An import that is not atomic writes key by key"))
@@ -218,7 +226,8 @@ async fn parse(transfer: &Transfer<'_>) -> Result<(Format, Vec<Lookup>, Diff), P
     transfer.check_memory((PARSER_BYTES_PER_BYTE * file.len()).min(PARSER_BYTES_MAX))?;
     let work = move || {
         let document = dtkv_transfer::read_with_profiles(&file[..], &reading, &profiles)?;
-        let (format, diff) = (document.format(), Diff::new(document, comparing)?);
+        let format = document.format();
+        let diff = Diff::new(document, comparing)?;
         Ok((format, diff.lookups(), diff))
     };
     transfer.compute(work).await
@@ -239,7 +248,8 @@ impl Comparison {
     fn report(&self, values: Values) -> Result<(ImportResult, Steps), Error> {
         let Comparison { format, plan, nodes } = self;
         let steps = Steps::of(plan, nodes)?;
-        let (mut changes, mut seen) = (Vec::new(), HashMap::<Action, usize>::new());
+        let mut changes = Vec::new();
+        let mut seen = HashMap::<Action, usize>::new();
         let old_values = OldValues::new(nodes);
         for change in plan.changes() {
             let change = change?;

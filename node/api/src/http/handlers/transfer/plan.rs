@@ -77,7 +77,8 @@ async fn copy_or_move(mut exchange: Exchange, is_move: bool) -> HttpResult {
         Some(b"replace") => Existing::Replace,
         _ => Existing::Refuse,
     };
-    let (to, is_write) = (exchange.query.text(TO_KEY).unwrap_or_default(), step::is_write(&exchange)?);
+    let to = exchange.query.text(TO_KEY).unwrap_or_default();
+    let is_write = step::is_write(&exchange)?;
     let options = CopyOptions::new(&exchange.key, &to).moving(is_move).if_existing(existing);
     options.check()?;
     if exchange.pass.reason().is_empty() {
@@ -115,7 +116,8 @@ async fn prepare(
             Task::Rollback(to, exceptions) => plan_rollback(transfer, *to, exceptions).await?,
             Task::Copy(options) => plan_copy(transfer, options.clone()).await?,
         };
-        let (source, values) = (transfer.exchange.key.clone(), shown_values(transfer.exchange));
+        let source = transfer.exchange.key.clone();
+        let values = shown_values(transfer.exchange);
         let keyspace = transfer.exchange.find_keyspace().await?;
         let work = move || {
             let warning = keyspace.and_then(|keyspace| plan.history_warning(&keyspace));
@@ -152,7 +154,8 @@ async fn plan_rollback(
     let exchange = transfer.exchange;
     let mut request =
         v1::DiffRequest { group_id: exchange.group_id, key: exchange.key.clone(), to, ..Default::default() };
-    let (mut edits, mut bytes) = (Vec::new(), 0);
+    let mut edits = Vec::new();
+    let mut bytes = 0;
     loop {
         let page = exchange.call_as::<calls::Diff>(admitted(exchange), &request).await?;
         bytes += page.edits.iter().map(Message::encoded_len).sum::<usize>();
@@ -164,7 +167,8 @@ async fn plan_rollback(
         request.continuation = page.continuation;
     }
     let depth = transfer.partition_depth().await?;
-    let (top, exceptions) = (exchange.key.clone(), exceptions.clone());
+    let top = exchange.key.clone();
+    let exceptions = exceptions.clone();
     let plan = move || {
         let gaps =
             edits.iter().filter(|edit| edit.has_gap() && edit.key != top && !exceptions.covers(&edit.key));
@@ -181,7 +185,8 @@ async fn plan_copy(transfer: &mut Transfer<'_>, options: CopyOptions) -> Result<
     // Each copy has a key of its own, which may be far longer than the original.
     transfer.bytes += source_nodes * options.to.len();
     transfer.read_tree(options.to.clone(), None).await?;
-    let (nodes, depth) = (transfer.take_nodes(), transfer.partition_depth().await?);
+    let nodes = transfer.take_nodes();
+    let depth = transfer.partition_depth().await?;
     let plan = move || {
         let (source, target) = nodes.split_at(source_nodes);
         Ok(Plan::copy(&options, source, target, depth)?)

@@ -26,7 +26,8 @@ fn remove_op(key: &str) -> Op<'_> {
 /// The rows of all pages, which must be the same for any size of a page.
 fn rows(machine: &Machine, query: &Query, filter: ChangeFilter) -> Vec<String> {
     let [one_by_one, at_once] = [1, 0].map(|limit| {
-        let (mut query, mut all) = (Query { limit, ..query.clone() }, Vec::new());
+        let mut query = Query { limit, ..query.clone() };
+        let mut all = Vec::new();
         loop {
             let Page { items, next } = filtered_page(machine, &query, filter).unwrap();
             all.extend(items.iter().map(describe));
@@ -99,7 +100,8 @@ fn a_large_write_is_one_row_that_counts_only_the_selected_keys() {
 #[test]
 fn the_writes_of_one_entry_are_folded_apart() {
     let mut machine = recording(LONG_MS, 1 << 20);
-    let (first, second) = (frame(None, &["a", "c", "d", "e"].map(put_op)), frame(None, &[put_op("b")]));
+    let first = frame(None, &["a", "c", "d", "e"].map(put_op));
+    let second = frame(None, &[put_op("b")]);
     let author = |offset: usize, reason: &str| Authorship {
         offset: offset as u32,
         author: Author { reason: reason.into(), ..Author::default() }.encode_to_vec().into(),

@@ -73,7 +73,8 @@ impl Lone {
     /// Writes in the middle of ten seconds. Returns a true time at which that write was the last one.
     fn write(&mut self) -> u64 {
         self.pass(5 * SECOND);
-        let (at, value) = (self.next_entry(), self.writes.len().to_string());
+        let at = self.next_entry();
+        let value = self.writes.len().to_string();
         let ops = frame(None, &[Op::new(Kind::Put, b"a", value.as_bytes())]);
         self.machine.apply(at, &ops.into(), &mut EntryResult::default()).unwrap();
         self.writes.push(self.true_ms);
@@ -138,7 +139,8 @@ impl Lone {
 
     /// The times of the changes, the newest first, read in small pages.
     fn listed(&self) -> Vec<u64> {
-        let (mut query, mut changes) = (Query { key: "a".into(), limit: 2, ..Query::default() }, Vec::new());
+        let mut query = Query { key: "a".into(), limit: 2, ..Query::default() };
+        let mut changes = Vec::new();
         loop {
             let page = changes_page(&self.machine, &query).unwrap();
             changes.extend(page.items);
@@ -160,9 +162,8 @@ fn a_wrong_clock_costs_only_the_moments_at_which_it_was_wrong() {
     for (error_ms, restarts) in errors().flat_map(|error_ms| [(error_ms, false), (error_ms, true)]) {
         let mut lone = Lone::new(30 * DAY);
         let mut usable = vec![lone.write()];
-        let set_clock = |lone: &mut Lone, error_ms| match restarts {
-            true => lone.restart(error_ms),
-            false => lone.set_clock(error_ms),
+        let set_clock = |lone: &mut Lone, error_ms| {
+            if restarts { lone.restart(error_ms) } else { lone.set_clock(error_ms) }
         };
         for _ in 0..3 {
             set_clock(&mut lone, error_ms);
@@ -305,7 +306,8 @@ fn a_clock_that_is_behind_from_the_start_gives_no_wrong_answer_however_it_is_cor
 
 #[test]
 fn a_group_clock_that_runs_slow_costs_no_moment() {
-    let (mut lone, mut moments) = (Lone::new(30 * DAY), Vec::new());
+    let mut lone = Lone::new(30 * DAY);
+    let mut moments = Vec::new();
     for _ in 0..100 {
         lone.true_ms += 100;
         moments.push(lone.write());
@@ -327,7 +329,8 @@ fn a_machine_that_is_suspended_long_after_a_restart_keeps_its_earlier_times() {
 #[test]
 fn a_clock_that_keeps_jumping_costs_no_moment_before_or_after_that() {
     for error_ms in [600, -600, 60_000, -60_000] {
-        let (mut lone, mut affected) = (Lone::new(30 * DAY), Vec::new());
+        let mut lone = Lone::new(30 * DAY);
+        let mut affected = Vec::new();
         let before = [lone.write(), lone.write()];
         lone.pass(HOUR);
         for error_ms in [error_ms, 0].repeat(100) {
@@ -424,7 +427,8 @@ fn an_idle_shard_that_crashes_now_and_then_trims_at_most_a_tenth_late() {
 #[test]
 fn the_head_stays_small_and_restarts_cost_no_moment() {
     for step_back_ms in [0, 10_000] {
-        let (mut lone, mut moments) = (Lone::new(YEAR), Vec::new());
+        let mut lone = Lone::new(YEAR);
+        let mut moments = Vec::new();
         for round in 1..300 {
             match step_back_ms {
                 0 => lone.crash(round * SECOND, 0),
@@ -461,7 +465,8 @@ fn events() -> impl Strategy<Value = Vec<Event>> {
 
 fn times_are_right_or_refused(events: Vec<Event>) -> Result<(), TestCaseError> {
     let mut lone = Lone::new(30 * DAY);
-    let (mut usable, mut affected) = (Vec::new(), Vec::new());
+    let mut usable = Vec::new();
+    let mut affected = Vec::new();
     for event in events {
         match event {
             Event::Write => usable.push(lone.write()),

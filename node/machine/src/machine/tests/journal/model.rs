@@ -250,7 +250,8 @@ impl World {
             Err(Refusal::NoHistory(_)) if self.may_have_gaps() => return false,
             plan => plan.unwrap(),
         };
-        let ((last, before), temporary) = (self.last().clone(), self.keys(false));
+        let (last, before) = self.last().clone();
+        let temporary = self.keys(false);
         // The key cannot come back below a value.
         if before.iter().any(|(above, value)| value.is_some() && is_below(key.as_bytes(), above)) {
             return false;
@@ -294,7 +295,8 @@ fn the_past_is_as_it_was(case: Case) -> Result<(), TestCaseError> {
     }
     for (key, (pick, limit)) in case.probes.iter().map(String::as_str).chain([""]).zip(&picks) {
         world.check_changes(key, key.is_empty() || pick % 2 == 0, *limit);
-        let (present, earlier) = (world.last().clone(), world.copies[pick % world.copies.len()].clone());
+        let present = world.last().clone();
+        let earlier = world.copies[pick % world.copies.len()].clone();
         if world.roll_back(key, earlier, *limit) && pick % 3 == 0 {
             world.roll_back(key, present, *limit);
         }
@@ -306,7 +308,8 @@ fn the_past_is_as_it_was(case: Case) -> Result<(), TestCaseError> {
 fn replicas_agree(case: Case) -> Result<(), TestCaseError> {
     let [mut one, mut other] = [(); 2].map(|()| recording(case.age_ms, case.size_bytes));
     other.tree.limit_events(0);
-    let (mut disk, mut frozen) = (Disk::default(), None);
+    let mut disk = Disk::default();
+    let mut frozen = None;
     for ((index, step), dice) in (10..).step_by(2).zip(&case.steps).zip(case.dice) {
         for machine in [&mut one, &mut other] {
             // The wall clock jumps back and forth.

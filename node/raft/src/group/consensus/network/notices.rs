@@ -96,7 +96,8 @@ mod tests {
     }
 
     fn notice(committed: u64) -> Request {
-        let (vote, leader_commit) = (Vote::new_committed(1, NodeId(1)), Some(log_id(committed)));
+        let vote = Vote::new_committed(1, NodeId(1));
+        let leader_commit = Some(log_id(committed));
         Request { vote, prev_log_id: None, leader_commit, entries: Vec::new() }
     }
 

@@ -19,7 +19,8 @@ pub(super) fn entries_of(frames: Vec<Waiting>) -> Vec<Vec<Waiting>> {
     if frames.len() == 1 || planted::has(Mistake::FramesMergedBlindly) {
         return vec![frames];
     }
-    let (mut entries, mut company) = (Vec::<Vec<Waiting>>::new(), Company::default());
+    let mut entries = Vec::<Vec<Waiting>>::new();
+    let mut company = Company::default();
     for frame in frames {
         if frame.is_large() {
             company.clear();
@@ -50,7 +51,9 @@ pub(super) fn merge(frames: &mut [Waiting]) -> (Bytes, u32, Option<ShardNote>) {
 
 /// The shard metadata of the first frame, with the authors of all frames.
 fn merge_notes(frames: &mut [Waiting]) -> Option<ShardNote> {
-    let (mut authors, mut offset, mut last) = (Vec::new(), 0, None);
+    let mut authors = Vec::new();
+    let mut offset = 0;
+    let mut last = None;
     for frame in &*frames {
         let author = frame.author();
         if author != last {

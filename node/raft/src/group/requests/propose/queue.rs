@@ -118,7 +118,9 @@ impl Queue {
             return None;
         }
         let bytes_max = MERGED_BYTES_MAX.min(self.window.proposal_bytes());
-        let (mut count, mut bytes, mut frames) = (0, 0, 0);
+        let mut count = 0;
+        let mut bytes = 0;
+        let mut frames = 0;
         for frame in &self.waiting {
             let fits = count + frame.count <= MERGED_OPS_MAX && bytes + frame.bytes() <= bytes_max;
             if frames > 0 && !fits {
@@ -202,7 +204,9 @@ mod tests {
 
     #[test]
     fn one_delay_limits_merged_proposals_to_a_part_of_what_was_in_flight() {
-        let (mut queue, took, now) = (Queue::default(), Duration::from_secs(3), clock::now());
+        let mut queue = Queue::default();
+        let took = Duration::from_secs(3);
+        let now = clock::now();
         let commit = Commit { bytes: 50_000, took, is_late: false, in_flight_bytes: 400_000 };
         queue.window.record(commit, now);
         queue.waiting.extend((0..8).map(|_| waiting(1, 50_000)));
@@ -229,7 +233,8 @@ mod tests {
 
     #[test]
     fn a_renewal_that_finds_no_room_is_noted_and_takes_later_expiries_along() {
-        let (mut queue, now) = (Queue { paused: 1, ..Queue::default() }, clock::now());
+        let mut queue = Queue { paused: 1, ..Queue::default() };
+        let now = clock::now();
         let frames = [(Kind::KeepAlive, LATE_BYTES_MAX, 0), (Kind::Expire, 0, 5), (Kind::Put, 0, 5)];
         for (number, (kind, bytes, seconds)) in (0..).zip(frames) {
             let mut ops = Vec::new();

@@ -318,7 +318,8 @@ async fn a_tail_of_bytes_stays_behind_the_index_that_may_go() {
     let mut store = LogStore::open(engine(dir.path()), GROUP, budget(4_000)).unwrap();
     append(&mut store, (1..=10).map(|index| entry(1, index, 1000))).await;
     settle(&store).await;
-    let (all, each) = (store.log_bytes(), store.log_bytes() / 10);
+    let all = store.log_bytes();
+    let each = store.log_bytes() / 10;
     assert_eq!(store.purgeable(8, 0), 8, "nothing has to stay");
     assert_eq!(store.purgeable(8, all), 0, "everything has to stay");
     assert_eq!(store.purgeable(8, 3 * each), 7);

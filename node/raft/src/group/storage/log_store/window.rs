@@ -217,7 +217,8 @@ impl Window {
 
     /// Plans how to read `from..to`: as many entries as fit into `bytes_max`, but at least one.
     pub(super) fn plan(&self, from: u64, to: u64, bytes_max: usize) -> Plan {
-        let (first, in_memory) = (self.first_index(), self.first_in_memory());
+        let first = self.first_index();
+        let in_memory = self.first_in_memory();
         let to = to.min(self.next_index());
         let from = from.max(first);
         let mut budget = Budget { left: bytes_max, spent: false };

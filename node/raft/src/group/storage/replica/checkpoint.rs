@@ -120,7 +120,8 @@ impl Replica {
     /// # Errors
     /// When the engine fails, or the disk lacks space for the checkpoint.
     pub async fn checkpoint_now(self: &Arc<Self>) -> io::Result<()> {
-        let (replica, index) = (self.clone(), self.applied_index());
+        let replica = self.clone();
+        let index = self.applied_index();
         // A task of its own, which keeps `disk` locked even if the caller goes away.
         let task = self.tasks.run("checkpoint", async move {
             loop {
@@ -236,14 +237,16 @@ impl Replica {
                     dtkv_host::thread::sleep(REST_MAX.min(worked * REST));
                 }
             }
-            let (began, mut changes) = (clock::now(), Changes::default());
+            let began = clock::now();
+            let mut changes = Changes::default();
             let mut state = self.state.write();
             last = Some((began, state.frozen.as_ref()?.bytes));
             if state.machine.drain_frozen(DRAINED_AT_ONCE, &mut changes) {
-                let (Frozen { position, is_compared, rooms, .. }, tally) =
-                    (state.frozen.take()?, state.machine.tally());
+                let Frozen { position, is_compared, rooms, .. } = state.frozen.take()?;
+                let tally = state.machine.tally();
                 if is_compared {
-                    let (index, members) = (position.index(), position.membership.membership().clone());
+                    let index = position.index();
+                    let members = position.membership.membership().clone();
                     state.compared.push(Compared { index, members, epoch, tally });
                     let forgotten = state.compared.len().saturating_sub(COMPARED_MAX);
                     state.compared.drain(..forgotten);
@@ -271,7 +274,8 @@ impl Replica {
             if self.loaded_bytes() >= self.engine.disk_room() / 2 {
                 return Ok(());
             }
-            let (engine, id) = (self.engine.clone(), self.id);
+            let engine = self.engine.clone();
+            let id = self.id;
             let copy = self.tasks.run_blocking("state-move", move || {
                 // The stored state still has the keys that were removed since the last checkpoint.
                 let stored = database.records(&engine, id, epoch);
@@ -310,10 +314,12 @@ mod tests {
 
     #[tokio::test]
     async fn only_the_sender_of_a_snapshot_waits_for_a_checkpoint() {
-        let (directory, registry) = (tempfile::tempdir().unwrap(), prometheus::Registry::new());
+        let directory = tempfile::tempdir().unwrap();
+        let registry = prometheus::Registry::new();
         let options = EngineOptions::new(directory.path());
         let engine = Engine::open(options, EngineMetrics::register(&registry)).unwrap();
-        let (id, metrics) = (GroupId(1), ReplicaMetrics::register(&registry).unwrap());
+        let id = GroupId(1);
+        let metrics = ReplicaMetrics::register(&registry).unwrap();
         let replica =
             Replica::open(engine, id, 0, &Default::default(), Arc::default(), Arc::default(), metrics);
         let replica = Arc::new(replica.unwrap());
@@ -335,7 +341,8 @@ mod tests {
 
     #[tokio::test]
     async fn no_checkpoint_follows_a_panic_during_the_start() {
-        let (directory, registry) = (tempfile::tempdir().unwrap(), prometheus::Registry::new());
+        let directory = tempfile::tempdir().unwrap();
+        let registry = prometheus::Registry::new();
         let engine =
             Engine::open(EngineOptions::new(directory.path()), EngineMetrics::register(&registry)).unwrap();
         let metrics = ReplicaMetrics::register(&registry).unwrap();
@@ -359,11 +366,13 @@ mod tests {
         for (free, database) in
             [(20 << 20, Database::Log), (52 << 20, Database::Log), (1 << 30, Database::State)]
         {
-            let (directory, registry) = (tempfile::tempdir().unwrap(), prometheus::Registry::new());
+            let directory = tempfile::tempdir().unwrap();
+            let registry = prometheus::Registry::new();
             let disk_probe = Arc::new(move |_: &_| Ok(DiskSize { free, total: 1 << 30 }));
             let options = EngineOptions { disk_probe, ..EngineOptions::new(directory.path()) };
             let engine = Engine::open(options, EngineMetrics::register(&registry)).unwrap();
-            let (id, metrics) = (GroupId(1), ReplicaMetrics::register(&registry).unwrap());
+            let id = GroupId(1);
+            let metrics = ReplicaMetrics::register(&registry).unwrap();
             let replica = Replica::open(
                 engine.clone(),
                 id,

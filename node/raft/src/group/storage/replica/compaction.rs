@@ -19,7 +19,8 @@ impl Replica {
         if std::mem::replace(&mut self.state.write().is_compacting, true) {
             return;
         }
-        let (replica, turn) = (Arc::downgrade(self), self.compaction_turn.clone());
+        let replica = Arc::downgrade(self);
+        let turn = self.compaction_turn.clone();
         self.tasks.spawn("compaction", async move {
             let _turn = turn.lock().await;
             let Some(replica) = replica.upgrade().filter(|replica| replica.begin_compaction()) else {

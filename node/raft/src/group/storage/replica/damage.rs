@@ -137,7 +137,8 @@ impl Replica {
     /// # Errors
     /// When the disk has too little space.
     pub fn check_room_to_store(&self, state_bytes: u64) -> io::Result<()> {
-        let (needed, room) = (REPAIR_COPIES * state_bytes, self.engine.room_for_repair());
+        let needed = REPAIR_COPIES * state_bytes;
+        let room = self.engine.room_for_repair();
         if needed <= room {
             return Ok(());
         }
@@ -170,7 +171,8 @@ impl Replica {
         let machine = std::mem::take(&mut state.machine);
         state.frozen = None;
         drop(state);
-        let (epoch, database) = (self.allocate_epoch(), Database::of_new(&self.engine));
+        let epoch = self.allocate_epoch();
+        let database = Database::of_new(&self.engine);
         let tally = stored_state::store(&self.engine, (self.id, database, epoch), machine.records().map(Ok))?;
         self.state.write().machine = machine;
         Ok((meta, Received { epoch, database, tally }))
@@ -186,7 +188,8 @@ impl Replica {
         let stored = old_database.records(&self.engine, self.id, old_epoch);
         let sizes = stored.map(|item| item.map(|(key, record)| (key.len() + record.len()) as u64));
         self.check_room_to_store(sizes.sum::<io::Result<u64>>()?)?;
-        let (epoch, database) = (self.allocate_epoch(), Database::of_new(&self.engine));
+        let epoch = self.allocate_epoch();
+        let database = Database::of_new(&self.engine);
         let records = old_database.records(&self.engine, self.id, old_epoch);
         let tally = stored_state::store(&self.engine, (self.id, database, epoch), records)?;
         Ok((self.checkpoint_meta(), Received { epoch, database, tally }))

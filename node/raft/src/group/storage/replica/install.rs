@@ -49,7 +49,8 @@ impl Replica {
         if let Loaded::Machine(machine) = &loaded
             && !machine.is_closed()
         {
-            let (clock_ms, now) = (machine.tree.counters().clock_ms, clock::now());
+            let clock_ms = machine.tree.counters().clock_ms;
+            let now = clock::now();
             if machine.tree.next_deadline().is_some() {
                 self.outages.note_ttl(self.clock.age_of(clock_ms, now), now);
             }
@@ -82,7 +83,8 @@ impl Replica {
         log: LogStore,
     ) -> io::Result<()> {
         let _disk = self.disk.lock().await;
-        let (from, fitting) = (meta.last_log_id.map_or(0, |id| id.index()), self.repairable_indexes());
+        let from = meta.last_log_id.map_or(0, |id| id.index());
+        let fitting = self.repairable_indexes();
         if self.is_closed() || !self.is_damaged() || !fitting.contains(&from) {
             return Err(io::Error::other(format!("the replica cannot use a state at index {from} now")));
         }
@@ -168,10 +170,13 @@ impl Replica {
             received.epoch,
             self.epoch()
         );
-        let (engine, id) = (self.engine.clone(), self.id);
+        let engine = self.engine.clone();
+        let id = self.id;
         // The disk may lack space for another copy, so only a later checkpoint moves these records.
         let database = received.database;
-        let (epoch, metrics, (old_database, _)) = (received.epoch, self.metrics.clone(), self.location());
+        let epoch = received.epoch;
+        let metrics = self.metrics.clone();
+        let (old_database, _) = self.location();
         let old = {
             let mut state = self.state.write();
             state.is_dropped = true;
@@ -236,7 +241,8 @@ impl Replica {
                     return Ok(false);
                 }
                 at = entry.log_id.index();
-                let (before, mut bytes) = (machine.bytes(), 0);
+                let before = machine.bytes();
+                let mut bytes = 0;
                 if let EntryPayload::Normal(commands) = &entry.payload {
                     apply_commands(self.id, machine, entry.log_id, commands, &mut EntryResult::default());
                     drop((
@@ -248,7 +254,8 @@ impl Replica {
                 }
                 self.add_unsaved(bytes, machine);
                 self.account.set(machine.bytes());
-                let (unsaved, state) = (self.unsaved_bytes().min(machine.bytes()), memory.state());
+                let unsaved = self.unsaved_bytes().min(machine.bytes());
+                let state = memory.state();
                 let is_overrun = machine.bytes() > before && memory.is_overrun();
                 let is_checkpoint_too_large = unsaved > memory.unsaved_bytes_max()
                     && state.needed_to_create(unsaved as usize) > state.limit_bytes;

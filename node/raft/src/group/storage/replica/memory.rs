@@ -69,7 +69,8 @@ impl Replica {
 
     /// Records that the state, which takes this many bytes, is not in memory. The caller closes the hub.
     pub(super) fn mark_unloaded(&self, state: &mut State, bytes: u64) {
-        let (needed, limit) = (bytes.div_ceil(1 << 20), self.memory().state().limit_bytes >> 20);
+        let needed = bytes.div_ceil(1 << 20);
+        let limit = self.memory().state().limit_bytes >> 20;
         let detail = format!(
             "its data takes about {needed} MiB, which does not fit into the memory that this node has left of {limit} \
              MiB; it is loaded as soon as it fits. Remove keys, move groups to other nodes, or raise the limit of the \

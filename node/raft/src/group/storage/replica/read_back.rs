@@ -90,7 +90,8 @@ impl Replica {
     /// When the engine fails, or the records are not those that were written.
     pub fn read_back(&self) -> io::Result<()> {
         let (viewed, records) = self.view();
-        let (mut tally, mut began) = (Tally::default(), clock::now());
+        let mut tally = Tally::default();
+        let mut began = clock::now();
         let progress = self.location().0.progress(&self.engine, self.id);
         progress.inspect_err(|error| self.note_unreadable(viewed, error))?;
         for item in records {
@@ -113,7 +114,8 @@ impl Replica {
     /// When the engine fails, or the records are not those that were written.
     pub fn digest_of_stored_state(&self) -> io::Result<(u64, Walked)> {
         let disk = dtkv_host::thread::block_on(self.disk.lock());
-        let ((database, epoch), viewed) = (self.location(), self.viewed());
+        let (database, epoch) = self.location();
+        let viewed = self.viewed();
         let range = disk_format::state_range(self.id, epoch);
         let cursor = self.engine.cursor(database.family(), &range);
         drop(disk);
@@ -126,7 +128,8 @@ impl Replica {
     /// The records of a stored state, followed by an error if they are not those that were written, or the replica has
     /// turned out to be damaged meanwhile.
     pub(super) fn checked(self: &Arc<Self>, mut records: Records, viewed: Viewed) -> Records {
-        let (replica, mut tally) = (self.clone(), Some(Tally::default()));
+        let replica = self.clone();
+        let mut tally = Some(Tally::default());
         Box::new(std::iter::from_fn(move || match records.next() {
             Some(Ok((key, record))) => {
                 tally.as_mut()?.add(&key, &record);

@@ -46,8 +46,8 @@ fn a_replica_that_is_parked_in_a_checkpoint_is_found() {
         cluster.wait_checkpointed(&[1, 2, 3]).await;
         play.plant();
         let engine = cluster.store(3).expect("it runs").0.engine.clone();
-        let (group, before) =
-            (cluster.group(3).expect("it runs"), cluster.group(1).expect("it runs").applied_index());
+        let group = cluster.group(3).expect("it runs");
+        let before = cluster.group(1).expect("it runs").applied_index();
         cluster.put_somewhere("key", b"1").await;
         eventually("n3 has applied the entry", || async { group.applied_index() > before }).await;
         engine.write(Vec::new()).await.expect("a sync");
@@ -75,7 +75,8 @@ fn a_vote_that_is_promised_with_a_hanging_disk_is_found() {
         let engine = cluster.store(3).expect("it runs").0.engine.clone();
         engine.hold_syncs(true);
         cluster.put_among(&[1], "key", b"1").await;
-        let (group, stall_max) = (cluster.group(2).expect("it runs"), Setup::script().group.stall_max());
+        let group = cluster.group(2).expect("it runs");
+        let stall_max = Setup::script().group.stall_max();
         eventually("the disk of n3 hangs", || async { engine.disk_busy_for() > stall_max }).await;
         let term = group.term();
         cluster.crash(1).await;
@@ -85,8 +86,8 @@ fn a_vote_that_is_promised_with_a_hanging_disk_is_found() {
             play.violation("n2 campaigns, although it has no other voter that could store a vote");
         }
         // n4 is unknown to n3, but may have become a voter while n3 got no entries.
-        let (stranger, generation) =
-            (cluster.store(4).expect("it runs").0.transport.clone(), group.generation());
+        let stranger = cluster.store(4).expect("it runs").0.transport.clone();
+        let generation = group.generation();
         let request = pb::VoteRequest {
             vote: Some(pb::Vote { term: term + 100, node_id: 4, committed: false }),
             last_log_id: Some(pb::LogId { term: term + 99, index: 1_000 }),

@@ -20,7 +20,8 @@ use tokio::time::timeout;
 impl Play {
     /// Copies the disk of a node, and waits until the running nodes have durably recorded a later stamp of it.
     async fn copy_disk(&self, id: u64) -> TempDir {
-        let (cluster, copy) = (&self.cluster, tempfile::tempdir().expect("a directory"));
+        let cluster = &self.cluster;
+        let copy = tempfile::tempdir().expect("a directory");
         cluster.crash(id).await;
         copy_unsynced_lost(&cluster.directory(id), copy.path());
         self.restart(id).await;
@@ -185,7 +186,8 @@ fn a_loss_that_is_forgotten_in_a_restart_is_found() {
 #[test]
 fn an_older_copy_gives_a_replaced_leader_no_quorum() {
     holds(async |play: Play| {
-        let (cluster, network) = (&play.cluster, &play.cluster.network);
+        let cluster = &play.cluster;
+        let network = &play.cluster.network;
         cluster.put_somewhere("key", b"old").await;
         let copy = play.copy_disk(2).await;
         cluster.lead(1).await;
@@ -208,7 +210,8 @@ fn an_older_copy_gives_a_replaced_leader_no_quorum() {
 #[test]
 fn a_follower_catches_up_under_the_leader_that_it_had_acknowledged_more_to() {
     holds(async |play: Play| {
-        let (cluster, network) = (&play.cluster, &play.cluster.network);
+        let cluster = &play.cluster;
+        let network = &play.cluster.network;
         let copy = play.copy_disk(2).await;
         cluster.lead(1).await;
         cluster.put_somewhere("key", b"kept").await;
@@ -303,7 +306,8 @@ fn a_replica_from_after_the_copy_is_created_again_and_new_groups_need_not_wait()
             eventually("the bootstrap", || async { store.bootstrap(request.clone()).await.is_ok() }).await;
             store.group(2.into()).expect("it was created")
         };
-        let (first, second) = (bootstrap(1).await, bootstrap(4).await);
+        let first = bootstrap(1).await;
+        let second = bootstrap(4).await;
         eventually("the new group serves", || async { first.is_ready() && second.is_ready() }).await;
         // Until then, n4 has nothing to lose.
         eventually("n1 has an entry", || async { first.status_now().last_term > 0 }).await;
@@ -408,7 +412,8 @@ fn a_replica_whose_leader_contradicts_it_is_not_ready_during_that_term() {
         let other_entry = pb::LogId { term: vote.term + 1, index: follower.applied_index() };
         let append =
             pb::AppendRequest { vote: Some(vote), prev_log_id: Some(other_entry), ..Default::default() };
-        let (group_id, generation) = (leader.id().0, leader.generation());
+        let group_id = leader.id().0;
+        let generation = leader.generation();
         let message = pb::Message { group_id, generation, call: 0, body: Some(Body::Append(append)) };
         let transport = cluster.store(1).expect("it runs").0.transport.clone();
         eventually("n3 is contradicted", || async {

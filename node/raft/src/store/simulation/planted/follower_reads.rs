@@ -45,7 +45,8 @@ fn a_read_index_that_serves_a_later_read_is_found() {
         play.plant();
         let follower = cluster.group(3).expect("it runs");
         let later = Arc::new(Mutex::new(Vec::new()));
-        let (group, begun) = (follower.clone(), later.clone());
+        let group = follower.clone();
+        let begun = later.clone();
         cluster.network.catch(move |_, _, message| {
             if matches!(message.body, Some(Body::ReadIndexQuery(_))) {
                 let mut begun = begun.lock();

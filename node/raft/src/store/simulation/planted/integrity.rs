@@ -83,7 +83,8 @@ async fn wait_sound(cluster: &Cluster, nodes: &[u64]) {
 
 /// The keys among `a` and `b` in each state that a node has quarantined.
 async fn set_aside(cluster: &Cluster, id: u64) -> Vec<Vec<&'static str>> {
-    let (store, mut states) = (cluster.store(id).expect("it runs"), Vec::new());
+    let store = cluster.store(id).expect("it runs");
+    let mut states = Vec::new();
     for state in store.list_set_aside().await.expect("a list").states {
         let read = store.read_set_aside(v1::ReadSetAsideRequest { name: state.name, offset: 0 }).await;
         let text = String::from_utf8_lossy(&read.expect("a file").data).into_owned();
@@ -255,7 +256,8 @@ fn a_disputed_replica_that_is_removed_leaves_its_state() {
         let removed_at_config_index = eventually("n2 is removed", || async {
             cluster.lead(1).await;
             let leader = group(cluster, 1);
-            let (config, voters) = (leader.status_now().config_index, [NodeId(1)].into());
+            let config = leader.status_now().config_index;
+            let voters = [NodeId(1)].into();
             leader.change_membership(config, voters, [].into(), PATIENCE).await
         })
         .await;
@@ -382,7 +384,8 @@ fn replicas_compare_after_a_snapshot_and_after_writes_but_not_while_idle() {
             if ALL.iter().all(is_done) { Ok(()) } else { Err((written, statuses())) }
         })
         .await;
-        let (term, last) = (group(cluster, 1).term(), group(cluster, 1).status_now().last_index);
+        let term = group(cluster, 1).term();
+        let last = group(cluster, 1).status_now().last_index;
         // Forty intervals. One request may have been on its way.
         cluster.tick_for(Duration::from_secs(2)).await;
         let status = group(cluster, 1).status_now();

@@ -48,7 +48,8 @@ fn a_stalled_disk_leaves_the_lead_to_others_and_a_lease_that_is_kept_is_found() 
 #[test]
 fn a_lease_that_is_forgotten_in_a_restart_is_found() {
     finds_with(&long_leases(), Mistake::LeaseForgotten, async |play: Play| {
-        let (cluster, network) = (&play.cluster, &play.cluster.network);
+        let cluster = &play.cluster;
+        let network = &play.cluster.network;
         play.plant();
         cluster.put_somewhere("key", b"old").await;
         cluster.lead(1).await;
@@ -77,14 +78,16 @@ fn a_lease_that_is_forgotten_in_a_restart_is_found() {
 #[test]
 fn a_vote_while_a_leader_relies_on_its_lease_is_found() {
     finds_with(&long_leases(), Mistake::VoteHoldIgnored, async |play: Play| {
-        let (cluster, network) = (&play.cluster, &play.cluster.network);
+        let cluster = &play.cluster;
+        let network = &play.cluster.network;
         play.plant();
         cluster.put_somewhere("key", b"old").await;
         cluster.lead(1).await;
         cluster.wait_equal(&[1, 2, 3]).await;
         network.set_both(1, 3, Flow::Cut);
         let leader = NodeId(1);
-        let (second, third) = (cluster.store(2).expect("it runs"), cluster.store(3).expect("it runs"));
+        let second = cluster.store(2).expect("it runs");
+        let third = cluster.store(3).expect("it runs");
         eventually("n3 loses n1", || async { third.0.peers.is_lost(leader) }).await;
         let _ = cluster.get(1, "key", Consistency::Linearizable).await;
         network.set_both(1, 2, Flow::Cut);

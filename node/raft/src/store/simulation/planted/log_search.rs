@@ -14,7 +14,8 @@ use std::time::Duration;
 
 fn long_logs() -> Setup {
     let mut setup = Setup::script();
-    (setup.group.log_bytes_max, setup.group.log_tail_bytes) = (1 << 20, 1 << 20);
+    setup.group.log_bytes_max = 1 << 20;
+    setup.group.log_tail_bytes = 1 << 20;
     setup
 }
 

@@ -56,7 +56,8 @@ async fn expect_writes_beside_busy_n1(play: &Play) {
 
 /// Adds n4. Returns the index of that configuration.
 async fn add_learner(cluster: &Cluster) -> u64 {
-    let (store, node) = (cluster.store(1).expect("it runs"), Some(cluster.address(4)));
+    let store = cluster.store(1).expect("it runs");
+    let node = Some(cluster.address(4));
     let add = v1::AddLearnerRequest { group_id: GROUP.0, node, wait: true, ..Default::default() };
     let added = eventually("n4 is a learner", || store.add_learner(add.clone())).await;
     cluster.wait_equal(&[1, 2, 3, 4]).await;
@@ -67,7 +68,8 @@ async fn add_learner(cluster: &Cluster) -> u64 {
 #[test]
 fn a_deposed_leader_that_never_searches_is_found() {
     finds(Mistake::VoteTakenForLeader, async |play: Play| {
-        let (cluster, network) = (&play.cluster, &play.cluster.network);
+        let cluster = &play.cluster;
+        let network = &play.cluster.network;
         lose_if(cluster, |_, to, message| to == 3 && !entries(message).is_empty());
         cluster.put_somewhere("key", b"before").await;
         cluster.lead(1).await;
@@ -144,7 +146,8 @@ fn a_leader_that_cannot_dial_and_stays_is_found() {
 #[test]
 fn a_leader_that_gets_all_answers_too_late_and_stays_is_found() {
     finds(Mistake::LateAnswersOverlooked, async |play: Play| {
-        let (cluster, store) = (&play.cluster, play.cluster.store(1).expect("it runs"));
+        let cluster = &play.cluster;
+        let store = play.cluster.store(1).expect("it runs");
         play.plant();
         [2, 3].into_iter().for_each(|id| cluster.network.set(id, 1, Flow::Held));
         // Cut the followers off from each other, so that no successor ends the term of n1.
@@ -210,7 +213,8 @@ fn a_leader_that_overlooks_the_voters_that_it_has_lost_is_found() {
 #[test]
 fn a_leader_that_has_resigned_for_a_lost_voter_in_vain_stays() {
     let violations = super::play(&Setup::script(), None, async |play: Play| {
-        let (cluster, stall_max) = (&play.cluster, Setup::script().group.stall_max());
+        let cluster = &play.cluster;
+        let stall_max = Setup::script().group.stall_max();
         let store = cluster.store(1).expect("it runs");
         hold_syncs(cluster, &[3], true);
         cluster.put_somewhere("key", b"waits on n3").await;
@@ -249,7 +253,8 @@ fn a_leader_to_which_nobody_can_forward_and_that_stays_is_found() {
 /// Long election timeouts, so that a busy machine does not make nodes lose each other on far links.
 fn patient_setup() -> Setup {
     let mut setup = Setup::script();
-    (setup.group.election_timeout_min_ms, setup.group.election_timeout_max_ms) = (2_000, 2_500);
+    setup.group.election_timeout_min_ms = 2_000;
+    setup.group.election_timeout_max_ms = 2_500;
     setup
 }
 
@@ -265,7 +270,8 @@ fn a_leader_with_slow_links_that_stays_is_found() {
 #[test]
 fn if_all_links_are_slow_a_leader_stays_and_another_can_be_elected() {
     let violations = super::play(&patient_setup(), None, async |play: Play| {
-        let (cluster, store) = (&play.cluster, play.cluster.store(1).expect("it runs"));
+        let cluster = &play.cluster;
+        let store = play.cluster.store(1).expect("it runs");
         [2, 3, 1].into_iter().for_each(|id| cluster.network.set_all(id, &cluster.ids(), Flow::Far));
         eventually("both find n1 slow", || async { store.0.peers.cut_off_callers().len() == 2 }).await;
         cluster.tick_for(2 * patient_setup().group.stall_max()).await;
@@ -319,7 +325,8 @@ fn a_learner_that_stays_ready_under_a_leader_without_a_quorum_is_found() {
 fn the_only_node_that_can_dial_keeps_leading() {
     let mut setup = Setup::script();
     // Long timeouts, so that a busy machine does not make n1 lose its followers.
-    (setup.group.election_timeout_min_ms, setup.group.election_timeout_max_ms) = (3_000, 3_500);
+    setup.group.election_timeout_min_ms = 3_000;
+    setup.group.election_timeout_max_ms = 3_500;
     let violations = super::play(&setup, None, async |play: Play| {
         let store = play.cluster.store(1).expect("it runs");
         lose_if(&play.cluster, |from, _, _| from != 1);
@@ -460,7 +467,8 @@ fn a_follower_that_gets_no_entries_and_looks_healthy_is_found() {
     finds(Mistake::StarvationIgnored, async |play: Play| {
         let cluster = &play.cluster;
         play.plant();
-        let (store, group) = (cluster.store(3).expect("it runs"), cluster.group(3).expect("it runs"));
+        let store = cluster.store(3).expect("it runs");
+        let group = cluster.group(3).expect("it runs");
         lose_if(cluster, |_, to, message| to == 3 && !entries(message).is_empty());
         cluster.put_somewhere("key", b"unseen").await;
         let written = clock::now();
@@ -480,7 +488,8 @@ fn a_follower_that_gets_no_entries_and_looks_healthy_is_found() {
 #[test]
 fn a_follower_that_is_ready_without_answers_of_its_leader_is_found() {
     finds(Mistake::UnansweredFollowerReady, async |play: Play| {
-        let (cluster, network) = (&play.cluster, &play.cluster.network);
+        let cluster = &play.cluster;
+        let network = &play.cluster.network;
         play.plant();
         let group = cluster.group(3).expect("it runs");
         eventually("n3 is ready", || async { group.is_ready() }).await;
@@ -533,9 +542,11 @@ fn a_node_that_is_ready_although_its_group_has_no_leader_is_found() {
 fn removed_replicas_that_keep_a_node_not_ready_are_found() {
     let patience = 5 * Duration::from_millis(Setup::script().group.election_timeout_max_ms);
     finds(Mistake::RemovedReplicasAgree, async |play: Play| {
-        let (cluster, network) = (&play.cluster, &play.cluster.network);
+        let cluster = &play.cluster;
+        let network = &play.cluster.network;
         play.plant();
-        let (store, leader) = (cluster.store(1).expect("it runs"), cluster.group(1).expect("it runs"));
+        let store = cluster.store(1).expect("it runs");
+        let leader = cluster.group(1).expect("it runs");
         add_learner(cluster).await;
         for (left, voters, learners) in [(3, vec![1, 2, 4], vec![3]), (2, vec![1, 4], Vec::new())] {
             network.set_all(left, &[1, 4], Flow::Cut);
@@ -597,7 +608,8 @@ fn a_demoted_voter_that_never_campaigns_is_found() {
         lose_if(cluster, move |from, to, message| {
             from == 1 && to != 3 && entries(message).iter().any(is_final)
         });
-        let (voters, learners) = (vec![1, 2, 4], vec![3]);
+        let voters = vec![1, 2, 4];
+        let learners = vec![3];
         let change = v1::ChangeMembershipRequest {
             group_id: GROUP.0,
             expected_config_index,
@@ -619,7 +631,8 @@ fn a_breakdown_after_a_wake_that_is_taken_for_one_at_the_start_is_found() {
     let mut setup = Setup { reads_wake: false, ..Setup::script() };
     setup.group.park_after = Some(Duration::from_millis(20));
     finds_with(&setup, Mistake::RunCountedFromWake, async |play: Play| {
-        let (cluster, began) = (&play.cluster, clock::now());
+        let cluster = &play.cluster;
+        let began = clock::now();
         play.plant();
         let group = cluster.group(3).expect("it runs");
         eventually("n3 is parked", || async { group.is_parked() }).await;

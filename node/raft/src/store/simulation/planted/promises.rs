@@ -64,7 +64,8 @@ fn a_write_that_is_applied_again_under_another_leader_is_found() {
 #[test]
 fn a_snapshot_without_sessions_is_found() {
     finds(Mistake::SessionsNotSaved, async |play: Play| {
-        let (cluster, network) = (&play.cluster, &play.cluster.network);
+        let cluster = &play.cluster;
+        let network = &play.cluster.network;
         play.plant();
         network.set_all(3, &cluster.ids(), Flow::Cut);
         write_once(cluster, scope(1), "first").await;
@@ -84,7 +85,8 @@ fn a_snapshot_without_sessions_is_found() {
 #[test]
 fn a_stale_read_that_is_older_than_it_says_is_found() {
     finds(Mistake::SilenceForAge, async |play: Play| {
-        let (cluster, network) = (&play.cluster, &play.cluster.network);
+        let cluster = &play.cluster;
+        let network = &play.cluster.network;
         play.plant();
         cluster.put_somewhere("key", b"old").await;
         cluster.lead(1).await;
@@ -164,7 +166,8 @@ fn a_clock_that_makes_ttls_expire_early_is_found() {
 #[test]
 fn a_clock_that_runs_without_a_quorum_is_found() {
     finds(Mistake::OutageCounted, async |play: Play| {
-        let (cluster, outage) = (&play.cluster, Duration::from_secs(4));
+        let cluster = &play.cluster;
+        let outage = Duration::from_secs(4);
         play.plant();
         cluster.lead(1).await;
         write_temporary(cluster, Kind::Put, Duration::from_secs(600)).await;
@@ -174,7 +177,8 @@ fn a_clock_that_runs_without_a_quorum_is_found() {
             let read = survivor.read_tree(Consistency::Stale, clock::now(), |_, clock_ms| clock_ms).await;
             read.expect("a stale read needs no leader").0
         };
-        let (began, before_ms) = (Instant::now(), clock_ms().await);
+        let began = Instant::now();
+        let before_ms = clock_ms().await;
         cluster.crash(1).await;
         cluster.crash(3).await;
         // Only n2 can be elected, because a restart stops the clock anyway.

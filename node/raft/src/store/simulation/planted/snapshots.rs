@@ -102,13 +102,14 @@ fn an_epoch_that_is_used_twice_is_found() {
 fn a_chunk_that_is_stored_after_its_snapshot_was_given_up_is_found() {
     finds(Mistake::LastChunkKept, async |play: Play| {
         let cluster = &play.cluster;
-        let (engine, group) =
-            (cluster.store(3).expect("it runs").0.engine.clone(), cluster.group(3).expect("it runs"));
+        let engine = cluster.store(3).expect("it runs").0.engine.clone();
+        let group = cluster.group(3).expect("it runs");
         eventually("the newest format", || async { engine.format() == FORMAT_VERSION }).await;
         play.plant();
         let mut sink = group.receive_snapshot(engine, Default::default()).await.expect("it is the only one");
         // One record, with a key and a value of one byte each.
-        let (chunk, pause) = (&b"\x01\0\0\0\x01\0\0\0kv"[..], cluster.plot.pause_next(Spot::StateWrite));
+        let chunk = &b"\x01\0\0\0\x01\0\0\0kv"[..];
+        let pause = cluster.plot.pause_next(Spot::StateWrite);
         let pause = tokio::select! {
             _ = sink.records(chunk.into()) => unreachable!("the write is paused"),
             pause = reached(pause) => pause,
@@ -130,8 +131,8 @@ fn a_stored_state_that_reaches_the_disk_before_the_log_is_found() {
     finds(Mistake::StateAheadOfLog, async |play: Play| {
         let cluster = &play.cluster;
         cluster.lead(1).await;
-        let (engine, group) =
-            (cluster.store(1).expect("it runs").0.engine.clone(), cluster.group(1).expect("it runs"));
+        let engine = cluster.store(1).expect("it runs").0.engine.clone();
+        let group = cluster.group(1).expect("it runs");
         eventually("the newest format", || async { engine.format() == FORMAT_VERSION }).await;
         // Moves the stored state to its own database.
         cluster.put_somewhere("key", b"0").await;
@@ -212,7 +213,8 @@ fn a_leader_that_stays_for_a_snapshot_that_breaks_off_is_found() {
     let setup = Setup::script();
     let stall_max = setup.group.stall_max();
     finds_with(&setup, Mistake::FailingSnapshotAwaited, async |play: Play| {
-        let (cluster, network) = (&play.cluster, &play.cluster.network);
+        let cluster = &play.cluster;
+        let network = &play.cluster.network;
         play.plant();
         cluster.lead(2).await;
         leave_behind(cluster).await;
@@ -223,7 +225,8 @@ fn a_leader_that_stays_for_a_snapshot_that_breaks_off_is_found() {
         cluster.lead(1).await;
         receive_first_chunk(cluster).await;
         network.set_both(1, 2, Flow::Cut);
-        let (store, leader) = (cluster.store(1).expect("it runs"), cluster.group(1).expect("it runs"));
+        let store = cluster.store(1).expect("it runs");
+        let leader = cluster.group(1).expect("it runs");
         eventually("n1 loses n2", || async { store.0.peers.is_lost(NodeId(2)) }).await;
         let _ = cluster.put(1, "key", "waits").await;
         let is_stalled = || u128::from(leader.status_now().commit_wait_ms) > stall_max.as_millis();

@@ -15,7 +15,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 #[test]
 fn a_follower_that_takes_its_own_lag_for_a_mistake_of_the_client_is_found() {
     finds(Mistake::AheadJudgedByFollower, async |play: Play| {
-        let (cluster, network) = (&play.cluster, &play.cluster.network);
+        let cluster = &play.cluster;
+        let network = &play.cluster.network;
         cluster.lead(1).await;
         cluster.wait_equal(&[1, 2, 3]).await;
         play.plant();

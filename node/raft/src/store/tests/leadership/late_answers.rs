@@ -34,7 +34,8 @@ impl Inbound for Tap {
             Some(Body::Append(append)) if reply.lane() == self.1 => append.entries.len(),
             _ => return self.0.message(from, message, reply),
         };
-        let (mut way, follower) = (self.2.lock(), self.0.clone());
+        let mut way = self.2.lock();
+        let follower = self.0.clone();
         way.seen.push(entries);
         match way.delay {
             Some(Duration::ZERO) => follower.message(from, message, reply),
@@ -164,7 +165,8 @@ async fn reads_that_give_up_before_the_answers_do_not_count_against_the_leader()
     let group = cluster.store(leader).group(GroupId(1)).unwrap();
     let impatient = tokio::spawn(async move {
         loop {
-            let (ops, reply) = (pack(Op::new(Kind::Get, b"key", b"")), Box::new(drop));
+            let ops = pack(Op::new(Kind::Get, b"key", b""));
+            let reply = Box::new(drop);
             let deadline = clock::now() + Duration::from_millis(150);
             group.read(ReadFrame { ops, count: 1, consistency: Consistency::Linearizable, deadline, reply });
             tokio::time::sleep(Duration::from_millis(10)).await;

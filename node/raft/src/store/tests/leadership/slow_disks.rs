@@ -51,7 +51,8 @@ async fn a_slow_leader_is_not_balanced_and_leaves_its_successor_time_for_its_vot
     cluster.put(old, 1, "key", "before").await.unwrap();
     cluster.wait_equal(1, &[1, 2, 3]).await;
     let [successor, other] = followers(old);
-    let (leader, engine) = (cluster.store(old).group(GroupId(1)).unwrap(), &cluster.store(old).0.engine);
+    let leader = cluster.store(old).group(GroupId(1)).unwrap();
+    let engine = &cluster.store(old).0.engine;
     let mut leader_syncs = HeldSyncs::of(&cluster, old);
     while engine.recent_sync_time() < SYNC {
         let release = async {

@@ -50,7 +50,8 @@ fn nodes_are_replaced_one_at_a_time_in_their_zones() {
 fn without_a_machine_nothing_is_removed_or_restarted_and_the_edit_can_be_taken_back() {
     for is_taken_back in [false, true] {
         let (mut world, mut operator) = edited();
-        (world.policy.revision, world.places.full) = ("other machines".into(), u64::MAX);
+        world.policy.revision = "other machines".into();
+        world.places.full = u64::MAX;
         events(&mut world, &mut operator, 400);
         assert_eq!(ids(&world), [1, 2, 3, 4]);
         assert!((1..=3).all(|id| world.pods[&id].revision == "r1" && !world.objects[&id].offline));
@@ -72,7 +73,8 @@ fn without_a_machine_nothing_is_removed_or_restarted_and_the_edit_can_be_taken_b
 #[test]
 fn an_old_pod_that_is_down_for_a_while_is_not_restarted() {
     let (mut world, mut operator) = edited();
-    (world.policy.revision, world.places.full) = ("other machines".into(), u64::MAX);
+    world.policy.revision = "other machines".into();
+    world.places.full = u64::MAX;
     world.sick.insert(2, world.now + 120);
     events(&mut world, &mut operator, 60);
     assert!(world.runs(2) && world.pods[&2].revision == "r1");

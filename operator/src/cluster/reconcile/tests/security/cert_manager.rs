@@ -116,7 +116,8 @@ async fn cert_manager_issues_all_certificates_until_the_operator_takes_them_back
     assert_eq!(spec["usages"], json!(["digital signature", "client auth", "server auth"]));
     assert_eq!(spec["ipAddresses"], json!(["127.0.0.1", "::1"]));
     let mut earlier = request(&server, "orders-3-tls");
-    (earlier.spec["commonName"], earlier.status["notAfter"]) = (Value::Null, json!("2099-01-01T00:00:00Z"));
+    earlier.spec["commonName"] = Value::Null;
+    earlier.status["notAfter"] = json!("2099-01-01T00:00:00Z");
     server.put(&earlier);
     assert_at_rest(&server).await;
     edit(&server, |spec| spec.tls.get_or_insert_default().extra_names = vec!["kv.example".to_owned()]);
@@ -150,7 +151,8 @@ async fn a_missing_cert_manager_and_unsuitable_kinds_of_issuers_are_named() {
 #[tokio::test]
 async fn requests_to_cert_manager_can_satisfy_a_strict_issuer() {
     let tls = json!({"issuerRef": {"name": "vault"}, "keyType": "Rsa3072", "omitShortNames": true});
-    let ((server, context), long) = (prepared(json!({"tls": tls})), "a-client-with-a-long-name");
+    let (server, context) = prepared(json!({"tls": tls}));
+    let long = "a-client-with-a-long-name";
     rights::grant(&server, "app", "orders", json!([{"certificate": {"secretName": long}}]), "");
     for _ in 0..2 {
         Ca::new().issue_due(&server);
@@ -170,7 +172,8 @@ async fn requests_to_cert_manager_can_satisfy_a_strict_issuer() {
 #[tokio::test]
 async fn a_ca_that_renews_itself_reaches_clients_before_nodes_use_it() {
     for first in [NODES[1], ALICE] {
-        let (old, new) = (Ca::new(), Ca::new());
+        let old = Ca::new();
+        let new = Ca::new();
         let (server, hasty) = started(Some(&old)).await;
         new.renew(&server, first);
         work(&server, &patient(&server), &new, 6).await;
@@ -188,7 +191,8 @@ async fn a_ca_that_renews_itself_reaches_clients_before_nodes_use_it() {
 #[tokio::test]
 async fn a_renewed_intermediate_ca_reaches_all_certificates() {
     let root = Ca::new();
-    let (old, new) = (root.intermediate(5), root.intermediate(60));
+    let old = root.intermediate(5);
+    let new = root.intermediate(60);
     let (server, context) = started(Some(&old)).await;
     let before = in_use(&server);
     work(&server, &context, &new, 2).await;
@@ -203,7 +207,8 @@ async fn a_renewed_intermediate_ca_reaches_all_certificates() {
 async fn a_renewal_that_fails_or_is_overdue_is_a_condition_an_event_and_a_metric() {
     let ca = Ca::new();
     let (server, context) = started(Some(&ca)).await;
-    let (ready, past) = (json!({"type": "Ready", "status": "True"}), "2020-01-01T00:00:00Z");
+    let ready = json!({"type": "Ready", "status": "True"});
+    let past = "2020-01-01T00:00:00Z";
     let failed = json!({"type": "Issuing", "status": "False", "message": "the issuer is sealed"});
     let stuck = json!({"type": "Issuing", "status": "True", "lastTransitionTime": past});
     for (name, status, named) in [
@@ -255,7 +260,8 @@ async fn the_operator_signs_without_a_right_to_the_secrets_of_cert_manager() {
 
 #[tokio::test]
 async fn the_ca_of_a_client_stays_trusted_while_its_renewal_fails() {
-    let (old, new) = (Ca::new(), Ca::new());
+    let old = Ca::new();
+    let new = Ca::new();
     let (server, context) = started(Some(&old)).await;
     for name in NODES.into_iter().chain([OPERATOR]) {
         new.renew(&server, name);
@@ -323,7 +329,8 @@ async fn cert_manager_can_own_its_secrets_and_no_owner_has_to_be_added() {
 async fn a_secret_that_a_certificate_owns_is_taken_over_first() {
     let ca = Ca::new();
     let (server, context) = started(Some(&ca)).await;
-    let (before, ours) = (in_use(&server), owners(&server, NODES[0]));
+    let before = in_use(&server);
+    let ours = owners(&server, NODES[0]);
     as_before(&server, NODES[0]);
     once(&context).await.expect("a reconcile");
     assert_eq!(request(&server, NODES[0]).spec["secretName"], issued(NODES[0]));
@@ -349,7 +356,8 @@ fn as_of_0_24(server: &Server) {
         server.put(&live);
         let written: Secret = server.get(&issued(name)).expect("a Secret");
         let mut mounted: Secret = server.get(name).expect("a Secret");
-        (mounted.data, mounted.metadata.annotations) = (written.data, written.metadata.annotations);
+        mounted.data = written.data;
+        mounted.metadata.annotations = written.metadata.annotations;
         mounted.annotations_mut().insert("cert-manager.io/certificate-name".to_owned(), name.to_owned());
         server.put(&mounted);
         server.remove::<Secret>(&issued(name));
@@ -402,7 +410,8 @@ async fn requests_follow_the_specification_when_something_is_taken_back() {
 #[tokio::test]
 async fn the_condition_says_whether_a_new_ca_is_in_use() {
     let (server, _) = started(None).await;
-    let (context, ca) = (patient(&server), Ca::new());
+    let context = patient(&server);
+    let ca = Ca::new();
     set_tls(&server, company());
     let step = async || {
         ca.issue_due(&server);
@@ -430,7 +439,8 @@ async fn tls_with_answers(server: &Server, context: &Arc<Context>) -> String {
 #[tokio::test]
 async fn nodes_do_not_wait_for_clients_if_the_rules_admit_none() {
     let (server, _) = running(json!({"access": {"mode": "Enforce"}})).await;
-    let (context, ca) = (patient(&server), Ca::new());
+    let context = patient(&server);
+    let ca = Ca::new();
     set_tls(&server, company());
     for _ in 0..3 {
         ca.issue_due(&server);
@@ -441,7 +451,8 @@ async fn nodes_do_not_wait_for_clients_if_the_rules_admit_none() {
 
 #[tokio::test]
 async fn after_a_theft_the_issuer_is_not_trusted_until_it_has_another_root() {
-    let (old, new) = (Ca::new(), Ca::new());
+    let old = Ca::new();
+    let new = Ca::new();
     let (server, context) = started(Some(&old)).await;
     let stolen = of_node(&server, 1);
     let is_accepted = || of_node(&server, 2).issuer_of(stolen.chain()).is_ok();

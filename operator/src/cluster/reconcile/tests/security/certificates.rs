@@ -52,7 +52,8 @@ async fn a_new_ca_signs_only_after_the_nodes_have_loaded_it() {
 #[tokio::test]
 async fn an_own_ca_is_replaced_a_year_before_its_end() {
     for (days, is_kept) in [(366, true), (364, false)] {
-        let ((server, context), ca) = (prepared(json!({})), authority(days));
+        let (server, context) = prepared(json!({}));
+        let ca = authority(days);
         put_secret(
             &server,
             json!({"name": "orders-ca", "labels": names::cluster_labels("orders")}),
@@ -68,7 +69,8 @@ async fn a_given_ca_is_awaited_and_can_be_replaced_in_place() {
     let (server, context) = running(json!({"tls": {"caSecretName": "company"}})).await;
     assert_tls(&server, "CertificatesFailed", "Secret company of spec.tls.caSecretName: it does not exist");
     assert_eq!(stages(&server), []);
-    let (first, second) = (authority(10), authority(900));
+    let first = authority(10);
+    let second = authority(900);
     for ca in [&first, &second] {
         put_secret(&server, json!({"name": "company"}), &ca.pair().clone().with_ca(""));
         often(&context).await;
@@ -95,7 +97,8 @@ async fn other_names_wait_until_a_new_ca_is_trusted() {
     put_secret(&server, json!({"name": "company"}), &authority(900).pair().clone().with_ca(""));
     edit(&server, |spec| {
         let tls = spec.tls.get_or_insert_default();
-        (tls.ca_secret_name, tls.omit_short_names) = (Some("company".to_owned()), Some(true));
+        tls.ca_secret_name = Some("company".to_owned());
+        tls.omit_short_names = Some(true);
         tls.extra_names = vec!["kv.example".to_owned()];
     });
     often(&context).await;
@@ -106,7 +109,8 @@ async fn other_names_wait_until_a_new_ca_is_trusted() {
 
 #[tokio::test]
 async fn a_damaged_root_does_not_stop_a_ca_that_signs() {
-    let ((server, context), ca) = (prepared(json!({"tls": {"caSecretName": "company"}})), authority(900));
+    let (server, context) = prepared(json!({"tls": {"caSecretName": "company"}}));
+    let ca = authority(900);
     for root in ["", "damaged"] {
         put_secret(&server, json!({"name": "company"}), &ca.pair().clone().with_ca(root));
         server.remove::<Secret>("orders-1-tls");

@@ -84,9 +84,11 @@ async fn pods_of_the_first_version_keep_their_configuration_beside_those_of_the_
         let pod = server.get(pod).expect("a pod");
         file(&server, "orders-config", crate::cluster::build::pod::config_key_of(&pod).expect("a key"))
     };
-    let (before, mut live) = (config("orders-3"), server.get::<DtKvCluster>("orders").expect("the cluster"));
+    let before = config("orders-3");
+    let mut live = server.get::<DtKvCluster>("orders").expect("the cluster");
     live.status.get_or_insert_default().version = Some("0.1.0".to_owned());
-    (live.spec.version, live.spec.tls) = (env!("CARGO_PKG_VERSION").to_owned(), Some(Tls::default()));
+    live.spec.version = env!("CARGO_PKG_VERSION").to_owned();
+    live.spec.tls = Some(Tls::default());
     server.put(&live);
     server.remove::<Pod>("orders-1");
     once(&context).await.expect("a reconcile");

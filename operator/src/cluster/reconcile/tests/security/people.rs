@@ -42,7 +42,8 @@ fn reason(server: &Server) -> String {
 #[tokio::test]
 async fn people_wait_until_every_node_knows_them_and_then_outlast_silent_nodes() {
     let (server, context) = with_people().await;
-    let (new, old) = (Some(true), Some(false));
+    let new = Some(true);
+    let old = Some(false);
     assert!(!are_written(&server, &context, [new, old, new]).await);
     assert_eq!(reason(&server), "NodesTooOld");
     let (_, cause, message) = condition_of(&server, condition::ACCESS_READY);

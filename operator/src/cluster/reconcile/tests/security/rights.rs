@@ -87,7 +87,8 @@ async fn what_cannot_be_read_takes_no_rights_away() {
 async fn clients_get_a_new_token_only_after_the_nodes_accept_it() {
     let (server, context) = enforced().await;
     let token = || hash(&secret(&server, "legacy").token.expect("a token"));
-    let (accepted, old) = (|| rules(&server).tokens["legacy"].all().to_vec(), token());
+    let accepted = || rules(&server).tokens["legacy"].all().to_vec();
+    let old = token();
     annotate::<DtKvAccess>(&server, "good", names::ANNOTATION_ROTATE_TOKENS);
     often(&context).await;
     let both = accepted();
@@ -101,7 +102,8 @@ async fn clients_get_a_new_token_only_after_the_nodes_accept_it() {
 #[tokio::test]
 async fn a_bad_item_leaves_the_others_of_its_object_in_force() {
     let (server, context) = enforced().await;
-    let (before, good) = (rules(&server), json!(server.get::<DtKvAccess>("good")));
+    let before = rules(&server);
+    let good = json!(server.get::<DtKvAccess>("good"));
     server.put(&serde_json::from_value::<Secret>(json!({"metadata": {"name": "theirs"}})).expect("valid"));
     for (list, item, expected) in [
         ("who", json!({"token": {"secretName": "theirs"}}), "spec.who[3]: Secret theirs"),
@@ -124,7 +126,8 @@ async fn a_bad_item_leaves_the_others_of_its_object_in_force() {
 async fn a_token_is_replaced_when_it_returns_to_the_rules_but_not_when_the_file_is_lost() {
     let (server, context) = enforced().await;
     let token = || hash(&secret(&server, "legacy").token.expect("a token"));
-    let (old, with) = (token(), server.get::<DtKvAccess>("good").expect("the object"));
+    let old = token();
+    let with = server.get::<DtKvAccess>("good").expect("the object");
     server.remove::<ConfigMap>("orders-access");
     once(&context).await.expect("a reconcile");
     assert_eq!(token(), old);

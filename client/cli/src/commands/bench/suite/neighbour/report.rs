@@ -65,7 +65,8 @@ impl Results {
             found.map(|(_, outcomes)| outcomes.as_slice()).unwrap_or_default()
         };
         let usual_us = median(of(Trial::QuietAlone), |it| it.quiet.p99_us);
-        let (mut floods, mut limited_floods) = (Vec::new(), Vec::new());
+        let mut floods = Vec::new();
+        let mut limited_floods = Vec::new();
         for (trial, outcomes) in measured {
             match *trial {
                 Trial::QuietAlone => floods.push(Unlimited {

@@ -142,12 +142,14 @@ async fn beside<T>(
     }
     let retry = at_limit.unwrap_or(Retry::AtOnce);
     let settings = Settings { keyspace: Some(FLOODED.to_owned()), ..context.settings.clone() };
-    let ((mut running, stop), (begin, begun)) = (oneshot::channel::<()>(), oneshot::channel());
+    let (mut running, stop) = oneshot::channel::<()>();
+    let (begin, begun) = oneshot::channel();
     // Run the flood on its own runtime, so that the measured calls do not queue behind its tasks.
     let flooding = tokio::task::spawn_blocking(move || {
         tokio::runtime::Builder::new_current_thread().enable_all().build()?.block_on(async {
             let context = Context::connect(settings, false).await?;
-            let (target, counts) = (Target::prepare(&context).await?, Arc::new(Counts::default()));
+            let target = Target::prepare(&context).await?;
+            let counts = Arc::new(Counts::default());
             let _ = begin.send(counts.clone());
             tokio::select! {
                 () = target.flood(flood, CALLERS, retry, &counts) => {}
@@ -161,7 +163,8 @@ async fn beside<T>(
     let observe = async {
         tokio::time::sleep(warm_up).await;
         counts.answered.store(0, Relaxed);
-        let (began, mut percent_of_limit) = (Instant::now(), Vec::new());
+        let began = Instant::now();
+        let mut percent_of_limit = Vec::new();
         match at_limit {
             Some(_) => percent_of_limit = mean_percents(context, keyspace.number, args.duration).await?,
             None => tokio::time::sleep(args.duration).await,
@@ -177,7 +180,8 @@ async fn beside<T>(
 
 /// The mean of [`percent_of_limit`] over this time.
 async fn mean_percents(context: &Context, keyspace: u32, time: Duration) -> Result<Vec<f64>, CommandError> {
-    let (began, mut means) = (Instant::now(), Vec::new());
+    let began = Instant::now();
+    let mut means = Vec::new();
     for sample in 1..=SAMPLES {
         tokio::time::sleep_until(began + time * sample / SAMPLES).await;
         let percents = percent_of_limit(context, keyspace).await?;

@@ -63,8 +63,9 @@ async fn a_full_queue_lets_senders_wait_in_their_order() {
     let (sender, mut receiver) = Queues::channel(2);
     assert!(sender.send(1).now_or_never().is_some());
     assert!(sender.send(2).now_or_never().is_some());
-    let (mut third, mut gives_up, mut fourth) =
-        (Box::pin(sender.send(3)), Box::pin(sender.send(0)), Box::pin(sender.send(4)));
+    let mut third = Box::pin(sender.send(3));
+    let mut gives_up = Box::pin(sender.send(0));
+    let mut fourth = Box::pin(sender.send(4));
     assert!((&mut third).now_or_never().is_none());
     assert!((&mut gives_up).now_or_never().is_none());
     assert!((&mut fourth).now_or_never().is_none());

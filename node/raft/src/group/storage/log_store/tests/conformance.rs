@@ -26,7 +26,8 @@ impl Receiving {
         let SnapshotHandle::Outgoing(records, _) = snapshot else {
             return Ok(snapshot);
         };
-        let (epoch, database) = (self.replica.allocate_epoch(), Database::of_new(&self.engine));
+        let epoch = self.replica.allocate_epoch();
+        let database = Database::of_new(&self.engine);
         let mut tally = Tally::default();
         for record in records {
             let (node, value) = record?;
