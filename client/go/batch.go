@@ -20,7 +20,7 @@ const (
 	partitionsAtOnce = 32
 	// A batch has at most batchBytesMax in flight, counted in this many permits. With more in flight, its requests
 	// would slow each other until all time out.
-	shares = 64
+	permitsMax = 64
 )
 
 // Item is a key with its value.
@@ -106,8 +106,8 @@ func (s *Store) batch(ctx context.Context, o op, entries []entry, send sender) (
 		return results, err
 	}
 	// A key above the partitions needs a part of its own, which may be refused as a whole.
-	isAbove := func(e entry) bool { return strings.Count(e.Key, ".")+1 < depth }
-	if len(lanes) > 1 && !slices.ContainsFunc(entries, isAbove) {
+	isAbovePartitions := func(e entry) bool { return strings.Count(e.Key, ".")+1 < depth }
+	if len(lanes) > 1 && !slices.ContainsFunc(entries, isAbovePartitions) {
 		err = writeLanes(o, [][]entry{entries}, send, results)
 		if !errors.Is(err, ErrCrossPartition) || !errors.Is(err, ErrDidNotHappen) {
 			return results, summarize(results, err)
@@ -131,7 +131,7 @@ func writeLanes(o op, lanes [][]entry, send sender, results []ItemResult) error 
 	var failure atomic.Pointer[error]
 	slots := make(chan struct{}, partitionsAtOnce)
 	skipped := o.error("", "not sent, because another part has failed")
-	inFlight := newRoom()
+	inFlight := newByteSemaphore()
 	for _, rest := range lanes {
 		slots <- struct{}{}
 		workers.Go(func() {
@@ -175,22 +175,22 @@ func writeLanes(o op, lanes [][]entry, send sender, results []ItemResult) error 
 }
 
 // byteSemaphore is a weighted semaphore that limits the bytes that one batch has in flight.
-type room struct {
-turn  sync.Mutex // Serializes acquisitions. Otherwise several parts could each hold too few permits, and deadlock.
+type byteSemaphore struct {
+acquiring  sync.Mutex // Serializes acquisitions. Otherwise several parts could each hold too few permits, and deadlock.
 	taken chan struct{}
 }
 
-func newRoom() *room { return &room{taken: make(chan struct{}, shares)} }
+func newByteSemaphore() *byteSemaphore { return &byteSemaphore{taken: make(chan struct{}, permitsMax)} }
 
 // take waits for the permits of a part, and returns the function that releases them.
-func (r *room) take(part []entry) (release func()) {
+func (r *byteSemaphore) take(part []entry) (release func()) {
 	bytes := 0
 	for _, e := range part {
 		bytes += len(e.Key) + len(e.Value)
 	}
-	count := min(bytes/(batchBytesMax/shares)+1, shares)
-	r.turn.Lock()
-	defer r.turn.Unlock()
+	count := min(bytes/(batchBytesMax/permitsMax)+1, permitsMax)
+	r.acquiring.Lock()
+	defer r.acquiring.Unlock()
 	for range count {
 		r.taken <- struct{}{}
 	}

@@ -165,15 +165,15 @@ func (r route) attempt(ctx context.Context, timeout time.Duration, o op, method 
 
 // silentStreams counts the consecutive streams that have timed out. On a slow link, a large response looks like
 // silence, so each timeout doubles that of the next stream.
-type patience int
+type silentStreams int
 
-func (p patience) stretch(limit time.Duration) time.Duration { return limit << min(p, doublingsMax) }
+func (p silentStreams) stretch(limit time.Duration) time.Duration { return limit << min(p, doublingsMax) }
 
 // stream passes the responses of one stream to handle. It returns nil when handle returns false.
 func stream[R any, P interface {
 	*R
 	GetProgressIntervalMs() uint32
-}](ctx context.Context, r route, o op, method string, request any, p *patience, handle func(P) bool) error {
+}](ctx context.Context, r route, o op, method string, request any, p *silentStreams, handle func(P) bool) error {
 	ls := r.client.links
 	// The node does not get the caller's deadline, because it would report it as a failure.
 	l, streamCtx, err := ls.acquire(context.WithoutCancel(ctx), 1, r.headers())

@@ -40,7 +40,7 @@ func (c *Cache) advanceCatchUp() {
 	case current.stopRead == nil:
 		ctx, stop := context.WithCancel(c.ctx)
 		current.stopRead = stop
-		go c.provideGoal(ctx, current, c.reached.isAbove())
+		go c.provideGoal(ctx, current, c.reached.isAbovePartitions())
 	case current.goal != nil && hasReached(c.copy.applied(c.reached), current.goal):
 		c.endCatchUp()
 	}
@@ -48,9 +48,9 @@ func (c *Cache) advanceCatchUp() {
 
 // provideGoal retries the read of the goal. It runs in its own goroutine, so that a failing or hanging read delays no
 // events.
-func (c *Cache) provideGoal(ctx context.Context, own *catchUp, isAbove bool) {
+func (c *Cache) provideGoal(ctx context.Context, own *catchUp, isAbovePartitions bool) {
 	for failures := 0; ; failures++ {
-		goal, err := c.watcher.readGoal(ctx, isAbove)
+		goal, err := c.watcher.readGoal(ctx, isAbovePartitions)
 		c.recordGoal(own, goal, err)
 		if err == nil || !sleep(ctx, backoff(failures)) {
 			return
@@ -72,14 +72,14 @@ func (c *Cache) recordGoal(own *catchUp, goal []progress, err error) {
 }
 
 // readGoal returns the progress after every change of the key that was committed before this call.
-func (w *watcher) readGoal(ctx context.Context, isAbove bool) ([]progress, error) {
+func (w *watcher) readGoal(ctx context.Context, isAbovePartitions bool) ([]progress, error) {
 	o, s := op{"cache", w.key}, w.store
-	if isAbove {
+	if isAbovePartitions {
 		page, err := s.ListPage(ctx, w.key, KeysOnly, PageSize(1))
 		if exceptGone(err) != nil {
 			return nil, err
 		}
-		if !page.position().isAbove() {
+		if !page.position().isAbovePartitions() {
 			return nil, o.wrap(errNoCursor)
 		}
 		return page.position().shards(), nil

@@ -42,15 +42,15 @@ func (c Cursor) position() (p position, err error) {
 }
 
 func (p position) cursor() Cursor {
-	if p.isAbove() {
+	if p.isAbovePartitions() {
 		return Cursor("k" + hex.EncodeToString(p.keyspace))
 	}
 	return Cursor(fmt.Sprintf("%d.%d.%d", p.events.GetIndex(), p.events.GetSkip(), p.events.GetGeneration()))
 }
 
-func (p position) isAbove() bool { return len(p.keyspace) > 0 }
+func (p position) isAbovePartitions() bool { return len(p.keyspace) > 0 }
 
-func (p position) isNone() bool { return p.events == nil && !p.isAbove() }
+func (p position) isNone() bool { return p.events == nil && !p.isAbovePartitions() }
 
 // setCursors sets the cursor of each event of one response, from the positions before and after that response.
 func setCursors(events []Event, before, after position) {
@@ -61,7 +61,7 @@ func setCursors(events []Event, before, after position) {
 	index, skip := before.events.GetIndex(), before.events.GetSkip()
 	for i := range events {
 		// Above the partitions only nodes can make cursors, so all events but the last get the earlier cursor.
-		if !before.isAbove() {
+		if !before.isAbovePartitions() {
 			if events[i].Index != index {
 				index, skip = events[i].Index, 0
 			}
@@ -81,7 +81,7 @@ type progress struct {
 
 // shards returns the progress in each shard. Above the partitions, it decodes the nodes' cursor, a protobuf message.
 func (p position) shards() (all []progress) {
-	if !p.isAbove() {
+	if !p.isAbovePartitions() {
 		return []progress{{next: p.events.GetIndex() + uint64(min(p.events.GetSkip(), 1))}}
 	}
 	const positions, shard, level, index, skip = 1, 1, 2, 4, 5

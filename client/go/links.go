@@ -121,11 +121,11 @@ func (ls *links) choose(watches int) (l *link, err error) {
 		ls.current, err = ls.dial(next)
 		return ls.current, err
 	}
-	hasRoom := func(l *link) bool { return l.watches+watches <= watchesPerLink }
-	if hasRoom(ls.current) {
+	hasCapacity := func(l *link) bool { return l.watches+watches <= watchesPerLink }
+	if hasCapacity(ls.current) {
 		return ls.current, nil
 	}
-	if i := slices.IndexFunc(ls.overflow, hasRoom); i >= 0 {
+	if i := slices.IndexFunc(ls.overflow, hasCapacity); i >= 0 {
 		return ls.overflow[i], nil
 	}
 	if l, err = ls.dial(ls.current.endpoint); err == nil {

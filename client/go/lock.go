@@ -119,7 +119,7 @@ func (l *Lock) awaitGrant(ctx context.Context, queued uint64, renewal time.Time)
 	defer cancel()
 	o, s := l.owner.op, l.owner.store
 	request := &pb.WatchStateRequest{GroupId: s.group, Keys: []*pb.WatchedKey{{Key: fmt.Appendf(nil, "%s.%x", o.key, s.session.id)}}}
-	err := stream(ctx, s.route, o, pb.Kv_WatchState_FullMethodName, request, new(patience), func(response *pb.WatchStateResponse) bool {
+	err := stream(ctx, s.route, o, pb.Kv_WatchState_FullMethodName, request, new(silentStreams), func(response *pb.WatchStateResponse) bool {
 		return !slices.ContainsFunc(response.States, func(state *pb.WatchedState) bool {
 			if !state.Exists {
 				return state.Index > queued

@@ -46,13 +46,13 @@ func (r *Registration) acquire(ctx context.Context) error {
 	o, began := &r.owner, time.Now()
 	for failures := 0; ; failures++ {
 		err := r.put(ctx)
-		patience := o.store.client.config.Timeout
+		timeout := o.store.client.config.Timeout
 		if errors.Is(err, ErrNotOwner) {
-			patience += o.ttl
+			timeout += o.ttl
 		} else if !isTransient(err) {
 			return err
 		}
-		if time.Since(began) >= patience {
+		if time.Since(began) >= timeout {
 			return err
 		}
 		if !sleep(ctx, backoff(failures)) {
@@ -74,16 +74,16 @@ func (r *Registration) Set(ctx context.Context, value []byte) error {
 	if len(value) == 0 && !r.owner.store.allowEmpty {
 		return r.owner.check(pb.Code_INVALID_VALUE)
 	}
-	own, hadTurn := bytes.Clone(value), false
+	own, hasStarted := bytes.Clone(value), false
 	err := r.owner.exclusively(ctx, func(ctx context.Context) error {
-		hadTurn = true
+		hasStarted = true
 		err := r.write(ctx, own)
 		if !isRefusal(err) {
 			r.replace(own)
 		}
 		return err
 	})
-	if !hadTurn {
+	if !hasStarted {
 		r.replace(own)
 	}
 	return err

@@ -24,7 +24,7 @@ type watcher struct {
 	store    *Store
 	key      string
 	position position
-	patience patience
+	silentStreams silentStreams
 	missing  atomic.Value // []uint32
 
 	// Only caches set these.
@@ -73,7 +73,7 @@ func (w *watcher) run(ctx context.Context, deliver func(update) bool) error {
 					w.position = position{}
 					return false
 				}
-				failures, misses, w.patience = 0, 0, 0
+				failures, misses, w.silentStreams = 0, 0, 0
 				wanted = deliver(u)
 				return wanted
 			})
@@ -118,7 +118,7 @@ func (w *watcher) list(ctx context.Context) (*listing, error) {
 	if err = exceptGone(err); err != nil {
 		return nil, err
 	}
-	if w.needsGoal && first.position().isAbove() && !isSingleScan(first) {
+	if w.needsGoal && first.position().isAbovePartitions() && !isSingleScan(first) {
 		// The goal needs a cursor from after the last page. Only first pages have one, so begin another listing.
 		if last, err = w.store.ListPage(ctx, w.key, KeysOnly, PageSize(1)); exceptGone(err) != nil {
 			return nil, err
@@ -169,13 +169,13 @@ func (l *listing) ahead() map[string]uint64 {
 // follow reads one stream, and advances the position.
 func (w *watcher) follow(ctx context.Context, o op, handle func(update, *pb.WatchEnd) bool) error {
 	r, keys := w.store.route, [][]byte{[]byte(w.key)}
-	if w.position.isAbove() {
+	if w.position.isAbovePartitions() {
 		r.allowsMissing = true
 		request := &pb.WatchKeyspaceRequest{Keys: keys, Cursor: w.position.keyspace}
 		// This stream begins with an empty response. After a timeout, skip it: it does not show that the link can carry
 		// large responses, and must not reset the timeout.
-		skipsFirst := w.patience > 0
-		return stream(ctx, r, o, pb.Kv_WatchKeyspace_FullMethodName, request, &w.patience, func(response *pb.WatchKeyspaceResponse) bool {
+		skipsFirst := w.silentStreams > 0
+		return stream(ctx, r, o, pb.Kv_WatchKeyspace_FullMethodName, request, &w.silentStreams, func(response *pb.WatchKeyspaceResponse) bool {
 			isSkipped := skipsFirst && len(response.Events) == 0 && response.End == nil
 			skipsFirst = false
 			if isSkipped {
@@ -183,20 +183,20 @@ func (w *watcher) follow(ctx context.Context, o op, handle func(update, *pb.Watc
 			}
 			u := update{events: eventsOf(response.Events), shard: response.Shard, from: w.position}
 			w.position = position{keyspace: response.Cursor}
-			w.noteMissing(response.MissingShards)
+			w.recordMissing(response.MissingShards)
 			return handle(u, response.End)
 		})
 	}
 	request := &pb.WatchEventsRequest{GroupId: r.group, Keys: keys, Cursor: w.position.events}
-	return stream(ctx, r, o, pb.Kv_WatchEvents_FullMethodName, request, &w.patience, func(response *pb.WatchEventsResponse) bool {
+	return stream(ctx, r, o, pb.Kv_WatchEvents_FullMethodName, request, &w.silentStreams, func(response *pb.WatchEventsResponse) bool {
 		u := update{events: eventsOf(response.Events), from: w.position}
 		w.position = position{events: response.Cursor}
-		w.noteMissing(nil)
+		w.recordMissing(nil)
 		return handle(u, response.End)
 	})
 }
 
-func (w *watcher) noteMissing(shards []uint32) {
+func (w *watcher) recordMissing(shards []uint32) {
 	if before, _ := w.missing.Swap(shards).([]uint32); len(shards) > 0 && !slices.Equal(before, shards) {
 		w.store.client.config.Logger.Warn("dtkv: a watch goes on without some shards", "key", w.key, "shards", shards)
 	}

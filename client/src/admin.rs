@@ -25,11 +25,11 @@ pub mod membership;
 mod node;
 #[doc(hidden)]
 pub mod placing;
+mod planner_input;
 #[doc(hidden)]
 pub mod rebalance;
 pub mod revival;
 mod round;
-mod situation;
 mod stall;
 mod survey;
 
@@ -308,10 +308,10 @@ impl Admin {
         let deadline = Instant::now() + if is_read { self.timeout } else { self.change_timeout };
         let mut attempt = 0;
         loop {
-            let way = shared.find_way(group, Wanted::Leader, deadline).await?;
+            let hop = shared.find_hop(group, Wanted::Leader, deadline).await?;
             let outcome = tokio::select! {
-                outcome = self.call_once(&way.address, request.clone(), deadline, &call) => outcome,
-                () = shared.served_elsewhere(group, Wanted::Leader, &way), if is_read => continue,
+                outcome = self.call_once(&hop.address, request.clone(), deadline, &call) => outcome,
+                () = shared.served_elsewhere(group, Wanted::Leader, &hop), if is_read => continue,
             };
             let error = match outcome {
                 Ok(answer) => return Ok(answer),
@@ -319,7 +319,7 @@ impl Admin {
                 Err(error) => error,
             };
             attempt += 1;
-            match shared.after_failure(group, &way, &error, is_read, attempt) {
+            match shared.after_failure(group, &hop, &error, is_read, attempt) {
                 Some(pause) if Instant::now() + pause < deadline => tokio::time::sleep(pause).await,
                 _ => return Err(error),
             }

@@ -107,7 +107,7 @@ impl Cache {
             let Some(error) = self.behind() else {
                 return self.snapshot.changed().await.map_err(|_| task_ended());
             };
-            if !retry::may_pass(&error) || Instant::now() >= deadline {
+            if !retry::may_succeed_later(&error) || Instant::now() >= deadline {
                 return Err(error);
             }
         }

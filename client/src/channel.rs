@@ -41,7 +41,7 @@ pub(crate) type Address = Arc<str>;
 
 /// The settings with which a client connects to nodes.
 #[derive(Default)]
-pub(crate) struct Reach {
+pub(crate) struct ConnectSettings {
     /// Reachable addresses, by advertised address.
     pub address_map: FxHashMap<Address, Address>,
     pub keyring: Arc<Keyring>,
@@ -53,14 +53,14 @@ pub(crate) struct Reach {
 
 /// The connections of one client.
 pub(crate) struct Channels {
-    open: Mutex<FxHashMap<Address, Open>>,
+    open: Mutex<FxHashMap<Address, OpenConnection>>,
     cluster: ClusterId,
     connect_timeout: Duration,
-    reach: Reach,
+    settings: ConnectSettings,
 }
 
 /// An open connection, with the credentials and age that decide when it is replaced.
-pub(crate) struct Open {
+pub(crate) struct OpenConnection {
     pub connection: Connection,
     /// The credentials with which the connection was opened.
     credentials: Arc<Credentials>,
@@ -71,8 +71,8 @@ pub(crate) struct Open {
 }
 
 impl Channels {
-    pub fn new(cluster: ClusterId, connect_timeout: Duration, reach: Reach) -> Channels {
-        Channels { open: Mutex::default(), cluster, connect_timeout, reach }
+    pub fn new(cluster: ClusterId, connect_timeout: Duration, settings: ConnectSettings) -> Channels {
+        Channels { open: Mutex::default(), cluster, connect_timeout, settings }
     }
 
     /// The connection to an address. It connects with the first request, and again after a failure.
@@ -83,9 +83,9 @@ impl Channels {
 
     fn main_connection<'a>(
         &self,
-        all: &'a mut FxHashMap<Address, Open>,
+        all: &'a mut FxHashMap<Address, OpenConnection>,
         address: &Address,
-    ) -> Result<&'a mut Open, Error> {
+    ) -> Result<&'a mut OpenConnection, Error> {
         match all.entry(address.clone()) {
             Entry::Occupied(known) => Ok(known.into_mut()),
             Entry::Vacant(place) => Ok(place.insert(self.open_another(address)?)),
@@ -93,14 +93,14 @@ impl Channels {
     }
 
     /// A connection that no other call uses, unless it is given to [`Channels::replace`].
-    pub fn open_another(&self, address: &Address) -> Result<Open, Error> {
+    pub fn open_another(&self, address: &Address) -> Result<OpenConnection, Error> {
         let transfers = Transfers::default();
         let channel = self.dial(self.connector(address), transfers.clone()).lazily(self.endpoint(address)?);
         Ok(self.opened(channel, transfers))
     }
 
     /// Switches further calls to a new connection. The old one closes after its last answer.
-    pub fn replace(&self, address: Address, new: Open) {
+    pub fn replace(&self, address: Address, new: OpenConnection) {
         if let Some(old) = self.open.lock().insert(address, new) {
             old.connection.replaced.cancel();
         }
@@ -126,7 +126,7 @@ impl Channels {
 
     /// A new channel that presents no client certificate.
     pub fn anonymous(&self, address: &Address) -> Result<Channel, Error> {
-        if !self.reach.is_tls {
+        if !self.settings.is_tls {
             return self.channel(address);
         }
         let files = Files { ca: self.credentials().files().ca.clone(), ..Files::default() };
@@ -137,7 +137,7 @@ impl Channels {
 
     /// Fails if a token for this address would cross the network in plaintext.
     pub fn check_private(&self, address: &Address) -> Result<(), Error> {
-        if self.reach.is_tls || is_loopback(self.reach.address_map.get(address).unwrap_or(address)) {
+        if self.settings.is_tls || is_loopback(self.settings.address_map.get(address).unwrap_or(address)) {
             return Ok(());
         }
         let message = format!("{address}: a token is not sent in plaintext; add ca.crt to the credentials");
@@ -155,33 +155,33 @@ impl Channels {
 
     /// Whether two connections to this address may lead to different nodes.
     pub fn is_name(&self, address: &Address) -> bool {
-        host(self.reach.address_map.get(address).unwrap_or(address)).parse::<IpAddr>().is_err()
+        host(self.settings.address_map.get(address).unwrap_or(address)).parse::<IpAddr>().is_err()
     }
 
     pub fn credentials(&self) -> Arc<Credentials> {
-        self.reach.keyring.current()
+        self.settings.keyring.current()
     }
 
     /// The metadata with which the client introduces itself.
     pub fn label(&self) -> &http::HeaderMap {
-        &self.reach.label
+        &self.settings.label
     }
 
     fn dial(&self, tls: Option<Connector>, transfers: Transfers) -> Dial {
         Dial { tls, timeout: self.connect_timeout, transfers }
     }
 
-    fn opened(&self, channel: Channel, transfers: Transfers) -> Open {
+    fn opened(&self, channel: Channel, transfers: Transfers) -> OpenConnection {
         let cluster = self.cluster.clone();
-        let keyring = self.reach.keyring.clone();
-        Open {
+        let keyring = self.settings.keyring.clone();
+        OpenConnection {
             credentials: keyring.current(),
             connection: Connection {
                 channel,
                 cluster,
                 keyring,
-                label: self.reach.label.clone(),
-                hooks: self.reach.hooks.clone(),
+                label: self.settings.label.clone(),
+                hooks: self.settings.hooks.clone(),
                 replaced: CancellationToken::new(),
             },
             since: Instant::now(),
@@ -192,8 +192,8 @@ impl Channels {
 
     /// The TLS connector, which expects a certificate for the advertised host, wherever a tunnel leads.
     fn connector(&self, address: &Address) -> Option<Connector> {
-        let keyring = self.reach.keyring.clone();
-        self.reach.is_tls.then(|| Connector::new(host(address), move || keyring.current().client_config()))
+        let keyring = self.settings.keyring.clone();
+        self.settings.is_tls.then(|| Connector::new(host(address), move || keyring.current().client_config()))
     }
 
     pub fn kv(&self, address: &Address) -> Result<KvClient<Connection>, Error> {
@@ -205,21 +205,21 @@ impl Channels {
     }
 
     fn endpoint(&self, address: &Address) -> Result<Endpoint, Error> {
-        let reachable = self.reach.address_map.get(address).unwrap_or(address);
+        let reachable = self.settings.address_map.get(address).unwrap_or(address);
         let invalid = |error: String| Error::invalid(format!("{address} is not a valid host:port: {error}"));
         let mut endpoint = Endpoint::from_shared(format!("http://{reachable}"))
             .map_err(|error| invalid(error.to_string()))?;
-        if self.reach.is_tls {
+        if self.settings.is_tls {
             let origin = format!("https://{address}").parse::<http::Uri>();
             endpoint = endpoint.origin(origin.map_err(|error| invalid(error.to_string()))?);
-        } else if self.reach.keyring.current().authorization().is_some() {
+        } else if self.settings.keyring.current().authorization().is_some() {
             self.check_private(address)?;
         }
         let endpoint = endpoint
             .initial_stream_window_size(STREAM_WINDOW_BYTES)
             .initial_connection_window_size(CONNECTION_WINDOW_BYTES)
             .max_frame_size(HTTP2_FRAME_BYTES_MAX);
-        Ok(match &self.reach.hooks.channel {
+        Ok(match &self.settings.hooks.channel {
             Some(configure) => configure(endpoint),
             None => endpoint,
         })
@@ -281,14 +281,14 @@ pub(crate) fn never_connected(status: &tonic::Status) -> bool {
 /// The error of a call to one node, with the node's address in front.
 pub(crate) fn call_error(address: &str, status: &tonic::Status) -> Error {
     if never_connected(status) {
-        let message = format!("{address} cannot be reached: {}", deepest(status));
+        let message = format!("{address} cannot be reached: {}", root_cause(status));
         let is_refused = matches!(Refusal::within(status), Some(Refusal::Certificate(_)));
         return Error::did_not_happen(
             if is_refused { Reason::Unauthenticated } else { Reason::Unspecified },
             message,
         );
     }
-    if deepest(status).contains(WANTS_TLS) {
+    if root_cause(status).contains(WANTS_TLS) {
         return Error::did_not_happen(Reason::Unauthenticated, format!("{address}: {WANTS_TLS}"));
     }
     match dtkv_contract::details::failure_of(status) {
@@ -320,7 +320,7 @@ pub(crate) fn no_answer(address: &str, waited: Duration) -> String {
     }
 }
 
-fn deepest(status: &tonic::Status) -> String {
+fn root_cause(status: &tonic::Status) -> String {
     let mut text = status.message().to_string();
     let mut source = std::error::Error::source(status);
     while let Some(error) = source {
@@ -369,8 +369,11 @@ mod tests {
     fn a_token_is_sent_in_plaintext_only_to_loopback() {
         let files = dtkv_credentials::Files { token: Some("secret".into()), ..Default::default() };
         let source = crate::credentials::Source::Fixed(Arc::new(Credentials::new(files).unwrap()));
-        let reach = Reach { keyring: Arc::new(Keyring::open(&source, None).unwrap()), ..Reach::default() };
-        let channels = Channels::new(ClusterId::default(), Duration::ZERO, reach);
+        let settings = ConnectSettings {
+            keyring: Arc::new(Keyring::open(&source, None).unwrap()),
+            ..ConnectSettings::default()
+        };
+        let channels = Channels::new(ClusterId::default(), Duration::ZERO, settings);
         let is_sent =
             ["localhost:1", "[::1]:1", "node.example:1"].map(|to| channels.endpoint(&to.into()).is_ok());
         assert_eq!(is_sent, [true, true, false]);
@@ -378,7 +381,8 @@ mod tests {
 
     #[tokio::test]
     async fn refused_connection_is_a_definite_failure() {
-        let channels = Channels::new(ClusterId::default(), Duration::from_millis(500), Reach::default());
+        let channels =
+            Channels::new(ClusterId::default(), Duration::from_millis(500), ConnectSettings::default());
         let address: Address = "127.0.0.1:1".into();
         let mut admin = channels.admin(&address).unwrap();
         let status = admin.identity(crate::v1::IdentityRequest {}).await.unwrap_err();

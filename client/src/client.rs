@@ -4,7 +4,7 @@ mod environment;
 pub(crate) mod links;
 
 use crate::admin::Admin;
-use crate::channel::{Address, Reach, is_tls, parse_address};
+use crate::channel::{Address, ConnectSettings, is_tls, parse_address};
 use crate::connection::Hooks;
 use crate::credentials::{Keyring, Origin, Secrets, Source, TokenSource};
 use crate::dispatch::numbering::Identity;
@@ -376,8 +376,8 @@ impl ClientBuilder {
         }
         let label = Arc::new(label::metadata(&self.label));
         let hooks = Arc::new(self.hooks);
-        let reach = Reach { address_map, keyring, is_tls, label, hooks };
-        Ok(Client { handle: Handle::start(self.options, addresses, reach) })
+        let settings = ConnectSettings { address_map, keyring, is_tls, label, hooks };
+        Ok(Client { handle: Handle::start(self.options, addresses, settings) })
     }
 }
 

@@ -20,7 +20,7 @@ pub(crate) use shared::{Handle, Options, Shared};
 
 use crate::error::{Error, ErrorKind};
 use crate::retry::{self, Next};
-use crate::route::{Wanted, Way};
+use crate::route::{Hop, Wanted};
 use crate::v1::failure::Reason;
 use crate::v1::{Consistency, FrameReply};
 use frame::Frame;
@@ -66,7 +66,7 @@ impl Lanes {
 #[derive(Default)]
 pub(crate) struct Dispatch {
     lanes: Mutex<FxHashMap<u32, Arc<Lanes>>>,
-    pipes: Mutex<FxHashMap<Way, Arc<Pipe>>>,
+    pipes: Mutex<FxHashMap<Hop, Arc<Pipe>>>,
     /// Lanes with operations to send, but without a known node.
     unrouted: Mutex<Vec<Arc<Lane>>>,
     router: Notify,
@@ -104,11 +104,11 @@ impl Shared {
 
     /// Completes a frame: releases its in-flight permits, then answers its callers, then lets its lane send more.
     pub fn finish(&self, lane: &Arc<Lane>, frame: Frame, answer: impl FnOnce(LaneKind, Frame)) {
-        self.limiter.give_back(frame.room(), frame.units);
+        self.limiter.give_back(frame.permits(), frame.units);
         let is_small = frame.is_small;
         let sequence = frame.sequence;
         answer(lane.kind, frame);
-        if let Some(destination) = lane.settle(is_small, sequence) {
+        if let Some(destination) = lane.complete(is_small, sequence) {
             self.schedule(lane.clone(), destination);
         }
     }
@@ -125,12 +125,12 @@ impl Shared {
             if frame.generation != 0
                 && let Some(stamp) = frame.stamp()
             {
-                stamp.doubt();
+                stamp.revalidate();
             }
         }
         match reply.failure {
             Some(failure) => {
-                let error = crate::channel::node_error(&pipe.way.address, failure);
+                let error = crate::channel::node_error(&pipe.hop.address, failure);
                 self.frame_failed(pipe, lane, frame, error);
             }
             None if frame.is_session_expired(&reply) => {
@@ -151,7 +151,7 @@ impl Shared {
             self.schedule(lane.clone(), destination);
         }
         let pause = if frame.attempts == 0 { Duration::ZERO } else { retry::delay(frame.attempts) };
-        frame.note(Error::number_refused());
+        frame.record_failure(Error::number_refused());
         self.give_back(lane, frame, pause);
     }
 
@@ -183,14 +183,14 @@ impl Shared {
                     let sequence = frame.sequence.take();
                     self.give_back(lane, frame, Duration::ZERO);
                     self.give_back(lane, first, Duration::ZERO);
-                    if let Some(destination) = lane.settle(false, sequence) {
+                    if let Some(destination) = lane.complete(false, sequence) {
                         self.schedule(lane.clone(), destination);
                     }
                     return;
                 }
             }
             let accepted;
-            (accepted, frame.sequence) = frame.take_modest();
+            (accepted, frame.sequence) = frame.take_below_top_class();
             if let Some(accepted) = accepted {
                 self.give_back(lane, accepted, Duration::ZERO);
             }
@@ -210,8 +210,8 @@ impl Shared {
                 pause
             }
             Next::Redirect(leader, pause) => {
-                match self.redirect(lane.group, &pipe.way, &leader) {
-                    Some(way) => lane.set_route(self.pipe(&way)),
+                match self.redirect(lane.group, &pipe.hop, &leader) {
+                    Some(hop) => lane.set_route(self.pipe(&hop)),
                     None => lane.leave(pipe),
                 }
                 pause
@@ -219,7 +219,7 @@ impl Shared {
         };
         let is_overloaded = error.reason() == Reason::Overloaded;
         let is_full = error.retry_after().is_some_and(|after| after >= FULL_RETRY_AFTER);
-        frame.note(error);
+        frame.record_failure(error);
         if !is_overloaded || lane.kind.is_read() || frame.is_unknown() {
             return self.give_back(lane, frame, pause);
         }
@@ -228,13 +228,13 @@ impl Shared {
         let (urgent, sequence) = frame.take_urgent();
         if !is_full {
             self.give_back(lane, frame, pause);
-        } else if let Some(destination) = lane.set_aside(frame, pause) {
+        } else if let Some(destination) = lane.defer(frame, pause) {
             self.schedule(lane.clone(), destination);
         }
         if let Some(urgent) = urgent {
             self.give_back(lane, urgent, Duration::ZERO);
         }
-        if let Some(destination) = lane.settle(false, sequence) {
+        if let Some(destination) = lane.complete(false, sequence) {
             self.schedule(lane.clone(), destination);
         }
         // Check this last: if the client has closed meanwhile, it has missed the deferred frame.
@@ -261,15 +261,15 @@ impl Shared {
     }
 
     fn leave(&self, pipe: &Arc<Pipe>, lane: &Arc<Lane>) {
-        self.router.forget(lane.group, &pipe.way);
+        self.router.forget(lane.group, &pipe.hop);
         lane.leave(pipe);
     }
 
     /// Reroutes a lane after the stream for which it was queued has failed.
     pub fn lane_stranded(&self, pipe: &Arc<Pipe>, lane: Arc<Lane>, failure: &Error) {
-        self.router.observe_failure(&pipe.way, failure);
+        self.router.observe_failure(&pipe.hop, failure);
         self.leave(pipe, &lane);
-        lane.note_failure(failure);
+        lane.record_failure(failure);
         let destination = lane.route();
         self.schedule(lane, destination);
     }
@@ -280,10 +280,10 @@ impl Shared {
     }
 
     /// Returns the pipe for a route, and starts its task if it is new.
-    fn pipe(self: &Arc<Self>, way: &Way) -> Arc<Pipe> {
+    fn pipe(self: &Arc<Self>, hop: &Hop) -> Arc<Pipe> {
         let mut pipes = self.dispatch.pipes.lock();
-        let made = pipes.entry(way.clone()).or_insert_with(|| {
-            let pipe = Arc::new(Pipe::new(way.clone()));
+        let made = pipes.entry(hop.clone()).or_insert_with(|| {
+            let pipe = Arc::new(Pipe::new(hop.clone()));
             self.runtime.spawn(pipe::drive(self.clone(), pipe.clone()));
             pipe
         });
@@ -298,7 +298,7 @@ impl Shared {
         self.runtime.spawn(find_routes(self.clone()));
         self.runtime.spawn(silence::leave_silent_nodes(self.clone()));
         self.runtime.spawn(detours::review_detours(self.clone()));
-        self.runtime.spawn(keep_time(self.clone()));
+        self.runtime.spawn(run_timer(self.clone()));
     }
 
     /// Ends all tasks, and fails the calls that still wait.
@@ -332,8 +332,8 @@ impl Shared {
     fn try_route(self: &Arc<Self>, lane: &Arc<Lane>) -> bool {
         let pipe = match lane.route() {
             Some(pipe) => pipe,
-            None => match self.router.way(lane.group, Wanted::of(lane.kind.any_replica())) {
-                Some(way) => self.pipe(&way),
+            None => match self.router.hop(lane.group, Wanted::of(lane.kind.any_replica())) {
+                Some(hop) => self.pipe(&hop),
                 None => return false,
             },
         };
@@ -359,7 +359,7 @@ impl Shared {
             if is_final {
                 self.fail_unsent(lane, &error);
             } else {
-                lane.note_failure(&error);
+                lane.record_failure(&error);
             }
             !is_final
         });
@@ -385,9 +385,9 @@ impl Shared {
             if !pipe.silent(now).is_empty() {
                 self.dispatch.silence.notify_one();
             }
-            let is_transferring = self.channels.is_transferring(&pipe.way.address);
+            let is_transferring = self.channels.is_transferring(&pipe.hop.address);
             for (lane, frame) in pipe.take_expired(now, is_transferring) {
-                let error = frame.expired_unanswered(lane.kind, &pipe.way.address);
+                let error = frame.expired_unanswered(lane.kind, &pipe.hop.address);
                 // A detour would send the next frames over the same narrow link, and then over another.
                 if !is_transferring {
                     self.leave(&pipe, &lane);
@@ -444,7 +444,7 @@ async fn find_routes(shared: Arc<Shared>) {
 }
 
 /// The timer of deadlines and pauses, which runs while operations are in flight.
-async fn keep_time(shared: Arc<Shared>) {
+async fn run_timer(shared: Arc<Shared>) {
     let mut idle_ticks = 0;
     while !shared.is_closed() {
         if idle_ticks < IDLE_TICKS {

@@ -11,7 +11,7 @@ use crate::answer::{
 };
 use crate::check::check;
 use crate::dispatch::frame::{ManyResults, Waiter};
-use crate::dispatch::lane::{LaneKind, Size, Terms, of_kind};
+use crate::dispatch::lane::{FrameOptions, LaneKind, Size, of_kind};
 use crate::dispatch::{Handle, ended};
 use crate::error::Error;
 use crate::packed::{Kind, Op};
@@ -394,7 +394,7 @@ impl Group {
         let _span =
             debug_span!("dtkv", operation = ?op.kind, store = %self, key = %String::from_utf8_lossy(op.key));
         let size = Size::of(op);
-        let timeout = self.handle.shared().take_room(size, self.timeout).await?;
+        let timeout = self.handle.shared().acquire_permits(size, self.timeout).await?;
         let (caller, answer) = oneshot::channel();
         self.send(op, size, timeout, Waiter::Call(caller));
         answer.await.unwrap_or_else(|_| Err(of_kind(self.lane_kind(op.kind), ended())))
@@ -409,7 +409,7 @@ impl Group {
         if let Some(shard) = shard {
             self.handle.shared().send(
                 shard.lane(self.lane_kind(op.kind)),
-                Terms { reason: self.reason.as_ref(), ..shard.terms(timeout) },
+                FrameOptions { reason: self.reason.as_ref(), ..shard.frame_options(timeout) },
                 op,
                 size,
                 waiter,
@@ -424,7 +424,7 @@ impl Group {
         let shard = self.shard()?;
         self.handle
             .shared()
-            .call_gets(shard.lanes.read(self.consistency), shard.terms(self.timeout), keys)
+            .call_gets(shard.lanes.read(self.consistency), shard.frame_options(self.timeout), keys)
             .await
     }
 

@@ -4,8 +4,8 @@
 mod auto;
 mod guard;
 mod inner;
-mod line;
 mod renewal;
+mod requests;
 mod state;
 
 pub use auto::{AutoRenewalLock, Leadership};
@@ -24,7 +24,7 @@ use crate::token::LockToken;
 use crate::v1::{Code, Consistency};
 use bytes::Bytes;
 use inner::{EntryGuard, Inner, Wait};
-use line::{Line, Request};
+use requests::{Request, RequestQueue};
 use state::State;
 use std::sync::Arc;
 use std::time::Duration;
@@ -71,13 +71,13 @@ fn checked_key(key: &[u8]) -> Result<Bytes, Error> {
 
 impl Lock {
     fn new(group: &Group, key: Bytes, permit: KeyPermit) -> Lock {
-        let line = Line::of(&group.handle, group.name(), &key);
+        let requests = RequestQueue::of(&group.handle, group.name(), &key);
         let entry = entry_key(&key, &group.handle.shared().options.identity.client_id);
         let mut group = group.clone().with_consistency(Consistency::Linearizable);
         group.guard = None;
         let inner = Inner {
             group,
-            line,
+            requests,
             permit: parking_lot::Mutex::new(Some(permit)),
             key,
             entry: entry.into(),
@@ -146,7 +146,7 @@ impl Lock {
             }
             Err(error) => {
                 entry.keep();
-                inner.set(if inner.line.has_entry() { State::Unknown } else { State::NotLocked });
+                inner.set(if inner.requests.has_entry() { State::Unknown } else { State::NotLocked });
                 return Err(error);
             }
         };
@@ -178,7 +178,7 @@ impl Lock {
         }
         let unlocked = inner.unlock(token).await;
         if unlocked.is_err() {
-            inner.line.leave(&inner.group, token);
+            inner.requests.leave(&inner.group, token);
         }
         unlocked
     }
@@ -201,7 +201,7 @@ impl Lock {
         let until = Instant::now() + hold;
         inner.shorten(&token, until);
         let request = Request::UpdateLease { hold_ms, token: token.fencing_token() };
-        match inner.line.ask(&inner.group, request).await?.code() {
+        match inner.requests.ask(&inner.group, request).await?.code() {
             Code::Success if inner.extend(&token, until) => Ok(token),
             Code::Success => Err(inner.lost(&token, "its hold ended before the store answered")),
             code => {

@@ -66,7 +66,7 @@ impl Group {
         let plan = || async move {
             Ok(Plan::except(group.diff(key, Moment::Now, to).try_collect().await?, exceptions, depth)?)
         };
-        let plan = steady(plan).await?;
+        let plan = plan_until_stable(plan).await?;
         for key in Vec::from_iter(exceptions.unused(&plan)) {
             group.get(key).await?.ok_or_else(|| Exceptions::unknown(key))?;
         }
@@ -109,7 +109,7 @@ impl Group {
                 futures::try_join!(group.subtree(&options.from), group.subtree(&options.to))?;
             Ok(Plan::copy(options, &source, &target, depth)?)
         };
-        steady(plan).await
+        plan_until_stable(plan).await
     }
 
     /// Writes a plan in one step, and returns its index.
@@ -190,7 +190,9 @@ impl Group {
 
 /// Plans until two plans in a row are equal. Pages are read one after the other, so a single plan could include only a
 /// part of a concurrent change.
-async fn steady<F: Future<Output = Result<Plan, Error>>>(plan: impl Fn() -> F) -> Result<Plan, Error> {
+async fn plan_until_stable<F: Future<Output = Result<Plan, Error>>>(
+    plan: impl Fn() -> F,
+) -> Result<Plan, Error> {
     let mut last = plan().await?.digest();
     for _ in 1..READINGS_MAX {
         let next = plan().await?;

@@ -1,6 +1,6 @@
 //! Service registration: a temporary value that the client renews, and writes again after a loss.
 
-mod keeper;
+mod renewer;
 
 use crate::dispatch::task_ended;
 use crate::error::Error;
@@ -11,7 +11,7 @@ use crate::temp::ttl_ms;
 use crate::v1::Code;
 use crate::v1::failure::Reason;
 use bytes::Bytes;
-use keeper::{Command, Keeper, Status};
+use renewer::{Command, Renewer, Status};
 use std::time::Duration;
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time::{Instant, sleep_until, timeout};
@@ -63,10 +63,10 @@ impl Group {
                 format!("this client already uses {}; release that first", String::from_utf8_lossy(&key));
             return Err(Error::refused_with(Code::NotOwner, &message));
         };
-        let keeper = Keeper::new(self, key, value, ttl, permit);
+        let renewer = Renewer::new(self, key, value, ttl, permit);
         let (commands, received) = mpsc::channel(1);
-        let mut registration = Registration { commands, status: keeper.subscribe(), timeout: self.timeout };
-        self.handle.shared().runtime.spawn(keeper.run(received));
+        let mut registration = Registration { commands, status: renewer.subscribe(), timeout: self.timeout };
+        self.handle.shared().runtime.spawn(renewer.run(received));
         registration.first_put(deadline, ttl).await?;
         Ok(registration)
     }
@@ -90,7 +90,7 @@ impl Registration {
                 _ => return now.failure.unwrap_or_else(task_ended),
             };
             if !now.is_valid() {
-                return keeper::overdue();
+                return renewer::overdue();
             }
             tokio::select! {
                 () = sleep_until(valid_until) => {}
@@ -136,7 +136,7 @@ impl Registration {
         }
     }
 
-    async fn ask(&self, command: impl FnOnce(keeper::Reply) -> Command) -> Result<(), Error> {
+    async fn ask(&self, command: impl FnOnce(renewer::Reply) -> Command) -> Result<(), Error> {
         let (reply, answer) = oneshot::channel();
         // If the task has ended, this drops the reply.
         let _ = self.commands.send(command(reply)).await;

@@ -78,13 +78,13 @@ pub(crate) fn is_final(error: &Error) -> bool {
 }
 
 /// Whether a request that is safe to repeat may succeed later.
-pub(crate) fn may_pass(error: &Error) -> bool {
+pub(crate) fn may_succeed_later(error: &Error) -> bool {
     matches!(error.kind(), ErrorKind::DidNotHappen | ErrorKind::OutcomeUnknown) && !is_final(error)
 }
 
-/// Like [`may_pass`], but false if a person has to act first.
+/// Like [`may_succeed_later`], but false if a person has to act first.
 pub(crate) fn is_transient(error: &Error) -> bool {
-    may_pass(error) && decide(error, true, 1) != Next::Fail
+    may_succeed_later(error) && decide(error, true, 1) != Next::Fail
 }
 
 /// Whether a request to a shard may be sent to another group, by a newer map: no copy of it was or will be applied.

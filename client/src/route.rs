@@ -4,7 +4,7 @@ mod detours;
 mod others;
 mod search;
 
-pub(crate) use detours::{Wanted, Way};
+pub(crate) use detours::{Hop, Wanted};
 pub(crate) use others::is_hung;
 
 use crate::channel::{Address, Channels, admin_over, call_error, no_answer, parse_address};
@@ -54,9 +54,9 @@ pub(crate) struct Topology {
 }
 
 struct GroupRoute {
-    leader: Option<Claim>,
+    leader: Option<ReportedLeader>,
     replicas: Vec<u64>,
-    turn: usize,
+    round_robin: usize,
     trouble: Trouble,
     /// While the client cannot reach the leader: the nodes that may forward requests. The first one does.
     relays: Vec<Address>,
@@ -67,14 +67,21 @@ struct GroupRoute {
 impl Default for GroupRoute {
     /// Starts at a random replica, to distribute the reads of many clients.
     fn default() -> GroupRoute {
-        let turn = rand::random_range(0..1024);
+        let round_robin = rand::random_range(0..1024);
         let trouble = Trouble::default();
-        GroupRoute { leader: None, replicas: Vec::new(), turn, trouble, relays: Vec::new(), relayed_term: 0 }
+        GroupRoute {
+            leader: None,
+            replicas: Vec::new(),
+            round_robin,
+            trouble,
+            relays: Vec::new(),
+            relayed_term: 0,
+        }
     }
 }
 
 /// A leader, as named by a node.
-struct Claim {
+struct ReportedLeader {
     term: u64,
     /// The leader named itself.
     by_itself: bool,
@@ -134,11 +141,11 @@ impl Topology {
         });
         if newer && let Some(address) = address {
             let is_ready = by_itself && status.ready;
-            route.leader = Some(Claim { term: status.term, by_itself, is_ready, address });
+            route.leader = Some(ReportedLeader { term: status.term, by_itself, is_ready, address });
         }
     }
 
-    fn leader(&self, group: u32) -> Option<&Claim> {
+    fn leader(&self, group: u32) -> Option<&ReportedLeader> {
         self.groups.get(&group)?.leader.as_ref()
     }
 
@@ -146,31 +153,33 @@ impl Topology {
         // A node that does not know the leader's address returns only its id.
         let address = self.learn_node(leader).or_else(|| self.nodes.get(&leader.node_id).cloned())?;
         let route = self.groups.entry(group).or_default();
-        let term = route.leader.as_ref().map_or(0, |claim| claim.term);
-        route.leader = Some(Claim { term, by_itself: false, is_ready: false, address: address.clone() });
+        let term = route.leader.as_ref().map_or(0, |reported| reported.term);
+        route.leader =
+            Some(ReportedLeader { term, by_itself: false, is_ready: false, address: address.clone() });
         Some(address)
     }
 
     /// The next replica, by round robin.
     fn replica(&mut self, group: u32) -> Option<Address> {
         let route = self.groups.get_mut(&group)?;
-        route.turn = route.turn.wrapping_add(1);
-        let turn = route.turn;
+        route.round_robin = route.round_robin.wrapping_add(1);
+        let round_robin = route.round_robin;
         let known: Vec<&Address> = route.replicas.iter().filter_map(|node| self.nodes.get(node)).collect();
-        (!known.is_empty()).then(|| known[turn % known.len()].clone())
+        (!known.is_empty()).then(|| known[round_robin % known.len()].clone())
     }
 
     /// All known replicas, and whether each one leads.
     fn replicas(&self, group: u32) -> Vec<(Address, bool)> {
         let Some(route) = self.groups.get(&group) else { return Vec::new() };
-        let leads = |address: &Address| route.leader.as_ref().is_some_and(|claim| claim.address == *address);
+        let leads =
+            |address: &Address| route.leader.as_ref().is_some_and(|reported| reported.address == *address);
         let known = route.replicas.iter().filter_map(|node| self.nodes.get(node));
         known.map(|address| (address.clone(), leads(address))).collect()
     }
 
     fn forget_leader(&mut self, group: u32, address: &Address) {
         if let Some(route) = self.groups.get_mut(&group)
-            && route.leader.as_ref().is_some_and(|claim| claim.address == *address)
+            && route.leader.as_ref().is_some_and(|reported| reported.address == *address)
         {
             route.leader = None;
         }
@@ -293,7 +302,7 @@ impl Router {
     }
 
     pub fn leader(&self, group: u32) -> Option<Address> {
-        self.topology.lock().leader(group).map(|claim| claim.address.clone())
+        self.topology.lock().leader(group).map(|reported| reported.address.clone())
     }
 
     /// All known replicas, and whether each one leads.
@@ -314,7 +323,7 @@ impl Router {
     }
 
     /// Stops [`Router::any_node`] from choosing a node at which a call has failed.
-    pub fn pass_over(&self, address: &Address) {
+    pub fn mark_unresponsive(&self, address: &Address) {
         self.topology.lock().responsive.retain(|other| other != address);
     }
 
@@ -359,9 +368,9 @@ impl Router {
         for &group in wanted {
             self.topology.lock().forget_replicas(group);
         }
-        let mut patience = ASK_TIMEOUT * 2;
+        let mut wait_max = ASK_TIMEOUT * 2;
         loop {
-            let (address, answer) = match tokio::time::timeout(patience, answers.next()).await {
+            let (address, answer) = match tokio::time::timeout(wait_max, answers.next()).await {
                 Ok(Some(answer)) => answer,
                 Ok(None) => return discovery,
                 Err(_) => {
@@ -371,7 +380,7 @@ impl Router {
             };
             match answer {
                 Ok((nodes, groups)) => {
-                    patience = STRAGGLER_TIMEOUT;
+                    wait_max = STRAGGLER_TIMEOUT;
                     discovery.answered += 1;
                     self.topology.lock().absorb(&address, &nodes, &groups);
                     if search::is_member(channels, &nodes, &groups) {
@@ -385,7 +394,7 @@ impl Router {
                     discovery.failed(address, error);
                 }
             }
-            if !wanted.is_empty() && self.all_settled(wanted) {
+            if !wanted.is_empty() && self.all_leaders_confirmed(wanted) {
                 discovery.is_partial = true;
                 return discovery;
             }
@@ -398,11 +407,11 @@ impl Router {
     }
 
     /// Whether the replicas of all groups are known again, and each leader has confirmed its role.
-    fn all_settled(&self, wanted: &[u32]) -> bool {
+    fn all_leaders_confirmed(&self, wanted: &[u32]) -> bool {
         let topology = self.topology.lock();
         wanted.iter().all(|group| {
             let route = topology.groups.get(group).filter(|route| !route.replicas.is_empty());
-            route.and_then(|route| route.leader.as_ref()).is_some_and(|claim| claim.by_itself)
+            route.and_then(|route| route.leader.as_ref()).is_some_and(|reported| reported.by_itself)
         })
     }
 }
@@ -489,7 +498,7 @@ mod tests {
     }
 
     pub(super) fn leader(topology: &Topology) -> Option<&str> {
-        topology.leader(1).map(|claim| &*claim.address)
+        topology.leader(1).map(|reported| &*reported.address)
     }
 
     #[test]
@@ -529,9 +538,12 @@ mod tests {
     fn discovery_continues_until_the_replicas_are_known_again() {
         let router = Router::new(Vec::new());
         *router.topology.lock() = topology(&[status(1, Role::Leader, 1, 1)]);
-        assert!(router.all_settled(&[1]));
+        assert!(router.all_leaders_confirmed(&[1]));
         router.topology.lock().forget_replicas(1);
-        assert!(!router.all_settled(&[1]), "a node that cannot be reached may be the first to answer");
+        assert!(
+            !router.all_leaders_confirmed(&[1]),
+            "a node that cannot be reached may be the first to answer"
+        );
     }
 
     #[test]

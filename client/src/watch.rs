@@ -5,11 +5,10 @@
 //! progress intervals, its watches resume on another replica, and return when the node has recovered.
 //!
 //! The shared stream neither spans partitions nor marks the end of a write. A watch that needs one of these gets a stream of
-//! its own from any node; see [`follower`].
+//! its own from any node; see [`stream_reader`].
 
 mod cursor;
 pub mod feed;
-mod follower;
 mod inbox;
 mod links;
 mod marks;
@@ -20,14 +19,15 @@ mod relayed;
 mod resync;
 mod search;
 mod stream;
+mod stream_reader;
 mod task;
 mod writes;
 
-pub(crate) use follower::{Follower, Sink};
 pub use position::WatchCursor;
 #[cfg(test)]
 pub(crate) use stream::Flags;
 pub(crate) use stream::Response;
+pub(crate) use stream_reader::{Sink, StreamReader};
 pub(crate) use writes::Assembler;
 pub use writes::{Update, Write, WriteWatch};
 
@@ -324,13 +324,13 @@ impl EventWatchBuilder {
 
 /// Runs a watch on a stream of its own, unless its key turns out to be within a partition and the shared stream will do.
 async fn follow(group: Group, spec: Spec, start: Start, inbox: Arc<EventInbox>, marks_writes: bool) {
-    let mut follower = Follower::new(group.clone(), spec.clone(), start.clone(), &*inbox);
-    match follower.locate().await {
+    let mut stream_reader = StreamReader::new(group.clone(), spec.clone(), start.clone(), &*inbox);
+    match stream_reader.locate().await {
         Ok(Some(shard)) if !marks_writes => {
             let spec = Spec { group: shard.id(), stamp: shard.stamp_value(), ..spec };
             group.watcher().watch_events(spec, start, inbox.clone());
         }
-        Ok(_) => inbox.fail(follower.follow().await),
+        Ok(_) => inbox.fail(stream_reader.follow().await),
         Err(error) => inbox.fail(error),
     }
 }

@@ -359,7 +359,7 @@ impl Cluster {
     ///
     /// # Errors
     /// When it does not start.
-    pub async fn start_stranger(&mut self, id: u64) -> Result<()> {
+    pub async fn start_unjoined(&mut self, id: u64) -> Result<()> {
         if self.nodes.contains_key(&id) {
             bail!("n{id} already exists");
         }
@@ -374,7 +374,7 @@ impl Cluster {
     /// # Errors
     /// When it does not start, or a node rejects the change.
     pub async fn add_node(&mut self, id: u64) -> Result<()> {
-        self.start_stranger(id).await?;
+        self.start_unjoined(id).await?;
         let known: Vec<NodeAddress> = self.running().map(|node| self.address(node)).collect();
         self.admin(id).join_cluster(&self.cluster_id, known).await.context("join the cluster")?;
         let new = vec![self.address(id)];

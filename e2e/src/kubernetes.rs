@@ -14,6 +14,7 @@
 //! The network of the cluster is isolated from that of the machine. Programs reach it through the port of the API
 //! server (`kubectl exec`, `port-forward` and `logs`), or by entering the network of a node ([`Kubernetes::inside`]).
 
+mod aging;
 mod bucket;
 mod certificates;
 mod cgroup;
@@ -25,7 +26,6 @@ mod forward;
 mod guard;
 mod init;
 mod layout;
-mod lived;
 mod local;
 mod machine_objects;
 pub mod managed;

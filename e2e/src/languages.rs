@@ -8,7 +8,7 @@ mod process;
 pub use balancer::{Balancer, Network};
 pub use driver::{Driver, Failed, Object, Pending};
 pub use dtkv_image::BUNDLES_IN_IMAGE;
-pub use process::{PATIENCE, Process};
+pub use process::{Process, WAIT_TIMEOUT};
 
 use crate::cluster::host;
 use anyhow::{Context, Result};

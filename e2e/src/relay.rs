@@ -8,7 +8,7 @@ use tokio::io::{AsyncBufReadExt, BufReader};
 use tokio::process::{Child, Command};
 use tokio::time::timeout;
 
-const PATIENCE: Duration = Duration::from_secs(60);
+const RELAY_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// A running command, which is killed when this is dropped.
 pub struct Relay {
@@ -30,7 +30,7 @@ impl Relay {
         let mut process = command.args(["-o", "json"]).stdout(Stdio::piped()).kill_on_drop(true).spawn()?;
         let mut output = BufReader::new(process.stdout.take().context("standard output")?);
         let mut text = String::new();
-        while timeout(PATIENCE, output.read_line(&mut text)).await?? > 0 {
+        while timeout(RELAY_TIMEOUT, output.read_line(&mut text)).await?? > 0 {
             let Ok(printed) = serde_json::from_str::<serde_json::Value>(&text) else { continue };
             let [url, token] =
                 ["url", "token"].map(|name| printed[name].as_str().unwrap_or_default().to_owned());
@@ -65,6 +65,6 @@ impl Relay {
     pub async fn interrupt(mut self) -> Result<ExitStatus> {
         let pid = self.process.id().and_then(|id| Pid::from_raw(id.cast_signed()));
         kill_process(pid.context("a running command")?, Signal::INT)?;
-        Ok(timeout(PATIENCE, self.process.wait()).await??)
+        Ok(timeout(RELAY_TIMEOUT, self.process.wait()).await??)
     }
 }

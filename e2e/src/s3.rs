@@ -1,6 +1,6 @@
 //! An S3 server that checks signatures: MinIO, which `e2e/test` installs.
 
-use crate::checker::wait::{PATIENCE, wait_until};
+use crate::checker::wait::{WAIT_TIMEOUT, wait_until};
 use crate::cluster::{host, http_get};
 use anyhow::{Context, Result};
 use dtkv_checker::ports::free_ports;
@@ -54,7 +54,9 @@ impl S3 {
         let is_ready = async || {
             Ok(matches!(http_get(&address.to_string(), "/minio/health/cluster").await, Ok((200, _))))
         };
-        wait_until("the S3 server", PATIENCE, is_ready).await.with_context(|| host::end_of_log(&log, 20))?;
+        wait_until("the S3 server", WAIT_TIMEOUT, is_ready)
+            .await
+            .with_context(|| host::end_of_log(&log, 20))?;
         Ok(S3 { address, secret, _process: process, _directory: directory })
     }
 

@@ -4,11 +4,11 @@
 //! written once and must never disappear after the write was acknowledged.
 
 mod client;
-mod pace;
+mod throttle;
 mod verify;
 
 pub use client::INSERTS;
-pub use pace::Pace;
+pub use throttle::Throttle;
 pub use verify::Verdict;
 
 use crate::cluster::{Cluster, Target};
@@ -36,7 +36,7 @@ pub struct WorkloadOptions {
     pub value_bytes: usize,
     /// Timeout of each operation.
     pub timeout: Duration,
-    /// Pause between two operations of a client at full speed, see [`Pace`].
+    /// Pause between two operations of a client at full speed, see [`Throttle`].
     pub pause: Duration,
     /// Whether half of the clients use lease reads. The checker applies the same rules to them.
     pub lease_reads: bool,
@@ -80,9 +80,9 @@ struct Shared {
     targets: Vec<Target>,
     origin: Instant,
     stop: AtomicBool,
-    pace: Pace,
+    throttle: Throttle,
     /// Running operations hold this lock shared, and [`Workload::pause`] takes it exclusively.
-    turn: tokio::sync::RwLock<()>,
+    pause_gate: tokio::sync::RwLock<()>,
     next_value: AtomicU64,
     acknowledged: AtomicU64,
     definite_failures: AtomicU64,
@@ -162,7 +162,7 @@ impl Workload {
         let start = self.acknowledged();
         let since = Instant::now();
         while self.acknowledged() < start + more {
-            self.shared.pace.hurry();
+            self.shared.throttle.hurry();
             if since.elapsed() > Duration::from_secs(30) {
                 let failures = self.shared.last_failures.lock().clone();
                 bail!(
@@ -177,7 +177,7 @@ impl Workload {
 
     /// Waits for the running operations. No other begins until the result is dropped.
     pub async fn pause(&self) -> tokio::sync::RwLockWriteGuard<'_, ()> {
-        self.shared.turn.write().await
+        self.shared.pause_gate.write().await
     }
 
     /// Stops the clients and returns their records.
@@ -198,8 +198,8 @@ impl Shared {
         Shared {
             origin: Instant::now(),
             stop: AtomicBool::new(false),
-            pace: Pace::new(options.pause),
-            turn: Default::default(),
+            throttle: Throttle::new(options.pause),
+            pause_gate: Default::default(),
             next_value: AtomicU64::new(1),
             acknowledged: AtomicU64::new(0),
             definite_failures: AtomicU64::new(0),

@@ -22,14 +22,14 @@ pub(crate) fn tune(limit: Option<u64>) {
     let mut missing = settings(limit.or_else(memory_limit).unwrap_or(0));
     missing.retain(|(name, _)| env::var_os(name).is_none());
     if !missing.is_empty()
-        && let Err(error) = start_again(missing)
+        && let Err(error) = exec_self(missing)
     {
         tracing::warn!(%error, "cannot tune the allocator; the node may be slower, or keep more memory than it needs");
     }
 }
 
 /// Executes the original command line again. Unlike the program's arguments, that includes a loader like `ld.so`.
-fn start_again(settings: Vec<(&str, &str)>) -> io::Result<()> {
+fn exec_self(settings: Vec<(&str, &str)>) -> io::Result<()> {
     let line = fs::read("/proc/self/cmdline")?;
     let mut words = line.strip_suffix(b"\0").unwrap_or(&line).split(|byte| *byte == 0).map(OsStr::from_bytes);
     let mut command = Command::new(program()?);

@@ -20,7 +20,7 @@ use dtkv_node_api::watch::packed::WatchLimits;
 use dtkv_node_api::{Service, ServiceOptions};
 use dtkv_node_base::config::{Config, Durability};
 use dtkv_node_base::ids::NodeId;
-use dtkv_node_base::memory::MemoryWatch;
+use dtkv_node_base::memory::MemoryMonitor;
 use dtkv_node_base::supervisor::{Supervisor, TaskFailure, catch_panic};
 use dtkv_node_base::telemetry;
 use dtkv_node_engine::{Engine, EngineError, EngineMetrics, EngineOptions};
@@ -171,7 +171,7 @@ impl Node {
         let supervisor = Supervisor::register(&registry);
         let limits = memory::limits(&config, nodes);
         let plan = MemoryPlan::take(&mut config, limits.soft);
-        let memory = Arc::new(MemoryWatch::new(limits, nodes, &registry)?);
+        let memory = Arc::new(MemoryMonitor::new(limits, nodes, &registry)?);
 
         let options = plan.fit_engine(EngineOptions {
             open_tables_max: files.tables,
@@ -190,7 +190,8 @@ impl Node {
         let book = AddressBook::new(records::addresses(&engine).map_err(StoreError::Io)?);
         learn_addresses(&config, &book);
         notices.extend(
-            security::settle_loopback(&mut config, &identity).inspect(|notice| tracing::warn!("{notice}")),
+            security::keep_legacy_loopback_right(&mut config, &identity)
+                .inspect(|notice| tracing::warn!("{notice}")),
         );
         let access = security::open(&config, &identity, &registry, &supervisor);
         let transport = Transport::new(
@@ -392,7 +393,7 @@ fn watch_options(config: &Config, metrics: WatchMetrics) -> WatchOptions {
 fn store_options(
     config: &Config,
     plan: MemoryPlan,
-    memory: Arc<MemoryWatch>,
+    memory: Arc<MemoryMonitor>,
     watch_metrics: WatchMetrics,
     supervisor: Supervisor,
 ) -> StoreOptions {

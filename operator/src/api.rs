@@ -174,20 +174,20 @@ impl Namespaced {
     }
 
     /// Creates an object in a server-side dry run, with strict field validation.
-    pub async fn rehearse<K: Kind>(&self, object: &Value) -> Result<(), Failure> {
+    pub async fn dry_run<K: Kind>(&self, object: &Value) -> Result<(), Failure> {
         self.post::<K>(object, true).await.map(drop)
     }
 
-    async fn post<K: Kind>(&self, object: &Value, is_rehearsal: bool) -> Result<K, Failure> {
+    async fn post<K: Kind>(&self, object: &Value, is_dry_run: bool) -> Result<K, Failure> {
         let name = object["metadata"]["name"].as_str().unwrap_or_default();
-        let doing = doing::<K>(if is_rehearsal { "check" } else { "create" }, name);
+        let doing = doing::<K>(if is_dry_run { "check" } else { "create" }, name);
         let manager = Some(names::MANAGER.to_owned());
-        let params = PostParams { field_manager: manager, dry_run: is_rehearsal };
+        let params = PostParams { field_manager: manager, dry_run: is_dry_run };
         let path = K::url_path(&(), Some(&self.namespace));
         let call = async {
             let request = Request::new(path).create(&params, object.to_string().into_bytes());
             let mut request = request.map_err(kube::Error::BuildRequest)?;
-            if is_rehearsal {
+            if is_dry_run {
                 // `PostParams` has no option for field validation.
                 let strict = format!("{}&fieldValidation=Strict", request.uri());
                 *request.uri_mut() =

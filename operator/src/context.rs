@@ -48,12 +48,12 @@ pub struct Context {
     /// Cancelled when another operator has taken over.
     pub step_down: CancellationToken,
     /// The in-memory state of each cluster, by the uid of its object.
-    pub clusters: Mutex<HashMap<String, Remembered>>,
+    pub clusters: Mutex<HashMap<String, ClusterState>>,
 }
 
 /// The soft state of one cluster, kept in memory while this process is the leader. Losing it costs time, never safety.
 #[derive(Clone, Debug, Default)]
-pub struct Remembered {
+pub struct ClusterState {
     /// Namespace and name of the object.
     pub of: (String, String),
     /// State that the decision logic carries from one reconcile to the next.
@@ -63,7 +63,7 @@ pub struct Remembered {
     /// Whether an operation was running in the last reconcile.
     pub is_busy: bool,
     /// Consecutive reconciles that could not read the cluster.
-    pub unseen: u32,
+    pub observe_failures: u32,
     /// Requests that the API server has refused recently.
     pub refusals: Refusals,
     /// The API server's verdict on the pod template, with the revision that it applies to.
@@ -84,28 +84,28 @@ pub struct Remembered {
 
 impl Context {
     /// A copy of a cluster's in-memory state.
-    pub fn remembered(&self, uid: &str) -> Remembered {
+    pub fn remembered(&self, uid: &str) -> ClusterState {
         self.clusters.lock().get(uid).cloned().unwrap_or_default()
     }
 
     /// Changes a cluster's in-memory state, under the lock.
-    pub fn remember<T>(&self, uid: &str, change: impl FnOnce(&mut Remembered) -> T) -> T {
+    pub fn remember<T>(&self, uid: &str, change: impl FnOnce(&mut ClusterState) -> T) -> T {
         change(self.clusters.lock().entry(uid.to_owned()).or_default())
     }
 
     /// Starts to track a cluster, and forgets another one that had its name.
-    pub fn attend(&self, uid: &str, namespace: &str, name: &str) {
+    pub fn track(&self, uid: &str, namespace: &str, name: &str) {
         if self.clusters.lock().contains_key(uid) {
             return;
         }
         self.forget(namespace, name);
         self.remember(uid, |remembered| remembered.of = (namespace.to_owned(), name.to_owned()));
-        self.metrics.attended(namespace, name);
+        self.metrics.tracked(namespace, name);
     }
 
     /// Forgets a deleted cluster. It is found by name, because its uid may no longer be known.
     pub fn forget(&self, namespace: &str, name: &str) {
-        let is_gone = |remembered: &Remembered| remembered.of == (namespace.to_owned(), name.to_owned());
+        let is_gone = |remembered: &ClusterState| remembered.of == (namespace.to_owned(), name.to_owned());
         for (uid, _) in self.clusters.lock().extract_if(|_, remembered| is_gone(remembered)) {
             self.stores.forget(&uid);
             self.backoff.succeeded(&uid);

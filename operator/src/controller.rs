@@ -25,7 +25,7 @@ use tokio_util::sync::CancellationToken;
 /// Seconds until a failed watch restarts. It is short because one failure delays all watches of a controller.
 const WATCH_RETRY: Range<f64> = 1.0..2.0;
 /// Interval between log lines about failed watches.
-const COMPLAINT_INTERVAL: Duration = Duration::from_secs(30);
+const WARNING_INTERVAL: Duration = Duration::from_secs(30);
 /// Objects per request when a watch begins. Each can have a megabyte, and all watches begin together.
 const WATCH_PAGE: u32 = 4;
 const DEBOUNCE: Duration = Duration::from_millis(200);
@@ -70,7 +70,7 @@ async fn watch(
     let clusters: Api<Watched> = api(&client, namespace);
     let shared = context.clone();
     let config = Config::default().concurrency(concurrency).debounce(DEBOUNCE);
-    let mut complained: Option<Instant> = None;
+    let mut last_warning: Option<Instant> = None;
     let mut controller = Controller::new(clusters, watched());
     // Older CRDs and RBAC roles lack these kinds, and a failing watch would delay all others. Without the watch, the
     // periodic reconcile finds changes.
@@ -85,7 +85,7 @@ async fn watch(
     with_keyspaces(controller, &client, namespace)
         .await
         .with_config(config)
-        .trigger_backoff(Constant)
+        .trigger_backoff(ConstantBackoff)
         // These streams are not filtered by generation, because a deletion does not change it. An object that loses its
         // label appears as deleted, and its name still leads to the cluster.
         .watches(api::<Named<DtKvNode>>(&client, namespace), ours.clone(), of_node)
@@ -107,15 +107,15 @@ async fn watch(
                     tokio::spawn(orphans::report(api, gone.name));
                 }
                 Err(error @ controller::Error::QueueError(_)) => {
-                    access.doubt();
-                    if complained.is_none_or(|last| last.elapsed() > COMPLAINT_INTERVAL) {
-                        complained = Some(Instant::now());
+                    access.request_check();
+                    if last_warning.is_none_or(|last| last.elapsed() > WARNING_INTERVAL) {
+                        last_warning = Some(Instant::now());
                         tracing::warn!(%error, "a watch failed");
                     }
                 }
                 // The reconcile has already logged its failure.
                 Err(controller::Error::ReconcilerFailed(failure, _)) if failure.is_not_permitted() => {
-                    access.doubt();
+                    access.request_check();
                 }
                 Err(error) => tracing::debug!(%error, "controller error"),
                 Ok(_) => {}
@@ -160,9 +160,9 @@ pub(crate) fn watched() -> watcher::Config {
 }
 
 /// A constant backoff with jitter, for watches.
-pub(crate) struct Constant;
+pub(crate) struct ConstantBackoff;
 
-impl Iterator for Constant {
+impl Iterator for ConstantBackoff {
     type Item = Duration;
 
     fn next(&mut self) -> Option<Duration> {
@@ -170,7 +170,7 @@ impl Iterator for Constant {
     }
 }
 
-impl Backoff for Constant {
+impl Backoff for ConstantBackoff {
     fn reset(&mut self) {}
 }
 
@@ -206,7 +206,7 @@ fn by_reference<K: Resource>(object: Named<K>) -> Option<ObjectRef<Watched>> {
 
 /// Waits until the API server serves our kinds. Meanwhile `/readyz` and metrics report that they are missing.
 pub async fn kinds_are_served(context: &Context) {
-    while let Err(why) = look_for_kinds(&context.client).await {
+    while let Err(why) = check_kinds(&context.client).await {
         report_missing(context, Some(&why));
         tracing::warn!(why, "waiting for the kinds of {}", dtkv_crds::GROUP);
         tokio::time::sleep(MISSING_POLL).await;
@@ -215,9 +215,9 @@ pub async fn kinds_are_served(context: &Context) {
 }
 
 /// Keeps checking for our kinds, for `/readyz` and metrics; the controllers recover on their own. Never returns.
-pub async fn keep_looking_for_kinds(context: &Context) {
+pub async fn poll_kinds(context: &Context) {
     loop {
-        let found = look_for_kinds(&context.client).await;
+        let found = check_kinds(&context.client).await;
         report_missing(context, found.as_ref().err().map(String::as_str));
         tokio::time::sleep(if found.is_ok() { PRESENT_POLL } else { MISSING_POLL }).await;
     }
@@ -232,7 +232,7 @@ fn report_missing(context: &Context, missing: Option<&str>) {
 }
 
 /// Fails with a message if the API server does not serve all our kinds.
-async fn look_for_kinds(client: &Client) -> Result<(), String> {
+async fn check_kinds(client: &Client) -> Result<(), String> {
     let version = format!("{}/{}", dtkv_crds::GROUP, dtkv_crds::VERSION);
     let list = tokio::time::timeout(DISCOVERY_TIMEOUT, client.list_api_group_resources(&version)).await;
     let served = match list {

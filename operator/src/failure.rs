@@ -153,7 +153,7 @@ impl Failure {
 ///
 /// # Errors
 /// The failure of the reconcile, or [`Failure::Panicked`].
-pub fn contain<T>(
+pub fn catch_panic<T>(
     reconcile: impl Future<Output = Result<T, Failure>>,
 ) -> impl Future<Output = Result<T, Failure>> {
     AssertUnwindSafe(reconcile).catch_unwind().map(|outcome| {

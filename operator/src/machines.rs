@@ -15,7 +15,7 @@ pub use affinity::allowed;
 pub use needs::Needs;
 
 use k8s_openapi::api::core::v1::NodeSelector;
-use known::Known;
+use known::MachineCache;
 use kube::Client;
 use parking_lot::Mutex;
 use std::collections::BTreeSet;
@@ -33,7 +33,7 @@ pub struct Machines(Arc<Inner>);
 
 struct Inner {
     client: Client,
-    known: Mutex<Known>,
+    known: Mutex<MachineCache>,
     volumes: Volumes,
     /// Notified whenever a machine counts as gone.
     losses: Sender<()>,

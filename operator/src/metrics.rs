@@ -169,7 +169,7 @@ impl Metrics {
     }
 
     /// Initializes the last-success time of a new cluster, so that an alert fires even if no reconcile ever succeeds.
-    pub fn attended(&self, namespace: &str, cluster: &str) {
+    pub fn tracked(&self, namespace: &str, cluster: &str) {
         self.succeeded(namespace, cluster);
     }
 

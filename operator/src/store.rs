@@ -13,7 +13,7 @@ use std::time::Duration;
 /// Port for clients and administration on every node.
 pub const CLIENT_PORT: u16 = 9332;
 /// A node that does not answer within this time counts as silent.
-pub const ASK_TIMEOUT: Duration = Duration::from_secs(3);
+pub const QUERY_TIMEOUT: Duration = Duration::from_secs(3);
 /// Timeout of calls that change something. The store's own deadlines are shorter.
 pub const CHANGE_TIMEOUT: Duration = Duration::from_secs(10);
 
@@ -74,7 +74,7 @@ impl Stores {
         self.tls.lock().remove(cluster);
     }
 
-    /// An admin client for the node at `address` (`host:port`). Its timeout is [`ASK_TIMEOUT`], or [`CHANGE_TIMEOUT`]
+    /// An admin client for the node at `address` (`host:port`). Its timeout is [`QUERY_TIMEOUT`], or [`CHANGE_TIMEOUT`]
     /// with an epoch. Its leader transfers do not pin the new leader, because only users pin leaders.
     ///
     /// # Errors
@@ -89,7 +89,7 @@ impl Stores {
         let (endpoint, admin) = self.admin(cluster, node, address)?;
         let admin = match epoch {
             Some(epoch) => admin.with_epoch(epoch).with_timeout(CHANGE_TIMEOUT).with_pin(Duration::ZERO),
-            None => admin.with_timeout(ASK_TIMEOUT),
+            None => admin.with_timeout(QUERY_TIMEOUT),
         };
         let calls = admin.node(endpoint.as_str());
         // Without TLS, another pod may have the address by now, so changes name the expected node. Queries need not: an
@@ -117,7 +117,7 @@ impl Stores {
             return Ok((endpoint, connection.admin.clone()));
         }
         let admin = Client::builder()
-            .connect_timeout(ASK_TIMEOUT)
+            .connect_timeout(QUERY_TIMEOUT)
             .fixed_credentials(credentials.clone().unwrap_or_default())
             .address_map([(endpoint.clone(), address.to_owned())])
             .connect_lazily([format!("{scheme}://{endpoint}")])?
@@ -134,7 +134,7 @@ impl Stores {
     pub fn connected(&self, cluster: &str) -> Vec<NodeAdmin> {
         let connections = self.connections.lock();
         let ours = connections.iter().filter(|((of, _), _)| of == cluster);
-        ours.map(|(_, it)| it.admin.clone().with_timeout(ASK_TIMEOUT).node(it.endpoint.as_str())).collect()
+        ours.map(|(_, it)| it.admin.clone().with_timeout(QUERY_TIMEOUT).node(it.endpoint.as_str())).collect()
     }
 
     /// Closes the connections to the nodes of a cluster for which `keep` is false.

@@ -9,7 +9,7 @@ use crate::catalog::{self, Catalog};
 use crate::manifest::{self, COMPLETE_FILE, Group, Manifest, Part, generation_text};
 use crate::{Backup, Error, Key, Location, PARTS_AT_ONCE, Progress, Result, blocking, part, sha256};
 use bytes::Bytes;
-use compare::Facts;
+use compare::Evidence;
 use dtkv_client::admin::{Admin, BackupStream, NodeInfo, backup_history, restore_state};
 use dtkv_client::v1::backup_chunk::Part as Sent;
 use dtkv_client::v1::failure::Reason;
@@ -213,8 +213,8 @@ impl Run<'_> {
         self.copy_all(&selection, manifest).await?;
         manifest.ended_at = Timestamp::now();
         let destroyed = self.destroyed(compare::vanished(manifest, &earlier)).await;
-        let facts = Facts { destroyed, accepted: self.options.accepted_losses.clone(), newest_at_ms };
-        compare::compare(manifest, &earlier, &facts);
+        let evidence = Evidence { destroyed, accepted: self.options.accepted_losses.clone(), newest_at_ms };
+        compare::compare(manifest, &earlier, &evidence);
         Ok(())
     }
 
@@ -297,7 +297,7 @@ impl Run<'_> {
         let mut hasher = Hasher::default();
         let mut end = None;
         while end.is_none()
-            && let Ok(room) = parts.reserve().await
+            && let Ok(permit) = parts.reserve().await
         {
             let mut chunks = Vec::new();
             let mut bytes = 0;
@@ -306,14 +306,14 @@ impl Run<'_> {
                     Sent::Records(chunk) => {
                         hasher.add_chunk(&chunk, 0);
                         bytes += chunk.len();
-                        self.pace(chunk.len()).await;
+                        self.throttle(chunk.len()).await;
                         chunks.push(chunk);
                     }
                     Sent::End(sum) => end = Some(sum),
                     Sent::Header(_) => return Err(broken("the stream has a second header").into()),
                 }
             }
-            room.send(chunks);
+            permit.send(chunks);
         }
         Ok(end
             .filter(|sum| sum.digest == hasher.sum().digest)
@@ -321,7 +321,7 @@ impl Run<'_> {
     }
 
     /// Counts the bytes as progress, and sleeps as long as the rate limit requires.
-    async fn pace(&self, bytes: usize) {
+    async fn throttle(&self, bytes: usize) {
         self.progress.add_bytes(bytes);
         if self.options.rate > 0 {
             let due = {

@@ -12,7 +12,7 @@ use futures::{StreamExt, TryStreamExt, stream};
 use object_store::local::LocalFileSystem;
 use object_store::path::Path;
 use object_store::{ObjectMeta, ObjectStore, ObjectStoreExt, PutPayload};
-use retry::Patience;
+use retry::Retrier;
 use std::fmt;
 use std::path::{Component, PathBuf};
 use std::sync::Arc;
@@ -25,7 +25,7 @@ const CAUSE_CHARS_MAX: usize = 700;
 #[derive(Clone)]
 pub struct Location {
     store: Arc<dyn ObjectStore>,
-    patience: Arc<Patience>,
+    retrier: Arc<Retrier>,
     /// Like `s3://bucket`; empty for the file system.
     bucket: String,
     path: Path,
@@ -52,7 +52,7 @@ impl Location {
             let path = Path::from_absolute_path(path).map_err(|error| invalid(&error))?;
             return Ok(Location {
                 store: Arc::new(LocalFileSystem::new().with_fsync(true)),
-                patience: Arc::new(Patience::new(String::new())),
+                retrier: Arc::new(Retrier::new(String::new())),
                 bucket: String::new(),
                 path,
             });
@@ -67,21 +67,21 @@ impl Location {
         let bucket = format!("{scheme}://{bucket}");
         let server =
             access.endpoint_for(&scheme).map(|endpoint| format!(" at {endpoint}")).unwrap_or_default();
-        Ok(Location { store, patience: Arc::new(Patience::new(format!("{bucket}{server}"))), bucket, path })
+        Ok(Location { store, retrier: Arc::new(Retrier::new(format!("{bucket}{server}"))), bucket, path })
     }
 
     /// Sets how long requests are retried until the object store has answered once; the default is [`WAIT_BRIEFLY`].
     /// Outages are reported to `progress`.
     #[must_use]
-    pub fn waiting(self, at_first: Duration, progress: &Progress) -> Location {
-        Location { patience: Arc::new(self.patience.with(at_first, progress.outages())), ..self }
+    pub fn waiting(self, initial_timeout: Duration, progress: &Progress) -> Location {
+        Location { retrier: Arc::new(self.retrier.with(initial_timeout, progress.outages())), ..self }
     }
 
     /// An empty store in memory, for simulations.
     pub fn in_memory() -> Location {
         Location {
             store: Arc::new(object_store::memory::InMemory::new()),
-            patience: Arc::new(Patience::new(String::new())),
+            retrier: Arc::new(Retrier::new(String::new())),
             bucket: "memory:/".into(),
             path: Path::default(),
         }
@@ -130,7 +130,7 @@ impl Location {
     /// Writes the file atomically. The file is durable on return.
     pub(crate) async fn write(&self, content: Vec<u8>) -> Result<()> {
         let content = PutPayload::from(content);
-        let written = self.patience.retry(|| self.store.put(&self.path, content.clone())).await;
+        let written = self.retrier.retry(|| self.store.put(&self.path, content.clone())).await;
         written.map(drop).map_err(|error| self.failed("write", error))
     }
 
@@ -141,7 +141,7 @@ impl Location {
             let size = file.meta.size;
             Ok(if size > bytes_max as u64 { Err(size) } else { Ok(file.bytes().await?) })
         };
-        match self.patience.retry(read).await {
+        match self.retrier.retry(read).await {
             Ok(Ok(content)) => Ok(Some(content.into())),
             Ok(Err(size)) => Err(damaged(self, format!("it has {size} bytes, but the limit is {bytes_max}"))),
             Err(object_store::Error::NotFound { .. }) => Ok(None),
@@ -153,20 +153,20 @@ impl Location {
         if self.directory().is_some_and(|directory| !directory.is_dir()) {
             return Err(Error::Refused(format!("there is no directory {self}")));
         }
-        let listed = self.patience.retry(|| self.store.list_with_delimiter(Some(&self.path))).await;
+        let listed = self.retrier.retry(|| self.store.list_with_delimiter(Some(&self.path))).await;
         let listed = listed.map_err(|error| self.failed("list", error))?;
         Ok(listed.common_prefixes.into_iter().map(|path| self.at(path)).collect())
     }
 
     /// Lists the files below this folder, recursively.
     pub(crate) async fn files(&self) -> Result<Vec<(Location, ObjectMeta)>> {
-        let listed = self.patience.retry(|| self.store.list(Some(&self.path)).try_collect()).await;
+        let listed = self.retrier.retry(|| self.store.list(Some(&self.path)).try_collect()).await;
         let files: Vec<ObjectMeta> = listed.map_err(|error| self.failed("list", error))?;
         Ok(files.into_iter().map(|file| (self.at(file.location.clone()), file)).collect())
     }
 
     pub(crate) async fn delete_file(&self) -> Result<()> {
-        match self.patience.retry(|| self.store.delete(&self.path)).await {
+        match self.retrier.retry(|| self.store.delete(&self.path)).await {
             Ok(()) | Err(object_store::Error::NotFound { .. }) => Ok(()),
             Err(error) => Err(self.failed("delete", error)),
         }
@@ -189,7 +189,7 @@ impl Location {
             let paths: Vec<_> = files.into_iter().map(|file| Ok(file.location)).collect();
             self.store.delete_stream(stream::iter(paths).boxed()).map_ok(drop).try_collect::<()>().await
         };
-        self.patience.retry(delete).await.map_err(|error| self.failed("delete", error))
+        self.retrier.retry(delete).await.map_err(|error| self.failed("delete", error))
     }
 
     fn failed(&self, verb: &str, error: impl std::error::Error) -> Error {

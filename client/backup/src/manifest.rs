@@ -215,7 +215,7 @@ impl Manifest {
     }
 
     /// Whether `life` is meaningful. Releases up to 0.24.0 record no lineage.
-    pub(crate) fn notes_life(&self) -> bool {
+    pub(crate) fn has_lineage(&self) -> bool {
         !self.nodes.is_empty()
     }
 
@@ -226,7 +226,7 @@ impl Manifest {
 
     /// The names of the missing groups and keyspaces, shortened for a message.
     pub fn missing_names(&self) -> String {
-        some_of(self.missing.iter().map(|missing| &missing.name))
+        abbreviated_list(self.missing.iter().map(|missing| &missing.name))
     }
 
     /// The size of all parts.
@@ -331,7 +331,7 @@ pub(crate) fn generation_text(generation: u64) -> String {
 }
 
 /// Joins the first few names for a message, and counts the rest.
-pub fn some_of<'a>(names: impl ExactSizeIterator<Item = &'a String>) -> String {
+pub fn abbreviated_list<'a>(names: impl ExactSizeIterator<Item = &'a String>) -> String {
     const SHOWN_MAX: usize = 8;
     let others = names.len().saturating_sub(SHOWN_MAX);
     let shown = Vec::from_iter(names.take(SHOWN_MAX).map(String::as_str)).join(", ");

@@ -48,13 +48,13 @@ pub fn decode(mut part: Vec<u8>, key: Option<&Key>) -> Option<Vec<Bytes>> {
         }
     };
     let mut chunks = Vec::new();
-    let mut room = BYTES_MAX;
+    let mut remaining_bytes = BYTES_MAX;
     let mut decompressor = zstd::bulk::Decompressor::new().ok()?;
     while !blocks.is_empty() {
         let (length, rest) = blocks.split_first_chunk()?;
         let (frame, rest) = rest.split_at_checked(u32::from_le_bytes(*length) as usize)?;
         let size = usize::try_from(zstd::zstd_safe::get_frame_content_size(frame).ok()??).ok()?;
-        (blocks, room) = (rest, room.checked_sub(size)?);
+        (blocks, remaining_bytes) = (rest, remaining_bytes.checked_sub(size)?);
         chunks.push(decompressor.decompress(frame, size).ok()?.into());
     }
     Some(chunks)

@@ -41,7 +41,7 @@ pub(crate) struct Outages {
 }
 
 impl Outages {
-    pub fn note(&self, outage: Outage) {
+    pub fn record(&self, outage: Outage) {
         if self.current.lock().replace(outage).is_none() {
             self.begins.notify_one();
         }
@@ -68,7 +68,7 @@ impl Progress {
         *state = State { step, groups, has_changed: state.has_changed, ..State::default() };
     }
 
-    pub(crate) fn note_change(&self) {
+    pub(crate) fn record_change(&self) {
         self.state.lock().has_changed = true;
     }
 

@@ -172,7 +172,7 @@ async fn write_all(
     let write = |(key, node): (Vec<u8>, NodeRecord)| async move {
         let code = write(target, &key, &node, options).await?;
         if !options.is_dry && node.value.is_some() && matches!(code, Code::Success | Code::SuccessOverwrite) {
-            progress.note_change();
+            progress.record_change();
         }
         Ok::<_, Error>((key, node.value.is_some(), code))
     };

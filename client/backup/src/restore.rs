@@ -12,7 +12,7 @@ mod size;
 mod voters;
 
 pub(crate) use record::check_finished;
-pub use record::{Finish, Parts, Standing, finish};
+pub use record::{Finish, Parts, RestoreStatus, finish};
 pub use size::{Growth, NodesNeeded, nodes_needed};
 pub use voters::Voters;
 
@@ -93,12 +93,12 @@ impl Options {
 
     /// The option `replicas`, if it counts as a deliberate replica count that the cluster should record.
     fn requested_replicas(&self, nodes: &[IdentityResponse]) -> Option<usize> {
-        let takers = nodes.iter().filter(|node| !node.draining).count();
-        self.replicas.filter(|replicas| ReplicaCount::is_deliberate(*replicas, takers))
+        let eligible_nodes = nodes.iter().filter(|node| !node.draining).count();
+        self.replicas.filter(|replicas| ReplicaCount::is_deliberate(*replicas, eligible_nodes))
     }
 
     /// The nodes that may receive replicas.
-    fn takers<'a>(&self, nodes: &'a [IdentityResponse]) -> Vec<&'a IdentityResponse> {
+    fn eligible_nodes<'a>(&self, nodes: &'a [IdentityResponse]) -> Vec<&'a IdentityResponse> {
         let is_wanted =
             |node: &&IdentityResponse| self.nodes.is_empty() || self.nodes.contains(&node.node_id);
         nodes.iter().filter(|node| !node.draining).filter(is_wanted).collect()
@@ -121,7 +121,7 @@ pub struct Outcome {
     /// Whether adding the remaining voters was left to an operator.
     pub leaves_voters: bool,
     /// What is left to do.
-    pub standing: Standing,
+    pub standing: RestoreStatus,
 }
 
 /// The plan for restoring one group or shard.
@@ -138,7 +138,7 @@ struct Task<'a> {
     requested: Option<usize>,
     rename: Option<Rename>,
     /// The current identity of the shard, which may have split since the backup.
-    heir: Option<v1::Shard>,
+    current_shard: Option<v1::Shard>,
 }
 
 impl Task<'_> {
@@ -154,8 +154,8 @@ impl Task<'_> {
 
     /// Estimates how many of the source's bytes the restored shard keeps. Each split since the backup halves them.
     fn share_of(&self, bytes: u64) -> u64 {
-        let splits = match (&self.heir, &self.source.shard) {
-            (Some(heir), Some(source)) => heir.level - source.level,
+        let splits = match (&self.current_shard, &self.source.shard) {
+            (Some(current_shard), Some(source)) => current_shard.level - source.level,
             _ => 0,
         };
         bytes >> splits
@@ -229,33 +229,33 @@ pub async fn restore(
     new_id::check(admin, backup, options, &nodes, &existing).await?;
     let are_new = record::are_new(&nodes, &existing);
     let keyspaces =
-        keyspaces::Plan::new(&overruling(admin, &nodes), backup, options, &nodes, &existing).await?;
+        keyspaces::Plan::new(&with_operator_epoch(admin, &nodes), backup, options, &nodes, &existing).await?;
     let planned = plan(backup, options, &keyspaces, &nodes, &existing)?;
     let sources: Vec<&Group> = planned.iter().filter(|task| !task.exists).map(|task| task.source).collect();
     backup.verify(&sources, progress).await?;
     let replacing = planned.iter().filter(|task| {
-        options.replaces(task.source.id, task.id) || task.heir.is_some() && !options.is_whole()
+        options.replaces(task.source.id, task.id) || task.current_shard.is_some() && !options.is_whole()
     });
     let replaced: Vec<u32> = replacing.map(|task| task.id).collect();
     check_losses(admin, &options.lost, &replaced, &options.given_up).await?;
     if nodes.iter().any(|node| node.cluster_id.is_empty()) {
         admin.cluster_init(ClusterInit::new(0, 1), drop).await?;
-        progress.note_change();
+        progress.record_change();
     }
     // Verification may have taken long, so plan again from fresh state.
     let (nodes, existing) = survey(admin, &options.lost).await?;
     let keyspaces =
-        keyspaces::Plan::new(&overruling(admin, &nodes), backup, options, &nodes, &existing).await?;
+        keyspaces::Plan::new(&with_operator_epoch(admin, &nodes), backup, options, &nodes, &existing).await?;
     let tasks = plan(backup, options, &keyspaces, &nodes, &existing)?;
 
     if !options.lost.is_empty() {
         // Tombstone the lost nodes, or they could come back and serve the same groups.
-        overruling(admin, &nodes).remove_lost(&Vec::from_iter(options.lost.clone())).await?;
-        progress.note_change();
+        with_operator_epoch(admin, &nodes).remove_lost(&Vec::from_iter(options.lost.clone())).await?;
+        progress.record_change();
     }
     let begun = record::begun(&backup.manifest, options, &nodes, are_new, !sources.is_empty());
-    record::spread(admin, &nodes, &begun, progress).await?;
-    keyspaces.begin(&overruling(admin, &nodes), progress).await?;
+    record::broadcast(admin, &nodes, &begun, progress).await?;
+    keyspaces.begin(&with_operator_epoch(admin, &nodes), progress).await?;
     progress.begin("restoring", tasks.len());
     let seeds: Vec<_> = tasks.iter().map(|task| seed(client, admin, backup, task, progress)).collect();
     stream::iter(seeds).buffer_unordered(GROUPS_AT_ONCE).try_collect::<()>().await?;
@@ -264,11 +264,11 @@ pub async fn restore(
     tasks.iter().try_for_each(|task| check_origin(&backup.manifest, options, task, &existing))?;
 
     let counts = Vec::from_iter(tasks.iter().map(|task| (task.id, task.requested)));
-    overruling(admin, &current).record_restored(&counts).await;
+    with_operator_epoch(admin, &current).record_restored(&counts).await;
     progress.begin("adding voters", tasks.len());
     let growths: Vec<_> = tasks.iter().map(|task| voters::grow(admin, task, progress)).collect();
     let grown: Vec<Voters> = stream::iter(growths).buffer_unordered(GROUPS_AT_ONCE).try_collect().await?;
-    keyspaces.finish(&overruling(admin, &current)).await?;
+    keyspaces.finish(&with_operator_epoch(admin, &current)).await?;
 
     let is_whole = options.is_whole() && backup.manifest.is_of_cluster();
     let is_proof = is_whole || nodes.iter().any(|node| node.cluster_id == backup.manifest.cluster_id);
@@ -289,7 +289,7 @@ pub async fn restore(
         shards: new(true),
         earlier: tasks.iter().filter(|task| task.exists).count(),
         voters: voters::sum(&grown),
-        nodes: options.takers(&nodes).iter().map(|node| node.node_id).collect(),
+        nodes: options.eligible_nodes(&nodes).iter().map(|node| node.node_id).collect(),
         leaves_voters,
         standing,
     })
@@ -297,7 +297,7 @@ pub async fn restore(
 
 /// An `Admin` whose requests carry the operator's epoch, so that nodes accept them. The operator leaves removing lost
 /// nodes and recording restored groups to this program.
-fn overruling(admin: &Admin, nodes: &[IdentityResponse]) -> Admin {
+fn with_operator_epoch(admin: &Admin, nodes: &[IdentityResponse]) -> Admin {
     admin.clone().with_epoch(nodes.iter().map(|node| node.operator_epoch).max().unwrap_or(0))
 }
 
@@ -356,11 +356,11 @@ fn plan<'a>(
     nodes: &'a [IdentityResponse],
     existing: &[GroupInfo],
 ) -> Result<Vec<Task<'a>>> {
-    let takers = options.takers(nodes);
+    let eligible_nodes = options.eligible_nodes(nodes);
     let voters = if options.seeds_only { 1 } else { options.replicas.unwrap_or(1) };
     let needed = options.nodes.len().max(voters);
-    if takers.len() < needed {
-        let found = text::nodes(&takers.iter().map(|node| node.node_id).collect::<Vec<_>>());
+    if eligible_nodes.len() < needed {
+        let found = text::nodes(&eligible_nodes.iter().map(|node| node.node_id).collect::<Vec<_>>());
         return Err(Error::Refused(format!(
             "the restore needs {needed} nodes, but only these take replicas: {found}"
         )));
@@ -395,7 +395,7 @@ fn plan<'a>(
                 None
             },
             rename: rename.map(|(shard, name)| Rename::new(shard, name, first_index.max(source.index + 1))),
-            heir: keyspaces.heirs.get(&id).cloned(),
+            current_shard: keyspaces.current_shards.get(&id).cloned(),
         };
         check_origin(&backup.manifest, options, &task, existing)?;
         tasks.push(task);
@@ -435,10 +435,10 @@ fn place<'a>(
     nodes: &'a [IdentityResponse],
     existing: &[GroupInfo],
 ) -> Result<()> {
-    let takers = Vec::from_iter(options.takers(nodes).iter().map(|node| node.node_id));
+    let eligible_nodes = Vec::from_iter(options.eligible_nodes(nodes).iter().map(|node| node.node_id));
     let leaves_voters = options.leaves_voters(nodes);
     let groups = Vec::from_iter(tasks.iter().map(|task| task.seeded(leaves_voters)));
-    let placed = place_seeded(nodes, &takers, existing, &groups).map_err(|(id, shortfall)| {
+    let placed = place_seeded(nodes, &eligible_nodes, existing, &groups).map_err(|(id, shortfall)| {
         let way_out = if groups.iter().any(|group| group.replicas > 1) {
             ". Or begin with one voter each (--seeds-only), and run dtkv cluster rebalance later"
         } else {
@@ -484,7 +484,7 @@ async fn seed(
             tokio::time::sleep(PAUSE).await;
         }
     }
-    progress.note_change();
+    progress.record_change();
     admin.group_status(task.id, true).await?;
     // Probe with a read. Skip shards, which serve only once their keyspace is ready, and tolerate `Forbidden`, because
     // a restore needs only the right to operate.
@@ -523,7 +523,7 @@ async fn send(admin: &Admin, backup: &Backup, task: &Task<'_>, progress: &Progre
             index,
             data_format: *data_format,
             memory_bytes: task.share_of(*memory_bytes),
-            shard: task.heir.clone().or(shard),
+            shard: task.current_shard.clone().or(shard),
             complete_at_ms: backup.manifest.complete_at_ms(),
             ..Default::default()
         }),
@@ -531,9 +531,9 @@ async fn send(admin: &Admin, backup: &Backup, task: &Task<'_>, progress: &Progre
     };
     let (sender, records) = mpsc::channel(1);
     let read = async move {
-        while let (Some(chunk), Ok(room)) = (chunks.try_next().await?, sender.reserve().await) {
+        while let (Some(chunk), Ok(permit)) = (chunks.try_next().await?, sender.reserve().await) {
             progress.add_bytes(chunk.len());
-            room.send(chunk);
+            permit.send(chunk);
         }
         Ok::<(), Error>(())
     };

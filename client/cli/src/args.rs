@@ -33,7 +33,7 @@ pub use keyspace::{KeyspaceCommand, RateLimitArgs};
 pub use mirror::MirrorArgs;
 pub use moment::When;
 pub use owners::{Guarded, KeepAliveArgs, LockArgs, OwnedArgs, Partition, TtlArgs, TxnArgs};
-pub use programs::{FileOwner, OnChange, Pace, PerFile, RenderArgs, RunArgs};
+pub use programs::{Debounce, FileOwner, OnChange, PerFile, RenderArgs, RunArgs};
 pub use rebalance::{PlanArgs, RebalanceArgs};
 pub use restore::{BackupGetArgs, FinishRestoreArgs, LsKeysArgs, PutBackArgs, RestoreArgs};
 pub use suite::{Load, SuiteArgs};

@@ -31,7 +31,7 @@ impl Context {
     }
 
     /// Another connection with the same settings and label, and a new random client id.
-    pub async fn alone(&self) -> Result<Context, CommandError> {
+    pub async fn with_new_client_id(&self) -> Result<Context, CommandError> {
         let builder = match &self.settings.owner {
             Some(Owner::Name(name)) => Client::builder().label(name),
             _ => client_builder(),

@@ -17,8 +17,8 @@ const BYTES_MAX: usize = 256;
 /// Converts an id to a metadata value. Returns `None` for an id that is empty, longer than 256 bytes, or not printable
 /// ASCII without blanks; clients of such a cluster are not checked.
 pub fn to_metadata(id: &str) -> Option<HeaderValue> {
-    let is_fit = (1..=BYTES_MAX).contains(&id.len()) && id.bytes().all(|byte| byte.is_ascii_graphic());
-    if !is_fit {
+    let is_valid = (1..=BYTES_MAX).contains(&id.len()) && id.bytes().all(|byte| byte.is_ascii_graphic());
+    if !is_valid {
         return None;
     }
     HeaderValue::from_str(id).ok()

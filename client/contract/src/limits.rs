@@ -69,7 +69,7 @@ pub fn check_key(key: &[u8]) -> Result<(), Code> {
     let mut words = key.chunks_exact(8);
     for word in words.by_ref() {
         let word = word.try_into().map_or(0, u64::from_le_bytes);
-        found |= breaches(word, dot_before);
+        found |= invalid_bytes(word, dot_before);
         dot_before = bytes_equal(word, b'.') >> 56;
     }
     let rest = words.remainder();
@@ -78,7 +78,7 @@ pub fn check_key(key: &[u8]) -> Result<(), Code> {
         for (place, byte) in word.iter_mut().zip(rest) {
             *place = *byte;
         }
-        found |= breaches(u64::from_le_bytes(word), dot_before);
+        found |= invalid_bytes(u64::from_le_bytes(word), dot_before);
     }
     if found != 0 || key.ends_with(b".") { Err(Code::InvalidKey) } else { Ok(()) }
 }
@@ -98,7 +98,7 @@ fn bytes_equal(word: u64, byte: u8) -> u64 {
 
 /// Nonzero if any of the eight bytes is invalid: a control character, a blank, or a dot after a dot.
 #[inline]
-fn breaches(word: u64, dot_before: u64) -> u64 {
+fn invalid_bytes(word: u64, dot_before: u64) -> u64 {
     let below_0x21 = word.wrapping_sub(LOW_BITS * 0x21) & !word & HIGH_BITS;
     let dots = bytes_equal(word, b'.');
     below_0x21 | bytes_equal(word, 0x7F) | (dots & (dots << 8 | dot_before))

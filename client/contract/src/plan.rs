@@ -138,11 +138,11 @@ impl Plan {
             *by_shard.entry(shard).or_default() += CHANGE_BYTES + edit.key.len() + value_bytes;
         }
         by_shard.into_iter().find_map(|(shard, bytes)| {
-            let room = (size_bytes >> keyspace.level(shard)) / CALL_PART;
-            (bytes as u64 > room).then(|| {
+            let allowed_bytes = (size_bytes >> keyspace.level(shard)) / CALL_PART;
+            (bytes as u64 > allowed_bytes).then(|| {
                 format!(
                     "The history may not hold this change, so it may be impossible to roll back, and may push out all \
-                     earlier changes: it needs {bytes} bytes in one shard, and one step gets {room}. A larger \
+                     earlier changes: it needs {bytes} bytes in one shard, and one step gets {allowed_bytes}. A larger \
                      history size gives it more."
                 )
             })

@@ -15,13 +15,13 @@ use std::hash::{BuildHasher, BuildHasherDefault, Hasher, RandomState};
 
 /// The keys and costs of the calls in one entry, against which each further call is checked.
 #[derive(Debug)]
-pub struct Company {
+pub struct ConflictSet {
     /// Indexed by the hash of the key. A collision is harmless: it only keeps two calls apart.
-    keys: HashMap<u64, Use, BuildHasherDefault<Unchanged>>,
+    keys: HashMap<u64, Use, BuildHasherDefault<IdentityHasher>>,
     seed: u64,
     calls: u32,
     /// Some call can write any key.
-    is_everywhere: bool,
+    writes_any_key: bool,
     /// The last call uses an empty value.
     has_empty_value: bool,
     cost: Cost,
@@ -37,9 +37,9 @@ struct Use {
 
 /// A pass-through hasher, for keys that are hashes already.
 #[derive(Default)]
-struct Unchanged(u64);
+struct IdentityHasher(u64);
 
-impl Hasher for Unchanged {
+impl Hasher for IdentityHasher {
     fn write(&mut self, _: &[u8]) {
         unreachable!("the keys are numbers");
     }
@@ -58,21 +58,21 @@ impl Hasher for Unchanged {
 /// The table keeps capacity for this many keys between entries.
 const KEYS_KEPT_MAX: usize = 1024;
 
-impl Default for Company {
-    fn default() -> Company {
+impl Default for ConflictSet {
+    fn default() -> ConflictSet {
         let seed = RandomState::new().hash_one(0_u8);
-        Company {
+        ConflictSet {
             keys: HashMap::default(),
             seed,
             calls: 0,
-            is_everywhere: false,
+            writes_any_key: false,
             has_empty_value: false,
             cost: Cost::default(),
         }
     }
 }
 
-impl Company {
+impl ConflictSet {
     /// Adds the operations of one call. Returns false if the call conflicts with the earlier ones; the set then starts
     /// over with this call, for the next entry.
     #[inline]
@@ -91,52 +91,55 @@ impl Company {
         self.keys.clear();
         self.keys.shrink_to(KEYS_KEPT_MAX);
         self.calls = 0;
-        self.is_everywhere = false;
+        self.writes_any_key = false;
         self.cost = Cost::default();
     }
 
     #[inline]
     fn add<'a>(&mut self, ops: impl Iterator<Item = Op<'a>>) -> bool {
         self.calls += 1;
-        let mut is_apart = true;
+        let mut is_disjoint = true;
         let had_empty_value = std::mem::take(&mut self.has_empty_value);
         for op in ops {
             self.cost = self.cost + Cost::of(&op);
-            is_apart &= match op.kind {
-                Kind::Batch => self.note_all(op.value),
+            is_disjoint &= match op.kind {
+                Kind::Batch => self.record_all(op.value),
                 Kind::Txn => Txn::read(op.value)
-                    .is_ok_and(|txn| self.note_all(txn.then_ops) & self.note_all(txn.else_ops)),
-                _ => self.note(&op),
+                    .is_ok_and(|txn| self.record_all(txn.then_ops) & self.record_all(txn.else_ops)),
+                _ => self.record(&op),
             };
         }
-        is_apart && !self.is_everywhere && self.cost.is_bounded() && self.has_empty_value == had_empty_value
+        is_disjoint
+            && !self.writes_any_key
+            && self.cost.is_bounded()
+            && self.has_empty_value == had_empty_value
     }
 
-    fn note_all(&mut self, ops: &[u8]) -> bool {
-        packed::ops(ops).flatten().fold(true, |is_apart, op| self.note(&op) & is_apart)
+    fn record_all(&mut self, ops: &[u8]) -> bool {
+        packed::ops(ops).flatten().fold(true, |is_disjoint, op| self.record(&op) & is_disjoint)
     }
 
     /// Records the keys whose index an operation can change. Returns false on a conflict with an earlier call.
     #[inline]
-    fn note(&mut self, op: &Op<'_>) -> bool {
+    fn record(&mut self, op: &Op<'_>) -> bool {
         match op.kind {
             Kind::Get | Kind::UpdateTtl | Kind::UpdateLease | Kind::KeepAlive | Kind::Scope => true,
             Kind::Put | Kind::Remove | Kind::Mkdir | Kind::CompareAndSet | Kind::TryLock | Kind::Unlock => {
                 self.has_empty_value |= op.uses_empty_value();
-                self.note_key(op.key)
+                self.record_key(op.key)
             }
             // An expired holder passes its lock to a client that the operation does not name.
             Kind::DropOwner | Kind::Expire | Kind::Batch | Kind::Txn => {
-                self.is_everywhere = true;
+                self.writes_any_key = true;
                 false
             }
         }
     }
 
     #[inline]
-    fn note_key(&mut self, key: &[u8]) -> bool {
+    fn record_key(&mut self, key: &[u8]) -> bool {
         let mut hash = self.seed;
-        let mut is_apart = true;
+        let mut is_disjoint = true;
         let mut segments = key.split(|byte| *byte == b'.').peekable();
         while let Some(segment) = segments.next() {
             hash = hash_segment(hash, segment);
@@ -144,9 +147,9 @@ impl Company {
             let is_written = segments.peek().is_none();
             let known = self.keys.entry(hash).or_insert(Use { call, is_written });
             known.is_written |= is_written;
-            is_apart &= known.call == call || !known.is_written;
+            is_disjoint &= known.call == call || !known.is_written;
         }
-        is_apart
+        is_disjoint
     }
 }
 
@@ -171,10 +174,10 @@ mod tests {
 
     /// The number of calls in each entry.
     fn entries(calls: &[&[Op<'_>]]) -> Vec<usize> {
-        let mut company = Company::default();
+        let mut conflicts = ConflictSet::default();
         let mut entries = vec![0];
         for call in calls {
-            if !company.join(|| call.iter().copied()) {
+            if !conflicts.join(|| call.iter().copied()) {
                 entries.push(0);
             }
             *entries.last_mut().unwrap() += 1;
@@ -237,7 +240,7 @@ mod tests {
     #[test]
     fn different_keys_are_not_kept_apart() {
         let keys: Vec<String> = (0..20_000).map(|number| format!("bench.key{number}")).collect();
-        let mut company = Company::default();
-        assert!(keys.iter().all(|key| company.join(|| std::iter::once(op(Kind::Put, key)))));
+        let mut conflicts = ConflictSet::default();
+        assert!(keys.iter().all(|key| conflicts.join(|| std::iter::once(op(Kind::Put, key)))));
     }
 }

@@ -288,10 +288,10 @@ pub(crate) fn certified_key(certificate: &str, key: &str) -> Result<CertifiedKey
 
 fn authorization(text: &str) -> Result<HeaderValue, Problem> {
     let text = text.trim();
-    let is_fit =
+    let is_valid =
         (1..=token::BYTES_MAX).contains(&text.len()) && text.bytes().all(|byte| byte.is_ascii_graphic());
     let mut value = match HeaderValue::from_str(&format!("Bearer {text}")) {
-        Ok(value) if is_fit => value,
+        Ok(value) if is_valid => value,
         _ => {
             return Err(Problem(format!(
                 "{TOKEN} must hold one token of 1 to {} bytes and nothing else",

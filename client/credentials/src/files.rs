@@ -91,8 +91,8 @@ impl Files {
     /// If a file cannot be written.
     pub fn write(&self, directory: &Path) -> io::Result<()> {
         fs::create_dir_all(directory)?;
-        let draft = |(name, text)| Draft::new(&directory.join(name), text, matches!(name, KEY | TOKEN));
-        self.present().map(draft).collect::<io::Result<Vec<_>>>()?.iter().try_for_each(Draft::publish)
+        let draft = |(name, text)| TempFile::new(&directory.join(name), text, matches!(name, KEY | TOKEN));
+        self.present().map(draft).collect::<io::Result<Vec<_>>>()?.iter().try_for_each(TempFile::publish)
     }
 
     /// Name and content of each file.
@@ -107,23 +107,23 @@ impl Files {
 /// # Errors
 /// If it cannot be written.
 pub fn write_file(path: &Path, text: &str, is_secret: bool) -> io::Result<()> {
-    Draft::new(path, text, is_secret)?.publish()
+    TempFile::new(path, text, is_secret)?.publish()
 }
 
 /// A temporary file that is renamed to its target, for an atomic replacement.
-struct Draft {
+struct TempFile {
     path: PathBuf,
     target: PathBuf,
 }
 
-impl Draft {
-    fn new(target: &Path, text: &str, is_secret: bool) -> io::Result<Draft> {
+impl TempFile {
+    fn new(target: &Path, text: &str, is_secret: bool) -> io::Result<TempFile> {
         let path = target.with_extension(format!("{:x}", rand::random::<u64>()));
         let mut options = fs::OpenOptions::new();
         #[cfg(unix)]
         std::os::unix::fs::OpenOptionsExt::mode(&mut options, if is_secret { 0o600 } else { 0o644 });
         let mut file = options.write(true).create_new(true).open(&path)?;
-        let draft = Draft { path, target: target.to_owned() };
+        let draft = TempFile { path, target: target.to_owned() };
         file.write_all(text.as_bytes())?;
         file.sync_all().map(|()| draft)
     }
@@ -133,7 +133,7 @@ impl Draft {
     }
 }
 
-impl Drop for Draft {
+impl Drop for TempFile {
     fn drop(&mut self) {
         // After the rename, the temporary file no longer exists.
         let _ = fs::remove_file(&self.path);

@@ -12,7 +12,7 @@ use tonic::metadata::MetadataMap;
 use tonic::{Request, Response, Status};
 
 impl Node {
-    fn note(&self, call: String) {
+    fn record_call(&self, call: String) {
         self.calls.lock().push(call);
     }
 
@@ -53,7 +53,7 @@ impl Node {
         let members = self.world.members.lock().clone();
         let describe = |(group, voters)| {
             let leader = self.world.leaders.lock().get(&group).copied();
-            let named = self.world.rumours.lock().get(&group).copied().or(leader);
+            let named = self.world.reported_leaders.lock().get(&group).copied().or(leader);
             self.group_status(group, voters, named)
         };
         let leftovers = self.settings.lock().leftovers.clone();
@@ -82,7 +82,7 @@ impl Admin for Service {
     }
 
     async fn get_keyspace(&self, request: Request<GetKeyspaceRequest>) -> Rpc<Keyspace> {
-        self.0.listen().await;
+        self.0.block_if_hung().await;
         self.0.world.lookups.fetch_add(1, Ordering::SeqCst);
         let found =
             self.0.world.keyspaces.lock().iter().find(|it| it.name == request.get_ref().name).cloned();
@@ -104,10 +104,10 @@ impl Admin for Service {
     }
 
     async fn list_groups(&self, request: Request<ListGroupsRequest>) -> Rpc<ListGroupsResponse> {
-        self.0.listen().await;
+        self.0.block_if_hung().await;
         self.0.await_disk(request.metadata()).await;
         self.0.questions.fetch_add(1, Ordering::SeqCst);
-        if self.0.settings.lock().misses_surveys {
+        if self.0.settings.lock().fails_list_groups {
             return Err(status(failure(Reason::Timeout)));
         }
         let mut groups = self.0.groups();
@@ -127,7 +127,7 @@ impl Admin for Service {
 
     async fn list_nodes(&self, request: Request<ListNodesRequest>) -> Rpc<ListNodesResponse> {
         self.0.await_disk(request.metadata()).await;
-        if self.0.settings.lock().loses_list_of_nodes {
+        if self.0.settings.lock().fails_list_nodes {
             return Err(status(failure(Reason::Timeout)));
         }
         let world = &self.0.world;
@@ -144,7 +144,7 @@ impl Admin for Service {
     }
 
     async fn add_nodes(&self, request: Request<AddNodesRequest>) -> Rpc<AddNodesResponse> {
-        self.0.note(format!("add_nodes {}", request.into_inner().nodes.len()));
+        self.0.record_call(format!("add_nodes {}", request.into_inner().nodes.len()));
         Ok(Response::new(AddNodesResponse {}))
     }
 
@@ -172,7 +172,7 @@ impl Admin for Service {
 
     async fn bootstrap(&self, request: Request<BootstrapRequest>) -> Rpc<BootstrapResponse> {
         let request = request.into_inner();
-        self.0.note(format!("bootstrap {} on {:?}", request.group_id, request.members));
+        self.0.record_call(format!("bootstrap {} on {:?}", request.group_id, request.members));
         let world = &self.0.world;
         if *world.members.lock().entry(request.group_id).or_insert(request.members.clone()) != request.members
         {
@@ -188,14 +188,14 @@ impl Admin for Service {
         self.0.await_change().await;
         let request = request.into_inner();
         let node_id = request.node.unwrap_or_default().node_id;
-        self.0.note(format!("add_learner {} n{node_id} wait {}", request.group_id, request.wait));
+        self.0.record_call(format!("add_learner {} n{node_id} wait {}", request.group_id, request.wait));
         Ok(Response::new(MembershipResponse { config_index: 2 }))
     }
 
     async fn change_membership(&self, request: Request<ChangeMembershipRequest>) -> Rpc<MembershipResponse> {
         let ChangeMembershipRequest { group_id, expected_config_index, voters, learners, .. } =
             request.into_inner();
-        self.0.note(format!(
+        self.0.record_call(format!(
             "change_membership {group_id} at {expected_config_index} to {voters:?} {learners:?}"
         ));
         Ok(Response::new(MembershipResponse { config_index: 3 }))
@@ -206,7 +206,7 @@ impl Admin for Service {
         let pinned_ms = pin.and_then(|ms| ms.to_str().ok()?.parse().ok()).unwrap_or(0);
         let TransferLeaderRequest { group_id, to, .. } = request.into_inner();
         self.0.leads(group_id).map_err(status)?;
-        self.0.note(format!("transfer_leader {group_id} to {to}"));
+        self.0.record_call(format!("transfer_leader {group_id} to {to}"));
         let leader_id = if to == 0 { self.0.id } else { to };
         let next_leader = self.0.settings.lock().next_leader;
         self.0.world.lead(group_id, next_leader.unwrap_or(leader_id));
@@ -217,18 +217,21 @@ impl Admin for Service {
         &self,
         request: Request<SetLeaderEvictionRequest>,
     ) -> Rpc<SetLeaderEvictionResponse> {
-        self.0.note(format!("set_leader_eviction {}", request.into_inner().ttl_ms));
+        self.0.record_call(format!("set_leader_eviction {}", request.into_inner().ttl_ms));
         Ok(Response::new(SetLeaderEvictionResponse { leaders: 2 }))
     }
 
     async fn set_draining(&self, request: Request<SetDrainingRequest>) -> Rpc<SetDrainingResponse> {
-        self.0.note(format!("set_draining {}", request.into_inner().draining));
+        self.0.record_call(format!("set_draining {}", request.into_inner().draining));
         Ok(Response::new(SetDrainingResponse { replicas: 2 }))
     }
 
     async fn destroy_replica(&self, request: Request<DestroyReplicaRequest>) -> Rpc<DestroyReplicaResponse> {
         let request = request.into_inner();
-        self.0.note(format!("destroy_replica {} at {}", request.group_id, request.removed_at_config_index));
+        self.0.record_call(format!(
+            "destroy_replica {} at {}",
+            request.group_id, request.removed_at_config_index
+        ));
         Ok(Response::new(DestroyReplicaResponse { destroyed: true }))
     }
 
@@ -242,7 +245,7 @@ impl Admin for Service {
     }
 
     async fn tombstone(&self, request: Request<TombstoneRequest>) -> Rpc<TombstoneResponse> {
-        self.0.note(format!("tombstone {}", request.into_inner().node_id));
+        self.0.record_call(format!("tombstone {}", request.into_inner().node_id));
         Ok(Response::new(TombstoneResponse {}))
     }
 
@@ -253,7 +256,7 @@ impl Admin for Service {
 
     async fn repair_replica(&self, request: Request<RepairReplicaRequest>) -> Rpc<RepairReplicaResponse> {
         let RepairReplicaRequest { group_id, source_node_id } = request.into_inner();
-        self.0.note(format!("repair_replica {group_id} from n{source_node_id}"));
+        self.0.record_call(format!("repair_replica {group_id} from n{source_node_id}"));
         let integrity = &mut self.0.settings.lock().integrity;
         if *integrity == Integrity::Disputed {
             *integrity = Integrity::Sound;

@@ -26,7 +26,7 @@ impl Service {
 
     async fn admit(&self, group: u32) -> Result<(), Status> {
         self.check_connections()?;
-        self.0.listen().await;
+        self.0.block_if_hung().await;
         self.0.leads(group).map_err(status)
     }
 

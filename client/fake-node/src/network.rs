@@ -129,7 +129,7 @@ impl Simulation for Host {
         unreachable!("{NO_THREADS}")
     }
 
-    fn hesitate(&self) {
+    fn preempt(&self) {
         unreachable!("{NO_THREADS}")
     }
 }

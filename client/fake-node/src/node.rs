@@ -70,9 +70,9 @@ pub struct Settings {
     /// Replicas that the node lists although it is not a member of their groups.
     pub leftovers: Vec<GroupStatus>,
     /// The node fails `ListGroups`, and answers all other calls.
-    pub misses_surveys: bool,
+    pub fails_list_groups: bool,
     /// The node fails `ListNodes`, and answers all other calls.
-    pub loses_list_of_nodes: bool,
+    pub fails_list_nodes: bool,
     /// The answer to `ListKeyspaces`. Without one, the node does not know that call.
     pub catalog: Option<Result<ListKeyspacesResponse, Failure>>,
     /// The node that wins an election right after this one has transferred leadership.
@@ -112,7 +112,7 @@ pub struct Node {
     pending: AtomicUsize,
     pending_max: AtomicUsize,
     /// The node does not answer unary calls.
-    is_deaf: AtomicBool,
+    is_hung: AtomicBool,
 }
 
 /// The gRPC services of a node.
@@ -208,13 +208,13 @@ impl FakeNode {
     /// Stops answering, but keeps all connections, like a paused process.
     pub fn hang(&self) {
         self.script(|_| Act::Swallow);
-        self.node.is_deaf.store(true, Ordering::SeqCst);
+        self.node.is_hung.store(true, Ordering::SeqCst);
     }
 
     /// Answers new calls again after [`FakeNode::hang`].
     pub fn resume(&self) {
         self.serve();
-        self.node.is_deaf.store(false, Ordering::SeqCst);
+        self.node.is_hung.store(false, Ordering::SeqCst);
     }
 
     /// How often the node was asked for its groups.
@@ -284,8 +284,8 @@ impl Node {
     }
 
     /// Blocks the call forever if the node is hung.
-    pub async fn listen(&self) {
-        if self.is_deaf.load(Ordering::SeqCst) {
+    pub async fn block_if_hung(&self) {
+        if self.is_hung.load(Ordering::SeqCst) {
             std::future::pending::<()>().await;
         }
     }
@@ -309,7 +309,7 @@ impl Node {
     /// Answers a frame that the client wants to have forwarded.
     pub async fn relay(&self, frame: &Frame) -> FrameReply {
         self.relayed.fetch_add(1, Ordering::SeqCst);
-        self.listen().await;
+        self.block_if_hung().await;
         let forwards =
             self.settings.lock().forwards_frames && self.world.leaders.lock().contains_key(&frame.group_id);
         if forwards { self.apply(frame) } else { self.serve(frame) }
@@ -328,7 +328,7 @@ impl Node {
         let mut reply = FrameReply { id: frame.id, ..FrameReply::default() };
         let mut results = Vec::new();
         reply.generation = self.world.sessions.lock().generation;
-        if self.world.sessions.lock().is_of_another(frame.generation) {
+        if self.world.sessions.lock().is_other_generation(frame.generation) {
             results = vec![Code::SessionExpired as u8; frame.count as usize];
         } else {
             match self.world.apply(frame.group_id, frame.shard_stamp, frame.read, &frame.ops, &mut results) {

@@ -117,7 +117,7 @@ impl Owners {
     }
 
     /// Number of clients that hold the lock or wait for it.
-    pub fn places(&mut self, group: u32, lock: &str) -> usize {
+    pub fn queue_len(&mut self, group: u32, lock: &str) -> usize {
         self.expire();
         self.locks.get(&(group, lock.into())).map_or(0, VecDeque::len)
     }

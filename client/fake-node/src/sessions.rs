@@ -26,13 +26,13 @@ pub struct Sessions {
 
 impl Sessions {
     /// Simulates that all groups were destroyed and created again.
-    pub fn begin_anew(&mut self) {
+    pub fn recreate_groups(&mut self) {
         self.clients.clear();
         self.generation += 1;
     }
 
     /// Whether a request was numbered for another generation of the group.
-    pub fn is_of_another(&self, generation: u64) -> bool {
+    pub fn is_other_generation(&self, generation: u64) -> bool {
         generation != 0 && generation != self.generation
     }
 

@@ -30,7 +30,7 @@ pub struct World {
     pub bootstrapped: Mutex<BTreeSet<(u32, u64)>>,
     pub leaders: Mutex<BTreeMap<u32, u64>>,
     /// The leaders that nodes name in their listings, where a test wants them to differ from `leaders`.
-    pub rumours: Mutex<BTreeMap<u32, u64>>,
+    pub reported_leaders: Mutex<BTreeMap<u32, u64>>,
     pub keyspaces: Mutex<Vec<Keyspace>>,
     /// Number of calls of `GetKeyspace`.
     pub lookups: AtomicU64,

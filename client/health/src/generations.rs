@@ -27,7 +27,7 @@ impl GroupInfo {
             let nodes = replicas_of(&self.replicas, generation).map(|replica| replica.node_id).collect();
             Generation { generation, nodes }
         };
-        living(&self.replicas).into_iter().map(with_nodes).collect()
+        live_generations(&self.replicas).into_iter().map(with_nodes).collect()
     }
 
     /// Like [`GroupInfo::generations`], but includes generations whose replicas have received nothing yet.
@@ -104,7 +104,7 @@ pub(super) fn current_replicas(replicas: &[GroupStatus]) -> Vec<&GroupStatus> {
         let has_leader = replicas_of(replicas, *generation).any(|replica| replica.role() == Role::Leader);
         (has_leader, replicas_of(replicas, *generation).count())
     };
-    let current = living(replicas).into_iter().max_by_key(rank);
+    let current = live_generations(replicas).into_iter().max_by_key(rank);
     let is_current = |replica: &&GroupStatus| match current {
         Some(generation) => is_same_generation(replica.generation, generation),
         None => !is_replaced(replicas, replica.generation),
@@ -117,7 +117,7 @@ fn replicas_of(replicas: &[GroupStatus], generation: u64) -> impl Iterator<Item 
 }
 
 /// The generations that may have data and that no revival has replaced.
-fn living(replicas: &[GroupStatus]) -> BTreeSet<u64> {
+fn live_generations(replicas: &[GroupStatus]) -> BTreeSet<u64> {
     unreplaced(replicas).filter(|replica| !is_blank(replica)).map(|replica| replica.generation).collect()
 }
 

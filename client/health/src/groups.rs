@@ -4,7 +4,7 @@ use super::FindingKind::*;
 use super::finding::Fault;
 use super::known::{self, KnownGroups};
 use super::links::{self, BrokenLinks};
-use super::zones::{self, Sites};
+use super::zones::{self, NodeInputs};
 use super::{GroupHealth, LAG_ENTRIES_MAX, NodeReport, ReplicaHealth, Reports, WAIT_MS_MAX};
 use super::{nodes, splits, wording};
 use crate::GroupInfo;
@@ -21,12 +21,12 @@ struct Group<'a> {
     broken: &'a BrokenLinks<'a>,
 }
 
-pub(super) fn judge(
+pub(super) fn assess_group(
     all: &GroupInfo,
     reports: &Reports,
     broken: &BrokenLinks,
     known: &KnownGroups,
-    sites: &Sites,
+    node_inputs: &NodeInputs,
 ) -> (GroupHealth, Vec<Fault>) {
     let current = all.current();
     let info: &GroupInfo = &current;
@@ -37,7 +37,7 @@ pub(super) fn judge(
     let has_quorum = no_quorum.is_none();
     let obstacle = no_quorum
         .or_else(|| group.only_damage())
-        .or_else(|| group.standstill(leader))
+        .or_else(|| group.commit_obstacle(leader))
         .or_else(|| splits::parent_before_split(info, leader?, reports));
     let can_commit = obstacle.is_none();
     let mut faults = Vec::from_iter(obstacle);
@@ -51,7 +51,7 @@ pub(super) fn judge(
         faults.extend(full);
     }
     faults.extend(all.replicas.iter().filter_map(|replica| group.left_over(replica, &members)));
-    faults.extend(group.placement_faults(known, sites));
+    faults.extend(group.placement_faults(known, node_inputs));
     if group.running().any(|status| status.integrity() == Integrity::Disputed) {
         faults.push(Fault::new(Disputed, [], ""));
     }
@@ -156,7 +156,7 @@ impl Group<'_> {
     }
 
     /// Why the group cannot commit although a majority runs.
-    fn standstill(&self, leader: Option<u64>) -> Option<Fault> {
+    fn commit_obstacle(&self, leader: Option<u64>) -> Option<Fault> {
         let has_stalled = |node| self.reports.health(node).is_some_and(nodes::is_stalled);
         if let Some(leader) = leader {
             let helps =
@@ -209,7 +209,7 @@ impl Group<'_> {
     }
 
     /// What is wrong with the number of the voters, and with their zones.
-    fn placement_faults(&self, known: &KnownGroups, sites: &Sites) -> Vec<Fault> {
+    fn placement_faults(&self, known: &KnownGroups, node_inputs: &NodeInputs) -> Vec<Fault> {
         let mut faults = Vec::from_iter(known::too_few_voters(known, self.info, self.reports));
         if !self.outgoing.is_empty() {
             faults.push(Fault::new(MembershipChanging, [], ""));
@@ -218,7 +218,7 @@ impl Group<'_> {
         let is_requested = known.replica_count(self.info).is_requested;
         let surplus = known::too_many_voters(known, self.info, self.reports);
         faults.extend(surplus.map(|fault| Fault { is_requested, ..fault }));
-        faults.extend(zones::fault(sites, known, self.info));
+        faults.extend(zones::fault(node_inputs, known, self.info));
         faults
     }
 

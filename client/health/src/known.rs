@@ -22,7 +22,7 @@ pub struct KnownGroups {
     /// By keyspace number.
     keyspaces: BTreeMap<u32, KnownKeyspace>,
     /// The nodes that could have a replica. Silent ones count, so that an outage hides no lack of voters.
-    takers: BTreeSet<u64>,
+    eligible_nodes: BTreeSet<u64>,
 }
 
 impl KnownGroups {
@@ -30,12 +30,13 @@ impl KnownGroups {
     /// derived from the records of their shards.
     pub fn new(reports: &Reports) -> KnownGroups {
         let records = known_groups::newest(identities(reports).flat_map(|node| &node.known_groups).copied());
-        let takes = |node: &IdentityResponse| !node.draining && !node.cluster_id.is_empty();
-        let takers = reports.nodes.iter().filter(|(_, report)| report.identity().is_none_or(takes));
+        let is_eligible = |node: &IdentityResponse| !node.draining && !node.cluster_id.is_empty();
+        let eligible_nodes =
+            reports.nodes.iter().filter(|(_, report)| report.identity().is_none_or(is_eligible));
         KnownGroups {
             keyspaces: counts::keyspaces(reports, &records),
             records,
-            takers: takers.map(|(id, _)| *id).collect(),
+            eligible_nodes: eligible_nodes.map(|(id, _)| *id).collect(),
         }
     }
 
@@ -118,7 +119,8 @@ pub(super) fn missing_groups(known: &KnownGroups, reports: &Reports) -> Vec<Faul
 
 /// Reports a group with fewer voters than its replica count, which is capped at the number of eligible nodes.
 pub(super) fn too_few_voters(known: &KnownGroups, group: &GroupInfo, reports: &Reports) -> Option<Fault> {
-    let possible = known.takers.len() + group.voters.iter().filter(|id| !known.takers.contains(id)).count();
+    let possible = known.eligible_nodes.len()
+        + group.voters.iter().filter(|id| !known.eligible_nodes.contains(id)).count();
     let voters = group.voters.len();
     let wanted = known.replica_count(group).count.min(possible);
     ((1..wanted).contains(&voters) && has_no_operator(reports))

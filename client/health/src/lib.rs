@@ -161,10 +161,10 @@ pub fn assess(reports: &Reports) -> Health {
     }
     health.cluster_warnings.dedup();
     let first_of_groups = faults.len();
-    let sites = zones::sites(reports);
+    let node_inputs = zones::node_inputs(reports);
     for group in &reports.groups {
-        let (judged, found) = groups::judge(group, reports, &broken, &known, &sites);
-        health.groups.insert(group.group_id, judged);
+        let (group_health, found) = groups::assess_group(group, reports, &broken, &known, &node_inputs);
+        health.groups.insert(group.group_id, group_health);
         // The advice for such a shard would bring its destroyed keyspace back, or revive one that never had a key.
         let is_misleading =
             |listed| is_outdated_shard(listed, group) || shards::is_unfinished_shard(listed, group);

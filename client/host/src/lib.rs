@@ -45,7 +45,7 @@ pub trait Simulation {
     fn block_on(&self, future: Pin<&mut dyn Future<Output = ()>>);
 
     /// Blocks the simulated thread for a random time, as if it were preempted.
-    fn hesitate(&self);
+    fn preempt(&self);
 }
 
 thread_local! {

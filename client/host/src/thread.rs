@@ -89,9 +89,9 @@ pub fn sleep(time: Duration) {
 /// A preemption point: lets a simulation run other threads here. Call it where the thread holds no lock, and
 /// interleavings matter.
 #[inline]
-pub fn may_lose_processor() {
+pub fn preemption_point() {
     if let Some(simulation) = simulation().filter(|simulation| simulation.may_block()) {
-        simulation.hesitate();
+        simulation.preempt();
     }
 }
 

@@ -49,7 +49,7 @@ impl Transfers {
         self.0.lock().is_some_and(|step| step.elapsed() < STEP_AGE_MAX)
     }
 
-    fn note_step(&self, now: Instant) {
+    fn record_progress(&self, now: Instant) {
         *self.0.lock() = Some(now);
     }
 }
@@ -129,12 +129,12 @@ impl<S: Duplex> Wire<S> {
     }
 
     /// Records received bytes. Returns whether a receipt is due.
-    fn note_read(&mut self, bytes: &[u8]) -> bool {
+    fn record_read(&mut self, bytes: &[u8]) -> bool {
         let now = Instant::now();
         self.alive_at = now;
         self.incoming.follow(bytes, |kind| match kind {
             Kind::Pong => self.unanswered_pings = self.unanswered_pings.saturating_sub(1),
-            Kind::Receipt => self.transfers.note_step(now),
+            Kind::Receipt => self.transfers.record_progress(now),
             Kind::Ping | Kind::Other => {}
         });
         let step = self.step.get_or_insert(Step { since: now, bytes: 0 });
@@ -142,11 +142,11 @@ impl<S: Duplex> Wire<S> {
         let is_complete = step.bytes >= STEP_BYTES && step.since + STEP_TIME <= now;
         if is_complete {
             *step = Step { since: now, bytes: 0 };
-            self.transfers.note_step(now);
+            self.transfers.record_progress(now);
         }
         // The read ended at a frame boundary, so the link keeps up. The wait for the next frame is not part of a
         // transfer.
-        if self.incoming.is_between() {
+        if self.incoming.is_at_boundary() {
             self.step = None;
         }
         is_complete
@@ -154,7 +154,7 @@ impl<S: Duplex> Wire<S> {
 
     /// Sends a receipt, unless other bytes are being written, which prove liveness to the peer just as well.
     fn send_receipt(&mut self, context: &mut Context<'_>) {
-        if self.outgoing.is_between() && self.unsent.is_empty() && !self.is_write_blocked {
+        if self.outgoing.is_at_boundary() && self.unsent.is_empty() && !self.is_write_blocked {
             self.unsent = &RECEIPT;
             // The next write or flush completes it, or meets the same error.
             if matches!(self.poll_unsent(context), Poll::Ready(Ok(()))) {
@@ -173,7 +173,7 @@ impl<S: Duplex> Wire<S> {
         Poll::Ready(Ok(()))
     }
 
-    fn note_written(&mut self, slices: &[IoSlice<'_>], mut bytes: usize) {
+    fn record_written(&mut self, slices: &[IoSlice<'_>], mut bytes: usize) {
         for slice in slices {
             let part = &slice[..bytes.min(slice.len())];
             bytes -= part.len();
@@ -194,7 +194,7 @@ impl<S: Duplex> Wire<S> {
         };
         let was_blocked = std::mem::replace(&mut self.is_write_blocked, written.is_pending());
         if let Poll::Ready(bytes) = written {
-            self.note_written(slices, bytes);
+            self.record_written(slices, bytes);
             // A full send buffer drains only when the other machine has accepted bytes.
             if was_blocked {
                 self.alive_at = Instant::now();
@@ -234,7 +234,7 @@ impl<S: Duplex> AsyncRead for Wire<S> {
             self.check_silence(context)?;
             return Poll::Pending;
         }
-        if self.note_read(&buffer.filled()[before..]) {
+        if self.record_read(&buffer.filled()[before..]) {
             self.send_receipt(context);
         }
         Poll::Ready(Ok(()))

@@ -18,7 +18,7 @@ use std::path::PathBuf;
 
 /// The output of `bundle`.
 #[derive(Serialize)]
-struct Made {
+struct BundleReport {
     file: PathBuf,
     bytes: u64,
     files: usize,
@@ -26,7 +26,7 @@ struct Made {
     left_out: Vec<String>,
 }
 
-impl Report for Made {
+impl Report for BundleReport {
     fn text(&self) -> String {
         let mut text =
             format!("{}: {}, {}\n", self.file.display(), count(self.files, "file"), size(self.bytes));
@@ -60,6 +60,6 @@ pub async fn run(kubernetes: &Kubernetes, global: &Global, args: BundleArgs) -> 
     });
     archive.add("bundle.json", serde_json::to_string_pretty(&about).unwrap_or_default().as_bytes())?;
     let (files, bytes) = archive.finish()?;
-    output::print(&Made { file, bytes, files, left_out }, global.output)?;
+    output::print(&BundleReport { file, bytes, files, left_out }, global.output)?;
     Ok(Exit::Done)
 }

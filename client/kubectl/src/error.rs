@@ -12,7 +12,7 @@ pub fn from_api(error: kube::Error) -> CommandError {
             CommandError::unfinished(format!("the API server may have made the change: {error}"))
                 .then("Check the object with kubectl get, or raise --timeout.")
         }
-        other => CommandError::failed(format!("cannot reach the API server: {}", deepest(&other)))
+        other => CommandError::failed(format!("cannot reach the API server: {}", root_cause(&other)))
             .then("Check it with kubectl version. Use --context or --kubeconfig to select another one."),
     }
 }
@@ -44,7 +44,7 @@ fn from_server(status: &kube::core::Status) -> CommandError {
 }
 
 /// The innermost cause, because the outer ones only say that something failed.
-pub fn deepest(error: &dyn std::error::Error) -> String {
+pub fn root_cause(error: &dyn std::error::Error) -> String {
     let mut error = error;
     while let Some(source) = error.source() {
         error = source;

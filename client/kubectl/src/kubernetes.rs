@@ -4,7 +4,7 @@ pub mod deadline;
 pub mod forward;
 
 use crate::args::{Global, NodeName};
-use crate::error::{CommandError, deepest, from_api};
+use crate::error::{CommandError, from_api, root_cause};
 use dtkv_client::input::{self, Unreadable};
 use dtkv_crds::{DtKvAccess, DtKvCluster, DtKvKeyspace, DtKvNode, names};
 use k8s_openapi::NamespaceResourceScope;
@@ -103,7 +103,7 @@ impl Kubernetes {
         };
         config.connect_timeout = Some(global.timeout());
         let namespace = global.namespace.clone().unwrap_or_else(|| config.default_namespace.clone());
-        let client = Client::try_from(config).map_err(|e| unusable(deepest(&e)))?;
+        let client = Client::try_from(config).map_err(|e| unusable(root_cause(&e)))?;
         Ok(Kubernetes { client: deadline::with_timeout(client, global.timeout()), namespace })
     }
 

@@ -45,7 +45,7 @@ async fn carry_out(
     let name = objects.name();
     let paused_here = pause(kubernetes, objects, args).await?;
     if !args.no_operator
-        && let Err(error) = paused::noticed(kubernetes, name).await
+        && let Err(error) = paused::wait_until_observed(kubernetes, name).await
     {
         if paused_here {
             end_pause(kubernetes, name, "nothing was moved").await?;

@@ -11,7 +11,7 @@ use tokio::time::Instant;
 
 /// How often and how long to check whether the operator has noticed a change.
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
-const NOTICE_TIMEOUT: Duration = Duration::from_secs(60);
+const OBSERVE_TIMEOUT: Duration = Duration::from_secs(60);
 
 pub async fn run(
     kubernetes: &Kubernetes,
@@ -45,17 +45,17 @@ pub async fn set(kubernetes: &Kubernetes, name: &str, paused: bool) -> Result<Dt
 
 /// Waits until the cluster's `observedGeneration` has caught up with its generation. By then the operator has finished
 /// the steps that it began under the previous spec.
-pub async fn noticed(kubernetes: &Kubernetes, name: &str) -> Result<(), CommandError> {
-    let deadline = Instant::now() + NOTICE_TIMEOUT;
+pub async fn wait_until_observed(kubernetes: &Kubernetes, name: &str) -> Result<(), CommandError> {
+    let deadline = Instant::now() + OBSERVE_TIMEOUT;
     loop {
         let cluster = kubernetes.cluster(Some(name)).await?;
-        if has_noticed(&cluster) {
+        if is_observed(&cluster) {
             return Ok(());
         }
         if Instant::now() >= deadline {
             return Err(CommandError::failed(format!(
                 "the operator has not noticed within {} s that {name} is paused",
-                NOTICE_TIMEOUT.as_secs()
+                OBSERVE_TIMEOUT.as_secs()
             ))
             .then("Check that it is running. If you do not use an operator, add --no-operator."));
         }
@@ -63,7 +63,7 @@ pub async fn noticed(kubernetes: &Kubernetes, name: &str) -> Result<(), CommandE
     }
 }
 
-fn has_noticed(cluster: &DtKvCluster) -> bool {
+fn is_observed(cluster: &DtKvCluster) -> bool {
     let seen = cluster.status.as_ref().and_then(|status| status.observed_generation);
     cluster.metadata.generation.is_some_and(|generation| seen.is_some_and(|seen| seen >= generation))
 }

@@ -21,10 +21,10 @@ const HASH_CHARS_MIN: usize = 6;
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 const PROPOSAL_TIMEOUT: Duration = Duration::from_secs(120);
 /// How long `approve` waits for the operator to observe the approval. The approval stays valid after a timeout.
-const NOTICE_TIMEOUT: Duration = Duration::from_secs(10);
+const OBSERVE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Arguments of `create`.
-struct Wanted {
+struct CreateArgs {
     name: Option<String>,
     cluster: ClusterOption,
     mode: Mode,
@@ -41,7 +41,7 @@ pub async fn run(
 ) -> Result<Exit, CommandError> {
     match command {
         RebalanceCommand::Create { name, cluster, mode, nodes, max_moves, yes, wait } => {
-            let wanted = Wanted { name, cluster, mode, nodes, max_moves, yes, wait };
+            let wanted = CreateArgs { name, cluster, mode, nodes, max_moves, yes, wait };
             create(kubernetes, global, wanted).await
         }
         RebalanceCommand::Show { name: Some(name) } => {
@@ -74,7 +74,7 @@ async fn shard_names(kubernetes: &Kubernetes, global: &Global, object: &DtKvReba
     .await
 }
 
-async fn create(kubernetes: &Kubernetes, global: &Global, wanted: Wanted) -> Result<Exit, CommandError> {
+async fn create(kubernetes: &Kubernetes, global: &Global, wanted: CreateArgs) -> Result<Exit, CommandError> {
     let named: Vec<&NodeName> = wanted.nodes.iter().collect();
     let objects = kubernetes.objects(cluster_of(wanted.cluster.name.as_deref(), &named)).await?;
     let nodes: Result<Vec<u64>, CommandError> = named.iter().map(|node| objects.node_id(node)).collect();
@@ -147,7 +147,9 @@ async fn approve(
     let proposal = approved(name, &object, hash)?;
     let text = format!("{name} is approved: {}", page::summary(&proposal));
     let written = kubernetes.patch(name, &json!({ "spec": { "approvedProposal": proposal.hash } })).await?;
-    if let Some(current) = page::other_than(&noticed(kubernetes, name, written).await, &proposal.hash) {
+    if let Some(current) =
+        page::other_than(&wait_until_observed(kubernetes, name, written).await, &proposal.hash)
+    {
         return Err(CommandError::refused(format!(
             "the proposal of {name} changed from {} to {current} while you approved it; nothing moves",
             proposal.hash
@@ -163,8 +165,12 @@ async fn approve(
 
 /// Polls until the operator has observed the object's spec, at which point it plans again. After a timeout, returns the
 /// object as last read.
-async fn noticed(kubernetes: &Kubernetes, name: &str, mut object: DtKvRebalance) -> DtKvRebalance {
-    let deadline = Instant::now() + NOTICE_TIMEOUT;
+async fn wait_until_observed(
+    kubernetes: &Kubernetes,
+    name: &str,
+    mut object: DtKvRebalance,
+) -> DtKvRebalance {
+    let deadline = Instant::now() + OBSERVE_TIMEOUT;
     let seen = |object: &DtKvRebalance| object.status.as_ref().and_then(|status| status.observed_generation);
     while seen(&object) < object.metadata.generation && Instant::now() < deadline {
         tokio::time::sleep(POLL_INTERVAL).await;

@@ -15,7 +15,7 @@ use tokio::time::Instant;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// How long a command waits for the operator to observe a change. The change stays valid after a timeout.
-const NOTICE_TIMEOUT: Duration = Duration::from_secs(30);
+const OBSERVE_TIMEOUT: Duration = Duration::from_secs(30);
 
 pub async fn run(
     kubernetes: &Kubernetes,
@@ -50,7 +50,7 @@ async fn create(
     let mut object = DtKvUnsafeRecovery::new(name, Default::default());
     object.spec.lost_nodes = lost.iter().map(id).collect::<Result<_, _>>()?;
     object.spec.cluster_ref.name = cluster;
-    Ok(noticed(kubernetes, kubernetes.create(&object).await?).await)
+    Ok(wait_until_observed(kubernetes, kubernetes.create(&object).await?).await)
 }
 
 async fn approve(
@@ -67,14 +67,14 @@ async fn approve(
         return Err(refusal());
     }
     let written = kubernetes.patch(name, &json!({ "spec": { "approvedProposal": hash } })).await?;
-    let object = noticed(kubernetes, written).await;
+    let object = wait_until_observed(kubernetes, written).await;
     // The proposal can disappear for a while, for example when a node restarts. That does not void the approval.
     if proposed(&object).is_some_and(|now| now != hash) { Err(refusal()) } else { Ok(object) }
 }
 
 /// Polls until the operator has observed the object's spec. After a timeout, returns the object as last read.
-async fn noticed(kubernetes: &Kubernetes, mut object: DtKvUnsafeRecovery) -> DtKvUnsafeRecovery {
-    let deadline = Instant::now() + NOTICE_TIMEOUT;
+async fn wait_until_observed(kubernetes: &Kubernetes, mut object: DtKvUnsafeRecovery) -> DtKvUnsafeRecovery {
+    let deadline = Instant::now() + OBSERVE_TIMEOUT;
     while status(&object).observed_generation < object.metadata.generation && Instant::now() < deadline {
         tokio::time::sleep(POLL_INTERVAL).await;
         object = kubernetes.get(&object.name_any()).await.unwrap_or(object);

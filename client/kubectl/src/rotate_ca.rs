@@ -12,7 +12,7 @@ use serde_json::json;
 pub async fn run(kubernetes: &Kubernetes, global: &Global, name: Option<&str>) -> Result<Exit, CommandError> {
     let cluster = kubernetes.cluster(name).await?;
     let name = cluster.name_any();
-    if let Some(advice) = instead(&cluster) {
+    if let Some(advice) = external_ca_advice(&cluster) {
         return Err(
             CommandError::usage(format!("{name} has no CA that the operator has created")).then(advice)
         );
@@ -30,7 +30,7 @@ pub async fn run(kubernetes: &Kubernetes, global: &Global, name: Option<&str>) -
 }
 
 /// Advice for the user if the operator did not create the cluster's CA, and so cannot rotate it.
-fn instead(cluster: &DtKvCluster) -> Option<String> {
+fn external_ca_advice(cluster: &DtKvCluster) -> Option<String> {
     let tls = cluster.spec.tls.clone().unwrap_or_default();
     if cluster.tls_mode() == TlsMode::Disabled {
         return Some("Set spec.tls.mode to Optional or Required.".to_owned());
@@ -52,7 +52,7 @@ mod tests {
             (json!({"issuerRef": {"name": "vault"}}), Some("Replace the CA of the issuer vault.")),
         ] {
             let spec = serde_json::from_value(json!({"version": "0.8.0", "tls": tls})).expect("valid");
-            assert_eq!(instead(&DtKvCluster::new("orders", spec)).as_deref(), expected);
+            assert_eq!(external_ca_advice(&DtKvCluster::new("orders", spec)).as_deref(), expected);
         }
     }
 }

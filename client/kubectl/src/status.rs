@@ -93,20 +93,20 @@ async fn read_page(
     kubernetes: &Kubernetes,
     global: &Global,
     scope: &Scope,
-    again: bool,
+    is_watching: bool,
 ) -> Result<(String, bool), CommandError> {
     if scope.all_namespaces {
         let overview = everywhere::overview(kubernetes, global).await?;
-        return Ok((page(&overview, global.output, again), overview.is_healthy()));
+        return Ok((page(&overview, global.output, is_watching), overview.is_healthy()));
     }
     let (objects, answers) = read(kubernetes, global, scope.cluster.name.as_deref()).await?;
     let view = ClusterView::of(&objects, &answers, Timestamp::now());
-    Ok((page(&StatusPage(&view), global.output, again), view.warnings.is_empty()))
+    Ok((page(&StatusPage(&view), global.output, is_watching), view.warnings.is_empty()))
 }
 
-fn page(report: &impl Report, layout: Layout, again: bool) -> String {
+fn page(report: &impl Report, layout: Layout, is_watching: bool) -> String {
     match layout {
-        _ if !again => render(report, layout),
+        _ if !is_watching => render(report, layout),
         // One line for each refresh, which is easy to parse.
         Layout::Json => serde_json::to_string(report).unwrap_or_default() + "\n",
         Layout::Table => {

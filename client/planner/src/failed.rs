@@ -1,7 +1,7 @@
 //! Back-off for failed learners. Keeps a group off a node on which its learner has failed, so that the operator or the
 //! CLI does not copy it there again and again.
 
-use crate::input::Picture;
+use crate::input::PlacementInput;
 use crate::{GroupId, NodeId};
 use dtkv_contract::v1::Headroom;
 use std::collections::BTreeMap;
@@ -39,9 +39,9 @@ impl FailedLearners {
     }
 
     /// Excludes each group from the nodes on which its learner has failed, unless their headroom has grown since.
-    pub fn exclude_from(&self, picture: &mut Picture) {
+    pub fn exclude_from(&self, input: &mut PlacementInput) {
         for (&(id, node), failure) in &self.0 {
-            let (Some(group), Some(site)) = (picture.groups.get_mut(&id), picture.sites.get(&node)) else {
+            let (Some(group), Some(node_input)) = (input.groups.get_mut(&id), input.nodes.get(&node)) else {
                 continue;
             };
             let step = (group.memory / GROWTH_DIVISOR).max(GROWTH_BYTES_MIN);
@@ -49,8 +49,8 @@ impl FailedLearners {
                 (Some(now), Some(then)) => now >= then.saturating_add(step),
                 _ => false,
             };
-            let has_more = has_grown(site.headroom.memory_bytes, failure.headroom.memory_bytes)
-                || has_grown(site.headroom.disk_bytes, failure.headroom.disk_bytes);
+            let has_more = has_grown(node_input.headroom.memory_bytes, failure.headroom.memory_bytes)
+                || has_grown(node_input.headroom.disk_bytes, failure.headroom.disk_bytes);
             if !has_more {
                 group.excluded.insert(node);
             }

@@ -1,6 +1,6 @@
 //! Checks whether a replica fits into the headroom that a node reports, and explains why if it fits on no node.
 
-use crate::board::Board;
+use crate::planner::Planner;
 use crate::{GroupId, NodeId, ZoneRule};
 use dtkv_text::text;
 use std::fmt;
@@ -78,61 +78,63 @@ fn about(bytes: u64) -> String {
     text::size(bytes.next_multiple_of(step))
 }
 
-impl Board {
+impl Planner {
     /// The headroom in memory and on disk that a node lacks for a voter of a group.
-    fn missing(&self, card: usize, slot: usize, margin: Margin) -> (f64, f64) {
-        let (memory, disk) = self.cards[card].usage_on(slot);
+    fn missing(&self, group_index: usize, node_index: usize, margin: Margin) -> (f64, f64) {
+        let (memory, disk) = self.groups[group_index].usage_on(node_index);
         let usable = if margin == Margin::Keep { USABLE } else { 1.0 };
-        let group = &self.cards[card];
-        let node = &self.slots[slot];
+        let group = &self.groups[group_index];
+        let node = &self.nodes[node_index];
         let lack = |needed: f64, headroom: f64| (needed / usable - headroom).max(0.0);
         (lack(group.memory - memory, node.memory_headroom), lack(group.bytes - disk, node.disk_headroom))
     }
 
     /// Whether a node can load and store a replica, and still accept writes.
-    pub(crate) fn fits(&self, card: usize, slot: usize, margin: Margin) -> bool {
-        self.missing(card, slot, margin) == (0.0, 0.0)
+    pub(crate) fn fits(&self, group_index: usize, node_index: usize, margin: Margin) -> bool {
+        self.missing(group_index, node_index, margin) == (0.0, 0.0)
     }
 
     /// Why no node can become another voter of a group, or replace the voter `from` if that is given.
     pub fn shortfall(&self, group: GroupId, from: Option<NodeId>, margin: Margin) -> Shortfall {
-        let Some(card) = self.card(group) else { return Shortfall::Nodes };
+        let Some(group_index) = self.group_index(group) else { return Shortfall::Nodes };
         let from = from.and_then(|node| self.position(node));
-        self.shortfall_of(card, from, margin, self.rule == ZoneRule::Required)
+        self.shortfall_of(group_index, from, margin, self.rule == ZoneRule::Required)
     }
 
     pub(crate) fn shortfall_of(
         &self,
-        card: usize,
+        group_index: usize,
         from: Option<usize>,
         margin: Margin,
         keeps_zones: bool,
     ) -> Shortfall {
-        let is_other = |slot: &usize| self.slots[*slot].keeps && !self.cards[card].voters.contains(slot);
-        let others = Vec::from_iter((0..self.slots.len()).filter(is_other));
+        let is_other = |node_index: &usize| {
+            self.nodes[*node_index].keeps_replicas && !self.groups[group_index].voters.contains(node_index)
+        };
+        let others = Vec::from_iter((0..self.nodes.len()).filter(is_other));
         if others.is_empty() {
             return Shortfall::Nodes;
         }
-        let is_allowed = |slot: &usize| {
+        let is_allowed = |node_index: &usize| {
             !keeps_zones
-                || self.slots[*slot].is_place_unknown
-                || self.zone_after(card, from, *slot) <= self.cards[card].zone_cap
+                || self.nodes[*node_index].is_zone_unknown
+                || self.zone_after(group_index, from, *node_index) <= self.groups[group_index].zone_cap
         };
-        let total = |slot: &usize| {
-            let (memory, disk) = self.missing(card, *slot, margin);
+        let total = |node_index: &usize| {
+            let (memory, disk) = self.missing(group_index, *node_index, margin);
             memory + disk
         };
         let allowed = others.into_iter().filter(is_allowed);
-        let Some(slot) = allowed.min_by(|left, right| total(left).total_cmp(&total(right))) else {
+        let Some(node_index) = allowed.min_by(|left, right| total(left).total_cmp(&total(right))) else {
             return Shortfall::Zones;
         };
-        let node = self.slots[slot].id;
-        let (memory, disk) = self.missing(card, slot, margin);
+        let node = self.nodes[node_index].id;
+        let (memory, disk) = self.missing(group_index, node_index, margin);
         if memory > 0.0 {
             Shortfall::Memory { node, bytes: memory.ceil() as u64 }
         } else if disk > 0.0 {
             Shortfall::Disk { node, bytes: disk.ceil() as u64 }
-        } else if self.cards[card].excluded.contains(&slot) {
+        } else if self.groups[group_index].excluded.contains(&node_index) {
             Shortfall::Failed { node }
         } else {
             Shortfall::Unavailable { node }

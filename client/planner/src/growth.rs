@@ -6,8 +6,8 @@
 
 use crate::fit::{Margin, Shortfall};
 use crate::halves::{self, HashBuckets};
-use crate::input::{Picture, Placed};
-use crate::room::memory_for_data;
+use crate::input::{GroupInput, PlacementInput};
+use crate::utilization::memory_for_data;
 use crate::{GroupId, NodeId, shards};
 use dtkv_contract::keyspace::{CLUSTER_SHARDS_MAX, SPLIT_DATA_FORMAT};
 use dtkv_contract::v1::keyspace::State;
@@ -22,9 +22,9 @@ const HELPER_PERCENT: u64 = 66;
 /// The back-off after a split that was undone.
 const RETRY_AFTER_MS: u64 = 60_000;
 /// After a split, the load is evaluated again only after a cooldown of `busy_seconds` divided by this.
-const SETTLING_PART: u64 = 4;
+const COOLDOWN_DIVISOR: u64 = 4;
 /// A shard counts as the cause of its leader's load if it has more than the node's operations divided by this.
-const CAUSE_PART: u64 = 4;
+const LOAD_SHARE_DIVISOR: u64 = 4;
 /// Partition keys are truncated to this length in explanations.
 const SHOWN_BYTES_MAX: usize = 100;
 
@@ -131,7 +131,7 @@ pub enum Verdict {
     /// A split is needed, but cannot begin yet.
     Wait(String),
     /// A split is needed, but the new shard fits nowhere.
-    NoRoom(String),
+    NoHeadroom(String),
     /// A split is needed, but not allowed.
     Refuse(String),
     /// No split would help, because of the partitions in the second text, one on each line.
@@ -149,9 +149,10 @@ impl Verdict {
         match self {
             Verdict::Stay if !growth.note.starts_with(NOT_SPLIT) => return None,
             Verdict::Stay => growth.note.clear(),
-            Verdict::Wait(why) | Verdict::NoRoom(why) | Verdict::Refuse(why) | Verdict::Useless(why, _) => {
-                growth.note = format!("{NOT_SPLIT}{why}")
-            }
+            Verdict::Wait(why)
+            | Verdict::NoHeadroom(why)
+            | Verdict::Refuse(why)
+            | Verdict::Useless(why, _) => growth.note = format!("{NOT_SPLIT}{why}"),
             Verdict::Split(nodes, why) => {
                 growth.split = Some(Split { shard: entry.shards, nodes: nodes.clone(), attempt: 0 });
                 growth.note = format!("split to {} shards: {why}", entry.shards + 1);
@@ -166,8 +167,8 @@ const NOT_SPLIT: &str = "no split: ";
 
 /// The snapshot of a cluster on which splits are decided.
 #[derive(Clone, Debug, Default)]
-pub struct Situation {
-    pub picture: Picture,
+pub struct GrowthInput {
+    pub placement_input: PlacementInput,
     /// The nodes that answer.
     pub nodes: BTreeMap<NodeId, NodeUsage>,
     /// The shards that have a leader.
@@ -186,10 +187,10 @@ struct Need {
     indivisible: Option<Vec<String>>,
 }
 
-impl Situation {
+impl GrowthInput {
     /// Decides whether a keyspace splits. It should have `at_least` shards, and more up to its `max_shards` if their
     /// size or load demands it.
-    pub fn judge(&self, entry: &Keyspace, at_least: u32) -> Verdict {
+    pub fn evaluate(&self, entry: &Keyspace, at_least: u32) -> Verdict {
         if entry.state() != State::Ready || entry.partition_depth == 0 || entry.split().is_some() {
             return Verdict::Stay;
         }
@@ -233,7 +234,7 @@ impl Situation {
 
     /// The shards whose confirmed status can change the verdict on a keyspace. Asking for one wakes an idle shard.
     pub fn shards_to_confirm(&self, entry: &Keyspace, at_least: u32) -> Vec<GroupId> {
-        if self.judge(entry, at_least) == Verdict::Stay {
+        if self.evaluate(entry, at_least) == Verdict::Stay {
             return Vec::new();
         }
         let sampled = halves::sampled_shards(entry);
@@ -270,7 +271,7 @@ impl Situation {
         };
         // The child also gets a copy of all sessions, which are part of the parent's memory.
         let memory = parent.memory.saturating_sub(self.shards.get(&id).map_or(0, ShardUsage::kept_bytes));
-        let desired = parent.replicas.min(self.picture.keeping_nodes());
+        let desired = parent.replicas.min(self.placement_input.keeping_nodes());
         // A parent that lacks replicas because it fits on no other node must still be able to split.
         let fewest = desired.min(parent.voters.len()).max(1);
         match self
@@ -278,17 +279,24 @@ impl Situation {
             .or_else(|_| self.place_child(entry, memory, fewest))
         {
             Ok(nodes) => Verdict::Split(nodes, why),
-            Err(shortfall) => Verdict::NoRoom(format!("{why}, but the new shard fits nowhere: {shortfall}")),
+            Err(shortfall) => {
+                Verdict::NoHeadroom(format!("{why}, but the new shard fits nowhere: {shortfall}"))
+            }
         }
     }
 
     fn place_child(&self, entry: &Keyspace, memory: u64, replicas: usize) -> Result<Vec<NodeId>, Shortfall> {
         let id = entry.group_id(entry.shards);
-        let child =
-            Placed { replicas, bytes: memory, memory, keyspace: Some(entry.number), ..Placed::default() };
-        let mut picture = self.picture.clone();
-        picture.groups.insert(id, child);
-        let placed = shards::place(&picture, &[id], Margin::Keep)?;
+        let child = GroupInput {
+            replicas,
+            bytes: memory,
+            memory,
+            keyspace: Some(entry.number),
+            ..GroupInput::default()
+        };
+        let mut placement_input = self.placement_input.clone();
+        placement_input.groups.insert(id, child);
+        let placed = shards::place(&placement_input, &[id], Margin::Keep)?;
         Ok(placed.into_iter().flat_map(|members| members.nodes).collect())
     }
 
@@ -308,15 +316,15 @@ impl Situation {
         })
     }
 
-    fn next_parent(&self, entry: &Keyspace) -> Option<(GroupId, &Placed)> {
+    fn next_parent(&self, entry: &Keyspace) -> Option<(GroupId, &GroupInput)> {
         let id = entry.group_id(entry.parent_of(entry.shards)?.number);
-        Some((id, self.picture.groups.get(&id)?))
+        Some((id, self.placement_input.groups.get(&id)?))
     }
 
     fn size_need(&self, entry: &Keyspace, shard: u32) -> Option<Need> {
         let id = entry.group_id(shard);
         let usage = self.shards.get(&id)?;
-        let voters = &self.picture.groups.get(&id)?.voters;
+        let voters = &self.placement_input.groups.get(&id)?.voters;
         let limits =
             voters.iter().filter_map(|node| Some(memory_for_data(self.nodes.get(node)?.memory_limit)));
         let parts =
@@ -342,31 +350,31 @@ impl Situation {
     fn load_need(&self, entry: &Keyspace, shard: u32) -> Option<Need> {
         let id = entry.group_id(shard);
         let busy_ms = self.rule.busy_seconds * 1_000;
-        let group = self.picture.groups.get(&id)?;
+        let group = self.placement_input.groups.get(&id)?;
         let leader = group
             .leader
             .filter(|node| self.nodes.get(node).is_some_and(|it| it.busy_ms >= busy_ms && !is_idle(it)))?;
         let operations =
             |id: &GroupId| self.nodes.values().filter_map(|node| node.operations.get(id)).sum::<u64>();
         let operations_on = |node: &NodeId| {
-            let hosted = self.picture.groups.iter().filter(|(_, group)| group.voters.contains(node));
+            let hosted = self.placement_input.groups.iter().filter(|(_, group)| group.voters.contains(node));
             hosted.map(|(id, _)| operations(id)).sum::<u64>()
         };
         let on_leader = operations_on(&leader);
         // A node that is idle with as many operations is merely faster, and would get no more shards than the others.
         let can_help = |node: &NodeId| {
             !group.voters.contains(node)
-                && self.picture.sites.get(node).is_some_and(|site| site.open)
+                && self.placement_input.nodes.get(node).is_some_and(|node_input| node_input.open)
                 && 100 * operations_on(node) <= HELPER_PERCENT * on_leader
         };
         self.nodes.iter().find(|(node, usage)| is_idle(usage) && can_help(node))?;
 
-        let is_cause = CAUSE_PART * operations(&id) > on_leader;
-        let has_settled = entry
+        let is_cause = LOAD_SHARE_DIVISOR * operations(&id) > on_leader;
+        let has_cooled_down = entry
             .growth
             .as_ref()
-            .is_none_or(|last| last.ended_at_ms.abs_diff(self.now_ms) >= busy_ms / SETTLING_PART);
-        (is_cause && has_settled).then(|| Need {
+            .is_none_or(|last| last.ended_at_ms.abs_diff(self.now_ms) >= busy_ms / COOLDOWN_DIVISOR);
+        (is_cause && has_cooled_down).then(|| Need {
             why: format!("shard {shard} keeps the processors of n{leader} busy while another node is idle"),
             indivisible: self.shards.get(&id).and_then(|usage| usage.busiest.clone()).map(|key| vec![key]),
         })

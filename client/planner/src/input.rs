@@ -16,17 +16,17 @@ pub enum ZoneRule {
 
 /// A node, as the planner sees it.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Site {
+pub struct NodeInput {
     /// Nodes without a zone share the empty one.
     pub zone: String,
     /// Whether the zone is unknown. Groups on such a node do not count as misplaced.
-    pub is_place_unknown: bool,
+    pub is_zone_unknown: bool,
     /// Size of the disk in bytes, which sets the node's share of the data; 0 while unknown.
     pub capacity: u64,
     /// Free memory and disk space for replicas, from [`dtkv_contract::capacity`].
     pub headroom: Headroom,
     /// Whether the node should hold replicas in the long run. Also true while it is down.
-    pub keeps: bool,
+    pub keeps_replicas: bool,
     /// Whether the node can take new replicas now.
     pub open: bool,
     /// Whether the node refuses writes for lack of memory or disk space. All its groups then refuse them too.
@@ -39,7 +39,7 @@ pub struct Site {
 
 /// A group, as the planner sees it.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Placed {
+pub struct GroupInput {
     /// The voters, after the current membership change if there is one.
     pub voters: BTreeSet<NodeId>,
     /// The desired number of voters, even if there are fewer nodes.
@@ -63,9 +63,9 @@ pub struct Placed {
 
 /// The input of a plan.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Picture {
-    pub sites: BTreeMap<NodeId, Site>,
-    pub groups: BTreeMap<GroupId, Placed>,
+pub struct PlacementInput {
+    pub nodes: BTreeMap<NodeId, NodeInput>,
+    pub groups: BTreeMap<GroupId, GroupInput>,
     pub rule: ZoneRule,
     /// Tolerated imbalance, in percent of the mean.
     pub tolerance_percent: u32,
@@ -73,7 +73,7 @@ pub struct Picture {
     pub by_bytes: bool,
 }
 
-impl Site {
+impl NodeInput {
     /// Adds to the node's headroom. Negative numbers subtract.
     pub(crate) fn add_headroom(&mut self, memory: i64, disk: i64) {
         let Headroom { memory_bytes, disk_bytes } = &mut self.headroom;
@@ -82,7 +82,7 @@ impl Site {
     }
 }
 
-impl Placed {
+impl GroupInput {
     /// The bytes that the group's replica on `node` uses, as (memory, disk).
     pub(crate) fn usage_on(&self, node: NodeId) -> (u64, u64) {
         let (memory, disk) = match self.learners.get(&node) {
@@ -94,27 +94,27 @@ impl Placed {
     }
 }
 
-impl Picture {
+impl PlacementInput {
     /// Removes the member `from`, adds the voter `to`, or both, and updates the headroom of their nodes.
     pub fn apply(&mut self, group: GroupId, from: Option<NodeId>, to: Option<NodeId>) {
         let Some(placed) = self.groups.get_mut(&group) else { return };
         for node in from.into_iter().chain(to) {
             let (memory, disk) = placed.usage_on(node);
-            if let Some(site) = self.sites.get_mut(&node) {
-                site.add_headroom(memory as i64, disk as i64);
+            if let Some(node_input) = self.nodes.get_mut(&node) {
+                node_input.add_headroom(memory as i64, disk as i64);
             }
             placed.voters.remove(&node);
             placed.learners.remove(&node);
             placed.unloaded.remove(&node);
         }
         placed.voters.extend(to);
-        if let Some(site) = to.and_then(|node| self.sites.get_mut(&node)) {
-            site.add_headroom(-(placed.memory as i64), -(placed.bytes as i64));
+        if let Some(node_input) = to.and_then(|node| self.nodes.get_mut(&node)) {
+            node_input.add_headroom(-(placed.memory as i64), -(placed.bytes as i64));
         }
     }
 
     /// The number of nodes that should hold replicas. No group can have more voters.
     pub fn keeping_nodes(&self) -> usize {
-        self.sites.values().filter(|site| site.keeps).count()
+        self.nodes.values().filter(|node_input| node_input.keeps_replicas).count()
     }
 }

@@ -12,7 +12,6 @@
 //!
 //! The operator, `dtkv` and `kubectl dtkv` all plan with this crate. It is not an interface for other programs.
 
-mod board;
 mod failed;
 mod fit;
 pub mod growth;
@@ -22,21 +21,22 @@ mod leaders;
 mod members;
 pub mod membership;
 mod plan;
+mod planner;
 mod replicas;
-pub mod room;
 mod shards;
 mod single;
 #[cfg(test)]
 mod tests;
+pub mod utilization;
 mod zones;
 
-pub use board::Board;
 pub use failed::FailedLearners;
 pub use fit::{Margin, Shortfall};
-pub use input::{Picture, Placed, Site, ZoneRule};
+pub use input::{GroupInput, NodeInput, PlacementInput, ZoneRule};
 pub use leaders::{Transfer, plan_leaders};
 pub use members::{Cause, Change, Members, MembersPlan, Need, plan_members};
-pub use plan::{Between, Move, Plan, plan_replicas, plan_zones};
+pub use plan::{Move, MoveScope, Plan, plan_replicas, plan_zones};
+pub use planner::Planner;
 pub use replicas::{REPLICAS_DEFAULT, ReplicaCount};
 pub use shards::{place, place_shards};
 pub use zones::{avoidable_majority, zone_limit};

@@ -1,12 +1,12 @@
 //! Plans all membership changes for a cluster without an operator. The plan contains what the operator does one
 //! reconcile at a time, in the same order: redundancy, then zones, then balance.
 
-use crate::board::Board;
 use crate::fit::{Margin, Shortfall};
-use crate::input::Picture;
+use crate::input::PlacementInput;
 use crate::membership::Goal;
-use crate::plan::{Between, Plan, plan_replicas, plan_zones};
-use crate::room::NOTICEABLE;
+use crate::plan::{MoveScope, Plan, plan_replicas, plan_zones};
+use crate::planner::Planner;
+use crate::utilization::NOTICEABLE;
 use crate::{GroupId, NodeId};
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
@@ -74,28 +74,32 @@ pub struct MembersPlan {
     /// What groups still need after all changes, and why they cannot get it.
     pub unmet: BTreeMap<GroupId, (Need, Shortfall)>,
     /// The cluster after all changes.
-    pub after: Picture,
+    pub after: PlacementInput,
 }
 
 /// Plans changes for the groups in `members`, and for no others. If `balances` is set, also spreads the replicas
 /// evenly.
-pub fn plan_members(picture: &Picture, members: &BTreeMap<GroupId, Members>, balances: bool) -> MembersPlan {
-    let mut picture = picture.clone();
-    for (id, group) in &mut picture.groups {
+pub fn plan_members(
+    input: &PlacementInput,
+    members: &BTreeMap<GroupId, Members>,
+    balances: bool,
+) -> MembersPlan {
+    let mut input = input.clone();
+    for (id, group) in &mut input.groups {
         group.movable &= members.contains_key(id);
     }
-    let board = Board::new(&picture);
-    let keeping = picture.keeping_nodes();
-    let mut planning = Planning { picture, board, keeping, members: members.clone(), changes: Vec::new() };
+    let planner = Planner::new(&input);
+    let keeping = input.keeping_nodes();
+    let mut planning = Planning { input, planner, keeping, members: members.clone(), changes: Vec::new() };
     planning.remove_useless_learners();
     for _ in 0..ROUNDS_MAX {
         planning.repair_all();
         let repairs = planning.changes.len();
-        planning.add_moves(&plan_zones(&planning.picture, usize::MAX), Cause::Zones);
+        planning.add_moves(&plan_zones(&planning.input, usize::MAX), Cause::Zones);
         if balances {
             planning.use_learners();
             planning.add_moves(
-                &plan_replicas(&planning.picture, &Between::default(), usize::MAX),
+                &plan_replicas(&planning.input, &MoveScope::default(), usize::MAX),
                 Cause::Balance,
             );
         }
@@ -108,7 +112,7 @@ pub fn plan_members(picture: &Picture, members: &BTreeMap<GroupId, Members>, bal
         planning.leave_full_nodes();
     }
     let unmet = members.keys().filter_map(|id| Some((*id, planning.unmet(*id)?))).collect();
-    MembersPlan { changes: planning.changes, unmet, after: planning.picture }
+    MembersPlan { changes: planning.changes, unmet, after: planning.input }
 }
 
 /// The condition of a voter, the worst first. An unloaded one still votes and stores the log.
@@ -120,8 +124,8 @@ enum Condition {
 }
 
 struct Planning {
-    picture: Picture,
-    board: Board,
+    input: PlacementInput,
+    planner: Planner,
     keeping: usize,
     members: BTreeMap<GroupId, Members>,
     changes: Vec<(Change, Goal)>,
@@ -130,16 +134,16 @@ struct Planning {
 impl Planning {
     fn add(&mut self, change: Change) {
         let Change { group: id, remove, add, .. } = change;
-        let removes_learner = remove.is_some_and(|node| !self.picture.groups[&id].voters.contains(&node));
+        let removes_learner = remove.is_some_and(|node| !self.input.groups[&id].voters.contains(&node));
         if let Some(node) = remove.filter(|node| self.relieves(id, *node)) {
-            self.picture.sites.entry(node).and_modify(|site| site.is_full = false);
+            self.input.nodes.entry(node).and_modify(|node_input| node_input.is_full = false);
         }
-        self.picture.apply(id, remove, add);
-        self.board.apply(id, remove, add);
+        self.input.apply(id, remove, add);
+        self.planner.apply(id, remove, add);
         if let (Some(members), Some(node)) = (self.members.get_mut(&id), remove) {
             members.unhealthy.remove(&node);
         }
-        let group = &self.picture.groups[&id];
+        let group = &self.input.groups[&id];
         let goal = match remove {
             Some(learner) if removes_learner => Goal::remove_learner(learner),
             Some(_) => Goal { add, remove, voters: group.voters.len() },
@@ -150,8 +154,8 @@ impl Planning {
 
     /// Whether a node may accept writes again without its replica of a group.
     fn relieves(&self, id: GroupId, node: NodeId) -> bool {
-        let group = &self.picture.groups[&id];
-        group.unloaded.contains(&node) || group.bytes as f64 >= NOTICEABLE * self.board.bytes(node) as f64
+        let group = &self.input.groups[&id];
+        group.unloaded.contains(&node) || group.bytes as f64 >= NOTICEABLE * self.planner.bytes(node) as f64
     }
 
     fn add_moves(&mut self, plan: &Plan, cause: Cause) {
@@ -161,7 +165,7 @@ impl Planning {
     }
 
     fn leaves(&self, node: NodeId) -> bool {
-        self.picture.sites.get(&node).is_none_or(|site| !site.keeps)
+        self.input.nodes.get(&node).is_none_or(|node_input| !node_input.keeps_replicas)
     }
 
     fn ids(&self) -> Vec<GroupId> {
@@ -172,7 +176,7 @@ impl Planning {
     /// on purpose.
     fn remove_useless_learners(&mut self) {
         for id in self.ids() {
-            let group = self.picture.groups[&id].clone();
+            let group = self.input.groups[&id].clone();
             for &learner in group.learners.keys() {
                 let cause = if self.leaves(learner) { Cause::Drain } else { Cause::Replicas };
                 let is_missing = self.members[&id].missing.contains(&learner);
@@ -189,11 +193,13 @@ impl Planning {
 
     /// A node that could not load a replica does not get it again in the same plan.
     fn exclude(&mut self, id: GroupId, node: NodeId) {
-        if let Some(group) = self.picture.groups.get_mut(&id) {
+        if let Some(group) = self.input.groups.get_mut(&id) {
             group.excluded.insert(node);
         }
-        if let (Some(card), Some(slot)) = (self.board.card(id), self.board.position(node)) {
-            self.board.cards[card].excluded.push(slot);
+        if let (Some(group_index), Some(node_index)) =
+            (self.planner.group_index(id), self.planner.position(node))
+        {
+            self.planner.groups[group_index].excluded.push(node_index);
         }
     }
 
@@ -205,7 +211,7 @@ impl Planning {
             let mut queue = BTreeSet::from_iter(self.ids().into_iter().map(|id| (self.urgency(id), id)));
             while let Some((_, id)) = queue.pop_first() {
                 let Some(Ok(change)) = self.repair(id) else { continue };
-                let unloaded = change.remove.filter(|node| self.picture.groups[&id].unloaded.contains(node));
+                let unloaded = change.remove.filter(|node| self.input.groups[&id].unloaded.contains(node));
                 self.add(change);
                 if let Some(node) = unloaded {
                     self.exclude(id, node);
@@ -222,14 +228,14 @@ impl Planning {
     /// The sort key of repairs, lowest first: the fewest serving copies, and then the largest replica, which fits on
     /// the fewest nodes.
     fn urgency(&self, id: GroupId) -> (usize, Reverse<u64>) {
-        let group = &self.picture.groups[&id];
+        let group = &self.input.groups[&id];
         let copies =
             group.voters.iter().filter(|node| self.condition(id, **node) == Condition::Serving).count();
         (copies, Reverse(group.memory >> 20))
     }
 
     fn condition(&self, id: GroupId, node: NodeId) -> Condition {
-        if self.picture.groups[&id].unloaded.contains(&node) {
+        if self.input.groups[&id].unloaded.contains(&node) {
             Condition::Unloaded
         } else if self.members[&id].unhealthy.contains(&node) {
             Condition::Down
@@ -240,7 +246,7 @@ impl Planning {
 
     /// What a group needs for its redundancy, the most urgent first.
     fn needs(&self, id: GroupId) -> Vec<Need> {
-        let group = &self.picture.groups[&id];
+        let group = &self.input.groups[&id];
         if group.voters.len() > group.replicas {
             return vec![Need::FewerVoters];
         }
@@ -271,11 +277,11 @@ impl Planning {
             }
         };
         let cause = if matches!(need, Need::Leave(_)) { Cause::Drain } else { Cause::Replicas };
-        let can_shrink = self.picture.groups[&id].voters.len() > self.members[&id].replicas_min.max(1);
-        match (self.board.repair_target(id, from, |_| false), need) {
+        let can_shrink = self.input.groups[&id].voters.len() > self.members[&id].replicas_min.max(1);
+        match (self.planner.repair_target(id, from, |_| false), need) {
             (Some(to), _) => Ok(Change { group: id, remove: from, add: Some(to), cause }),
             (None, Need::Leave(node)) if can_shrink => self.removal(id, node),
-            (None, _) => Err(self.board.shortfall(id, from, Margin::Use)),
+            (None, _) => Err(self.planner.shortfall(id, from, Margin::Use)),
         }
     }
 
@@ -283,14 +289,14 @@ impl Planning {
     /// anyway, and then the worst condition.
     fn surplus_voter(&self, id: GroupId) -> Result<NodeId, Shortfall> {
         let rank = |node: NodeId| (!self.leaves(node), self.condition(id, node));
-        let first = self.picture.groups[&id].voters.iter().map(|node| rank(*node)).min();
-        self.board.least_wanted(id, |node| Some(rank(node)) == first).ok_or(Shortfall::Nodes)
+        let first = self.input.groups[&id].voters.iter().map(|node| rank(*node)).min();
+        self.planner.least_wanted(id, |node| Some(rank(node)) == first).ok_or(Shortfall::Nodes)
     }
 
     /// Plans the removal of a voter, unless the group would keep one in a worse condition.
     fn removal(&self, id: GroupId, node: NodeId) -> Result<Change, Shortfall> {
         let is_worse = |voter: &&NodeId| self.condition(id, **voter) < self.condition(id, node);
-        if let Some(&worse) = self.picture.groups[&id].voters.iter().find(is_worse) {
+        if let Some(&worse) = self.input.groups[&id].voters.iter().find(is_worse) {
             return Err(Shortfall::Unhealthy { node: worse });
         }
         let cause = if self.leaves(node) { Cause::Drain } else { Cause::Replicas };
@@ -300,10 +306,10 @@ impl Planning {
     /// Completes the interrupted moves that are still worth it.
     fn use_learners(&mut self) {
         for id in self.ids() {
-            for learner in Vec::from_iter(self.picture.groups[&id].learners.keys().copied()) {
-                let mut only_this = self.picture.clone();
+            for learner in Vec::from_iter(self.input.groups[&id].learners.keys().copied()) {
+                let mut only_this = self.input.clone();
                 only_this.groups.iter_mut().for_each(|(other, group)| group.movable &= *other == id);
-                let between = Between { from: None, to: Some([learner].into()) };
+                let between = MoveScope { from: None, to: Some([learner].into()) };
                 self.add_moves(&plan_replicas(&only_this, &between, 1), Cause::Balance);
             }
         }
@@ -313,7 +319,7 @@ impl Planning {
     fn leave_full_nodes(&mut self) {
         for id in self.ids() {
             while let Some((from, to)) =
-                self.full_voters(id).into_iter().find_map(|from| self.way_out(id, from))
+                self.full_voters(id).into_iter().find_map(|from| self.move_off_full_node(id, from))
             {
                 self.add(Change { group: id, remove: Some(from), add: Some(to), cause: Cause::Balance });
             }
@@ -321,14 +327,14 @@ impl Planning {
     }
 
     fn full_voters(&self, id: GroupId) -> Vec<NodeId> {
-        let is_full = |node: &NodeId| self.picture.sites.get(node).is_some_and(|site| site.is_full);
-        self.picture.groups[&id].voters.iter().copied().filter(is_full).collect()
+        let is_full = |node: &NodeId| self.input.nodes.get(node).is_some_and(|node_input| node_input.is_full);
+        self.input.groups[&id].voters.iter().copied().filter(is_full).collect()
     }
 
     /// The move of a group's voter off the full node `from`, as (from, to), if there is a legal one.
-    fn way_out(&self, id: GroupId, from: NodeId) -> Option<(NodeId, NodeId)> {
-        let to = self.board.best_target(id, Some(from), |_| false)?;
-        let is_legal = self.picture.groups[&id].movable && self.board.may_replace(id, Some(from), to);
+    fn move_off_full_node(&self, id: GroupId, from: NodeId) -> Option<(NodeId, NodeId)> {
+        let to = self.planner.best_target(id, Some(from), |_| false)?;
+        let is_legal = self.input.groups[&id].movable && self.planner.may_replace(id, Some(from), to);
         is_legal.then_some((from, to))
     }
 
@@ -340,15 +346,15 @@ impl Planning {
     }
 
     fn unmet_zones(&self, id: GroupId) -> Option<(Need, Shortfall)> {
-        let card = self.board.card(id)?;
-        let from = self.board.crowding_voter(card)?;
-        let need = Need::OtherZone(self.board.slots[from].id);
+        let group_index = self.planner.group_index(id)?;
+        let from = self.planner.crowding_voter(group_index)?;
+        let need = Need::OtherZone(self.planner.nodes[from].id);
         if let Some(&node) = self.members[&id].unhealthy.first() {
             return Some((need, Shortfall::Unhealthy { node }));
         }
         // If a move is possible and only has to wait for a change in this plan, the next plan makes it.
-        let is_stuck = self.board.zone_fix(card).is_none();
-        is_stuck.then(|| (need, self.board.shortfall_of(card, Some(from), Margin::Keep, true)))
+        let is_stuck = self.planner.zone_fix(group_index).is_none();
+        is_stuck.then(|| (need, self.planner.shortfall_of(group_index, Some(from), Margin::Keep, true)))
     }
 
     fn unmet_headroom(&self, id: GroupId) -> Option<(Need, Shortfall)> {
@@ -356,9 +362,10 @@ impl Planning {
         if let Some(&unhealthy) = self.members[&id].unhealthy.first() {
             return Some((Need::Headroom(node), Shortfall::Unhealthy { node: unhealthy }));
         }
-        let card = self.board.card(id)?;
-        let from = self.board.position(node);
-        let is_stuck = self.picture.groups[&id].movable && self.way_out(id, node).is_none();
-        is_stuck.then(|| (Need::Headroom(node), self.board.shortfall_of(card, from, Margin::Keep, true)))
+        let group_index = self.planner.group_index(id)?;
+        let from = self.planner.position(node);
+        let is_stuck = self.input.groups[&id].movable && self.move_off_full_node(id, node).is_none();
+        is_stuck
+            .then(|| (Need::Headroom(node), self.planner.shortfall_of(group_index, from, Margin::Keep, true)))
     }
 }

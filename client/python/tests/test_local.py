@@ -93,11 +93,11 @@ class LocalTest(unittest.IsolatedAsyncioTestCase):
         session = Session()
         first = await session.take()
         for _ in range(WINDOW - 1):
-            session.settle(await session.take())
+            session.complete(await session.take())
         waiting = asyncio.create_task(session.take())
         await asyncio.sleep(0)
         self.assertEqual((session.acknowledged_below, waiting.done()), (first, False))
-        session.settle(first)
+        session.complete(first)
         self.assertEqual((await waiting, session.acknowledged_below), (WINDOW + 1, WINDOW + 1))
 
     def test_a_copy_shows_only_whole_writes(self) -> None:

@@ -42,14 +42,14 @@ impl Admin {
         group_id: u32,
         generation: u64,
     ) -> Result<GivenUpGeneration, Error> {
-        let census = self.census().await?;
-        let group = census.group(group_id);
+        let survey = self.survey_cluster().await?;
+        let group = survey.group(group_id);
         let group = group.ok_or_else(|| refused(format!("no node reports a replica of g{group_id}")))?;
         let replicas = replicas_to_destroy(group, generation)?;
-        let cluster_id = census.nodes.first().map_or("", |node| node.cluster_id.as_str());
+        let cluster_id = survey.nodes.first().map_or("", |node| node.cluster_id.as_str());
         let members = replicas.iter().flat_map(|it| [&it.voters, &it.outgoing_voters, &it.learners]);
         let members: BTreeSet<u64> = members.flatten().copied().collect();
-        let silent = census.silent.iter().copied().filter(|node| members.contains(node)).collect();
+        let silent = survey.silent.iter().copied().filter(|node| members.contains(node)).collect();
         let mut outcome = GivenUpGeneration { silent, ..GivenUpGeneration::default() };
         for replica in replicas {
             let node = replica.node_id;

@@ -3,9 +3,9 @@
 mod planning;
 
 use super::backoff::Backoff;
-use super::known::Census;
+use super::known::ClusterSurvey;
 use super::membership::{Driver, Outcome, refused};
-use super::{Admin, GroupInfo, situation};
+use super::{Admin, GroupInfo, planner_input};
 use crate::error::Error;
 use crate::keyspace::CATALOG_GROUP;
 use crate::text;
@@ -60,11 +60,11 @@ impl Admin {
     pub async fn grow_groups(&self, ids: &[u32], voters: Option<usize>) -> Result<Vec<Growth>, Error> {
         let mut backoff = Backoff::new();
         let mut attempts = Attempts::default();
-        let mut plan = planning::plan(self.census_to_grow(ids).await?, ids, voters, &mut backoff)?;
+        let mut plan = planning::plan(self.survey_to_grow(ids).await?, ids, voters, &mut backoff)?;
         if let Some(voters) = voters {
             plan.growths.iter().try_for_each(check_exact)?;
-            let groups: Vec<&GroupInfo> = planning::named(&plan.census, ids);
-            Box::pin(self.record_replica_count(&plan.census, &groups, voters)).await?;
+            let groups: Vec<&GroupInfo> = planning::named(&plan.survey, ids);
+            Box::pin(self.record_replica_count(&plan.survey, &groups, voters)).await?;
         }
         for number in 1..=PLANS_MAX {
             let to_plan_again = Box::pin(self.add_planned(&plan, &mut backoff, &mut attempts)).await;
@@ -75,8 +75,8 @@ impl Admin {
                 attempts.give_up(&to_plan_again);
                 break;
             }
-            let next = self.census_to_grow(ids).await;
-            let next = next.and_then(|census| planning::plan(census, ids, voters, &mut backoff));
+            let next = self.survey_to_grow(ids).await;
+            let next = next.and_then(|survey| planning::plan(survey, ids, voters, &mut backoff));
             plan = next.map_err(|error| error.after("some groups may have got voters"))?;
             // Another driver may have added the voters that this one could not.
             attempts.errors.retain(|id, _| !plan.is_complete(*id));
@@ -84,16 +84,16 @@ impl Admin {
         attempts.into_result(plan.growths)
     }
 
-    async fn census_to_grow(&self, ids: &[u32]) -> Result<Census, Error> {
-        let census = Box::pin(self.census()).await?;
-        if census.nodes.iter().any(|node| node.operator_epoch > self.epoch) {
+    async fn survey_to_grow(&self, ids: &[u32]) -> Result<ClusterSurvey, Error> {
+        let survey = Box::pin(self.survey_cluster()).await?;
+        if survey.nodes.iter().any(|node| node.operator_epoch > self.epoch) {
             return Err(refused(
                 "an operator manages this cluster, and gives its groups their voters".into(),
             ));
         }
-        match ids.iter().find(|id| census.group(**id).is_none()) {
+        match ids.iter().find(|id| survey.group(**id).is_none()) {
             Some(id) => Err(refused(format!("no node reports a replica of g{id}; see dtkv status"))),
-            None => Ok(census),
+            None => Ok(survey),
         }
     }
 
@@ -106,7 +106,7 @@ impl Admin {
     ) -> Vec<u32> {
         let mut work = Vec::new();
         for growth in plan.growths.iter().filter(|growth| plan.has_work(growth)) {
-            let generation = plan.census.group(growth.group_id).and_then(situation::generation_of);
+            let generation = plan.survey.group(growth.group_id).and_then(planner_input::generation_of);
             attempts.tried.entry(growth.group_id).or_default().extend(growth.added.iter().cloned());
             work.push(Box::pin(grow(Driver::new(self, growth.group_id, generation), growth.clone())));
         }
@@ -118,7 +118,7 @@ impl Admin {
                 Ok(Outcome::Reached) => {}
                 Ok(Outcome::Outdated) => to_plan_again.push(group_id),
                 Ok(Outcome::LearnerFailed(failure)) => {
-                    backoff.record(group_id, &failure, &plan.picture);
+                    backoff.record(group_id, &failure, &plan.placement_input);
                     attempts.errors.insert(group_id, failure.into_error().context(name));
                     to_plan_again.push(group_id);
                 }

@@ -1,9 +1,9 @@
 //! Idempotent procedures of several requests: initialize a cluster, create or destroy a group.
 
-use super::beginning::Beginning;
-use super::known::{Census, members_fell_silent};
+use super::beginning::FirstIndexPlan;
+use super::known::{ClusterSurvey, no_member_answers};
 use super::placing::place_group;
-use super::{Admin, NodeAdmin, situation};
+use super::{Admin, NodeAdmin, planner_input};
 use crate::channel::{Address, parse_address};
 use crate::error::Error;
 use crate::keyspace::CATALOG_GROUP;
@@ -129,8 +129,8 @@ pub(super) fn address_of(asked: &str, identity: &IdentityResponse) -> NodeAddres
     NodeAddress { node_id: identity.node_id, client_address, peer_address }
 }
 
-fn cluster_id_of(census: &Census) -> Result<String, Error> {
-    let Some(cluster_id) = census.nodes.iter().map(|node| &node.cluster_id).min() else {
+fn cluster_id_of(survey: &ClusterSurvey) -> Result<String, Error> {
+    let Some(cluster_id) = survey.nodes.iter().map(|node| &node.cluster_id).min() else {
         let message = "no node belongs to a cluster yet; initialize the cluster first";
         return Err(Error::did_not_happen(Reason::Precondition, message));
     };
@@ -165,21 +165,21 @@ impl Admin {
         let (cluster_id, is_new) = choose_cluster_id(&members, init.cluster_id.as_deref())?;
         Box::pin(self.check_addresses(&members)).await?;
         progress(InitProgress::ClusterId { cluster_id: cluster_id.clone(), is_new });
-        let mut census = if is_new { None } else { Some(self.census().await?) };
+        let mut survey = if is_new { None } else { Some(self.survey_cluster().await?) };
         let has_joined = members.iter().any(|member| !member.identity.cluster_id.is_empty());
-        if has_joined && census.as_ref().is_some_and(|census| census.nodes.is_empty()) {
-            return Err(members_fell_silent());
+        if has_joined && survey.as_ref().is_some_and(|survey| survey.nodes.is_empty()) {
+            return Err(no_member_answers());
         }
         // An interrupted call may have left some of these nodes empty, but it creates no group before all have joined.
-        if let Some(census) = census.as_mut().filter(|census| census.has_no_groups()) {
-            census.empty.retain(|id| !ids.contains(id));
+        if let Some(survey) = survey.as_mut().filter(|survey| survey.has_no_groups()) {
+            survey.empty.retain(|id| !ids.contains(id));
         }
-        let missing = match &census {
-            Some(census) => Admin::to_bootstrap(census, &layout)?,
+        let missing = match &survey {
+            Some(survey) => Admin::to_bootstrap(survey, &layout)?,
             None => layout.clone(),
         };
-        if let Some(census) = &census {
-            Box::pin(self.check_interrupted(&members, census)).await?;
+        if let Some(survey) = &survey {
+            Box::pin(self.check_interrupted(&members, survey)).await?;
         }
         self.join_all_nodes(&cluster_id, &members).await?;
         for member in &members {
@@ -190,7 +190,7 @@ impl Admin {
         };
         let at = members.iter().map(|member| (member.node_id, member.asked.clone())).collect();
         let created = self
-            .bootstrap_groups(&cluster_id, &missing, &at, census.as_ref(), &mut progress)
+            .bootstrap_groups(&cluster_id, &missing, &at, survey.as_ref(), &mut progress)
             .await
             .map_err(unfinished)?;
         let shared = self.shared();
@@ -204,14 +204,14 @@ impl Admin {
 
     /// The part of a layout that a repeated initialization may create. It must never create a second, empty generation
     /// of an existing group.
-    fn to_bootstrap(census: &Census, layout: &Layout) -> Result<Layout, Error> {
+    fn to_bootstrap(survey: &ClusterSurvey, layout: &Layout) -> Result<Layout, Error> {
         let mut layout = layout.clone();
         // A group that was restored or revived since has another layout.
-        let replicas = census.report.groups.iter().flat_map(|group| &group.replicas);
+        let replicas = survey.report.groups.iter().flat_map(|group| &group.replicas);
         let restored: BTreeSet<u32> =
             replicas.filter(|it| it.origin.is_some()).map(|it| it.group_id).collect();
         layout.groups.retain(|group| !restored.contains(&group.group_id));
-        layout.groups.iter().try_for_each(|group| census.check_bootstrap(group))?;
+        layout.groups.iter().try_for_each(|group| survey.check_bootstrap(group))?;
         Ok(layout)
     }
 
@@ -264,11 +264,11 @@ impl Admin {
         cluster_id: &str,
         layout: &Layout,
         at: &BTreeMap<u64, Address>,
-        census: Option<&Census>,
+        survey: Option<&ClusterSurvey>,
         progress: &mut (impl FnMut(InitProgress) + Send),
     ) -> Result<bool, Error> {
         let tasks = layout.groups.iter().map(|group| async move {
-            let beginning = census.map(|census| census.beginning(group)).unwrap_or_default();
+            let beginning = survey.map(|survey| survey.first_index_plan(group)).unwrap_or_default();
             let created = self.bootstrap_group_at(cluster_id, group, at, beginning).await?;
             Ok::<_, Error>((group.group_id, created))
         });
@@ -288,14 +288,14 @@ impl Admin {
     /// `Precondition` if the group exists with other members, or may have replicas on nodes that do not answer. A new
     /// group also needs a majority of the nodes, as in [`Admin::group_create`].
     pub async fn bootstrap_group(&self, cluster_id: &str, group: &GroupPlacement) -> Result<bool, Error> {
-        let census = self.census().await?;
+        let survey = self.survey_cluster().await?;
         let at = BTreeMap::new();
-        census.check_bootstrap(group)?;
-        let beginning = census.beginning(group);
+        survey.check_bootstrap(group)?;
+        let beginning = survey.first_index_plan(group);
         let created = match self.bootstrap_group_at(cluster_id, group, &at, beginning).await {
             // Another caller may have been first, with another index.
             Err(error) if error.is_definite() && !beginning.has_begun => {
-                match self.census().await?.beginning(group) {
+                match self.survey_cluster().await?.first_index_plan(group) {
                     other if other.has_begun => {
                         self.bootstrap_group_at(cluster_id, group, &at, other).await?
                     }
@@ -313,7 +313,7 @@ impl Admin {
         cluster_id: &str,
         group: &GroupPlacement,
         at: &BTreeMap<u64, Address>,
-        beginning: Beginning,
+        beginning: FirstIndexPlan,
     ) -> Result<bool, Error> {
         for life in 0..LIVES_MAX {
             let hash = beginning_at(placement::layout_hash(cluster_id, group, life), beginning.first_index);
@@ -321,7 +321,7 @@ impl Admin {
                 answer.as_ref().is_err_and(|error| error.reason() == Reason::GroupDestroyed)
             };
             let decided =
-                self.bootstrap_members(cluster_id, group, beginning.decider.as_slice(), at, &hash).await;
+                self.bootstrap_members(cluster_id, group, beginning.arbiter.as_slice(), at, &hash).await;
             if decided.iter().any(is_over) {
                 continue;
             }
@@ -395,20 +395,20 @@ impl Admin {
     ///   might not know of it. Or too many nodes are full.
     /// - `GroupNotReady`: the group has no leader in time.
     pub async fn group_create(&self, group_id: u32, replicas: usize) -> Result<GroupPlacement, Error> {
-        let census = self.census().await?;
-        let cluster_id = cluster_id_of(&census)?;
-        if census.group(group_id).is_none() {
+        let survey = self.survey_cluster().await?;
+        let cluster_id = cluster_id_of(&survey)?;
+        if survey.group(group_id).is_none() {
             // Before the placement, which would only report too few nodes.
-            census.check_new(group_id)?;
+            survey.check_new(group_id)?;
         }
-        let existing = census.group(group_id).filter(|group| group.is_numbered());
+        let existing = survey.group(group_id).filter(|group| group.is_numbered());
         let placement = match existing {
             Some(group) if !group.voters.is_empty() => GroupPlacement {
                 group_id,
                 members: group.voters.clone(),
                 preferred_leader: group.leader.unwrap_or(group.voters[0]),
             },
-            _ => place_group(situation::picture(&census), group_id, replicas)?,
+            _ => place_group(planner_input::placement_input(&survey), group_id, replicas)?,
         };
         if existing.is_none_or(|group| group.leader.is_none()) {
             self.bootstrap_group(&cluster_id, &placement).await?;

@@ -3,7 +3,7 @@
 
 use super::Admin;
 use super::init::{Member, address_of};
-use super::known::Census;
+use super::known::ClusterSurvey;
 use crate::channel::{Address, admin_over};
 use crate::error::Error;
 use crate::v1::failure::Reason;
@@ -60,7 +60,11 @@ impl Admin {
     }
 
     /// Checks that the empty nodes are those that an interrupted initialization of this cluster has left out.
-    pub(super) async fn check_interrupted(&self, listed: &[Member], census: &Census) -> Result<(), Error> {
+    pub(super) async fn check_interrupted(
+        &self,
+        listed: &[Member],
+        survey: &ClusterSurvey,
+    ) -> Result<(), Error> {
         let (empty, joined): (Vec<&Member>, Vec<&Member>) = listed.iter().partition(|node| node.is_empty());
         if empty.is_empty() {
             return Ok(());
@@ -73,7 +77,7 @@ impl Admin {
         }
         let known = Vec::from_iter(try_join_all(lists).await?.into_iter().flat_map(|list| list.nodes));
         for node in empty {
-            let Some(why) = objection(node, listed, &known, census.has_no_groups()) else { continue };
+            let Some(why) = objection(node, listed, &known, survey.has_no_groups()) else { continue };
             // A concurrent call may have let it join meanwhile.
             if self.node(&*node.asked).identity().await?.cluster_id.is_empty() {
                 let cluster_id = &member.identity.cluster_id;

@@ -2,10 +2,10 @@
 //! finish an interrupted one. A keyspace number is never reused, so a late request cannot touch the shards of another
 //! keyspace.
 
+mod bootstrap;
 mod calls;
 mod catalog;
 mod create;
-mod found;
 mod give_up;
 mod history;
 mod rate_limits;
@@ -89,19 +89,19 @@ impl Admin {
         change: impl Fn(&Catalog, &Keyspace) -> Result<Keyspace, Error>,
     ) -> Result<Keyspace, Error> {
         check_name(name).map_err(Error::invalid)?;
-        let mut run = Run::new(self, format!("the {setting} of {name} may have changed"));
+        let mut retries = Retries::new(self, format!("the {setting} of {name} may have changed"));
         loop {
             let attempt = async {
                 let catalog = Catalog::open(self).await?;
-                let before = run.living_entry(&catalog, name)?;
+                let before = retries.living_entry(&catalog, name)?;
                 let after = change(&catalog, before)?;
-                run.swap(&catalog, Some(before), Some(&after)).await?;
+                retries.swap(&catalog, Some(before), Some(&after)).await?;
                 catalog.publish().await;
                 Ok(after)
             };
             match attempt.await {
                 Ok(keyspace) => return Ok(keyspace),
-                Err(error) => run.pause_after(error).await?,
+                Err(error) => retries.back_off(error).await?,
             }
         }
     }
@@ -113,23 +113,23 @@ impl Admin {
     /// but its name stays taken: repeat the call when the node is back, or has a tombstone.
     pub async fn keyspace_destroy(&self, name: &str) -> Result<bool, Error> {
         check_name(name).map_err(Error::invalid)?;
-        let mut run = Run::new(self, format!("keyspace {name} is not completely destroyed"));
-        while let Err(error) = self.try_destroy(name, &mut run).await {
-            run.pause_after(error).await?;
+        let mut retries = Retries::new(self, format!("keyspace {name} is not completely destroyed"));
+        while let Err(error) = self.try_destroy(name, &mut retries).await {
+            retries.back_off(error).await?;
         }
-        Ok(run.number.is_some())
+        Ok(retries.number.is_some())
     }
 
-    async fn try_destroy(&self, name: &str, run: &mut Run) -> Result<(), Error> {
+    async fn try_destroy(&self, name: &str, retries: &mut Retries) -> Result<(), Error> {
         let catalog = Catalog::survey(self).await?;
         // An interrupted first create may have left the catalog without a quorum.
-        let catalog = if catalog.group().is_some() { catalog.found(false).await? } else { catalog };
+        let catalog = if catalog.group().is_some() { catalog.ensure_group(false).await? } else { catalog };
         let catalog = catalog.read().await?;
-        let Some(before) = run.entry(&catalog, name) else { return Ok(()) };
+        let Some(before) = retries.entry(&catalog, name) else { return Ok(()) };
         // Two catalogs can have given one number to different keyspaces.
         super::generations::check_generations(shards_of(before, &catalog.groups))?;
         let marked = Keyspace { state: State::Destroying.into(), ..before.clone() };
-        run.swap(&catalog, Some(before), Some(&marked)).await?;
+        retries.swap(&catalog, Some(before), Some(&marked)).await?;
         catalog.publish().await;
         // A split may have created a shard that the entry does not count yet.
         let all = marked.grown_to(SHARDS_MAX);
@@ -161,11 +161,11 @@ impl Admin {
         let group = group.filter(|group| group_id != CATALOG_GROUP || group.has_no_intact_replica());
         let mut advice = None;
         if let Some(group) = group {
-            match self.outlook(group, &hosts).await? {
-                Outlook::MayContinue => {}
-                Outlook::Lost => return Ok(()),
-                Outlook::PartlyLost if self.given_up.contains(&GiveUp::Group(group_id)) => return Ok(()),
-                Outlook::PartlyLost => advice = Some(still_has_data(group)),
+            match self.survival(group, &hosts).await? {
+                Survival::MayContinue => {}
+                Survival::Lost => return Ok(()),
+                Survival::PartlyLost if self.given_up.contains(&GiveUp::Group(group_id)) => return Ok(()),
+                Survival::PartlyLost => advice = Some(still_has_data(group)),
             }
         }
         // The catalog decides only about shards, and may be damaged itself. Its error must not hide the advice.
@@ -201,25 +201,25 @@ impl Admin {
 
     /// Determines how much of a group survives. Only `hosts` have reported their replicas; any other node may have a
     /// better one, even if it answers by now.
-    async fn outlook(&self, group: &GroupInfo, hosts: &BTreeSet<u64>) -> Result<Outlook, Error> {
+    async fn survival(&self, group: &GroupInfo, hosts: &BTreeSet<u64>) -> Result<Survival, Error> {
         let is_gone = |node: &NodeInfo| node.tombstone || self.lost.contains(&node.address.node_id);
         let (gone, others): (Vec<_>, Vec<_>) = self.nodes().await?.into_iter().partition(is_gone);
         let has_reported = |node: &NodeInfo| {
             node.identity.as_ref().is_ok_and(|it| hosts.contains(&it.node_id) || it.cluster_id.is_empty())
         };
         if !others.iter().all(has_reported) || group.replicas.iter().any(|replica| replica.ready) {
-            return Ok(Outlook::MayContinue);
+            return Ok(Survival::MayContinue);
         }
         let lost = gone.iter().filter(|node| group.voters.contains(&node.address.node_id)).count();
         // A replica that cannot be opened reports no voters, but may have all the data.
         if group.voters.is_empty() && group.replicas.iter().any(|replica| !replica.failure.is_empty()) {
-            return Ok(Outlook::PartlyLost);
+            return Ok(Survival::PartlyLost);
         }
         let is_lost_shard = group.group_id != CATALOG_GROUP && 2 * lost >= group.voters.len();
         if is_lost_shard || group.has_lost_all_data() {
-            return Ok(Outlook::Lost);
+            return Ok(Survival::Lost);
         }
-        Ok(if group.has_no_intact_replica() { Outlook::PartlyLost } else { Outlook::MayContinue })
+        Ok(if group.has_no_intact_replica() { Survival::PartlyLost } else { Survival::MayContinue })
     }
 }
 
@@ -251,7 +251,7 @@ fn newest_copy(
 }
 
 /// How much of a shard, or of the catalog, has survived.
-enum Outlook {
+enum Survival {
     /// The group serves, has an intact replica, or may have one on a node that has not reported.
     MayContinue,
     /// No replica is intact, but a part of the data is left.
@@ -277,7 +277,7 @@ fn belongs_to_keyspaces() -> Error {
 }
 
 /// The retry state of one call. Each attempt starts again from the state that the cluster reports.
-struct Run {
+struct Retries {
     timeout: Duration,
     /// No attempt begins after this time.
     deadline: Instant,
@@ -289,9 +289,9 @@ struct Run {
     unfinished: String,
 }
 
-impl Run {
-    fn new(admin: &Admin, unfinished: String) -> Run {
-        Run {
+impl Retries {
+    fn new(admin: &Admin, unfinished: String) -> Retries {
+        Retries {
             timeout: admin.change_timeout,
             deadline: Instant::now() + admin.change_timeout,
             attempts: 0,
@@ -325,7 +325,7 @@ impl Run {
     }
 
     /// Backs off after a failed attempt, or returns the error if there must be no further one.
-    async fn pause_after(&mut self, error: Error) -> Result<(), Error> {
+    async fn back_off(&mut self, error: Error) -> Result<(), Error> {
         // The timeout applies to each request, so the time of the successful ones does not count against the retries.
         if self.attempts == 0 && error.reason() != Reason::Timeout {
             self.deadline = Instant::now() + self.timeout;

@@ -16,7 +16,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 /// The nodes and all groups of a cluster at one time.
-pub(super) struct Census {
+pub(super) struct ClusterSurvey {
     /// The nodes of the cluster that answer.
     pub nodes: Vec<IdentityResponse>,
     /// The nodes that do not answer.
@@ -29,7 +29,7 @@ pub(super) struct Census {
     pub keyspaces: Vec<v1::Keyspace>,
 }
 
-impl Census {
+impl ClusterSurvey {
     pub fn group(&self, id: u32) -> Option<&GroupInfo> {
         self.report.groups.iter().find(|group| group.group_id == id)
     }
@@ -75,7 +75,7 @@ impl Census {
                     text::nodes(&self.silent)
                 )
             }
-            None => return self.attendance().check_majority(&format!("group {id}")),
+            None => return self.majority_check().check_majority(&format!("group {id}")),
         };
         Err(Error::did_not_happen(Reason::Precondition, format!("group {id} {why}")))
     }
@@ -83,16 +83,16 @@ impl Census {
     /// Whether there may be groups that the nodes which answer neither have nor know of. A minority may have been away
     /// when they were created.
     pub fn may_miss_groups(&self) -> bool {
-        !self.attendance().is_majority() || self.report.is_partial && self.lacks_records()
+        !self.majority_check().is_majority() || self.report.is_partial && self.lacks_records()
     }
 
     /// The number of nodes that answer and have replicas.
     pub fn witnesses(&self) -> usize {
-        self.attendance().witnesses()
+        self.majority_check().witnesses()
     }
 
-    fn attendance(&self) -> Attendance<'_> {
-        Attendance {
+    fn majority_check(&self) -> MajorityCheck<'_> {
+        MajorityCheck {
             nodes: &self.nodes,
             silent: &self.silent,
             empty: &self.empty,
@@ -123,15 +123,15 @@ impl Census {
 }
 
 /// The inputs of the majority check: which nodes answer, and which replicas they have. The fields are those of
-/// [`Census`].
-pub(super) struct Attendance<'a> {
+/// [`ClusterSurvey`].
+pub(super) struct MajorityCheck<'a> {
     pub nodes: &'a [IdentityResponse],
     pub silent: &'a [u64],
     pub empty: &'a [u64],
     pub groups: &'a [GroupInfo],
 }
 
-impl Attendance<'_> {
+impl MajorityCheck<'_> {
     /// Whether the nodes that answer outnumber the silent and the empty ones. A node without a replica counts on neither
     /// side: it may have just been added or wiped, and then knows only what a minority knows.
     fn is_majority(&self) -> bool {
@@ -173,7 +173,7 @@ fn is_completed_by(group: &GroupInfo, wanted: &GroupPlacement) -> bool {
 }
 
 /// The error when only nodes without a cluster have answered, so that the cluster would seem to have no groups.
-pub(super) fn members_fell_silent() -> Error {
+pub(super) fn no_member_answers() -> Error {
     Error::did_not_happen(Reason::GroupNotReady, "the nodes of the cluster have stopped answering; try again")
 }
 
@@ -183,7 +183,7 @@ fn members(nodes: Vec<NodeInfo>) -> Vec<IdentityResponse> {
 }
 
 impl Admin {
-    pub(super) async fn census(&self) -> Result<Census, Error> {
+    pub(super) async fn survey_cluster(&self) -> Result<ClusterSurvey, Error> {
         let admin = self.clone().with_shards();
         let (nodes, (report, hosts)) = tokio::try_join!(admin.nodes(), admin.groups_and_hosts())?;
         let mut reports = Reports::new(&nodes, &report);
@@ -193,7 +193,7 @@ impl Admin {
         let empty = answers.filter(|node| node.cluster_id.is_empty()).map(|node| node.node_id).collect();
         let nodes = members(nodes);
         if !nodes.is_empty() && !nodes.iter().any(|node| hosts.contains(&node.node_id)) {
-            return Err(members_fell_silent());
+            return Err(no_member_answers());
         }
         if report.groups.iter().any(|group| !group.is_numbered()) {
             // The copies have the replica counts, and need no quorum.
@@ -201,13 +201,13 @@ impl Admin {
         }
         let known = KnownGroups::new(&reports);
         let keyspaces = reports.keyspaces.map(|listed| listed.keyspaces).unwrap_or_default();
-        Ok(Census { nodes, silent, empty, report, known, keyspaces })
+        Ok(ClusterSurvey { nodes, silent, empty, report, known, keyspaces })
     }
 
     /// The replica count of a group, if a user has requested one and the nodes report it.
     #[doc(hidden)]
     pub async fn requested_replicas(&self, group_id: u32) -> Option<usize> {
-        let replicas = Box::pin(self.census()).await.ok()?.known.replica_count_by_id(group_id);
+        let replicas = Box::pin(self.survey_cluster()).await.ok()?.known.replica_count_by_id(group_id);
         replicas.is_requested.then_some(replicas.count)
     }
 
@@ -219,9 +219,9 @@ impl Admin {
             return;
         }
         let Ok((nodes, known)) = self.records().await else { return };
-        let takers = nodes.iter().filter(|node| !node.draining).count();
+        let eligible_nodes = nodes.iter().filter(|node| !node.draining).count();
         let is_request =
-            |voters: &usize| !self.has_default_count && ReplicaCount::is_deliberate(*voters, takers);
+            |voters: &usize| !self.has_default_count && ReplicaCount::is_deliberate(*voters, eligible_nodes);
         let voters = voters.filter(is_request).unwrap_or(0) as u32;
         let records = ids.iter().map(|id| known.first_record(*id, voters));
         let _ = self.send_records(&nodes, records.collect()).await;
@@ -249,26 +249,26 @@ impl Admin {
     /// of which all shards are among them.
     pub(super) async fn record_replica_count(
         &self,
-        census: &Census,
+        survey: &ClusterSurvey,
         groups: &[&GroupInfo],
         count: usize,
     ) -> Result<(), Error> {
         let mut ids: BTreeSet<u32> = groups.iter().map(|group| group.group_id).collect();
-        if census.report.groups.iter().all(|group| ids.contains(&group.group_id)) {
+        if survey.report.groups.iter().all(|group| ids.contains(&group.group_id)) {
             // A request for the whole cluster includes the shards whose nodes are away.
-            ids.extend(census.known.shard_ids());
+            ids.extend(survey.known.shard_ids());
         }
-        let keyspaces = census.known.whole_keyspaces(&ids);
+        let keyspaces = survey.known.whole_keyspaces(&ids);
         if !keyspaces.is_empty() {
             Box::pin(self.record_keyspace_counts(&keyspaces, count)).await?;
         }
         let others =
             groups.iter().filter(|group| group.is_numbered() || numbers_of(group.group_id).is_none());
-        let records = Vec::from_iter(others.map(|it| census.known.request_record(it.group_id, count as u32)));
+        let records = Vec::from_iter(others.map(|it| survey.known.request_record(it.group_id, count as u32)));
         if records.is_empty() {
             return Ok(());
         }
-        let sent = self.send_records(&census.nodes, records).await;
+        let sent = self.send_records(&survey.nodes, records).await;
         sent.map_err(|error| {
             error.context("no node has recorded the replica count; upgrade those up to 0.24.0")
         })
@@ -278,9 +278,9 @@ impl Admin {
     /// copy of the catalog. Nodes that fail are left out.
     #[doc(hidden)]
     pub async fn share_groups(&self) {
-        let Ok(census) = self.census().await else { return };
-        let ids = census.to_record().into_iter();
-        let Census { nodes, known, .. } = census;
+        let Ok(survey) = self.survey_cluster().await else { return };
+        let ids = survey.to_record().into_iter();
+        let ClusterSurvey { nodes, known, .. } = survey;
         let records =
             ids.map(|id| known.first_record(id, 0)).chain(known.records.values().copied()).collect();
         let _ = self.send_records(&nodes, records).await;

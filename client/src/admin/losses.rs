@@ -1,7 +1,7 @@
 //! Finds the data that would be lost by removing nodes for good. A tombstone cannot be undone, so a person must name
 //! each loss first.
 
-use super::known::Census;
+use super::known::ClusterSurvey;
 use super::revival::has_majority;
 use super::{Admin, GroupInfo};
 use crate::error::Error;
@@ -149,9 +149,9 @@ impl Admin {
     /// # Errors
     /// `DidNotHappen` if no node answers, or none returns its copy of the catalog.
     pub async fn endangered_by(&self, lost: &[u64]) -> Result<Endangered, Error> {
-        let census = self.census().await?;
+        let survey = self.survey_cluster().await?;
         let listed = self.keyspaces(false).await?;
-        let Census { nodes, report, known, .. } = &census;
+        let ClusterSurvey { nodes, report, known, .. } = &survey;
         let mut expected: Vec<(u32, String)> =
             known.missing(&report.groups).into_iter().map(|id| (id, format!("g{id}"))).collect();
         if known.exists(CATALOG_GROUP) || nodes.iter().any(|node| node.knows_catalog) {
@@ -161,15 +161,15 @@ impl Admin {
             let name = |(id, shard): (u32, u32)| (id, format!("shard {shard} of {} (g{id})", entry.name));
             expected.extend(entry.group_ids().zip(0..).map(name));
         }
-        expected.retain(|(id, _)| census.group(*id).is_none());
-        let is_partial = census.may_miss_groups();
+        expected.retain(|(id, _)| survey.group(*id).is_none());
+        let is_partial = survey.may_miss_groups();
         let mut endangered = Endangered { missing: expected, is_partial, ..Endangered::default() };
         for group in &report.groups {
             endangered.add(group, lost);
         }
         // The copies of the catalog may lack keyspaces that only silent nodes have.
         let lacks_catalog = endangered.losses().any(|loss| loss == GiveUp::Group(CATALOG_GROUP));
-        endangered.is_partial |= lacks_catalog && !census.silent.is_empty();
+        endangered.is_partial |= lacks_catalog && !survey.silent.is_empty();
         Ok(endangered)
     }
 

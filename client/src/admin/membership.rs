@@ -2,7 +2,7 @@
 //! the index of the configuration, as a compare-and-set. So a driver can continue an interrupted change, and run beside
 //! another driver.
 
-use super::situation::{is_member, may_destroy};
+use super::planner_input::{is_member, may_destroy};
 use super::{Admin, POLL_INTERVAL};
 use crate::error::Error;
 use crate::retry;
@@ -413,11 +413,11 @@ impl Driver {
 impl Stage {
     /// Why no further step is sent in this stage.
     fn final_failure(&self, group_id: u32) -> Option<Error> {
-        let may_pass = |error: &Error| {
+        let is_transient = |error: &Error| {
             error.reason() == Reason::Precondition || retry::decide(error, true, 1) != retry::Next::Fail
         };
         match &self.failure {
-            Some(error) if self.waited >= RETRY_TIMEOUT || !may_pass(error) => Some(error.clone()),
+            Some(error) if self.waited >= RETRY_TIMEOUT || !is_transient(error) => Some(error.clone()),
             None if self.waited >= EFFECT_TIMEOUT => Some(timed_out(format!(
                 "g{group_id} accepts the steps of the change, but has not changed for {} s; see dtkv status",
                 self.waited.as_secs()

@@ -6,11 +6,11 @@ mod request;
 mod steps;
 
 use super::backoff::Backoff;
-use super::known::Census;
+use super::known::ClusterSurvey;
 use super::membership::{Goal, refused};
 use super::{Admin, GroupInfo};
 use crate::error::Error;
-use dtkv_planner::Picture;
+use dtkv_planner::PlacementInput;
 use parking_lot::Mutex;
 use request::Request;
 use std::sync::Arc;
@@ -74,9 +74,9 @@ pub struct Plan {
     /// The full nodes that the steps relieve.
     relieved: Vec<u64>,
     request: Request,
-    census: Census,
+    survey: ClusterSurvey,
     /// The cluster before the first step.
-    picture: Picture,
+    placement_input: PlacementInput,
     /// Shared with the later plans for the same request.
     backoff: Arc<Mutex<Backoff>>,
 }
@@ -84,7 +84,7 @@ pub struct Plan {
 impl Plan {
     /// The nodes that are silent or empty. They stay members of their groups unless they are leaving.
     pub fn absent_nodes(&self) -> impl Iterator<Item = &u64> {
-        self.census.silent.iter().chain(&self.census.empty)
+        self.survey.silent.iter().chain(&self.survey.empty)
     }
 
     /// Whether a step takes a replica off one of the nodes that were named as leaving.
@@ -92,7 +92,7 @@ impl Plan {
         self.steps.iter().any(|step| match step.change.remove {
             Some(node) => self.request.leaving.contains(&node),
             None if step.is_completion() => {
-                self.census.group(step.change.group).is_some_and(|group| self.request.concerns(group))
+                self.survey.group(step.change.group).is_some_and(|group| self.request.concerns(group))
             }
             None => false,
         })
@@ -107,9 +107,9 @@ impl Admin {
     /// `Precondition` if an operator manages the cluster, or too few nodes remain for `replicas`. `GroupNotReady` if no
     /// majority of the nodes answers, unless one that does not is leaving.
     pub async fn plan_rebalance(&self, leaving: &[u64], replicas: Option<usize>) -> Result<Plan, Error> {
-        let census = self.census_to_rebalance(leaving).await?;
-        let request = Request::new(&census, leaving, replicas)?;
-        Ok(planning::plan(census, request, Arc::new(Mutex::new(Backoff::new())), &[]))
+        let survey = self.survey_to_rebalance(leaving).await?;
+        let request = Request::new(&survey, leaving, replicas)?;
+        Ok(planning::plan(survey, request, Arc::new(Mutex::new(Backoff::new())), &[]))
     }
 
     /// Plans what is left to do for the same goal, and avoids the nodes on which learners of earlier plans have failed.
@@ -117,24 +117,24 @@ impl Admin {
     /// # Errors
     /// As [`Admin::plan_rebalance`], but too few nodes are no error.
     pub async fn plan_again(&self, plan: &Plan) -> Result<Plan, Error> {
-        let census = self.census_to_rebalance(&plan.request.leaving).await?;
-        Ok(planning::plan(census, plan.request.clone(), Arc::clone(&plan.backoff), &plan.relieved))
+        let survey = self.survey_to_rebalance(&plan.request.leaving).await?;
+        Ok(planning::plan(survey, plan.request.clone(), Arc::clone(&plan.backoff), &plan.relieved))
     }
 
-    async fn census_to_rebalance(&self, leaving: &[u64]) -> Result<Census, Error> {
-        let census = Box::pin(self.census()).await?;
-        if census.nodes.iter().any(|node| node.operator_epoch > self.epoch) {
+    async fn survey_to_rebalance(&self, leaving: &[u64]) -> Result<ClusterSurvey, Error> {
+        let survey = Box::pin(self.survey_cluster()).await?;
+        if survey.nodes.iter().any(|node| node.operator_epoch > self.epoch) {
             return Err(refused(
                 "an operator manages this cluster; move replicas with a DtKvRebalance, and remove nodes with spec.nodes"
                     .into(),
             ));
         }
         // Lost nodes must be removable from a minority. The caller has checked what may be lost with them.
-        let removes_lost = census.silent.iter().chain(&census.empty).any(|node| leaving.contains(node));
+        let removes_lost = survey.silent.iter().chain(&survey.empty).any(|node| leaving.contains(node));
         if !removes_lost {
-            super::situation::check_majority(&census)?;
+            super::planner_input::check_majority(&survey)?;
         }
-        Ok(census)
+        Ok(survey)
     }
 }
 

@@ -126,12 +126,12 @@ impl Proposal {
         let sources = self.revivals.iter().map(|Revival { source: s, .. }| {
             format!("/{}:{}:{}:{}:{}", s.group_id, s.generation, s.node_id, s.last_term, s.last_index)
         });
-        self.loss_id() + &mixed(&(self.loss_id() + &sources.collect::<String>()))[..12]
+        self.loss_id() + &double_hash(&(self.loss_id() + &sources.collect::<String>()))[..12]
     }
 
     /// The common prefix of the hashes of all proposals for these lost nodes.
     pub fn loss_id(&self) -> String {
-        mixed(&format!("{}/{:?}", self.cluster_id, self.lost_nodes))[..4].to_owned()
+        double_hash(&format!("{}/{:?}", self.cluster_id, self.lost_nodes))[..4].to_owned()
     }
 
     /// The request that carries out one of the revivals.
@@ -200,7 +200,7 @@ pub fn propose<'a>(
 }
 
 /// Hashes twice. The second round spreads a change of the last byte over all digits.
-fn mixed(text: &str) -> String {
+fn double_hash(text: &str) -> String {
     placement::digest(placement::digest(text.as_bytes()).as_bytes())
 }
 

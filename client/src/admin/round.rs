@@ -28,7 +28,7 @@ pub(super) struct Round<T> {
     pub known: BTreeMap<Address, Vec<NodeStatus>>,
     waiting: BTreeSet<Address>,
     /// Why a node that has answered did not return the nodes that it knows.
-    lost_list: Option<Error>,
+    list_error: Option<Error>,
 }
 
 impl Admin {
@@ -67,8 +67,8 @@ impl Admin {
             let next = timeout_at(began + self.timeout, contacts.next()).await;
             let Ok(Some((address, known, answer))) = next else { break };
             match (&known, answer) {
-                (Err(error), Some(Ok(_))) => round.note_lost_list(&address, error),
-                (_, answer) => round.note(&address, answer),
+                (Err(error), Some(Ok(_))) => round.record_list_error(&address, error),
+                (_, answer) => round.record(&address, answer),
             }
             let known = known.map(|known| known.nodes).unwrap_or_default();
             if !known.is_empty() {
@@ -88,7 +88,7 @@ impl<T> Round<T> {
             failures: BTreeMap::new(),
             known: BTreeMap::new(),
             waiting: BTreeSet::new(),
-            lost_list: None,
+            list_error: None,
         }
     }
 
@@ -98,7 +98,7 @@ impl<T> Round<T> {
         !is_asked && self.waiting.insert(address.clone())
     }
 
-    fn note(&mut self, address: &Address, answer: Option<Result<T, Error>>) {
+    fn record(&mut self, address: &Address, answer: Option<Result<T, Error>>) {
         match answer {
             Some(Ok(answer)) => {
                 self.answers.insert(address.clone(), answer);
@@ -113,9 +113,9 @@ impl<T> Round<T> {
 
     /// Counts a node that has answered, but has failed to list its peers, as silent. Without its list, it would seem to
     /// be the whole cluster.
-    fn note_lost_list(&mut self, address: &Address, error: &Error) {
-        self.note(address, Some(Err(error.clone())));
-        self.lost_list = Some(error.clone());
+    fn record_list_error(&mut self, address: &Address, error: &Error) {
+        self.record(address, Some(Err(error.clone())));
+        self.list_error = Some(error.clone());
     }
 
     fn is_over(&self, waited: Duration) -> bool {
@@ -151,7 +151,7 @@ impl<T> Round<T> {
         }
         // A node that has not joined knows only itself, so its list cannot replace a lost one.
         let knows_peers = self.known.values().any(|nodes| nodes.len() > 1);
-        match self.lost_list.take() {
+        match self.list_error.take() {
             Some(error) if !knows_peers => Err(error.context("the nodes of the cluster cannot be listed")),
             _ => Ok(self),
         }
@@ -174,7 +174,7 @@ mod tests {
         let mut round = Round::new();
         for (at, last_contact_ms) in ["n1:9332", "n2:9332"].into_iter().zip(last_contacts) {
             assert!(round.begin(&at.into()) && !round.begin(&at.into()));
-            round.note(&at.into(), Some(Ok(())));
+            round.record(&at.into(), Some(Ok(())));
             round.known.insert(at.into(), vec![status(3, last_contact_ms)]);
         }
         round.begin(&"n3:9332".into());
@@ -198,8 +198,8 @@ mod tests {
     fn a_node_that_knows_only_itself_does_not_replace_a_lost_list() {
         for (known, is_enough) in [(vec![4], false), (vec![1, 4], true)] {
             let mut round = Round::new();
-            round.note_lost_list(&"n1:9332".into(), &Error::did_not_happen(Reason::Timeout, "lost"));
-            round.note(&"n4:9332".into(), Some(Ok(())));
+            round.record_list_error(&"n1:9332".into(), &Error::did_not_happen(Reason::Timeout, "lost"));
+            round.record(&"n4:9332".into(), Some(Ok(())));
             round.known.insert("n4:9332".into(), known.into_iter().map(|id| status(id, 0)).collect());
             assert_eq!(round.end(Duration::ZERO).is_ok(), is_enough);
         }

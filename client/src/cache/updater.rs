@@ -11,7 +11,7 @@ use crate::list;
 use crate::retry;
 use crate::v1::Consistency;
 use crate::v1::failure::Reason;
-use crate::watch::{Follower, Response, Resync, Sink};
+use crate::watch::{Response, Resync, Sink, StreamReader};
 use bytes::Bytes;
 use parking_lot::Mutex;
 use std::convert::Infallible;
@@ -74,9 +74,9 @@ impl Updater {
 
     async fn follow(&self) -> Result<Infallible, Error> {
         self.depth.store(self.read_depth().await?, Ordering::Relaxed);
-        let follower = Follower::with_state(self.group.clone(), self.key.clone(), self);
+        let stream_reader = StreamReader::with_state(self.group.clone(), self.key.clone(), self);
         tokio::select! {
-            error = follower.run() => Err(error),
+            error = stream_reader.run() => Err(error),
             error = self.provide_goals() => Err(error),
         }
     }

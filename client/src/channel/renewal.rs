@@ -1,7 +1,7 @@
 //! Make-before-break replacement of connections when the credentials change. The new connection opens first, and the
 //! old one closes after its last answer.
 
-use super::{Address, Channels, Open};
+use super::{Address, Channels, OpenConnection};
 use futures::future::join_all;
 use std::sync::Arc;
 use std::time::Duration;
@@ -16,9 +16,9 @@ impl Channels {
     /// cannot change.
     pub async fn keep_renewing(&self, interval: Duration) {
         let mut warned = None::<Instant>;
-        while self.reach.keyring.can_change() {
+        while self.settings.keyring.can_change() {
             sleep(interval).await;
-            let keyring = self.reach.keyring.clone();
+            let keyring = self.settings.keyring.clone();
             if let Ok(Err(error)) = tokio::task::spawn_blocking(move || keyring.reload()).await
                 && warned.is_none_or(|at| at.elapsed() >= WARNING_INTERVAL)
             {
@@ -30,9 +30,10 @@ impl Channels {
     }
 
     fn outdated(&self) -> Vec<Address> {
-        let current = self.reach.keyring.current();
-        let is_outdated =
-            |open: &Open| !Arc::ptr_eq(&open.credentials, &current) || open.since.elapsed() >= AGE_MAX;
+        let current = self.settings.keyring.current();
+        let is_outdated = |open: &OpenConnection| {
+            !Arc::ptr_eq(&open.credentials, &current) || open.since.elapsed() >= AGE_MAX
+        };
         self.open
             .lock()
             .iter()

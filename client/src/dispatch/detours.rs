@@ -35,8 +35,8 @@ impl Shared {
     fn leave_old_relays(&self) {
         for lanes in self.every_group() {
             for lane in lanes.all() {
-                if let Some(pipe) = lane.route().filter(|pipe| pipe.way.is_relayed)
-                    && self.router.detour(lane.group).as_ref() != Some(&pipe.way)
+                if let Some(pipe) = lane.route().filter(|pipe| pipe.hop.is_relayed)
+                    && self.router.detour(lane.group).as_ref() != Some(&pipe.hop)
                 {
                     lane.leave(&pipe);
                 }

@@ -97,7 +97,7 @@ pub(crate) struct Frame {
     pub is_small: bool,
     pub timeout: Duration,
     /// Position in the order in which frames were closed.
-    pub place: u64,
+    pub position: u64,
     /// The sequence number for deduplication. `None` for reads, and before the first attempt.
     pub sequence: Option<u64>,
     /// Generation of the group for which the number was taken; 0 if unknown.
@@ -122,23 +122,23 @@ pub(crate) struct Contents {
     pub reason: Option<Arc<str>>,
 }
 
-/// The growth class of each write in a frame (see [`need`]), and the lowest and highest of them.
-struct Needs {
+/// The growth class of each write in a frame (see [`growth_class`]), and the lowest and highest of them.
+struct GrowthClasses {
     of: Vec<u8>,
     least: u8,
     most: u8,
 }
 
-impl Needs {
-    fn new(of: Vec<u8>) -> Needs {
+impl GrowthClasses {
+    fn new(of: Vec<u8>) -> GrowthClasses {
         let least = of.iter().copied().min().unwrap_or(0);
         let most = of.iter().copied().max().unwrap_or(0);
-        Needs { of, least, most }
+        GrowthClasses { of, least, most }
     }
 }
 
 impl Frame {
-    pub fn new(contents: Contents, place: u64) -> Frame {
+    pub fn new(contents: Contents, position: u64) -> Frame {
         Frame {
             ops: Ops::Packed(contents.ops),
             count: contents.count,
@@ -147,7 +147,7 @@ impl Frame {
             attempts: 0,
             is_small: false,
             timeout: contents.timeout,
-            place,
+            position,
             sequence: None,
             generation: 0,
             entries: contents.entries,
@@ -169,7 +169,7 @@ impl Frame {
     }
 
     /// Share of the client's limit of operations in flight.
-    pub fn room(&self) -> u32 {
+    pub fn permits(&self) -> u32 {
         let parts = self.entries.iter().filter(|entry| matches!(entry.waiter, Waiter::Part(_)));
         self.count - if self.stamp.is_some() { parts.count() as u32 } else { 0 }
     }
@@ -266,7 +266,7 @@ impl Frame {
             attempts: self.attempts,
             is_small: false,
             timeout: self.timeout,
-            place: self.place,
+            position: self.position,
             sequence: None,
             generation: 0,
             entries,
@@ -285,34 +285,35 @@ impl Frame {
     /// off nothing if all are in one growth class. The frame must not have been applied; it loses its sequence number,
     /// which is returned.
     pub fn take_urgent(&mut self) -> (Option<Frame>, Option<u64>) {
-        self.take_where(|needs, at| needs.of[at] <= needs.least)
+        self.take_where(|classes, at| classes.of[at] <= classes.least)
     }
 
     /// Like [`Frame::take_urgent`], but splits off all except the writes of the highest growth class. At a quota, those
     /// fail at once.
-    pub fn take_modest(&mut self) -> (Option<Frame>, Option<u64>) {
-        self.take_where(|needs, at| needs.of[at] < needs.most)
+    pub fn take_below_top_class(&mut self) -> (Option<Frame>, Option<u64>) {
+        self.take_where(|classes, at| classes.of[at] < classes.most)
     }
 
     /// Like [`Frame::take_urgent`], for the first half of the writes.
     pub fn take_first_half(&mut self) -> (Option<Frame>, Option<u64>) {
-        self.take_where(|needs, at| at < needs.of.len() / 2)
+        self.take_where(|classes, at| at < classes.of.len() / 2)
     }
 
     /// Splits off the writes whose position `is_taken` selects, unless it selects all or none.
-    fn take_where(&mut self, is_taken: fn(&Needs, usize) -> bool) -> (Option<Frame>, Option<u64>) {
+    fn take_where(&mut self, is_taken: fn(&GrowthClasses, usize) -> bool) -> (Option<Frame>, Option<u64>) {
         let sequence = self.unnumber();
         let bytes = self.ops();
         let (scope, mut rest) = bytes.split_at(if sequence.is_some() { Scope::PACKED_BYTES } else { 0 });
-        let writes: Vec<_> = packed::ops(rest).flatten().map(|op| (need(&op), op.packed_len())).collect();
-        let needs = Needs::new(writes.iter().map(|(need, _)| *need).collect());
-        let taken = (0..writes.len()).filter(|at| is_taken(&needs, *at)).count();
+        let writes: Vec<_> =
+            packed::ops(rest).flatten().map(|op| (growth_class(&op), op.packed_len())).collect();
+        let classes = GrowthClasses::new(writes.iter().map(|(need, _)| *need).collect());
+        let taken = (0..writes.len()).filter(|at| is_taken(&classes, *at)).count();
         if writes.len() != self.entries.len() || taken == 0 || taken == writes.len() {
             return (None, sequence);
         }
         let mut parts = [(); 2].map(|()| (scope.to_vec(), Vec::new()));
         for ((at, (_, length)), entry) in writes.into_iter().enumerate().zip(self.entries.drain(..)) {
-            let (ops, entries) = &mut parts[usize::from(is_taken(&needs, at))];
+            let (ops, entries) = &mut parts[usize::from(is_taken(&classes, at))];
             ops.extend_from_slice(rest.split_off(..length).unwrap_or_default());
             entries.push(entry);
         }
@@ -334,7 +335,7 @@ impl Frame {
             reason: self.reason.clone(),
         };
         (
-            Some(Frame { last_failure: self.last_failure.clone(), ..Frame::new(contents, self.place) }),
+            Some(Frame { last_failure: self.last_failure.clone(), ..Frame::new(contents, self.position) }),
             sequence,
         )
     }
@@ -365,26 +366,27 @@ impl Frame {
         let has_scope = ops.first().is_some_and(|kind| [0, Kind::Scope as u8].contains(kind));
         let ops = &ops[if has_scope { Scope::PACKED_BYTES } else { 0 }..];
         if let (Some((stamp, kind)), Waiter::Call(_) | Waiter::Done(_)) = (&self.stamp, &waiter)
-            && let (Some(keeper), Some(Ok(op))) = (stamp.keeper.upgrade(), packed::ops(ops).nth(at as usize))
+            && let (Some(map_owner), Some(Ok(op))) =
+                (stamp.map_owner.upgrade(), packed::ops(ops).nth(at as usize))
         {
-            return keeper.repack(stamp, &op, waiter, *kind, self.deadline, self.reason.clone());
+            return map_owner.repack(stamp, &op, waiter, *kind, self.deadline, self.reason.clone());
         }
         waiter.fail(error.clone());
     }
 
     /// Records a failed attempt.
-    pub fn note(&mut self, failure: Error) {
+    pub fn record_failure(&mut self, failure: Error) {
         self.attempts += 1;
         if !failure.is_definite() {
             self.unknown.get_or_insert_with(|| failure.clone());
         }
-        self.note_obstacle(&failure);
+        self.record_obstacle(&failure);
     }
 
     /// Records why the frame cannot be sent at present.
-    pub fn note_obstacle(&mut self, failure: &Error) {
+    pub fn record_obstacle(&mut self, failure: &Error) {
         if let Some(stamp) = self.stamp() {
-            stamp.note(failure);
+            stamp.record_failure(failure);
         }
         self.last_failure = Some(failure.clone());
     }
@@ -411,7 +413,7 @@ impl Frame {
 }
 
 /// The growth class of a write: 0 for removes and renewals, 1 for locks and temporary nodes, and 2 for the rest.
-fn need(op: &Op<'_>) -> u8 {
+fn growth_class(op: &Op<'_>) -> u8 {
     let keeps_alive = op.kind == Kind::TryLock || op.ttl_ms.is_some();
     if grows(op) { 2 - u8::from(keeps_alive) } else { 0 }
 }

@@ -18,7 +18,7 @@ use crate::limits::FRAME_BYTES_TARGET;
 use crate::packed::scope::Scope;
 use crate::packed::{Kind, Op};
 use crate::v1::Consistency;
-use dtkv_contract::sharing::Company;
+use dtkv_contract::sharing::ConflictSet;
 use parking_lot::Mutex;
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -63,7 +63,7 @@ pub(crate) fn of_kind(kind: LaneKind, error: Error) -> Error {
 pub(crate) type Destination = Option<Arc<Pipe>>;
 
 /// The next frame that a pipe takes from a lane.
-pub(crate) enum Cut {
+pub(crate) enum Dequeued {
     /// A frame, and whether there is another.
     Frame(Frame, bool),
     /// A frame whose deadline has passed. There may be another.
@@ -79,7 +79,7 @@ struct State {
     /// The frame that is being packed.
     open: Option<Contents>,
     /// The keys and costs of the writes in the open frame.
-    company: Company,
+    conflicts: ConflictSet,
     /// The sequence numbers of writes. `None` for reads, and if writes are not numbered.
     numbering: Option<Numbering>,
     /// Generation of the group in the last answer; 0 if unknown.
@@ -94,7 +94,7 @@ struct State {
     /// Send nothing before this time.
     paused_until: Option<Instant>,
     small_frames: usize,
-    next_place: u64,
+    next_position: u64,
     /// Size of the last frame, as an estimate for the next one.
     last_bytes: usize,
     last_entries: usize,
@@ -102,7 +102,7 @@ struct State {
 
 /// The options that all operations of one frame must share.
 #[derive(Clone, Copy)]
-pub(crate) struct Terms<'a> {
+pub(crate) struct FrameOptions<'a> {
     pub timeout: Duration,
     /// The shard stamp; `None` for a group that is called by its id.
     pub stamp: Option<&'a Arc<Stamp>>,
@@ -143,15 +143,15 @@ impl Lane {
         kind: Kind,
         waiter: Waiter,
         size: Size,
-        terms: Terms<'_>,
+        frame_options: FrameOptions<'_>,
         ops: impl Fn() -> I,
     ) -> Option<Destination> {
         let mut state = self.state.lock();
-        state.make_room(&size, terms, self.frame_ops_max);
-        if !self.kind.is_read() && !state.company.join(&ops) {
+        state.close_unless_fits(&size, frame_options, self.frame_ops_max);
+        if !self.kind.is_read() && !state.conflicts.join(&ops) {
             state.close_frame();
         }
-        let open = state.opened(self.kind, terms);
+        let open = state.opened(self.kind, frame_options);
         ops().for_each(|op| op.pack(&mut open.ops));
         open.entries.push(Entry { kind, waiter });
         open.count += size.ops;
@@ -182,23 +182,23 @@ impl Lane {
     }
 
     /// Takes the next frame for the pipe whose queue contained the lane.
-    pub fn cut(&self, pipe: &Arc<Pipe>, now: Instant) -> Cut {
+    pub fn dequeue(&self, pipe: &Arc<Pipe>, now: Instant) -> Dequeued {
         let mut state = self.state.lock();
         if !state.route.as_ref().is_some_and(|route| Arc::ptr_eq(route, pipe)) {
-            return Cut::Elsewhere(state.route.clone());
+            return Dequeued::Elsewhere(state.route.clone());
         }
         let next = if state.paused_until.is_some() { None } else { self.take_next(&mut state) };
         let Some(mut frame) = next else {
             state.is_scheduled = false;
-            return Cut::Nothing;
+            return Dequeued::Nothing;
         };
         if frame.deadline <= now {
-            return Cut::Expired(frame);
+            return Dequeued::Expired(frame);
         }
         state.seal(&mut frame);
         let more = self.has_sendable(&state);
         state.is_scheduled = more;
-        Cut::Frame(frame, more)
+        Dequeued::Frame(frame, more)
     }
 
     fn take_next(&self, state: &mut State) -> Option<Frame> {
@@ -217,20 +217,20 @@ impl Lane {
 
     /// Releases the slot and the sequence number of a frame that was answered or has failed. See [`Lane::push`] for the
     /// result.
-    pub fn settle(&self, is_small: bool, sequence: Option<u64>) -> Option<Destination> {
+    pub fn complete(&self, is_small: bool, sequence: Option<u64>) -> Option<Destination> {
         if !is_small && sequence.is_none() {
             return None;
         }
         let mut state = self.state.lock();
         state.small_frames -= usize::from(is_small);
         if let (Some(sequence), Some(numbering)) = (sequence, &mut state.numbering) {
-            numbering.settle(sequence);
+            numbering.complete(sequence);
         }
         self.schedule(&mut state)
     }
 
     /// Takes a number for a unary write, and returns it with the lowest number in use. `None` if writes are not
-    /// numbered. Release it with [`Lane::settle`].
+    /// numbered. Release it with [`Lane::complete`].
     pub fn take_number(&self) -> Option<(u64, u64)> {
         let mut state = self.state.lock();
         let numbering = state.numbering.as_mut()?;
@@ -276,7 +276,7 @@ impl Lane {
     }
 
     /// Like [`Lane::give_back`], but only this frame pauses.
-    pub fn set_aside(&self, mut frame: Frame, pause: Duration) -> Option<Destination> {
+    pub fn defer(&self, mut frame: Frame, pause: Duration) -> Option<Destination> {
         let mut state = self.state.lock();
         state.small_frames -= usize::from(std::mem::take(&mut frame.is_small));
         state.refused.push((frame.deadline.min(Instant::now() + pause), frame));
@@ -324,11 +324,11 @@ impl Lane {
     }
 
     /// Records why nothing can be sent, for the error of operations whose deadline passes meanwhile.
-    pub fn note_failure(&self, failure: &Error) {
+    pub fn record_failure(&self, failure: &Error) {
         let mut state = self.state.lock();
         state.close_open();
         for frame in &mut state.closed {
-            frame.note_obstacle(failure);
+            frame.record_obstacle(failure);
         }
     }
 
@@ -369,8 +369,8 @@ impl State {
     }
 
     fn put_back(&mut self, frame: Frame) {
-        let place = self.closed.partition_point(|other| other.place < frame.place);
-        self.closed.insert(place, frame);
+        let position = self.closed.partition_point(|other| other.position < frame.position);
+        self.closed.insert(position, frame);
     }
 
     fn take_expired(&mut self, now: Instant) -> Vec<Frame> {
@@ -386,13 +386,14 @@ impl State {
 
     /// Closes the open frame if the next operations do not fit or have other terms.
     #[inline]
-    fn make_room(&mut self, size: &Size, terms: Terms<'_>, frame_ops_max: u32) {
+    fn close_unless_fits(&mut self, size: &Size, frame_options: FrameOptions<'_>, frame_ops_max: u32) {
         let fits = self.open.as_ref().is_none_or(|open| {
             open.count + size.ops <= frame_ops_max
                 && open.ops.len() + size.bytes <= FRAME_BYTES_TARGET
-                && open.timeout == terms.timeout
-                && open.stamp.as_ref().map(|(stamp, _)| Arc::as_ptr(stamp)) == terms.stamp.map(Arc::as_ptr)
-                && open.reason.as_ref() == terms.reason
+                && open.timeout == frame_options.timeout
+                && open.stamp.as_ref().map(|(stamp, _)| Arc::as_ptr(stamp))
+                    == frame_options.stamp.map(Arc::as_ptr)
+                && open.reason.as_ref() == frame_options.reason
         });
         if !fits {
             self.close_open();
@@ -400,7 +401,11 @@ impl State {
     }
 
     #[inline]
-    fn opened(&mut self, kind: LaneKind, Terms { timeout, stamp, reason }: Terms<'_>) -> &mut Contents {
+    fn opened(
+        &mut self,
+        kind: LaneKind,
+        FrameOptions { timeout, stamp, reason }: FrameOptions<'_>,
+    ) -> &mut Contents {
         let last_bytes = self.last_bytes;
         let last_entries = self.last_entries;
         let is_numbered = self.numbering.is_some();
@@ -423,7 +428,7 @@ impl State {
     }
 
     fn close_open(&mut self) {
-        self.company.clear();
+        self.conflicts.clear();
         self.close_frame();
     }
 
@@ -431,14 +436,14 @@ impl State {
         let Some(open) = self.open.take() else { return };
         self.last_bytes = open.ops.len().min(FRAME_BYTES_TARGET);
         self.last_entries = open.entries.len();
-        let place = self.next_place;
-        self.next_place += 1;
-        self.closed.push_back(Frame::new(open, place));
+        let position = self.next_position;
+        self.next_position += 1;
+        self.closed.push_back(Frame::new(open, position));
     }
 
     /// Whether a frame that was not sent before can get a number.
     fn has_number(&self) -> bool {
-        self.numbering.as_ref().is_none_or(Numbering::has_room)
+        self.numbering.as_ref().is_none_or(Numbering::has_capacity)
     }
 
     /// Numbers a frame and prepares it for sending.

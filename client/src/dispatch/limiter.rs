@@ -62,7 +62,7 @@ impl Limiter {
 
     /// Free operations and units.
     #[cfg(test)]
-    pub fn room(&self) -> (usize, usize) {
+    pub fn permits(&self) -> (usize, usize) {
         (self.ops.available_permits(), self.units.available_permits())
     }
 }
@@ -77,9 +77,9 @@ mod tests {
         let limiter = Limiter::new(10, 640);
         assert!(limiter.try_take(1, 11));
         assert!(!limiter.try_take(1, 1));
-        assert_eq!(limiter.room(), (9, 0));
+        assert_eq!(limiter.permits(), (9, 0));
         limiter.give_back(1, 11);
-        assert_eq!(limiter.room(), (10, 11));
+        assert_eq!(limiter.permits(), (10, 11));
     }
 
     #[test]
@@ -88,6 +88,6 @@ mod tests {
         assert!(limiter.try_take(1, 1));
         assert!(limiter.take(1, 1).now_or_never().is_none());
         limiter.give_back(1, 1);
-        assert_eq!(limiter.room(), (1, 11));
+        assert_eq!(limiter.permits(), (1, 11));
     }
 }

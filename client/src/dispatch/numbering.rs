@@ -67,11 +67,11 @@ impl Numbering {
     }
 
     /// Whether another frame can get a number.
-    pub fn has_room(&self) -> bool {
+    pub fn has_capacity(&self) -> bool {
         self.used.len() < WINDOW
     }
 
-    /// The next number; it is in use until [`Numbering::settle`].
+    /// The next number; it is in use until [`Numbering::complete`].
     pub fn take(&mut self) -> u64 {
         // Choose the new range only now, because another client may have overtaken one chosen before the backoff.
         if std::mem::take(&mut self.is_refused) {
@@ -96,7 +96,7 @@ impl Numbering {
     }
 
     /// Marks a number as complete: the client will not send it again.
-    pub fn settle(&mut self, sequence: u64) {
+    pub fn complete(&mut self, sequence: u64) {
         if let Ok(at) = self.used.binary_search_by_key(&sequence, |(sequence, _)| *sequence) {
             self.used[at].1 = false;
         }
@@ -109,7 +109,7 @@ impl Numbering {
     /// session was lost. The next numbers start a new range. Nodes of release 0.9.0 and earlier do not name the
     /// `lowest` number that they accept; then only the clock helps.
     pub fn refused(&mut self, sequence: u64, lowest: Option<u64>) {
-        self.settle(sequence);
+        self.complete(sequence);
         self.is_refused = true;
         self.lowest = self.lowest.max(lowest.filter(|lowest| *lowest <= LOWEST_MAX));
     }
@@ -129,13 +129,13 @@ mod tests {
         assert_eq!(numbering.acknowledged_below(), 1);
         let taken: Vec<u64> = (0..4).map(|_| numbering.take()).collect();
         assert_eq!(taken, [1, 2, 3, 4]);
-        numbering.settle(2);
-        numbering.settle(3);
+        numbering.complete(2);
+        numbering.complete(3);
         assert_eq!(numbering.acknowledged_below(), 1);
-        numbering.settle(1);
+        numbering.complete(1);
         assert_eq!(numbering.acknowledged_below(), 4);
-        numbering.settle(4);
-        numbering.settle(4);
+        numbering.complete(4);
+        numbering.complete(4);
         assert_eq!((numbering.acknowledged_below(), numbering.take()), (5, 5));
     }
 
@@ -145,11 +145,11 @@ mod tests {
         let first = numbering.take();
         for _ in 1..WINDOW {
             let sequence = numbering.take();
-            numbering.settle(sequence);
+            numbering.complete(sequence);
         }
-        assert!(!numbering.has_room());
-        numbering.settle(first);
-        assert!(numbering.has_room());
+        assert!(!numbering.has_capacity());
+        numbering.complete(first);
+        assert!(numbering.has_capacity());
     }
 
     #[test]

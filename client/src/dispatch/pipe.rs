@@ -3,10 +3,10 @@
 use crate::channel::call_error;
 use crate::dispatch::Shared;
 use crate::dispatch::frame::Frame;
-use crate::dispatch::lane::{Cut, Lane, LaneKind};
+use crate::dispatch::lane::{Dequeued, Lane, LaneKind};
 use crate::error::Error;
 use crate::retry;
-use crate::route::Way;
+use crate::route::Hop;
 use crate::v1;
 use crate::v1::failure::Reason;
 use futures::Stream;
@@ -39,7 +39,7 @@ const HANDOVER_MAX: Duration = Duration::from_millis(250);
 
 /// The stream of frames to one node.
 pub(crate) struct Pipe {
-    pub way: Way,
+    pub hop: Hop,
     state: Mutex<State>,
     sent_frames: AtomicUsize,
     /// Wakes the sending half of the stream.
@@ -103,7 +103,7 @@ struct Sent {
 }
 
 impl Pipe {
-    pub fn new(way: Way) -> Pipe {
+    pub fn new(hop: Hop) -> Pipe {
         let state = State {
             ready: VecDeque::new(),
             sent: FxHashMap::default(),
@@ -120,7 +120,7 @@ impl Pipe {
             overdue: FxHashMap::default(),
         };
         Pipe {
-            way,
+            hop,
             state: Mutex::new(state),
             sent_frames: AtomicUsize::new(0),
             sender: AtomicWaker::new(),
@@ -357,7 +357,7 @@ pub(crate) async fn drive(shared: Arc<Shared>, pipe: Arc<Pipe>) {
                 failure
             }
         };
-        tracing::debug!(node = %pipe.way.address, %failure, "stream of frames failed; opening another");
+        tracing::debug!(node = %pipe.hop.address, %failure, "stream of frames failed; opening another");
         let (sent, ready) = pipe.end_stream();
         for Sent { lane, frame, .. } in sent {
             shared.frame_failed(&pipe, &lane, frame, failure.clone());
@@ -385,16 +385,16 @@ async fn open(
 ) -> Result<(Streaming<v1::FrameReply>, CancellationToken), Error> {
     let stream = pipe.begin_stream();
     let outgoing = Outgoing { shared: shared.clone(), pipe: pipe.clone(), stream };
-    let replaced = shared.channels.get(&pipe.way.address)?.replaced;
-    let mut kv = shared.channels.kv(&pipe.way.address)?;
-    let accepted = tokio::time::timeout(shared.options.connect_timeout, kv.pipe(pipe.way.request(outgoing)));
+    let replaced = shared.channels.get(&pipe.hop.address)?.replaced;
+    let mut kv = shared.channels.kv(&pipe.hop.address)?;
+    let accepted = tokio::time::timeout(shared.options.connect_timeout, kv.pipe(pipe.hop.request(outgoing)));
     let definite = |error: Error| Error::did_not_happen(error.reason(), error.message());
     match accepted.await {
         Ok(Ok(response)) => Ok((response.into_inner(), replaced)),
-        Ok(Err(status)) => Err(definite(call_error(&pipe.way.address, &status))),
+        Ok(Err(status)) => Err(definite(call_error(&pipe.hop.address, &status))),
         Err(_) => {
             let waited = shared.options.connect_timeout.as_millis();
-            let message = format!("{} did not accept a stream within {waited} ms", pipe.way.address);
+            let message = format!("{} did not accept a stream within {waited} ms", pipe.hop.address);
             Err(Error::did_not_happen(Reason::Unspecified, message))
         }
     }
@@ -446,7 +446,7 @@ async fn hand_over(shared: &Arc<Shared>, pipe: &Arc<Pipe>, mut replies: Streamin
 
 /// The failure of frames that were unanswered when their stream ended.
 fn lost(pipe: &Pipe, why: &str) -> Error {
-    let message = format!("the connection to {} was lost: {why}", pipe.way.address);
+    let message = format!("the connection to {} was lost: {why}", pipe.hop.address);
     Error::outcome_unknown(Reason::Unspecified, message)
 }
 
@@ -479,20 +479,20 @@ impl Outgoing {
                     None => return NextFrame::NotYet,
                 }
             };
-            if let Some(frame) = self.cut(lane) {
+            if let Some(frame) = self.dequeue(lane) {
                 return NextFrame::Frame(frame);
             }
         }
     }
 
-    fn cut(&self, lane: Arc<Lane>) -> Option<v1::Frame> {
+    fn dequeue(&self, lane: Arc<Lane>) -> Option<v1::Frame> {
         loop {
             let now = Instant::now();
-            match lane.cut(&self.pipe, now) {
-                Cut::Frame(frame, more) => return self.send(&lane, frame, more, now),
-                Cut::Expired(frame) => self.shared.frame_expired_unsent(&lane, frame),
-                Cut::Nothing => return None,
-                Cut::Elsewhere(destination) => {
+            match lane.dequeue(&self.pipe, now) {
+                Dequeued::Frame(frame, more) => return self.send(&lane, frame, more, now),
+                Dequeued::Expired(frame) => self.shared.frame_expired_unsent(&lane, frame),
+                Dequeued::Nothing => return None,
+                Dequeued::Elsewhere(destination) => {
                     self.shared.schedule(lane, destination);
                     return None;
                 }

@@ -4,7 +4,7 @@ use super::Dispatch;
 use super::lane::LaneOptions;
 use super::limiter::Limiter;
 use super::numbering::Identity;
-use crate::channel::{Address, Channels, Reach};
+use crate::channel::{Address, Channels, ConnectSettings};
 use crate::cluster_id;
 use crate::connection::ClusterId;
 use crate::credentials::Source;
@@ -72,12 +72,12 @@ pub(crate) struct Handle {
 
 impl Handle {
     /// Starts the tasks of a client. Panics outside of a Tokio runtime.
-    pub fn start(options: Options, endpoints: Vec<Address>, reach: Reach) -> Arc<Handle> {
+    pub fn start(options: Options, endpoints: Vec<Address>, settings: ConnectSettings) -> Arc<Handle> {
         let connect_timeout = options.connect_timeout.min(Duration::from_secs(2));
         let cluster = options.cluster_id.as_deref().and_then(cluster_id::to_metadata);
         let cluster = cluster.map(ClusterId::from).unwrap_or_default();
         let shared = Arc::new(Shared {
-            channels: Channels::new(cluster, connect_timeout, reach),
+            channels: Channels::new(cluster, connect_timeout, settings),
             router: Router::new(endpoints),
             limiter: Limiter::new(options.in_flight_ops_max, options.in_flight_bytes_max),
             dispatch: Dispatch::default(),

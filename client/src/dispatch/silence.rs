@@ -9,7 +9,7 @@ use super::Shared;
 use super::lane::{Lane, of_kind};
 use super::pipe::{Pipe, SILENCE_MAX};
 use crate::error::Error;
-use crate::route::{Wanted, Way, is_hung};
+use crate::route::{Hop, Wanted, is_hung};
 use crate::v1::failure::Reason;
 use rustc_hash::FxHashSet;
 use std::sync::Arc;
@@ -50,7 +50,7 @@ impl Shared {
         let pipes = self.every_pipe().into_iter().map(|pipe| (pipe.silent(now), pipe));
         let waiting = pipes.filter(|(lanes, _)| !lanes.is_empty());
         waiting
-            .filter(|(_, pipe)| !self.channels.is_transferring(&pipe.way.address))
+            .filter(|(_, pipe)| !self.channels.is_transferring(&pipe.hop.address))
             .map(|(lanes, pipe)| (pipe, lanes))
             .collect()
     }
@@ -63,7 +63,7 @@ impl Shared {
         if silent.is_empty() {
             return;
         }
-        let addresses = silent.iter().map(|(pipe, _)| pipe.way.address.clone()).collect();
+        let addresses = silent.iter().map(|(pipe, _)| pipe.hop.address.clone()).collect();
         self.router.ask_others(&self.channels, &addresses, SILENCE_MAX + since.elapsed()).await;
         let groups = self.every_group();
         for (pipe, lanes) in silent {
@@ -79,8 +79,8 @@ impl Shared {
     async fn leave_hung_replicas(self: &Arc<Self>, silent: &[Silent]) {
         for (pipe, lanes) in silent {
             let lanes: Vec<&Arc<Lane>> = lanes.iter().filter(|lane| !needs_leader(lane)).collect();
-            if !lanes.is_empty() && is_hung(&self.channels, &pipe.way.address).await {
-                self.router.note_silence(&pipe.way.address);
+            if !lanes.is_empty() && is_hung(&self.channels, &pipe.hop.address).await {
+                self.router.record_silence(&pipe.hop.address);
                 lanes.into_iter().for_each(|lane| self.leave_silent(pipe, lane));
             }
         }
@@ -89,14 +89,14 @@ impl Shared {
     /// Moves a lane with its requests from a node that does not answer, if another one can serve it.
     fn leave_silent(self: &Arc<Self>, pipe: &Arc<Pipe>, lane: &Arc<Lane>) {
         let wanted = Wanted::of(lane.kind.any_replica());
-        let Some(next) = self.router.way_elsewhere(lane.group, wanted, &pipe.way) else { return };
+        let Some(next) = self.router.hop_elsewhere(lane.group, wanted, &pipe.hop) else { return };
         let next = self.pipe(&next);
         lane.move_route(pipe, &next);
         let (frames, was_queued) = pipe.release(lane);
         for mut frame in frames {
             let message =
-                format!("{} did not answer before {} took over", pipe.way.address, next.way.address);
-            frame.note(of_kind(lane.kind, Error::outcome_unknown(Reason::Timeout, message)));
+                format!("{} did not answer before {} took over", pipe.hop.address, next.hop.address);
+            frame.record_failure(of_kind(lane.kind, Error::outcome_unknown(Reason::Timeout, message)));
             self.give_back(lane, frame, Duration::ZERO);
         }
         if was_queued {
@@ -105,8 +105,8 @@ impl Shared {
     }
 
     /// Resolves when a unary call gets no answer on its route, and another node can serve it.
-    pub async fn served_elsewhere(&self, group: u32, wanted: Wanted, way: &Way) {
-        let asked = &way.address;
+    pub async fn served_elsewhere(&self, group: u32, wanted: Wanted, hop: &Hop) {
+        let asked = &hop.address;
         let begun = Instant::now();
         let silent = FxHashSet::from_iter([asked.clone()]);
         sleep(SILENCE_MAX).await;
@@ -116,12 +116,12 @@ impl Shared {
                 while !is_hung(&self.channels, asked).await {
                     sleep(SILENCE_MAX).await;
                 }
-                self.router.note_silence(asked);
+                self.router.record_silence(asked);
             } else {
                 self.router.ask_others(&self.channels, &silent, begun.elapsed()).await;
             }
-            let has_other_way = self.router.way_elsewhere(group, wanted, way).is_some();
-            if has_other_way && !self.channels.is_transferring(asked) {
+            let has_other_hop = self.router.hop_elsewhere(group, wanted, hop).is_some();
+            if has_other_hop && !self.channels.is_transferring(asked) {
                 return;
             }
             sleep(CHECK_INTERVAL).await;

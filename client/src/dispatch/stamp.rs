@@ -14,11 +14,11 @@ use tokio::time::Instant;
 const CHECK_INTERVAL: Duration = Duration::from_millis(200);
 
 /// The owner of a keyspace's shard map.
-pub(crate) trait MapKeeper: Send + Sync {
+pub(crate) trait MapOwner: Send + Sync {
     fn keyspace_name(&self) -> &str;
 
     /// Revalidates the map in the background.
-    fn doubt(&self);
+    fn revalidate(&self);
 
     /// Sends an operation again, by a newer map.
     fn repack(
@@ -35,17 +35,17 @@ pub(crate) trait MapKeeper: Send + Sync {
 /// The keyspace and split level that the client assumes of a shard. A frame keeps its stamp through all attempts.
 pub(crate) struct Stamp {
     pub value: u64,
-    pub keeper: Weak<dyn MapKeeper>,
+    pub map_owner: Weak<dyn MapOwner>,
     is_outdated: AtomicBool,
 }
 
 impl Stamp {
-    pub fn new(value: u64, keeper: Weak<dyn MapKeeper>) -> Stamp {
-        Stamp { value, keeper, is_outdated: AtomicBool::new(false) }
+    pub fn new(value: u64, map_owner: Weak<dyn MapOwner>) -> Stamp {
+        Stamp { value, map_owner, is_outdated: AtomicBool::new(false) }
     }
 
     /// Records that the keyspace no longer has this shard at this level.
-    pub fn outdate(&self) {
+    pub fn mark_outdated(&self) {
         self.is_outdated.store(true, Ordering::Release);
     }
 
@@ -53,17 +53,17 @@ impl Stamp {
         self.is_outdated.load(Ordering::Acquire)
     }
 
-    pub fn doubt(&self) {
-        if let Some(keeper) = self.keeper.upgrade() {
-            keeper.doubt();
+    pub fn revalidate(&self) {
+        if let Some(map_owner) = self.map_owner.upgrade() {
+            map_owner.revalidate();
         }
     }
 
     /// Revalidates the map after a failure that a stale map could explain. While a node is down, a shard that is gone
     /// or has a lower level looks like one without a leader.
-    pub fn note(&self, failure: &Error) {
+    pub fn record_failure(&self, failure: &Error) {
         if matches!(failure.reason(), Reason::GroupNotFound | Reason::GroupNotReady) {
-            self.doubt();
+            self.revalidate();
         }
     }
 
@@ -71,7 +71,7 @@ impl Stamp {
     pub async fn outdated(&self) {
         while !self.is_outdated() {
             tokio::time::sleep(CHECK_INTERVAL).await;
-            self.doubt();
+            self.revalidate();
         }
     }
 }

@@ -5,7 +5,7 @@ use super::pipe::SILENCE_MAX;
 use crate::channel::{Address, no_answer};
 use crate::error::{Error, ErrorKind};
 use crate::retry::{self, Next};
-use crate::route::{Discovery, Wanted, Way, is_hung};
+use crate::route::{Discovery, Hop, Wanted, is_hung};
 use crate::v1::NodeAddress;
 use crate::v1::failure::Reason;
 use std::time::Duration;
@@ -21,7 +21,7 @@ impl Shared {
     pub async fn ask_any_node<T, F>(
         &self,
         deadline: Instant,
-        call: impl Fn(Way, Duration) -> F,
+        call: impl Fn(Hop, Duration) -> F,
     ) -> Result<T, Error>
     where
         F: Future<Output = Result<T, Error>>,
@@ -48,7 +48,7 @@ impl Shared {
         &self,
         until: Instant,
         deadline: Instant,
-        call: impl Fn(Way, Duration) -> F,
+        call: impl Fn(Hop, Duration) -> F,
     ) -> Result<T, Error>
     where
         F: Future<Output = Result<T, Error>>,
@@ -65,14 +65,14 @@ impl Shared {
             let _ = tokio::time::timeout_at(until, hung).await;
             let _ = tokio::time::timeout_at(deadline, self.channels.after_transfers(&address)).await;
         };
-        let way = Way { address: address.clone(), is_relayed: true };
+        let hop = Hop { address: address.clone(), is_relayed: true };
         let outcome = tokio::select! {
             biased;
-            outcome = call(way, until.saturating_duration_since(begun)) => outcome,
+            outcome = call(hop, until.saturating_duration_since(begun)) => outcome,
             () = given_up => Err(Error::did_not_happen(Reason::Timeout, no_answer(&address, begun.elapsed()))),
         };
         if outcome.as_ref().is_err_and(|error| retry::decide(error, true, 1) != Next::Fail) {
-            self.router.pass_over(&address);
+            self.router.mark_unresponsive(&address);
         }
         // Only a discovery shows that all addresses lead to another cluster.
         outcome.map_err(|error| match error.reason() {
@@ -102,55 +102,55 @@ impl Shared {
     pub fn after_failure(
         &self,
         group: u32,
-        way: &Way,
+        hop: &Hop,
         error: &Error,
         is_repeatable: bool,
         attempt: u32,
     ) -> Option<Duration> {
-        self.router.observe_failure(way, error);
+        self.router.observe_failure(hop, error);
         match retry::decide(error, is_repeatable, attempt) {
             Next::Fail => {
                 // A leader without a quorum can keep returning this, so look for another one.
                 if error.kind() == ErrorKind::OutcomeUnknown {
-                    self.router.forget(group, way);
+                    self.router.forget(group, hop);
                 }
                 None
             }
             Next::Again(pause) => Some(pause),
             Next::Rediscover(pause) => {
-                self.router.forget(group, way);
+                self.router.forget(group, hop);
                 Some(pause)
             }
             Next::Redirect(leader, pause) => {
-                self.redirect(group, way, &leader);
+                self.redirect(group, hop, &leader);
                 Some(pause)
             }
         }
     }
 
     /// Follows a redirect to the leader. Returns the route there if its address is known.
-    pub(super) fn redirect(&self, group: u32, tried: &Way, leader: &NodeAddress) -> Option<Way> {
+    pub(super) fn redirect(&self, group: u32, tried: &Hop, leader: &NodeAddress) -> Option<Hop> {
         if tried.is_relayed {
             self.router.drop_relay(group, &tried.address);
         }
-        let way = self.router.redirect(group, leader).map(Way::direct);
-        if way.is_none() {
+        let hop = self.router.redirect(group, leader).map(Hop::direct);
+        if hop.is_none() {
             self.router.forget(group, tried);
         }
-        way
+        hop
     }
 
     /// Finds the route for a request. If none is known, runs discovery until the deadline.
-    pub async fn find_way(&self, group: u32, wanted: Wanted, deadline: Instant) -> Result<Way, Error> {
+    pub async fn find_hop(&self, group: u32, wanted: Wanted, deadline: Instant) -> Result<Hop, Error> {
         let mut attempt = 0;
         loop {
-            if let Some(way) = self.router.way(group, wanted) {
-                return Ok(way);
+            if let Some(hop) = self.router.hop(group, wanted) {
+                return Ok(hop);
             }
             let discovery =
                 tokio::time::timeout_at(deadline, self.router.discover(&self.channels, &[group])).await;
-            if let Some(way) = self.router.way(group, wanted) {
-                return Ok(way);
+            if let Some(hop) = self.router.hop(group, wanted) {
+                return Ok(hop);
             }
             let error = self.no_route(group, &discovery.unwrap_or_else(|_| Discovery::late()));
             attempt += 1;
@@ -173,7 +173,7 @@ impl Shared {
             );
             return Error::did_not_happen(Reason::GroupNotFound, message);
         }
-        self.router.note_failure(group);
+        self.router.record_failure(group);
         let failures = discovery.failure_text();
         let mut message = format!("no reachable node leads group {group}");
         if !failures.is_empty() {

@@ -1,7 +1,7 @@
 //! The shard map of a keyspace, which routes each operation to its shard.
 
 use crate::dispatch::Lanes;
-use crate::dispatch::lane::{Lane, LaneKind, Terms};
+use crate::dispatch::lane::{FrameOptions, Lane, LaneKind};
 use crate::dispatch::stamp::Stamp;
 use crate::error::Error;
 use crate::keyspace::partition;
@@ -33,8 +33,8 @@ impl Shard {
     }
 
     #[inline]
-    pub fn terms(&self, timeout: Duration) -> Terms<'_> {
-        Terms { timeout, stamp: self.stamp.as_ref(), reason: None }
+    pub fn frame_options(&self, timeout: Duration) -> FrameOptions<'_> {
+        FrameOptions { timeout, stamp: self.stamp.as_ref(), reason: None }
     }
 
     /// The stamp as requests carry it; 0 for a group that is called by its id.

@@ -6,13 +6,13 @@ use super::map::{Map, Shard};
 use crate::channel::call_error;
 use crate::dispatch::frame::Waiter;
 use crate::dispatch::lane::LaneKind;
-use crate::dispatch::stamp::{MapKeeper, Stamp};
+use crate::dispatch::stamp::{MapOwner, Stamp};
 use crate::dispatch::{Handle, Shared, dropped, ended};
 use crate::error::Error;
 use crate::keyspace::check_name;
 use crate::packed::Op;
 use crate::retry;
-use crate::route::Way;
+use crate::route::Hop;
 use crate::v1::failure::Reason;
 use crate::v1::keyspace::Kind;
 use crate::v1::{GetKeyspaceRequest, Keyspace};
@@ -28,7 +28,7 @@ use tokio::time::{Instant, sleep, timeout};
 
 const ATTEMPT_MAX: Duration = Duration::from_secs(2);
 /// Background revalidations cause at most one lookup in this time.
-const DOUBT_INTERVAL: Duration = Duration::from_secs(1);
+const REVALIDATE_INTERVAL: Duration = Duration::from_secs(1);
 /// The retry delay if a fresh lookup returns the same map. A shard can change, and refuse calls, before the catalog
 /// does.
 const UNCHANGED_PAUSE: Duration = Duration::from_millis(50);
@@ -91,7 +91,7 @@ struct State {
     waiting: Vec<(Instant, Then)>,
     wants_fresh: bool,
     is_running: bool,
-    doubted_at: Option<Instant>,
+    revalidated_at: Option<Instant>,
 }
 
 impl Resolver {
@@ -180,7 +180,7 @@ impl Resolver {
                     attempt = 0;
                     self.publish(self.install(keyspace), take(&mut asking));
                 }
-                Err(error) if retry::may_pass(&error) => {
+                Err(error) if retry::may_succeed_later(&error) => {
                     attempt += 1;
                     failure = error;
                 }
@@ -191,7 +191,7 @@ impl Resolver {
                             .into_iter()
                             .flat_map(|map| &map.shards)
                             .flat_map(|shard| &shard.stamp)
-                            .for_each(|stamp| stamp.outdate());
+                            .for_each(|stamp| stamp.mark_outdated());
                     }
                     asking.drain(..).for_each(|(_, then)| then(Err(error.clone())));
                 }
@@ -221,7 +221,7 @@ impl Resolver {
         // After a failure, accept a node's copy, because the catalog may have no quorum.
         let fresh = take(&mut self.state.lock().wants_fresh) && attempt == 0;
         let until = Instant::now() + ATTEMPT_MAX;
-        let found = self.shared.ask_one_node(until, until, |way, left| self.ask(way, left, fresh)).await?;
+        let found = self.shared.ask_one_node(until, until, |hop, left| self.ask(hop, left, fresh)).await?;
         if !found.is_valid() || found.name != *self.name || found.kind != i32::from(Kind::Tree) {
             let name = &self.name;
             return Err(Error::invalid(format!(
@@ -234,19 +234,19 @@ impl Resolver {
         Ok(found)
     }
 
-    async fn ask(&self, way: Way, left: Duration, fresh: bool) -> Result<Keyspace, Error> {
-        let mut request = way.request(GetKeyspaceRequest { name: self.name.to_string(), fresh });
+    async fn ask(&self, hop: Hop, left: Duration, fresh: bool) -> Result<Keyspace, Error> {
+        let mut request = hop.request(GetKeyspaceRequest { name: self.name.to_string(), fresh });
         request.set_timeout(left);
-        match self.shared.channels.admin(&way.address)?.get_keyspace(request).await {
+        match self.shared.channels.admin(&hop.address)?.get_keyspace(request).await {
             Ok(response) => Ok(response.into_inner()),
             Err(status) if status.code() == tonic::Code::Unimplemented => Err(Error::did_not_happen(
                 Reason::KeyspaceNotFound,
                 format!(
                     "{} has no keyspaces; upgrade all nodes to 0.22.0 or later, or name a group",
-                    way.address
+                    hop.address
                 ),
             )),
-            Err(status) => Err(call_error(&way.address, &status).of_read()),
+            Err(status) => Err(call_error(&hop.address, &status).of_read()),
         }
     }
 
@@ -280,7 +280,7 @@ impl Resolver {
         if current.is_some() {
             self.current.store(latest + 1, Ordering::Release);
         }
-        old.iter().flat_map(|shard| &shard.stamp).for_each(|stamp| stamp.outdate());
+        old.iter().flat_map(|shard| &shard.stamp).for_each(|stamp| stamp.mark_outdated());
         latest + 1
     }
 
@@ -299,15 +299,15 @@ impl Resolver {
     }
 }
 
-impl MapKeeper for Resolver {
+impl MapOwner for Resolver {
     fn keyspace_name(&self) -> &str {
         &self.name
     }
 
-    fn doubt(&self) {
+    fn revalidate(&self) {
         let mut state = self.state.lock();
-        if state.doubted_at.is_none_or(|at| at.elapsed() >= DOUBT_INTERVAL) {
-            state.doubted_at = Some(Instant::now());
+        if state.revalidated_at.is_none_or(|at| at.elapsed() >= REVALIDATE_INTERVAL) {
+            state.revalidated_at = Some(Instant::now());
             self.start(&mut state);
         }
     }

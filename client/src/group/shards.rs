@@ -207,7 +207,7 @@ impl Shards {
         let left = self.deadline.saturating_duration_since(Instant::now());
         self.group.timeout = Duration::from_millis((left.as_millis() as u64).next_multiple_of(50));
         self.group.handle.shared().runtime.clone().spawn(async move {
-            if let Err(error) = self.group.handle.shared().take_room(size, left).await {
+            if let Err(error) = self.group.handle.shared().acquire_permits(size, left).await {
                 return waiter.fail(error);
             }
             let map = self.map(lookup).await;

@@ -8,7 +8,7 @@ use crate::dispatch::stamp::Stamp;
 use crate::error::Error;
 use crate::metadata::{KEYSPACE, REASON, SHARD_STAMP};
 use crate::retry;
-use crate::route::{Wanted, Way};
+use crate::route::{Hop, Wanted};
 use crate::v1::failure::Reason;
 use crate::v1::kv_client::KvClient;
 use crate::v1::{self, Code, Consistency};
@@ -33,7 +33,7 @@ pub(crate) type Kv = KvClient<Connection>;
 /// The route, timeout and metadata of one attempt.
 #[derive(Clone)]
 pub(crate) struct Attempt {
-    way: Way,
+    hop: Hop,
     /// The timeout of this attempt, before the extra time for a large request.
     left: Duration,
     /// The deadline of the whole call.
@@ -50,7 +50,7 @@ impl Attempt {
     pub fn wrap<T: prost::Message>(&self, message: T) -> Request<T> {
         let upload = Duration::from_secs((message.encoded_len() / REQUEST_BYTES_PER_SECOND) as u64);
         let left = self.deadline.saturating_duration_since(Instant::now());
-        let mut request = self.way.request(message);
+        let mut request = self.hop.request(message);
         request.set_timeout(left.min(self.left + upload));
         if let Some((name, value)) = self.metadata.clone() {
             request.metadata_mut().insert(name, value);
@@ -135,7 +135,7 @@ impl Drop for Number<'_> {
     fn drop(&mut self) {
         let Some((sequence, _)) = self.numbers else { return };
         let lane = &self.lane;
-        if let Some(destination) = lane.settle(false, Some(sequence)) {
+        if let Some(destination) = lane.complete(false, Some(sequence)) {
             self.group.handle.shared().schedule(lane.clone(), destination);
         }
     }
@@ -161,8 +161,8 @@ impl Group {
     /// The span of a call, which is named after its response, like `List` after `ListResponse`.
     fn span<T>(&self) -> tracing::Span {
         let operation = || std::any::type_name::<T>().rsplit("::").next()?.strip_suffix("Response");
-        let store = || match self.stamp().and_then(|stamp| stamp.keeper.upgrade()) {
-            Some(keeper) => format!("keyspace {}", keeper.keyspace_name()),
+        let store = || match self.stamp().and_then(|stamp| stamp.map_owner.upgrade()) {
+            Some(map_owner) => format!("keyspace {}", map_owner.keyspace_name()),
             None => self.to_string(),
         };
         tracing::debug_span!("dtkv", operation = operation().map(tracing::field::display), store = %store())
@@ -180,12 +180,12 @@ impl Group {
         if let metadata @ Some(_) = &self.keyspace_metadata()? {
             let shared = self.handle.shared();
             let call = &call;
-            let ask = |way: Way, left| async move {
+            let ask = |hop: Hop, left| async move {
                 let metadata = metadata.clone();
                 let reason = self.reason.clone();
-                let attempt = Attempt { way: way.clone(), left, deadline, metadata, reason, session: None };
-                let response = call(shared.channels.kv(&way.address)?, attempt).await;
-                response.map(Response::into_inner).map_err(|status| call_error(&way.address, &status))
+                let attempt = Attempt { hop: hop.clone(), left, deadline, metadata, reason, session: None };
+                let response = call(shared.channels.kv(&hop.address)?, attempt).await;
+                response.map(Response::into_inner).map_err(|status| call_error(&hop.address, &status))
             };
             return Box::pin(shared.ask_any_node(deadline, ask)).await;
         }
@@ -222,7 +222,7 @@ impl Group {
                         return Err(with_first(Error::session_expired(), unknown));
                     }
                     number.refused(answer.lowest_sequence());
-                    Tried { way: None, error: Error::number_refused() }
+                    Tried { hop: None, error: Error::number_refused() }
                 }
                 Ok(Ok(answer)) => return Ok(answer),
                 Ok(Err(tried)) => tried,
@@ -232,7 +232,7 @@ impl Group {
                 unknown.get_or_insert_with(|| tried.error.clone());
             }
             attempt += 1;
-            let is_refused = tried.way.is_none();
+            let is_refused = tried.hop.is_none();
             if let Err(error) = self.pause_after(tried, is_numbered, attempt, deadline).await {
                 return Err(with_first(error, unknown));
             }
@@ -256,37 +256,37 @@ impl Group {
     {
         let shared = self.handle.shared();
         let wanted = Wanted::of(any_replica);
-        let way = shared.find_way(self.id(), wanted, deadline);
+        let hop = shared.find_hop(self.id(), wanted, deadline);
         // After an unknown outcome, only this group knows whether the write was applied.
         let is_retry = session.as_ref().is_some_and(|session| session.retry);
         let stamp = if is_retry { None } else { self.stamp() };
-        let way = match stamp {
+        let hop = match stamp {
             Some(stamp) => tokio::select! {
                 biased;
                 () = stamp.outdated() => return Err(Error::wrong_shard()),
-                way = way => way?,
+                hop = hop => hop?,
             },
-            None => way.await?,
+            None => hop.await?,
         };
         let begun = Instant::now();
-        let address = &way.address;
-        let kv = shared.channels.kv(&way.address)?;
+        let address = &hop.address;
+        let kv = shared.channels.kv(&hop.address)?;
         let is_repeatable = session.as_ref().is_none_or(|session| session.sequence > 0);
-        let left_max = if way.is_relayed && is_repeatable { RELAYED_ATTEMPT_MAX } else { Duration::MAX };
+        let left_max = if hop.is_relayed && is_repeatable { RELAYED_ATTEMPT_MAX } else { Duration::MAX };
         let left = deadline.saturating_duration_since(begun).min(left_max);
         let metadata = self.stamp().map(|stamp| (SHARD_STAMP, stamp.value.into()));
         let attempt =
-            Attempt { way: way.clone(), left, deadline, metadata, reason: self.reason.clone(), session };
+            Attempt { hop: hop.clone(), left, deadline, metadata, reason: self.reason.clone(), session };
         let outcome = tokio::select! {
             outcome = tokio::time::timeout_at(deadline, call(kv, attempt)) => outcome.ok(),
-            () = shared.served_elsewhere(self.id(), wanted, &way), if is_repeatable => None,
+            () = shared.served_elsewhere(self.id(), wanted, &hop), if is_repeatable => None,
         };
         let error = match outcome {
             Some(Ok(response)) => return Ok(Ok(response.into_inner())),
             Some(Err(status)) => call_error(address, &status),
             None => no_answer(address, begun.elapsed()),
         };
-        Ok(Err(Tried { way: Some(way), error }))
+        Ok(Err(Tried { hop: Some(hop), error }))
     }
 
     /// Updates the route after a failure, and waits before the next attempt. Returns the error if there must be none.
@@ -297,12 +297,12 @@ impl Group {
         attempt: u32,
         deadline: Instant,
     ) -> Result<(), Error> {
-        let Tried { way, error } = tried;
+        let Tried { hop, error } = tried;
         if let Some(stamp) = self.stamp() {
-            stamp.note(&error);
+            stamp.record_failure(&error);
         }
-        let pause = match &way {
-            Some(way) => self.handle.shared().after_failure(self.id(), way, &error, is_repeatable, attempt),
+        let pause = match &hop {
+            Some(hop) => self.handle.shared().after_failure(self.id(), hop, &error, is_repeatable, attempt),
             None => Some(retry::delay(attempt)),
         };
         match pause {
@@ -327,7 +327,7 @@ fn with_first(error: Error, first: Option<Error>) -> Error {
 /// A failed attempt.
 struct Tried {
     /// `None` if the store refused the number of the write.
-    way: Option<Way>,
+    hop: Option<Hop>,
     error: Error,
 }
 

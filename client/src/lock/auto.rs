@@ -145,11 +145,11 @@ impl<F: FnMut(Leadership) + Send + 'static> Driver<F> {
                         continue;
                     }
                     let what = "the callback panicked; the lock is released, start a new election";
-                    return self.note(self.lock.inner.invalid(what));
+                    return self.record_failure(self.lock.inner.invalid(what));
                 }
                 Err(error) => error,
             };
-            self.note(error);
+            self.record_failure(error);
             if self.lock.state() == LockState::Closed {
                 return;
             }
@@ -158,7 +158,7 @@ impl<F: FnMut(Leadership) + Send + 'static> Driver<F> {
         }
     }
 
-    fn note(&self, error: Error) {
+    fn record_failure(&self, error: Error) {
         if !matches!(error.kind(), ErrorKind::Refused(_) | ErrorKind::InvalidRequest) {
             return tracing::debug!(%error, "request for a lock failed; trying again");
         }

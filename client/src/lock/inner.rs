@@ -1,6 +1,6 @@
 //! The state that the clones of a lock share, and the tasks that outlive a call.
 
-use super::line::{Line, Request};
+use super::requests::{Request, RequestQueue};
 use super::state::{Grant, LockState, State};
 use crate::answer::OpAnswer;
 use crate::error::Error;
@@ -28,7 +28,7 @@ pub(super) type OnLost = Arc<dyn Fn(&LockToken) + Send + Sync>;
 
 pub(super) struct Inner {
     pub(super) group: Group,
-    pub(super) line: Arc<Line>,
+    pub(super) requests: Arc<RequestQueue>,
     /// `None` once the object is closed.
     pub(super) permit: Mutex<Option<KeyPermit>>,
     pub(super) key: Bytes,
@@ -159,7 +159,7 @@ impl Inner {
             ended.is_some()
         });
         let Some(token) = ended else { return };
-        self.line.leave(&self.group, Some(token.fencing_token()));
+        self.requests.leave(&self.group, Some(token.fencing_token()));
         let callback = self.on_lost.lock().clone();
         if let Some(callback) = callback {
             callback(&token);
@@ -175,11 +175,11 @@ impl Inner {
     /// Requests the lock, or an entry in its queue. A client that is already in the queue keeps its position.
     pub(super) async fn ask(&self, hold: Duration, wait: Duration) -> Result<OpAnswer, Error> {
         let wait_ms = u64::try_from(wait.min(hold).as_millis()).unwrap_or(u64::MAX);
-        self.line.ask(&self.group, Request::TryLock { hold_ms: ttl_ms(hold)?, wait_ms }).await
+        self.requests.ask(&self.group, Request::TryLock { hold_ms: ttl_ms(hold)?, wait_ms }).await
     }
 
     /// Renews the entry in the queue. Returns the token if the answer already contains the grant.
-    async fn renew_place(self: &Arc<Self>, wait: &mut Wait) -> Option<LockToken> {
+    async fn renew_entry(self: &Arc<Self>, wait: &mut Wait) -> Option<LockToken> {
         let sent = Instant::now();
         match self.ask(wait.hold, wait.over - sent).await {
             Ok(OpAnswer::Token(Code::Success | Code::LockBySelf, token)) => {
@@ -218,7 +218,7 @@ impl Inner {
                 () = tokio::time::sleep(interval) => {}
                 () = tokio::time::sleep_until(wait.over) => return None,
                 () = wait.until_renewal() => {
-                    if let Some(token) = self.renew_place(wait).await {
+                    if let Some(token) = self.renew_entry(wait).await {
                         return Some(token);
                     }
                     continue;
@@ -233,7 +233,7 @@ impl Inner {
                 wait.renew_at = Some(looked);
                 continue;
             };
-            if (1..self.line.index()).contains(&entry.token) {
+            if (1..self.requests.index()).contains(&entry.token) {
                 // A restore has brought back an earlier grant. Asking again replaces its token.
                 wait.renew_at = Some(looked);
             } else if entry.token != 0 {
@@ -247,7 +247,7 @@ impl Inner {
 
     /// Releases the grant with this token, or, without a token, any grant or entry in the queue.
     pub(super) async fn unlock(&self, token: Option<u64>) -> Result<bool, Error> {
-        let answer = self.line.ask(&self.group, Request::Unlock(token)).await?;
+        let answer = self.requests.ask(&self.group, Request::Unlock(token)).await?;
         self.set(State::NotLocked);
         match answer.code() {
             Code::Success => Ok(true),
@@ -264,8 +264,8 @@ impl Drop for Inner {
             return;
         }
         // The permit is dropped afterwards, so the release precedes all requests of a new object.
-        if self.line.has_entry() {
-            self.line.leave(&self.group, state.token());
+        if self.requests.has_entry() {
+            self.requests.leave(&self.group, state.token());
         }
     }
 }
@@ -301,7 +301,7 @@ impl Drop for EntryGuard<'_> {
     fn drop(&mut self) {
         if self.is_left {
             self.inner.set(State::NotLocked);
-            self.inner.line.leave(&self.inner.group, None);
+            self.inner.requests.leave(&self.inner.group, None);
         }
     }
 }

@@ -41,15 +41,15 @@ impl Wanted {
 
 /// The route of a request: a node, and whether that node should forward it.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub(crate) struct Way {
+pub(crate) struct Hop {
     pub address: Address,
     /// The node is asked to forward the request.
     pub is_relayed: bool,
 }
 
-impl Way {
-    pub fn direct(address: Address) -> Way {
-        Way { address, is_relayed: false }
+impl Hop {
+    pub fn direct(address: Address) -> Hop {
+        Hop { address, is_relayed: false }
     }
 
     /// A request with the metadata for this route.
@@ -74,7 +74,7 @@ pub(super) struct Trouble {
 
 impl Trouble {
     /// Records a failure. Returns whether the group needs a review.
-    fn note_failure(&mut self, now: Instant) -> bool {
+    fn record_failure(&mut self, now: Instant) -> bool {
         let since = match self.failing {
             Some((since, last)) if now < last + FAILURE_GAP_MAX => since,
             _ => now,
@@ -100,13 +100,13 @@ impl GroupRoute {
             Some((status.ready, status.role() == Role::Leader))
         };
         let leader =
-            self.leader.as_ref().map(|claim| &claim.address).filter(|at| Some(*at) != failed.as_ref());
+            self.leader.as_ref().map(|reported| &reported.address).filter(|at| Some(*at) != failed.as_ref());
         let leads =
             |(at, statuses): &(_, Vec<_>)| Some(at) == leader && replica(statuses) == Some((true, true));
         if is_complete || answers.iter().any(leads) {
             return self.relays.clear();
         }
-        self.relayed_term = self.leader.as_ref().map_or(0, |claim| claim.term);
+        self.relayed_term = self.leader.as_ref().map_or(0, |reported| reported.term);
         // The current relay stays. Next come ready replicas, which are in contact with the leader.
         let mut relays: Vec<_> = answers.iter().collect();
         relays.shuffle(&mut rand::rng());
@@ -118,29 +118,29 @@ impl GroupRoute {
 }
 
 impl Topology {
-    fn way(&mut self, group: u32, wanted: Wanted) -> Option<Way> {
+    fn hop(&mut self, group: u32, wanted: Wanted) -> Option<Hop> {
         match (wanted, self.groups.get(&group)?.relays.first()) {
             (Wanted::Leader, _) | (Wanted::LeaderOrRelay, None) => {
-                self.leader(group).map(|claim| Way::direct(claim.address.clone()))
+                self.leader(group).map(|reported| Hop::direct(reported.address.clone()))
             }
-            (_, Some(relay)) => Some(Way { address: relay.clone(), is_relayed: true }),
-            (Wanted::AnyReplica, None) => self.replica(group).map(Way::direct),
+            (_, Some(relay)) => Some(Hop { address: relay.clone(), is_relayed: true }),
+            (Wanted::AnyReplica, None) => self.replica(group).map(Hop::direct),
         }
     }
 
     /// Records that a request has failed on this route. Returns whether the group needs a review.
-    fn leave(&mut self, group: u32, way: &Way, now: Instant) -> bool {
+    fn leave(&mut self, group: u32, hop: &Hop, now: Instant) -> bool {
         let route = self.groups.entry(group).or_default();
-        if way.is_relayed {
-            if route.relays.first() == Some(&way.address) {
+        if hop.is_relayed {
+            if route.relays.first() == Some(&hop.address) {
                 route.relays.rotate_left(1);
             }
-        } else if route.leader.as_ref().is_some_and(|claim| claim.address == way.address) {
-            route.trouble.leader = Some(way.address.clone());
+        } else if route.leader.as_ref().is_some_and(|reported| reported.address == hop.address) {
+            route.trouble.leader = Some(hop.address.clone());
         }
-        let needs_review = route.trouble.note_failure(now);
-        if !way.is_relayed {
-            self.forget_leader(group, &way.address);
+        let needs_review = route.trouble.record_failure(now);
+        if !hop.is_relayed {
+            self.forget_leader(group, &hop.address);
         }
         needs_review
     }
@@ -148,33 +148,33 @@ impl Topology {
 
 impl Router {
     /// The route for a request; `None` if it has to be discovered.
-    pub fn way(&self, group: u32, wanted: Wanted) -> Option<Way> {
-        self.topology.lock().way(group, wanted)
+    pub fn hop(&self, group: u32, wanted: Wanted) -> Option<Hop> {
+        self.topology.lock().hop(group, wanted)
     }
 
     /// The route through a relay, while the group has a detour.
-    pub fn detour(&self, group: u32) -> Option<Way> {
-        self.way(group, Wanted::LeaderOrRelay).filter(|way| way.is_relayed)
+    pub fn detour(&self, group: u32) -> Option<Hop> {
+        self.hop(group, Wanted::LeaderOrRelay).filter(|hop| hop.is_relayed)
     }
 
     /// Handles a failure on this route: forgets the leader if it is that node, or switches to the next relay.
-    pub fn forget(&self, group: u32, way: &Way) {
-        if self.topology.lock().leave(group, way, Instant::now()) {
+    pub fn forget(&self, group: u32, hop: &Hop) {
+        if self.topology.lock().leave(group, hop, Instant::now()) {
             self.troubled.notify_one();
         }
     }
 
     /// Requests a review at once if a node is at its connection limit, which unlike a change of leader does not end
     /// quickly.
-    pub fn observe_failure(&self, way: &Way, error: &Error) {
+    pub fn observe_failure(&self, hop: &Hop, error: &Error) {
         if is_connection_limit(error) {
-            self.note_silence(&way.address);
+            self.record_silence(&hop.address);
         }
     }
 
     /// Records that no node has served the group.
-    pub fn note_failure(&self, group: u32) {
-        if self.topology.lock().groups.entry(group).or_default().trouble.note_failure(Instant::now()) {
+    pub fn record_failure(&self, group: u32) {
+        if self.topology.lock().groups.entry(group).or_default().trouble.record_failure(Instant::now()) {
             self.troubled.notify_one();
         }
     }
@@ -185,9 +185,11 @@ impl Router {
     }
 
     /// Records that requests have long waited for this node, so that all groups that depend on it get a review.
-    pub fn note_silence(&self, address: &Address) {
+    pub fn record_silence(&self, address: &Address) {
         for route in self.topology.lock().groups.values_mut() {
-            if route.relays.first().or(route.leader.as_ref().map(|claim| &claim.address)) == Some(address) {
+            if route.relays.first().or(route.leader.as_ref().map(|reported| &reported.address))
+                == Some(address)
+            {
                 route.trouble.needs_review = true;
             }
         }
@@ -245,7 +247,7 @@ mod tests {
     }
 
     /// Reviews a group that n1 leads. Each node that answers has a replica that is ready or not, or none.
-    fn review(topology: &mut Topology, answering: &[(u64, Option<bool>)]) -> Option<Way> {
+    fn review(topology: &mut Topology, answering: &[(u64, Option<bool>)]) -> Option<Hop> {
         let answer = |&(node, ready): &(u64, Option<bool>)| {
             let role = if node == 1 { Role::Leader } else { Role::Follower };
             (
@@ -256,11 +258,11 @@ mod tests {
         let answers: Vec<(Address, Vec<GroupStatus>)> = answering.iter().map(answer).collect();
         answers.iter().for_each(|(asked, groups)| topology.absorb(asked, &[], groups));
         topology.groups.get_mut(&1)?.review(1, &answers, false);
-        topology.way(1, Wanted::LeaderOrRelay)
+        topology.hop(1, Wanted::LeaderOrRelay)
     }
 
-    fn through(node: u64) -> Way {
-        Way { address: address(node), is_relayed: true }
+    fn through(node: u64) -> Hop {
+        Hop { address: address(node), is_relayed: true }
     }
 
     #[test]
@@ -268,20 +270,20 @@ mod tests {
         let mut topology = topology(&[status(2, Role::Follower, 1, 1)]);
         let others = [(4, None), (3, Some(false)), (2, Some(true))];
         assert_eq!(review(&mut topology, &others), Some(through(2)));
-        assert_eq!(topology.way(1, Wanted::Leader), Some(Way::direct(address(1))));
+        assert_eq!(topology.hop(1, Wanted::Leader), Some(Hop::direct(address(1))));
         // Every request that was in flight reports the same failure.
         for _ in 0..2 {
             topology.leave(1, &through(2), Instant::now());
         }
         assert_eq!(review(&mut topology, &others), Some(through(3)));
-        assert_eq!(review(&mut topology, &[(1, Some(true))]), Some(Way::direct(address(1))));
+        assert_eq!(review(&mut topology, &[(1, Some(true))]), Some(Hop::direct(address(1))));
     }
 
     #[test]
     fn a_leader_that_keeps_failing_is_asked_to_forward_although_it_says_that_it_leads() {
         let mut topology = topology(&[status(1, Role::Leader, 1, 1)]);
         let now = Instant::now();
-        let direct = Way::direct(address(1));
+        let direct = Hop::direct(address(1));
         assert!(!topology.leave(1, &direct, now), "leaders change");
         assert!(!topology.leave(1, &direct, now + FAILURE_GAP_MAX), "and change again");
         assert!(topology.leave(1, &direct, now + FAILURE_GAP_MAX + FAILING_MIN));

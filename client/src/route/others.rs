@@ -1,6 +1,6 @@
 //! Looks for the next leader while a node does not answer. The node keeps its groups until another one leads them.
 
-use super::{Router, Topology, Wanted, Way, ask, ask_node};
+use super::{Hop, Router, Topology, Wanted, ask, ask_node};
 use crate::channel::{Address, Channels};
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
@@ -32,12 +32,12 @@ impl Topology {
     }
 
     /// Whether requests on this route can expect an answer: its node answers probes, and no other leader is known.
-    fn is_only_slow(&self, group: u32, way: &Way) -> bool {
+    fn is_only_slow(&self, group: u32, hop: &Hop) -> bool {
         let Some(route) = self.groups.get(&group) else { return false };
-        let has_other_leader = route.leader.as_ref().is_some_and(|claim| {
-            if way.is_relayed { claim.term > route.relayed_term } else { claim.address != way.address }
+        let has_other_leader = route.leader.as_ref().is_some_and(|reported| {
+            if hop.is_relayed { reported.term > route.relayed_term } else { reported.address != hop.address }
         });
-        self.reviewed.contains(&way.address) && !has_other_leader
+        self.reviewed.contains(&hop.address) && !has_other_leader
     }
 }
 
@@ -54,26 +54,26 @@ impl Router {
         let mut answers: FuturesUnordered<_> = others.map(|address| ask(channels, address)).collect();
         // Collect the answers separately, because a silent leader may have the highest term that the client has seen.
         let mut topology = Topology::default();
-        let mut patience = Duration::MAX;
-        while let Ok(Some((address, answer))) = timeout(patience, answers.next()).await {
+        let mut wait_max = Duration::MAX;
+        while let Ok(Some((address, answer))) = timeout(wait_max, answers.next()).await {
             if let Ok((nodes, groups)) = answer {
-                patience = STRAGGLER_TIMEOUT;
+                wait_max = STRAGGLER_TIMEOUT;
                 topology.absorb(&address, &nodes, &groups);
             }
         }
         self.topology.lock().follow(topology, silent);
-        silent.iter().for_each(|address| self.note_silence(address));
+        silent.iter().for_each(|address| self.record_silence(address));
     }
 
     /// A route to another node for a request that waits `here`. Moving a request discards its answer, so the start or
     /// end of a detour is no reason to move: with slow commits, the request would move again before each answer.
-    pub fn way_elsewhere(&self, group: u32, wanted: Wanted, here: &Way) -> Option<Way> {
+    pub fn hop_elsewhere(&self, group: u32, wanted: Wanted, here: &Hop) -> Option<Hop> {
         if wanted != Wanted::AnyReplica && self.topology.lock().is_only_slow(group, here) {
             return None;
         }
         // Replicas are chosen by round robin, so the second route differs from the first.
-        let mut ways = (0..2).filter_map(|_| self.way(group, wanted));
-        ways.find(|way| way.address != here.address)
+        let mut ways = (0..2).filter_map(|_| self.hop(group, wanted));
+        ways.find(|hop| hop.address != here.address)
     }
 }
 
@@ -113,16 +113,16 @@ mod tests {
     #[test]
     fn requests_stay_with_a_leader_or_relay_that_answers_questions() {
         let mut known = topology(&[status(1, Role::Leader, 7, 1)]);
-        let way = |node: u64, is_relayed| Way { address: format!("n{node}:9332").into(), is_relayed };
+        let hop = |node: u64, is_relayed| Hop { address: format!("n{node}:9332").into(), is_relayed };
         known.reviewed = vec!["n1:9332".into(), "n2:9332".into()];
-        assert!(!known.is_only_slow(1, &way(2, true)), "it has forwarded to an earlier leader");
+        assert!(!known.is_only_slow(1, &hop(2, true)), "it has forwarded to an earlier leader");
         known.groups.get_mut(&1).unwrap().relayed_term = 7;
-        assert!(known.is_only_slow(1, &way(1, false)));
-        assert!(known.is_only_slow(1, &way(2, true)));
-        assert!(!known.is_only_slow(1, &way(2, false)), "it does not lead");
-        assert!(!known.is_only_slow(1, &way(3, true)), "it has not answered");
+        assert!(known.is_only_slow(1, &hop(1, false)));
+        assert!(known.is_only_slow(1, &hop(2, true)));
+        assert!(!known.is_only_slow(1, &hop(2, false)), "it does not lead");
+        assert!(!known.is_only_slow(1, &hop(3, true)), "it has not answered");
         known.forget_leader(1, &"n1:9332".into());
-        assert!(known.is_only_slow(1, &way(1, false)), "another request has failed there");
+        assert!(known.is_only_slow(1, &hop(1, false)), "another request has failed there");
     }
 
     #[test]

@@ -35,16 +35,16 @@ pub(super) fn is_member(channels: &Channels, nodes: &[NodeStatus], groups: &[Gro
 }
 
 impl Router {
-    /// Runs until a member has answered. Each round opens one more connection to each name, and waits up to `patience`
+    /// Runs until a member has answered. Each round opens one more connection to each name, and waits up to `wait_max`
     /// for it.
-    pub async fn search(&self, channels: &Channels, patience: Duration) {
+    pub async fn search(&self, channels: &Channels, wait_max: Duration) {
         let beginnings = stream::iter(0..).then(|round: usize| async move {
             self.search.wanted.notified().await;
             sleep(if round < FIRST_ROUNDS { FIRST_PAUSE } else { LATER_PAUSE }).await;
         });
         let rounds = beginnings.boxed().for_each_concurrent(ROUNDS_AT_ONCE_MAX, |()| async move {
             let attempts = self.names(channels).into_iter().map(|name| self.try_another(channels, name));
-            let _ = timeout(patience, join_all(attempts)).await;
+            let _ = timeout(wait_max, join_all(attempts)).await;
             self.search.ended_rounds.fetch_add(1, Ordering::Relaxed);
         });
         self.search.ended.run_until_cancelled(rounds.boxed()).await;

@@ -1,10 +1,10 @@
 //! A change feed for `dtkv mirror`, whose memory must not grow with the data: it never lists, and reports a gap
 //! instead. The caller takes all buffered writes at once, so its batches grow with the load.
 
-use super::follower::{Follower, Sink};
 use super::position::{Scope, WatchCursor};
 use super::registration::Spec;
 use super::stream::{Origin, Response, Stream};
+use super::stream_reader::{Sink, StreamReader};
 use super::{Event, Resync, Start};
 use crate::error::Error;
 use crate::group::Group;
@@ -93,7 +93,7 @@ impl Group {
         let group = self.clone();
         let sink = inbox.clone();
         let task = self.handle.shared().runtime.spawn(async move {
-            let error = Follower::new(group, spec, start, &*sink).run().await;
+            let error = StreamReader::new(group, spec, start, &*sink).run().await;
             sink.queue.lock().error.get_or_insert(error);
             sink.has_news.notify_one();
         });
@@ -112,7 +112,7 @@ impl Group {
         let index = group.read(&key).await?.index + 1;
         // Within a partition, only a watch reports the generation.
         let spec = Spec::new(group, key, true, Vec::new());
-        let open = |way, _| Stream::open(group, &spec, Origin::Partition(None), way);
+        let open = |hop, _| Stream::open(group, &spec, Origin::Partition(None), hop);
         let (_, first) = group.handle.shared().ask_any_node(group.deadline(), open).await?;
         let generation = first.cursor.positions().first().map_or(0, |position| position.generation);
         Ok(WatchCursor(Scope::Partition(v1::WatchCursor { index, skip: 0, generation })))

@@ -1,10 +1,10 @@
 //! Bounded buffers between the watch task and the callers.
 
 use super::cursor::Cursor;
-use super::follower::Sink;
 use super::marks::{Mark, Marks};
 use super::position::WatchCursor;
 use super::stream::{Flags, Response};
+use super::stream_reader::Sink;
 use super::task::Command;
 use super::{Change, Resync, State};
 use crate::error::Error;
@@ -149,7 +149,7 @@ pub(crate) struct EventInbox {
     commands: UnboundedSender<Command>,
     pub closed: CancellationToken,
     /// For a watch with a stream of its own: signals that the caller has freed capacity.
-    room: Notify,
+    capacity: Notify,
     /// For a watch with a stream of its own: the shards whose events are held up.
     pub missing: watch::Sender<Vec<u32>>,
 }
@@ -159,7 +159,7 @@ struct Queue {
     changes: VecDeque<Change>,
     bytes: usize,
     /// The position to resume from, while the watch is paused because the buffer is full.
-    cut: Option<Cursor>,
+    paused: Option<Cursor>,
     last_taken: Option<u64>,
     begun: Option<u64>,
     /// The watch joined a registration at this index and ignores earlier changes.
@@ -170,7 +170,7 @@ struct Queue {
 }
 
 impl Queue {
-    fn has_room(&self) -> bool {
+    fn has_capacity(&self) -> bool {
         self.changes.len() <= CHANGES_MAX / 2 && self.bytes <= BYTES_MAX / 2
     }
 }
@@ -190,7 +190,7 @@ impl EventInbox {
             waker: AtomicWaker::new(),
             commands,
             closed: CancellationToken::new(),
-            room: Notify::new(),
+            capacity: Notify::new(),
             missing: watch::Sender::default(),
         }
     }
@@ -227,7 +227,7 @@ impl EventInbox {
             Change::Resynced(_) => queue.joined_at = 0,
         }
         if queue.changes.len() >= CHANGES_MAX || queue.bytes >= BYTES_MAX {
-            queue.cut = Some(cursor);
+            queue.paused = Some(cursor);
             return false;
         }
         // The first change wakes the caller, who then takes the others without waiting.
@@ -275,8 +275,8 @@ impl EventInbox {
 
 impl Sink for EventInbox {
     async fn ready(&self) {
-        while !self.queue.lock().has_room() {
-            self.room.notified().await;
+        while !self.queue.lock().has_capacity() {
+            self.capacity.notified().await;
         }
     }
 
@@ -318,11 +318,11 @@ impl Inbox for EventInbox {
                 (None, Change::Resynced(resync)) => queue.last_taken = Some(resync.index + 1),
             }
         }
-        if queue.marks.is_some() && queue.has_room() {
-            self.room.notify_one();
+        if queue.marks.is_some() && queue.has_capacity() {
+            self.capacity.notify_one();
         }
-        if queue.has_room()
-            && let Some(cursor) = queue.cut.take()
+        if queue.has_capacity()
+            && let Some(cursor) = queue.paused.take()
         {
             // The task may have ended with the client.
             let _ = self.commands.send(Command::Resume { inbox: self.id, cursor });

@@ -4,7 +4,7 @@ use super::relayed;
 use crate::channel::{Address, call_error};
 use crate::dispatch::Shared;
 use crate::error::Error;
-use crate::route::Way;
+use crate::route::Hop;
 use crate::v1::failure::Reason;
 use crate::v1::{WatchCreate, WatchRequest, WatchResponse};
 use futures::stream::{AbortHandle, BoxStream, SelectAll, abortable, unfold};
@@ -31,7 +31,7 @@ const WATCHES_FIRST: usize = 10_000;
 /// Maximum number of watches through relays. Each takes one of the 1,000 streams that a connection has by default.
 const RELAYED_MAX: usize = 500;
 /// The client acknowledges the received bytes once they fill this fraction of the flow control window.
-const ACKNOWLEDGED_PART: u64 = 4;
+const ACKNOWLEDGE_DIVISOR: u64 = 4;
 
 /// A response from a node, or the error that ended the stream.
 pub(super) struct Incoming {
@@ -98,7 +98,7 @@ impl Links {
         self.failures.get(address).is_some_and(|at| *at + FAILURE_AGE_MAX > now)
     }
 
-    pub fn note_failure(&mut self, address: &Address) {
+    pub fn record_failure(&mut self, address: &Address) {
         self.failures.insert(address.clone(), Instant::now());
     }
 
@@ -109,22 +109,22 @@ impl Links {
 
     /// Finds a stream to a node with capacity for another watch. If there is none, adds one, and returns an [`Opening`]
     /// that the caller must run.
-    pub fn with_room(&mut self, way: &Way) -> (u64, Option<Opening>) {
-        let there = || self.open.iter().filter(|(_, link)| link.address == way.address && !link.is_relayed);
+    pub fn stream_for(&mut self, hop: &Hop) -> (u64, Option<Opening>) {
+        let there = || self.open.iter().filter(|(_, link)| link.address == hop.address && !link.is_relayed);
         if let Some((stream, _)) =
-            there().find(|(_, link)| !way.is_relayed && link.watches < link.watches_max)
+            there().find(|(_, link)| !hop.is_relayed && link.watches < link.watches_max)
         {
             return (*stream, None);
         }
         let watches_max = there().map(|(_, link)| link.watches_max).min().unwrap_or(WATCHES_FIRST);
         self.last_stream += 1;
         let (requests, outgoing) = unbounded_channel();
-        self.open.insert(self.last_stream, Link::new(way.clone(), watches_max, requests));
-        (self.last_stream, Some(Opening { way: way.clone(), stream: self.last_stream, outgoing }))
+        self.open.insert(self.last_stream, Link::new(hop.clone(), watches_max, requests));
+        (self.last_stream, Some(Opening { hop: hop.clone(), stream: self.last_stream, outgoing }))
     }
 
     /// How many more watches can go through relays.
-    pub fn room_at_relays(&self) -> usize {
+    pub fn relay_capacity(&self) -> usize {
         RELAYED_MAX.saturating_sub(self.open.values().filter(|link| link.is_relayed).count())
     }
 
@@ -144,7 +144,7 @@ impl Links {
 
     /// Closes all streams to a failed node.
     pub fn remove(&mut self, address: &Address) {
-        self.note_failure(address);
+        self.record_failure(address);
         self.open.retain(|_, link| link.address != *address);
     }
 
@@ -171,11 +171,11 @@ impl Links {
 }
 
 impl Link {
-    fn new(way: Way, watches_max: usize, requests: UnboundedSender<WatchRequest>) -> Link {
+    fn new(hop: Hop, watches_max: usize, requests: UnboundedSender<WatchRequest>) -> Link {
         let now = Instant::now();
         Link {
-            address: way.address,
-            is_relayed: way.is_relayed,
+            address: hop.address,
+            is_relayed: hop.is_relayed,
             watches: 0,
             watches_max,
             requests,
@@ -223,7 +223,7 @@ impl Link {
     /// Counts a processed response, and acknowledges it when enough of the window is used.
     pub fn process(&mut self, bytes: u32) {
         self.processed += u64::from(bytes);
-        if (self.processed - self.acknowledged) >= self.window / ACKNOWLEDGED_PART {
+        if (self.processed - self.acknowledged) >= self.window / ACKNOWLEDGE_DIVISOR {
             self.acknowledged = self.processed;
             self.next.acknowledged_bytes = self.processed;
         }
@@ -279,23 +279,23 @@ fn lost(address: &Address, why: &str) -> Error {
 
 /// A stream that has to be opened.
 pub(super) struct Opening {
-    way: Way,
+    hop: Hop,
     stream: u64,
     outgoing: UnboundedReceiver<WatchRequest>,
 }
 
 impl Opening {
     pub async fn run(self, shared: Arc<Shared>) -> Accepted {
-        let Opening { way, stream, mut outgoing } = self;
-        let address = way.address.clone();
+        let Opening { hop, stream, mut outgoing } = self;
+        let address = hop.address.clone();
         let timeout = shared.options.connect_timeout;
         let opened = async {
             let replaced = shared.channels.get(&address)?.replaced;
             let mut kv = shared.channels.kv(&address)?;
-            if way.is_relayed {
+            if hop.is_relayed {
                 let create = outgoing.recv().await.and_then(|mut request| request.create.pop());
                 let create = create.ok_or_else(|| lost(&address, "its watch has ended"))?;
-                return Ok((relayed::open(kv, way, create), replaced));
+                return Ok((relayed::open(kv, hop, create), replaced));
             }
             let call = kv.watch(UnboundedReceiverStream::new(outgoing));
             Ok((call.map_err(|status| call_error(&address, &status)).await?.into_inner().boxed(), replaced))

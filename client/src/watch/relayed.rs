@@ -7,7 +7,7 @@ use crate::error::Error;
 use crate::group::unary::Kv;
 use crate::metadata::SHARD_STAMP;
 use crate::packed::delivery::{Delivery, DeliveryKind};
-use crate::route::Way;
+use crate::route::Hop;
 use crate::v1::{self, EventKind, WatchCreate, WatchMode, WatchResponse};
 use futures::stream::{self, BoxStream};
 use futures::{StreamExt, TryStreamExt};
@@ -16,7 +16,7 @@ use tonic::{Request, Status};
 /// Opens the stream for one watch. An error ends only this watch.
 pub(super) fn open(
     mut kv: Kv,
-    way: Way,
+    hop: Hop,
     create: WatchCreate,
 ) -> BoxStream<'static, Result<WatchResponse, Status>> {
     let WatchCreate { watch_id, group_id, keys_only, generation, index, .. } = create;
@@ -26,7 +26,7 @@ pub(super) fn open(
             let keys = vec![v1::WatchedKey { key: create.key, index }];
             let request = v1::WatchStateRequest { group_id, keys, keys_only, generation };
             let responses =
-                kv.watch_state(stamped(way.request(request), create.shard_stamp)).await?.into_inner();
+                kv.watch_state(stamped(hop.request(request), create.shard_stamp)).await?.into_inner();
             responses.map_ok(move |response| watch.states(&response)).boxed()
         } else {
             let cursor = index.map(|index| v1::WatchCursor { index, skip: 0, generation });
@@ -34,7 +34,7 @@ pub(super) fn open(
             let kinds = create.kinds;
             let request = v1::WatchEventsRequest { group_id, keys, cursor, keys_only, kinds };
             let responses =
-                kv.watch_events(stamped(way.request(request), create.shard_stamp)).await?.into_inner();
+                kv.watch_events(stamped(hop.request(request), create.shard_stamp)).await?.into_inner();
             responses.map_ok(move |response| watch.events(&response)).boxed()
         })
     };

@@ -5,7 +5,7 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 /// How long to wait for replicas that do not answer. Long enough for an election and for the restart of a node.
-const PATIENCE: Duration = Duration::from_secs(5);
+const WAIT_MAX: Duration = Duration::from_secs(5);
 
 /// The replicas without enough history. Their histories differ in length: a replica that started recently has little.
 pub(super) struct Search {
@@ -27,7 +27,7 @@ impl Search {
         // No replica is known while the client looks for the group.
         let is_exhausted =
             !replicas.is_empty() && replicas.iter().all(|replica| self.too_short.contains(replica));
-        is_exhausted || now.saturating_duration_since(self.since) >= PATIENCE
+        is_exhausted || now.saturating_duration_since(self.since) >= WAIT_MAX
     }
 }
 
@@ -55,11 +55,11 @@ mod tests {
         let begin = Instant::now();
         let all = replicas(&[1, 2, 3]);
         let mut search = Search::new(begin);
-        for second in 0..PATIENCE.as_secs() {
+        for second in 0..WAIT_MAX.as_secs() {
             let now = begin + Duration::from_secs(second);
             assert!(!search.rule_out(&all[0], &all, now) && !search.rule_out(&all[2], &all, now));
         }
-        assert!(search.rule_out(&all[0], &all, begin + PATIENCE));
+        assert!(search.rule_out(&all[0], &all, begin + WAIT_MAX));
         assert_eq!(search.too_short.len(), 2);
     }
 }

@@ -7,7 +7,7 @@ use crate::channel::{Address, StreamSlot, call_error};
 use crate::error::Error;
 use crate::group::Group;
 use crate::retry;
-use crate::route::Way;
+use crate::route::Hop;
 use crate::v1::failure::Reason;
 use crate::v1::{self, WatchEventsRequest, WatchEventsResponse, WatchKeyspaceRequest, WatchKeyspaceResponse};
 use bytes::Bytes;
@@ -62,22 +62,22 @@ impl Stream {
         group: &Group,
         spec: &Spec,
         origin: Origin,
-        way: Way,
+        hop: Hop,
     ) -> Result<(Stream, Response), Error> {
-        let slot = group.handle.shared().channels.stream_slot(&way.address)?;
+        let slot = group.handle.shared().channels.stream_slot(&hop.address)?;
         let keys = vec![spec.key.clone()];
         let keys_only = spec.keys_only;
         let kinds = spec.kinds.clone();
         let opened = match origin {
             Origin::Partition(cursor) => {
                 let message = WatchEventsRequest { group_id: group.id(), keys, cursor, keys_only, kinds };
-                let opened = slot.kv().watch_events(request(group, &way, message)?).await;
+                let opened = slot.kv().watch_events(request(group, &hop, message)?).await;
                 let convert = move |response| Response::of_partition(response, keys_only);
                 opened.map(|opened| opened.into_inner().map_ok(convert).boxed())
             }
             Origin::Keyspace(cursor) => {
                 let mut request =
-                    request(group, &way, WatchKeyspaceRequest { keys, cursor, keys_only, kinds })?;
+                    request(group, &hop, WatchKeyspaceRequest { keys, cursor, keys_only, kinds })?;
                 request
                     .metadata_mut()
                     .insert(MISSING_SHARDS, MetadataValue::from_static(MISSING_SHARDS_ALLOW));
@@ -86,12 +86,12 @@ impl Stream {
                 opened.map(|opened| opened.into_inner().map_ok(convert).boxed())
             }
         };
-        let responses = opened.map_err(|status| call_error(&way.address, &status)).inspect_err(|error| {
-            if retry::may_pass(error) {
+        let responses = opened.map_err(|status| call_error(&hop.address, &status)).inspect_err(|error| {
+            if retry::may_succeed_later(error) {
                 slot.retire();
             }
         })?;
-        let mut stream = Stream { address: way.address, responses, slot };
+        let mut stream = Stream { address: hop.address, responses, slot };
         let first = stream.next().await?;
         Ok((stream, first))
     }
@@ -118,8 +118,8 @@ pub(super) fn lost(address: &str) -> Error {
     Error::did_not_happen(Reason::Unspecified, format!("{address} closed the stream or stopped responding"))
 }
 
-fn request<T>(group: &Group, way: &Way, message: T) -> Result<Request<T>, Error> {
-    let mut request = way.request(message);
+fn request<T>(group: &Group, hop: &Hop, message: T) -> Result<Request<T>, Error> {
+    let mut request = hop.request(message);
     if let Some((name, value)) = group.keyspace_metadata()? {
         request.metadata_mut().insert(name, value);
     }

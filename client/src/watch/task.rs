@@ -1,8 +1,8 @@
 //! The task that keeps the watches of a client registered on nodes.
 
+mod assignments;
+mod failback;
 mod history;
-mod homes;
-mod returns;
 mod shards;
 
 use super::cursor::Cursor;
@@ -19,11 +19,11 @@ use crate::packed::delivery::deliveries;
 use crate::route::Discovery;
 use crate::v1::failure::Reason;
 use crate::v1::{Code, GroupStatus, WatchEnded, WatchProgress, WatchResponse};
+use assignments::Assignment;
+use failback::Failback;
 use futures::StreamExt;
 use futures::future::BoxFuture;
 use futures::stream::FuturesUnordered;
-use homes::Home;
-use returns::Returns;
 use rustc_hash::{FxHashMap, FxHashSet};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
@@ -131,11 +131,11 @@ struct Task {
     shared_states: FxHashMap<Spec, u64>,
     shared_events: FxHashMap<Spec, u64>,
     /// Paused inboxes, with their key and the generation of its group.
-    cut: FxHashMap<u64, (Arc<EventInbox>, Spec, u64)>,
-    homes: FxHashMap<u32, Home>,
+    paused: FxHashMap<u64, (Arc<EventInbox>, Spec, u64)>,
+    assignments: FxHashMap<u32, Assignment>,
     /// Replicas to avoid, and until when.
     avoided: FxHashMap<(u32, Address), Instant>,
-    returns: Returns,
+    failback: Failback,
     links: Links,
     jobs: FuturesUnordered<BoxFuture<'static, Job>>,
 }
@@ -151,10 +151,10 @@ async fn run(shared: Arc<Shared>, handle: Weak<Handle>, mut commands: UnboundedR
         by_inbox: FxHashMap::default(),
         shared_states: FxHashMap::default(),
         shared_events: FxHashMap::default(),
-        cut: FxHashMap::default(),
-        homes: FxHashMap::default(),
+        paused: FxHashMap::default(),
+        assignments: FxHashMap::default(),
         avoided: FxHashMap::default(),
-        returns: Returns::new(),
+        failback: Failback::new(),
         links: Links::default(),
         jobs: FuturesUnordered::new(),
     };
@@ -177,7 +177,7 @@ async fn run(shared: Arc<Shared>, handle: Weak<Handle>, mut commands: UnboundedR
                 if let Some(command) = next {
                     task.command(command);
                 }
-                task.settle_all();
+                task.register_all_waiting();
             }
             incoming = task.links.next() => task.incoming(incoming),
             Some(job) = task.jobs.next() => task.finished(job),
@@ -193,7 +193,7 @@ impl Task {
             Command::State { spec, inbox } => self.add_state(spec, inbox),
             Command::Events { spec, start, inbox } => self.add_events(spec, start, inbox),
             Command::Resume { inbox, cursor } => {
-                if let Some((inbox, spec, generation)) = self.cut.remove(&inbox) {
+                if let Some((inbox, spec, generation)) = self.paused.remove(&inbox) {
                     let ids = [inbox.id];
                     let audience = Audience::Events { cursor, inboxes: [(inbox.id, inbox)].into() };
                     let id = self.add(spec, audience, &ids);
@@ -261,9 +261,9 @@ impl Task {
     fn add(&mut self, spec: Spec, audience: Audience, inboxes: &[u64]) -> u64 {
         self.next_registration += 1;
         let id = self.next_registration;
-        let home = self.homes.entry(spec.group).or_default();
-        home.registrations.insert(id);
-        home.waiting.insert(id);
+        let assignment = self.assignments.entry(spec.group).or_default();
+        assignment.registrations.insert(id);
+        assignment.waiting.insert(id);
         self.registrations.insert(
             id,
             Registration { spec, location: Location::Nowhere, audience, search: None, generation: 0 },
@@ -275,7 +275,7 @@ impl Task {
     }
 
     fn forget(&mut self, inbox: u64) {
-        self.cut.remove(&inbox);
+        self.paused.remove(&inbox);
         let Some(id) = self.by_inbox.remove(&inbox) else { return };
         let Some(registration) = self.registrations.get_mut(&id) else { return };
         registration.remove(inbox);
@@ -299,7 +299,7 @@ impl Task {
         if shared.get(spec) == Some(&id) {
             shared.remove(spec);
         }
-        self.leave_home(id, spec.group);
+        self.unassign(id, spec.group);
         if self.registrations.is_empty() {
             self.links.clear();
         }
@@ -322,10 +322,10 @@ impl Task {
     /// all of them.
     fn set_location(&mut self, id: u64, location: Location) {
         let Some(registration) = self.registrations.get_mut(&id) else { return };
-        if let Some(home) = self.homes.get_mut(&registration.spec.group) {
+        if let Some(assignment) = self.assignments.get_mut(&registration.spec.group) {
             match location {
-                Location::Nowhere => home.waiting.insert(id),
-                Location::At { .. } | Location::Resyncing => home.waiting.remove(&id),
+                Location::Nowhere => assignment.waiting.insert(id),
+                Location::At { .. } | Location::Resyncing => assignment.waiting.remove(&id),
             };
         }
         registration.location = location;
@@ -383,8 +383,8 @@ impl Task {
             let Some(id) = self.by_watch_id.get(&created.watch_id).copied() else { continue };
             let Some(registration) = self.registrations.get_mut(&id) else { continue };
             let is_another = registration.created(&created);
-            if let Some(home) = self.homes.get_mut(&registration.spec.group) {
-                home.attempt = 0;
+            if let Some(assignment) = self.assignments.get_mut(&registration.spec.group) {
+                assignment.attempt = 0;
             }
             if is_another {
                 self.leave(id);
@@ -399,7 +399,7 @@ impl Task {
         for ended in response.ended {
             self.ended(address, stream, ended, &mut groups);
         }
-        groups.into_iter().for_each(|group| self.settle(group));
+        groups.into_iter().for_each(|group| self.register_waiting(group));
         for progress in response.progress {
             self.progress(address, stream, &progress);
         }
@@ -419,13 +419,13 @@ impl Task {
                 let delivered =
                     shared.get_or_insert_with(|| Delivered::of(&delivery, registration.spec.keys_only));
                 let full = registration.deliver(delivered);
-                self.set_aside(id, full);
+                self.pause_inboxes(id, full);
             }
         }
     }
 
     /// Pauses full inboxes: they leave their registration until they have capacity again.
-    fn set_aside(&mut self, id: u64, full: Vec<Arc<EventInbox>>) {
+    fn pause_inboxes(&mut self, id: u64, full: Vec<Arc<EventInbox>>) {
         if full.is_empty() {
             return;
         }
@@ -434,7 +434,7 @@ impl Task {
             self.by_inbox.remove(&inbox.id);
             let spec = registration.spec.clone();
             let generation = registration.generation;
-            self.cut.insert(inbox.id, (inbox, spec, generation));
+            self.paused.insert(inbox.id, (inbox, spec, generation));
         }
         if registration.is_unused() {
             self.remove(id);
@@ -479,8 +479,8 @@ impl Task {
     /// Handles a progress report. It counts only for the watches of its stream: another stream to the same node may
     /// have a backlog.
     fn progress(&mut self, address: &Address, stream: u64, progress: &WatchProgress) {
-        let Some(home) = self.homes.get(&progress.group_id) else { return };
-        let ids: Vec<u64> = home.registrations.iter().copied().collect();
+        let Some(assignment) = self.assignments.get(&progress.group_id) else { return };
+        let ids: Vec<u64> = assignment.registrations.iter().copied().collect();
         let is_behind = progress.lag_ms > LAG_MAX_MS;
         let must_move = is_behind && self.has_other(progress.group_id, address);
         for id in ids {
@@ -493,7 +493,7 @@ impl Task {
                 self.displace(id, address, LAG_PAUSE);
             }
         }
-        self.settle(progress.group_id);
+        self.register_waiting(progress.group_id);
     }
 
     fn tick(&mut self, now: Instant) {
@@ -509,7 +509,7 @@ impl Task {
             self.on_stream(stream).into_iter().for_each(|id| self.leave(id));
         }
         self.leave_relays();
-        self.settle_all();
-        self.bring_back(now);
+        self.register_all_waiting();
+        self.fail_back(now);
     }
 }

@@ -45,11 +45,11 @@ async fn interrupted_initialization_is_completed() {
 async fn a_node_whose_list_of_nodes_is_lost_is_not_the_whole_cluster() {
     let (_world, nodes) = World::start(3, 1);
     let admin = Client::connect([nodes[0].address.as_str()]).await.unwrap().admin();
-    nodes.iter().for_each(|node| node.settings().loses_list_of_nodes = true);
+    nodes.iter().for_each(|node| node.settings().fails_list_nodes = true);
     assert!(admin.nodes().await.unwrap_err().is_definite());
     assert!(admin.groups().await.unwrap_err().is_definite());
 
-    nodes[0].settings().loses_list_of_nodes = false;
+    nodes[0].settings().fails_list_nodes = false;
     let answers: Vec<bool> = admin.nodes().await.unwrap().iter().map(|node| node.identity.is_ok()).collect();
     assert_eq!(answers, [true, false, false]);
 }

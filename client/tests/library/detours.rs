@@ -1,7 +1,7 @@
 //! A leader that the client cannot reach, although the other nodes can.
 
 use crate::until;
-use dtkv_checker::wait::{PATIENCE, eventually};
+use dtkv_checker::wait::{WAIT_TIMEOUT, eventually};
 use dtkv_client::v1::failure::Reason;
 use dtkv_client::{Client, Group};
 use dtkv_fake_node::{Act, FakeNode, World, failure};
@@ -11,7 +11,7 @@ use std::time::Duration;
 async fn three_nodes(forward_frames: bool) -> (Arc<World>, Vec<FakeNode>, Group) {
     let (world, nodes) = World::simulate(3, 1);
     nodes.iter().for_each(|node| node.settings().forwards_frames = forward_frames);
-    let client = Client::builder().request_timeout(PATIENCE).connect([nodes[1].address.as_str()]).await;
+    let client = Client::builder().request_timeout(WAIT_TIMEOUT).connect([nodes[1].address.as_str()]).await;
     let group = client.unwrap().group(1);
     group.put("a", "1").await.unwrap();
     (world, nodes, group)

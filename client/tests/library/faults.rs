@@ -31,7 +31,7 @@ fn once(node: &FakeNode, first: impl Fn() -> Act + Send + Sync + 'static) {
 #[tokio::test(start_paused = true)]
 async fn hint_leads_to_the_leader() {
     let (world, nodes, client) = three_nodes().await;
-    world.rumours.lock().insert(1, 1);
+    world.reported_leaders.lock().insert(1, 1);
     world.lead(1, 3);
     let begun = Instant::now();
     client.group(1).put("a", "1").await.unwrap();
@@ -45,7 +45,7 @@ async fn hint_leads_to_the_leader() {
 #[tokio::test(start_paused = true)]
 async fn unary_calls_follow_hints_too() {
     let (world, _nodes, client) = three_nodes().await;
-    world.rumours.lock().insert(1, 1);
+    world.reported_leaders.lock().insert(1, 1);
     world.lead(1, 2);
     client.group(1).list("", Default::default()).await.unwrap();
     assert_eq!(client.admin().group_status(1, true).await.unwrap().node_id, 2);

@@ -28,7 +28,7 @@ async fn many_tasks_of_one_client_hold_a_lock_in_turn() {
     for [(token, _, ended), (next_token, next_began, _)] in holds.array_windows() {
         assert!(token < next_token && ended <= next_began);
     }
-    until("the last release", || world.owners.lock().places(1, "l") == 0).await;
+    until("the last release", || world.owners.lock().queue_len(1, "l") == 0).await;
 }
 
 #[tokio::test(start_paused = true)]
@@ -40,7 +40,7 @@ async fn a_guard_is_renewed_and_a_cancelled_wait_leaves_the_queue() {
     for contender in [&first, &second] {
         assert!(contender.try_acquire("l", TTL).await.unwrap().is_none());
         assert!(timeout(3 * TTL, contender.acquire("l", TTL)).await.is_err());
-        until("an empty queue", || world.owners.lock().places(1, "l") == 1).await;
+        until("an empty queue", || world.owners.lock().queue_len(1, "l") == 1).await;
     }
     assert!(lock.is_held());
     lock.release().await.unwrap();

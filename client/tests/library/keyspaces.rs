@@ -280,7 +280,7 @@ async fn calls_follow_a_name_to_other_groups_even_while_a_node_is_down() {
 async fn a_new_generation_causes_a_lookup() {
     let Setup { world, nodes: _nodes, store, .. } = start(1).await;
     for _ in 0..2 {
-        world.sessions.lock().begin_anew();
+        world.sessions.lock().recreate_groups();
         store.put("a", "1").await.unwrap();
     }
     crate::until("a second lookup", || world.lookups.load(Ordering::SeqCst) == 2).await;

@@ -37,9 +37,9 @@ async fn one_holder_at_a_time_in_the_order_of_asking() {
         tokio::spawn(async move { lock.try_lock(LONG, LONG).await })
     };
     let second_waits = waits(&second);
-    until("a waiter", || world.owners.lock().places(1, "l") == 2).await;
+    until("a waiter", || world.owners.lock().queue_len(1, "l") == 2).await;
     let third_waits = waits(&third);
-    until("a second waiter", || world.owners.lock().places(1, "l") == 3).await;
+    until("a second waiter", || world.owners.lock().queue_len(1, "l") == 3).await;
     assert!(first.unlock().await.unwrap());
     assert_eq!((first.state(), first.lease_left()), (LockState::NotLocked, Duration::ZERO));
     let second_token = second_waits.await.unwrap().unwrap().unwrap();
@@ -57,19 +57,19 @@ async fn client_leaves_the_queue_after_the_wait_when_dropped_and_by_unlock() {
     let waiter = lock(&nodes).await;
     holder.try_lock(LONG, Duration::ZERO).await.unwrap().unwrap();
     assert_eq!(waiter.try_lock(LONG, Duration::from_millis(100)).await.unwrap(), None);
-    assert_eq!((world.owners.lock().places(1, "l"), waiter.state()), (1, LockState::NotLocked));
+    assert_eq!((world.owners.lock().queue_len(1, "l"), waiter.state()), (1, LockState::NotLocked));
     let dropped = tokio::time::timeout(Duration::from_millis(300), waiter.try_lock(LONG, LONG)).await;
     assert!(dropped.is_err());
-    until("the waiter to leave", || world.owners.lock().places(1, "l") == 1).await;
+    until("the waiter to leave", || world.owners.lock().queue_len(1, "l") == 1).await;
     let waits = tokio::spawn({
         let waiter = waiter.clone();
         async move { waiter.try_lock(LONG, LONG).await }
     });
-    until("a waiter", || world.owners.lock().places(1, "l") == 2).await;
+    until("a waiter", || world.owners.lock().queue_len(1, "l") == 2).await;
     assert!(waiter.try_lock(LONG, LONG).await.is_err(), "one operation at a time");
     waiter.unlock().await.unwrap();
     assert_eq!(waits.await.unwrap().unwrap(), None);
-    assert_eq!(world.owners.lock().places(1, "l"), 1);
+    assert_eq!(world.owners.lock().queue_len(1, "l"), 1);
 }
 
 #[tokio::test(start_paused = true)]
@@ -101,11 +101,11 @@ async fn client_that_waits_longer_than_its_hold_keeps_its_place() {
     holder.try_lock(LONG, Duration::ZERO).await.unwrap().unwrap();
     let short = Duration::from_secs(1);
     let early_waits = tokio::spawn(async move { early.try_lock(short, LONG).await.map(|_| early) });
-    until("a waiter", || world.owners.lock().places(1, "l") == 2).await;
+    until("a waiter", || world.owners.lock().queue_len(1, "l") == 2).await;
     let late_waits = tokio::spawn(async move { late.try_lock(LONG, LONG).await.map(|_| late) });
-    until("a second waiter", || world.owners.lock().places(1, "l") == 3).await;
+    until("a second waiter", || world.owners.lock().queue_len(1, "l") == 3).await;
     tokio::time::sleep(2 * short).await;
-    assert_eq!(world.owners.lock().places(1, "l"), 3, "both still wait");
+    assert_eq!(world.owners.lock().queue_len(1, "l"), 3, "both still wait");
     holder.unlock().await.unwrap();
     let early = early_waits.await.unwrap().unwrap();
     assert!(!late_waits.is_finished());
@@ -122,7 +122,7 @@ async fn queue(
     let waiter = lock(nodes).await;
     holder.try_lock(LONG, Duration::ZERO).await.unwrap().unwrap();
     let waits = tokio::spawn(async move { waiter.try_lock(LONG, LONG).await.unwrap() });
-    until("a waiter", || world.owners.lock().places(1, "l") == 2).await;
+    until("a waiter", || world.owners.lock().queue_len(1, "l") == 2).await;
     (holder, waits)
 }
 
@@ -157,7 +157,7 @@ async fn waiter_asks_again_for_a_grant_from_before_its_request() {
     let waiter = lock(&nodes).await;
     holder.try_lock(LONG, Duration::ZERO).await.unwrap().unwrap();
     let grant = async {
-        until("a waiter", || world.owners.lock().places(1, "l") == 2).await;
+        until("a waiter", || world.owners.lock().queue_len(1, "l") == 2).await;
         world.owners.lock().bring_back_grant(1, "l");
     };
     assert!(tokio::join!(waiter.try_lock(LONG, LONG), grant).0.unwrap().is_some());
@@ -241,9 +241,9 @@ async fn call_without_a_wait_removes_the_entry_of_a_failed_call() {
     nodes[0].script(move |_| Act::ServeAndFail(unknown.clone()));
     assert!(waiter.try_lock(LONG, LONG).await.is_err());
     nodes[0].serve();
-    assert_eq!((world.owners.lock().places(1, "l"), waiter.state()), (2, LockState::Unknown));
+    assert_eq!((world.owners.lock().queue_len(1, "l"), waiter.state()), (2, LockState::Unknown));
     assert_eq!(waiter.try_lock(LONG, Duration::ZERO).await.unwrap(), None);
-    assert_eq!((world.owners.lock().places(1, "l"), waiter.state()), (1, LockState::NotLocked));
+    assert_eq!((world.owners.lock().queue_len(1, "l"), waiter.state()), (1, LockState::NotLocked));
 }
 
 #[tokio::test(start_paused = true)]
@@ -295,7 +295,7 @@ async fn lock_is_released_after_its_client_is_dropped() {
         let lock = lock(&nodes).await;
         lock.try_lock(LONG, Duration::ZERO).await.unwrap().unwrap();
         drop(lock);
-        until("the release", || world.owners.lock().places(1, "l") == 0).await;
+        until("the release", || world.owners.lock().queue_len(1, "l") == 0).await;
     }
 }
 
@@ -317,12 +317,12 @@ async fn each_lock_has_one_object_until_it_is_closed_or_dropped() {
     assert_eq!(client.group(1).lock("l").unwrap_err().kind(), ErrorKind::InvalidRequest);
     lock.try_lock(LONG, Duration::ZERO).await.unwrap().unwrap();
     drop(lock);
-    until("the release", || world.owners.lock().places(1, "l") == 0).await;
+    until("the release", || world.owners.lock().queue_len(1, "l") == 0).await;
     let lock = client.group(1).lock("l").unwrap();
     let clone = lock.clone();
     lock.try_lock(LONG, Duration::ZERO).await.unwrap().unwrap();
     lock.close().await.unwrap();
-    assert_eq!((clone.state(), world.owners.lock().places(1, "l")), (LockState::Closed, 0));
+    assert_eq!((clone.state(), world.owners.lock().queue_len(1, "l")), (LockState::Closed, 0));
     assert!(clone.try_lock(LONG, Duration::ZERO).await.is_err());
     assert!(client.group(1).lock("l").is_ok());
 }
@@ -372,7 +372,7 @@ async fn lost_leadership_is_reported_and_acquired_again() {
     election.stop().await.unwrap();
     let reported = reported.lock();
     assert!(alternate(&reported) && reported.len() % 2 == 0, "{reported:?}");
-    assert_eq!(world.owners.lock().places(1, "l"), 0);
+    assert_eq!(world.owners.lock().queue_len(1, "l"), 0);
 }
 
 #[tokio::test(start_paused = true)]
@@ -401,7 +401,7 @@ async fn next_grant_is_requested_after_the_callback_for_the_loss() {
         for _ in 0..2_000 {
             tokio::time::advance(Duration::from_millis(1)).await;
         }
-        assert_eq!((reported.lock().len(), world.owners.lock().places(1, "l")), (count, 0));
+        assert_eq!((reported.lock().len(), world.owners.lock().queue_len(1, "l")), (count, 0));
         resume.send(()).unwrap();
     }
     until("the next change of leadership", || reported.lock().len() == 3).await;
@@ -423,7 +423,7 @@ async fn panicking_callback_ends_the_election() {
     let election = AutoRenewalLock::start(lock(&nodes).await, LONG, |_| panic!("on purpose")).unwrap();
     let error = tokio::time::timeout(LONG, election.failed()).await.unwrap();
     assert!(error.message().contains("panicked"), "{error}");
-    until("the release", || world.owners.lock().places(1, "l") == 0).await;
+    until("the release", || world.owners.lock().queue_len(1, "l") == 0).await;
 }
 
 #[tokio::test(start_paused = true)]

@@ -8,7 +8,7 @@ use std::io;
 use std::time::Duration;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
-const PATIENCE: Duration = Duration::from_secs(30);
+const WAIT_MAX: Duration = Duration::from_secs(30);
 
 /// Passes requests on at once, and answers at 40 kB/s.
 async fn relay(client: Box<dyn Duplex>, node: String) -> io::Result<()> {
@@ -43,7 +43,7 @@ async fn behind_narrow_link(node: &str, value: &[u8], timeout: Duration) -> Grou
 #[tokio::test(start_paused = true)]
 async fn callers_that_give_up_add_nothing_to_a_link_that_still_carries_their_calls() {
     let (_world, nodes) = World::simulate(1, 1);
-    let group = behind_narrow_link(&nodes[0].address, &vec![7; 160_000], PATIENCE).await;
+    let group = behind_narrow_link(&nodes[0].address, &vec![7; 160_000], WAIT_MAX).await;
     let before = nodes[0].seen().len();
     for timeout in [1_500, 200, 200] {
         group.clone().with_timeout(Duration::from_millis(timeout)).get("large").await.unwrap_err();
@@ -62,7 +62,7 @@ async fn callers_that_give_up_add_nothing_to_a_link_that_still_carries_their_cal
 async fn an_answer_that_takes_longer_than_a_ping_may_wait_arrives_and_is_asked_for_once() {
     let (_world, nodes) = World::simulate(1, 1);
     let value = vec![7; 240_000];
-    let group = behind_narrow_link(&nodes[0].address, &value, PATIENCE).await;
+    let group = behind_narrow_link(&nodes[0].address, &value, WAIT_MAX).await;
     let before = nodes[0].seen().len();
     let impatient = async {
         crate::until("the first read", || nodes[0].seen().len() > before).await;
@@ -78,6 +78,6 @@ async fn a_watch_gets_a_state_that_takes_longer_than_the_timeout_of_its_client()
     let (_world, nodes) = World::simulate(1, 1);
     let group = behind_narrow_link(&nodes[0].address, &vec![7; 100_000], Duration::from_secs(2)).await;
     let mut watch = group.watch_events("large").with_state().start();
-    let change = tokio::time::timeout(2 * PATIENCE, watch.next()).await.unwrap().unwrap();
+    let change = tokio::time::timeout(2 * WAIT_MAX, watch.next()).await.unwrap().unwrap();
     assert!(matches!(change, Change::Resynced(state) if state.nodes.len() == 1));
 }

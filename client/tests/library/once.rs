@@ -51,21 +51,21 @@ async fn write_with_a_lost_answer_gets_its_first_answer() {
 async fn retry_in_a_group_that_was_created_again_is_refused() {
     let (world, nodes, client) = start(1).await;
     let group = client.group(1);
-    world.sessions.lock().begin_anew();
+    world.sessions.lock().recreate_groups();
     group.put("a", "1").await.unwrap();
     let remade = world.clone();
     nodes[0].script(move |frame| {
         if frame.read || remade.sessions.lock().generation >= 2 {
             return Act::Serve;
         }
-        remade.sessions.lock().begin_anew();
+        remade.sessions.lock().recreate_groups();
         Act::Break
     });
     let error = group.put("a", "2").await.unwrap_err();
     assert_eq!(error.kind(), ErrorKind::OutcomeUnknown, "{error}");
     assert_eq!(puts(&world, "a"), 1);
     group.put("a", "3").await.unwrap();
-    world.sessions.lock().begin_anew();
+    world.sessions.lock().recreate_groups();
     // This write was not sent to the previous group.
     group.put("a", "4").await.unwrap();
     assert_eq!(puts(&world, "a"), 3);

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 /// A wait that ends long after another node leads, but long before the deadline of the calls.
-const PATIENCE: Duration = Duration::from_secs(20);
+const WAIT_MAX: Duration = Duration::from_secs(20);
 const DEADLINE: Duration = Duration::from_secs(120);
 /// A delay that is long enough for the client to ask other nodes for the leader.
 const SLOW: Duration = Duration::from_millis(2_500);
@@ -20,7 +20,7 @@ async fn three_nodes() -> (Arc<World>, Vec<FakeNode>, Client) {
 }
 
 async fn in_time<T>(what: impl Future<Output = T>) -> T {
-    tokio::time::timeout(PATIENCE, what).await.expect("in time")
+    tokio::time::timeout(WAIT_MAX, what).await.expect("in time")
 }
 
 #[tokio::test(start_paused = true)]
@@ -108,7 +108,7 @@ async fn a_write_that_may_not_be_repeated_waits_for_its_answer() {
     client.group(1).put("a", "1").await.unwrap();
     nodes[0].script(|_| Act::Delay(SLOW));
     // The other nodes already name the next leader.
-    world.rumours.lock().insert(1, 2);
+    world.reported_leaders.lock().insert(1, 2);
     in_time(client.group(1).put("b", "1")).await.unwrap();
     assert_eq!((nodes[0].seen().len(), nodes[1].seen().len()), (2, 0));
 }

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::Instant;
 
-const PATIENCE: Duration = Duration::from_secs(20);
+const WAIT_MAX: Duration = Duration::from_secs(20);
 
 async fn three_nodes() -> (Arc<World>, Vec<FakeNode>, Client) {
     let (world, nodes) = World::simulate(3, 1);
@@ -18,7 +18,7 @@ async fn three_nodes() -> (Arc<World>, Vec<FakeNode>, Client) {
 }
 
 async fn in_time<T>(what: impl Future<Output = T>) -> T {
-    tokio::time::timeout(PATIENCE, what).await.expect("in time")
+    tokio::time::timeout(WAIT_MAX, what).await.expect("in time")
 }
 
 /// The values of the next `count` events.
@@ -116,7 +116,7 @@ async fn watches_avoid_a_stalled_node() {
     while nodes[1].watches_seen().is_empty() {
         assert_eq!(value(&mut group.watch("k")).await.unwrap(), "1");
     }
-    assert!(begun.elapsed() < PATIENCE / 2, "it was detected by a missing answer");
+    assert!(begun.elapsed() < WAIT_MAX / 2, "it was detected by a missing answer");
     for _ in 0..20 {
         assert_eq!(value(&mut group.watch("k")).await.unwrap(), "1");
     }
@@ -318,13 +318,13 @@ async fn a_watch_that_joins_another_receives_all_events_after_its_index() {
 async fn watches_restart_after_their_group_was_created_again() {
     let (world, nodes, client) = three_nodes().await;
     let group = client.group(1);
-    world.sessions.lock().begin_anew();
+    world.sessions.lock().recreate_groups();
     group.put("k", "1").await.unwrap();
     let mut states = group.watch("k");
     let mut events = group.watch_events("k").start();
     assert_eq!(value(&mut states).await.unwrap(), "1");
     in_time(events.begun()).await.unwrap();
-    world.sessions.lock().begin_anew();
+    world.sessions.lock().recreate_groups();
     world.clear();
     group.put("k", "2").await.unwrap();
     nodes.iter().for_each(|node| node.script_watches(WatchScript::Stop));

@@ -6,7 +6,7 @@ use crate::document::{Document, OWN_VALUES, check_length};
 use crate::error::{Error, Result};
 use crate::key::{self, Expiring};
 use crate::plan::{Action, Plan, Stored};
-use crate::spool::Place;
+use crate::spool::SpoolRef;
 use dtkv_contract::Node;
 use dtkv_contract::cost::NODE_BYTES;
 use dtkv_contract::keyspace::partition;
@@ -43,7 +43,7 @@ pub struct Diff {
     options: DiffOptions,
     expiring: Expiring,
     /// The ancestors of the current node that will be removed or replaced, from the top down.
-    doomed: Vec<(Vec<u8>, Fate)>,
+    pending_dirs: Vec<(Vec<u8>, DirAction)>,
     keeps_differences: bool,
     /// Whether the current node exists under its key only after a move.
     is_moved: bool,
@@ -51,9 +51,9 @@ pub struct Diff {
     parents_bytes: u64,
 }
 
-enum Fate {
+enum DirAction {
     /// The directory is removed. Holds its key in the spool.
-    Removed(Place),
+    Removed(SpoolRef),
     /// The entry at this position replaces the directory.
     Replaced(usize),
 }
@@ -95,7 +95,7 @@ impl Diff {
             plan,
             options,
             expiring: Expiring::default(),
-            doomed: Vec::new(),
+            pending_dirs: Vec::new(),
             keeps_differences: false,
             is_moved: false,
             parents_bytes: 0,
@@ -143,7 +143,7 @@ impl Diff {
         self.leave_directories(&node.key);
         let wanted = self.at_or_below(&node.key);
         if self.expiring.begins_at(node) {
-            self.doomed.clear();
+            self.pending_dirs.clear();
             if self.options.prune {
                 self.plan
                     .document
@@ -165,7 +165,7 @@ impl Diff {
                 // The entries stay sorted, because none is below this one.
                 entry.move_to_own_value()?;
                 if self.options.prune && !self.options.if_absent {
-                    self.doomed.push((node.key.to_vec(), Fate::Replaced(wanted.start)));
+                    self.pending_dirs.push((node.key.to_vec(), DirAction::Replaced(wanted.start)));
                 } else {
                     notes.key(OWN_VALUES, &node.key);
                 }
@@ -214,8 +214,8 @@ impl Diff {
         let entry = &mut entries[at];
         entry.action = Action::Changed;
         entry.old = spool.push(beginning(old))?;
-        entry.makes_room = entry.value.bytes() <= old.len() && !self.is_moved;
-        if entry.makes_room {
+        entry.frees_space = entry.value.bytes() <= old.len() && !self.is_moved;
+        if entry.frees_space {
             sizes.freed += (old.len() - entry.value.bytes()) as u64;
         }
         sizes.added += entry.value.bytes().saturating_sub(old.len()) as u64;
@@ -263,7 +263,7 @@ impl Diff {
         let moved = Node { key: key::own_value(&node.key).into(), ..node.clone() };
         check_length(&moved.key, entries[wanted.start].line)?;
         let stored =
-            Stored { key: spool.push(&node.key)?, value: Some(spool.push(value(node))?), makes_room: false };
+            Stored { key: spool.push(&node.key)?, value: Some(spool.push(value(node))?), frees_space: false };
         self.plan.moves.push((stored, node.update_index));
         self.is_moved = true;
         self.see(&moved)?;
@@ -278,13 +278,13 @@ impl Diff {
         if self.options.prune && is_removable && key::is_below(&node.key, under) {
             let key = spool.push(&node.key)?;
             if node.dir {
-                self.doomed.push((node.key.to_vec(), Fate::Removed(key)));
+                self.pending_dirs.push((node.key.to_vec(), DirAction::Removed(key)));
                 return Ok(());
             }
             let old = spool.push(beginning(value(node)))?;
-            let makes_room = !self.is_moved;
-            self.plan.removals.push(Stored { key, value: Some(old), makes_room });
-            if makes_room {
+            let frees_space = !self.is_moved;
+            self.plan.removals.push(Stored { key, value: Some(old), frees_space });
+            if frees_space {
                 self.plan.sizes.freed += size(&node.key, value(node).len());
             }
         }
@@ -294,13 +294,15 @@ impl Diff {
     /// Schedules the removal or replacement of the directories that the listing has left without finding a node that
     /// must stay.
     fn leave_directories(&mut self, next: &[u8]) {
-        while let Some((dir, fate)) = self.doomed.pop_if(|(dir, _)| !key::is_below(next, dir)) {
+        while let Some((dir, fate)) = self.pending_dirs.pop_if(|(dir, _)| !key::is_below(next, dir)) {
             match fate {
-                Fate::Removed(key) => {
-                    self.plan.removals.push(Stored { key, value: None, makes_room: true });
+                DirAction::Removed(key) => {
+                    self.plan.removals.push(Stored { key, value: None, frees_space: true });
                     self.plan.sizes.freed += size(&dir, 0);
                 }
-                Fate::Replaced(at) => self.plan.collapses.push((dir, self.plan.document.entries[at].value)),
+                DirAction::Replaced(at) => {
+                    self.plan.collapses.push((dir, self.plan.document.entries[at].value))
+                }
             }
         }
     }

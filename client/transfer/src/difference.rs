@@ -1,6 +1,6 @@
 //! Finds the place where two values differ, for a preview.
 
-use crate::spool::{Place, Spool};
+use crate::spool::{Spool, SpoolRef};
 use serde::Serialize;
 use std::io;
 
@@ -30,8 +30,8 @@ pub struct Difference {
 pub struct Spooled {
     offset: u32,
     line: u32,
-    old: Place,
-    new: Place,
+    old: SpoolRef,
+    new: SpoolRef,
     has_more: bool,
 }
 
@@ -44,7 +44,7 @@ impl Spooled {
     }
 
     pub fn get(&self, spool: &Spool) -> io::Result<Difference> {
-        let text = |place: Place| String::from_utf8(spool.get(place)?).map_err(io::Error::other);
+        let text = |place: SpoolRef| String::from_utf8(spool.get(place)?).map_err(io::Error::other);
         let offset = self.offset as usize;
         let line = self.line as usize;
         Ok(Difference { offset, line, old: text(self.old)?, new: text(self.new)?, has_more: self.has_more })

@@ -2,7 +2,7 @@
 
 use crate::error::{Error, Result};
 use crate::notes::Notes;
-use crate::spool::{Place, Spool};
+use crate::spool::{Spool, SpoolRef};
 use crate::{Action, Format, key};
 use dtkv_contract::limits::KEY_BYTES_MAX;
 
@@ -23,14 +23,14 @@ pub struct Document {
 
 pub struct Entry {
     pub key: Box<[u8]>,
-    pub value: Place,
+    pub value: SpoolRef,
     pub line: u32,
     pub is_dir: bool,
     pub action: Action,
     /// The beginning of the value that this one replaces.
-    pub old: Place,
-    /// Whether the entry is written in [`Stage::MakeRoom`](crate::Stage::MakeRoom).
-    pub makes_room: bool,
+    pub old: SpoolRef,
+    /// Whether the entry is written in [`Stage::FreeSpace`](crate::Stage::MakeRoom).
+    pub frees_space: bool,
 }
 
 impl Entry {

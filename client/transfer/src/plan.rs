@@ -2,7 +2,7 @@
 
 use crate::difference::Spooled;
 use crate::document::{Document, Entry};
-use crate::spool::Place;
+use crate::spool::SpoolRef;
 use crate::{Difference, key};
 use serde::Serialize;
 use std::io;
@@ -18,7 +18,7 @@ pub struct Plan {
     /// The values to move, each with its update index.
     pub(crate) moves: Vec<(Stored, u64)>,
     pub(crate) removals: Vec<Stored>,
-    pub(crate) collapses: Vec<(Vec<u8>, Place)>,
+    pub(crate) collapses: Vec<(Vec<u8>, SpoolRef)>,
     /// The differences of changed values, sorted by the position of their entry.
     pub(crate) differences: Vec<(usize, Spooled)>,
     pub(crate) sizes: Sizes,
@@ -26,27 +26,27 @@ pub struct Plan {
 
 /// A node of the store.
 pub struct Stored {
-    pub key: Place,
-    pub value: Option<Place>,
-    /// Whether the node is removed in [`Stage::MakeRoom`].
-    pub makes_room: bool,
+    pub key: SpoolRef,
+    pub value: Option<SpoolRef>,
+    /// Whether the node is removed in [`Stage::FreeSpace`].
+    pub frees_space: bool,
 }
 
 /// Selects some of the writes and removals. If the quota is too tight for the usual order, apply those of
-/// [`Stage::MakeRoom`] first, and then the plan with those of [`Stage::Rest`].
+/// [`Stage::FreeSpace`] first, and then the plan with those of [`Stage::Rest`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Stage {
     All,
     /// The changes that a full keyspace accepts and that depend on no move: removals, and values that do not grow.
-    MakeRoom,
+    FreeSpace,
     /// All other changes.
     Rest,
 }
 
 impl Stage {
-    fn has(self, makes_room: bool) -> bool {
-        self == Stage::All || makes_room == (self == Stage::MakeRoom)
+    fn has(self, frees_space: bool) -> bool {
+        self == Stage::All || frees_space == (self == Stage::FreeSpace)
     }
 }
 
@@ -56,7 +56,7 @@ impl Stage {
 pub struct Sizes {
     /// Added by new keys, their new parents, and values that grow.
     pub added: u64,
-    /// Freed by [`Stage::MakeRoom`].
+    /// Freed by [`Stage::FreeSpace`].
     pub freed: u64,
 }
 
@@ -172,7 +172,7 @@ impl Plan {
     /// The [`Plan::writes`] of one stage.
     pub fn writes_of(&self, stage: Stage) -> impl Iterator<Item = io::Result<Change>> {
         let is_written = move |entry: &&Entry| {
-            matches!(entry.action, Action::Created | Action::Changed) && stage.has(entry.makes_room)
+            matches!(entry.action, Action::Created | Action::Changed) && stage.has(entry.frees_space)
         };
         self.document.entries.iter().filter(is_written).map(|entry| {
             let value = (!entry.is_dir).then(|| self.get(entry.value)).transpose()?;
@@ -189,7 +189,7 @@ impl Plan {
 
     /// The [`Plan::removals`] of one stage.
     pub fn removals_of(&self, stage: Stage) -> impl Iterator<Item = io::Result<Change>> {
-        self.removals.iter().filter(move |node| stage.has(node.makes_room)).map(
+        self.removals.iter().filter(move |node| stage.has(node.frees_space)).map(
             |Stored { key, value, .. }| {
                 let old = value.map(|value| self.get(value)).transpose()?;
                 Ok(Change { action: Action::Removed, key: self.get(*key)?, value: None, old })
@@ -210,7 +210,7 @@ impl Plan {
         })
     }
 
-    fn get(&self, place: Place) -> io::Result<Vec<u8>> {
+    fn get(&self, place: SpoolRef) -> io::Result<Vec<u8>> {
         self.document.spool.get(place)
     }
 }

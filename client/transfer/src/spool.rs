@@ -6,7 +6,7 @@ use std::io::{self, Write};
 use std::os::unix::fs::FileExt;
 
 const MEMORY_BYTES_MAX: usize = 32 << 20;
-/// The bits for the length in a [`Place`], enough for the longest value.
+/// The bits for the length in a [`SpoolRef`], enough for the longest value.
 const LENGTH_BITS: u32 = 24;
 
 #[derive(Default)]
@@ -19,16 +19,16 @@ pub struct Spool {
 /// A reference to bytes in the spool: an offset and a length, packed because there are millions. References sort in the
 /// order of their pushes, and the default is empty.
 #[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Place(u64);
+pub struct SpoolRef(u64);
 
-impl Place {
+impl SpoolRef {
     pub fn bytes(self) -> usize {
         (self.0 % (1 << LENGTH_BITS)) as usize
     }
 }
 
 impl Spool {
-    pub fn push(&mut self, bytes: &[u8]) -> io::Result<Place> {
+    pub fn push(&mut self, bytes: &[u8]) -> io::Result<SpoolRef> {
         if self.newest.len() + bytes.len() > MEMORY_BYTES_MAX {
             self.spill().map_err(|error| {
                 io::Error::other(format!(
@@ -38,7 +38,7 @@ impl Spool {
         }
         let offset = self.file_bytes + self.newest.len() as u64;
         self.newest.extend_from_slice(bytes);
-        Ok(Place((offset << LENGTH_BITS) | bytes.len() as u64))
+        Ok(SpoolRef((offset << LENGTH_BITS) | bytes.len() as u64))
     }
 
     fn spill(&mut self) -> io::Result<()> {
@@ -49,7 +49,7 @@ impl Spool {
         Ok(())
     }
 
-    pub fn get(&self, place: Place) -> io::Result<Vec<u8>> {
+    pub fn get(&self, place: SpoolRef) -> io::Result<Vec<u8>> {
         let offset = place.0 >> LENGTH_BITS;
         let length = place.bytes();
         match &self.file {

@@ -10,7 +10,7 @@ use std::time::Duration;
 use tokio::time::{Instant, sleep};
 
 /// How long [`eventually`] waits: enough for a busy machine.
-pub const PATIENCE: Duration = Duration::from_secs(60);
+pub const WAIT_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// What one check of a condition found.
 pub trait Observation {
@@ -105,12 +105,12 @@ async fn repeat<O: Observation>(
 /// Like [`wait_until`], for state in this process: checks every 10 ms, and can be part of a spawned task.
 ///
 /// # Panics
-/// When the condition does not hold within [`PATIENCE`].
+/// When the condition does not hold within [`WAIT_TIMEOUT`].
 pub async fn eventually<O: Observation, F: Future<Output = O>>(
     what: &str,
     mut check: impl FnMut() -> F,
 ) -> O::Value {
-    let timer = Timer::start(what, PATIENCE);
+    let timer = Timer::start(what, WAIT_TIMEOUT);
     loop {
         let last = match check().await.into_value() {
             Ok(value) => return value,
@@ -125,11 +125,11 @@ pub async fn eventually<O: Observation, F: Future<Output = O>>(
 /// [`eventually`] for a thread outside any runtime.
 ///
 /// # Panics
-/// When the condition does not hold within [`PATIENCE`].
+/// When the condition does not hold within [`WAIT_TIMEOUT`].
 pub fn eventually_blocking<O: Observation>(what: &str, mut check: impl FnMut() -> O) -> O::Value {
     // The check runs outside this runtime, so that it may block on another one.
     let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build().expect("a runtime");
-    let timer = Timer::start(what, PATIENCE);
+    let timer = Timer::start(what, WAIT_TIMEOUT);
     loop {
         let last = match check().into_value() {
             Ok(value) => return value,
@@ -172,7 +172,7 @@ mod tests {
     #[tokio::test]
     async fn errors_and_other_states_are_retried() {
         let mut results = [Err(anyhow!("no connection")), Ok(None), Ok(Some(7))].into_iter();
-        let value = wait_until("seven", PATIENCE, async || results.next().expect("a result")).await;
+        let value = wait_until("seven", WAIT_TIMEOUT, async || results.next().expect("a result")).await;
         assert_eq!(value.unwrap(), 7);
     }
 

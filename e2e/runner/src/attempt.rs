@@ -86,7 +86,7 @@ pub async fn run(
         }
     };
     let text = String::from_utf8_lossy(&std::fs::read(&log)?).into_owned();
-    Ok(Attempt { outcome: judge(is_success, &text), took, log })
+    Ok(Attempt { outcome: classify(is_success, &text), took, log })
 }
 
 /// Adds text to an existing file.
@@ -99,7 +99,7 @@ pub fn append(path: &Path, text: &str) -> Result<()> {
     written.with_context(|| format!("write to {}", path.display()))
 }
 
-fn judge(is_success: bool, log: &str) -> TestResult {
+fn classify(is_success: bool, log: &str) -> TestResult {
     let has = |mark: &str| log.lines().any(|line| line.starts_with(mark));
     if is_success {
         if has(LEFT_OUT) {
@@ -132,13 +132,13 @@ mod tests {
 
     #[test]
     fn broken_promises_and_panics_are_distinguished_from_other_failures() {
-        assert_eq!(judge(true, "all is well"), TestResult::Passed);
-        assert_eq!(judge(true, "running 1 test\nskipped: x: no second machine\n"), TestResult::Skipped);
-        assert_eq!(judge(true, "running 1 test\nleft out: it stops nodes\n"), TestResult::LeftOut);
-        assert_eq!(judge(false, "left out: it stops nodes\n"), TestResult::Failed);
-        assert_eq!(judge(false, "Error: waited 30 s for a leader"), TestResult::Failed);
-        assert_eq!(judge(false, "Error: g1\n\nCaused by:\n    VIOLATION: k1 is lost"), TestResult::Broken);
-        assert_eq!(judge(false, "thread 'x' panicked at src/a.rs:1:1"), TestResult::Broken);
+        assert_eq!(classify(true, "all is well"), TestResult::Passed);
+        assert_eq!(classify(true, "running 1 test\nskipped: x: no second machine\n"), TestResult::Skipped);
+        assert_eq!(classify(true, "running 1 test\nleft out: it stops nodes\n"), TestResult::LeftOut);
+        assert_eq!(classify(false, "left out: it stops nodes\n"), TestResult::Failed);
+        assert_eq!(classify(false, "Error: waited 30 s for a leader"), TestResult::Failed);
+        assert_eq!(classify(false, "Error: g1\n\nCaused by:\n    VIOLATION: k1 is lost"), TestResult::Broken);
+        assert_eq!(classify(false, "thread 'x' panicked at src/a.rs:1:1"), TestResult::Broken);
     }
 
     /// Exists only for the next test, which runs it.

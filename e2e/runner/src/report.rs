@@ -23,7 +23,7 @@ impl Run {
     }
 
     /// Whether the test failed at first and then passed.
-    fn is_unsteady(&self) -> bool {
+    fn is_flaky(&self) -> bool {
         self.attempts.len() > 1 && self.outcome() == TestResult::Passed
     }
 
@@ -88,7 +88,7 @@ impl Display for Report {
         for run in slowest.iter().take(SLOWEST) {
             writeln!(f, "{:7.1}  {}", run.took().as_secs_f64(), run.test.full_name())?;
         }
-        for run in self.runs.iter().filter(|run| run.is_unsteady()) {
+        for run in self.runs.iter().filter(|run| run.is_flaky()) {
             let log = run.attempts[0].log.display();
             writeln!(
                 f,

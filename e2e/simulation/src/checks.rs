@@ -2,11 +2,11 @@
 //! each change of voters. The other modules inspect the nodes' states once a second. The answers that clients get are
 //! checked in `clients`.
 
+mod allowances;
 mod bounds;
 mod clones;
 mod members;
 mod messages;
-mod owed;
 mod progress;
 mod replicas;
 mod shares;
@@ -29,13 +29,13 @@ pub(crate) struct Checks {
     bounds: bounds::Bounds,
     clones: clones::Clones,
     members: members::Members,
-    owed: owed::Owed,
+    allowances: allowances::Allowances,
 }
 
 impl Checks {
     /// Runs the periodic checks.
-    pub fn look(&mut self, cluster: &Cluster) {
-        self.replicas.look(cluster);
+    pub fn observe(&mut self, cluster: &Cluster) {
+        self.replicas.observe(cluster);
         let may_be_full = |(_, machine): (_, &Machine)| {
             let is_full = |(_, store, ..): &Parts| {
                 let identity = store.identity();
@@ -44,10 +44,10 @@ impl Checks {
             machine.inspect(is_full).unwrap_or(machine.is_up())
         };
         cluster.records.may_grow.set(!cluster.nodes().any(may_be_full));
-        self.owed.look(cluster, &self.replicas);
-        self.progress.check(cluster, &self.replicas, &self.owed);
+        self.allowances.observe(cluster, &self.replicas);
+        self.progress.check(cluster, &self.replicas, &self.allowances);
         self.bounds.check(cluster, &self.replicas);
-        self.clones.check(cluster, &self.owed);
+        self.clones.check(cluster, &self.allowances);
     }
 
     /// To be called before each tick, and before its faults.
@@ -57,11 +57,13 @@ impl Checks {
 
     /// The extra time that slow links and disks add to the timeout of a wait that began at `since`.
     pub fn allowance(&self, since: Ms) -> Ms {
-        self.owed.allowance(since)
+        self.allowances.allowance(since)
     }
 
     /// Why the cluster has not converged yet, if it has not. Called after all faults and calls have ended.
-    pub fn unsettled(&mut self, cluster: &Cluster) -> Option<String> {
-        self.replicas.unsettled(cluster).or_else(|| bounds::unsettled(cluster, &self.replicas))
+    pub fn why_not_converged(&mut self, cluster: &Cluster) -> Option<String> {
+        self.replicas
+            .why_not_converged(cluster)
+            .or_else(|| bounds::why_not_converged(cluster, &self.replicas))
     }
 }

@@ -5,12 +5,12 @@ pub(crate) mod admin;
 mod bursts;
 mod filling;
 mod greedy;
+mod group_handle;
 mod history;
 mod imports;
 pub(crate) mod keyspaces;
 mod leases;
 mod locks;
-mod place;
 pub(crate) mod probes;
 mod quiet;
 mod rebalancing;
@@ -22,13 +22,13 @@ mod steady;
 mod watches;
 
 use crate::nemesis::{Disturbed, WrongClocks};
-use crate::plan::{Addition, Load, Setup, WORK_END, pick_group, spread};
+use crate::plan::{Addition, Load, Setup, WORK_END, log_uniform, pick_group};
 use crate::time::{self, Ms};
 use crate::trace::{self, CLIENTS, ProcessId};
 use anyhow::Context;
 use dtkv_client::v1::kv_client::KvClient;
 use dtkv_client::{Client, ClientBuilder, Error, ErrorKind};
-use place::Place;
+use group_handle::GroupHandle;
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::rc::Rc;
@@ -62,7 +62,7 @@ pub(crate) struct Records {
     pub outages: RefCell<BTreeMap<u32, Vec<(Ms, Ms)>>>,
     pub probes: RefCell<probes::Probes>,
     pub admin: RefCell<admin::State>,
-    pub lives: RefCell<keyspaces::Lives>,
+    pub keyspace_lifecycle: RefCell<keyspaces::KeyspaceLifecycle>,
     pub rebalancing: RefCell<rebalancing::State>,
     registers: RefCell<registers::Registers>,
     watches: RefCell<watches::Watches>,
@@ -88,7 +88,7 @@ impl Records {
             outages: RefCell::default(),
             probes: RefCell::default(),
             admin: RefCell::default(),
-            lives: RefCell::default(),
+            keyspace_lifecycle: RefCell::default(),
             rebalancing: RefCell::default(),
             registers: RefCell::default(),
             watches: RefCell::default(),
@@ -101,7 +101,7 @@ impl Records {
 
     /// Counts requests towards the backlog while they wait. They cross a link to the leader, and then one to each other
     /// replica.
-    async fn owing<T>(&self, bytes: usize, replicas: usize, requests: impl Future<Output = T>) -> T {
+    async fn with_backlog<T>(&self, bytes: usize, replicas: usize, requests: impl Future<Output = T>) -> T {
         let owed = (bytes * replicas) as u64;
         self.requested_bytes.update(|all| all + owed);
         let answers = requests.await;
@@ -143,35 +143,39 @@ impl Program {
         &self.records.setup
     }
 
-    fn place(&self, group: u32) -> Place {
-        Place::new(&self.client, self.setup().keyspace.as_ref(), group)
+    fn group_handle(&self, group: u32) -> GroupHandle {
+        GroupHandle::new(&self.client, self.setup().keyspace.as_ref(), group)
     }
 
     /// The group for one attempt of a probe. Its timeout is extended by the backlog of links and disks, because a late
     /// answer counts too.
-    fn probed(&self, group: u32) -> Place {
-        self.place(group).waiting_longer(self.records.backlog.get())
+    fn probed(&self, group: u32) -> GroupHandle {
+        self.group_handle(group).waiting_longer(self.records.backlog.get())
     }
 
-    fn first_group(&self) -> Place {
-        self.place(self.setup().first_group())
+    fn first_group(&self) -> GroupHandle {
+        self.group_handle(self.setup().first_group())
     }
 
-    fn any_group(&self) -> Place {
-        self.place(pick_group(&mut rand::rng(), self.setup().used()))
+    fn any_group(&self) -> GroupHandle {
+        self.group_handle(pick_group(&mut rand::rng(), self.setup().used()))
     }
 
-    fn shards(&self) -> Vec<Place> {
-        self.setup().shards().map(|id| self.place(id)).collect()
+    fn shards(&self) -> Vec<GroupHandle> {
+        self.setup().shards().map(|id| self.group_handle(id)).collect()
     }
 
     /// Sleeps for up to `pause_max`, and then until `choose` returns a group that is in an active phase. Returns `None`
     /// when the workload is over.
-    async fn next_turn(&self, pause_max: Ms, choose: impl Fn() -> Place) -> Option<Place> {
+    async fn next_active_group(
+        &self,
+        pause_max: Ms,
+        choose: impl Fn() -> GroupHandle,
+    ) -> Option<GroupHandle> {
         let mut pause = rand::random_range(0..=pause_max);
         loop {
             time::sleep(pause).await;
-            let is_used = |group: &Place| {
+            let is_used = |group: &GroupHandle| {
                 let phase = [group.id().into(), time::now() / PHASE].map(u64::to_le_bytes);
                 xxh3_64_with_seed(phase.as_flattened(), self.setup().seed) % 100 < self.setup().activity
             };
@@ -186,15 +190,15 @@ impl Program {
         }
     }
 
-    /// Like [`noted`], and counts an answer as a checked operation.
+    /// Like [`trace_failure`], and counts an answer as a checked operation.
     fn answered<T>(&self, what: &str, result: Result<T, Error>) -> Result<T, Error> {
         self.records.operations.update(|count| count + u64::from(result.is_ok()));
-        noted(what, result)
+        trace_failure(what, result)
     }
 }
 
 /// Traces a failure. The calls are valid, so a refusal by the store is a violation.
-fn noted<T>(what: &str, result: Result<T, Error>) -> Result<T, Error> {
+fn trace_failure<T>(what: &str, result: Result<T, Error>) -> Result<T, Error> {
     result.inspect_err(|error| match error.kind() {
         ErrorKind::Refused(_) | ErrorKind::InvalidRequest => {
             trace::violation("valid calls are not refused", format!("{what}: {error}"));
@@ -205,8 +209,8 @@ fn noted<T>(what: &str, result: Result<T, Error>) -> Result<T, Error> {
 
 /// Runs a command once, and sometimes kills it early. Pauses after a failure.
 async fn attempt<T>(what: &str, command: impl AsyncFn() -> anyhow::Result<T>) -> Option<T> {
-    let patience = if rand::random_bool(0.3) { spread(&mut rand::rng(), 50, 3_000) } else { 40_000 };
-    match tokio::time::timeout(time::ms(patience), command()).await.context("it was killed").flatten() {
+    let kill_after = if rand::random_bool(0.3) { log_uniform(&mut rand::rng(), 50, 3_000) } else { 40_000 };
+    match tokio::time::timeout(time::ms(kill_after), command()).await.context("it was killed").flatten() {
         Ok(result) => return Some(result),
         Err(error) => trace::event(&format!("{what} failed: {error}")),
     }
@@ -215,7 +219,7 @@ async fn attempt<T>(what: &str, command: impl AsyncFn() -> anyhow::Result<T>) ->
 }
 
 /// Repeats a command until it succeeds.
-async fn insist<T>(what: &str, command: impl AsyncFn() -> anyhow::Result<T>) -> T {
+async fn retry_until_ok<T>(what: &str, command: impl AsyncFn() -> anyhow::Result<T>) -> T {
     loop {
         if let Some(result) = attempt(what, &command).await {
             return result;
@@ -249,7 +253,7 @@ pub(crate) async fn start(records: Rc<Records>, process: ProcessId) {
     } else {
         spawn_local(watches::watch_events(program.clone()));
     }
-    if program.setup().has_passing_keyspace {
+    if program.setup().has_transient_keyspace {
         spawn_local(keyspaces::work(program.clone()));
     }
     if program.setup().has(Addition::History) {
@@ -267,7 +271,9 @@ pub(crate) async fn start(records: Rc<Records>, process: ProcessId) {
 /// Reads everything once more, and checks that the cluster still takes new data and grants locks. Must run after all
 /// other calls.
 pub(crate) async fn read_all(program: Program) {
-    while program.records.admin.borrow().is_recovering || program.records.lives.borrow().is_running {
+    while program.records.admin.borrow().is_recovering
+        || program.records.keyspace_lifecycle.borrow().is_running
+    {
         time::sleep(200).await;
     }
     while program.records.is_filling.get() || splits::are_awaited(program.setup()) {

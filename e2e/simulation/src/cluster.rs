@@ -29,7 +29,7 @@ pub(crate) struct Machine {
     node: Option<Rc<node::Node>>,
     pub disk: Arc<Disk>,
     /// The numbers of the faults that keep the process down.
-    pub holds: Vec<usize>,
+    pub down_faults: Vec<usize>,
     /// The numbers of the faults that pause the process.
     pub pauses: Vec<usize>,
     /// The fault that has lowered the memory limit, and that limit.
@@ -37,7 +37,7 @@ pub(crate) struct Machine {
     /// The group whose records a fault has changed.
     pub damaged: Option<u32>,
     /// Whether the disk was rolled back to an older copy.
-    pub has_gone_back: bool,
+    pub was_rolled_back: bool,
     /// The fault that has skewed the wall clock. The clock is corrected when it ends.
     pub wrong_clock: Option<usize>,
     /// For a clone: the fault that has created it, and its original.
@@ -50,11 +50,11 @@ impl Machine {
             process: None,
             node: None,
             disk: Arc::new(Disk::on(setup.volume(like), setup.sync_max)),
-            holds: Vec::new(),
+            down_faults: Vec::new(),
             pauses: Vec::new(),
             memory: None,
             damaged: None,
-            has_gone_back: false,
+            was_rolled_back: false,
             wrong_clock: None,
             clone_of: None,
         }
@@ -67,12 +67,12 @@ impl Machine {
 
     /// Whether its process exists, and has not been asked to stop.
     pub fn is_up(&self) -> bool {
-        self.process.is_some() && self.holds.is_empty()
+        self.process.is_some() && self.down_faults.is_empty()
     }
 
     /// Whether its process still exists, although it has been asked to stop.
     pub fn is_stopping(&self) -> bool {
-        self.process.is_some() && !self.holds.is_empty()
+        self.process.is_some() && !self.down_faults.is_empty()
     }
 
     /// Whether the process exists and is not paused.
@@ -81,7 +81,7 @@ impl Machine {
     }
 
     /// Calls a function with the node's internals. Returns `None` while the node is down, starting or paused.
-    pub fn inspect<T>(&self, look: impl FnOnce(&Parts) -> T) -> Option<T> {
+    pub fn inspect<T>(&self, inspect: impl FnOnce(&Parts) -> T) -> Option<T> {
         let process = self.process.as_ref().filter(|process| process.is_current())?;
         let parts = self.node.as_ref()?.parts.get()?;
         Some(process.inspect(|| look(parts)))
@@ -157,7 +157,7 @@ impl Cluster {
         self.admin_process.run_until(end);
         let mut ended = ProcessSet::default();
         for (&id, machine) in &mut self.machines {
-            if machine.process.is_none() && machine.holds.is_empty() {
+            if machine.process.is_none() && machine.down_faults.is_empty() {
                 if CLIENTS.contains(&id) && !self.records.is_set_up.get() {
                     continue;
                 }
@@ -236,11 +236,11 @@ impl Cluster {
         }
         machine.pauses.retain(|fault| !is_chosen(*fault));
         machine.disk.faults.lock().retain(|(fault, _)| !is_chosen(*fault));
-        let was_held = !machine.holds.is_empty();
-        machine.holds.retain(|fault| !is_chosen(*fault));
+        let was_held = !machine.down_faults.is_empty();
+        machine.down_faults.retain(|fault| !is_chosen(*fault));
         let gets_memory = machine.memory.take_if(|(fault, _)| is_chosen(*fault)).is_some();
         // A node that was held down may still be stopping.
-        if gets_memory || (was_held && machine.holds.is_empty()) {
+        if gets_memory || (was_held && machine.down_faults.is_empty()) {
             self.kill(id);
         }
     }

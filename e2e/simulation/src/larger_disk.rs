@@ -27,14 +27,14 @@ pub(crate) fn enlarge_if_needed(cluster: &Cluster, replicas: &Replicas) -> Optio
     let is_oversized = |(_, store, ..): &Parts| store.group(GroupId(group)).is_ok_and(|it| it.is_oversized());
     let snapshot_bytes =
         replicas.of(group).map(|(_, status)| status).max_by_key(|it| it.applied_index)?.tree_bytes;
-    let lacks_room = |node, machine: &Machine| {
+    let lacks_headroom = |node, machine: &Machine| {
         let old_bytes = replicas.get(group, node).map_or(0, |status| status.tree_bytes);
         let is_small = machine.disk.size().total < old_bytes + COPIES_MAX * snapshot_bytes;
         is_small && machine.inspect(is_oversized).unwrap_or(false)
     };
-    let has_gone_back = |node| replicas.get(group, node).is_some_and(|status| status.gone_back);
-    let stuck = || cluster.nodes().filter(|(node, machine)| lacks_room(*node, machine));
-    let (restored, _) = stuck().find(|(node, _)| has_gone_back(*node))?;
+    let was_rolled_back = |node| replicas.get(group, node).is_some_and(|status| status.gone_back);
+    let stuck = || cluster.nodes().filter(|(node, machine)| lacks_headroom(*node, machine));
+    let (restored, _) = stuck().find(|(node, _)| was_rolled_back(*node))?;
     let (lagging, machine) = stuck().find(|(node, _)| *node != restored)?;
     machine.disk.enlarge(FACTOR);
     let done =

@@ -63,7 +63,7 @@ impl Simulation for Host {
 
     fn thread(&self, work: Box<dyn FnOnce() + Send>) -> Pending<()> {
         Box::pin(threads::Thread::new(Box::new(|| {
-            Host.hesitate();
+            Host.preempt();
             work();
         })))
     }
@@ -76,7 +76,7 @@ impl Simulation for Host {
         threads::block_on(future);
     }
 
-    fn hesitate(&self) {
+    fn preempt(&self) {
         traps::pass(traps::Work::Other);
         match rand::random_range(0..100) {
             0 => dtkv_host::thread::sleep(time::ms(rand::random_range(10..400))),

@@ -82,11 +82,11 @@ impl Nemesis {
     pub fn act(&mut self, cluster: &mut Cluster, replicas: &Replicas) {
         self.follow_plan(cluster, replicas);
         if !cluster.records.setup.additions.is_empty() {
-            self.note_disturbances(cluster);
+            self.record_disturbances(cluster);
         }
     }
 
-    fn note_disturbances(&self, cluster: &Cluster) {
+    fn record_disturbances(&self, cluster: &Cluster) {
         let now = time::tick();
         let mut disturbed = cluster.records.disturbed.get();
         let disturbs = |(.., kind): &(Ms, usize, Kind)| {
@@ -210,7 +210,7 @@ fn freeze(cluster: &mut Cluster, replicas: &Replicas, last_struck: Option<Proces
     let mut rng = SmallRng::seed_from_u64(cluster.records.setup.seed);
     let group = pick_group(&mut rng, cluster.records.setup.groups());
     let mut majority = ProcessSet::default();
-    for voters in replicas.electorates(group) {
+    for voters in replicas.voter_sets(group) {
         let mut voters: Vec<ProcessId> = voters.iter().collect();
         voters.shuffle(&mut rng);
         voters.sort_by_key(|node| (!majority.contains(*node), Some(*node) == last_struck));

@@ -59,7 +59,7 @@ pub(crate) fn pick_group(rng: &mut impl RngExt, mut groups: impl Iterator<Item =
 }
 
 /// A log-uniform random number: every order of magnitude is as likely as any other.
-pub(crate) fn spread(rng: &mut impl RngExt, low: u64, high: u64) -> u64 {
+pub(crate) fn log_uniform(rng: &mut impl RngExt, low: u64, high: u64) -> u64 {
     // Without floating point, whose functions differ between machines.
     let bits = rng.random_range(low.ilog2()..=high.ilog2());
     rng.random_range(low.max(1 << bits)..=high.min((2 << bits) - 1))

@@ -20,7 +20,7 @@ use std::rc::Rc;
 const READS_BEGIN: Ms = WORK_END + 2_000;
 /// The cluster must have recovered from everything this long after the work, the last split or the rebalancer. Splits
 /// that faults have held up run one after the other, and each takes dozens of round trips.
-const SETTLED_WITHIN: Ms = 180_000;
+const CONVERGED_WITHIN: Ms = 180_000;
 
 /// The result of a run.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
@@ -62,16 +62,16 @@ pub fn run(plan: Plan, detail: Detail, directory: &Path) -> Report {
     while trace::with(|trace| trace.violation.is_none()) {
         let now = time::tick();
         if now.is_multiple_of(checks::INTERVAL) && records.is_set_up.get() {
-            checks.look(&cluster);
+            checks.observe(&cluster);
             enlargement = enlargement.or_else(|| larger_disk::enlarge_if_needed(&cluster, &checks.replicas));
-            let unsettled = if has_read.get() {
-                checks.unsettled(&cluster)
+            let why_not_converged = if has_read.get() {
+                checks.why_not_converged(&cluster)
             } else {
                 Some("the last reads, watches or expiries have not ended".to_owned())
             };
-            let Some(why) = unsettled else { break };
+            let Some(why) = why_not_converged else { break };
             let last_change = records.last_split_at.get().max(records.rebalancing.borrow().end);
-            let deadline = WORK_END.max(last_change) + SETTLED_WITHIN;
+            let deadline = WORK_END.max(last_change) + CONVERGED_WITHIN;
             require!(
                 now < deadline + checks.allowance(WORK_END),
                 "a cluster without faults settles",

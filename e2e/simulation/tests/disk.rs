@@ -27,8 +27,10 @@ impl Medium {
 
     fn open(&self) -> Engine {
         let metrics = EngineMetrics::register(&Registry::new());
-        let options =
-            |path| EngineOptions { settle_interval: Duration::from_secs(3_600), ..EngineOptions::new(path) };
+        let options = |path| EngineOptions {
+            state_flush_interval: Duration::from_secs(3_600),
+            ..EngineOptions::new(path)
+        };
         match self {
             Medium::Rocks(directory) => Engine::open(options(directory.path()), metrics).expect("it opens"),
             Medium::Simulated(disk) => {
@@ -144,7 +146,7 @@ async fn a_crash_keeps_the_log_and_a_prefix_of_the_state_that_includes_what_was_
             for step in 0..20 {
                 engine.write(batch(&Family::LOGGED, &mut log, &mut rng)).await.unwrap();
                 if step == 10 {
-                    engine.settle(mark).await.unwrap();
+                    engine.flush_state(mark).await.unwrap();
                     survivors = vec![state.clone()];
                 }
                 mark = engine.write_state(batch(&[Family::State], &mut state, &mut rng)).await.unwrap();

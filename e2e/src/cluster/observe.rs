@@ -40,7 +40,7 @@ impl Cluster {
     pub async fn wait_for_labels(&self) -> Result<()> {
         for id in self.running() {
             let has_format = async || Ok(self.admin(id).identity().await?.disk_format_version >= 6);
-            wait_until("data format 6", crate::checker::wait::PATIENCE, has_format).await?;
+            wait_until("data format 6", crate::checker::wait::WAIT_TIMEOUT, has_format).await?;
         }
         Ok(())
     }

@@ -12,7 +12,7 @@ use std::time::{Duration, SystemTime};
 
 /// How often nodes with TLS or rules read their files, in ms.
 pub const RELOAD_MS: u64 = 200;
-const PATIENCE: Duration = Duration::from_secs(60);
+const CLIENT_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The CA of a cluster, and a directory with credentials for each name: `n1` and so on for nodes, `operator`, and
 /// `anyone`, which has only the CA.
@@ -142,7 +142,7 @@ impl Cluster {
 
     /// A builder with the credentials of this name, and a timeout for a busy machine.
     pub fn builder_as(&self, name: &str) -> ClientBuilder {
-        builder(Some(&self.keys().path(name))).request_timeout(PATIENCE).connect_timeout(PATIENCE)
+        builder(Some(&self.keys().path(name))).request_timeout(CLIENT_TIMEOUT).connect_timeout(CLIENT_TIMEOUT)
     }
 
     /// Replaces the access file, and waits until all running nodes have loaded it.
@@ -152,7 +152,7 @@ impl Cluster {
     pub async fn set_rules(&self, text: &str) -> Result<()> {
         write_file(&self.keys().access_file(), text, false)?;
         for id in self.running() {
-            wait_until("the rules", PATIENCE, async || {
+            wait_until("the rules", CLIENT_TIMEOUT, async || {
                 let access = self.admin(id).identity().await?.access.context("no state")?;
                 Ok(if access.file_hash == fingerprint(text.as_bytes()) { Ok(()) } else { Err(access) })
             })

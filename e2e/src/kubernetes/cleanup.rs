@@ -33,17 +33,17 @@ pub fn save_sysctls(state: &State) -> Result<()> {
 /// Lists everything that could not be restored.
 pub fn clean(state: &State) -> Result<()> {
     let mut faults = Vec::new();
-    let mut note = |result: Result<()>| faults.extend(result.err().map(|error| format!("{error:#}")));
-    note(cgroup::remove(&state.cgroup()));
+    let mut record = |result: Result<()>| faults.extend(result.err().map(|error| format!("{error:#}")));
+    record(cgroup::remove(&state.cgroup()));
     // If no values were saved, no kubelet has run.
     let values: BTreeMap<String, String> = state.read_json("sysctls.json").unwrap_or_default();
     for (name, value) in values {
         let path = format!("/proc/sys/{name}");
         if std::fs::read_to_string(&path).is_ok_and(|now| now.trim() != value) {
-            note(std::fs::write(&path, &value).with_context(|| format!("reset {path} to {value}")));
+            record(std::fs::write(&path, &value).with_context(|| format!("reset {path} to {value}")));
         }
     }
-    note(remove_directory(state));
+    record(remove_directory(state));
     anyhow::ensure!(faults.is_empty(), "could not restore the machine: {}", faults.join("; "));
     Ok(())
 }

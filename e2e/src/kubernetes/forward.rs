@@ -26,7 +26,7 @@ pub fn to_tcp(listener: UnixListener, target: (&'static str, u16)) {
             tokio::spawn(async move {
                 // If the API server is down, the caller's connection is closed.
                 if let Ok(mut outer) = TcpStream::connect(target).await {
-                    send_at_once(&outer);
+                    disable_nagle(&outer);
                     let _ = tokio::io::copy_bidirectional(&mut inner, &mut outer).await;
                 }
             });
@@ -51,7 +51,7 @@ pub async fn to_unix(listener: TcpListener, name: &'static str) -> Result<()> {
         let (mut outer, _) = listener.accept().await?;
         tokio::spawn(async move {
             if let Ok(mut inner) = UnixStream::connect(name).await {
-                send_at_once(&outer);
+                disable_nagle(&outer);
                 let _ = tokio::io::copy_bidirectional(&mut outer, &mut inner).await;
             }
         });
@@ -59,7 +59,7 @@ pub async fn to_unix(listener: TcpListener, name: &'static str) -> Result<()> {
 }
 
 /// Disables Nagle's algorithm, with which the second part of a message would wait for the delayed ACK of the first.
-fn send_at_once(stream: &TcpStream) {
+fn disable_nagle(stream: &TcpStream) {
     // Fails only if the connection is closed.
     let _ = stream.set_nodelay(true);
 }

@@ -213,8 +213,8 @@ impl Managed {
     ///
     /// # Errors
     /// With the last state of the object, when that takes too long.
-    pub async fn wait_settled(&self) -> Result<DtKvCluster> {
-        self.wait(LONG, is_settled).await
+    pub async fn wait_converged(&self) -> Result<DtKvCluster> {
+        self.wait(LONG, is_converged).await
     }
 
     /// Starts a service that writes to all groups, and waits for the first acknowledged writes.
@@ -444,7 +444,7 @@ pub fn has_condition(object: &DtKvCluster, kind: &str, status: &str) -> bool {
 }
 
 /// Whether the cluster matches its latest specification and no operation is in progress.
-pub fn is_settled(object: &DtKvCluster) -> bool {
+pub fn is_converged(object: &DtKvCluster) -> bool {
     let Some(status) = &object.status else { return false };
     let groups = status.groups.clone().unwrap_or_default();
     status.observed_generation == object.metadata.generation

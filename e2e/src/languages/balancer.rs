@@ -115,7 +115,7 @@ impl Balancer {
     }
 
     /// Limits the total bandwidth of requests.
-    pub fn narrow_to(&self, bytes_per_second: u32) {
+    pub fn limit_bandwidth(&self, bytes_per_second: u32) {
         self.state.lock().link = Some(Link { bytes_per_second, free_at: Instant::now() });
     }
 

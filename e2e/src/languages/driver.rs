@@ -18,7 +18,7 @@
 //!
 //! In requests and expected results, `~` stands for the [directory of the language](Driver::key).
 
-use super::{Language, PATIENCE};
+use super::{Language, WAIT_TIMEOUT};
 use crate::cluster::host;
 use anyhow::{Context, Result, anyhow, bail, ensure};
 use parking_lot::Mutex;
@@ -147,7 +147,7 @@ impl Driver {
     pub async fn finish(mut self) -> Result<()> {
         let described = self.describe();
         drop(self.stdin);
-        let status = timeout(PATIENCE, self.child.wait()).await;
+        let status = timeout(WAIT_TIMEOUT, self.child.wait()).await;
         ensure!(matches!(&status, Ok(Ok(it)) if it.success()), "the exit was {status:?} {described}");
         Ok(())
     }
@@ -308,7 +308,7 @@ impl<'a> Pending<'a> {
     /// # Errors
     /// When it takes too long.
     pub async fn reply(&mut self) -> Result<Result<Value, Failed>> {
-        let reply = timeout(PATIENCE, &mut self.reply).await;
+        let reply = timeout(WAIT_TIMEOUT, &mut self.reply).await;
         reply.with_context(|| format!("no reply to {}", self.what))?.context("the driver has exited")
     }
 }

@@ -9,7 +9,7 @@ use std::time::Duration;
 use tempfile::NamedTempFile;
 
 /// Time limit for each step of an example, on a busy machine.
-pub const PATIENCE: Duration = Duration::from_secs(90);
+pub const WAIT_TIMEOUT: Duration = Duration::from_secs(90);
 
 /// A running program. Dropping it kills the process.
 pub struct Process {
@@ -59,7 +59,7 @@ impl Process {
             // An error ends the wait at once.
             result => Ok(Ok(result.map(drop))),
         };
-        wait_until(what, PATIENCE, ask).await.flatten().with_context(|| self.describe())
+        wait_until(what, WAIT_TIMEOUT, ask).await.flatten().with_context(|| self.describe())
     }
 
     /// Waits until standard output contains a text.
@@ -85,7 +85,7 @@ impl Process {
     /// When that takes too long.
     pub async fn exit(mut self) -> Result<Output> {
         let status =
-            wait_until("the exit", PATIENCE, async || Ok(self.child.try_wait()?.ok_or("running"))).await;
+            wait_until("the exit", WAIT_TIMEOUT, async || Ok(self.child.try_wait()?.ok_or("running"))).await;
         let code = status.with_context(|| self.describe())?.code();
         Ok(Output { code, stdout: self.output()?, stderr: std::fs::read_to_string(&self.stderr)? })
     }

@@ -17,7 +17,7 @@ use tonic::{Request, Response, Status};
 /// Timeout of a call, and of opening a connection.
 const WITHIN: Duration = Duration::from_secs(5);
 /// How long to retry a call.
-const PATIENCE: Duration = Duration::from_secs(120);
+const RETRY_FOR: Duration = Duration::from_secs(120);
 /// Pause before a retry, except for the first leader hint of a call.
 const PAUSE: Duration = Duration::from_millis(100);
 
@@ -106,8 +106,8 @@ impl Caller {
                 Err(status) => status,
             };
             ensure!(
-                began.elapsed() < PATIENCE,
-                "no answer within {PATIENCE:?}; last from {address}: {status}"
+                began.elapsed() < RETRY_FOR,
+                "no answer within {RETRY_FOR:?}; last from {address}: {status}"
             );
             let failure = self.count(&status).with_context(|| address.clone())?;
             if failure.leader.is_none() || !is_first {

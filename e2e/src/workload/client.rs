@@ -64,12 +64,12 @@ pub async fn run(shared: Arc<Shared>, client: Client, target: Target, number: u3
     let mut worker =
         Worker { shared: shared.clone(), target, store, number, rng, seen: HashMap::new(), inserts: 0 };
     while !worker.shared.stop.load(Ordering::Relaxed) {
-        let _turn = shared.turn.read().await;
+        let _running = shared.pause_gate.read().await;
         match worker.rng.random_range(0..5) {
             0 => worker.insert().await?,
             _ => worker.operate().await?,
         }
-        shared.pace.pause().await;
+        shared.throttle.pause().await;
     }
     Ok(())
 }

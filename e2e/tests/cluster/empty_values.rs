@@ -8,7 +8,7 @@ use dtkv_client::admin::NewKeyspace;
 use dtkv_client::v1::{Code, CompareAndSetRequest};
 use dtkv_client::{Change, Group};
 use dtkv_e2e::checker::promise;
-use dtkv_e2e::checker::wait::PATIENCE;
+use dtkv_e2e::checker::wait::WAIT_TIMEOUT;
 use dtkv_e2e::cluster::Cluster;
 use tokio::time::timeout;
 
@@ -66,7 +66,7 @@ async fn http_and_grpc_store_them_only_on_request() -> Result<()> {
 async fn watches_and_backups_keep_what_the_library_and_the_commands_store() -> Result<()> {
     let cluster = Cluster::share("empty-backup", 1).await?;
     let client = cluster.client();
-    let original = client.group(cluster.group()).with_timeout(PATIENCE);
+    let original = client.group(cluster.group()).with_timeout(WAIT_TIMEOUT);
     let keyspace = format!("empty-{}", std::process::id());
     let mut shell = Shell::new(&cluster)?;
     shell.set("GROUP", cluster.group().to_string());
@@ -87,7 +87,7 @@ async fn watches_and_backups_keep_what_the_library_and_the_commands_store() -> R
     original.mkdir("dir").await?;
     // Let the replicas converge, because a watch may begin on a follower and report older writes as it applies them.
     cluster.same_digest(cluster.group(), &cluster.node_ids()).await?;
-    let wide = client.keyspace(&keyspace).with_timeout(PATIENCE);
+    let wide = client.keyspace(&keyspace).with_timeout(WAIT_TIMEOUT);
     for group in [original.clone(), wide].map(Group::with_empty_values) {
         let mut full = group.watch_events("dir").start();
         let mut bare = group.watch_events("dir").keys_only().start();
@@ -95,7 +95,7 @@ async fn watches_and_backups_keep_what_the_library_and_the_commands_store() -> R
         bare.begun().await?;
         group.put("dir.e", "").await?;
         for (watch, value) in [(&mut full, Some("".into())), (&mut bare, None)] {
-            let change = timeout(PATIENCE, watch.next()).await??;
+            let change = timeout(WAIT_TIMEOUT, watch.next()).await??;
             promise!(matches!(&change, Change::Event(event) if event.value == value), "{change:?}");
         }
         // So large a batch becomes a unary call.

@@ -6,7 +6,7 @@ use dtkv_client::v1::failure::Reason;
 use dtkv_client::v1::kv_client::KvClient;
 use dtkv_client::v1::{Failure, PutRequest, WatchEventsResponse, WatchedEvent};
 use dtkv_e2e::checker::promise;
-use dtkv_e2e::checker::wait::PATIENCE;
+use dtkv_e2e::checker::wait::WAIT_TIMEOUT;
 use dtkv_e2e::cluster::{Cluster, ClusterOptions, KEYSPACE};
 use hyper_util::client::legacy::Client;
 use hyper_util::client::legacy::connect::HttpConnector;
@@ -107,5 +107,5 @@ pub async fn events_through(
             }
         }
     };
-    tokio::time::timeout(PATIENCE, read).await?
+    tokio::time::timeout(WAIT_TIMEOUT, read).await?
 }

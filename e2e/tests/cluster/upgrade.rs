@@ -12,7 +12,7 @@ use dtkv_client::v1::failure::Reason;
 use dtkv_client::v1::{GetRequest, Integrity, OwnerLabel};
 use dtkv_client::{Client, Compare, ListOptions, Relation, TxnOp};
 use dtkv_e2e::checker::promise;
-use dtkv_e2e::checker::wait::{PATIENCE, wait_until};
+use dtkv_e2e::checker::wait::{WAIT_TIMEOUT, wait_until};
 use dtkv_e2e::cluster::{Cluster, ClusterOptions, NodeProcess, Ports, host};
 use dtkv_e2e::workload::{Workload, WorkloadOptions};
 use flate2::read::GzDecoder;
@@ -132,7 +132,7 @@ async fn is_whole(client: &Client) -> Result<()> {
 async fn has_inherited_lock(node: &NodeProcess) -> Result<()> {
     let owner = 0x3333_3333_3333_4333_9333_3333_3333_3333_u128.to_be_bytes();
     let client = Client::builder().client_id(owner).connect_lazily([node.client_address()])?;
-    let group = client.group(3).with_timeout(PATIENCE);
+    let group = client.group(3).with_timeout(WAIT_TIMEOUT);
     promise!(group.get("lock").await?.is_some_and(|node| node.lock), "the inherited lock is gone");
     let count = group.keep_alive().await?.count;
     promise!(count == 1, "a keep-alive has renewed {count} nodes, not only the temporary one");
@@ -173,7 +173,7 @@ async fn speaks_http(cluster: &Cluster, node: u64) -> Result<()> {
         let is_kept = |node: &serde_json::Value| node["ttl_remaining_ms"].as_u64() > Some(60_000);
         ensure!(owned["nodes"].as_array().is_some_and(|nodes| nodes.iter().all(is_kept)), "{owned}");
     }
-    wait_until("a healthy group", PATIENCE, async || {
+    wait_until("a healthy group", WAIT_TIMEOUT, async || {
         let status = curl.expect("", "/v1/status", 200).await?;
         ensure!(status.json["groups"][0]["state"] == "ok", "{}", status.text());
         Ok(())

@@ -85,7 +85,7 @@ async fn volumes_grow(managed: &Managed) -> Result<()> {
         Ok((sizes.len() == 5 && sizes.iter().all(has_grown)).then_some(()))
     };
     poll_slowly("5 volumes have the new size", LONG, ask).await?;
-    managed.wait_settled().await?;
+    managed.wait_converged().await?;
     ensure!(uids(managed).await? == before, "a pod was recreated to resize its volume");
     Ok(())
 }
@@ -128,20 +128,20 @@ async fn a_cluster_is_paused_and_gets_groups_replicas_and_larger_volumes_while_i
     }
     let managed = Managed::install(Namespace::create("day-two").await?, "store", &[]).await?;
     managed.create(managed.spec(4, 4)).await?;
-    managed.wait_settled().await?;
+    managed.wait_converged().await?;
     managed.start_writer().await?;
 
     managed.under_writer("paused", async || nothing_happens_while_paused(&managed).await).await?;
     let unpause = async || {
         managed.edit(|spec| spec.paused = false).await?;
-        managed.wait_settled().await
+        managed.wait_converged().await
     };
     managed.under_writer("unpaused, from 4 to 5 nodes", unpause).await?;
     ensure!(managed.ids().await? == [1, 2, 3, 4, 5]);
 
     let more_groups = async || {
         managed.edit(|spec| spec.groups.count = 6).await?;
-        managed.wait_settled().await
+        managed.wait_converged().await
     };
     managed.under_writer("from 4 to 6 groups", more_groups).await?;
     wait_voters(&managed, 18).await?;
@@ -156,7 +156,7 @@ async fn a_cluster_is_paused_and_gets_groups_replicas_and_larger_volumes_while_i
     for (from, to) in [(3, 5), (5, 3)] {
         let resize = async || {
             managed.edit(|spec| spec.groups.replicas = to).await?;
-            managed.wait_settled().await?;
+            managed.wait_converged().await?;
             wait_voters(&managed, 6 * to).await
         };
         managed.under_writer(&format!("6 groups from {from} to {to} replicas"), resize).await?;
@@ -351,7 +351,7 @@ async fn a_plan_is_carried_out_by_its_hash_only(managed: &Managed) -> Result<()>
     // Elections since the first proposal may have changed the number of leader transfers.
     let transfers = done.proposal.as_ref().context("a proposal")?.transfers;
     ensure!(done.done == done.total && done.total == Some(3 + transfers), "{done:?}");
-    managed.wait_settled().await?;
+    managed.wait_converged().await?;
     let hosted = wait_voters(managed, 18).await?;
     let share = |id| (id, if id == neighbour || id == 4 { 3 } else { 6 });
     ensure!(hosted == (1..=4).map(share).collect(), "{hosted:?}");
@@ -380,14 +380,14 @@ async fn leaderships_and_replicas_go_by_hand(managed: &Managed) -> Result<()> {
     ensure!(status.code == Some(1) && status.stdout.contains("PAUSED"), "{status:?}");
     let said = said(managed, &["resume", "store"]).await?;
     ensure!(said == "store is no longer paused\n" && !managed.object().await?.spec.paused, "{said}");
-    managed.wait_settled().await?;
+    managed.wait_converged().await?;
 
     let done = json_of(managed, &["move", &number, &managed.pod(from), "4", "--pause"]).await?;
     ensure!(done == json!({ "group": id, "from": from, "to": 4, "paused": false }), "{done}");
     let one = group(managed, id).await?;
     let voters: BTreeSet<u64> = (1..=4).filter(|id| *id != from).collect();
     ensure!(numbers(&one["voters"]) == voters && one["learners"] == json!([]), "{one}");
-    managed.wait_settled().await.map(drop)
+    managed.wait_converged().await.map(drop)
 }
 
 async fn a_node_is_emptied_and_filled_again(managed: &Managed) -> Result<()> {
@@ -405,7 +405,7 @@ async fn a_node_is_emptied_and_filled_again(managed: &Managed) -> Result<()> {
         state == Some(NodeState::Serving) && !node.spec.offline
     };
     managed.namespace.wait_for("store-4", LONG, serves).await?;
-    managed.wait_settled().await?;
+    managed.wait_converged().await?;
 
     // A stopped plan stays stopped. The next plan gives the node its share.
     let other = json_of(managed, &["rebalance", "create", "other", "--wait"]).await?;
@@ -417,7 +417,7 @@ async fn a_node_is_emptied_and_filled_again(managed: &Managed) -> Result<()> {
     let back = ["rebalance", "create", "back", "--mode", "add-nodes", "--nodes", "4", "--yes"];
     ensure!(json_of(managed, &back).await? == json!({ "rebalance": "back" }));
     wait_phase(managed, "back", RebalancePhase::Completed).await?;
-    managed.wait_settled().await?;
+    managed.wait_converged().await?;
     let filled = node(managed, 4).await?;
     ensure!(filled["voters"] == 3 && filled["state"] == "Serving", "{filled}");
     Ok(())
@@ -530,10 +530,10 @@ async fn users_manage_a_cluster_with_kubectl_dtkv_and_approved_plans() -> Result
     let pod = json!({ "containers": [{ "name": names::CONTAINER_NODE, "env": [variable] }] });
     spec.pod_template.spec = pod.as_object().cloned();
     managed.create(spec).await?;
-    managed.wait_settled().await?;
+    managed.wait_converged().await?;
     managed.start_writer().await?;
     managed.edit(|spec| spec.nodes = 4).await?;
-    managed.wait_settled().await?;
+    managed.wait_converged().await?;
     tokio::time::sleep(A_WHILE).await;
     let hosted = voters(&managed).await?;
     ensure!(hosted == BTreeMap::from([(1, 6), (2, 6), (3, 6), (4, 0)]), "moved by itself: {hosted:?}");

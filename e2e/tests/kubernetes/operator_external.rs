@@ -46,7 +46,7 @@ async fn clients_outside_reach_every_group_through_ports_of_machines() -> Result
     let mut spec = managed.spec(3, GROUPS);
     spec.external = Some(External::new(ExternalType::NodePort));
     managed.create(spec).await?;
-    managed.wait_settled().await?;
+    managed.wait_converged().await?;
     let object = managed.wait(LONG, |object| endpoints(object).is_some()).await?;
     let endpoint = endpoints(&object).and_then(|all| all.into_iter().next()).context("an address")?;
 
@@ -78,7 +78,7 @@ async fn clients_outside_reach_every_group_through_ports_of_machines() -> Result
     let own = [names::client_service(managed.name()), names::peers_service(managed.name())];
     let is_gone = async || Ok((services(&managed).await? == BTreeSet::from(own.clone())).then_some(()));
     wait_until("the Services for clients outside are gone", LONG, is_gone).await?;
-    let ended = managed.wait_settled().await?;
+    let ended = managed.wait_converged().await?;
     ensure!(ended.status.is_some_and(|status| status.external.is_none()), "the status still names addresses");
     managed.namespace.finish().await
 }

@@ -30,7 +30,7 @@ async fn a_process_a_pod_and_a_volume_are_lost_one_after_the_other() -> Result<(
     spec.recovery.replace_lost_nodes = dtkv_crds::ReplaceLostNodes::WhenVolumeLost;
     spec.rebalance.max_concurrent_moves_per_node = 2;
     managed.create(spec).await?;
-    managed.wait_settled().await?;
+    managed.wait_converged().await?;
     managed.start_writer().await?;
 
     let pod = managed.pod(1);
@@ -41,7 +41,7 @@ async fn a_process_a_pod_and_a_volume_are_lost_one_after_the_other() -> Result<(
     let kill = async || {
         managed.namespace.signal_container(&pod, names::CONTAINER_NODE, "KILL").await?;
         managed.namespace.wait_for(&pod, LONG, restarted).await?;
-        managed.wait_settled().await
+        managed.wait_converged().await
     };
     managed.under_writer("kill -9 of a store process", kill).await?;
 
@@ -50,7 +50,7 @@ async fn a_process_a_pod_and_a_volume_are_lost_one_after_the_other() -> Result<(
     let force = async || {
         delete_now(&managed, &pod).await?;
         managed.namespace.wait_for(&pod, LONG, |pod| is_another_ready(pod, &before)).await?;
-        managed.wait_settled().await
+        managed.wait_converged().await
     };
     managed.under_writer("a pod deleted by force", force).await?;
 
@@ -60,7 +60,7 @@ async fn a_process_a_pod_and_a_volume_are_lost_one_after_the_other() -> Result<(
         delete_now(&managed, &managed.pod(3)).await?;
         let ask = async || Ok((managed.ids().await? == [1, 2, 4, 5]).then_some(()));
         poll_slowly("node 5 has taken the place of node 3", LONG, ask).await?;
-        managed.wait_settled().await
+        managed.wait_converged().await
     };
     managed.under_writer("a volume lost, its node replaced", lose).await?;
     managed.verify().await?;
@@ -90,7 +90,7 @@ async fn evictions_take_one_node_at_a_time_and_none_while_a_group_lacks_a_replic
     }
     let managed = Managed::install(Namespace::create("evict").await?, "store", &[]).await?;
     managed.create(managed.spec(3, 4)).await?;
-    managed.wait_settled().await?;
+    managed.wait_converged().await?;
     managed.start_writer().await?;
     let drain = async || {
         for id in 1..=3 {
@@ -98,7 +98,7 @@ async fn evictions_take_one_node_at_a_time_and_none_while_a_group_lacks_a_replic
             granted(&managed, id).await?;
             managed.namespace.wait_for(&managed.pod(id), LONG, |pod| is_another_ready(pod, &before)).await?;
         }
-        managed.wait_settled().await
+        managed.wait_converged().await
     };
     managed.under_writer("eviction of every node, one after the other", drain).await?;
 
@@ -113,7 +113,7 @@ async fn evictions_take_one_node_at_a_time_and_none_while_a_group_lacks_a_replic
         managed.scale_operator(operators).await?;
         // Wait for the pod first, because the status is outdated until the operator has reconciled the cluster.
         managed.namespace.wait_ready(&managed.pod(1), LONG).await?;
-        managed.wait_settled().await
+        managed.wait_converged().await
     };
     managed.under_writer("eviction of a node while there is no operator", alone).await?;
 
@@ -123,11 +123,11 @@ async fn evictions_take_one_node_at_a_time_and_none_while_a_group_lacks_a_replic
         managed.wait(LONG, |object| has_condition(object, "Degraded", "True")).await?;
         none_is_granted(&managed, &[1, 2]).await?;
         managed.namespace.signal_container(&managed.pod(3), names::CONTAINER_NODE, "CONT").await?;
-        managed.wait_settled().await
+        managed.wait_converged().await
     };
     managed.under_writer("a paused process prevents evictions", standing).await?;
     granted(&managed, 2).await?;
-    managed.wait_settled().await?;
+    managed.wait_converged().await?;
     managed.verify().await?;
     managed.namespace.finish().await
 }
@@ -161,7 +161,7 @@ async fn groups_without_quorum_are_reported_and_freeze_the_operator_while_the_re
     let managed = Managed::without_operator(Namespace::create("quorum").await?, "store").await?;
     managed.helm("install", &["--set", "crds.install=false,replicaCount=1"]).await?;
     managed.create(managed.spec(5, 6)).await?;
-    managed.wait_settled().await?;
+    managed.wait_converged().await?;
     managed.start_writer().await?;
     let before = managed.ids().await?;
     let (standing, lost, rest) = pair_that_some_groups_need(&managed).await?;
@@ -190,7 +190,7 @@ async fn groups_without_quorum_are_reported_and_freeze_the_operator_while_the_re
         // Fails if the kubelet has restarted the process in the meantime.
         let _ = managed.namespace.signal_container(&managed.pod(id), names::CONTAINER_NODE, "CONT").await;
     }
-    managed.wait_settled().await?;
+    managed.wait_converged().await?;
     ensure!(managed.ids().await?.len() == 6);
     managed.more_writes(5).await?;
     managed.verify().await?;

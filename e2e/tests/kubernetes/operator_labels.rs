@@ -54,7 +54,7 @@ async fn labels_come_back(managed: &Managed) -> Result<()> {
     let other = format!("{}=other", names::LABEL_CLUSTER);
     managed.namespace.kubectl(&["label", "--overwrite", "pod", &pod, &other]).await?;
     managed.namespace.wait_for(&pod, SECONDS, |pod: &Pod| is_back(pod.labels())).await?;
-    managed.wait_settled().await?;
+    managed.wait_converged().await?;
     ensure!(objects(managed).await? == before, "something was replaced");
     let events = managed.namespace.events().await?;
     ensure!(!events.contains("NodeLost"), "{events}");
@@ -138,7 +138,7 @@ async fn earlier_versions_are_put_right(managed: &Managed) -> Result<()> {
     poll_slowly("the log names the missing permission", LONG, is_logged).await?;
     // Completing this takes several reconciles.
     managed.edit(|spec| spec.groups.count += 1).await?;
-    let settled = managed.wait_settled().await?;
+    let settled = managed.wait_converged().await?;
     ensure!(has_condition(&settled, "Degraded", "False"), "{:?}", settled.status);
     let log = log().await?;
     ensure!(log.matches(words).count() == 1, "{log}");
@@ -148,7 +148,7 @@ async fn earlier_versions_are_put_right(managed: &Managed) -> Result<()> {
     permit_changes_of_pods(managed, true).await?;
     managed.scale_operator(1).await?;
     let new = managed.namespace.wait_for(&name, LONG, tolerates_for_ever).await?;
-    managed.wait_settled().await?;
+    managed.wait_converged().await?;
     ensure!((new.uid(), restarts(&new)) == (old.uid(), restarts(&old)), "the pod was restarted");
     ensure!(objects(managed).await? == before, "something was replaced");
     Ok(())
@@ -196,7 +196,7 @@ async fn typos_in_the_template_restart_nothing(managed: &Managed) -> Result<()> 
     );
     managed.edit(|spec| drop(spec.pod_template.spec.as_mut().map(|all| all.remove(typo.0)))).await?;
     managed.wait(LONG, |object| has_condition(object, "Valid", "True")).await?;
-    managed.wait_settled().await?;
+    managed.wait_converged().await?;
     ensure!(objects(managed).await? == before, "something was replaced");
     Ok(())
 }
@@ -209,7 +209,7 @@ async fn labels_are_restored_and_running_objects_are_updated_without_a_restart()
     let mut spec = managed.spec(3, 2);
     spec.pod_template.spec = json!({ "securityContext": users }).as_object().cloned();
     managed.create(spec).await?;
-    managed.wait_settled().await?;
+    managed.wait_converged().await?;
     labels_come_back(&managed).await?;
     ports_of_others_stay(&managed).await?;
     typos_in_the_template_restart_nothing(&managed).await?;

@@ -98,7 +98,7 @@ async fn an_operator_that_was_paused_past_its_lease_changes_nothing_and_exits() 
     let managed = Managed::without_operator(Namespace::create("still").await?, "store").await?;
     managed.create(managed.spec(3, 6)).await?;
     let mut first = Process::start(&managed, "two", "first", "")?;
-    managed.wait_settled().await?;
+    managed.wait_converged().await?;
     managed.start_writer().await?;
     let old = epoch(&managed).await?;
 
@@ -108,7 +108,7 @@ async fn an_operator_that_was_paused_past_its_lease_changes_nothing_and_exits() 
     managed.wait(LONG, moves).await?;
     first.signal(Signal::STOP)?;
     let _second = Process::start(&managed, "two", "second", "")?;
-    let take_over = async || managed.wait_settled().await;
+    let take_over = async || managed.wait_converged().await;
     managed.under_writer("an operator is paused, another one takes over", take_over).await?;
     let new = epoch(&managed).await?;
     ensure!(new > old, "the second operator has epoch {new}, the first had {old}");
@@ -124,7 +124,7 @@ async fn an_operator_that_was_paused_past_its_lease_changes_nothing_and_exits() 
         "the first operator exited with {ended}: {}",
         first.output()?
     );
-    managed.wait_settled().await?;
+    managed.wait_converged().await?;
     ensure!(managed.ids().await? == [1, 2, 3, 4, 5], "{:?}", managed.ids().await?);
     ensure!(epoch(&managed).await? == new, "the first operator started another epoch");
     let refused = drain_with(&managed, 1, old)
@@ -142,7 +142,7 @@ async fn of_two_operators_the_one_with_the_lease_works_and_the_other_takes_over(
     let managed =
         Managed::install(Namespace::create("two").await?, "store", &["--set", "replicaCount=2"]).await?;
     managed.create(managed.spec(3, 4)).await?;
-    managed.wait_settled().await?;
+    managed.wait_converged().await?;
     let holder = managed
         .namespace
         .kubectl(&["get", "lease", "dtkv-operator", "-o", "jsonpath={.spec.holderIdentity}"])
@@ -155,7 +155,7 @@ async fn of_two_operators_the_one_with_the_lease_works_and_the_other_takes_over(
         let now = DeleteParams { grace_period_seconds: Some(0), ..DeleteParams::default() };
         managed.namespace.api::<Pod>().delete(&pod, &now).await?;
         managed.edit(|spec| spec.nodes = 4).await?;
-        managed.wait_settled().await
+        managed.wait_converged().await
     };
     managed.under_writer("the operator killed, another one scales out", lose).await?;
     managed.verify().await?;
@@ -166,7 +166,7 @@ async fn of_two_operators_the_one_with_the_lease_works_and_the_other_takes_over(
 async fn a_cluster_that_is_deleted_and_made_again_finds_its_volumes() -> Result<()> {
     let managed = Managed::install(Namespace::create("again").await?, "store", &[]).await?;
     managed.create(managed.spec(3, 4)).await?;
-    managed.wait_settled().await?;
+    managed.wait_converged().await?;
     managed.start_writer().await?;
     let id = |object: &DtKvCluster| object.status.as_ref().and_then(|status| status.cluster_id.clone());
     let first = id(&managed.object().await?).context("an id")?;
@@ -176,7 +176,7 @@ async fn a_cluster_that_is_deleted_and_made_again_finds_its_volumes() -> Result<
     }
     let again = async || {
         managed.create(managed.spec(3, 4)).await?;
-        managed.wait_settled().await
+        managed.wait_converged().await
     };
     let object = managed.under_writer("deleted, and made again on the same volumes", again).await?;
     ensure!(id(&object) == Some(first.clone()), "{first} became {:?}", id(&object));
@@ -184,7 +184,7 @@ async fn a_cluster_that_is_deleted_and_made_again_finds_its_volumes() -> Result<
 
     // With `whenDeleted: Delete` nothing is left.
     managed.edit(|spec| spec.storage.when_deleted = Retention::Delete).await?;
-    managed.wait_settled().await?;
+    managed.wait_converged().await?;
     managed.delete().await?;
     let label = names::node_selector_text("store");
     let ask = async || {

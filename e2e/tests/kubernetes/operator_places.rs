@@ -12,7 +12,7 @@ use serde_json::json;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Number of reconciles to check. A wrong node would appear after the first or second one.
-const LOOKS: u32 = 12;
+const RECONCILES: u32 = 12;
 
 /// Requests more CPUs than any machine of the tests has.
 fn ask_for_too_much(spec: &mut DtKvClusterSpec) {
@@ -50,7 +50,7 @@ async fn has_three_volumes(managed: &Managed) -> Result<()> {
 /// Checks several reconciles. Each one gets a changed specification, so that `observedGeneration` shows when it is
 /// done.
 async fn makes_no_volume(managed: &Managed) -> Result<()> {
-    for look in 0..LOOKS {
+    for look in 0..RECONCILES {
         managed.edit(|spec| spec.rebalance.tolerance_percent = 10 + look % 2).await?;
         let is_seen = |object: &DtKvCluster| {
             object.status.as_ref().and_then(|status| status.observed_generation) == object.metadata.generation
@@ -87,7 +87,7 @@ async fn an_empty_node_leaves_a_zone_where_its_pod_cannot_run() -> Result<()> {
             spec.placement.affinity = Some(affinity.clone());
         })
         .await?;
-    managed.wait_settled().await?;
+    managed.wait_converged().await?;
     let after = zones(&managed).await?;
     let is_right =
         |(id, zone): (&u64, &String)| if id == last { zone != excluded } else { before[id] == *zone };
@@ -102,14 +102,14 @@ async fn a_pod_that_finds_no_machine_makes_no_further_volumes() -> Result<()> {
     let mut spec = managed.spec(3, 2);
     spec.placement.enforcement = Enforcement::Required;
     managed.create(spec.clone()).await?;
-    managed.wait_settled().await?;
+    managed.wait_converged().await?;
     let before = zones(&managed).await?;
     ensure!(before.values().collect::<BTreeSet<_>>().len() == 3, "{before:?}");
 
     // Its volumes have no zone, so the operator adopts its nodes without one.
     managed.delete().await?;
     managed.create(spec).await?;
-    managed.wait_settled().await?;
+    managed.wait_converged().await?;
     managed.edit(ask_for_too_much).await?;
     wait_unschedulable(&managed).await?;
     makes_no_volume(&managed).await?;
@@ -117,7 +117,7 @@ async fn a_pod_that_finds_no_machine_makes_no_further_volumes() -> Result<()> {
     ensure!(after.values().collect::<BTreeSet<_>>().len() == 3, "{after:?}");
 
     managed.edit(|spec| spec.resources.requests = None).await?;
-    managed.wait_settled().await?;
+    managed.wait_converged().await?;
     ensure!(zones(&managed).await? == after, "{after:?} became {:?}", zones(&managed).await?);
     has_three_volumes(&managed).await?;
     managed.namespace.finish().await

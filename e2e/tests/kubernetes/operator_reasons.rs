@@ -3,7 +3,7 @@
 use anyhow::{Result, ensure};
 use dtkv_crds::{DtKvCluster, DtKvNode, condition};
 use dtkv_e2e::kubernetes::Namespace;
-use dtkv_e2e::kubernetes::managed::{LONG, Managed, has_condition, is_settled};
+use dtkv_e2e::kubernetes::managed::{LONG, Managed, has_condition, is_converged};
 
 /// Values for a small cluster.
 const SMALL: &str = "spec.groups.count=4,spec.upgrade.minReadySeconds=1";
@@ -74,7 +74,7 @@ async fn a_cluster_reports_why_it_does_not_start_and_helm_waits_until_it_serves(
     let table = managed.namespace.kubectl(&["get", "dtkv"]).await?;
     println!("{table}");
     ensure!(table.lines().all(|line| line.trim_end().len() <= 120) && table.contains("4/4"), "{table}");
-    managed.wait(LONG, is_settled).await?;
+    managed.wait(LONG, is_converged).await?;
 
     helm("upgrade", &["--set", "spec.storage.size=20Gi"]).await?;
     let cannot_grow = |object: &DtKvCluster| {
@@ -88,7 +88,7 @@ async fn a_cluster_reports_why_it_does_not_start_and_helm_waits_until_it_serves(
         object.spec.storage.size.0 == "1Gi" && has_condition(&object, condition::READY, "True"),
         "{object:?}"
     );
-    managed.wait(LONG, is_settled).await?;
+    managed.wait(LONG, is_converged).await?;
     managed.namespace.kubectl(&["delete", "storageclass", &class]).await?;
     managed.namespace.finish().await
 }

@@ -141,7 +141,7 @@ impl Cases {
     }
 
     /// Runs all cases and returns the differences. Cases with the same old object share it, because they use dry runs.
-    async fn judge(&self, managed: &Managed) -> Result<Vec<String>> {
+    async fn check_all(&self, managed: &Managed) -> Result<Vec<String>> {
         let objects = Objects::like(&self.base, &managed.namespace)?;
         let mut wrong = Vec::new();
         let mut left: Vec<&Case> = self.cases.iter().collect();
@@ -259,7 +259,7 @@ async fn the_cases_of_the_definitions_are_judged_alike_by_a_real_api_server() ->
     for file in CASES {
         let began = Instant::now();
         let cases = Cases::read(&managed, file).await?;
-        let wrong = cases.judge(&managed).await?;
+        let wrong = cases.check_all(&managed).await?;
         let all = cases.cases.len();
         ensure!(wrong.is_empty(), "{file}, {} of {all} cases:\n{}", wrong.len(), wrong.join("\n"));
         println!("{file}: {all} cases in {:.1} s", began.elapsed().as_secs_f64());

@@ -18,14 +18,14 @@ async fn uids(managed: &Managed) -> Result<BTreeMap<String, String>> {
 async fn a_changed_setting_rolls_through_all_nodes_and_a_bad_one_stops_at_the_first() -> Result<()> {
     let managed = Managed::install(Namespace::create("rollout").await?, "store", &[]).await?;
     managed.create(managed.spec(3, 4)).await?;
-    managed.wait_settled().await?;
-    managed.live_in().await?;
+    managed.wait_converged().await?;
+    managed.add_aged_keyspace().await?;
     managed.start_writer().await?;
 
     let before = uids(&managed).await?;
     let roll = async || {
         managed.edit(|spec| drop(spec.settings.insert("raft.log_bytes_max".into(), "32MiB".into()))).await?;
-        managed.wait_settled().await
+        managed.wait_converged().await
     };
     managed.under_writer("rolling update of 3 nodes", roll).await?;
     let after = uids(&managed).await?;
@@ -44,9 +44,9 @@ async fn a_changed_setting_rolls_through_all_nodes_and_a_bad_one_stops_at_the_fi
     managed.more_writes(50).await?;
     ensure!(is_stuck(&uids(&managed).await?), "the rollout continued although a node did not restart");
     managed.edit(|spec| spec.image = Some(good.clone())).await?;
-    managed.wait_settled().await?;
+    managed.wait_converged().await?;
     managed.verify().await?;
-    managed.verify_past().await?;
+    managed.verify_aged_keys().await?;
     managed.namespace.finish().await
 }
 
@@ -66,7 +66,7 @@ async fn a_new_operator_changes_no_pod_and_does_not_write_to_an_idle_cluster() -
     let managed =
         Managed::install(Namespace::create("upgrade").await?, "store", &["--set", "replicaCount=2"]).await?;
     managed.create(managed.spec(3, 4)).await?;
-    let settled = managed.wait_settled().await?;
+    let settled = managed.wait_converged().await?;
     let before = uids(&managed).await?;
     managed
         .helm(
@@ -83,7 +83,7 @@ async fn a_new_operator_changes_no_pod_and_does_not_write_to_an_idle_cluster() -
     // the leadership back changes the status once, so try again.
     let mut windows = Vec::new();
     let last = loop {
-        managed.wait_settled().await?;
+        managed.wait_converged().await?;
         let version = managed.object().await?.metadata.resource_version;
         let renewals = renewals_a_minute(&managed, Duration::from_secs(35)).await?;
         let last = managed.object().await?;

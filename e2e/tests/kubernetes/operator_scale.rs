@@ -8,7 +8,7 @@ use dtkv_crds::{DtKvNode, names};
 use dtkv_e2e::checker::wait::{poll_slowly, wait_until};
 use dtkv_e2e::image::Kind;
 use dtkv_e2e::kubernetes::Namespace;
-use dtkv_e2e::kubernetes::managed::{LONG, Managed, has_condition, is_settled};
+use dtkv_e2e::kubernetes::managed::{LONG, Managed, has_condition, is_converged};
 use dtkv_e2e::sample::Plain;
 use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Pod};
 use kube::api::DeleteParams;
@@ -22,7 +22,7 @@ const AVAILABLE_WITHIN: Duration = Duration::from_secs(60);
 async fn spread_over_zones(managed: &Managed) -> Result<()> {
     let ask = async || {
         let zones = zones_of_groups(managed).await?;
-        ensure!(zones.len() == 16 + Managed::LIVED_GROUPS as usize, "{zones:?}");
+        ensure!(zones.len() == 16 + Managed::AGED_GROUPS as usize, "{zones:?}");
         for (group, zones) in zones {
             let distinct: BTreeSet<&String> = zones.iter().collect();
             ensure!(zones.len() == 3 && distinct.len() == 3, "replicas of group {group} are in {zones:?}");
@@ -96,7 +96,7 @@ async fn plain_grpc_outlives_a_leader(managed: &Managed) -> Result<()> {
     let lose = async || {
         let now = DeleteParams { grace_period_seconds: Some(0), ..DeleteParams::default() };
         managed.namespace.api::<Pod>().delete(leader, &now).await?;
-        managed.wait_settled().await?;
+        managed.wait_converged().await?;
         plain_grpc(managed).await
     };
     let plain = managed.under_writer("a leader's pod deleted by force, beside plain gRPC", lose).await?;
@@ -120,16 +120,16 @@ async fn sixteen_groups_on_three_nodes_are_made_and_moved_while_the_cluster_grow
     let took = began.elapsed();
     println!("three nodes and 16 groups, from nothing to Available: {:.1} s", took.as_secs_f64());
     ensure!(took < AVAILABLE_WITHIN, "three nodes and 16 groups were available after {took:?} only");
-    managed.wait_settled().await?;
-    managed.live_in().await?;
+    managed.wait_converged().await?;
+    managed.add_aged_keyspace().await?;
 
     spread_over_zones(&managed).await?;
     managed.start_writer().await?;
     start_plain_grpc(&managed).await?;
     let grow = async || {
         scale(&managed, 5).await?;
-        managed.wait_settled().await?;
-        managed.wait(LONG, |object| is_settled(object) && has_condition(object, "Balanced", "True")).await
+        managed.wait_converged().await?;
+        managed.wait(LONG, |object| is_converged(object) && has_condition(object, "Balanced", "True")).await
     };
     managed.under_writer("scale out from 3 to 5 nodes, and groups moved to them", grow).await?;
     ensure!(managed.ids().await? == [1, 2, 3, 4, 5]);
@@ -145,7 +145,7 @@ async fn sixteen_groups_on_three_nodes_are_made_and_moved_while_the_cluster_grow
         let ask = async || Ok(managed.nodes().await?.iter().any(is_draining).then_some(()));
         wait_until("a node drains", LONG, ask).await?;
         scale(&managed, 5).await?;
-        managed.wait_settled().await
+        managed.wait_converged().await
     };
     managed.under_writer("scale in from 5 to 3 nodes, cancelled half way", cancel).await?;
     ensure!(managed.nodes().await?.iter().all(|node| !node.spec.offline), "a node still drains");
@@ -155,7 +155,7 @@ async fn sixteen_groups_on_three_nodes_are_made_and_moved_while_the_cluster_grow
     let before: BTreeSet<u64> = managed.ids().await?.into_iter().collect();
     let shrink = async || {
         scale(&managed, 4).await?;
-        managed.wait_settled().await
+        managed.wait_converged().await
     };
     managed.under_writer("scale in from 5 to 4 nodes", shrink).await?;
     let after: BTreeSet<u64> = managed.ids().await?.into_iter().collect();
@@ -168,7 +168,7 @@ async fn sixteen_groups_on_three_nodes_are_made_and_moved_while_the_cluster_grow
 
     let out = async || {
         scale(&managed, 5).await?;
-        managed.wait_settled().await
+        managed.wait_converged().await
     };
     managed.under_writer("scale out from 4 to 5 nodes", out).await?;
     let last: BTreeSet<u64> = managed.ids().await?.into_iter().collect();
@@ -176,6 +176,6 @@ async fn sixteen_groups_on_three_nodes_are_made_and_moved_while_the_cluster_grow
 
     plain_grpc_outlives_a_leader(&managed).await?;
     managed.verify().await?;
-    managed.verify_past().await?;
+    managed.verify_aged_keys().await?;
     managed.namespace.finish().await
 }

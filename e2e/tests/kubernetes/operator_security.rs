@@ -9,7 +9,7 @@ use anyhow::{Context, Result, ensure};
 use dtkv_crds::{DtKvCluster, condition, names};
 use dtkv_e2e::cluster::host;
 use dtkv_e2e::kubernetes::Namespace;
-use dtkv_e2e::kubernetes::managed::{LONG, Managed, is_settled};
+use dtkv_e2e::kubernetes::managed::{LONG, Managed, is_converged};
 use k8s_openapi::api::core::v1::{ConfigMap, Secret};
 use serde_json::{Value, json};
 use tokio::process::Command;
@@ -26,7 +26,7 @@ pub fn trust(managed: &Managed) -> Value {
 async fn wait_tls(managed: &Managed, reason: &str, part: &str) -> Result<DtKvCluster> {
     let is_reached = |object: &DtKvCluster| {
         let tls = object.status.as_ref().and_then(|it| condition::get(&it.conditions, condition::TLS_READY));
-        is_settled(object) && tls.is_some_and(|tls| tls.reason == reason && tls.message.contains(part))
+        is_converged(object) && tls.is_some_and(|tls| tls.reason == reason && tls.message.contains(part))
     };
     managed.wait(LONG, is_reached).await.context(reason.to_owned())
 }

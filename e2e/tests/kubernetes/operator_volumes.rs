@@ -54,7 +54,7 @@ async fn listed(managed: &Managed, state: &str) -> Result<BTreeSet<String>> {
 /// The volume of a removed node is kept until a user deletes it.
 async fn a_retired_volume_is_deleted(managed: &Managed) -> Result<()> {
     managed.namespace.kubectl(&["scale", "dtkv", managed.name(), "--replicas=3"]).await?;
-    managed.wait_settled().await?;
+    managed.wait_converged().await?;
     let ask = async || Ok(Some(listed(managed, "Retired").await?).filter(|retired| !retired.is_empty()));
     let retired = poll_slowly("a retired volume", LONG, ask).await?;
     let names: Vec<&str> = retired.iter().map(String::as_str).collect();
@@ -82,7 +82,7 @@ async fn all_nodes_restart(managed: &Managed) -> Result<()> {
 async fn volumes_outlive_the_release_and_kubectl_dtkv_manages_them() -> Result<()> {
     let managed = Managed::install(Namespace::create("volumes").await?, "store", &[]).await?;
     managed.helm_cluster("install", VALUES).await?;
-    managed.wait_settled().await?;
+    managed.wait_converged().await?;
     managed.start_writer().await?;
 
     let volumes = claims(&managed).await?;
@@ -98,7 +98,7 @@ async fn volumes_outlive_the_release_and_kubectl_dtkv_manages_them() -> Result<(
 
     // As the chart's notes say, a new release with the same name uses the old volumes.
     managed.helm_cluster("install", VALUES).await?;
-    managed.wait_settled().await?;
+    managed.wait_converged().await?;
     managed.verify().await?;
     a_retired_volume_is_deleted(&managed).await?;
     all_nodes_restart(&managed).await?;

@@ -2,12 +2,12 @@
 //! diverge.
 //!
 //! A `policy` is one version of the access file. It turns a caller's token (`jwt`) or certificate into an auth context
-//! (`pass`), which has the `grants` of that identity. A `check` compares the `needs` of a call or `frame` with these
-//! grants. Once the answer is known, `writes` audits the `effects`. A `bar` refuses a caller whatever the rules say.
+//! (`auth`), which has the `grants` of that identity. A `check` compares the `needs` of a call or `frame` with these
+//! grants. Once the answer is known, `writes` audits the `effects`. A `veto` refuses a caller whatever the rules say.
 //!
 //! OpenID Connect tokens of users (`people`) are verified with keys from `discovery`.
 
-mod bar;
+mod auth;
 mod check;
 mod discovery;
 pub(crate) mod effects;
@@ -16,16 +16,16 @@ mod grants;
 mod jwt;
 mod label;
 mod needs;
-mod pass;
 mod people;
 mod policy;
 mod realm;
+mod veto;
 mod writes;
 
+pub use auth::AuthContext;
 pub(crate) use frame::FrameOps;
 pub use grants::Right;
 pub use needs::{Need, needs};
-pub use pass::Pass;
 pub(crate) use policy::Principal;
 pub(crate) use realm::Realm;
 pub(crate) use writes::Writes;
@@ -36,7 +36,7 @@ use dtkv_credentials::access_file::{AccessFile, Mode};
 use dtkv_credentials::fingerprint;
 use dtkv_node_base::config::Config;
 use dtkv_node_base::peer_v1::AccessRules;
-use dtkv_node_base::reload::LastReading;
+use dtkv_node_base::reload::LastReload;
 use dtkv_node_base::telemetry::registered;
 use dtkv_node_net::accept::Entrance;
 use dtkv_node_net::audit::Line;
@@ -63,7 +63,7 @@ pub struct AccessControl {
     connections_max: u32,
     policy: watch::Sender<Arc<Policy>>,
     find_realm: OnceLock<realm::FindRealm>,
-    reading: LastReading,
+    reading: LastReload,
     refused: IntCounterVec,
     key_refreshes: IntCounterVec,
     mode: IntGaugeVec,
@@ -115,7 +115,7 @@ impl AccessControl {
                 .unwrap_or(limits.connections_max.div_ceil(2)),
             policy: watch::Sender::new(Arc::new(Policy::without_rules(mode))),
             find_realm: OnceLock::new(),
-            reading: LastReading::new(registered(registry, failures)),
+            reading: LastReload::new(registered(registry, failures)),
             refused,
             key_refreshes,
         }
@@ -140,7 +140,7 @@ impl AccessControl {
             self.entrance.audit.write(rules_line(detail));
             self.entrance.peers.set_own(rules);
         });
-        self.reading.note(loaded);
+        self.reading.record(loaded);
     }
 
     /// Keeps the signing keys of the configured OpenID Connect providers up to date. Never returns.
@@ -164,7 +164,7 @@ impl AccessControl {
     /// open streams.
     fn apply(&self, refresh: Refresh) {
         if refresh == Refresh::Changed {
-            self.policy.send_modify(|policy| policy.forget_logins());
+            self.policy.send_modify(|policy| policy.clear_token_cache());
         }
         self.key_refreshes.with_label_values(&[refresh.label()]).inc();
     }

@@ -12,7 +12,7 @@ pub mod txn;
 pub(crate) mod unsent;
 pub mod validate;
 
-pub use budget::{Budget, Hold, NO_GROUP};
+pub use budget::{Budget, BudgetPermit, NO_GROUP};
 
 use crate::admission::validate::check_op;
 use bytes::Bytes;
@@ -120,19 +120,19 @@ pub fn check_count(count: u32) -> Result<(), Failure> {
 pub fn check(ops: &[u8], count: u32, access: Access) -> Result<Checked, Failure> {
     let (scope, covered) = scope::take(ops, count)?;
     let mut found = 0;
-    let mut all_go_on = true;
+    let mut all_proceed = true;
     for op in packed::ops(covered) {
         found += 1;
         let mut op = op.map_err(|e| Failure::invalid(format!("operation {found} of {count}: {e}")))?;
         let verdict = check_op(&mut op, scope.as_ref(), access);
         let verdict =
             verdict.map_err(|what| Failure::invalid(format!("operation {found} of {count}: {what}")))?;
-        all_go_on &= verdict.is_none();
+        all_proceed &= verdict.is_none();
     }
     if found != count {
         return Err(Failure::invalid(format!("the frame says {count} operations and holds {found}")));
     }
-    if all_go_on { Ok(Checked::All) } else { Ok(Checked::Partly(split(covered, scope, access, &[]))) }
+    if all_proceed { Ok(Checked::All) } else { Ok(Checked::Partly(split(covered, scope, access, &[]))) }
 }
 
 /// Separates well-formed operations that proceed from those that get their results here. The same frame is
@@ -141,9 +141,9 @@ pub fn check(ops: &[u8], count: u32, access: Access) -> Result<Checked, Failure>
 /// Rights may change between two attempts, so in a scope a placeholder stands in for each operation at a `forbidden`
 /// position. The results in the group's deduplication cache then fit a retry as well.
 pub fn split(ops: &[u8], scope: Option<Scope>, access: Access, forbidden: &[usize]) -> Partly {
-    let mut going_on = Vec::with_capacity(ops.len() + Scope::PACKED_BYTES);
+    let mut proceeding = Vec::with_capacity(ops.len() + Scope::PACKED_BYTES);
     if let Some(scope) = scope {
-        scope.pack(&mut going_on);
+        scope.pack(&mut proceeding);
     }
     let mut verdicts = Vec::new();
     let mut count: u16 = 0;
@@ -156,12 +156,12 @@ pub fn split(ops: &[u8], scope: Option<Scope>, access: Access, forbidden: &[usiz
             _ if forbidden.contains(&verdicts.len()) => {
                 verdicts.push(Disposition::Forbidden(op.kind, scope.is_some()));
                 if scope.is_some() {
-                    placeholder(op.kind).pack(&mut going_on);
+                    placeholder(op.kind).pack(&mut proceeding);
                     count += 1;
                 }
             }
             _ => {
-                going_on.extend_from_slice(&ops[from..reader.offset()]);
+                proceeding.extend_from_slice(&ops[from..reader.offset()]);
                 verdicts.push(Disposition::Accepted(op.kind));
                 count += 1;
             }
@@ -171,15 +171,15 @@ pub fn split(ops: &[u8], scope: Option<Scope>, access: Access, forbidden: &[usiz
         count = 0;
     }
     match scope {
-        _ if count == 0 => going_on.clear(),
+        _ if count == 0 => proceeding.clear(),
         Some(scope) => {
             let mut head = Vec::with_capacity(Scope::PACKED_BYTES);
             Scope { operations: count, ..scope }.pack(&mut head);
-            going_on.splice(..head.len(), head);
+            proceeding.splice(..head.len(), head);
         }
         None => {}
     }
-    Partly { ops: going_on.into(), count: count.into(), verdicts }
+    Partly { ops: proceeding.into(), count: count.into(), verdicts }
 }
 
 /// A no-op: an operation without a key that the tree refuses, because its guard matches no lock.

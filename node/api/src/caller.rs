@@ -4,7 +4,7 @@
 pub(crate) mod audience;
 pub(crate) mod cluster_id;
 
-use crate::access::Pass;
+use crate::access::AuthContext;
 use crate::errors::{self, DetailsFormat};
 use crate::service::{Service, TIMEOUT_MAX};
 use axum::http::HeaderMap;
@@ -40,7 +40,7 @@ pub(crate) type Once = Option<[u8; 16]>;
 /// On whose behalf a unary call runs.
 #[derive(Clone, Copy)]
 pub(crate) struct Author<'a> {
-    pub pass: &'a Pass,
+    pub auth: &'a AuthContext,
     pub once: Once,
     /// See [`Caller::stamp`].
     pub stamp: u64,

@@ -23,7 +23,7 @@ pub(crate) mod unary;
 pub(crate) mod usage;
 
 use crate::access::effects::Effects;
-use crate::access::{Need, Pass};
+use crate::access::{AuthContext, Need};
 use crate::caller::{Author, Once};
 use crate::calls::owner::DropPartitionRequest;
 use crate::calls::request::{compare_and_set_op, mkdir_op, put_op, remove_op, update_ttl_op};
@@ -99,7 +99,7 @@ fn is_urgent(call: &ForwardedCall) -> bool {
 /// Cooperative yield for a call that shares its task with others; await it after passing on an answer. After a large
 /// answer it yields once, so that the connection can send before many more are buffered: `FuturesUnordered` pauses when
 /// futures wake themselves.
-pub(crate) fn make_way(answer_bytes: usize) -> impl Future<Output = ()> {
+pub(crate) fn yield_after_large_answer(answer_bytes: usize) -> impl Future<Output = ()> {
     const LARGE_BYTES_MIN: usize = 16 << 10;
     let mut is_due = answer_bytes >= LARGE_BYTES_MIN;
     std::future::poll_fn(move |context| {
@@ -134,12 +134,12 @@ pub(crate) trait Call {
     }
 
     /// Checks the rights of the caller.
-    fn check(pass: &Pass, request: &Self::Request) -> Result<(), Failure> {
+    fn check(auth: &AuthContext, request: &Self::Request) -> Result<(), Failure> {
         // The right to operate may depend on the caller's connection, so the node where the call enters decides.
-        if Self::Request::OPERATES && pass.origin().is_some() {
-            pass.require(0, Need::Operate)?;
+        if Self::Request::OPERATES && auth.origin().is_some() {
+            auth.require(0, Need::Operate)?;
         }
-        pass.check_call(Self::destination(request).0.0, |need| request.needs(need))
+        auth.check_call(Self::destination(request).0.0, |need| request.needs(need))
     }
 
     fn run(
@@ -224,16 +224,16 @@ macro_rules! calls {
         pub(crate) async fn answer_encoded(
             service: &Service,
             method: &str,
-            pass: Pass,
+            auth: AuthContext,
             request: Bytes,
             deadline: Instant,
             (once, stamp): (Once, u64),
         ) -> Result<Vec<u8>, Failure> {
             match method {
                 $($method::METHOD => {
-                    let (request, pass) = (decode(request)?, &pass.for_call($method::METHOD));
-                    $method::check(pass, &request)?;
-                    let answer = service.answer_here::<$method>(&request, deadline, Author { pass, once, stamp });
+                    let (request, auth) = (decode(request)?, &auth.for_call($method::METHOD));
+                    $method::check(auth, &request)?;
+                    let answer = service.answer_here::<$method>(&request, deadline, Author { auth, once, stamp });
                     Ok(Box::pin(answer).await?.encode_to_vec())
                 })*
                 _ => Err(unknown_method(method)),
@@ -252,7 +252,7 @@ calls! {
 
     Get(v1::GetRequest) -> v1::GetResponse, read => {
         let keys = std::slice::from_ref(&request.key);
-        let (answer, _hold) = service.read(request.group_id, deadline, keys, request.consistency, by).await?;
+        let (answer, _permit) = service.read(request.group_id, deadline, keys, request.consistency, by).await?;
         let (code, mut node) = items(&answer, keys)?.pop().unwrap_or_default();
         service.add_labels(request.group_id, node.iter_mut());
         Ok(v1::GetResponse { code: code.into(), index: answer.index, node, lag_ms: answer.lag_ms })

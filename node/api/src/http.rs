@@ -41,7 +41,7 @@ use std::sync::Arc;
 use tonic::body::Body;
 
 /// Default headers. They keep a browser from executing a value, caching it, or exposing it to other pages.
-const PROTECTION: [(&str, &str); 5] = [
+const SECURITY_HEADERS: [(&str, &str); 5] = [
     ("cache-control", "no-store"),
     ("content-security-policy", "default-src 'none'; frame-ancestors 'none'; sandbox"),
     ("cross-origin-resource-policy", "same-origin"),
@@ -70,7 +70,7 @@ impl Service {
         } else if is_late && let Err(failure) = self.check_late() {
             Err(failure.into())
         } else {
-            let gone = hang_up::notice(&head, Some(&account.origin));
+            let gone = hang_up::detect(&head, Some(&account.origin));
             tokio::select! {
                 biased;
                 reply = self.0.store.supervisor().contain(self.dispatch(head, &mut body)) => {
@@ -89,8 +89,8 @@ impl Service {
         if let Err(problem) = &reply {
             self.0.transport.count_refusal(problem.limit);
         }
-        let mut response = reply.or_else(|problem| events::keep_trying(source, problem)).into_response();
-        for (name, value) in PROTECTION {
+        let mut response = reply.or_else(|problem| events::make_reconnect(source, problem)).into_response();
+        for (name, value) in SECURITY_HEADERS {
             response.headers_mut().entry(name).or_insert(HeaderValue::from_static(value));
         }
         self.0.metrics.http_responses.with_label_values(&[response.status().as_str()]).inc();

@@ -16,7 +16,7 @@ mod watch;
 pub(crate) use routes::Routed;
 pub(crate) use watch::METHOD as WATCH_METHOD;
 
-use crate::access::Pass;
+use crate::access::AuthContext;
 use crate::admission::Access;
 use crate::admission::account::Account;
 use crate::caller::Caller;
@@ -66,26 +66,26 @@ impl Service {
         &self,
         address: Option<&Address>,
         caller: Caller,
-        pass: &Pass,
+        auth: &AuthContext,
         account: &Account,
         request: &C::Request,
     ) -> Result<C::Response, Failure> {
         let Some(address) = address else {
-            return self.answer_measured::<C>(caller, pass, account, request).await;
+            return self.answer_measured::<C>(caller, auth, account, request).await;
         };
         let mut call = self.0.metrics.call(C::METHOD);
         let access = Access::of(C::destination(request).1 != Needs::Write);
         // Boxed, so that calls for groups do not carry its state.
         let result = Box::pin(async {
-            pass.check_keyspace(&address.name, |need| request.needs(need))?;
+            auth.check_keyspace(&address.name, |need| request.needs(need))?;
             account.check_call()?;
             let deadline = self.deadline_of(caller);
             let caller = Caller { deadline: Some(deadline), ..caller };
             let keyspace = self.resolve(&address.name, false, deadline).await?;
             // Apply the rate limit before any shard gets its part, so that a refusal is a definite failure.
-            let ticket = self.limit_call::<C>(caller, pass, account, Some(&*keyspace), request).await?;
+            let ticket = self.limit_call::<C>(caller, auth, account, Some(&*keyspace), request).await?;
             let response =
-                self.route_from(keyspace, address, caller, pass, |router| C::route(router, request)).await?;
+                self.route_from(keyspace, address, caller, auth, |router| C::route(router, request)).await?;
             if let Some(ticket) = ticket {
                 ticket.end(response.encoded_len());
             }

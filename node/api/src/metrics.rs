@@ -62,16 +62,16 @@ struct FrameMetrics {
 }
 
 /// Adds one to a gauge until it is dropped.
-pub struct Gauged(IntGauge);
+pub struct GaugeGuard(IntGauge);
 
-impl Gauged {
-    pub(crate) fn new(gauge: &IntGauge) -> Gauged {
+impl GaugeGuard {
+    pub(crate) fn new(gauge: &IntGauge) -> GaugeGuard {
         gauge.inc();
-        Gauged(gauge.clone())
+        GaugeGuard(gauge.clone())
     }
 }
 
-impl Drop for Gauged {
+impl Drop for GaugeGuard {
     fn drop(&mut self) {
         self.0.dec();
     }
@@ -245,8 +245,8 @@ impl ServiceMetrics {
     }
 
     /// Counts an open stream until the result is dropped.
-    pub fn stream(&self) -> Gauged {
-        Gauged::new(&self.streams)
+    pub fn stream(&self) -> GaugeGuard {
+        GaugeGuard::new(&self.streams)
     }
 }
 

@@ -66,15 +66,16 @@ impl Service {
         let metrics = self.0.metrics.accept.clone();
         let memory = self.0.store.memory().clone();
         let port = Port::new(listener, PortKind::Client, access.entrance.clone(), limits, metrics)
-            .full_when(move |open| !memory.has_room_for_connections(open.cast_unsigned()));
+            .full_when(move |open| !memory.has_headroom_for_connections(open.cast_unsigned()));
         let mut incoming = Box::pin(port.incoming());
         let routes = self.administration();
         // Every connection keeps a sender until it ends.
         let (open, mut ended) = mpsc::channel::<()>(1);
         while let Some(Some(connection)) = stop.run_until_cancelled(incoming.next()).await {
             // A connection counts for its certificate or address even if it never makes a call.
-            let has_room = |connection: &Connection| access.pass("", connection.connect_info(), None).is_ok();
-            if let Some(connection) = connection.ok().filter(has_room) {
+            let is_admitted =
+                |connection: &Connection| access.authenticate("", connection.connect_info(), None).is_ok();
+            if let Some(connection) = connection.ok().filter(is_admitted) {
                 let open = open.clone();
                 let served = self.clone().serve_connection(connection, routes.clone());
                 tokio::spawn(self.0.store.supervisor().contain(served).map(|_| drop(open)));

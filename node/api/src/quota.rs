@@ -50,12 +50,12 @@ pub(crate) struct Quotas {
 struct Usage {
     sizes: Sizes,
     /// When a write last refreshed the sizes of the local replicas.
-    looked: Option<Instant>,
+    refreshed_at: Option<Instant>,
     /// The state of the reserve, while the keyspace is full.
     reserve: Option<Reserve>,
     /// Rate limiters for new sessions: one for writes that cannot grow the data, and one for the others, which must not
     /// crowd them out.
-    new_sessions: [answers::Ration; 2],
+    new_sessions: [answers::SessionRateLimiter; 2],
 }
 
 /// The sizes of shards, by group id. In a request, all sizes are 0.
@@ -144,12 +144,12 @@ fn only_step(ops: &[u8]) -> Option<Op<'_>> {
 /// alone.
 fn has_acceptable_part(tree: &Tree, ops: &[u8]) -> bool {
     let growing = || packed::ops(ops).flatten().filter(grows);
-    let may_pass = |op: Op<'_>| match op.kind {
+    let may_be_accepted = |op: Op<'_>| match op.kind {
         // Assume so, because forecasting each would cost too much.
         Kind::Txn | Kind::Batch => true,
         _ => op.ttl_ms.is_none() && tree.is_no_larger(&op),
     };
-    growing().nth(1).is_some() && growing().any(may_pass)
+    growing().nth(1).is_some() && growing().any(may_be_accepted)
 }
 
 impl Quotas {
@@ -196,7 +196,7 @@ impl Quotas {
         // Check the demand before reserving, so that a writer that keeps being refused cannot block the step that
         // removes its keys.
         if group.demand_of(ops)? != Demand::Growth
-            && let Some(reservation) = self.take_modest(keyspace, group, ops)?
+            && let Some(reservation) = self.admit_without_growth(keyspace, group, ops)?
         {
             return Ok(Some(reservation));
         }
@@ -211,12 +211,12 @@ impl Quotas {
             "keyspace {name} uses {used} bytes, and its quota is {quota_bytes}; remove keys or raise the quota. {until_then}"
         );
         // A retry delay asks the client to send the calls of this frame separately.
-        let retry_after_ms = group.look(|tree| has_acceptable_part(tree, ops))?.0.then_some(1);
+        let retry_after_ms = group.with_tree(|tree| has_acceptable_part(tree, ops))?.0.then_some(1);
         Err(Failure { retry_after_ms, ..self.exceeded(keyspace, group, message) })
     }
 
     /// Admits values that are no larger than those they replace, and the locks and registrations that fit into the reserve.
-    fn take_modest(
+    fn admit_without_growth(
         &self,
         keyspace: &Keyspace,
         group: &Group,
@@ -240,7 +240,7 @@ impl Quotas {
         // Reserve first, so that no other step can be applied between the forecast and the reservation.
         let reservation = self.reservations.reserve(group, ops, Use::Credit)?;
         // A write in flight can make a transaction take its other branch, so the reserve must cover that one.
-        let is_admitted = match group.look(|tree| tree.net_growth(&step))?.0 {
+        let is_admitted = match group.with_tree(|tree| tree.net_growth(&step))?.0 {
             Some(NetGrowth { expected: 0, otherwise, .. }) => self.take_reserve(keyspace, otherwise, ops),
             _ => false,
         };
@@ -272,7 +272,9 @@ impl Quotas {
             usage.sizes.set(own.id().0, own_bytes);
             let used = usage.of(keyspace);
             // Refresh the sizes before any refusal, because the caller may just have freed space.
-            if usage.looked.is_some_and(|at| now < at + LOCAL_INTERVAL) && used.is_within_limits(keyspace) {
+            if usage.refreshed_at.is_some_and(|at| now < at + LOCAL_INTERVAL)
+                && used.is_within_limits(keyspace)
+            {
                 return used;
             }
         }
@@ -281,7 +283,7 @@ impl Quotas {
         let mut all = self.by_name.lock();
         let usage = all.entry(keyspace.name.clone()).or_default();
         local.iter().for_each(|(id, used)| usage.sizes.set(id, used));
-        usage.looked = Some(now);
+        usage.refreshed_at = Some(now);
         usage.drop_outdated_reserve(keyspace);
         usage.of(keyspace)
     }
@@ -314,7 +316,7 @@ impl Quotas {
             usage.sizes.keys.retain(|id, _| keyspace.group_ids().contains(id));
             usage.sizes.answers.retain(|id, _| keyspace.group_ids().contains(id));
             usage.drop_outdated_reserve(keyspace);
-            if usage.looked.is_some_and(|at| at.elapsed() < IN_USE)
+            if usage.refreshed_at.is_some_and(|at| at.elapsed() < IN_USE)
                 || !usage.of(keyspace).is_within_limits(keyspace)
             {
                 wanted.keys.extend(keyspace.group_ids().map(|id| (id, 0)));

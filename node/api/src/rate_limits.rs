@@ -8,7 +8,7 @@ mod bucket;
 pub(crate) mod cost;
 mod usage;
 
-use crate::admission::{Budget, Hold};
+use crate::admission::{Budget, BudgetPermit};
 use crate::service::Service;
 use cost::Cost;
 use dtkv_contract::keyspace::numbers_of;
@@ -59,7 +59,7 @@ pub(crate) struct Ticket {
 /// The tokens of a call that has to wait, and its memory until then.
 pub(crate) struct Reservation {
     begins: Instant,
-    _holds: [Hold; 2],
+    _permits: [BudgetPermit; 2],
 }
 
 /// Refunds the tokens of a call that is dropped while it waits. Otherwise, callers that give up could take all of them.
@@ -177,11 +177,13 @@ impl Service {
     pub(crate) fn reserve_tokens(&self, ticket: &Ticket, wait_max: Duration) -> Result<Reservation, Failure> {
         let group = ticket.group;
         let bytes = ticket.cost.bytes;
-        let _holds =
-            [self.0.meters.waiting.take(group, bytes + WAITING_BYTES)?, self.hold_waiting(group, bytes)?];
+        let _permits = [
+            self.0.meters.waiting.take(group, bytes + WAITING_BYTES)?,
+            self.reserve_while_waiting(group, bytes)?,
+        ];
         let now = clock::now();
         match ticket.reserve(wait_max, now) {
-            Ok(delay) => Ok(Reservation { begins: now + delay, _holds }),
+            Ok(delay) => Ok(Reservation { begins: now + delay, _permits }),
             Err(delay) => Err(self.over_limit(group, delay, wait_max)),
         }
     }
@@ -197,7 +199,11 @@ impl Service {
     }
 
     /// Reserves memory for a request of this size while it waits.
-    pub(crate) fn hold_waiting(&self, group: GroupId, bytes: usize) -> Result<Hold, Failure> {
+    pub(crate) fn reserve_while_waiting(
+        &self,
+        group: GroupId,
+        bytes: usize,
+    ) -> Result<BudgetPermit, Failure> {
         self.0.budget.take(group, bytes + WAITING_BYTES)
     }
 
@@ -229,7 +235,7 @@ impl Ticket {
 
     /// Takes the call's tokens without waiting, as debt if necessary.
     pub fn begin_in_debt(&self) {
-        self.usage.lock().owe(self.cost, clock::now());
+        self.usage.lock().add_debt(self.cost, clock::now());
     }
 
     /// Charges for the answer of a call that has succeeded.

@@ -10,13 +10,13 @@ use crate::calls::history::SEARCHES_MAX;
 use crate::control::{Control, supervised};
 use crate::errors;
 use crate::metrics::ServiceMetrics;
-use crate::monitoring::processor::ProcessorWatch;
+use crate::monitoring::processor::CpuMonitor;
 use crate::monitoring::{load, overview};
 use crate::quota::Quotas;
 use crate::rate_limits::Meters;
 use crate::watch::budgets::WatchBudgets;
 use crate::watch::packed::WatchLimits;
-use crate::watch::turns::Turns;
+use crate::watch::scheduler::WakeScheduler;
 use dtkv_contract::{limits, v1};
 use dtkv_node_base::clock;
 use dtkv_node_base::failure::{Failure, Limit};
@@ -77,12 +77,12 @@ pub(crate) struct Inner {
     pub quotas: Arc<Quotas>,
     pub meters: Arc<Meters>,
     pub history: load::LoadHistory,
-    pub processor: ProcessorWatch,
+    pub processor: CpuMonitor,
     pub overview: overview::Cache,
     pub options: ServiceOptions,
     pub budget: Arc<Budget>,
     pub watch_budgets: WatchBudgets,
-    pub watch_turns: Arc<Turns>,
+    pub watch_scheduler: Arc<WakeScheduler>,
     pub ledger: Arc<Ledger>,
     pub backups: Semaphore,
     /// Limits the concurrent searches of journals.
@@ -145,7 +145,7 @@ impl Service {
             quotas,
             meters,
             history: load::LoadHistory::default(),
-            processor: ProcessorWatch::default(),
+            processor: CpuMonitor::default(),
             overview: overview::Cache::default(),
             backups: Semaphore::new(options.backups_max),
             searches: Arc::new(Semaphore::new(SEARCHES_MAX)),
@@ -153,7 +153,7 @@ impl Service {
             options,
             budget,
             watch_budgets,
-            watch_turns: Turns::new(tokio::runtime::Handle::current()),
+            watch_scheduler: WakeScheduler::new(tokio::runtime::Handle::current()),
             ledger,
             metrics,
             memory,

@@ -4,4 +4,4 @@
 pub(crate) mod budgets;
 pub mod packed;
 pub(crate) mod plain;
-pub(crate) mod turns;
+pub(crate) mod scheduler;

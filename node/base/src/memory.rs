@@ -38,16 +38,16 @@ use std::time::{Duration, Instant};
 use tokio::sync::{Notify, Semaphore, SemaphorePermit};
 
 /// The memory is measured again whenever the data has grown by the reserve divided by this.
-const STEP_PART: u64 = 64;
+const STEP_DIVISOR: u64 = 64;
 /// With half of the reserve used, the data may still grow by the reserve divided by this before a replica is unloaded.
-const GRACE_PART: u64 = 16;
+const GRACE_DIVISOR: u64 = 16;
 /// Concurrent checkpoints take at most the limit divided by this.
-const CHECKPOINTS_PART: u64 = 32;
+const CHECKPOINTS_DIVISOR: u64 = 32;
 /// The unsaved changes of a replica may take the free memory divided by this, and always `UNSAVED_BYTES_MIN`.
-const UNSAVED_PART: u64 = 8;
+const UNSAVED_DIVISOR: u64 = 8;
 const UNSAVED_BYTES_MIN: u64 = 256 << 10;
 /// Entries from other leaders that are not on disk yet take at most the free memory divided by this.
-const ENTRIES_PART: u64 = 8;
+const ENTRIES_DIVISOR: u64 = 8;
 /// While the memory is critical, entries are throttled: after each `CRITICAL_BYTES`, RocksDB and the allocator get this
 /// long to free their memory.
 const CRITICAL_PAUSE: Duration = Duration::from_millis(250);
@@ -79,7 +79,7 @@ impl MemoryState {
 
 /// Measures the memory of one node in this process, and decides what may still use it.
 #[derive(Debug)]
-pub struct MemoryWatch {
+pub struct MemoryMonitor {
     /// The present soft limit, below which the data may grow.
     limit: AtomicU64,
     /// The highest hard limit since the start.
@@ -90,18 +90,18 @@ pub struct MemoryWatch {
     /// The sum of all [`DataAccount`]s.
     data: AtomicU64,
     /// When the data reaches this size, the memory is measured again.
-    look_at: AtomicU64,
+    refresh_at: AtomicU64,
     /// When the data exceeds this size, a replica that grows is unloaded.
     unload_at: AtomicU64,
     room: AtomicU64,
-    room_to_load: AtomicU64,
+    load_capacity: AtomicU64,
     headroom: AtomicU64,
-    /// See [`MemoryWatch::set_reclaimable`].
+    /// See [`MemoryMonitor::set_reclaimable`].
     reclaimable: AtomicU64,
     /// The lasting usage. `None` while the memory is low, and if only the data counts.
     baseline: Mutex<Option<Baseline>>,
     has_reserve: AtomicBool,
-    /// The sum of all [`EntryRoom`]s.
+    /// The sum of all [`EntryReservation`]s.
     entries: AtomicU64,
     next_entries_at: Mutex<Instant>,
     peak: Mutex<Peak>,
@@ -138,17 +138,17 @@ impl Peak {
 /// The size of the data of one replica. It counts for its node until it is dropped.
 #[derive(Debug)]
 pub struct DataAccount {
-    watch: Arc<MemoryWatch>,
+    watch: Arc<MemoryMonitor>,
     bytes: AtomicU64,
 }
 
 impl DataAccount {
-    pub fn new(watch: Arc<MemoryWatch>) -> DataAccount {
+    pub fn new(watch: Arc<MemoryMonitor>) -> DataAccount {
         DataAccount { watch, bytes: AtomicU64::new(0) }
     }
 
     /// The memory of the node.
-    pub fn node(&self) -> &MemoryWatch {
+    pub fn node(&self) -> &MemoryMonitor {
         &self.watch
     }
 
@@ -162,16 +162,17 @@ impl DataAccount {
         let watch = &self.watch;
         let before = self.bytes.swap(bytes, Relaxed);
         if bytes < before {
-            if before - bytes > watch.reserve() / STEP_PART {
+            if before - bytes > watch.reserve() / STEP_DIVISOR {
                 // Record the peak before it is gone, because it may lie between two measurements.
-                watch.look();
+                watch.refresh();
             }
             // Not `subtract`: this may overtake the addition of another call for the same account.
             watch.data.fetch_sub(before - bytes, Relaxed);
         } else if bytes > before
-            && watch.data.fetch_add(bytes - before, Relaxed) + (bytes - before) >= watch.look_at.load(Relaxed)
+            && watch.data.fetch_add(bytes - before, Relaxed) + (bytes - before)
+                >= watch.refresh_at.load(Relaxed)
         {
-            watch.look();
+            watch.refresh();
         }
     }
 }
@@ -184,27 +185,27 @@ impl Drop for DataAccount {
 
 /// A reservation of memory for entries on their way to the disk, released on drop.
 #[derive(Debug)]
-pub struct EntryRoom(Arc<MemoryWatch>, u64);
+pub struct EntryReservation(Arc<MemoryMonitor>, u64);
 
-impl Drop for EntryRoom {
+impl Drop for EntryReservation {
     fn drop(&mut self) {
         self.0.entries.subtract(self.1, Relaxed);
     }
 }
 
-impl MemoryWatch {
+impl MemoryMonitor {
     /// Measures the memory for the first time. `limits` are those of this node; `nodes` share the process equally.
     ///
     /// # Errors
     /// When the registry already has these metrics.
-    pub fn new(limits: MemoryLimits, nodes: usize, registry: &Registry) -> prometheus::Result<MemoryWatch> {
+    pub fn new(limits: MemoryLimits, nodes: usize, registry: &Registry) -> prometheus::Result<MemoryMonitor> {
         let nodes = if dtkv_host::is_simulated() { None } else { Some(nodes.max(1) as u64) };
-        MemoryWatch::register(limits, nodes, registry)
+        MemoryMonitor::register(limits, nodes, registry)
     }
 
     /// For tests, which share their process: a node in which only the data takes memory.
-    pub fn of_data_alone(limit: u64) -> MemoryWatch {
-        MemoryWatch::register(MemoryLimits::fixed(limit), None, &Registry::new())
+    pub fn of_data_alone(limit: u64) -> MemoryMonitor {
+        MemoryMonitor::register(MemoryLimits::fixed(limit), None, &Registry::new())
             .expect("the registry is empty")
     }
 
@@ -212,23 +213,23 @@ impl MemoryWatch {
         limits: MemoryLimits,
         nodes: Option<u64>,
         registry: &Registry,
-    ) -> prometheus::Result<MemoryWatch> {
+    ) -> prometheus::Result<MemoryMonitor> {
         let gauge = |name, help| {
             let gauge = IntGauge::new(name, help)?;
             registry.register(Box::new(gauge.clone()))?;
             prometheus::Result::Ok(gauge)
         };
-        let checkpoints_bytes = limits.soft / CHECKPOINTS_PART;
-        let watch = MemoryWatch {
+        let checkpoints_bytes = limits.soft / CHECKPOINTS_DIVISOR;
+        let watch = MemoryMonitor {
             limit: AtomicU64::new(0),
             ceiling: AtomicU64::new(0),
             nodes,
             used: AtomicU64::new(0),
             data: AtomicU64::new(0),
-            look_at: AtomicU64::new(u64::MAX),
+            refresh_at: AtomicU64::new(u64::MAX),
             unload_at: AtomicU64::new(u64::MAX),
             room: AtomicU64::new(u64::MAX),
-            room_to_load: AtomicU64::new(u64::MAX),
+            load_capacity: AtomicU64::new(u64::MAX),
             headroom: AtomicU64::new(0),
             reclaimable: AtomicU64::new(0),
             baseline: Mutex::default(),
@@ -276,7 +277,7 @@ impl MemoryWatch {
         self.limit.store(limits.soft, Relaxed);
         self.limit_bytes.set(as_gauge(limits.soft));
         drop(measuring);
-        self.look();
+        self.refresh();
     }
 
     fn limit(&self) -> u64 {
@@ -296,16 +297,16 @@ impl MemoryWatch {
     }
 
     /// Measures the memory again.
-    pub fn look(&self) {
+    pub fn refresh(&self) {
         // Locked first, so that an older measurement never replaces a newer one.
         let mut peak = self.peak.lock();
         let data = self.data.load(Relaxed);
         if let Some(used) = self.nodes.map_or(Some(data), |nodes| Some(process_bytes()? / nodes)) {
-            self.note(&mut peak, used, data);
+            self.record(&mut peak, used, data);
         }
     }
 
-    fn note(&self, peak: &mut Peak, used: u64, data: u64) {
+    fn record(&self, peak: &mut Peak, used: u64, data: u64) {
         let used_before = self.used.swap(used, Relaxed);
         self.used_bytes.set(as_gauge(used));
         let limit = self.limit();
@@ -318,9 +319,9 @@ impl MemoryWatch {
         let room = capacity::memory_for_growth(limit, used, reusable);
         let is_low = room <= if was_low { capacity::hysteresis(reserve) } else { 0 };
         self.room.store(if is_low { 0 } else { room }, Relaxed);
-        self.room_to_load.store(capacity::memory_for_loading(limit, used, reusable), Relaxed);
+        self.load_capacity.store(capacity::memory_for_loading(limit, used, reusable), Relaxed);
         self.headroom.store(self.estimate_headroom(used, data, is_low), Relaxed);
-        self.look_at.store(data + reserve / STEP_PART, Relaxed);
+        self.refresh_at.store(data + reserve / STEP_DIVISOR, Relaxed);
         self.check_ceiling(data);
         if is_low != was_low {
             self.is_low.store(is_low, Relaxed);
@@ -336,7 +337,7 @@ impl MemoryWatch {
                 tracing::info!(used, data, limit, "there is memory again");
             }
         }
-        let step = (reserve / STEP_PART).max(1);
+        let step = (reserve / STEP_DIVISOR).max(1);
         if used / step != used_before / step || is_low != was_low {
             self.changed.notify_one();
         }
@@ -370,7 +371,7 @@ impl MemoryWatch {
         if has_reserve {
             self.unload_at.store(u64::MAX, Relaxed);
         } else {
-            let grace = if self.is_critical() { reserve / STEP_PART } else { reserve / GRACE_PART };
+            let grace = if self.is_critical() { reserve / STEP_DIVISOR } else { reserve / GRACE_DIVISOR };
             self.unload_at.fetch_min(data + grace, Relaxed);
         }
     }
@@ -386,7 +387,7 @@ impl MemoryWatch {
     }
 
     /// Records that a replica was unloaded.
-    pub fn note_unloaded(&self) {
+    pub fn record_unloaded(&self) {
         self.has_unloaded.store(true, Relaxed);
     }
 
@@ -410,12 +411,12 @@ impl MemoryWatch {
     /// How many bytes of data the node may load. This includes half of the reserve, so that data that has filled a node
     /// fits again after a restart or an unload.
     #[inline]
-    pub fn room_to_load(&self) -> u64 {
-        self.room_to_load.load(Relaxed)
+    pub fn load_capacity(&self) -> u64 {
+        self.load_capacity.load(Relaxed)
     }
 
     /// How many more bytes of replicas the node can load and still accept writes; None without a limit. Unlike
-    /// [`MemoryWatch::room`], this is steady under load.
+    /// [`MemoryMonitor::room`], this is steady under load.
     pub fn headroom(&self) -> Option<u64> {
         (self.limit() > 0).then(|| self.headroom.load(Relaxed))
     }
@@ -437,7 +438,7 @@ impl MemoryWatch {
     }
 
     /// Whether more clients may connect than are `open`. Their connections must leave some of the reserve for locks.
-    pub fn has_room_for_connections(&self, open: u64) -> bool {
+    pub fn has_headroom_for_connections(&self, open: u64) -> bool {
         open < self.ceiling() / CONNECTION_BYTES || self.free() > self.reserve() / 8 * 5
     }
 
@@ -459,21 +460,21 @@ impl MemoryWatch {
         if self.checkpoints_bytes == 0 {
             return u64::MAX;
         }
-        (self.free() / UNSAVED_PART).min(self.checkpoints_bytes).max(UNSAVED_BYTES_MIN)
+        (self.free() / UNSAVED_DIVISOR).min(self.checkpoints_bytes).max(UNSAVED_BYTES_MIN)
     }
 
     /// Reserves memory for entries that another leader has sent, or returns `None` to refuse them. Some always get
     /// through, because a removal that frees memory may follow them in the log.
-    pub fn room_for_entries(self: &Arc<Self>, bytes: u64) -> Option<EntryRoom> {
+    pub fn reserve_for_entries(self: &Arc<Self>, bytes: u64) -> Option<EntryReservation> {
         if self.is_low() {
-            self.look();
+            self.refresh();
         }
         let others = self.entries.fetch_add(bytes, Relaxed);
-        let room = EntryRoom(self.clone(), bytes);
+        let room = EntryReservation(self.clone(), bytes);
         let fits = if self.is_critical() {
-            (others == 0 || others + bytes <= CRITICAL_BYTES) && self.is_turn_of_entries(bytes)
+            (others == 0 || others + bytes <= CRITICAL_BYTES) && self.admit_throttled_entries(bytes)
         } else {
-            others == 0 || others + bytes <= self.free() / ENTRIES_PART
+            others == 0 || others + bytes <= self.free() / ENTRIES_DIVISOR
         };
         (fits || planted::has(Mistake::EntriesNotCounted)).then_some(room)
     }
@@ -483,7 +484,7 @@ impl MemoryWatch {
     }
 
     /// The rate limiter for entries while the memory is critical. Returns whether these bytes may pass now.
-    fn is_turn_of_entries(&self, bytes: u64) -> bool {
+    fn admit_throttled_entries(&self, bytes: u64) -> bool {
         let mut next = self.next_entries_at.lock();
         let now = clock::now();
         let is_due = *next <= now + CRITICAL_PAUSE / 2;
@@ -502,7 +503,7 @@ impl MemoryWatch {
     }
 
     /// Waits for a permit to write a checkpoint of this many bytes, alongside those of other replicas.
-    pub async fn room_for_checkpoint(&self, bytes: u64) -> Option<SemaphorePermit<'_>> {
+    pub async fn acquire_for_checkpoint(&self, bytes: u64) -> Option<SemaphorePermit<'_>> {
         // The less memory is free, the more permits each byte takes.
         let all = self.checkpoints_bytes;
         let counted = bytes.saturating_mul(all.div_ceil(self.unsaved_bytes_max()));
@@ -515,10 +516,10 @@ impl MemoryWatch {
     }
 }
 
-impl Default for MemoryWatch {
+impl Default for MemoryMonitor {
     /// A node that has the process to itself, and no limit.
-    fn default() -> MemoryWatch {
-        MemoryWatch::new(MemoryLimits::default(), 1, &Registry::new()).expect("the registry is empty")
+    fn default() -> MemoryMonitor {
+        MemoryMonitor::new(MemoryLimits::default(), 1, &Registry::new()).expect("the registry is empty")
     }
 }
 
@@ -543,13 +544,13 @@ fn as_gauge(bytes: u64) -> i64 {
 mod tests {
     use super::*;
 
-    fn node(limit_mib: u64) -> MemoryWatch {
-        MemoryWatch::of_data_alone(limit_mib << 20)
+    fn node(limit_mib: u64) -> MemoryMonitor {
+        MemoryMonitor::of_data_alone(limit_mib << 20)
     }
 
-    fn measure(watch: &MemoryWatch, used_mib: u64, data_mib: u64) {
+    fn measure(watch: &MemoryMonitor, used_mib: u64, data_mib: u64) {
         watch.data.store(data_mib << 20, Relaxed);
-        watch.note(&mut watch.peak.lock(), used_mib << 20, data_mib << 20);
+        watch.record(&mut watch.peak.lock(), used_mib << 20, data_mib << 20);
     }
 
     #[test]
@@ -583,10 +584,10 @@ mod tests {
         let watch = node(256);
         measure(&watch, 240, 240);
         measure(&watch, 250, 250);
-        assert!(watch.is_low() && watch.is_overrun() && watch.room_to_load() == 0);
+        assert!(watch.is_low() && watch.is_overrun() && watch.load_capacity() == 0);
         watch.set_limits(MemoryLimits::fixed(2 << 30));
         assert!(!watch.is_low() && !watch.is_overrun() && watch.has_reserve());
-        assert_eq!((watch.room() >> 20, watch.room_to_load() >> 20), (1_542, 1_670));
+        assert_eq!((watch.room() >> 20, watch.load_capacity() >> 20), (1_542, 1_670));
         assert_eq!((watch.state().limit_bytes, watch.limit_bytes.get()), (2 << 30, 2 << 30));
     }
 
@@ -595,10 +596,10 @@ mod tests {
         let lowered = node(2_048);
         lowered.set_limits(MemoryLimits::fixed(256 << 20));
         let throttled = MemoryLimits { hard: 2 << 30, soft: 256 << 20 };
-        for watch in [lowered, MemoryWatch::register(throttled, None, &Registry::new()).unwrap()] {
+        for watch in [lowered, MemoryMonitor::register(throttled, None, &Registry::new()).unwrap()] {
             measure(&watch, 300, 300);
             measure(&watch, 400, 400);
-            assert!(watch.is_low() && watch.room_to_load() == 0);
+            assert!(watch.is_low() && watch.load_capacity() == 0);
             assert!(watch.has_reserve() && !watch.is_overrun() && !watch.is_critical());
             measure(&watch, 1_950, 1_950);
             measure(&watch, 2_000, 2_000);
@@ -631,11 +632,11 @@ mod tests {
     }
 
     /// One of `nodes` in a real process, which has an overhead.
-    fn real_node(limit_mib: u64, nodes: u64) -> MemoryWatch {
-        MemoryWatch { nodes: Some(nodes), ..node(limit_mib) }
+    fn real_node(limit_mib: u64, nodes: u64) -> MemoryMonitor {
+        MemoryMonitor { nodes: Some(nodes), ..node(limit_mib) }
     }
 
-    fn headroom_mib(watch: &MemoryWatch) -> u64 {
+    fn headroom_mib(watch: &MemoryMonitor) -> u64 {
         watch.headroom().expect("it has a limit") >> 20
     }
 
@@ -646,7 +647,7 @@ mod tests {
             measure(&watch, 7, 0);
             assert_eq!(watch.headroom(), capacity::of_empty_node(limit << 20, 0).memory_bytes);
             let data = headroom_mib(&watch);
-            assert!(data << 20 <= watch.room_to_load(), "{limit}");
+            assert!(data << 20 <= watch.load_capacity(), "{limit}");
             // The copy has made the node low for a moment.
             measure(&watch, limit, data);
             measure(&watch, 7 + data, data);
@@ -723,11 +724,11 @@ mod tests {
         let watch = Arc::new(node(256));
         let accepted = |used| {
             measure(&watch, used, used);
-            (0..10).map_while(|_| watch.room_for_entries(4 << 20)).collect::<Vec<_>>().len()
+            (0..10).map_while(|_| watch.reserve_for_entries(4 << 20)).collect::<Vec<_>>().len()
         };
         assert_eq!([0, 192, 230, 300].map(accepted), [8, 2, 1, 1]);
         *watch.next_entries_at.lock() = clock::now();
-        assert_eq!((0..16).map_while(|_| watch.room_for_entries(8 << 10)).collect::<Vec<_>>().len(), 16);
+        assert_eq!((0..16).map_while(|_| watch.reserve_for_entries(8 << 10)).collect::<Vec<_>>().len(), 16);
         *watch.next_entries_at.lock() += Duration::from_secs(3_600);
         assert_eq!([230, 250].map(accepted), [1, 0]);
         let _planted = Mistake::EntriesNotCounted.plant();
@@ -739,7 +740,7 @@ mod tests {
         let watch = node(256);
         for (used, open, has_room) in [(215, 9_000, true), (216, 512, false), (250, 511, true)] {
             measure(&watch, used, 0);
-            assert_eq!(watch.has_room_for_connections(open), has_room, "{used} {open}");
+            assert_eq!(watch.has_headroom_for_connections(open), has_room, "{used} {open}");
         }
     }
 
@@ -747,7 +748,7 @@ mod tests {
     fn nodes_share_the_memory_of_their_process() {
         let _ballast = std::hint::black_box(vec![1_u8; 8 << 20]);
         let used = |nodes| {
-            MemoryWatch::new(MemoryLimits::default(), nodes, &Registry::new()).unwrap().state().used_bytes
+            MemoryMonitor::new(MemoryLimits::default(), nodes, &Registry::new()).unwrap().state().used_bytes
         };
         // Other tests in this process allocate and free memory meanwhile.
         let before = used(1);

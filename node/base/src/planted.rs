@@ -502,20 +502,20 @@ pub fn has(mistake: Mistake) -> bool {
         word.fetch_or(bit, Relaxed);
         parts.mistakes.lock().contains(&mistake)
     };
-    ENABLED && look(ask)
+    ENABLED && with_plot(ask)
 }
 
 /// See [`Plot::limit_sessions`].
 #[inline(always)]
 pub fn sessions_max() -> Option<usize> {
-    if ENABLED { look(|parts| *parts.sessions_max.lock()) } else { None }
+    if ENABLED { with_plot(|parts| *parts.sessions_max.lock()) } else { None }
 }
 
 /// Waits here if a test has asked for it.
 #[inline(always)]
 pub fn pause(spot: Spot) {
-    dtkv_host::thread::may_lose_processor();
-    if ENABLED && let Some(gate) = look(|parts| parts.gate.lock().take_if(|gate| gate.spot == spot)) {
+    dtkv_host::thread::preemption_point();
+    if ENABLED && let Some(gate) = with_plot(|parts| parts.gate.lock().take_if(|gate| gate.spot == spot)) {
         let _ = gate.reached.send(());
         let _ = gate.released.recv();
     }
@@ -529,13 +529,13 @@ pub async fn apply_slowly() {
         *count = count.checked_sub(1)?;
         Some(*time)
     };
-    if ENABLED && let Some(time) = look(next) {
+    if ENABLED && let Some(time) = with_plot(next) {
         tokio::time::sleep(time).await;
     }
 }
 
 /// Every hook reads its plot through this function, so a program without the text below has no hook.
-fn look<T>(read: impl FnOnce(&Parts) -> T) -> T {
+fn with_plot<T>(read: impl FnOnce(&Parts) -> T) -> T {
     // `dtkv-image` refuses programs that contain it, and a test searches the optimized node for it.
     std::hint::black_box("this program can have planted mistakes");
     HERE.with_borrow(|plot| read(&plot.0))

@@ -9,20 +9,20 @@ const WARNING_INTERVAL: Duration = Duration::from_secs(60);
 
 /// The result of the last reload of a file.
 #[derive(Debug)]
-pub struct LastReading {
+pub struct LastReload {
     failures: IntCounter,
     /// The problem, and when it was last logged.
     problem: Mutex<Option<(String, Instant)>>,
 }
 
-impl LastReading {
+impl LastReload {
     /// Starts without a problem. Each failed reload is counted in `failures`.
-    pub fn new(failures: IntCounter) -> LastReading {
-        LastReading { failures, problem: Mutex::default() }
+    pub fn new(failures: IntCounter) -> LastReload {
+        LastReload { failures, problem: Mutex::default() }
     }
 
     /// Records the result of a reload. A failure is counted, and logged once a minute.
-    pub fn note(&self, result: Result<(), String>) {
+    pub fn record(&self, result: Result<(), String>) {
         let mut known = self.problem.lock();
         let Err(problem) = result else { return *known = None };
         self.failures.inc();

@@ -62,9 +62,9 @@ pub trait Databases: Send + Sync {
 
     /// The disk space that flushes and compactions may still need. `log_bytes` is the size of the entries that are not
     /// purged.
-    fn owed_bytes(&self, log_bytes: u64) -> u64;
+    fn pending_write_bytes(&self, log_bytes: u64) -> u64;
 
-    /// The part of [`Databases::owed_bytes`] that is for compactions. They pause while they do not fit.
+    /// The part of [`Databases::pending_write_bytes`] that is for compactions. They pause while they do not fit.
     fn compaction_bytes(&self, log_bytes: u64) -> u64;
 
     /// The disk space that the tombstones of a mass removal take before any space is freed.
@@ -107,7 +107,7 @@ pub trait Databases: Send + Sync {
     }
 
     /// Whether this start has rewritten a family and quarantined the damaged original.
-    fn has_kept_original(&self, _family: Family) -> bool {
+    fn has_quarantined(&self, _family: Family) -> bool {
         false
     }
 }

@@ -1,8 +1,8 @@
 //! Starts and stops the background threads that only an engine on RocksDB needs, not a simulated one.
 
 use crate::EngineMetrics;
-use crate::directory::watermark::{self, WatermarkFile, WatermarkKeeper};
-use crate::health::space::SpaceWatch;
+use crate::directory::watermark::{self, WatermarkFile, WatermarkUpdater};
+use crate::health::space::DiskMonitor;
 use crate::rocks::Rocks;
 use crate::write::commit::Commit;
 use crate::write::flush::{self, Flusher};
@@ -16,7 +16,7 @@ pub(crate) struct Housekeeping {
     pub rocks: Arc<Rocks>,
     pub reclaimer: Arc<Reclaimer>,
     flusher: Arc<Flusher>,
-    keeper: Arc<WatermarkKeeper>,
+    updater: Arc<WatermarkUpdater>,
     threads: Mutex<Option<[Thread; 3]>>,
 }
 
@@ -26,29 +26,30 @@ impl Housekeeping {
         file: WatermarkFile,
         flusher: Arc<Flusher>,
         commit: Arc<Commit>,
-        space: Arc<SpaceWatch>,
+        space: Arc<DiskMonitor>,
         metrics: EngineMetrics,
         supervisor: &Supervisor,
     ) -> Housekeeping {
         let reclaimer = Arc::new(Reclaimer::new(rocks.clone(), space.clone()));
-        let keeper = Arc::new(WatermarkKeeper::new(commit, rocks.clone(), space, reclaimer.clone(), metrics));
+        let updater =
+            Arc::new(WatermarkUpdater::new(commit, rocks.clone(), space, reclaimer.clone(), metrics));
         let threads = [
             flush::spawn(&flusher, supervisor),
             reclaim::spawn(&reclaimer, supervisor),
-            watermark::spawn(&keeper, file, supervisor),
+            watermark::spawn(&updater, file, supervisor),
         ];
-        Housekeeping { rocks, reclaimer, flusher, keeper, threads: Mutex::new(Some(threads)) }
+        Housekeeping { rocks, reclaimer, flusher, updater, threads: Mutex::new(Some(threads)) }
     }
 
     /// Ends the threads. The engine must have written everything.
     pub fn stop(&self) {
-        let Some([flusher, reclaimer, keeper]) = self.threads.lock().take() else { return };
+        let Some([flusher, reclaimer, updater]) = self.threads.lock().take() else { return };
         self.flusher.stop();
         join(flusher);
         self.reclaimer.stop();
         join(reclaimer);
-        self.keeper.stop();
-        join(keeper);
+        self.updater.stop();
+        join(updater);
     }
 }
 

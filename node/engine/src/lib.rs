@@ -1,7 +1,7 @@
 //! The storage engine that all groups of a node share: one RocksDB for the Raft logs, and another for the state.
 //!
 //! Log writes use group commit. All queued writes go into one batch and become durable with one fsync; then their
-//! callers are notified, in order. State is written without a WAL and becomes durable later; see [`Engine::settled`].
+//! callers are notified, in order. State is written without a WAL and becomes durable later; see [`Engine::durable_mark`].
 
 use bytes::Bytes;
 use dtkv_host::thread::{self, Thread};
@@ -30,20 +30,22 @@ pub use directory::advice::advice;
 pub use directory::foreign::foreign_files;
 pub use dtkv_node_base::config::Durability;
 pub use error::EngineError;
-pub use health::space::{CheckpointRoom, DISK_COPIES, DiskProbe, DiskSize, DiskSpace, Logs, disk_size};
+pub use health::space::{
+    CheckpointReservation, DISK_COPIES, DiskProbe, DiskSize, DiskSpace, LogSizes, disk_size,
+};
 pub use metrics::EngineMetrics;
 pub use options::{EngineOptions, FailStop, OPEN_TABLES_MAX};
-pub use write::settle::Mark;
+pub use write::flush_state::Mark;
 
 use databases::{Databases, Scan, StateBatch};
 use directory::{foreign, format, inspect, manifest, watermark, write_ahead};
-use health::space::{Debt, Limit, STATE_COPIES, SpaceWatch};
-use health::stall::StallWatch;
+use health::space::{DiskMonitor, Limit, PendingWrites, STATE_COPIES};
+use health::stall::StallDetector;
 use housekeeping::Housekeeping;
 use rocks::Rocks;
 use write::commit::{self, Commit};
 use write::flush::Flusher;
-use write::settle::{self, Settler};
+use write::flush_state::{self, StateFlusher};
 
 /// Called when a write is done, on a thread of the engine, in the order in which the writes reach the disk.
 /// Must be cheap.
@@ -131,11 +133,11 @@ struct Inner {
     upgrading: parking_lot::Mutex<()>,
     databases: Arc<dyn Databases>,
     commit: Arc<Commit>,
-    settler: Arc<Settler>,
+    state_flusher: Arc<StateFlusher>,
     /// The background threads of RocksDB. A simulation has none.
     housekeeping: Option<Housekeeping>,
-    space: Arc<SpaceWatch>,
-    stall: StallWatch,
+    space: Arc<DiskMonitor>,
+    stall: StallDetector,
     threads: parking_lot::Mutex<Vec<Thread>>,
     stopped: AtomicBool,
 }
@@ -155,13 +157,13 @@ impl Engine {
             Some(format) => {
                 let file = watermark::WatermarkFile::open(&options.path, false)?;
                 file.lock()?;
-                write_ahead::disarm(&options.path.join(manifest::DATABASES[0]))?;
-                inspect::used(&options, format, file.stored())?;
+                write_ahead::invalidate_foreign_records(&options.path.join(manifest::DATABASES[0]))?;
+                inspect::check_existing(&options, format, file.stored())?;
                 file
             }
             None => {
                 foreign::refuse(&options.path)?;
-                inspect::fresh(&options)?;
+                inspect::check_new(&options)?;
                 let file = watermark::WatermarkFile::open(&options.path, true)?;
                 file.lock()?;
                 file
@@ -186,7 +188,7 @@ impl Engine {
     }
 
     /// For the simulation: an engine on the given databases, whose data format is `format`. It measures the free space
-    /// only in [`Engine::look_at_space`].
+    /// only in [`Engine::refresh_disk_space`].
     pub fn on(
         databases: Arc<dyn Databases>,
         format: u32,
@@ -249,7 +251,7 @@ impl Engine {
         thread::block_on(self.write(ops))
     }
 
-    /// Writes state atomically. Readers see it at once; it is durable when [`Engine::settled`] has reached the returned
+    /// Writes state atomically. Readers see it at once; it is durable when [`Engine::durable_mark`] has reached the returned
     /// mark. Blocks during a write stall.
     ///
     /// # Errors
@@ -303,7 +305,7 @@ impl Engine {
         }
         match written {
             Ok(sequence) => {
-                self.0.settler.written();
+                self.0.state_flusher.written();
                 Ok(Mark(sequence))
             }
             Err(cause) => {
@@ -328,16 +330,16 @@ impl Engine {
     }
 
     /// All state up to this mark is durable.
-    pub fn settled(&self) -> Mark {
-        self.0.settler.settled()
+    pub fn durable_mark(&self) -> Mark {
+        self.0.state_flusher.durable_mark()
     }
 
     /// Makes all state up to this mark durable, and waits until it is.
     ///
     /// # Errors
     /// When the disk failed or the engine was shut down.
-    pub async fn settle(&self, mark: Mark) -> io::Result<()> {
-        self.0.settler.settle(mark).await
+    pub async fn flush_state(&self, mark: Mark) -> io::Result<()> {
+        self.0.state_flusher.flush_state(mark).await
     }
 
     /// The latest sequence number of the log database. It grows with every write.
@@ -426,34 +428,39 @@ impl Engine {
     }
 
     /// Whether the disk can take entries of other leaders that grow the data.
-    pub fn has_room_for_entries(&self) -> bool {
+    pub fn has_headroom_for_entries(&self) -> bool {
         self.0.space.room(Limit::Entries) > 0 || planted::has(Mistake::FollowerFillsDisk)
     }
 
     /// The disk space that a snapshot may take. A snapshot may replace a larger state, so it can use more of the
     /// reserve than other writes. It can also use the space for the checkpoint of `replaced_bytes` of entries, which it
     /// makes unnecessary.
-    pub fn room_for_snapshot(&self, replaced_bytes: u64) -> u64 {
-        self.0.space.room_for_snapshot(replaced_bytes)
+    pub fn headroom_for_snapshot(&self, replaced_bytes: u64) -> u64 {
+        self.0.space.headroom_for_snapshot(replaced_bytes)
     }
 
-    /// Whether `bytes` more of a snapshot fit in [`Engine::room_for_snapshot`].
-    pub fn has_room_for_snapshot(&self, bytes: usize, replaced_bytes: u64) -> bool {
-        self.fits_state(bytes, || self.room_for_snapshot(replaced_bytes))
+    /// Whether `bytes` more of a snapshot fit in [`Engine::headroom_for_snapshot`].
+    pub fn has_headroom_for_snapshot(&self, bytes: usize, replaced_bytes: u64) -> bool {
+        self.fits_state(bytes, || self.headroom_for_snapshot(replaced_bytes))
     }
 
     /// Whether a snapshot of `total_bytes` is within the margin of the reserve, and `bytes` more of it fit. Such a
     /// small snapshot may also use the space for compactions, because it is how a lagging replica learns of a removal.
-    pub fn has_room_for_small_snapshot(&self, total_bytes: u64, bytes: usize, replaced_bytes: u64) -> bool {
+    pub fn has_headroom_for_small_snapshot(
+        &self,
+        total_bytes: u64,
+        bytes: usize,
+        replaced_bytes: u64,
+    ) -> bool {
         self.0.space.is_within_margin(total_bytes)
-            && self.fits_state(bytes, || self.0.space.room_for_small_snapshot(replaced_bytes))
+            && self.fits_state(bytes, || self.0.space.headroom_for_small_snapshot(replaced_bytes))
     }
 
     fn fits_state(&self, bytes: usize, headroom: impl Fn() -> u64) -> bool {
         // The estimate counts the latest chunks twice. Measure again before refusing a snapshot that may fit.
         (0..3).any(|attempt| {
             if attempt > 0 {
-                self.look_at_space();
+                self.refresh_disk_space();
             }
             headroom() > STATE_COPIES * bytes as u64
         })
@@ -461,20 +468,20 @@ impl Engine {
 
     /// Reserves disk space for a second copy of a state of `bytes`, and runs `copy`. Returns `None` if the copy does
     /// not fit above the reserve. Other writes and copies cannot use that space until `copy` returns.
-    pub fn with_room_for_copy<T>(&self, bytes: u64, copy: impl FnOnce() -> T) -> Option<T> {
-        self.0.space.with_room_for_copy(bytes, copy)
+    pub fn with_space_for_copy<T>(&self, bytes: u64, copy: impl FnOnce() -> T) -> Option<T> {
+        self.0.space.with_space_for_copy(bytes, copy)
     }
 
     /// Reserves disk space for a checkpoint that rewrites `rewritten_bytes` of existing data, and for its compaction.
     /// Returns `None` if the checkpoint has to wait.
-    pub fn room_for_checkpoint(&self, rewritten_bytes: u64) -> Option<CheckpointRoom> {
+    pub fn acquire_for_checkpoint(&self, rewritten_bytes: u64) -> Option<CheckpointReservation> {
         // The entries of a damaged log survive only in a checkpoint.
         let is_urgent = self.damage(Family::Log).is_some();
-        self.0.space.room_for_checkpoint(rewritten_bytes, is_urgent)
+        self.0.space.acquire_for_checkpoint(rewritten_bytes, is_urgent)
     }
 
     /// Records the sizes of the logs, from which the reserve is computed. To be called regularly.
-    pub fn note_logs(&self, logs: Logs) {
+    pub fn set_log_sizes(&self, logs: LogSizes) {
         self.0.space.set_logs(logs);
     }
 
@@ -495,14 +502,14 @@ impl Engine {
     }
 
     /// Measures the free space now.
-    pub fn look_at_space(&self) {
-        self.0.space.look();
+    pub fn refresh_disk_space(&self) {
+        self.0.space.refresh();
     }
 
     /// Checks whether the disk is stalled, that is, busy with one write or sync for longer than `disk_stall`.
     /// To be called regularly by a task that does not wait for the disk.
-    pub fn look_for_stall(&self) {
-        self.0.stall.look(self.disk_busy_for());
+    pub fn check_for_stall(&self) {
+        self.0.stall.refresh(self.disk_busy_for());
     }
 
     /// For how long the disk has been busy with its oldest write or sync of the log.
@@ -512,8 +519,8 @@ impl Engine {
 
     /// For how long the disk has blocked writes from completing. With `Durability::Os`, most writes do not wait for a
     /// sync.
-    pub fn disk_holds_writes_for(&self) -> std::time::Duration {
-        self.0.commit.holds_writes_for()
+    pub fn disk_blocks_writes_for(&self) -> std::time::Duration {
+        self.0.commit.blocks_writes_for()
     }
 
     /// The median time of the last five syncs of the log. Those that are older than a minute count as zero.
@@ -564,18 +571,18 @@ impl Engine {
 
     /// Whether this start could not read all of a family, and has quarantined the original in
     /// [`Engine::damaged_tables`].
-    pub fn has_kept_original(&self, family: Family) -> bool {
-        self.0.databases.has_kept_original(family)
+    pub fn has_quarantined(&self, family: Family) -> bool {
+        self.0.databases.has_quarantined(family)
     }
 
     /// The quarantine folder, if it exists. It holds the databases that a start could not read completely.
     pub fn damaged_tables(&self) -> Option<std::path::PathBuf> {
-        Some(self.path().join(rocks::salvage::ORIGINALS)).filter(|folder| folder.exists())
+        Some(self.path().join(rocks::salvage::QUARANTINE_FOLDER)).filter(|folder| folder.exists())
     }
 
     /// Measures how much of the disk is free beyond the base reserve. Unlimited if the disk cannot be measured.
-    pub fn spare_disk_bytes(&self) -> u64 {
-        self.look_at_space();
+    pub fn free_bytes_above_reserve(&self) -> u64 {
+        self.refresh_disk_space();
         let DiskSpace { free_bytes, total_bytes, base_reserve_bytes, .. } = self.disk_space();
         if total_bytes == 0 { u64::MAX } else { free_bytes.saturating_sub(base_reserve_bytes) }
     }
@@ -583,9 +590,13 @@ impl Engine {
     /// Measures the disk space available for storing a damaged state again. A damaged replica applies no removal and
     /// keeps its log, so waiting frees nothing. The repair may therefore use as much of the reserve as a snapshot. A
     /// configured reserve is not touched, because it may not cover RocksDB's pending writes.
-    pub fn room_for_repair(&self) -> u64 {
-        let spare = self.spare_disk_bytes();
-        if self.0.options.disk_reserve_bytes.is_some() { spare } else { spare.max(self.room_for_snapshot(0)) }
+    pub fn headroom_for_repair(&self) -> u64 {
+        let spare = self.free_bytes_above_reserve();
+        if self.0.options.disk_reserve_bytes.is_some() {
+            spare
+        } else {
+            spare.max(self.headroom_for_snapshot(0))
+        }
     }
 
     pub fn path(&self) -> &std::path::Path {
@@ -625,27 +636,27 @@ impl Inner {
         commit: Commit,
     ) -> Inner {
         let commit = Arc::new(commit);
-        let settler = Arc::new(Settler::new(&options, databases.clone()));
+        let state_flusher = Arc::new(StateFlusher::new(&options, databases.clone()));
         let mut threads = commit::spawn(&commit);
-        threads.push(settle::spawn(&settler, &commit, &options.supervisor));
-        let owing = databases.clone();
+        threads.push(flush_state::spawn(&state_flusher, &commit, &options.supervisor));
+        let dbs = databases.clone();
         let queue = commit.clone();
-        let owed = move |log_bytes| {
-            let bytes = owing.owed_bytes(log_bytes) + DISK_COPIES * queue.queue_bytes() as u64;
-            let compaction_bytes = owing.compaction_bytes(log_bytes);
-            let removal_bytes = owing.removal_bytes();
-            let (memtable_bytes, table_bytes) = owing.footprint();
-            Debt { bytes, compaction_bytes, removal_bytes, memtable_bytes, table_bytes }
+        let pending_write_bytes = move |log_bytes| {
+            let bytes = dbs.pending_write_bytes(log_bytes) + DISK_COPIES * queue.queue_bytes() as u64;
+            let compaction_bytes = dbs.compaction_bytes(log_bytes);
+            let removal_bytes = dbs.removal_bytes();
+            let (memtable_bytes, table_bytes) = dbs.footprint();
+            PendingWrites { bytes, compaction_bytes, removal_bytes, memtable_bytes, table_bytes }
         };
         Inner {
             format: AtomicU32::new(format),
             upgrading: parking_lot::Mutex::default(),
             databases,
             commit,
-            settler,
+            state_flusher,
             housekeeping: None,
-            space: Arc::new(SpaceWatch::new(&options, Box::new(owed), metrics.clone())),
-            stall: StallWatch::new(options.disk_stall, metrics.clone()),
+            space: Arc::new(DiskMonitor::new(&options, Box::new(pending_write_bytes), metrics.clone())),
+            stall: StallDetector::new(options.disk_stall, metrics.clone()),
             threads: parking_lot::Mutex::new(threads),
             stopped: AtomicBool::new(false),
             options,
@@ -657,7 +668,7 @@ impl Inner {
             return;
         }
         self.commit.stop();
-        self.settler.stop();
+        self.state_flusher.stop();
         let threads = std::mem::take(&mut *self.threads.lock());
         threads.into_iter().for_each(housekeeping::join);
         self.housekeeping.iter().for_each(Housekeeping::stop);

@@ -40,7 +40,7 @@ pub struct EngineOptions {
     /// Measures the free space.
     pub disk_probe: DiskProbe,
     /// The longest time until written state is flushed to table files, after which the log before it can be purged.
-    pub settle_interval: Duration,
+    pub state_flush_interval: Duration,
     /// Called when the disk fails.
     pub fail_stop: FailStop,
     /// Stops the node when a thread of the engine dies.
@@ -76,7 +76,7 @@ impl EngineOptions {
             open_tables_max: OPEN_TABLES_MAX,
             maps_tables: false,
             disk_probe: Arc::new(disk_size),
-            settle_interval: Duration::from_secs(5),
+            state_flush_interval: Duration::from_secs(5),
             fail_stop: Arc::new(abort),
             supervisor: Supervisor::default(),
         }

@@ -38,7 +38,7 @@ use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 /// automatic readahead.
 const SNAPSHOT_READAHEAD_BYTES: usize = 1 << 20;
 /// The largest capacity that is preallocated for a batch of state.
-const STATE_BATCH_ROOM_MAX: usize = 128 << 20;
+const STATE_BATCH_CAPACITY_MAX: usize = 128 << 20;
 
 /// The open databases.
 pub(super) struct Rocks {
@@ -317,7 +317,7 @@ impl Databases for Rocks {
         // Preallocate, because a growing batch is copied to new pages each time. Capacity that stays unused takes no
         // memory.
         let recent_bytes = self.state_batch_bytes.load(Ordering::Relaxed);
-        let room = STATE_BATCH_ROOM_MAX.min(2 * recent_bytes);
+        let room = STATE_BATCH_CAPACITY_MAX.min(2 * recent_bytes);
         let mut batch = WriteBatch::with_capacity_bytes(room);
         let mut change = room::Change::default();
         for op in ops {
@@ -337,8 +337,8 @@ impl Databases for Rocks {
         self.property(Family::State, CUR_SIZE_ACTIVE_MEM_TABLE)
     }
 
-    fn owed_bytes(&self, log_bytes: u64) -> u64 {
-        self.owed(log_bytes)
+    fn pending_write_bytes(&self, log_bytes: u64) -> u64 {
+        self.pending_flush_and_compaction_bytes(log_bytes)
     }
 
     fn compaction_bytes(&self, log_bytes: u64) -> u64 {
@@ -347,7 +347,7 @@ impl Databases for Rocks {
     }
 
     fn removal_bytes(&self) -> u64 {
-        self.room_to_remove()
+        self.space_to_remove()
     }
 
     fn footprint(&self) -> (u64, u64) {
@@ -415,7 +415,7 @@ impl Databases for Rocks {
         damaged.map(|family| self.sizes(family)).map(|(memtables, tables)| memtables + tables).sum()
     }
 
-    fn has_kept_original(&self, family: Family) -> bool {
+    fn has_quarantined(&self, family: Family) -> bool {
         self.kept.contains(&family)
     }
 }

@@ -505,10 +505,10 @@ fn a_sync_holds_up_only_the_writes_that_wait_for_it() {
         submit(0);
         wait_for(&|| {
             engine.disk_busy_for() > long
-                && engine.disk_holds_writes_for().is_zero() == (durability == Durability::Os)
+                && engine.disk_blocks_writes_for().is_zero() == (durability == Durability::Os)
         });
         (1..100).for_each(submit);
-        wait_for(&|| engine.disk_holds_writes_for() > long);
+        wait_for(&|| engine.disk_blocks_writes_for() > long);
         engine.hold_syncs(false);
     }
 }
@@ -621,14 +621,14 @@ fn state(index: u64, value: &[u8]) -> WriteOp {
 async fn state_survives_a_crash_as_soon_as_it_is_settled_and_each_write_as_a_whole() {
     let dir = tempfile::tempdir().unwrap();
     let after = tempfile::tempdir().unwrap();
-    let never = EngineOptions { settle_interval: Duration::from_hours(1), ..options(dir.path()) };
+    let never = EngineOptions { state_flush_interval: Duration::from_hours(1), ..options(dir.path()) };
     let engine = Engine::open(never, metrics()).unwrap();
     let first = engine.write_state(vec![state(1, b"settled")]).await.unwrap();
-    assert!(engine.settled() < first);
-    engine.settle(first).await.unwrap();
-    assert!(engine.settled() >= first);
+    assert!(engine.durable_mark() < first);
+    engine.flush_state(first).await.unwrap();
+    assert!(engine.durable_mark() >= first);
     let later = engine.write_state(vec![state(1, b"later"), state(2, b"later")]).await.unwrap();
-    assert!(engine.settled() < later);
+    assert!(engine.durable_mark() < later);
     copy_unsynced_lost(dir.path(), after.path());
     let found = |index| {
         let engine = open(after.path());
@@ -648,12 +648,12 @@ fn state_settles_by_itself_when_there_is_much_of_it_or_of_the_log_and_after_a_ti
         let dir = tempfile::tempdir().unwrap();
         let interval = Duration::from_millis(interval);
         let engine =
-            Engine::open(EngineOptions { settle_interval: interval, ..options(dir.path()) }, metrics())
+            Engine::open(EngineOptions { state_flush_interval: interval, ..options(dir.path()) }, metrics())
                 .unwrap();
         let mark = engine.write_state_blocking([state(1, &vec![1; state_bytes])]).unwrap();
         engine.write_blocking(vec![put(1, &vec![1; log])]).unwrap();
         let what = format!("the state is durable with {interval:?}, {log} and {state_bytes}");
-        eventually_blocking(&what, || engine.settled() >= mark);
+        eventually_blocking(&what, || engine.durable_mark() >= mark);
     }
 }
 

@@ -2,6 +2,6 @@
 
 pub(crate) mod commit;
 pub(crate) mod flush;
+pub(crate) mod flush_state;
 pub(crate) mod queue;
 pub(crate) mod reclaim;
-pub(crate) mod settle;

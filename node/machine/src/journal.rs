@@ -15,7 +15,7 @@ mod stored;
 mod timeline;
 
 pub(crate) use block::{Before, Value};
-pub(crate) use page::Room;
+pub(crate) use page::PageBudget;
 pub use page::{Page, Paged, Query};
 pub use past::{ChangeFilter, Past, Unreadable};
 pub use periods::Clocks;
@@ -335,7 +335,7 @@ impl Journal {
             last.map(|last| last.last())
         );
         if last.is_none_or(|last| self.is_closed(last, change.at)) {
-            let next = Block::with_room_of(last.map(Arc::as_ref));
+            let next = Block::with_capacity_of(last.map(Arc::as_ref));
             self.bytes += next.bytes();
             self.blocks.insert(self.head.next_block, Arc::new(next));
             self.head.next_block += 1;
@@ -347,7 +347,7 @@ impl Journal {
         block.push(change);
         self.bytes += block.bytes() - before;
         self.added_bytes += block.bytes() - before;
-        self.note_change(number);
+        self.mark_changed(number);
     }
 
     fn is_closed(&self, block: &Block, now: Point) -> bool {
@@ -374,7 +374,7 @@ impl Journal {
 
     fn rewrite(&mut self, number: u64, edit: impl FnMut(Change<'_>) -> Option<Change<'_>>) {
         let Some(block) = self.blocks.get(&number) else { return };
-        let rewritten = Block::with_room_of(Some(block)).filled(block.changes().filter_map(edit));
+        let rewritten = Block::with_capacity_of(Some(block)).filled(block.changes().filter_map(edit));
         if rewritten.as_ref().is_none_or(|rewritten| rewritten.bytes() != block.bytes()) {
             self.replace(number, rewritten);
         }
@@ -388,12 +388,12 @@ impl Journal {
             None => self.blocks.remove(&number),
         };
         self.bytes -= old.map_or(0, |old| old.bytes());
-        self.note_change(number);
+        self.mark_changed(number);
     }
 
     #[inline]
-    fn note_change(&mut self, number: u64) {
-        self.stored.note_change(number);
+    fn mark_changed(&mut self, number: u64) {
+        self.stored.mark_changed(number);
         if let Some(outgoing) = &mut self.outgoing {
             outgoing.insert(number);
         }

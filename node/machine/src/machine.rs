@@ -7,7 +7,7 @@
 //! snapshot is consistent at exactly one index.
 
 mod digest;
-mod displaced;
+mod evicted;
 mod inheritance;
 mod record;
 mod split;
@@ -22,7 +22,6 @@ use crate::journal::Drained;
 use crate::session::{Bounds, Changed, ClientId, Moment, Sessions, Verdict};
 use crate::tree::{ApplyContext, Dirty, Lookahead, Meta, Tree};
 use bytes::Bytes;
-use displaced::DisplacedOwners;
 use dtkv_contract::limits::{ANSWER_BYTES_MAX, SESSION_BYTES_MAX};
 use dtkv_contract::packed::scope::Scope;
 use dtkv_contract::packed::{self, Kind, Malformed, Op, Ops, pack_refusal};
@@ -31,6 +30,7 @@ use dtkv_node_base::disk_format::{self, StateKey};
 use dtkv_node_base::peer_v1::{CopiedHistory, ExpiryDelay, JournalStep, ShardNote, SplitState, journal_step};
 use dtkv_node_base::planted::{self, Mistake};
 use dtkv_node_base::tally::Tally;
+use evicted::EvictedOwners;
 use record::MachineRecord;
 use std::sync::Arc;
 
@@ -115,7 +115,7 @@ impl Changes {
 pub struct Machine {
     pub tree: Tree,
     sessions: Sessions,
-    displaced: DisplacedOwners,
+    evicted: EvictedOwners,
     /// The machine's own record when the changes were frozen, or as it was loaded.
     frozen: Vec<u8>,
     split: SplitState,
@@ -138,7 +138,7 @@ impl Machine {
         Machine {
             tree: Tree::new(),
             sessions: Sessions::new(bounds),
-            displaced: DisplacedOwners::default(),
+            evicted: EvictedOwners::default(),
             frozen: Vec::new(),
             split: SplitState::default(),
             expiry_delays: Vec::new(),
@@ -198,7 +198,7 @@ impl Machine {
     /// Sets the shard definition, level and authors of the next entry. To be called before every [`Machine::apply`] of
     /// a shard.
     #[inline]
-    pub fn note_shard(&mut self, note: Option<&ShardNote>) {
+    pub fn set_shard_note(&mut self, note: Option<&ShardNote>) {
         let definition = note.map(|note| &note.definition[..]).filter(|bytes| !bytes.is_empty());
         if let Some(shard) = definition.and_then(record::read_shard) {
             self.tree.define(shard);
@@ -287,14 +287,13 @@ impl Machine {
                 }
                 // Do not cache a refusal for the wrong level: the client retries with the same sequence at the right
                 // one.
-                let displaced = if self.wrong_level.is_some() && !planted::has(Mistake::WrongShardRemembered)
-                {
-                    self.sessions.make_room()
+                let evicted = if self.wrong_level.is_some() && !planted::has(Mistake::WrongShardRemembered) {
+                    self.sessions.evict_over_limit()
                 } else {
                     self.sessions.record(moment, &scope, &outcome.results[offset..])
                 };
-                for (id, session) in displaced {
-                    self.displaced.add(id, session, &self.tree);
+                for (id, session) in evicted {
+                    self.evicted.add(id, session, &self.tree);
                 }
             }
             Verdict::Repeated(index, results) => {
@@ -322,14 +321,14 @@ impl Machine {
 
     /// Whether sessions of owners may be evicted. [`Machine::is_given_up`] may then recognize a frame that its session
     /// would no longer refuse when it is applied.
-    pub fn may_displace_owners(&self) -> bool {
+    pub fn may_evict_owners(&self) -> bool {
         self.tree.ttl_count() > 0 && self.sessions.is_crowded(self.tree.counters().clock_ms)
     }
 
     /// Whether the client is known to have completed or abandoned this frame. Replicas may differ in what they know.
     pub fn is_given_up(&self, scope: &Scope) -> bool {
-        let displaced = self.displaced.acknowledged_below(&scope.client_id, &self.tree).unwrap_or(0);
-        scope.sequence < displaced.max(self.sessions.acknowledged_below(&scope.client_id))
+        let evicted = self.evicted.acknowledged_below(&scope.client_id, &self.tree).unwrap_or(0);
+        scope.sequence < evicted.max(self.sessions.acknowledged_below(&scope.client_id))
     }
 
     /// Whether the deduplication cache knows that this frame was applied, so that it will not be applied again.
@@ -339,7 +338,7 @@ impl Machine {
 
     /// The lowest sequence of the client that is not refused for being too low, or `None` if there is no such bound.
     pub fn lowest_sequence(&self, id: &ClientId) -> Option<u64> {
-        self.sessions.lowest_sequence(id).max(self.displaced.acknowledged_below(id, &self.tree))
+        self.sessions.lowest_sequence(id).max(self.evicted.acknowledged_below(id, &self.tree))
     }
 
     /// Approximate heap bytes. A split copies all sessions, so the size of the child must not understate them.

@@ -27,10 +27,10 @@
 mod changes;
 mod client;
 mod copy;
+mod lru;
 mod record;
 #[cfg(test)]
 mod tests;
-mod uses;
 
 pub use changes::Changed;
 pub use record::BadSession;
@@ -41,10 +41,10 @@ use dtkv_contract::limits;
 use dtkv_contract::packed::scope::Scope;
 use dtkv_node_base::disk_format::{FORMAT_PINNED_SESSIONS, FORMAT_RULES_IN_ENTRY, FORMAT_VERSION};
 use dtkv_node_base::planted::{self, Mistake};
+use lru::LruOrder;
 use std::collections::{BTreeSet, HashMap};
 use std::hash::{BuildHasher, Hasher, RandomState};
 use std::sync::Arc;
-use uses::Uses;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 pub type ClientId = [u8; 16];
@@ -108,7 +108,7 @@ pub enum Verdict<'a> {
 
 /// What remains known of an evicted session.
 #[derive(Clone, Copy, Debug)]
-pub struct Displaced {
+pub struct EvictedSession {
     /// The client is done with all lower sequences.
     pub acknowledged_below: u64,
     /// The group clock at which the session would have expired as idle.
@@ -152,7 +152,7 @@ const UNCOUNTED_BYTES: u64 = 512;
 pub struct Sessions {
     bounds: Bounds,
     clients: HashMap<ClientId, Client, IdHashes>,
-    uses: Uses,
+    lru: LruOrder,
     /// Every session that takes more than its share, and some that no longer do, ordered by the index of their last
     /// use.
     large: BTreeSet<(u64, ClientId)>,
@@ -173,7 +173,7 @@ impl Sessions {
         Sessions {
             bounds,
             clients: HashMap::with_hasher(IdHashes(RandomState::new().hash_one(()))),
-            uses: Uses::default(),
+            lru: LruOrder::default(),
             added_bytes: 0,
             large: BTreeSet::new(),
             bytes: 0,
@@ -196,13 +196,13 @@ impl Sessions {
         let generation = self.changes.generation();
         let needs_pin = self.needs_pin(scope);
         let pinned_max = self.bounds.pinned();
-        let lacks_pin = |uses: &Uses| needs_pin && uses.pinned() >= pinned_max;
+        let lacks_pin = |lru: &LruOrder| needs_pin && lru.pinned() >= pinned_max;
         // Nearly all scopes come from clients that have written recently.
         if self.clients.get(&scope.client_id).is_none_or(|client| client.generation != generation) {
             let is_suspect = at.clock_ms < self.suspect_until_ms;
             if !self.clients.contains_key(&scope.client_id)
                 && scope.is_retry
-                && (is_suspect || lacks_pin(&self.uses))
+                && (is_suspect || lacks_pin(&self.lru))
             {
                 return Verdict::Expired;
             }
@@ -218,7 +218,7 @@ impl Sessions {
                 {
                     client.doubtful_until_ms = self.suspect_until_ms;
                 }
-                self.uses.add(scope.client_id, &client);
+                self.lru.add(scope.client_id, &client);
                 client
             });
             client.generation = generation;
@@ -230,17 +230,17 @@ impl Sessions {
                 "the uses of a session must not go back: {at:?} after {:?}",
                 client.used
             );
-            self.uses.remove(scope.client_id, client);
+            self.lru.remove(scope.client_id, client);
             if self.large.remove(&(client.used.index, scope.client_id)) {
                 self.large.insert((at.index, scope.client_id));
             }
             client.used = at;
             client.pinned_until_ms.take_if(|until_ms| *until_ms <= at.clock_ms);
-            self.uses.add(scope.client_id, client);
+            self.lru.add(scope.client_id, client);
         }
         self.bytes -= client.acknowledge(scope.acknowledged_below);
         match client.verdict(scope) {
-            Verdict::Fresh if lacks_pin(&self.uses) && client.pinned_until_ms.is_none() => Verdict::Expired,
+            Verdict::Fresh if lacks_pin(&self.lru) && client.pinned_until_ms.is_none() => Verdict::Expired,
             verdict => verdict,
         }
     }
@@ -250,13 +250,13 @@ impl Sessions {
     }
 
     /// Stores the results of operations that were [`Verdict::Fresh`]. Returns the sessions that this evicted.
-    pub fn record(&mut self, at: Moment, scope: &Scope, results: &[u8]) -> Vec<(ClientId, Displaced)> {
+    pub fn record(&mut self, at: Moment, scope: &Scope, results: &[u8]) -> Vec<(ClientId, EvictedSession)> {
         let needs_pin = self.needs_pin(scope);
         let Some(client) = self.clients.get_mut(&scope.client_id) else { return Vec::new() };
         if needs_pin {
-            self.uses.remove(scope.client_id, client);
+            self.lru.remove(scope.client_id, client);
             client.pinned_until_ms = Some(at.clock_ms + self.bounds.idle_ms);
-            self.uses.add(scope.client_id, client);
+            self.lru.add(scope.client_id, client);
         }
         let before = client.bytes();
         self.added_bytes += client.remember(scope.sequence, at.index, results, &self.bounds) as u64;
@@ -267,7 +267,7 @@ impl Sessions {
         if self.format >= FORMAT_RULES_IN_ENTRY && !planted::has(Mistake::SessionDroppedForBytes) {
             self.drop_answers(|all| all.bytes > all.bounds.bytes);
         }
-        self.make_room()
+        self.evict_over_limit()
     }
 
     /// The size of the results that were stored since the last call. A checkpoint will write them.
@@ -295,7 +295,7 @@ impl Sessions {
     }
 
     fn first_idle(&self, clock_ms: u64) -> Option<ClientId> {
-        let (id, used_ms) = self.uses.oldest()?;
+        let (id, used_ms) = self.lru.oldest()?;
         (used_ms + self.bounds.idle_ms <= clock_ms).then_some(id)
     }
 
@@ -311,18 +311,18 @@ impl Sessions {
     }
 
     /// Evicts the least recently used sessions until the table is within its limits, and returns them.
-    pub(crate) fn make_room(&mut self) -> Vec<(ClientId, Displaced)> {
-        let mut displaced = Vec::new();
-        debug_assert_eq!(self.uses.count(), self.clients.len(), "each session must have one last use");
-        while self.clients.len() - self.uses.pinned() > self.bounds.clients || self.bytes > self.bounds.bytes
-        {
-            let Some((id, clock_ms)) = self.uses.oldest_unpinned() else { break };
+    pub(crate) fn evict_over_limit(&mut self) -> Vec<(ClientId, EvictedSession)> {
+        let mut evicted = Vec::new();
+        debug_assert_eq!(self.lru.count(), self.clients.len(), "each session must have one last use");
+        while self.clients.len() - self.lru.pinned() > self.bounds.clients || self.bytes > self.bounds.bytes {
+            let Some((id, clock_ms)) = self.lru.oldest_unpinned() else { break };
             let idle_at_ms = clock_ms + self.bounds.idle_ms;
             self.suspect_until_ms = self.suspect_until_ms.max(idle_at_ms);
-            displaced.push((id, Displaced { acknowledged_below: self.acknowledged_below(&id), idle_at_ms }));
+            evicted
+                .push((id, EvictedSession { acknowledged_below: self.acknowledged_below(&id), idle_at_ms }));
             self.forget(&id);
         }
-        displaced
+        evicted
     }
 
     fn forget_idle(&mut self, clock_ms: u64, limit: usize) {
@@ -336,7 +336,7 @@ impl Sessions {
         self.mark_changed(id);
         if let Some(client) = self.clients.remove(id) {
             self.bytes -= client.bytes();
-            self.uses.remove(*id, &client);
+            self.lru.remove(*id, &client);
             self.large.remove(&(client.used.index, *id));
         }
     }
@@ -346,7 +346,7 @@ impl Sessions {
     /// that answer instead.
     pub fn lowest_sequence(&self, id: &ClientId) -> Option<u64> {
         let client = self.clients.get(id)?;
-        let lowest = client.acknowledged_below.max(client.lost_below);
+        let lowest = client.acknowledged_below.max(client.evicted_below);
         let unused = client.answers.back().map_or(0, |answer| answer.sequence.saturating_add(1));
         Some(if unused.saturating_sub(lowest) > limits::SESSION_ANSWERS_MAX as u64 { unused } else { lowest })
     }
@@ -360,7 +360,7 @@ impl Sessions {
     /// not be applied again.
     pub fn remembers(&self, scope: &Scope) -> bool {
         let knows =
-            |client: &Client| scope.sequence < client.lost_below || client.find(scope.sequence).is_some();
+            |client: &Client| scope.sequence < client.evicted_below || client.find(scope.sequence).is_some();
         self.clients.get(&scope.client_id).is_some_and(knows)
     }
 
@@ -413,7 +413,7 @@ impl Sessions {
 
     fn add(&mut self, id: ClientId, client: Client) {
         self.bytes += client.bytes();
-        self.uses.add(id, &client);
+        self.lru.add(id, &client);
         if client.bytes() > self.bounds.share() {
             self.large.insert((client.used.index, id));
         }
@@ -430,7 +430,7 @@ impl Sessions {
             return Err(BadSession { client: id, what: "the client already has a session" });
         }
         self.add(id, client);
-        self.changes.note_stored(id, Some(record));
+        self.changes.update_checksum(id, Some(record));
         Ok(())
     }
 }

@@ -11,7 +11,6 @@
 //! then is drained once, as changed.
 
 mod ahead;
-mod allowance;
 mod apply;
 mod compact;
 mod copy;
@@ -35,6 +34,7 @@ pub(crate) mod tests;
 mod ttl;
 mod undo;
 mod walk;
+mod work_budget;
 mod write_target;
 
 pub use ahead::Lookahead;
@@ -55,7 +55,6 @@ pub use ttl::owner::OwnedQuery;
 pub use ttl::{ClientId, Due, Ttl};
 
 use crate::journal::Journal;
-use allowance::Allowance;
 use dirty::{Mark, NodeChanges};
 use dtkv_contract::limits::{check_key, check_key_or_root};
 use dtkv_contract::packed::lock::LockEntry;
@@ -67,6 +66,7 @@ use slab::{KeyHash, KeyIndex, Slab, Slot};
 use std::sync::Arc;
 use ttl::Ttls;
 use undo::Undo;
+use work_budget::WorkBudget;
 
 /// The root directory. It is not in the key index, so no write can name it.
 const ROOT: Slot = Slot(0);
@@ -108,7 +108,7 @@ pub struct Tree {
     ttls: Ttls,
     counters: Counters,
     undo: Undo,
-    allowance: Allowance,
+    work_budget: WorkBudget,
     pub(crate) journal: Journal,
     /// How many more nodes below removed directories the current operation may record in the journal.
     recordable_nodes: usize,
@@ -167,7 +167,7 @@ impl Tree {
             ttls: Ttls::default(),
             counters: Counters::default(),
             undo: Undo::default(),
-            allowance: Allowance::default(),
+            work_budget: WorkBudget::default(),
             journal: Journal::default(),
             recordable_nodes: 0,
             shard: None,
@@ -190,7 +190,7 @@ impl Tree {
             return Ok(NodeView(&self.slab[slot]));
         }
         check_key_or_root(key)?;
-        if key.is_empty() { Ok(NodeView(&self.slab[ROOT])) } else { Err(self.absence(key)) }
+        if key.is_empty() { Ok(NodeView(&self.slab[ROOT])) } else { Err(self.not_found_code(key)) }
     }
 
     /// Returns the node or, if it does not exist, its deepest existing ancestor.
@@ -223,7 +223,7 @@ impl Tree {
             _ => self.load_node(&spare_key.unwrap_or_else(|| Arc::from(key)), record),
         });
         let slot = loaded.map_err(|what| BadRecord { key: key.to_vec(), what })?;
-        self.note_loaded(slot, record);
+        self.add_loaded_checksum(slot, record);
         Ok(())
     }
 
@@ -394,7 +394,7 @@ impl Tree {
             self.undo.adopted(parent, key);
         }
         if self.slab[slot].ttl.is_some() {
-            self.enroll(slot);
+            self.index_ttl(slot);
         }
     }
 
@@ -449,7 +449,7 @@ impl Tree {
     /// Marks a node as removed, without an event.
     fn take_body(&mut self, slot: Slot) -> Body {
         if self.slab[slot].ttl.is_some() {
-            self.withdraw(slot);
+            self.unindex_ttl(slot);
         }
         let node = self.change(slot);
         let bytes = node.heap_bytes();
@@ -457,7 +457,7 @@ impl Tree {
         let body = std::mem::replace(&mut node.body, Body::Value(Arc::default()));
         node.lock = false;
         node.ttl = None;
-        self.reallocation.note_size(self.bytes);
+        self.reallocation.record_size(self.bytes);
         self.nodes -= 1;
         self.bytes -= bytes;
         body

@@ -1,15 +1,15 @@
 //! Accepts the connections of a port, with a connection limit and a handshake deadline. So a client that connects and
 //! sends nothing (as in a Slowloris attack) holds its permit for only a few seconds.
 //!
-//! `entrance` performs the handshake, in TLS or plaintext. The result is a `connection` with an `origin`. `census`
+//! `entrance` performs the handshake, in TLS or plaintext. The result is a `connection` with an `origin`. `tracker`
 //! tracks all open connections.
 
-mod census;
 mod connection;
 mod entrance;
 mod origin;
 mod plaintext;
 mod presence;
+mod tracker;
 
 pub use connection::Connection;
 pub use entrance::Entrance;
@@ -118,8 +118,8 @@ impl Port {
     }
 
     fn begin(&mut self, stream: Accepted, remote: SocketAddr) {
-        let has_room = self.handshakes.len() < self.limits.handshakes_max as usize;
-        let Some(permit) = self.permit().filter(|_| has_room) else { return self.refused("limit") };
+        let has_capacity = self.handshakes.len() < self.limits.handshakes_max as usize;
+        let Some(permit) = self.permit().filter(|_| has_capacity) else { return self.refused("limit") };
         let entrance = self.entrance.clone();
         let kind = self.kind;
         let timeout = self.limits.handshake_timeout;

@@ -68,7 +68,7 @@ pub fn shortened(text: &[u8]) -> String {
 #[derive(Debug)]
 pub struct Audit {
     queue: Sender<Task>,
-    held: Arc<HeldLines>,
+    aggregator: Arc<Aggregator>,
 }
 
 enum Task {
@@ -78,14 +78,14 @@ enum Task {
 }
 
 /// The key by which lines are aggregated: identity, verb, outcome, group, keyspace, and rule or first key segment.
-type Same = (String, &'static str, &'static str, Option<u32>, [Option<String>; 2]);
+type AggregationKey = (String, &'static str, &'static str, Option<u32>, [Option<String>; 2]);
 
 /// Lines that are being aggregated.
 #[derive(Debug)]
-struct HeldLines {
+struct Aggregator {
     /// The repetitions of each refusal in this second.
-    refusals: Mutex<HashMap<(Same, Option<IpAddr>), Line>>,
-    summaries: Mutex<HashMap<Same, Line>>,
+    refusals: Mutex<HashMap<(AggregationKey, Option<IpAddr>), Line>>,
+    summaries: Mutex<HashMap<AggregationKey, Line>>,
     /// The number of single writes in this second.
     singles: Mutex<usize>,
     lost: IntCounter,
@@ -99,9 +99,9 @@ impl Audit {
         if dtkv_host::is_simulated() {
             return audit;
         }
-        let held = audit.held.clone();
-        let sink = Sink::new(config, node, audit.held.lost.clone());
-        supervisor.spawn_thread("audit", move |supervised| held.run(&tasks, sink, &supervised));
+        let aggregator = audit.aggregator.clone();
+        let sink = Sink::new(config, node, audit.aggregator.lost.clone());
+        supervisor.spawn_thread("audit", move |supervised| aggregator.run(&tasks, sink, &supervised));
         audit
     }
 
@@ -109,48 +109,49 @@ impl Audit {
         let lost =
             IntCounter::new("dtkv_audit_lines_lost_total", "Lines of the audit that were not written.");
         let (refusals, summaries, singles, problem) = Default::default();
-        let held = HeldLines { refusals, summaries, singles, problem, lost: registered(registry, lost) };
+        let aggregator =
+            Aggregator { refusals, summaries, singles, problem, lost: registered(registry, lost) };
         let (queue, tasks) = crossbeam_channel::bounded(QUEUE_LINES);
-        (Audit { queue, held: Arc::new(held) }, tasks)
+        (Audit { queue, aggregator: Arc::new(aggregator) }, tasks)
     }
 
     /// Why the last line could not be written.
     pub fn problem(&self) -> Option<String> {
-        self.held.problem.lock().clone()
+        self.aggregator.problem.lock().clone()
     }
 
     pub fn write(&self, line: Line) {
         if self.queue.try_send(Task::Write(clock::wall_ms(), Box::new(line))).is_err() {
-            self.held.lost.inc();
+            self.aggregator.lost.inc();
         }
     }
 
     /// Writes a refusal at once, and its repetitions as one line a second.
     pub fn refusal(&self, line: Line) {
-        let mut refusals = self.held.refusals.lock();
-        let same = (line.same(), line.from);
-        if let Some(repeated) = refusals.get_mut(&same) {
+        let mut refusals = self.aggregator.refusals.lock();
+        let group_key = (line.aggregation_key(), line.from);
+        if let Some(repeated) = refusals.get_mut(&group_key) {
             *repeated = Line { count: repeated.count + line.count, ..line };
         } else if refusals.len() < LINES_PER_SECOND {
-            refusals.insert(same, Line::default());
+            refusals.insert(group_key, Line::default());
             self.write(line);
         } else {
-            self.held.lost.inc();
+            self.aggregator.lost.inc();
         }
     }
 
     /// Writes the line of a single write, unless there are too many in this second.
     pub fn single_write(&self, line: impl FnOnce() -> Line) {
-        let mut singles = self.held.singles.lock();
+        let mut singles = self.aggregator.singles.lock();
         *singles += 1;
-        if *singles <= LINES_PER_SECOND { self.write(line()) } else { self.held.lost.inc() }
+        if *singles <= LINES_PER_SECOND { self.write(line()) } else { self.aggregator.lost.inc() }
     }
 
     /// Adds writes to their summary line, which is written once a minute.
     pub fn summarize(&self, line: Line) {
-        let same = line.same();
-        let mut summaries = self.held.summaries.lock();
-        if let Some(sum) = summaries.get_mut(&same) {
+        let group_key = line.aggregation_key();
+        let mut summaries = self.aggregator.summaries.lock();
+        if let Some(sum) = summaries.get_mut(&group_key) {
             sum.count += line.count;
             if sum.from != line.from {
                 sum.from = None;
@@ -158,9 +159,9 @@ impl Audit {
             sum.indexes =
                 sum.indexes.into_iter().chain(line.indexes).reduce(|a, b| [a[0].min(b[0]), a[1].max(b[1])]);
         } else if summaries.len() < SUMMARIES_MAX {
-            summaries.insert(same, line);
+            summaries.insert(group_key, line);
         } else {
-            self.held.lost.inc();
+            self.aggregator.lost.inc();
         }
     }
 
@@ -174,14 +175,14 @@ impl Audit {
 }
 
 impl Line {
-    fn same(&self) -> Same {
+    fn aggregation_key(&self) -> AggregationKey {
         let subject = self.rule.as_deref().or_else(|| self.key.as_ref()?.split('.').next());
         let subject = [self.keyspace.as_deref(), subject].map(|part| part.map(str::to_owned));
         (self.who.clone(), self.verb, self.outcome, self.group, subject)
     }
 }
 
-impl HeldLines {
+impl Aggregator {
     fn run(&self, tasks: &Receiver<Task>, mut sink: Sink, supervised: &supervisor::Task) {
         for second in 1_u64.. {
             let end = clock::now() + SECOND;
@@ -228,7 +229,7 @@ mod tests {
     #[test]
     fn repeated_refusals_are_one_line_a_second_and_all_are_counted() {
         let (audit, tasks) = Audit::new(&Registry::new());
-        let counts = || audit.held.end_second(false).iter().map(|line| line.count).collect::<Vec<_>>();
+        let counts = || audit.aggregator.end_second(false).iter().map(|line| line.count).collect::<Vec<_>>();
         ["a.1", "a.2", "a.3", "b"].into_iter().for_each(|key| audit.refusal(line(key)));
         assert_eq!((tasks.len(), counts()), (2, vec![2]));
         ["a.4", "b"].into_iter().for_each(|key| audit.refusal(line(key)));
@@ -241,8 +242,8 @@ mod tests {
         [7, 5, 6]
             .into_iter()
             .for_each(|index| audit.summarize(Line { indexes: Some([index; 2]), ..line("a") }));
-        assert!(audit.held.end_second(false).is_empty());
-        let due = audit.held.end_second(true);
+        assert!(audit.aggregator.end_second(false).is_empty());
+        let due = audit.aggregator.end_second(true);
         assert_eq!((due.len(), due[0].count, due[0].indexes), (1, 3, Some([5, 7])));
     }
 
@@ -253,8 +254,8 @@ mod tests {
             audit.single_write(|| line("a"));
             audit.refusal(line(&number.to_string()));
         }
-        assert_eq!((tasks.len(), audit.held.lost.get()), (2 * LINES_PER_SECOND, 10));
+        assert_eq!((tasks.len(), audit.aggregator.lost.get()), (2 * LINES_PER_SECOND, 10));
         (0..QUEUE_LINES).for_each(|_| audit.write(line("a")));
-        assert_eq!(audit.held.lost.get(), 10 + 2 * LINES_PER_SECOND as u64);
+        assert_eq!(audit.aggregator.lost.get(), 10 + 2 * LINES_PER_SECOND as u64);
     }
 }

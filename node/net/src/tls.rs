@@ -8,7 +8,7 @@ use dtkv_credentials::names::{Name, Role, cluster_label};
 use dtkv_credentials::{CERTIFICATE, ClientCertificate, Credentials, Files, Problem};
 use dtkv_node_base::clock;
 use dtkv_node_base::config::{Config, TlsConfig, TlsMode};
-use dtkv_node_base::reload::LastReading;
+use dtkv_node_base::reload::LastReload;
 use dtkv_node_base::telemetry::registered;
 use prometheus::{IntCounter, IntGaugeVec, Opts, Registry};
 use rustls::ServerConfig;
@@ -45,7 +45,7 @@ pub struct Tls {
     config: TlsConfig,
     node: u64,
     loaded: watch::Sender<Option<Arc<Loaded>>>,
-    reading: LastReading,
+    reading: LastReload,
     not_after: IntGaugeVec,
 }
 
@@ -78,7 +78,7 @@ impl Tls {
             config: config.tls.clone(),
             node: config.node.id.unwrap_or_default(),
             loaded: watch::Sender::default(),
-            reading: LastReading::new(registered(registry, failures)),
+            reading: LastReload::new(registered(registry, failures)),
             not_after: registered(registry, IntGaugeVec::new(not_after, &["what"])),
         }
     }
@@ -109,7 +109,7 @@ impl Tls {
             return;
         }
         let result = self.load(directory, cluster_id);
-        self.reading.note(
+        self.reading.record(
             result.map_err(|problem| format!("cannot use tls.dir = {}: {problem}", directory.display())),
         );
     }

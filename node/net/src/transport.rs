@@ -60,7 +60,7 @@ use parking_lot::{Mutex, RwLock};
 use peer_stream::Link;
 use rustc_hash::FxHashMap;
 use server::Caller;
-use snapshot_stream::{OnItsWay, RateLimit};
+use snapshot_stream::{OutgoingSnapshot, RateLimit};
 use std::collections::BTreeMap;
 use std::fmt;
 use std::future::Future;
@@ -137,7 +137,7 @@ pub(crate) struct Shared {
     snapshot_rate: RateLimit,
     snapshots_incoming: Semaphore,
     extra_snapshots: Arc<Semaphore>,
-    snapshots_outgoing: Mutex<FxHashMap<(NodeId, GroupId), OnItsWay>>,
+    snapshots_outgoing: Mutex<FxHashMap<(NodeId, GroupId), OutgoingSnapshot>>,
     /// Passes the connections in tunnels to the server of the peer port, while that runs.
     tunnel_port: Mutex<Option<mpsc::UnboundedSender<Wire<Caller>>>>,
     log_limit: LogLimit,
@@ -226,7 +226,7 @@ impl Transport {
     }
 
     /// Records that a peer refused this node as removed in an earlier run.
-    pub fn note_removal(&self) {
+    pub fn mark_removed(&self) {
         self.0.is_removed.store(true, Ordering::Relaxed);
     }
 
@@ -368,8 +368,8 @@ impl Transport {
     }
 
     /// Backs off after a snapshot was refused as overloaded, until it should be sent again.
-    pub async fn snapshot_turn(&self, to: NodeId) {
-        self.0.watch(to).refused_snapshots.turn().await;
+    pub async fn snapshot_backoff(&self, to: NodeId) {
+        self.0.watch(to).refused_snapshots.wait_for_retry().await;
     }
 
     /// The tonic service of the peer port.
@@ -447,7 +447,7 @@ impl Transport {
     }
 
     /// Whether the append lane is, or just was, stalled: the peer has neither answered nor accepted bytes for `limit`.
-    pub fn is_append_jammed(&self, peer: NodeId, limit: Duration) -> bool {
+    pub fn is_append_stalled(&self, peer: NodeId, limit: Duration) -> bool {
         self.0.peer(peer).is_some_and(|peer| peer.append.is_stuck(limit))
     }
 
@@ -551,7 +551,7 @@ impl Shared {
     }
 
     /// Marks a peer as lost, because its port refuses connections.
-    fn note_refusal(&self, node: NodeId) {
+    fn record_refused_connection(&self, node: NodeId) {
         if let Some(peer) = self.peer(node) {
             peer.lose();
         }
@@ -601,7 +601,7 @@ impl Shared {
         hello::check(&identity, &self.book, theirs)?;
         self.check_fence()?;
         self.accept_process(theirs, is_dialled).await?;
-        let learned = hello::judge(&identity, &self.book, theirs)?;
+        let learned = hello::check_and_store(&identity, &self.book, theirs)?;
         if let Some(remembered) = &theirs.your_disk {
             self.disks.check(node, remembered);
         }

@@ -50,7 +50,7 @@ use dtkv_contract::v1;
 use dtkv_node_base::clock;
 use dtkv_node_base::failure::Failure;
 use dtkv_node_base::ids::{GroupId, NodeId};
-use dtkv_node_base::memory::MemoryWatch;
+use dtkv_node_base::memory::MemoryMonitor;
 use dtkv_node_base::peer_v1::ShardNote;
 use dtkv_node_base::planted::{self, Mistake};
 use dtkv_node_base::supervisor::Supervisor;
@@ -86,7 +86,7 @@ pub struct GroupOptions {
     /// Which groups of the node are being written to.
     pub fair_share: Arc<FairShare>,
     /// Lets only one replica of the node compact its tree at a time.
-    pub compaction_turn: Arc<tokio::sync::Mutex<()>>,
+    pub compaction_lock: Arc<tokio::sync::Mutex<()>>,
     /// Log that all replicas of a node together keep after checkpoints, for members that lag a little when
     /// leadership moves.
     pub log_tail_bytes: u64,
@@ -94,7 +94,7 @@ pub struct GroupOptions {
     pub park_after: Option<Duration>,
     /// How often the replicas of a group that is written to compare their states; None: only when there is a reason.
     pub compare_interval: Option<Duration>,
-    pub memory: Arc<MemoryWatch>,
+    pub memory: Arc<MemoryMonitor>,
     pub supervisor: Supervisor,
     /// History and metrics of watches.
     pub watch: WatchOptions,
@@ -120,7 +120,7 @@ impl Default for GroupOptions {
             supervisor: Supervisor::default(),
             log_budget: Arc::default(),
             fair_share: Arc::default(),
-            compaction_turn: Arc::default(),
+            compaction_lock: Arc::default(),
             log_tail_bytes: 32 << 20,
             park_after: Some(Duration::from_secs(10)),
             compare_interval: Some(Duration::from_secs(300)),
@@ -143,7 +143,7 @@ impl GroupOptions {
     pub(crate) fn disk_state(&self, engine: &Engine) -> DiskState {
         match engine.disk_busy_for() {
             busy if busy <= self.stall_max() / 2 => DiskState::Well,
-            _ if engine.disk_holds_writes_for() <= self.stall_max() => DiskState::Late,
+            _ if engine.disk_blocks_writes_for() <= self.stall_max() => DiskState::Late,
             _ => DiskState::Hanging,
         }
     }
@@ -174,7 +174,7 @@ struct Inner {
     origin: Option<Box<v1::GroupOrigin>>,
     is_of_keyspaces: bool,
     admits_owners: Box<dyn Fn() -> bool + Send + Sync>,
-    birth: Option<split::Birth>,
+    split_origin: Option<split::SplitOrigin>,
     least_level: u32,
     /// Whether the replica was stopped to be revived.
     is_reviving: AtomicBool,
@@ -244,11 +244,11 @@ impl Group {
 
     /// Proposes packed writes without blocking. The reply is called exactly once.
     pub fn propose(&self, frame: WriteFrame) {
-        self.propose_noted(frame, None);
+        self.propose_with_note(frame, None);
     }
 
     /// Like [`Group::propose`], with the shard metadata that the entry carries.
-    pub fn propose_noted(&self, frame: WriteFrame, shard: Option<ShardNote>) {
+    pub fn propose_with_note(&self, frame: WriteFrame, shard: Option<ShardNote>) {
         self.touch();
         // Only a leader reports its damage. A damaged follower redirects to the leader, like any other follower.
         let sound = match self.0.replica.check_sound() {
@@ -276,7 +276,7 @@ impl Group {
     ) -> Result<FrameResult, Failure> {
         let (send, receive) = tokio::sync::oneshot::channel();
         let reply = Box::new(move |answer| drop(send.send(answer)));
-        self.propose_noted(WriteFrame { ops, count, deadline, reply }, shard);
+        self.propose_with_note(WriteFrame { ops, count, deadline, reply }, shard);
         receive.await.map_err(|_| Failure::stopping(self.id()).unknown())?
     }
 
@@ -470,7 +470,7 @@ impl Group {
     pub fn is_ready(&self) -> bool {
         !self.is_stopped()
             && !self.is_damaged()
-            && !self.has_gone_back()
+            && !self.is_rolled_back()
             && !self.is_contradicted()
             && self.is_recovered()
             && self.0.contact.is_recent(self.0.options.silence_max())
@@ -491,13 +491,14 @@ impl Group {
     /// Whether the group runs without this replica: the leader does not replicate to it, or it finds no leader although
     /// a majority is reachable and does not report being leaderless.
     pub fn is_orphaned(&self) -> bool {
-        let patience = 5 * Duration::from_millis(self.0.options.election_timeout_max_ms);
-        let is_alone = || self.0.contact.is_orphaned(patience) && !self.was_group_leaderless(patience);
+        let orphan_timeout = 5 * Duration::from_millis(self.0.options.election_timeout_max_ms);
+        let is_alone =
+            || self.0.contact.is_orphaned(orphan_timeout) && !self.was_group_leaderless(orphan_timeout);
         // An empty replica is left over from an attempt to create a group or to add a learner, unless it replaces a
         // voter that the disk has lost. It also counts as unused if a damaged table has emptied it and no leader
         // refills it, since that may need an administrator.
         let is_unused = || {
-            self.0.contact.age() > patience
+            self.0.contact.age() > orphan_timeout
                 && self.member_nodes().is_empty()
                 && (!self.may_replace_voter() || self.lacks_source_of_entries())
                 && self.no_entries().is_none()
@@ -527,7 +528,7 @@ impl Group {
     /// Drops history for watches and cached log that exceed their limits. To be called for parked replicas as well.
     pub fn trim_history(&self) {
         self.0.replica.hub().trim();
-        self.0.log.trim(self.0.replica.settled_index());
+        self.0.log.trim(self.0.replica.durable_index());
     }
 
     /// Periodic work: deadlines, checkpoints, log purges and parking.
@@ -543,7 +544,7 @@ impl Group {
         self.find_leader();
         self.recover_if_needed(now);
         self.trim_history();
-        self.judge_watches();
+        self.check_watches_ahead();
         self.park_if_idle();
     }
 }

@@ -7,6 +7,7 @@ mod disks;
 mod external;
 mod first_index;
 mod format;
+mod headroom;
 pub mod identity;
 pub mod inbound;
 mod integrity;
@@ -17,7 +18,6 @@ pub mod records;
 mod recovery;
 mod removal;
 pub mod roll_call;
-mod room;
 mod sweep;
 pub mod ticker;
 
@@ -25,7 +25,7 @@ use crate::group::integrity::set_aside::SetAside;
 use crate::group::leader::peer_liveness::PeerLiveness;
 use crate::group::lifecycle::GroupParts;
 use crate::group::metrics::ReplicaMetrics;
-use crate::group::split::Birth;
+use crate::group::split::SplitOrigin;
 use crate::group::{Group, GroupOptions};
 use crate::store::identity::NodeIdentity;
 use crate::store::keyspaces::{catalog, shards};
@@ -34,7 +34,7 @@ use crate::store::roll_call::RollCallOptions;
 use dtkv_contract::v1;
 use dtkv_node_base::failure::{Failure, Limit};
 use dtkv_node_base::ids::{GroupId, NodeId};
-use dtkv_node_base::memory::MemoryWatch;
+use dtkv_node_base::memory::MemoryMonitor;
 use dtkv_node_base::storage_v1 as pb;
 use dtkv_node_base::supervisor::{Scope, Supervisor, Task, catch_panic};
 use dtkv_node_engine::Engine;
@@ -75,7 +75,7 @@ pub struct StoreOptions {
     pub leader_priority: u32,
     /// How the nodes watch each other.
     pub roll_call: RollCallOptions,
-    pub memory: Arc<MemoryWatch>,
+    pub memory: Arc<MemoryMonitor>,
     /// fsync or os; only reported.
     pub durability: &'static str,
     /// The addresses that this node advertises.
@@ -102,7 +102,7 @@ struct Inner {
     /// When a write first needed a data format that not every node had confirmed.
     format_needed_at: OnceLock<Instant>,
     peers: Arc<PeerLiveness>,
-    member_room: room::MemberRoom,
+    member_headroom: headroom::MemberHeadroom,
     roles: Mutex<roll_call::Roles>,
     progress: Mutex<progress::Reviews>,
     /// The time that the ticker has slept through, by which tests measure the node's opportunities to act.
@@ -114,7 +114,7 @@ struct Inner {
     groups: RwLock<FxHashMap<GroupId, Group>>,
     /// Groups that cannot be opened, with the errors.
     failed: RwLock<FxHashMap<GroupId, String>>,
-    /// See [`Store::between_destructions`].
+    /// See [`Store::after_pending_deletes`].
     destroying: tokio::sync::RwLock<()>,
     /// Held while the tombstone of a node is in force, but not durable yet.
     removing_node: tokio::sync::Mutex<()>,
@@ -166,7 +166,7 @@ impl Store {
             started: dtkv_node_base::clock::now(),
             format_needed_at: OnceLock::new(),
             peers: Arc::default(),
-            member_room: room::MemberRoom::default(),
+            member_headroom: headroom::MemberHeadroom::default(),
             roles: Mutex::default(),
             progress: Mutex::default(),
             #[cfg(test)]
@@ -196,8 +196,8 @@ impl Store {
         self.begin_run().await?;
         self.set_rescue();
         self.spawn_loop("disk-stamps", disks::run);
-        self.spawn_loop("capacity-reports", room::report);
-        self.spawn_loop("page-release", room::memory::release);
+        self.spawn_loop("capacity-reports", headroom::report);
+        self.spawn_loop("page-release", headroom::memory::release);
         let greeting = tokio::spawn(self.clone().greet_peers());
         self.0.external.load(&self.0.engine)?;
         self.recall_destroyed_index()?;
@@ -229,7 +229,7 @@ impl Store {
         self.spawn_loop("ticker", ticker::run);
         self.spawn_loop("roll-call", roll_call::run);
         self.spawn_loop("leader-balance", balance::run);
-        self.spawn_loop("replica-reload", room::memory::recover);
+        self.spawn_loop("replica-reload", headroom::memory::recover);
         self.spawn_loop("destroyed-groups", destroyed::run);
         self.spawn_loop("group-records", known_groups::run);
         self.spawn_loop("integrity", integrity::run);
@@ -291,7 +291,7 @@ impl Store {
 
     /// Runs `f` once all deletions of replicas are durable. Until then a crash would bring a replica back, so we may
     /// report it neither as present nor as deleted.
-    pub async fn between_destructions<T>(&self, f: impl FnOnce(&Store) -> T) -> T {
+    pub async fn after_pending_deletes<T>(&self, f: impl FnOnce(&Store) -> T) -> T {
         let _no_deletes = self.0.destroying.read().await;
         f(self)
     }
@@ -382,7 +382,7 @@ impl Store {
         self.0.engine.is_disk_stalled()
     }
 
-    pub fn memory(&self) -> &Arc<MemoryWatch> {
+    pub fn memory(&self) -> &Arc<MemoryMonitor> {
         &self.0.options.memory
     }
 
@@ -408,7 +408,7 @@ impl Store {
              that grow the data are refused until space is available again. {}",
             disk.free_bytes,
             disk.reserve_bytes,
-            room::disk_advice(Some(disk))
+            headroom::disk_advice(Some(disk))
         );
         Err(Failure::overloaded(Limit::DiskFull, message, SPACE_RETRY_AFTER_MS))
     }
@@ -471,7 +471,7 @@ impl Store {
             origin: origin::of(&descriptor.layout_hash),
             is_of_keyspaces: shards::is_of_keyspaces(id.0, &descriptor.layout_hash),
             admits_owners: self.admits_owners(descriptor),
-            birth: Birth::of(&descriptor.layout_hash),
+            split_origin: SplitOrigin::of(&descriptor.layout_hash),
             least_level: self.least_level(descriptor),
             first_epoch: descriptor.first_epoch,
             options: self.0.options.group.clone(),
@@ -493,7 +493,7 @@ impl Store {
             self.0.failed.write().insert(GroupId(descriptor.group_id), error.to_string());
             self.0.groups.write().remove(&GroupId(descriptor.group_id));
         }
-        self.0.peers.note_role();
+        self.0.peers.record_role_change();
         started
     }
 

@@ -7,7 +7,7 @@ mod cases;
 use super::Node;
 use cases::{Case, LEAVES, Rules, marker, random_key};
 use dtkv_checker::ports::free_address;
-use dtkv_checker::wait::PATIENCE;
+use dtkv_checker::wait::WAIT_TIMEOUT;
 use dtkv_client::admin::ClusterInit;
 use dtkv_client::{Client, Error, Group, ListOptions, PutOptions, RemoveOptions};
 use dtkv_contract::packed::scope::Scope;
@@ -76,7 +76,7 @@ impl Stage {
         futures::future::try_join_all(LEAVES.map(put)).await.unwrap();
     }
 
-    fn judge(&mut self, what: &str, is_allowed: bool, is_refused: bool, answer: &str) {
+    fn check(&mut self, what: &str, is_allowed: bool, is_refused: bool, answer: &str) {
         let leak =
             LEAVES.iter().find(|key| answer.contains(&format!("<{key}@")) && !self.rules.allow("read", key));
         if is_allowed == is_refused || leak.is_some() {
@@ -111,7 +111,7 @@ impl Stage {
         assert_eq!(codes.len(), 3, "{reply:?}");
         for (case, code) in cases.iter().zip(codes) {
             let is_allowed = case.needs.iter().all(|(verb, key)| self.rules.allow(verb, key));
-            self.judge(
+            self.check(
                 &format!("{:?}", case.needs),
                 is_allowed,
                 code == Code::Forbidden,
@@ -134,7 +134,7 @@ impl Stage {
         let plain = plain
             .map(|all| all.into_inner().map_ok(|e| format!("{e:?}")).map_err(|s| Error::from(&s)).boxed());
         for (kind, watch) in [("packed", packed), ("plain", plain)] {
-            self.judge(&format!("opening {key:?}"), self.rules.allow("read", key), watch.is_err(), "");
+            self.check(&format!("opening {key:?}"), self.rules.allow("read", key), watch.is_err(), "");
             self.watches.extend(watch.map(|watch| (kind, key, watch)));
         }
     }
@@ -143,10 +143,10 @@ impl Stage {
     async fn read_watches(&mut self, round: u64) {
         for (kind, key, mut watch) in std::mem::take(&mut self.watches) {
             let is_old = |text: &String| std::future::ready(Ok(!text.contains(&format!("@{round}>"))));
-            let next = tokio::time::timeout(PATIENCE, watch.by_ref().try_skip_while(is_old).next()).await;
+            let next = tokio::time::timeout(WAIT_TIMEOUT, watch.by_ref().try_skip_while(is_old).next()).await;
             let next = next.expect("in time").expect("no silent end");
             let is_ended = next.as_ref().is_err_and(|error| error.reason() == Reason::Forbidden);
-            self.judge(
+            self.check(
                 &format!("{kind} watch of {key:?}"),
                 self.rules.allow("read", key),
                 is_ended,
@@ -165,7 +165,7 @@ impl Stage {
         let key = random_key(&mut self.random);
         let page = self.caller.list(key, ListOptions { recursive: true, ..Default::default() }).await;
         let is_refused = page.as_ref().is_err_and(|error| error.reason() == Reason::Forbidden);
-        self.judge(
+        self.check(
             &format!("list of {key:?}"),
             self.rules.allow("read", key),
             is_refused,
@@ -204,7 +204,8 @@ async fn violations(seed: u64) -> BTreeSet<String> {
     let [admin, caller] = [ADMIN, CALLER].map(|token| {
         let credentials =
             Credentials::new(Files { token: Some(token.to_owned()), ..Files::default() }).unwrap();
-        let builder = Client::builder().fixed_credentials(Arc::new(credentials)).request_timeout(PATIENCE);
+        let builder =
+            Client::builder().fixed_credentials(Arc::new(credentials)).request_timeout(WAIT_TIMEOUT);
         builder.connect_lazily([&address]).unwrap()
     });
     admin.admin().cluster_init(ClusterInit::new(1, 1), |_| {}).await.unwrap();

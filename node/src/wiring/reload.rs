@@ -56,7 +56,10 @@ mod tests {
         tokio::spawn(reloads.every(&Supervisor::default(), "test", Duration::from_secs(86_400), reload));
         for _ in 0..2 {
             reloads.request();
-            assert_eq!(tokio::time::timeout(dtkv_checker::wait::PATIENCE, done.recv()).await, Ok(Some(())));
+            assert_eq!(
+                tokio::time::timeout(dtkv_checker::wait::WAIT_TIMEOUT, done.recv()).await,
+                Ok(Some(()))
+            );
         }
     }
 }

@@ -16,7 +16,7 @@ use tokio::task::JoinSet;
 
 /// Keeps the right of loopback callers to operate under enforced rules, if the data directory is from an earlier
 /// release and no setting decides. Returns a warning if that right matters.
-pub(super) fn settle_loopback(config: &mut Config, identity: &NodeIdentity) -> Option<String> {
+pub(super) fn keep_legacy_loopback_right(config: &mut Config, identity: &NodeIdentity) -> Option<String> {
     let access = &mut config.access;
     if identity.guards_loopback || !access.loopback_operates || access.loopback_overrides_rules.is_some() {
         return None;

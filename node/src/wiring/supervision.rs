@@ -2,7 +2,7 @@
 
 use super::{Node, NodeError, telemetry};
 use dtkv_checker::ports::free_address;
-use dtkv_checker::wait::{PATIENCE, eventually};
+use dtkv_checker::wait::{WAIT_TIMEOUT, eventually};
 use dtkv_client::Client;
 use dtkv_client::admin::ClusterInit;
 use dtkv_node_base::config::Config;
@@ -27,7 +27,7 @@ async fn a_node_whose_task_panics_hands_over_and_fails() {
         let registry = node.registry();
         nodes.push((store, registry, tokio::spawn(node.run(Box::pin(stop.clone().cancelled_owned())))));
     }
-    let client = Client::builder().without_credentials().request_timeout(PATIENCE);
+    let client = Client::builder().without_credentials().request_timeout(WAIT_TIMEOUT);
     let client = client.connect(endpoints).await.unwrap();
     client.admin().cluster_init(ClusterInit::new(1, 3), |_| {}).await.unwrap();
     let leader = eventually("a leader has a successor", || async {
@@ -40,7 +40,7 @@ async fn a_node_whose_task_panics_hands_over_and_fails() {
     let group = store.group(GroupId(1)).unwrap();
     let term = group.status_now().term;
     store.supervisor().run("test", async |_| panic!("a test wants it")).await;
-    let error = tokio::time::timeout(PATIENCE, running).await.unwrap().unwrap().unwrap_err();
+    let error = tokio::time::timeout(WAIT_TIMEOUT, running).await.unwrap().unwrap().unwrap_err();
     assert!(matches!(&error, NodeError::Task(died) if died.task == "test"), "{error}");
     assert!(group.status_now().term > term, "the node has not seen the election of its successor");
     let metrics = String::from_utf8(telemetry::render(&registry)).unwrap();

@@ -1,7 +1,7 @@
 //! How clients find nodes and groups.
 
 use crate::harness::{config, new_directory};
-use dtkv_checker::wait::{PATIENCE, eventually};
+use dtkv_checker::wait::{WAIT_TIMEOUT, eventually};
 use dtkv_client::Client;
 use dtkv_client::admin::{ClusterInit, NewKeyspace};
 use dtkv_contract::metadata::{DISCOVERY, DISCOVERY_ON};
@@ -17,7 +17,7 @@ async fn discovery_does_not_wait_for_a_destroy_on_a_stalled_disk() {
     let node = Node::build(config).await.expect("a node");
     let (_, store, _, engine) = node.parts();
     tokio::spawn(node.run(Box::pin(std::future::pending())));
-    let client = Client::builder().connect_timeout(PATIENCE).request_timeout(PATIENCE);
+    let client = Client::builder().connect_timeout(WAIT_TIMEOUT).request_timeout(WAIT_TIMEOUT);
     let client = client.connect([address.clone()]).await.expect("a client");
     client.admin().cluster_init(ClusterInit::new(1, 1), |_| {}).await.expect("a cluster");
     client.admin().keyspace_create(&NewKeyspace::new("doomed")).await.expect("a keyspace");
@@ -35,7 +35,7 @@ async fn discovery_does_not_wait_for_a_destroy_on_a_stalled_disk() {
         eventually("the replica stops", || async { store.group(shard).is_err() }).await;
         let mut request = Request::new(v1::ListGroupsRequest {});
         request.metadata_mut().insert(DISCOVERY, DISCOVERY_ON.parse().expect("valid metadata"));
-        let listed = tokio::time::timeout(PATIENCE, admin.list_groups(request)).await;
+        let listed = tokio::time::timeout(WAIT_TIMEOUT, admin.list_groups(request)).await;
         engine.hold_syncs(false);
         listed
     };

@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use dtkv_checker::ports::free_address;
-use dtkv_checker::wait::{PATIENCE, eventually};
+use dtkv_checker::wait::{WAIT_TIMEOUT, eventually};
 use dtkv_client::admin::ClusterInit;
 use dtkv_client::{Client, Group};
 use dtkv_contract::packed::{Kind, Op};
@@ -55,7 +55,7 @@ pub fn config(directory: &Path) -> Config {
     sources.flag("node.id=1");
     sources.flag("node.handover_timeout_ms=0");
     // The node is not optimized, and the machine may be busy.
-    sources.flag(&format!("limits.request_timeout_ms={}", PATIENCE.as_millis()));
+    sources.flag(&format!("limits.request_timeout_ms={}", WAIT_TIMEOUT.as_millis()));
     sources.flag(&format!("node.data_dir={}", directory.display()));
     for name in ["listen.peer", "listen.client", "listen.http"] {
         sources.flag(&format!("{name}={}", free_address()));
@@ -104,7 +104,7 @@ impl Running {
     }
 
     pub async fn client(&self) -> Client {
-        let builder = Client::builder().connect_timeout(PATIENCE).request_timeout(PATIENCE);
+        let builder = Client::builder().connect_timeout(WAIT_TIMEOUT).request_timeout(WAIT_TIMEOUT);
         builder.connect([self.config.client_address()]).await.expect("a client")
     }
 
@@ -167,7 +167,7 @@ impl Running {
     /// Stops the node like SIGTERM. Its directory stays.
     pub async fn stop(self) -> PathBuf {
         self.stop.cancel();
-        let ended = tokio::time::timeout(PATIENCE, self.node).await;
+        let ended = tokio::time::timeout(WAIT_TIMEOUT, self.node).await;
         ended.expect("it stops in time").expect("no panic").expect("no failure");
         self.directory
     }

@@ -2,7 +2,7 @@
 
 use crate::harness::{GROUP, Running, failure, frame, put};
 use bytes::Bytes;
-use dtkv_checker::wait::{PATIENCE, eventually};
+use dtkv_checker::wait::{WAIT_TIMEOUT, eventually};
 use dtkv_client::admin::NewKeyspace;
 use dtkv_client::v1::failure::Reason;
 use dtkv_client::v1::kv_client::KvClient;
@@ -198,7 +198,7 @@ async fn a_watch_reports_the_progress_of_all_shards_right_after_their_first_even
         place.kv.clone().watch_keyspace(place.request(request)).await.expect("a watch").into_inner();
     let mut responses = Vec::new();
     for _ in 0..3 {
-        let response = tokio::time::timeout(PATIENCE, watch.message()).await.expect("in time");
+        let response = tokio::time::timeout(WAIT_TIMEOUT, watch.message()).await.expect("in time");
         responses.push(response.expect("no error").expect("a response"));
     }
     assert_eq!(Vec::from_iter(responses.iter().map(|response| response.events.len())), [0, 1, 0]);
@@ -368,7 +368,7 @@ async fn a_keyspace_is_found_behind_a_name_that_first_leads_to_an_empty_node() {
             tokio::spawn(async move { tokio::io::copy_bidirectional(&mut caller, &mut node).await });
         }
     });
-    let builder = dtkv_client::Client::builder().without_credentials().request_timeout(PATIENCE);
+    let builder = dtkv_client::Client::builder().without_credentials().request_timeout(WAIT_TIMEOUT);
     let client = builder.connect([name]).await.expect("a client");
     assert_eq!(client.keyspace("of-1").get("a.b").await.expect("an answer"), None);
 }

@@ -2,7 +2,7 @@
 
 use crate::harness::{GROUP, Running, failure};
 use bytes::Bytes;
-use dtkv_checker::wait::PATIENCE;
+use dtkv_checker::wait::WAIT_TIMEOUT;
 use dtkv_client::Group;
 use dtkv_contract::v1::failure::Reason;
 use dtkv_contract::v1::{
@@ -45,7 +45,7 @@ async fn find<T>(stream: &mut Streaming<T>, mut holds: impl FnMut(&T) -> bool) -
             }
         }
     };
-    tokio::time::timeout(PATIENCE, find).await.expect("in time")
+    tokio::time::timeout(WAIT_TIMEOUT, find).await.expect("in time")
 }
 
 /// Reads until a progress mark has passed `index`. Returns each response with events.

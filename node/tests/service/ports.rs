@@ -1,7 +1,7 @@
 //! The HTTP port, health, reflection, administration and the limits of connections.
 
 use crate::harness::{GROUP, Running, failure};
-use dtkv_checker::wait::PATIENCE;
+use dtkv_checker::wait::WAIT_TIMEOUT;
 use dtkv_contract::v1;
 use dtkv_contract::v1::admin_client::AdminClient;
 use dtkv_contract::v1::failure::Reason;
@@ -175,7 +175,7 @@ async fn every_call_of_the_contract_is_served() {
         let codec = tonic_prost::ProstCodec::<(), ()>::default();
         // This returns with the head of the response, so it does not wait for a stream that has nothing to send.
         let call = grpc.server_streaming(tonic::Request::new(()), path.parse().expect("a path"), codec);
-        let answer = tokio::time::timeout(PATIENCE, call).await.expect(&path);
+        let answer = tokio::time::timeout(WAIT_TIMEOUT, call).await.expect(&path);
         matches!(answer, Err(status) if status.code() == tonic::Code::Unimplemented)
     };
     assert!(unserved("/dtkv.v1.Kv/Nothing".to_owned()).await, "a call that is not implemented is noticed");

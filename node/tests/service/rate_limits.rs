@@ -1,7 +1,7 @@
 //! The rate limits of a keyspace, as its clients see them.
 
 use crate::harness::{Running, exchange, failure, frame, pack, put};
-use dtkv_checker::wait::{PATIENCE, eventually};
+use dtkv_checker::wait::{WAIT_TIMEOUT, eventually};
 use dtkv_client::admin::{NewKeyspace, RateLimitChange};
 use dtkv_contract::packed::scope::Scope;
 use dtkv_contract::v1::failure::Reason;
@@ -60,7 +60,7 @@ fn session(client: u8) -> Option<v1::Session> {
 
 async fn put_bytes(kv: &KvClient<Channel>, bytes: usize) -> Result<(), tonic::Status> {
     let put = v1::PutRequest { key: "k".into(), value: vec![1; bytes].into(), ..Default::default() };
-    kv.clone().put(request(put, PATIENCE)).await.map(drop)
+    kv.clone().put(request(put, WAIT_TIMEOUT)).await.map(drop)
 }
 
 fn assert_limited(status: &tonic::Status, limit: &str) {
@@ -75,7 +75,7 @@ fn assert_limited(status: &tonic::Status, limit: &str) {
 async fn saturate(kv: &KvClient<Channel>) {
     let keep_alive = async |_: u64| {
         let keep_alive = v1::KeepAliveRequest { group_id: 0, session: session(9) };
-        kv.clone().keep_alive(request(keep_alive, PATIENCE)).await.expect("an answer");
+        kv.clone().keep_alive(request(keep_alive, WAIT_TIMEOUT)).await.expect("an answer");
     };
     join_all((0..30 * LOW_LIMIT).map(keep_alive)).await;
 }
@@ -84,7 +84,7 @@ async fn next_event(watch: &mut Streaming<v1::WatchKeyspaceResponse>) {
     let receive = async {
         while watch.message().await.expect("no failure").expect("the watch continues").events.is_empty() {}
     };
-    tokio::time::timeout(PATIENCE, receive).await.expect("an event");
+    tokio::time::timeout(WAIT_TIMEOUT, receive).await.expect("an event");
 }
 
 async fn is_at_limit(node: &Running) -> bool {
@@ -156,20 +156,23 @@ async fn in_debt_renewals_pass_and_everything_new_is_refused_as_a_whole() {
     let lock = |client| {
         let key = "lock".into();
         let session = session(client);
-        request(v1::TryLockRequest { key, hold_ms: HOUR_MS, session, ..Default::default() }, PATIENCE)
+        request(v1::TryLockRequest { key, hold_ms: HOUR_MS, session, ..Default::default() }, WAIT_TIMEOUT)
     };
     let register = |key: &'static str| {
         let key = key.into();
         let value = "up".into();
         let session = session(1);
-        request(v1::PutRequest { key, value, ttl_ms: Some(TTL_MS), session, ..Default::default() }, PATIENCE)
+        request(
+            v1::PutRequest { key, value, ttl_ms: Some(TTL_MS), session, ..Default::default() },
+            WAIT_TIMEOUT,
+        )
     };
     assert_eq!(kv.try_lock(lock(1)).await.expect("a lock").into_inner().code(), Code::Success);
     kv.put(register("mine")).await.expect("a registration");
     for _ in 0..50 {
         let keep_alive = v1::KeepAliveRequest { group_id: 0, session: session(1) };
         assert_eq!(
-            kv.keep_alive(request(keep_alive, PATIENCE)).await.expect("a renewal").into_inner().count,
+            kv.keep_alive(request(keep_alive, WAIT_TIMEOUT)).await.expect("a renewal").into_inner().count,
             2
         );
     }
@@ -180,8 +183,8 @@ async fn in_debt_renewals_pass_and_everything_new_is_refused_as_a_whole() {
     let refusals = [
         kv.try_lock(lock(2)).await.expect_err("a new place in the queue"),
         kv.put(register("new")).await.expect_err("a new registration"),
-        kv.batch_put(request(batch, PATIENCE)).await.expect_err("a batch for all shards"),
-        kv.watch_keyspace(request(watch, PATIENCE)).await.map(drop).expect_err("a new watch"),
+        kv.batch_put(request(batch, WAIT_TIMEOUT)).await.expect_err("a batch for all shards"),
+        kv.watch_keyspace(request(watch, WAIT_TIMEOUT)).await.map(drop).expect_err("a new watch"),
     ];
     refusals.iter().for_each(|refusal| assert_limited(refusal, "1 operations a second"));
     assert_eq!(kv.try_lock(lock(1)).await.expect("a renewal").into_inner().code(), Code::LockBySelf);
@@ -236,7 +239,7 @@ async fn a_keep_alive_that_renews_nothing_writes_no_entry() {
     for client in 0..20 {
         let keep_alive = v1::KeepAliveRequest { group_id: 0, session: session(client) };
         assert_eq!(
-            kv.keep_alive(request(keep_alive, PATIENCE)).await.expect("an answer").into_inner().count,
+            kv.keep_alive(request(keep_alive, WAIT_TIMEOUT)).await.expect("an answer").into_inner().count,
             0
         );
     }
@@ -287,8 +290,8 @@ async fn callers_without_rights_use_no_tokens_and_do_not_wait() {
         let secret = v1::PutRequest { key: "secret".into(), value: "v".into(), ..Default::default() };
         let watch = v1::WatchKeyspaceRequest { keys: vec!["secret".into()], ..Default::default() };
         let refusals = [
-            kv.clone().put(request(secret, PATIENCE)).await.expect_err("a put"),
-            kv.clone().watch_keyspace(request(watch, PATIENCE)).await.map(drop).expect_err("a watch"),
+            kv.clone().put(request(secret, WAIT_TIMEOUT)).await.expect_err("a put"),
+            kv.clone().watch_keyspace(request(watch, WAIT_TIMEOUT)).await.map(drop).expect_err("a watch"),
         ];
         assert_eq!(refusals.map(|refusal| failure(&refusal).reason()), [Reason::Forbidden; 2]);
     };
@@ -309,19 +312,19 @@ async fn events_are_charged_but_arrive_in_debt() {
     let mut watches = Vec::new();
     for _ in 0..50 {
         let watch = v1::WatchKeyspaceRequest { keys: vec!["k".into()], ..Default::default() };
-        watches.push(kv.watch_keyspace(request(watch, PATIENCE)).await.expect("a watch").into_inner());
+        watches.push(kv.watch_keyspace(request(watch, WAIT_TIMEOUT)).await.expect("a watch").into_inner());
     }
     // The put fits the burst. Its events are worth 25 s of the limit.
     let key = "k".into();
     let value = vec![1; 5_000].into();
     let ttl_ms = Some(HOUR_MS);
     let register = v1::PutRequest { key, value, ttl_ms, session: session(1), ..Default::default() };
-    kv.put(request(register, PATIENCE)).await.expect("a registration");
+    kv.put(request(register, WAIT_TIMEOUT)).await.expect("a registration");
     join_all(watches.iter_mut().map(next_event)).await;
     assert_limited(&put_bytes(&kv, 1).await.expect_err("a put"), "10000 bytes a second");
 
     let release = v1::DropOwnerRequest { group_id: 0, session: session(1) };
-    kv.drop_owner(request(release, PATIENCE)).await.expect("a release");
+    kv.drop_owner(request(release, WAIT_TIMEOUT)).await.expect("a release");
     join_all(watches.iter_mut().map(next_event)).await;
     // The events have not waited until the debt was paid.
     assert_limited(&put_bytes(&kv, 1).await.expect_err("a put"), "10000 bytes a second");
@@ -335,7 +338,7 @@ async fn in_debt_a_transaction_and_a_waiter_renew() {
         let key = "lock".into();
         let session = session(client);
         let lock = v1::TryLockRequest { group_id: 0, key, hold_ms: HOUR_MS, wait_ms: HOUR_MS, session };
-        request(lock, PATIENCE)
+        request(lock, WAIT_TIMEOUT)
     };
     assert_eq!(kv.try_lock(lock(1)).await.expect("a lock").into_inner().code(), Code::Success);
     assert_eq!(kv.try_lock(lock(2)).await.expect("a waiter").into_inner().code(), Code::LockByOther);
@@ -343,14 +346,17 @@ async fn in_debt_a_transaction_and_a_waiter_renew() {
     let value = "up".into();
     let ttl_ms = Some(HOUR_MS);
     let register = v1::PutRequest { key, value, ttl_ms, session: session(1), ..Default::default() };
-    kv.put(request(register, PATIENCE)).await.expect("a registration");
+    kv.put(request(register, WAIT_TIMEOUT)).await.expect("a registration");
     saturate(&kv).await;
 
     assert_eq!(kv.try_lock(lock(2)).await.expect("a renewal").into_inner().code(), Code::LockByOther);
     let renewal = v1::UpdateTtlRequest { key: "mine".into(), ttl_ms: HOUR_MS, ..Default::default() };
     let then_ops = vec![v1::TxnOp { op: Some(v1::txn_op::Op::UpdateTtl(renewal)) }];
     let txn = v1::TxnRequest { then_ops, session: session(1), ..Default::default() };
-    assert_eq!(kv.txn(request(txn, PATIENCE)).await.expect("a renewal").into_inner().code(), Code::Success);
+    assert_eq!(
+        kv.txn(request(txn, WAIT_TIMEOUT)).await.expect("a renewal").into_inner().code(),
+        Code::Success
+    );
     assert_limited(&kv.try_lock(lock(3)).await.expect_err("a new waiter"), "operations a second");
 }
 
@@ -408,7 +414,7 @@ async fn no_call_waits_in_the_streams_that_watches_leave_for_renewals() {
     let mut watches = Vec::new();
     for _ in 0..6 {
         let watch = v1::WatchKeyspaceRequest { keys: vec!["other".into()], ..Default::default() };
-        watches.push(kv.watch_keyspace(request(watch, PATIENCE)).await.expect("a watch"));
+        watches.push(kv.watch_keyspace(request(watch, WAIT_TIMEOUT)).await.expect("a watch"));
     }
     put_bytes(&kv, 9_000).await.expect("the first large put");
     // A wait of 9 s would fit its timeout.

@@ -1,7 +1,7 @@
 //! Watches of a real node, over real sockets.
 
 use crate::harness::{GROUP, Running};
-use dtkv_checker::wait::{PATIENCE, eventually};
+use dtkv_checker::wait::{WAIT_TIMEOUT, eventually};
 use dtkv_client::{Change, EventKind, EventWatch, Presence};
 use dtkv_contract::packed::delivery::{DeliveryKind, deliveries};
 use dtkv_contract::v1::failure::Reason;
@@ -36,7 +36,7 @@ impl Stream {
     }
 
     async fn next(&mut self) -> Option<WatchResponse> {
-        let next = tokio::time::timeout(PATIENCE, self.responses.message()).await;
+        let next = tokio::time::timeout(WAIT_TIMEOUT, self.responses.message()).await;
         next.expect("a response in time").expect("no failure")
     }
 
@@ -52,7 +52,7 @@ impl Stream {
 }
 
 async fn in_time<T>(what: impl Future<Output = T>) -> T {
-    tokio::time::timeout(PATIENCE, what).await.expect("in time")
+    tokio::time::timeout(WAIT_TIMEOUT, what).await.expect("in time")
 }
 
 /// Key, kind and value of the next `count` events.

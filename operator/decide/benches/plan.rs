@@ -2,7 +2,8 @@
 
 use dtkv_operator_decide::observed::{LayoutNode, NodeId};
 use dtkv_operator_decide::placement::{
-    Between, Picture, Placed, Site, initial_layout, layout_record, plan_leaders, plan_replicas,
+    GroupInput, MoveScope, NodeInput, PlacementInput, initial_layout, layout_record, plan_leaders,
+    plan_replicas,
 };
 use dtkv_operator_decide::policy::ZoneRule;
 use std::time::Instant;
@@ -23,24 +24,24 @@ fn main() {
 
 /// Plans for a cluster with the maximum number of shards, after its nodes have doubled.
 fn keyspaces(nodes: u64, shards: u32) {
-    let mut picture = picture(nodes / 2, nodes, 4_096, 3);
-    picture.groups.iter_mut().for_each(|(id, group)| group.keyspace = Some((id - 1) / shards));
+    let mut placement_input = placement_input(nodes / 2, nodes, 4_096, 3);
+    placement_input.groups.iter_mut().for_each(|(id, group)| group.keyspace = Some((id - 1) / shards));
     let begin = Instant::now();
-    let moves = plan_replicas(&picture, &Between::default(), usize::MAX).moves.len();
-    std::hint::black_box(plan_leaders(&picture, usize::MAX));
+    let moves = plan_replicas(&placement_input, &MoveScope::default(), usize::MAX).moves.len();
+    std::hint::black_box(plan_leaders(&placement_input, usize::MAX));
     let time = begin.elapsed();
-    let least = fewest(&picture);
+    let least = fewest(&placement_input);
     println!(
         "| {nodes} | 4096 | keyspaces of {shards} shards, with leaders | {time:.1?} | {moves} | {least} |"
     );
 }
 
 fn scale_out(old: u64, nodes: u64, groups: u32, zones: u64, by_bytes: bool) {
-    let picture = Picture { by_bytes, ..picture(old, nodes, groups, zones) };
+    let placement_input = PlacementInput { by_bytes, ..placement_input(old, nodes, groups, zones) };
     let begin = Instant::now();
-    let plan = plan_replicas(&picture, &Between::default(), usize::MAX);
+    let plan = plan_replicas(&placement_input, &MoveScope::default(), usize::MAX);
     let time = begin.elapsed();
-    let least = fewest(&picture);
+    let least = fewest(&placement_input);
     let moves = plan.moves.len();
     let what = if by_bytes { "bytes" } else { "replicas" };
     println!(
@@ -49,28 +50,29 @@ fn scale_out(old: u64, nodes: u64, groups: u32, zones: u64, by_bytes: bool) {
 }
 
 fn leaders(nodes: u64, groups: u32) {
-    let mut picture = picture(nodes, nodes, groups, 3);
-    for group in picture.groups.values_mut() {
+    let mut placement_input = placement_input(nodes, nodes, groups, 3);
+    for group in placement_input.groups.values_mut() {
         group.leader = group.voters.first().copied();
     }
-    let led = |node| picture.groups.values().filter(|group| group.leader == Some(node)).count();
+    let led = |node| placement_input.groups.values().filter(|group| group.leader == Some(node)).count();
     let share = groups as usize / nodes as usize + 1;
-    let least: usize = picture.sites.keys().map(|node| led(*node).saturating_sub(share)).sum();
+    let least: usize = placement_input.nodes.keys().map(|node| led(*node).saturating_sub(share)).sum();
     let begin = Instant::now();
-    let transfers = plan_leaders(&picture, usize::MAX).len();
+    let transfers = plan_leaders(&placement_input, usize::MAX).len();
     let time = begin.elapsed();
     println!("| {nodes} | {groups} | leaders, all with the lowest id | {time:.1?} | {transfers} | {least} |");
 }
 
 /// A lower bound for the moves of any plan: the replicas that nodes have beyond the mean.
-fn fewest(picture: &Picture) -> usize {
-    let total: usize = picture.groups.values().map(|group| group.voters.len()).sum();
-    let mean = total.div_ceil(picture.sites.len());
-    let count = |node: &NodeId| picture.groups.values().filter(|group| group.voters.contains(node)).count();
-    picture.sites.keys().map(|node| count(node).saturating_sub(mean)).sum()
+fn fewest(placement_input: &PlacementInput) -> usize {
+    let total: usize = placement_input.groups.values().map(|group| group.voters.len()).sum();
+    let mean = total.div_ceil(placement_input.nodes.len());
+    let count =
+        |node: &NodeId| placement_input.groups.values().filter(|group| group.voters.contains(node)).count();
+    placement_input.nodes.keys().map(|node| count(node).saturating_sub(mean)).sum()
 }
 
-fn picture(old: u64, nodes: u64, groups: u32, zones: u64) -> Picture {
+fn placement_input(old: u64, nodes: u64, groups: u32, zones: u64) -> PlacementInput {
     let zone = |node: NodeId| (zones > 0).then(|| format!("zone-{}", node % zones));
     let at = |node| LayoutNode { node, zone: zone(node), replicas: 0, leaders: 0 };
     let record = layout_record((1, groups), 3, (1..=old).map(at).collect(), ZoneRule::Preferred);
@@ -80,28 +82,28 @@ fn picture(old: u64, nodes: u64, groups: u32, zones: u64) -> Picture {
         let voters = group.members.into_iter().collect();
         (
             group.group_id,
-            Placed {
+            GroupInput {
                 voters,
                 leader: Some(group.preferred_leader),
                 bytes,
                 memory: bytes,
                 movable: true,
                 replicas: 3,
-                ..Placed::default()
+                ..GroupInput::default()
             },
         )
     });
-    let site = |node| Site {
+    let node_input = |node| NodeInput {
         zone: zone(node).unwrap_or_default(),
-        keeps: true,
+        keeps_replicas: true,
         open: true,
         leads: true,
         is_full: false,
         priority: 1,
-        ..Site::default()
+        ..NodeInput::default()
     };
-    Picture {
-        sites: (1..=nodes).map(|node| (node, site(node))).collect(),
+    PlacementInput {
+        nodes: (1..=nodes).map(|node| (node, node_input(node))).collect(),
         groups: placed.collect(),
         rule: ZoneRule::Preferred,
         tolerance_percent: 0,

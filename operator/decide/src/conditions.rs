@@ -12,7 +12,7 @@ pub use summary::Summary;
 
 use crate::decide::progress::STALLED_AFTER;
 use crate::decision::{Condition, GroupCounts, Operation, OperationKind, ProblemKind, Truth};
-use crate::draft::{Draft, Room};
+use crate::draft::{Draft, HeadroomCheck};
 use crate::observed::Cause;
 
 /// Maximum length of a message, in characters.
@@ -54,21 +54,21 @@ fn is_silent(draft: &Draft) -> bool {
 }
 
 fn progressing(draft: &Draft, summary: &Summary) -> Condition {
-    let says = |status, reason, message: String| condition("Progressing", status, reason, message);
+    let with_status = |status, reason, message: String| condition("Progressing", status, reason, message);
     if let Some(why) = draft.problems.get(&ProblemKind::RolloutStalled) {
-        return says(Truth::False, "RolloutStalled", why.clone());
+        return with_status(Truth::False, "RolloutStalled", why.clone());
     }
     match (&summary.operation, draft.problems.get(&ProblemKind::Stalled), summary.unready()) {
         (Some(operation), ..) if operation.kind == OperationKind::Frozen => {
-            says(Truth::False, operation.kind.reason(), describe(operation))
+            with_status(Truth::False, operation.kind.reason(), describe(operation))
         }
-        (_, Some(why), _) => says(Truth::False, ProblemKind::Stalled.reason(), why.clone()),
-        (Some(operation), ..) => says(Truth::True, operation.kind.reason(), describe(operation)),
-        (None, None, Some(why)) => says(Truth::False, "Waiting", why.to_owned()),
-        (None, None, None) => match (summary.faults.first(), &draft.room) {
-            (Some(fault), _) => says(Truth::False, "Waiting", fault.message.clone()),
-            (None, Room::Short(why)) => says(Truth::False, "Waiting", why.clone()),
-            (None, _) => says(Truth::False, "Stable", "there is nothing to do".into()),
+        (_, Some(why), _) => with_status(Truth::False, ProblemKind::Stalled.reason(), why.clone()),
+        (Some(operation), ..) => with_status(Truth::True, operation.kind.reason(), describe(operation)),
+        (None, None, Some(why)) => with_status(Truth::False, "Waiting", why.to_owned()),
+        (None, None, None) => match (summary.faults.first(), &draft.headroom) {
+            (Some(fault), _) => with_status(Truth::False, "Waiting", fault.message.clone()),
+            (None, HeadroomCheck::Short(why)) => with_status(Truth::False, "Waiting", why.clone()),
+            (None, _) => with_status(Truth::False, "Stable", "there is nothing to do".into()),
         },
     }
 }
@@ -82,17 +82,17 @@ pub fn describe(operation: &Operation) -> String {
 }
 
 fn degraded(draft: &Draft, summary: &Summary) -> Condition {
-    let says = |status, reason, message: String| condition("Degraded", status, reason, message);
+    let with_status = |status, reason, message: String| condition("Degraded", status, reason, message);
     if let Some(first) = summary.faults.first() {
         let messages: Vec<&str> = summary.faults.iter().map(|fault| fault.message.as_str()).collect();
-        return says(Truth::True, first.reason, messages.join("; "));
+        return with_status(Truth::True, first.reason, messages.join("; "));
     }
     match draft.problems.get(&ProblemKind::Stalled) {
         _ if summary.available.status == Truth::Unknown => {
             Condition { kind: "Degraded", ..summary.available.clone() }
         }
-        Some(why) => says(Truth::True, ProblemKind::Stalled.reason(), why.clone()),
-        None => says(Truth::False, "AsExpected", String::new()),
+        Some(why) => with_status(Truth::True, ProblemKind::Stalled.reason(), why.clone()),
+        None => with_status(Truth::False, "AsExpected", String::new()),
     }
 }
 
@@ -117,13 +117,13 @@ fn stalled(draft: &Draft, summary: &Summary) -> Option<Condition> {
 }
 
 fn bootstrapped(draft: &Draft, summary: &Summary) -> Condition {
-    let says = |status, reason, message: String| condition("Bootstrapped", status, reason, message);
+    let with_status = |status, reason, message: String| condition("Bootstrapped", status, reason, message);
     match draft.problems.get(&ProblemKind::ConflictingIdentities) {
-        Some(conflict) => says(Truth::False, "ConflictingIdentities", conflict.clone()),
-        None if draft.cluster().identity.bootstrapped => says(Truth::True, "Done", String::new()),
+        Some(conflict) => with_status(Truth::False, "ConflictingIdentities", conflict.clone()),
+        None if draft.cluster().identity.bootstrapped => with_status(Truth::True, "Done", String::new()),
         None => match summary::restore(draft, summary.operation.as_ref()) {
-            Some(Cause { reason, message }) => says(Truth::False, reason, message),
-            None => says(Truth::False, "Bootstrapping", "the groups have not been created yet".into()),
+            Some(Cause { reason, message }) => with_status(Truth::False, reason, message),
+            None => with_status(Truth::False, "Bootstrapping", "the groups have not been created yet".into()),
         },
     }
 }

@@ -12,7 +12,7 @@ use crate::observed::Cluster;
 use crate::ops::{
     OperationState, balance::*, cluster::*, groups::*, keyspaces::*, nodes::*, scaling::*, zones::*,
 };
-use Runs::{Always, AtRest, Beside, First, InTurn};
+use Runs::{Always, AtRest, Concurrent, Exclusive, First};
 use phase::Phase::{self, Bootstrap, Leaderless, Normal, Recovery};
 
 /// Every operation, the most urgent first. `status.operation` shows the first one that is working or blocked.
@@ -29,33 +29,33 @@ const OPERATIONS: &[Operation] = &[
     (destroy_generations::run,           &[Leaderless, Normal],            Always),
     (advance_moves::run,                 ALL,                              Always),
 
-    (adopt_nodes::run,                   ALL,                              Beside),
-    (replace_lost_nodes::run,            &[Bootstrap, Normal],             Beside),
-    (keep_needed_nodes::run,             &[Bootstrap, Normal],             InTurn),
-    (drain_on_request::run,              &[Bootstrap, Normal],             InTurn),
-    (resume_removals::run,               &[Bootstrap, Normal],             InTurn),
-    (remove_stranded_nodes::run,         &[Bootstrap, Normal],             InTurn),
-    (correct_claims::run,                &[Bootstrap, Normal],             InTurn),
-    (check_room::run,                    &[Leaderless, Normal],            Always),
-    (scale_out::run,                     &[Bootstrap, Normal],             InTurn),
-    (scale_in::run,                      &[Bootstrap, Normal],             InTurn),
-    (change_storage_class::run,          &[Normal],                        InTurn),
+    (adopt_nodes::run,                   ALL,                              Concurrent),
+    (replace_lost_nodes::run,            &[Bootstrap, Normal],             Concurrent),
+    (keep_needed_nodes::run,             &[Bootstrap, Normal],             Exclusive),
+    (drain_on_request::run,              &[Bootstrap, Normal],             Exclusive),
+    (resume_removals::run,               &[Bootstrap, Normal],             Exclusive),
+    (remove_stranded_nodes::run,         &[Bootstrap, Normal],             Exclusive),
+    (correct_claims::run,                &[Bootstrap, Normal],             Exclusive),
+    (check_headroom::run,                    &[Leaderless, Normal],            Always),
+    (scale_out::run,                     &[Bootstrap, Normal],             Exclusive),
+    (scale_in::run,                      &[Bootstrap, Normal],             Exclusive),
+    (change_storage_class::run,          &[Normal],                        Exclusive),
 
-    (restart_broken_pods::run,           ALL,                              Beside),
-    (restore_groups::run,                &[Recovery, Bootstrap],           Beside),
-    (find_groups::run,                   &[Recovery],                      Beside),
-    (create_groups::run,                 &[Bootstrap, Leaderless, Normal], Beside),
+    (restart_broken_pods::run,           ALL,                              Concurrent),
+    (restore_groups::run,                &[Recovery, Bootstrap],           Concurrent),
+    (find_groups::run,                   &[Recovery],                      Concurrent),
+    (create_groups::run,                 &[Bootstrap, Leaderless, Normal], Concurrent),
     (await_leaders::run,                 &[Leaderless],                    Always),
-    (repair_groups::run,                 &[Normal],                        Beside),
-    (drain_nodes::run,                   &[Normal],                        Beside),
-    (remove_nodes::run,                  &[Bootstrap, Normal],             Beside),
+    (repair_groups::run,                 &[Normal],                        Concurrent),
+    (drain_nodes::run,                   &[Normal],                        Concurrent),
+    (remove_nodes::run,                  &[Bootstrap, Normal],             Concurrent),
 
-    (resize_groups::run,                 &[Normal],                        InTurn),
+    (resize_groups::run,                 &[Normal],                        Exclusive),
     (lay_out_groups::run,                &[Recovery, Bootstrap, Normal],   AtRest),
-    (repair_zones::run,                  &[Normal],                        InTurn),
-    (roll_out::run,                      &[Leaderless, Normal],            InTurn),
-    (carry_out_rebalances::run,          &[Leaderless, Normal],            Beside),
-    (balance_replicas::run,              &[Normal],                        InTurn),
+    (repair_zones::run,                  &[Normal],                        Exclusive),
+    (roll_out::run,                      &[Leaderless, Normal],            Exclusive),
+    (carry_out_rebalances::run,          &[Leaderless, Normal],            Concurrent),
+    (balance_replicas::run,              &[Normal],                        Exclusive),
     (balance_leaders::run,               &[Normal],                        AtRest),
 
     (create_catalog::run,                ALL,                              Always),
@@ -84,11 +84,11 @@ enum Runs {
     First,
     /// Always runs, and no other operation waits for it.
     Always,
-    /// Always runs. While it works, the `InTurn` and `AtRest` operations below wait.
-    Beside,
-    /// Runs only while no operation above works. While it works, the `InTurn` and `AtRest` operations below wait.
-    InTurn,
-    /// Like `InTurn`, but also runs only while no group changes its members.
+    /// Always runs. While it works, the `Exclusive` and `AtRest` operations below wait.
+    Concurrent,
+    /// Runs only while no operation above works. While it works, the `Exclusive` and `AtRest` operations below wait.
+    Exclusive,
+    /// Like `Exclusive`, but also runs only while no group changes its members.
     AtRest,
 }
 
@@ -105,8 +105,8 @@ pub fn decide(cluster: &Cluster) -> Decision {
 fn operate(draft: &mut Draft, phase: Phase) {
     for (run, _, runs) in OPERATIONS.iter().filter(|(_, phases, _)| phases.contains(&phase)) {
         let may_run = match runs {
-            First | Always | Beside => true,
-            InTurn => !draft.is_busy(),
+            First | Always | Concurrent => true,
+            Exclusive => !draft.is_busy(),
             AtRest => !draft.is_busy() && !draft.is_moving(),
         };
         if !may_run {

@@ -6,7 +6,7 @@ use crate::invariant::{self, Violation};
 use crate::memory::Memory;
 use crate::observed::{Cluster, NodeId};
 use crate::ops::{Activity, OperationState};
-use crate::placement::Board;
+use crate::placement::Planner;
 use crate::rebalance::RebalanceStatus;
 use crate::recovery::RecoveryStatus;
 use crate::step::Step;
@@ -29,7 +29,7 @@ pub struct Draft<'a> {
     /// The number of moves that would balance the replicas, if that was computed.
     pub unbalanced: Option<u32>,
     /// Whether the cluster needs another node.
-    pub room: Room,
+    pub headroom: HeadroomCheck,
     /// New status of the rebalance objects.
     pub rebalances: BTreeMap<String, RebalanceStatus>,
     /// The new status of the recoveries that have not completed before.
@@ -44,7 +44,7 @@ pub struct Draft<'a> {
 
 /// Whether the nodes that have joined are enough for the data.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Room {
+pub enum HeadroomCheck {
     /// The capacity was not checked, or the sizes of some groups are unknown.
     Unknown,
     /// Another node would not help.
@@ -60,7 +60,8 @@ impl<'a> Draft<'a> {
             memory.last_fault = Some(facts.cluster.now);
         }
         memory.failed_learners.expire(facts.cluster.now);
-        memory.headroom = facts.picture.sites.iter().map(|(id, site)| (*id, site.headroom)).collect();
+        memory.headroom =
+            facts.placement_input.nodes.iter().map(|(id, node_input)| (*id, node_input.headroom)).collect();
         Draft {
             facts,
             memory,
@@ -69,7 +70,7 @@ impl<'a> Draft<'a> {
             events: Vec::new(),
             problems: BTreeMap::new(),
             unbalanced: None,
-            room: Room::Unknown,
+            headroom: HeadroomCheck::Unknown,
             rebalances: BTreeMap::new(),
             recoveries: BTreeMap::new(),
             keyspaces: BTreeMap::new(),
@@ -148,7 +149,7 @@ impl<'a> Draft<'a> {
             .memory
             .last_fault
             .is_none_or(|at| cluster.now >= at + cluster.policy.grace(cluster.policy.rebalance.calm));
-        is_rested && !facts.is_unstable() && facts.ghosts.is_empty()
+        is_rested && !facts.is_unstable() && facts.former_members.is_empty()
     }
 
     /// Adds an event of type `Normal`.
@@ -178,8 +179,8 @@ impl<'a> Draft<'a> {
     }
 
     /// A planner for the cluster as it will be after all moves that are decided so far.
-    pub fn board(&self) -> Board {
-        Board::new(&self.facts.after_moves(&self.memory))
+    pub fn planner(&self) -> Planner {
+        Planner::new(&self.facts.after_moves(&self.memory))
     }
 
     /// The first working or blocked operation, with the time of its last progress.

@@ -10,7 +10,7 @@ pub use group::{GroupFacts, Health, majority};
 
 use crate::keyspace::Catalog;
 use crate::observed::{Cluster, Config, GroupId, Node, NodeId, Process};
-use crate::placement::Picture;
+use crate::placement::PlacementInput;
 use crate::planted::{Mistake, has};
 use dtkv_client::keyspace::CATALOG_GROUP;
 use std::collections::{BTreeMap, BTreeSet};
@@ -23,9 +23,9 @@ pub struct Facts<'a> {
     /// Groups that exist.
     pub groups: BTreeMap<GroupId, GroupFacts<'a>>,
     /// Group members that are no longer nodes of the cluster.
-    pub ghosts: BTreeSet<NodeId>,
+    pub former_members: BTreeSet<NodeId>,
     /// Input of the planner, with the current voters.
-    pub picture: Picture,
+    pub placement_input: PlacementInput,
     /// The groups of which each node is a member.
     pub hosted: BTreeMap<NodeId, BTreeSet<GroupId>>,
 }
@@ -65,7 +65,7 @@ impl<'a> Facts<'a> {
             cluster.maintained().into_iter().map(|id| (id, GroupFacts::of(cluster, id))).collect();
         let mut hosted: BTreeMap<NodeId, BTreeSet<GroupId>> = BTreeMap::new();
         for (&id, group) in &groups {
-            for node in group.believed().map(named).unwrap_or_default() {
+            for node in group.known_config().map(named).unwrap_or_default() {
                 hosted.entry(node).or_default().insert(id);
             }
         }
@@ -75,9 +75,16 @@ impl<'a> Facts<'a> {
             .filter(|(_, node)| node.object.is_some() && !is_retired(node))
             .map(|(&id, node)| (id, node_facts(cluster, id, node, hosted.contains_key(&id))))
             .collect();
-        let ghosts = hosted.keys().copied().filter(|id| !nodes.contains_key(id)).collect();
-        let mut facts = Facts { cluster, nodes, groups, ghosts, picture: Picture::default(), hosted };
-        facts.picture = facts.draw();
+        let former_members = hosted.keys().copied().filter(|id| !nodes.contains_key(id)).collect();
+        let mut facts = Facts {
+            cluster,
+            nodes,
+            groups,
+            former_members,
+            placement_input: PlacementInput::default(),
+            hosted,
+        };
+        facts.placement_input = facts.build_placement_input();
         facts
     }
 
@@ -91,7 +98,7 @@ impl<'a> Facts<'a> {
 
     /// Whether the zone of a node is unknown, because none is recorded and its pod has no machine yet. A node that
     /// runs without a zone is on a machine without one.
-    pub fn is_place_unknown(&self, id: NodeId) -> bool {
+    pub fn is_zone_unknown(&self, id: NodeId) -> bool {
         let pod = self.cluster.nodes.get(&id).and_then(|node| node.pod.as_ref());
         let runs = pod.is_some_and(|pod| !pod.terminating && pod.process == Process::Runs);
         !self.cluster.zones.is_empty() && self.zone_of(id).is_none() && !runs
@@ -149,8 +156,8 @@ impl<'a> Facts<'a> {
         let replicas = group.group.iter().flat_map(|group| group.replicas.values());
         let mut followed = replicas.filter_map(|replica| nodes.get(&replica.leader?));
         match group.health {
-            Health::Unknown => nodes.values().any(|node| node.is_unheard()),
-            Health::NoQuorum => followed.any(|node| node.is_unheard()),
+            Health::Unknown => nodes.values().any(|node| node.is_ready_but_silent()),
+            Health::NoQuorum => followed.any(|node| node.is_ready_but_silent()),
             _ => false,
         }
     }
@@ -173,7 +180,7 @@ impl<'a> Facts<'a> {
     }
 
     /// Whether a node is a member of any group, as far as is known.
-    pub fn is_named(&self, node: NodeId) -> bool {
+    pub fn is_member(&self, node: NodeId) -> bool {
         self.hosted.get(&node).is_some_and(|groups| !groups.is_empty())
     }
 
@@ -191,7 +198,7 @@ fn is_retired(node: &Node) -> bool {
     node.volume.as_ref().is_some_and(|volume| volume.retired)
 }
 
-fn node_facts(cluster: &Cluster, id: NodeId, node: &Node, is_named: bool) -> NodeFacts {
+fn node_facts(cluster: &Cluster, id: NodeId, node: &Node, is_member: bool) -> NodeFacts {
     let Some(object) = &node.object else { return NodeFacts::default() };
     let recorded = &object.recorded;
     let store = node.store.answer();
@@ -200,9 +207,9 @@ fn node_facts(cluster: &Cluster, id: NodeId, node: &Node, is_named: bool) -> Nod
         _ => false,
     };
     // Other nodes know a node only after it has joined. If such a node has no cluster id, it has lost its data.
-    let forgetful = store.is_some_and(|store| store.cluster_id.is_none())
+    let has_lost_data = store.is_some_and(|store| store.cluster_id.is_none())
         && (is_known_to_others(cluster, id) || is_expected_to_have_data(node));
-    let lost = other_disk || forgetful || is_volume_lost(node);
+    let lost = other_disk || has_lost_data || is_volume_lost(node);
     let joined = !lost
         && cluster.identity.cluster_id.is_some()
         && recorded.incarnation.is_some()
@@ -210,7 +217,7 @@ fn node_facts(cluster: &Cluster, id: NodeId, node: &Node, is_named: bool) -> Nod
     let pod = node.pod.as_ref().filter(|pod| !pod.terminating);
     let ready = pod.is_some_and(|pod| pod.ready_since.is_some());
     let seems_empty =
-        !is_named && recorded.incarnation.is_none() && store.is_none_or(|store| store.replicas == 0);
+        !is_member && recorded.incarnation.is_none() && store.is_none_or(|store| store.replicas == 0);
     let blank = seems_empty && !object.adopted;
     let never_had_volume = node.volume.as_ref().is_some_and(|volume| volume.is_unused);
     let has_joined = object.addition.map_or(!never_had_volume, |addition| addition.has_joined)
@@ -234,7 +241,7 @@ fn is_known_to_others(cluster: &Cluster, id: NodeId) -> bool {
 /// Whether an adopted node may have had replicas: its disk is not recorded, and its claim does not rule out groups.
 fn is_expected_to_have_data(node: &Node) -> bool {
     node.object.as_ref().is_some_and(|object| object.adopted && object.recorded.incarnation.is_none())
-        && node.volume.as_ref().is_some_and(|volume| volume.groups > 0 || volume.is_unnoted)
+        && node.volume.as_ref().is_some_and(|volume| volume.groups > 0 || volume.lacks_group_annotation)
 }
 
 fn is_volume_lost(node: &Node) -> bool {

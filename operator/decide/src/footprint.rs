@@ -3,7 +3,7 @@
 use crate::observed::{Cluster, NodeId};
 use crate::quantity;
 use dtkv_contract::capacity;
-use dtkv_planner::room::memory_for_data;
+use dtkv_planner::utilization::memory_for_data;
 use std::collections::BTreeMap;
 
 /// A recommended limit is a multiple of this, so that it does not change with every write.

@@ -184,7 +184,7 @@ impl Cluster {
     }
 
     /// Whether `spec.destroy` names a keyspace.
-    pub(crate) fn is_condemned(&self, name: &str) -> bool {
+    pub(crate) fn is_marked_for_destroy(&self, name: &str) -> bool {
         self.keyspaces.get(name).is_some_and(|wanted| wanted.destroy)
     }
 
@@ -222,7 +222,7 @@ impl Cluster {
         let ready = self.catalog.in_state(State::Ready).flat_map(|entry| self.shards_of(entry));
         ids.extend(ready.filter(|(_, group)| group.keyspace().is_some()).map(|(id, _)| id));
         let others = self.catalog.in_state(State::Creating).flat_map(|entry| self.shards_of(entry));
-        let is_kept = |group: &Group| group.keyspace().is_some_and(|name| !self.is_condemned(name));
+        let is_kept = |group: &Group| group.keyspace().is_some_and(|name| !self.is_marked_for_destroy(name));
         // The remains of a destroyed keyspace on a node that was away never get a leader again.
         let strays =
             self.strays().filter(|(_, group)| group.leader.is_some() || self.catalog == Catalog::Unreadable);

@@ -10,7 +10,7 @@ use std::collections::{BTreeMap, BTreeSet};
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Memory {
     /// Moves in progress, by group.
-    pub moves: BTreeMap<GroupId, MoveNote>,
+    pub moves: BTreeMap<GroupId, MoveRecord>,
     /// Nodes that a group failed to move to, and until when they are not tried again.
     pub failed_learners: FailedLearners,
     /// The headroom of each node with which the last reconcile has planned.
@@ -80,7 +80,7 @@ pub struct Tries {
 
 /// The record of one replica's move in progress.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct MoveNote {
+pub struct MoveRecord {
     /// The node that gets a replica.
     pub add: NodeId,
     /// The node that loses its replica; none if the group only grows.

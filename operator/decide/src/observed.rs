@@ -163,7 +163,7 @@ pub struct Node {
 
 impl Node {
     /// Whether the node's pod is ready although the operator gets no answer, so that only the operator may be cut off.
-    pub fn is_unheard(&self) -> bool {
+    pub fn is_ready_but_silent(&self) -> bool {
         let is_ready = self.pod.as_ref().is_some_and(|pod| pod.ready_since.is_some() && !pod.terminating);
         is_ready && self.store.answer().is_none()
     }
@@ -264,7 +264,7 @@ pub struct Volume {
     /// The number of groups that this cluster is known to have, from an annotation; 0 without one.
     pub groups: u32,
     /// The claim lacks that annotation, because a person or an earlier operator has made it.
-    pub is_unnoted: bool,
+    pub lacks_group_annotation: bool,
     /// The claim's node was removed. The claim is kept for the user and never used again.
     pub retired: bool,
     /// The claim is lost, or its disk belongs to a machine that no longer exists.

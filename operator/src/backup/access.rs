@@ -12,7 +12,7 @@ use serde_json::{Value, json};
 
 /// How long to wait for all nodes to load the rules. A node that takes longer is presumably down, and must not block a
 /// backup.
-const LOADING: SignedDuration = SignedDuration::from_mins(2);
+const RULES_LOAD_TIMEOUT: SignedDuration = SignedDuration::from_mins(2);
 
 /// Annotation with the time at which a `DtKvAccess` from an earlier operator version got its rule for keyspaces.
 const EXTENDED_AT: &str = "dtkv.dev/extended-at";
@@ -95,7 +95,7 @@ pub async fn grant(api: &Namespaced, cluster: &DtKvCluster, purpose: Purpose) ->
         Some(at) if has_keyspaces(&live) => at.parse().ok(),
         _ => None,
     };
-    let is_late = Timestamp::now().duration_since(extended.unwrap_or(created(&live))) >= LOADING;
+    let is_late = Timestamp::now().duration_since(extended.unwrap_or(created(&live))) >= RULES_LOAD_TIMEOUT;
     let status = live.status.as_ref().filter(|it| it.observed_generation == live.metadata.generation);
     match status.and_then(|status| condition::get(&status.conditions, condition::READY)) {
         Some(ready) if ready.status == "True" || is_late => Ok(()),

@@ -4,8 +4,8 @@
 use super::{run, schedule};
 use crate::api::{Kind, Named, Namespaced};
 use crate::context::Context;
-use crate::controller::{Constant, api, is_served, watched};
-use crate::failure::{Failure, contain};
+use crate::controller::{ConstantBackoff, api, is_served, watched};
+use crate::failure::{Failure, catch_panic};
 use dtkv_crds::{DtKvBackup, DtKvBackupSchedule};
 use futures::StreamExt;
 use kube::runtime::controller::{Action, Error};
@@ -18,18 +18,19 @@ use std::time::Duration;
 use tokio_util::sync::CancellationToken;
 
 /// Requeue interval while a backup or a restore test is running.
-pub(super) const BUSY: Duration = Duration::from_secs(2);
+pub(super) const BUSY_INTERVAL: Duration = Duration::from_secs(2);
 /// Delay after a failure, and between checks for kinds that older CRDs or RBAC roles lack.
 const RETRY: Duration = Duration::from_secs(15);
 
 /// Reconciles the objects of a namespace, or of all if it is `None`, until `stop`.
 pub async fn run(context: Arc<Context>, namespace: Option<String>, stop: CancellationToken) {
     let namespace = namespace.as_deref();
-    let backups = control::<DtKvBackup, _>(&context, namespace, &stop, run::reconcile, |_| {});
+    let backups = run_controller::<DtKvBackup, _>(&context, namespace, &stop, run::reconcile, |_| {});
     let forget = |gone: ObjectRef<_>| {
         context.metrics.schedules.forget(&gone.namespace.unwrap_or_default(), &gone.name)
     };
-    let schedules = control::<DtKvBackupSchedule, _>(&context, namespace, &stop, schedule::reconcile, forget);
+    let schedules =
+        run_controller::<DtKvBackupSchedule, _>(&context, namespace, &stop, schedule::reconcile, forget);
     // If one controller ends outside a shutdown, return at once, so that the caller notices.
     let mut backups = pin!(backups);
     let mut schedules = pin!(schedules);
@@ -41,7 +42,7 @@ pub async fn run(context: Arc<Context>, namespace: Option<String>, stop: Cancell
 
 /// Runs the controller of one kind. It reconciles one object at a time, and reads it from the API server instead of the
 /// watch cache. So two backups of a cluster never start together.
-async fn control<
+async fn run_controller<
     K: Kind + Send + Sync + 'static,
     F: Future<Output = Result<Action, Failure>> + Send + 'static,
 >(
@@ -57,12 +58,12 @@ async fn control<
             return;
         }
     }
-    let afresh = move |seen: Arc<Named<K>>, context: Arc<Context>| async move {
+    let reconcile_live = move |seen: Arc<Named<K>>, context: Arc<Context>| async move {
         let namespace = seen.namespace().unwrap_or_default();
         let api = Namespaced::new(context.client.clone(), &namespace, context.metrics.clone());
         let outcome =
             match api.get::<K>(&seen.name_any()).await?.filter(|it| it.meta().deletion_timestamp.is_none()) {
-                Some(live) => contain(Box::pin(reconcile(api, context.clone(), live))).await,
+                Some(live) => catch_panic(Box::pin(reconcile(api, context.clone(), live))).await,
                 // The next reconcile reports that the object is gone.
                 None => Ok(Action::requeue(RETRY)),
             };
@@ -80,9 +81,9 @@ async fn control<
     };
     Controller::new(objects, watched())
         .with_config(Config::default().concurrency(1))
-        .trigger_backoff(Constant)
+        .trigger_backoff(ConstantBackoff)
         .graceful_shutdown_on(stop.clone().cancelled_owned())
-        .run(afresh, after_failure, context.clone())
+        .run(reconcile_live, after_failure, context.clone())
         .for_each(|outcome| {
             if let Err(Error::ObjectNotFound(gone)) = outcome {
                 forget(*gone);

@@ -10,7 +10,7 @@ use serde_json::Value;
 pub const ATTEMPTS: u32 = 4;
 /// The exit code of a backup that is incomplete or could not prune. It counts as a success, because a retry would only
 /// add another backup.
-const WITH_WARNING: i32 = 5;
+const EXIT_WITH_WARNING: i32 = 5;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Outcome {
@@ -41,7 +41,7 @@ impl Outcome {
         let last = last_state.unwrap_or_default();
         let terminated = if state.running.is_none() { state.terminated.or(last.terminated) } else { None };
         match terminated {
-            Some(end) if matches!(end.exit_code, 0 | WITH_WARNING) => {
+            Some(end) if matches!(end.exit_code, 0 | EXIT_WITH_WARNING) => {
                 Outcome::Succeeded(end.message.unwrap_or_default())
             }
             _ if pod.metadata.deletion_timestamp.is_some() => deleted(),

@@ -5,7 +5,7 @@ pub mod copies;
 mod progress;
 
 use super::access::{self, Purpose};
-use super::controllers::BUSY;
+use super::controllers::BUSY_INTERVAL;
 use super::outcome::Outcome;
 use super::pod::{self, Pods};
 use crate::api::Namespaced;
@@ -33,7 +33,7 @@ pub async fn reconcile(
     }
     let now = super::now();
     let mut status = backup.status.clone().unwrap_or_default();
-    let mut useless_pod = None;
+    let mut pod_to_delete = None;
     if status.phase.is_none() && copies::is_copy(&backup) {
         progress::end(&mut status, BackupPhase::Failed, copies::NOT_RUN, now);
     } else if backup.phase() == BackupPhase::Running
@@ -42,21 +42,21 @@ pub async fn reconcile(
         let outcome = Outcome::of(api.get::<Pod>(&name).await?.as_ref(), now);
         // Keep a failed pod for its log.
         if !matches!(outcome, Outcome::Failed { .. }) {
-            useless_pod = Some(name);
+            pod_to_delete = Some(name);
         }
         progress::follow(&mut status, outcome, now);
-    } else if progress::has_paused(&status, context.grace_limit, now) {
+    } else if progress::is_retry_due(&status, context.grace_limit, now) {
         let name = pod::name(&backup, &format!("try{}", status.attempts.unwrap_or_default() + 1));
         match begin(&api, &context, &backup, &name, now).await {
-            Ok(created) => progress::begun(&mut status, name, created),
+            Ok(created) => progress::record_started(&mut status, name, created),
             Err(failure) => {
-                progress::held_up(&mut status, super::created(&backup), &failure.to_string(), now)
+                progress::record_blocked(&mut status, super::created(&backup), &failure.to_string(), now)
             }
         }
     }
     progress::set_conditions(&mut status, backup.metadata.generation, now);
     if backup.status.as_ref() == Some(&status) {
-        return Ok(Action::requeue(BUSY));
+        return Ok(Action::requeue(BUSY_INTERVAL));
     }
     let written = write_declared(&api, &backup, &status).await?;
     if written.has_ended() {
@@ -66,11 +66,11 @@ pub async fn reconcile(
         context.events.publish(&backup.object_ref(&()), is_warning, &reason, &note).await;
     }
     if written.phase() != BackupPhase::Running
-        && let Some(name) = useless_pod
+        && let Some(name) = pod_to_delete
     {
         api.delete::<Pod>(&name, None).await?;
     }
-    Ok(Action::requeue(BUSY))
+    Ok(Action::requeue(BUSY_INTERVAL))
 }
 
 /// Creates the pod unless it exists, and returns when it was created.
@@ -87,13 +87,13 @@ async fn begin(
     let of = &backup.spec.cluster_ref.name;
     let missing = || Failure::Waiting(format!("there is no DtKvCluster {of}"));
     let cluster = &api.get::<DtKvCluster>(of).await?.ok_or_else(missing)?;
-    if let Some(why) = progress::obstacle(backup, cluster, &super::of_cluster(api, of).await?, now) {
+    if let Some(why) = progress::blocking_reason(backup, cluster, &super::of_cluster(api, of).await?, now) {
         return Err(Failure::Waiting(why));
     }
     access::grant(api, cluster, Purpose::Backup).await?;
     let are_users_assigned = context.pod_users.lock().are_assigned(false);
     let pods = Pods { cluster, node_image: &context.node_image, are_users_assigned };
     api.create_from::<Pod>(&pods.backup(name, backup)).await?;
-    context.failpoints.pass("after", "StartBackup");
+    context.failpoints.reach("after", "StartBackup");
     Ok(now)
 }

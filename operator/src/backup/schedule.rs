@@ -2,7 +2,7 @@
 
 mod plan;
 
-use super::controllers::BUSY;
+use super::controllers::BUSY_INTERVAL;
 use super::cron::Cron;
 use super::{created, owns, restore_test};
 use crate::api::Namespaced;
@@ -18,7 +18,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 /// The longest time between two reconciles.
-const IDLE: Duration = Duration::from_secs(60);
+const IDLE_INTERVAL: Duration = Duration::from_secs(60);
 
 pub async fn reconcile(
     api: Namespaced,
@@ -30,7 +30,7 @@ pub async fn reconcile(
     let cron = Cron::parse(&spec.schedule, spec.time_zone.as_deref());
     let mut status = schedule.status.clone().unwrap_or_default();
     // Update the metrics first, so that alerts fire even if every reconcile fails.
-    measure(&context, &schedule, &status, cron.as_ref().ok());
+    update_metrics(&context, &schedule, &status, cron.as_ref().ok());
     let mut backups = super::of_cluster(&api, &spec.cluster_ref.name).await?;
     backups.retain(|backup| owns(&schedule, backup));
     plan::count(&mut status, &backups);
@@ -41,7 +41,7 @@ pub async fn reconcile(
         let backup = plan::backup(&schedule, &status, planned);
         // If the backup already exists, an earlier operator created it for this very run and then crashed.
         api.create(&backup).await?;
-        context.failpoints.pass("after", "ScheduleBackup");
+        context.failpoints.reach("after", "ScheduleBackup");
         status.active = backup.metadata.name;
         status.last_scheduled_at = Some(Time(now));
     }
@@ -49,7 +49,7 @@ pub async fn reconcile(
     status.next_at = next(&status).map(Time);
     let untested = tested.err().map(|failure| format!("restore test: {failure}"));
     let is_valid = cron.is_ok();
-    status.message = cron.err().or(plan::trouble(&backups)).or(untested).map(shortened);
+    status.message = cron.err().or(plan::latest_problem(&backups)).or(untested).map(shortened);
     plan::set_conditions(&schedule, &mut status, is_valid, now);
     if schedule.status.as_ref() != Some(&status) {
         write_declared(&api, &schedule, &status).await?;
@@ -60,11 +60,17 @@ pub async fn reconcile(
             api.delete::<DtKvBackup>(&old.name_any(), old.uid().as_deref()).await?;
         }
     }
-    let rest = status.next_at.map_or(IDLE, |next| next.0.duration_since(now).unsigned_abs().min(IDLE));
-    Ok(Action::requeue(if status.active.is_some() || status.testing.is_some() { BUSY } else { rest }))
+    let rest = status
+        .next_at
+        .map_or(IDLE_INTERVAL, |next| next.0.duration_since(now).unsigned_abs().min(IDLE_INTERVAL));
+    Ok(Action::requeue(if status.active.is_some() || status.testing.is_some() {
+        BUSY_INTERVAL
+    } else {
+        rest
+    }))
 }
 
-fn measure(
+fn update_metrics(
     context: &Context,
     schedule: &DtKvBackupSchedule,
     status: &DtKvBackupScheduleStatus,

@@ -100,8 +100,8 @@ pub(super) async fn ensure_with<K: Kind + Serialize>(
     check_owner(live, objects)?;
     let wanted_json = json(wanted);
     let live_json = json(live);
-    let has_more = owned::has_more(live.meta(), &wanted_json).unwrap_or(!is_equal);
-    if !has_more && is_part_of(&wanted_json, &live_json) {
+    let has_stale_fields = owned::has_stale_fields(live.meta(), &wanted_json).unwrap_or(!is_equal);
+    if !has_stale_fields && is_subset_of(&wanted_json, &live_json) {
         return Ok(None);
     }
     api.apply(wanted).await.map(Some)
@@ -140,18 +140,18 @@ pub(super) fn json(object: &impl Serialize) -> Value {
 
 /// Whether `wanted` is a subset of `live`. `live` may have more fields, such as defaults and additions by other
 /// controllers.
-pub(super) fn is_part_of(wanted: &Value, live: &Value) -> bool {
+pub(super) fn is_subset_of(wanted: &Value, live: &Value) -> bool {
     match (wanted, live) {
         (Value::Object(wanted), Value::Object(live)) => {
-            wanted.iter().all(|(name, value)| live.get(name).is_some_and(|live| is_part_of(value, live)))
+            wanted.iter().all(|(name, value)| live.get(name).is_some_and(|live| is_subset_of(value, live)))
         }
         // A list keyed by name: other managers may add items, and the API server keeps them.
         (Value::Array(wanted), Value::Array(live)) if wanted.iter().all(|item| item["name"].is_string()) => {
-            wanted.iter().all(|wanted| live.iter().any(|live| is_part_of(wanted, live)))
+            wanted.iter().all(|wanted| live.iter().any(|live| is_subset_of(wanted, live)))
         }
         (Value::Array(wanted), Value::Array(live)) => {
             wanted.len() == live.len()
-                && wanted.iter().zip(live).all(|(wanted, live)| is_part_of(wanted, live))
+                && wanted.iter().zip(live).all(|(wanted, live)| is_subset_of(wanted, live))
         }
         _ => wanted == live,
     }
@@ -166,13 +166,13 @@ mod tests {
     fn defaults_and_additions_of_others_are_no_difference() {
         let wanted = json!({"a": 1, "list": [{"x": 1}], "map": {"k": "v"}});
         let live = json!({"a": 1, "b": 2, "list": [{"x": 1, "y": 2}], "map": {"k": "v", "other": "w"}});
-        assert!(is_part_of(&wanted, &live));
+        assert!(is_subset_of(&wanted, &live));
         let ports = |ports: &[(&str, u16)]| -> Value {
             ports.iter().map(|(name, port)| json!({"name": name, "port": port})).collect()
         };
         let ours = ports(&[("client", 9332)]);
-        assert!(is_part_of(&ours, &ports(&[("theirs", 80), ("client", 9332)])));
-        assert!(!is_part_of(&ours, &ports(&[("theirs", 80), ("client", 9333)])));
+        assert!(is_subset_of(&ours, &ports(&[("theirs", 80), ("client", 9332)])));
+        assert!(!is_subset_of(&ours, &ports(&[("theirs", 80), ("client", 9333)])));
         for different in [
             json!({"a": 2, "list": [{"x": 1}], "map": {"k": "v"}}),
             json!({"a": 1, "list": [], "map": {"k": "v"}}),
@@ -180,7 +180,7 @@ mod tests {
             json!({"a": 1, "list": [{"x": 1}], "map": {}}),
             json!({"list": [{"x": 1}], "map": {"k": "v"}}),
         ] {
-            assert!(!is_part_of(&wanted, &different), "{different}");
+            assert!(!is_subset_of(&wanted, &different), "{different}");
         }
     }
 }

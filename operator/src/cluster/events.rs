@@ -11,20 +11,20 @@ use std::time::{Duration, Instant};
 const TIMEOUT: Duration = Duration::from_secs(5);
 const NOTE_BYTES_MAX: usize = 1_000;
 /// An identical event is published again only after this time.
-const REMINDER: Duration = Duration::from_secs(3_600);
+const REPEAT_INTERVAL: Duration = Duration::from_secs(3_600);
 /// Maximum size of the deduplication cache.
-const REMEMBERED_MAX: usize = 10_000;
+const CACHE_ENTRIES_MAX: usize = 10_000;
 
 /// Publishes events, and suppresses duplicates for an hour. The process has one instance.
 pub struct Events {
     recorder: Recorder,
     metrics: Metrics,
-    said: Mutex<HashMap<Said, Instant>>,
+    said: Mutex<HashMap<EventKey, Instant>>,
 }
 
 /// The key by which events are deduplicated.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-struct Said {
+struct EventKey {
     uid: String,
     reason: String,
     note: String,
@@ -40,7 +40,7 @@ impl Events {
 
     /// Publishes an event unless the same one was published recently. If that fails, the event is lost.
     pub async fn publish(&self, about: &ObjectReference, is_warning: bool, reason: &str, note: &str) {
-        let said = Said {
+        let said = EventKey {
             uid: about.uid.clone().unwrap_or_default(),
             reason: reason.to_owned(),
             note: cut(note, NOTE_BYTES_MAX).to_owned(),
@@ -69,10 +69,10 @@ impl Events {
         }
     }
 
-    fn is_new(&self, event: &Said, now: Instant) -> bool {
+    fn is_new(&self, event: &EventKey, now: Instant) -> bool {
         let mut said = self.said.lock();
-        said.retain(|_, at| now.duration_since(*at) < REMINDER);
-        if said.contains_key(event) || said.len() >= REMEMBERED_MAX {
+        said.retain(|_, at| now.duration_since(*at) < REPEAT_INTERVAL);
+        if said.contains_key(event) || said.len() >= CACHE_ENTRIES_MAX {
             return false;
         }
         said.insert(event.clone(), now);
@@ -107,11 +107,12 @@ mod tests {
             Err::<::http::Response<kube::client::Body>, _>(std::io::Error::other("no server"))
         });
         let events = Events::new(Client::new(never, "default"), "me", Metrics::default());
-        let said = |note: &str| Said { uid: "u".to_owned(), reason: "R".to_owned(), note: note.to_owned() };
+        let said =
+            |note: &str| EventKey { uid: "u".to_owned(), reason: "R".to_owned(), note: note.to_owned() };
         let now = Instant::now();
         assert!(events.is_new(&said("a"), now));
         assert!(!events.is_new(&said("a"), now));
         assert!(events.is_new(&said("b"), now));
-        assert!(events.is_new(&said("a"), now + REMINDER));
+        assert!(events.is_new(&said("a"), now + REPEAT_INTERVAL));
     }
 }

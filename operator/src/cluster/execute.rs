@@ -32,7 +32,7 @@ use serde_json::json;
 use std::collections::BTreeMap;
 
 /// Maximum number of subjects whose steps run concurrently.
-const AT_ONCE: usize = 16;
+const CONCURRENCY_MAX: usize = 16;
 
 /// Carries out the steps of one decision.
 pub struct Executor<'a> {
@@ -86,7 +86,7 @@ impl<'a> Executor<'a> {
             if let [step] = batch
                 && step.subject() == Subject::Cluster
             {
-                let answer = self.one(step, cluster).await;
+                let answer = self.run_step(step, cluster).await;
                 if !outcome.take(step, answer) {
                     break;
                 }
@@ -95,7 +95,8 @@ impl<'a> Executor<'a> {
             let cluster = &*cluster;
             let chains: Vec<_> =
                 by_subject(batch).into_iter().map(|chain| self.chain(chain, cluster)).collect();
-            let done: Vec<StepResults> = stream::iter(chains).buffer_unordered(AT_ONCE).collect().await;
+            let done: Vec<StepResults> =
+                stream::iter(chains).buffer_unordered(CONCURRENCY_MAX).collect().await;
             done.into_iter().for_each(|chain| outcome.add(chain));
         }
         outcome
@@ -105,7 +106,7 @@ impl<'a> Executor<'a> {
     async fn chain(&self, steps: Vec<&Step>, cluster: &DtKvCluster) -> StepResults {
         let mut outcome = StepResults::default();
         for step in steps {
-            let answer = self.one(step, &mut cluster.clone()).await;
+            let answer = self.run_step(step, &mut cluster.clone()).await;
             if !outcome.take(step, answer) {
                 break;
             }
@@ -113,13 +114,13 @@ impl<'a> Executor<'a> {
         outcome
     }
 
-    async fn one(&self, step: &Step, cluster: &mut DtKvCluster) -> Result<(), Failure> {
-        self.context.failpoints.pass("before", step.name());
+    async fn run_step(&self, step: &Step, cluster: &mut DtKvCluster) -> Result<(), Failure> {
+        self.context.failpoints.reach("before", step.name());
         let answer = match self.kubernetes(step, cluster).await {
             Some(answer) => answer,
             None => self.store(step, cluster).await,
         };
-        self.context.failpoints.pass("after", step.name());
+        self.context.failpoints.reach("after", step.name());
         self.context.metrics.stepped(step.name(), answer.is_ok());
         let name = cluster.name_any();
         match &answer {
@@ -139,7 +140,7 @@ impl<'a> Executor<'a> {
                 self.record_cluster_id(adopt.as_deref(), *groups, cluster).await
             }
             Step::RecordNextNodeId { next } => {
-                let record = |kept: &mut identity::Kept| {
+                let record = |kept: &mut identity::PermanentRecord| {
                     kept.record_next_node_id(*next);
                     Ok(())
                 };
@@ -149,26 +150,27 @@ impl<'a> Executor<'a> {
                 identity::change(self.api, cluster, |kept| kept.record_layout(layout)).await
             }
             Step::RecordGroups { groups } => {
-                let record = |kept: &mut identity::Kept| {
+                let record = |kept: &mut identity::PermanentRecord| {
                     kept.record_groups(*groups, jiff::Timestamp::now());
                     Ok(())
                 };
                 identity::change(self.api, cluster, record).await
             }
             Step::ForgetFailedNodes => {
-                let forget = |kept: &mut identity::Kept| {
+                let forget = |kept: &mut identity::PermanentRecord| {
                     kept.failed_nodes = None;
                     Ok(())
                 };
                 identity::change(self.api, cluster, forget).await
             }
-            Step::StartRestore => self.in_charge(restore::start(self.api, self.context, cluster)).await,
+            Step::StartRestore => self.if_leader(restore::start(self.api, self.context, cluster)).await,
             Step::EndRestore => restore::end(self.api, cluster).await,
             Step::CreateNode { node, zone, replaces, addition } => {
-                let handed_out = identity::change(self.api, cluster, |kept| kept.hand_out(*node)).await;
+                let handed_out =
+                    identity::change(self.api, cluster, |kept| kept.allocate_node_id(*node)).await;
                 match handed_out {
                     Ok(()) => {
-                        self.context.failpoints.pass("within", step.name());
+                        self.context.failpoints.reach("within", step.name());
                         let mut object = self.blueprint.node(*node, zone.clone(), *replaces);
                         super::addition::write(&mut object, *addition);
                         self.create_node(never_served::made_for(object, cluster)).await
@@ -197,13 +199,13 @@ impl<'a> Executor<'a> {
             Step::RetireVolume { node, uid } => {
                 let annotations = json!({names::ANNOTATION_RETIRED: "true"});
                 let change = json!({"metadata": {"annotations": annotations}});
-                self.in_charge(self.change_volume(*node, Some(uid), change)).await
+                self.if_leader(self.change_volume(*node, Some(uid), change)).await
             }
             Step::DeleteVolume { node, uid } => {
                 let name = names::volume(&cluster.name_any(), *node);
-                self.in_charge(self.api.delete::<PersistentVolumeClaim>(&name, Some(uid))).await
+                self.if_leader(self.api.delete::<PersistentVolumeClaim>(&name, Some(uid))).await
             }
-            Step::DeleteNode { node } => self.in_charge(self.delete_node(*node, cluster)).await,
+            Step::DeleteNode { node } => self.if_leader(self.delete_node(*node, cluster)).await,
             Step::SetOffline { node, offline } => self.set(*node, json!({"offline": offline})).await,
             Step::SetZone { node, zone } => self.set_zone(*node, zone).await,
             Step::SetEvictLeaders { node, evict } => self.set(*node, json!({"evictLeaders": evict})).await,
@@ -216,7 +218,7 @@ impl<'a> Executor<'a> {
     }
 
     /// Runs an irreversible step only if this operator holds an epoch, which proves that it is the leader.
-    async fn in_charge(&self, step: impl Future<Output = Result<(), Failure>>) -> Result<(), Failure> {
+    async fn if_leader(&self, step: impl Future<Output = Result<(), Failure>>) -> Result<(), Failure> {
         self.epoch()?;
         step.await
     }
@@ -243,7 +245,7 @@ impl<'a> Executor<'a> {
                 "node {node} already had a volume; a node never gets a second one"
             )));
         }
-        let id = identity::Kept::of(cluster).cluster_id;
+        let id = identity::PermanentRecord::of(cluster).cluster_id;
         let id = id.ok_or_else(|| Failure::Outdated("the cluster has no id yet".to_owned()))?;
         let mut record = Record::new(cluster);
         record.replaces = object.spec.replaces;
@@ -287,7 +289,7 @@ impl<'a> Executor<'a> {
         incarnation: Option<&str>,
     ) -> Result<(), Failure> {
         let object = self.node(node)?;
-        let kept = KeptOfNode::of(&object).with(volume, incarnation)?;
+        let kept = NodeRecord::of(&object).with(volume, incarnation)?;
         let name = object.name_any();
         let version = object.resource_version();
         let written =
@@ -300,28 +302,28 @@ impl<'a> Executor<'a> {
 /// The fields of a node's status that are written once.
 #[derive(Clone, Debug, Default, PartialEq, Serialize)]
 #[serde(rename_all = "camelCase")]
-struct KeptOfNode {
+struct NodeRecord {
     #[serde(skip_serializing_if = "Option::is_none")]
     volume_uid: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
     incarnation: Option<String>,
 }
 
-impl KeptOfNode {
-    fn of(object: &DtKvNode) -> KeptOfNode {
+impl NodeRecord {
+    fn of(object: &DtKvNode) -> NodeRecord {
         let status = object.status.clone().unwrap_or_default();
-        KeptOfNode { volume_uid: status.volume_uid, incarnation: status.incarnation }
+        NodeRecord { volume_uid: status.volume_uid, incarnation: status.incarnation }
     }
 
-    fn with(self, volume: Option<&str>, incarnation: Option<&str>) -> Result<KeptOfNode, Failure> {
-        Ok(KeptOfNode {
-            volume_uid: once("volume", self.volume_uid, volume)?,
-            incarnation: once("incarnation", self.incarnation, incarnation)?,
+    fn with(self, volume: Option<&str>, incarnation: Option<&str>) -> Result<NodeRecord, Failure> {
+        Ok(NodeRecord {
+            volume_uid: set_once("volume", self.volume_uid, volume)?,
+            incarnation: set_once("incarnation", self.incarnation, incarnation)?,
         })
     }
 }
 
-fn once(what: &str, known: Option<String>, new: Option<&str>) -> Result<Option<String>, Failure> {
+fn set_once(what: &str, known: Option<String>, new: Option<&str>) -> Result<Option<String>, Failure> {
     match (known, new) {
         (Some(known), Some(new)) if known != new => {
             Err(Failure::Outdated(format!("the {what} {known} is already recorded")))
@@ -383,7 +385,7 @@ mod tests {
 
     #[test]
     fn a_disk_is_recorded_once() {
-        let kept = KeptOfNode::default().with(Some("v"), None).expect("the first");
+        let kept = NodeRecord::default().with(Some("v"), None).expect("the first");
         let kept = kept.with(None, Some("i")).expect("the other");
         assert_eq!(kept, kept.clone().with(Some("v"), Some("i")).expect("the same"));
         kept.clone().with(Some("w"), None).expect_err("another volume");

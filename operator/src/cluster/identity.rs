@@ -15,7 +15,7 @@ use serde::Serialize;
 /// omitted field.
 #[derive(Clone, Debug, Default, PartialEq, Serialize)]
 #[serde(rename_all = "camelCase")]
-pub struct Kept {
+pub struct PermanentRecord {
     /// Set once.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub cluster_id: Option<String>,
@@ -47,7 +47,7 @@ pub struct Kept {
 
 /// Reads the identity from the status, for decisions.
 pub fn recorded(cluster: &DtKvCluster) -> Identity {
-    let kept = Kept::of(cluster);
+    let kept = PermanentRecord::of(cluster);
     let failed = kept.failed_nodes.filter(|failed| Some(failed.generation) == cluster.metadata.generation);
     Identity {
         cluster_id: kept.cluster_id,
@@ -60,7 +60,7 @@ pub fn recorded(cluster: &DtKvCluster) -> Identity {
 }
 
 /// The copy of `status.groupsMade` in an annotation of a volume claim; 0 if there is none.
-pub fn noted_groups(claim: &PersistentVolumeClaim) -> u32 {
+pub fn recorded_groups(claim: &PersistentVolumeClaim) -> u32 {
     claim.annotations().get(names::ANNOTATION_GROUPS).and_then(|text| text.parse().ok()).unwrap_or_default()
 }
 
@@ -84,11 +84,11 @@ pub fn copied_from(claim: &PersistentVolumeClaim, home: &str) -> Option<String> 
     claim.annotations().get(names::ANNOTATION_HOME).filter(|noted| *noted != home).cloned()
 }
 
-impl Kept {
+impl PermanentRecord {
     /// Reads the fields from the status.
-    pub fn of(cluster: &DtKvCluster) -> Kept {
+    pub fn of(cluster: &DtKvCluster) -> PermanentRecord {
         let status = cluster.status.clone().unwrap_or_default();
-        Kept {
+        PermanentRecord {
             cluster_id: status.cluster_id,
             bootstrapped_at: status.bootstrapped_at,
             next_node_id: status.next_node_id,
@@ -126,7 +126,7 @@ impl Kept {
     ///
     /// # Errors
     /// If `node` is not the next one.
-    pub fn hand_out(&mut self, node: NodeId) -> Result<(), Failure> {
+    pub fn allocate_node_id(&mut self, node: NodeId) -> Result<(), Failure> {
         let next = self.next_node_id.unwrap_or(1);
         if next != node {
             return Err(Failure::Outdated(format!("the next node id is {next}, not {node}")));
@@ -190,9 +190,9 @@ impl Kept {
 pub async fn change(
     api: &Namespaced,
     cluster: &mut DtKvCluster,
-    change: impl FnOnce(&mut Kept) -> Result<(), Failure>,
+    change: impl FnOnce(&mut PermanentRecord) -> Result<(), Failure>,
 ) -> Result<(), Failure> {
-    let before = Kept::of(cluster);
+    let before = PermanentRecord::of(cluster);
     let mut after = before.clone();
     change(&mut after)?;
     if after == before {
@@ -225,7 +225,7 @@ mod tests {
 
     #[test]
     fn a_cluster_gets_one_id() {
-        let mut kept = Kept::default();
+        let mut kept = PermanentRecord::default();
         kept.record_cluster_id("a").expect("the first");
         kept.record_cluster_id("a").expect("the same");
         kept.record_cluster_id("b").expect_err("another");
@@ -234,19 +234,19 @@ mod tests {
 
     #[test]
     fn a_node_id_is_handed_out_once() {
-        let mut kept = Kept::default();
-        kept.hand_out(1).expect("the first");
-        kept.hand_out(1).expect_err("again");
-        kept.hand_out(3).expect_err("not the next");
+        let mut kept = PermanentRecord::default();
+        kept.allocate_node_id(1).expect("the first");
+        kept.allocate_node_id(1).expect_err("again");
+        kept.allocate_node_id(3).expect_err("not the next");
         kept.record_next_node_id(7);
         kept.record_next_node_id(4);
-        kept.hand_out(7).expect("the next");
+        kept.allocate_node_id(7).expect("the next");
         assert_eq!(kept.next_node_id, Some(8));
     }
 
     #[test]
     fn nodes_that_failed_count_once_and_for_one_generation_of_the_specification() {
-        let mut kept = Kept::default();
+        let mut kept = PermanentRecord::default();
         for (node, generation, ids) in
             [(4, 1, vec![4]), (5, 1, vec![4, 5]), (5, 1, vec![4, 5]), (6, 2, vec![6])]
         {
@@ -267,7 +267,7 @@ mod tests {
 
     #[test]
     fn groups_are_made_by_one_layout_at_a_time_and_once() {
-        let mut kept = Kept::default();
+        let mut kept = PermanentRecord::default();
         kept.record_layout(&layout(1, 16, "x")).expect("the first");
         kept.record_layout(&layout(1, 16, "x")).expect("the same");
         kept.record_layout(&layout(1, 16, "y")).expect_err("another");

@@ -33,7 +33,7 @@ const PAGE: u32 = 64;
 /// Maximum number of objects in one namespace.
 const OBJECTS_MAX: usize = 256;
 /// Maximum number of namespaces that are read concurrently.
-const AT_ONCE: usize = 4;
+const CONCURRENCY_MAX: usize = 4;
 
 /// The reason and message of a condition.
 type Finding = (&'static str, String);
@@ -45,7 +45,7 @@ pub struct Keyspaces {
     pub objects: Vec<DtKvKeyspace>,
     /// The namespaces whose objects could not be read.
     pub unread: BTreeMap<String, Failure>,
-    lacks_definition: bool,
+    lacks_crd: bool,
     /// Bytes by group id.
     sizes: admit::Sizes,
     histories: history::Histories,
@@ -69,10 +69,10 @@ impl Keyspaces {
         let calls: Vec<_> =
             namespaces.map(|it| async move { (objects_in(api.within(&it), own).await, it) }).collect();
         let mut all = Keyspaces::default();
-        for (objects, namespace) in stream::iter(calls).buffered(AT_ONCE).collect::<Vec<_>>().await {
+        for (objects, namespace) in stream::iter(calls).buffered(CONCURRENCY_MAX).collect::<Vec<_>>().await {
             match objects {
                 Ok(objects) => all.objects.extend(objects),
-                Err(Failure::Api { error, .. }) if is_not_found(&error) => all.lacks_definition = true,
+                Err(Failure::Api { error, .. }) if is_not_found(&error) => all.lacks_crd = true,
                 Err(failure) => drop(all.unread.insert(namespace, failure)),
             }
         }
@@ -100,7 +100,7 @@ impl Keyspaces {
     /// The condition `KeyspacesObserved`.
     pub fn condition(&self) -> Condition {
         let (status, reason, message) = match self.unread.values().next() {
-            _ if self.lacks_definition => {
+            _ if self.lacks_crd => {
                 let advice = "DtKvKeyspace is not defined; install the definitions (CRDs) of this release";
                 (Truth::False, "DefinitionMissing", advice.to_owned())
             }

@@ -18,7 +18,7 @@ use kube::{Resource, ResourceExt};
 use std::collections::BTreeMap;
 
 /// Maximum number of concurrent reads by name.
-const AT_ONCE: usize = 16;
+const CONCURRENCY_MAX: usize = 16;
 
 /// The objects of one cluster.
 pub struct Objects {
@@ -204,7 +204,8 @@ async fn by_name<K: Kind>(
         Ok::<_, Failure>(api.get::<K>(&name).await?.map(|found| (id, found)))
     };
     let asked: Vec<_> = names.into_iter().map(ask).collect();
-    let found: Vec<Option<(NodeId, K)>> = stream::iter(asked).buffer_unordered(AT_ONCE).try_collect().await?;
+    let found: Vec<Option<(NodeId, K)>> =
+        stream::iter(asked).buffer_unordered(CONCURRENCY_MAX).try_collect().await?;
     Ok(found.into_iter().flatten().collect())
 }
 

@@ -11,7 +11,7 @@ use super::apply::controller;
 use super::build::Blueprint;
 use super::objects::Objects;
 use super::{addition, convert, identity, never_served, recoveries};
-use crate::context::{Context, Remembered};
+use crate::context::{ClusterState, Context};
 use crate::machines::Machines;
 use crate::store;
 use ask::{Answers, add_samples, ask};
@@ -32,7 +32,7 @@ pub async fn observe(
     objects: &mut Objects,
     policy: Policy,
     obstacles: Obstacles,
-    remembered: &Remembered,
+    remembered: &ClusterState,
     confirm: bool,
 ) -> Cluster {
     let addresses = addresses(objects);

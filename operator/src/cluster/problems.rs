@@ -29,9 +29,9 @@ pub fn obstacles(
         Some(Cause::new("VolumeResizeFailed", format!("the volume of node {node} does not grow: {why}")))
     });
     Obstacles {
-        are_objects_refused: refusals.lasting_of(&ApiRequest::Objects).is_some(),
-        refusals: refusals.lasting().collect(),
-        faults: small.chain(of_nodes.lasting()).collect(),
+        are_objects_refused: refusals.persistent_of(&ApiRequest::Objects).is_some(),
+        refusals: refusals.persistent().collect(),
+        faults: small.chain(of_nodes.persistent()).collect(),
         pods: of_nodes.text(),
         ..observed.obstacles.clone()
     }

@@ -36,11 +36,11 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 /// Requeue interval while an operation runs. The operator must poll, because the store sends no events.
-const BUSY: Duration = Duration::from_secs(2);
+const BUSY_INTERVAL: Duration = Duration::from_secs(2);
 /// Requeue interval of an idle cluster.
-const IDLE: Duration = Duration::from_secs(15);
+const IDLE_INTERVAL: Duration = Duration::from_secs(15);
 /// Delay after a successful step, because its effects are visible immediately or soon.
-const STEPPED: Duration = Duration::from_millis(300);
+const AFTER_STEP_INTERVAL: Duration = Duration::from_millis(300);
 
 /// A cluster from the watch. Each reconcile reads the whole object.
 pub type Watched = Named<DtKvCluster>;
@@ -59,7 +59,7 @@ pub async fn reconcile(object: Arc<Watched>, context: Arc<Context>) -> Result<Ac
         namespace: &namespace,
         name: &name,
     };
-    let outcome = crate::failure::contain(reconcile.run()).await;
+    let outcome = crate::failure::catch_panic(reconcile.run()).await;
     context.metrics.reconciles.inc();
     context.metrics.reconcile_seconds.observe(begun.elapsed().as_secs_f64());
     match &outcome {
@@ -77,7 +77,7 @@ pub fn after_failure(object: Arc<Watched>, failure: &Failure, context: Arc<Conte
     let namespace = object.namespace().unwrap_or_default();
     if failure.is_harmless() {
         tracing::info!(cluster, namespace, %failure, "reconciling again soon");
-        return Action::requeue(BUSY);
+        return Action::requeue(BUSY_INTERVAL);
     }
     let delay = context.backoff.failed(object.uid().unwrap_or_default());
     tracing::warn!(cluster, namespace, %failure, ?delay, "the reconcile failed");
@@ -114,12 +114,12 @@ impl Reconcile<'_> {
             // Nothing to do: Kubernetes deletes all objects that the cluster owns.
             return Ok(self.gone());
         }
-        self.context.attend(&live.uid().unwrap_or_default(), self.namespace, self.name);
+        self.context.track(&live.uid().unwrap_or_default(), self.namespace, self.name);
         // These futures hold many copies of the cluster, too much for the stack of an unoptimized build.
-        match Box::pin(self.look(live.clone())).await {
+        match Box::pin(self.assess(live.clone())).await {
             Ok(assessment) => Box::pin(self.act(assessment)).await,
             Err(failure) => {
-                self.unseen(&live, &failure).await;
+                self.report_unobserved(&live, &failure).await;
                 Err(failure)
             }
         }
@@ -131,7 +131,7 @@ impl Reconcile<'_> {
     }
 
     /// Applies the objects that do not depend on the store, observes the cluster, and decides.
-    async fn look(&self, live: DtKvCluster) -> Result<Assessment, Failure> {
+    async fn assess(&self, live: DtKvCluster) -> Result<Assessment, Failure> {
         let mut wanted = wanted(&self.api, live, self.context).await?;
         let mut objects = Objects::read(&self.api, wanted.cluster.clone()).await?;
         if objects.cluster.spec.storage.storage_class_name.is_none() {
@@ -219,7 +219,7 @@ impl Reconcile<'_> {
         let executor = Executor::new(self.context, &self.api, &blueprint, objects, epoch.clone());
         let outcome = executor.run(&decision.steps, &mut objects.cluster).await;
         for (step, failure) in &outcome.failures {
-            refusals.note(step.into(), failure, Instant::now());
+            refusals.record(step.into(), failure, Instant::now());
         }
         external::publish(self.context, objects, observed, epoch).await;
         outcome
@@ -268,7 +268,7 @@ impl Reconcile<'_> {
             let of_nodes = NodeProblems::of(objects, &observed, jiff::Timestamp::now());
             observed.obstacles = problems::obstacles(objects, &observed, refusals, &of_nodes);
             let mut decision = self.decide_with_dry_run(objects, &mut observed).await?;
-            decision.steps = refusals.pass(decision.steps, Instant::now());
+            decision.steps = refusals.without_backed_off(decision.steps, Instant::now());
             if is_confirmed || decision.steps.is_empty() {
                 return Ok((observed, decision, epoch));
             }
@@ -289,7 +289,7 @@ impl Reconcile<'_> {
         let decision = decide(observed);
         let Some(node) = admission::restarting(&decision.steps) else { return Ok(decision) };
         let blueprint = self.blueprint(&objects.cluster, objects);
-        let new_nodes = Facts::of(observed).yielding_nodes();
+        let new_nodes = Facts::of(observed).preemptible_nodes();
         let refusal =
             admission::refusal(&self.api, &self.context.machines, &blueprint, objects, node, &new_nodes)
                 .await?;
@@ -304,7 +304,7 @@ impl Reconcile<'_> {
     /// outdated, and steps down if another operator has taken over. The inner error says why no epoch can be taken yet.
     async fn epoch(&self, objects: &mut Objects, observed: &Cluster) -> Result<Result<u64, String>, Failure> {
         let uid = objects.uid().to_owned();
-        let recorded = identity::Kept::of(&objects.cluster).operator_epoch;
+        let recorded = identity::PermanentRecord::of(&objects.cluster).operator_epoch;
         if let Some(epoch) = self.context.remembered(&uid).epoch {
             match epoch::standing(epoch, recorded, observed) {
                 Standing::Highest => return Ok(Ok(epoch)),
@@ -330,7 +330,7 @@ impl Reconcile<'_> {
             Ok(epoch) => epoch,
             Err(why) => return Ok(Err(why)),
         };
-        let record = |kept: &mut identity::Kept| {
+        let record = |kept: &mut identity::PermanentRecord| {
             kept.operator_epoch = Some(epoch);
             Ok(())
         };
@@ -347,7 +347,7 @@ impl Reconcile<'_> {
         self.context.remember(objects.uid(), |remembered| {
             remembered.memory = decision.memory.clone();
             remembered.is_busy = is_busy;
-            remembered.unseen = 0;
+            remembered.observe_failures = 0;
             remembered.footprints =
                 Some(footprints(observed, &remembered.footprints.take().unwrap_or_default()));
             remembered.loaded = answers.map(|(id, store)| (id, (*store.loaded).clone())).collect();
@@ -358,11 +358,11 @@ impl Reconcile<'_> {
         }
         let is_loading = Report::new(security, self.context, objects).is_loading();
         let next = match (outcome.done, is_busy || is_loading || objects.keyspaces.awaits_history) {
-            (1.., _) => STEPPED,
-            (0, true) => BUSY,
-            (0, false) => IDLE.mul_f64(rand::random_range(0.9..1.1)),
+            (1.., _) => AFTER_STEP_INTERVAL,
+            (0, true) => BUSY_INTERVAL,
+            (0, false) => IDLE_INTERVAL.mul_f64(rand::random_range(0.9..1.1)),
         };
-        let again = refusals.next(Instant::now()).map_or(next, |again| again.max(STEPPED));
+        let again = refusals.next(Instant::now()).map_or(next, |again| again.max(AFTER_STEP_INTERVAL));
         Action::requeue(next.min(again))
     }
 }

@@ -7,30 +7,30 @@ mod bundles;
 mod cert_manager;
 mod certificates;
 pub mod check;
+mod fallback_ca;
 mod grant;
 mod holder;
 mod issued;
 mod issuer;
-mod keeper;
 mod keyspace_rules;
 mod migration;
 mod offer;
 pub mod orphans;
 mod people;
 pub mod report;
-mod reserve;
 mod retention;
 mod rules;
 mod secret;
+mod secret_ctx;
 mod tokens;
 mod trust;
 mod warnings;
 
 #[cfg(test)]
 pub(super) use cert_manager::Certificate;
-pub use keeper::Issuance;
+pub use secret_ctx::Issuance;
 
-use super::identity::Kept;
+use super::identity::PermanentRecord;
 use super::objects::Objects;
 use super::problems::api_server::{ApiRequest, Refusals};
 use crate::api::Namespaced;
@@ -41,8 +41,8 @@ use certificates::Certificates;
 use dtkv_crds::{TlsMode, TlsStage};
 use dtkv_credentials::fingerprint;
 use k8s_openapi::api::core::v1::Pod;
-use keeper::Keeper;
 use kube::ResourceExt;
+use secret_ctx::SecretContext;
 use serde_json::json;
 
 /// Annotation on pods with a hash of their certificates and rules.
@@ -100,50 +100,54 @@ pub async fn keep(
     refusals: &mut Refusals,
     is_paused: bool,
 ) -> Result<Security, Failure> {
-    let Some(cluster_id) = Kept::of(&objects.cluster).cluster_id else { return Ok(Security::default()) };
-    let keeper = Keeper::new(api, context, objects, cluster_id);
-    let has_tls = objects.cluster.tls_stage() != TlsStage::Plaintext || !keeper.nodes.is_empty();
+    let Some(cluster_id) = PermanentRecord::of(&objects.cluster).cluster_id else {
+        return Ok(Security::default());
+    };
+    let secret_ctx = SecretContext::new(api, context, objects, cluster_id);
+    let has_tls = objects.cluster.tls_stage() != TlsStage::Plaintext || !secret_ctx.nodes.is_empty();
     let mut security = Security::default();
     if has_tls || (objects.cluster.tls_mode() != TlsMode::Disabled && !is_paused) {
-        security.certificates = certificates::keep(&keeper).await;
-        security.rules = access::keep(&keeper, &security.certificates).await;
+        security.certificates = certificates::keep(&secret_ctx).await;
+        security.rules = access::keep(&secret_ctx, &security.certificates).await;
         if security.certificates.operator.is_some() {
-            let is_reserve = keeper.tls.issuer_ref.is_some() && security.certificates.authorities.is_none();
-            security.unretained = retention::keep(&keeper, is_reserve).await.err().filter(Failure::is_denial);
+            let is_fallback =
+                secret_ctx.tls.issuer_ref.is_some() && security.certificates.authorities.is_none();
+            security.unretained =
+                retention::keep(&secret_ctx, is_fallback).await.err().filter(Failure::is_denial);
         }
         let of_nodes = security.certificates.leaves.values().map(|leaf| leaf.issuer.clone());
         let in_secrets = of_nodes.chain(security.rules.authorities.clone()).collect();
         context.remember(objects.uid(), |remembered| remembered.authorities = in_secrets);
-        keeper.issuance(|known| {
+        secret_ctx.issuance(|known| {
             known.admits_nobody = security.rules.admits_nobody;
             known.is_released =
-                keeper.tls.issuer_ref.is_none() && (known.is_released || security.is_complete());
+                secret_ctx.tls.issuer_ref.is_none() && (known.is_released || security.is_complete());
         });
-        let _ = refusals.attempt(ApiRequest::Refresh, refresh(&keeper, &security)).await;
+        let _ = refusals.attempt(ApiRequest::Refresh, refresh(&secret_ctx, &security)).await;
     } else {
-        security.rules = access::without_tls(&keeper).await;
+        security.rules = access::without_tls(&secret_ctx).await;
     }
-    let nodes = keeper.nodes.keys().copied().collect();
+    let nodes = secret_ctx.nodes.keys().copied().collect();
     let credentials = security.certificates.operator.take();
-    context.stores.secure(objects.uid(), &keeper.cluster_id, nodes, credentials);
-    let members = migration::members(objects, &keeper.nodes);
+    context.stores.secure(objects.uid(), &secret_ctx.cluster_id, nodes, credentials);
+    let members = migration::members(objects, &secret_ctx.nodes);
     security.has_stage =
         is_paused || migration::advance(api, &mut objects.cluster, &members, &security).await?;
     Ok(security)
 }
 
 /// Annotates pods whose files have changed, because the kubelet then updates their volumes at once, not within a minute.
-async fn refresh(keeper: &Keeper<'_>, security: &Security) -> Result<(), Failure> {
+async fn refresh(secret_ctx: &SecretContext<'_>, security: &Security) -> Result<(), Failure> {
     let Security { certificates, rules, .. } = security;
-    for (id, pod) in keeper.objects.pods.iter().filter(|(id, _)| keeper.nodes.contains_key(id)) {
-        let (Some(leaf), Some(file)) = (certificates.of_node(&keeper.name, *id), &rules.file) else {
+    for (id, pod) in secret_ctx.objects.pods.iter().filter(|(id, _)| secret_ctx.nodes.contains_key(id)) {
+        let (Some(leaf), Some(file)) = (certificates.of_node(&secret_ctx.name, *id), &rules.file) else {
             continue;
         };
         let hash = fingerprint(format!("{}{}{file}", certificates.trust.pem, leaf.fingerprint).as_bytes())
             .split_off(48);
         if pod.metadata.deletion_timestamp.is_none() && pod.annotations().get(FILES) != Some(&hash) {
             let change = json!({"metadata": {"annotations": {FILES: hash}}});
-            keeper.api.merge::<Pod>(&pod.name_any(), &change).await?;
+            secret_ctx.api.merge::<Pod>(&pod.name_any(), &change).await?;
         }
     }
     Ok(())

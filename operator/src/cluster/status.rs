@@ -24,7 +24,7 @@ use serde_json::Value;
 use std::time::Instant;
 
 /// Permanent fields in the status of a cluster, which belong to another field manager.
-const KEPT_OF_CLUSTER: [&str; 9] = [
+const PERMANENT_CLUSTER_FIELDS: [&str; 9] = [
     "clusterId",
     "bootstrappedAt",
     "nextNodeId",
@@ -36,7 +36,7 @@ const KEPT_OF_CLUSTER: [&str; 9] = [
     "tlsStage",
 ];
 /// Permanent fields in the status of a node.
-const KEPT_OF_NODE: [&str; 2] = ["volumeUid", "incarnation"];
+const PERMANENT_NODE_FIELDS: [&str; 2] = ["volumeUid", "incarnation"];
 
 /// The conditions that are unknown while a cluster cannot be observed.
 pub const NEED_OBSERVATION: [&str; 9] = [
@@ -79,7 +79,7 @@ pub async fn write_all(
     for (id, object) in &objects.nodes {
         let mut status = node_status(object, *id, observed, decision, findings.of_nodes.get(*id), now);
         status.external_address = objects.external.nodes.get(id).cloned();
-        let live = object.status.as_ref().map(|status| without(status, &KEPT_OF_NODE));
+        let live = object.status.as_ref().map(|status| without(status, &PERMANENT_NODE_FIELDS));
         outcome = outcome.and(write::<DtKvNode>(api, &object.name_any(), live, &status).await);
     }
     for (name, status) in &decision.rebalances {
@@ -104,7 +104,7 @@ pub async fn write_cluster(
 ) -> Result<(), Failure> {
     let name = cluster.name_any();
     let now = Instant::now();
-    let live = || cluster.status.as_ref().map(|status| without(status, &KEPT_OF_CLUSTER));
+    let live = || cluster.status.as_ref().map(|status| without(status, &PERMANENT_CLUSTER_FIELDS));
     loop {
         let answers = refusals.held(&ApiRequest::NewFields, now).unwrap_or_default();
         let declared = without(status, &undeclared(answers));
@@ -112,7 +112,7 @@ pub async fn write_cluster(
         match write::<DtKvCluster>(api, &name, live(), &declared).await {
             Err(failure) if failure.is_refusal() && without_refused(&declared, &failure).is_some() => {
                 tracing::info!(cluster = name, %failure, "the definitions are older than the operator");
-                refusals.note(ApiRequest::NewFields, &failure, now);
+                refusals.record(ApiRequest::NewFields, &failure, now);
             }
             Ok(()) if is_whole => {
                 refusals.granted(&ApiRequest::NewFields);
@@ -313,7 +313,7 @@ fn conditions(
 }
 
 /// The status of a cluster that cannot be observed: its conditions are unknown, and its figures stay as last reported.
-pub fn unseen_status(object: &DtKvCluster, why: &str, now: Timestamp) -> DtKvClusterStatus {
+pub fn unobserved_status(object: &DtKvCluster, why: &str, now: Timestamp) -> DtKvClusterStatus {
     let mut status = object.status.clone().unwrap_or_default();
     let generation = object.metadata.generation;
     for kind in NEED_OBSERVATION {

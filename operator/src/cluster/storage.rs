@@ -4,7 +4,7 @@
 //! each claim has an annotation with the storage that was specified when the operator created or first saw it. Unlike
 //! the status, the annotation outlives the cluster's object.
 
-use super::identity::noted_groups;
+use super::identity::recorded_groups;
 use super::objects::Objects;
 use dtkv_crds::{DtKvCluster, Placement, names};
 use dtkv_operator_decide::observed::NodeId;
@@ -75,7 +75,7 @@ impl Record {
         let fits = stored.class == fresh.class || actual.is_some() && actual == wanted;
         let is_edit = stored.owner == fresh.owner
             || stored.next.as_ref() == Some(&fresh.class)
-            || stored.is_unused(claim) && noted_groups(claim) == 0;
+            || stored.is_unused(claim) && recorded_groups(claim) == 0;
         if is_edit && !fits {
             Record { owner: fresh.owner, next: Some(fresh.class), ..stored }
         } else {
@@ -103,7 +103,7 @@ impl Claim {
         let record = Record::updated(claim, &objects.cluster, objects.default_class.as_deref());
         let is_unused = record.is_unused(claim);
         let is_resized = record.bytes != quantity::bytes(&objects.cluster.spec.storage.size.0);
-        let is_outdated = record.next.is_some() || is_resized && is_unused && noted_groups(claim) == 0;
+        let is_outdated = record.next.is_some() || is_resized && is_unused && recorded_groups(claim) == 0;
         Claim { record, is_outdated, is_unused }
     }
 }
@@ -113,7 +113,7 @@ impl Claim {
 pub fn earlier_placements(objects: &Objects) -> BTreeMap<NodeId, Placement> {
     let earlier = |claim: &PersistentVolumeClaim| {
         let record = Claim::of(claim, objects).record;
-        let awaits_replacement = record.next.is_some() && noted_groups(claim) > 0;
+        let awaits_replacement = record.next.is_some() && recorded_groups(claim) > 0;
         if awaits_replacement { record.placement } else { None }
     };
     objects.volumes.iter().filter_map(|(id, claim)| Some((*id, earlier(claim)?))).collect()

@@ -19,7 +19,7 @@ pub struct PermissionCheck {
     /// Empty for all namespaces.
     namespace: String,
     metrics: Metrics,
-    doubts: Notify,
+    check_requests: Notify,
 }
 
 /// The result of one attempt.
@@ -35,18 +35,18 @@ impl PermissionCheck {
         metrics.refused_namespace(namespace, false);
         let namespace = namespace.to_owned();
         let metrics = metrics.clone();
-        PermissionCheck { clusters, namespace, metrics, doubts: Notify::new() }
+        PermissionCheck { clusters, namespace, metrics, check_requests: Notify::new() }
     }
 
     /// Reports a failure that a lost permission may have caused, which triggers a check.
-    pub fn doubt(&self) {
-        self.doubts.notify_one();
+    pub fn request_check(&self) {
+        self.check_requests.notify_one();
     }
 
     /// Checks the access after each reported failure. Returns once access was lost and has been regained.
     pub async fn regained(&self) {
         loop {
-            self.doubts.notified().await;
+            self.check_requests.notified().await;
             let Permission::Refused(why) = self.ask().await else { continue };
             let namespace = &self.namespace;
             self.metrics.refused_namespace(namespace, true);

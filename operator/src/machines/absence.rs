@@ -1,16 +1,16 @@
 //! A failure detector that decides when a missing machine counts as gone. Its object may be missing only briefly,
 //! because a machine that registers again deletes and recreates it, and a watch may lag behind.
 
-use super::known::Seen;
+use super::known::MachineInfo;
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 /// How long a machine has to be missing. Kubernetes waits equally long before it deletes the pods of such a machine.
 pub const GONE_AFTER: Duration = Duration::from_secs(40);
 /// How often to poll the API server for a missing machine.
-const ASK_EVERY: Duration = Duration::from_secs(10);
+const POLL_INTERVAL: Duration = Duration::from_secs(10);
 /// How often to poll for a machine that already counts as gone.
-const ASK_SELDOM: Duration = Duration::from_secs(60);
+const GONE_POLL_INTERVAL: Duration = Duration::from_secs(60);
 /// How long to keep polling after a reconcile last asked about the machine. Longer than the longest interval between
 /// two reconciles.
 const WANTED_FOR: Duration = Duration::from_secs(120);
@@ -20,27 +20,27 @@ pub const HOSTNAME: &str = "kubernetes.io/hostname";
 
 /// A single machine that a pod or a volume is bound to.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Sought {
+pub enum MachineRef {
     /// Identified by the name of its object.
     Named(String),
     /// Identified by a label with a unique value for each machine.
     Labelled { key: String, value: String },
 }
 
-impl Sought {
+impl MachineRef {
     /// The name of the object or the value of the label.
     pub fn name(&self) -> &str {
         match self {
-            Sought::Named(name) | Sought::Labelled { value: name, .. } => name,
+            MachineRef::Named(name) | MachineRef::Labelled { value: name, .. } => name,
         }
     }
 
     /// Whether `machine` is the one sought. A storage driver adds its label some time after the machine has registered,
     /// so a machine with that name or hostname counts too.
-    pub fn is(&self, machine: &Seen) -> bool {
+    pub fn is(&self, machine: &MachineInfo) -> bool {
         match self {
-            Sought::Named(name) => machine.name == *name,
-            Sought::Labelled { key, value } => {
+            MachineRef::Named(name) => machine.name == *name,
+            MachineRef::Labelled { key, value } => {
                 machine.is_called(value) || machine.labels.get(key) == Some(value)
             }
         }
@@ -49,7 +49,7 @@ impl Sought {
 
 /// Machines that are needed but missing in the watch.
 #[derive(Default)]
-pub struct Absence(BTreeMap<Sought, Missing>);
+pub struct Absence(BTreeMap<MachineRef, Missing>);
 
 struct Missing {
     /// When a reconcile last asked about the machine.
@@ -69,7 +69,7 @@ impl Missing {
 
 impl Absence {
     /// Whether a machine that is missing in the watch counts as gone. Also starts polling the API server for it.
-    pub fn is_gone(&mut self, sought: &Sought, now: Instant) -> bool {
+    pub fn is_gone(&mut self, sought: &MachineRef, now: Instant) -> bool {
         let new = || Missing { wanted: now, answered: None, since: None };
         let missing = self.0.entry(sought.clone()).or_insert_with(new);
         missing.wanted = now;
@@ -77,16 +77,16 @@ impl Absence {
     }
 
     /// The machines to ask the API server for now.
-    pub fn due(&mut self, now: Instant) -> Vec<Sought> {
+    pub fn due(&mut self, now: Instant) -> Vec<MachineRef> {
         self.0.retain(|_, missing| now.duration_since(missing.wanted) < WANTED_FOR);
-        let pause = |missing: &Missing| if missing.is_gone() { ASK_SELDOM } else { ASK_EVERY };
+        let pause = |missing: &Missing| if missing.is_gone() { GONE_POLL_INTERVAL } else { POLL_INTERVAL };
         let is_due = |missing: &Missing| missing.answered.is_none_or(|last| now >= last + pause(missing));
         self.0.iter().filter(|(_, missing)| is_due(missing)).map(|(sought, _)| sought.clone()).collect()
     }
 
     /// Records an answer of the API server: whether the machine is missing, or `None` if the call failed. Returns
     /// whether the machine counts as gone from now on.
-    pub fn answered(&mut self, sought: &Sought, is_missing: Option<bool>, now: Instant) -> bool {
+    pub fn answered(&mut self, sought: &MachineRef, is_missing: Option<bool>, now: Instant) -> bool {
         // The machine has come back in the meantime.
         let Some(missing) = self.0.get_mut(sought) else { return false };
         let was_gone = missing.is_gone();
@@ -101,13 +101,13 @@ impl Absence {
     }
 
     /// Ends the search for a machine that the watch reports.
-    pub fn found(&mut self, machine: &Seen) {
+    pub fn found(&mut self, machine: &MachineInfo) {
         self.0.retain(|sought, _| !sought.is(machine));
     }
 
     /// Restarts the 40 s of all machines that do not count as gone yet, because a machine may have appeared unnoticed
     /// while the watch was interrupted.
-    pub fn begin_anew(&mut self) {
+    pub fn restart_timers(&mut self) {
         self.0.values_mut().filter(|missing| !missing.is_gone()).for_each(|missing| missing.since = None);
     }
 }
@@ -123,7 +123,7 @@ mod tests {
         seconds: std::ops::RangeInclusive<u64>,
         is_missing: Option<bool>,
     ) -> Option<u64> {
-        let sought = Sought::Named("m".to_owned());
+        let sought = MachineRef::Named("m".to_owned());
         let mut gone = None;
         for second in seconds {
             let now = begun + Duration::from_secs(second);
@@ -138,7 +138,7 @@ mod tests {
     }
 
     fn is_gone(absence: &mut Absence) -> bool {
-        absence.is_gone(&Sought::Named("m".to_owned()), Instant::now())
+        absence.is_gone(&MachineRef::Named("m".to_owned()), Instant::now())
     }
 
     #[test]
@@ -162,9 +162,9 @@ mod tests {
         }
         let mut absence = Absence::default();
         assert_eq!(ask(&mut absence, begun, 0..=35, Some(true)), None);
-        absence.begin_anew();
+        absence.restart_timers();
         assert_eq!(ask(&mut absence, begun, 36..=200, Some(true)), Some(80));
-        absence.begin_anew();
+        absence.restart_timers();
         assert_eq!(ask(&mut absence, begun, 201..=300, None), None);
         assert!(is_gone(&mut absence), "what is gone stays so while nobody sees it");
         assert_eq!(ask(&mut absence, begun, 301..=400, Some(false)), None);
@@ -176,10 +176,10 @@ mod tests {
         let mut absence = Absence::default();
         let begun = Instant::now();
         ask(&mut absence, begun, 0..=50, Some(true));
-        absence.found(&Seen { name: "m".to_owned(), ..Seen::default() });
+        absence.found(&MachineInfo { name: "m".to_owned(), ..MachineInfo::default() });
         assert!(absence.due(begun + Duration::from_secs(60)).is_empty());
         assert!(
-            !absence.answered(&Sought::Named("m".to_owned()), Some(true), begun),
+            !absence.answered(&MachineRef::Named("m".to_owned()), Some(true), begun),
             "an answer that is late"
         );
         ask(&mut absence, begun, 60..=61, Some(true));

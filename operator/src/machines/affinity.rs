@@ -1,6 +1,6 @@
 //! Evaluates node affinity as the scheduler does, and finds the single machines that it names.
 
-use super::absence::Sought;
+use super::absence::MachineRef;
 use k8s_openapi::api::core::v1::{NodeSelector, NodeSelectorRequirement, NodeSelectorTerm};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -52,13 +52,13 @@ fn number(values: &[String]) -> Option<i64> {
 
 /// The single machines that an affinity allows; empty if a term also allows others. `names_one` decides whether a label
 /// identifies single machines.
-pub fn single_machines(required: &NodeSelector, names_one: impl Fn(&str) -> bool) -> BTreeSet<Sought> {
-    let in_term = |term: &NodeSelectorTerm| -> BTreeSet<Sought> {
+pub fn single_machines(required: &NodeSelector, names_one: impl Fn(&str) -> bool) -> BTreeSet<MachineRef> {
+    let in_term = |term: &NodeSelectorTerm| -> BTreeSet<MachineRef> {
         let by_label = expressions(term).filter(|wanted| names_one(&wanted.key)).flat_map(|wanted| {
-            listed(wanted).map(|value| Sought::Labelled { key: wanted.key.clone(), value: value.clone() })
+            listed(wanted).map(|value| MachineRef::Labelled { key: wanted.key.clone(), value: value.clone() })
         });
         let by_name = fields(term).filter(|wanted| wanted.key == NAME).flat_map(listed);
-        by_label.chain(by_name.cloned().map(Sought::Named)).collect()
+        by_label.chain(by_name.cloned().map(MachineRef::Named)).collect()
     };
     union(required, in_term)
 }
@@ -158,8 +158,8 @@ mod tests {
         let name = json!({"matchFields": [{"key": "metadata.name", "operator": "In", "values": ["c"]}]});
         let not = json!({"matchExpressions": [{"key": "host", "operator": "NotIn", "values": ["a"]}]});
         let singles = |terms| single_machines(&selector(terms), |key| key == "host");
-        let labelled = |value: &str| Sought::Labelled { key: "host".to_owned(), value: value.to_owned() };
-        let all = BTreeSet::from([labelled("a"), labelled("b"), Sought::Named("c".to_owned())]);
+        let labelled = |value: &str| MachineRef::Labelled { key: "host".to_owned(), value: value.to_owned() };
+        let all = BTreeSet::from([labelled("a"), labelled("b"), MachineRef::Named("c".to_owned())]);
         assert_eq!(singles(json!([host, name])), all);
         assert!(singles(json!([host, not])).is_empty() && singles(json!([host, {}])).is_empty());
         assert_eq!(allowed(&selector(json!([host])), "zone"), BTreeSet::from(["z".to_owned()]));

@@ -1,7 +1,7 @@
 //! The cache of machines that the watch fills, like the store of an informer. Pure: the time is a parameter.
 
 use super::Machine;
-use super::absence::{Absence, GONE_AFTER, HOSTNAME, Sought};
+use super::absence::{Absence, GONE_AFTER, HOSTNAME, MachineRef};
 use super::affinity;
 use super::needs::{Amounts, Needs, amounts};
 use k8s_openapi::api::core::v1::{Node, NodeSelector, Taint};
@@ -15,11 +15,11 @@ const AREAS: [&str; 2] = ["topology.kubernetes.io/zone", "topology.kubernetes.io
 const SINGLE: [&str; 4] = [HOSTNAME, "openebs.io/nodeid", "openebs.io/nodename", "topology.topolvm.io/node"];
 
 /// How long a machine stays cached after it has disappeared from the watch. Longer than it takes to declare it gone.
-const REMEMBERED_FOR: Duration = Duration::from_secs(80);
+const CACHE_TTL: Duration = Duration::from_secs(80);
 
 /// The fields of a machine's object that the operator uses.
 #[derive(Clone, Debug, Default)]
-pub struct Seen {
+pub struct MachineInfo {
     pub name: String,
     pub labels: BTreeMap<String, String>,
     pub taints: Vec<Taint>,
@@ -30,13 +30,13 @@ pub struct Seen {
     pub address: Option<String>,
 }
 
-impl Seen {
-    pub fn of(node: Node) -> Seen {
+impl MachineInfo {
+    pub fn of(node: Node) -> MachineInfo {
         let is_heard = is_heard(&node);
         let address = address(&node);
         let allocatable = amounts(node.status.as_ref().and_then(|status| status.allocatable.as_ref()));
         let spec = node.spec.unwrap_or_default();
-        Seen {
+        MachineInfo {
             name: node.metadata.name.unwrap_or_default(),
             labels: node.metadata.labels.unwrap_or_default(),
             taints: spec.taints.unwrap_or_default(),
@@ -69,13 +69,13 @@ fn is_heard(node: &Node) -> bool {
 
 /// All existing machines, and those that disappeared recently.
 #[derive(Default)]
-pub struct Known {
+pub struct MachineCache {
     /// Machines in the watch, by name.
-    there: BTreeMap<String, Seen>,
+    there: BTreeMap<String, MachineInfo>,
     /// Machines that disappeared recently. Their zones stay valid until they count as gone.
-    left: BTreeMap<String, (Instant, Seen)>,
+    left: BTreeMap<String, (Instant, MachineInfo)>,
     /// Machines of a list that is still being received.
-    listed: BTreeMap<String, Seen>,
+    listed: BTreeMap<String, MachineInfo>,
     /// For every label seen so far, whether its value has always been the name or hostname of the machine.
     names_one: BTreeMap<String, bool>,
     /// Whether the list is complete and the watch has not failed since.
@@ -85,13 +85,13 @@ pub struct Known {
     absence: Absence,
 }
 
-impl Known {
+impl MachineCache {
     /// Applies an event of the watch.
-    pub fn heard(&mut self, event: Event<Node>, now: Instant) {
+    pub fn apply_event(&mut self, event: Event<Node>, now: Instant) {
         match event {
-            Event::Init => self.lost_touch(),
+            Event::Init => self.watch_interrupted(),
             Event::InitApply(node) => {
-                let machine = Seen::of(node);
+                let machine = MachineInfo::of(node);
                 self.listed.insert(machine.name.clone(), machine);
             }
             Event::InitDone => {
@@ -105,7 +105,7 @@ impl Known {
                 self.is_current = true;
                 self.are_forbidden = false;
             }
-            Event::Apply(node) => self.found(Seen::of(node)),
+            Event::Apply(node) => self.found(MachineInfo::of(node)),
             Event::Delete(node) => {
                 let name = node.metadata.name.unwrap_or_default();
                 if let Some(machine) = self.there.remove(&name) {
@@ -115,7 +115,7 @@ impl Known {
         }
     }
 
-    fn found(&mut self, machine: Seen) {
+    fn found(&mut self, machine: MachineInfo) {
         for (label, value) in &machine.labels {
             let fits = machine.is_called(value);
             match self.names_one.get_mut(label) {
@@ -128,29 +128,29 @@ impl Known {
         self.there.insert(machine.name.clone(), machine);
     }
 
-    fn leaves(&mut self, name: String, machine: Seen, now: Instant) {
+    fn leaves(&mut self, name: String, machine: MachineInfo, now: Instant) {
         if !self.there.contains_key(&name) {
             self.left.insert(name, (now, machine));
         }
-        self.left.retain(|_, (since, _)| now.duration_since(*since) < REMEMBERED_FOR);
+        self.left.retain(|_, (since, _)| now.duration_since(*since) < CACHE_TTL);
     }
 
     /// Handles a failure of the watch. Known machines stay, but whether others exist is unknown until the next complete
     /// list.
-    pub fn lost_touch(&mut self) {
+    pub fn watch_interrupted(&mut self) {
         self.is_current = false;
         self.listed.clear();
-        self.absence.begin_anew();
+        self.absence.restart_timers();
     }
 
     /// Existing machines, and those that disappeared within `lately`.
-    fn all(&self, now: Instant, lately: Duration) -> impl Iterator<Item = &Seen> {
+    fn all(&self, now: Instant, lately: Duration) -> impl Iterator<Item = &MachineInfo> {
         let left = self.left.values().filter(move |(since, _)| now.duration_since(*since) < lately);
         self.there.values().chain(left.map(|(_, machine)| machine))
     }
 
     pub fn machine(&mut self, name: &str, topology_key: &str, now: Instant) -> Machine {
-        let zone = |machine: &Seen| machine.labels.get(topology_key).cloned();
+        let zone = |machine: &MachineInfo| machine.labels.get(topology_key).cloned();
         if let Some(machine) = self.there.get(name) {
             let cordoned = machine.cordoned;
             let is_heard = machine.is_heard;
@@ -159,7 +159,7 @@ impl Known {
         if !self.is_current {
             return Machine::Unknown;
         }
-        if self.is_gone(&Sought::Named(name.to_owned()), now) {
+        if self.is_gone(&MachineRef::Named(name.to_owned()), now) {
             return Machine::Gone;
         }
         let last = self.left.get(name).map(|(_, machine)| machine);
@@ -171,7 +171,7 @@ impl Known {
     }
 
     /// Whether the machine has been missing for long enough to count as gone.
-    pub fn is_gone(&mut self, sought: &Sought, now: Instant) -> bool {
+    pub fn is_gone(&mut self, sought: &MachineRef, now: Instant) -> bool {
         let is_there = self.there.values().any(|machine| sought.is(machine));
         !is_there && self.absence.is_gone(sought, now)
     }
@@ -180,8 +180,9 @@ impl Known {
     /// fewer than `least` others, because an autoscaler may add larger machines.
     pub fn zones(&self, topology_key: &str, needs: &Needs, least: usize, now: Instant) -> BTreeSet<String> {
         // A machine that counts as gone must not attract its successor to its zone.
-        let allowed: Vec<&Seen> = self.all(now, GONE_AFTER).filter(|machine| needs.allow(machine)).collect();
-        let zone = |machine: &&Seen| machine.labels.get(topology_key).cloned();
+        let allowed: Vec<&MachineInfo> =
+            self.all(now, GONE_AFTER).filter(|machine| needs.allow(machine)).collect();
+        let zone = |machine: &&MachineInfo| machine.labels.get(topology_key).cloned();
         let large: BTreeSet<String> =
             allowed.iter().filter(|machine| needs.fit(machine)).filter_map(zone).collect();
         if large.len() >= least { large } else { allowed.iter().filter_map(zone).collect() }
@@ -203,7 +204,7 @@ impl Known {
     /// region, or on several existing machines.
     pub fn is_shared(&self, required: &NodeSelector) -> bool {
         let is_area = |key: &str| key.ends_with("/zone") || key.ends_with("/region");
-        let is_match = |machine: &&Seen| affinity::matches(required, &machine.name, &machine.labels);
+        let is_match = |machine: &&MachineInfo| affinity::matches(required, &machine.name, &machine.labels);
         affinity::asks_only_for(required, is_area) || self.there.values().filter(is_match).count() > 1
     }
 
@@ -218,18 +219,18 @@ impl Known {
         if !named.is_empty() {
             return named.into_iter().map(Some).collect();
         }
-        let is_match = |machine: &&Seen| affinity::matches(required, &machine.name, &machine.labels);
-        let matching = self.all(now, REMEMBERED_FOR).filter(is_match);
+        let is_match = |machine: &&MachineInfo| affinity::matches(required, &machine.name, &machine.labels);
+        let matching = self.all(now, CACHE_TTL).filter(is_match);
         matching.map(|machine| machine.labels.get(topology_key).cloned()).collect()
     }
 
     /// The machines to ask the API server for now.
-    pub fn due(&mut self, now: Instant) -> Vec<Sought> {
+    pub fn due(&mut self, now: Instant) -> Vec<MachineRef> {
         self.absence.due(now)
     }
 
     /// Records an answer of the API server; see [`Absence::answered`].
-    pub fn answered(&mut self, sought: &Sought, is_missing: Option<bool>, now: Instant) -> bool {
+    pub fn answered(&mut self, sought: &MachineRef, is_missing: Option<bool>, now: Instant) -> bool {
         // Without a working watch, a machine may appear unnoticed between two answers.
         let is_missing = is_missing.filter(|is_missing| self.is_current || !is_missing);
         self.absence.answered(sought, is_missing, now)

@@ -2,7 +2,7 @@
 //! where a pod can ever run, not where capacity is free now.
 
 use super::affinity;
-use super::known::Seen;
+use super::known::MachineInfo;
 use super::taints::tolerates_all;
 use dtkv_operator_decide::quantity;
 use k8s_openapi::api::core::v1::{Container, NodeSelector, PodSpec, Toleration};
@@ -40,7 +40,7 @@ impl Needs {
     }
 
     /// Whether a machine accepts such pods, regardless of its size.
-    pub fn allow(&self, machine: &Seen) -> bool {
+    pub fn allow(&self, machine: &MachineInfo) -> bool {
         let has = |(key, value): (&String, &String)| machine.labels.get(key) == Some(value);
         let is_match = |required: &NodeSelector| affinity::matches(required, &machine.name, &machine.labels);
         let runs_linux = machine.labels.get(SYSTEM).is_none_or(|system| system == "linux");
@@ -52,7 +52,7 @@ impl Needs {
 
     /// Whether such a pod would fit on the machine if it were empty. A machine that has not reported its size may be
     /// large enough.
-    pub fn fit(&self, machine: &Seen) -> bool {
+    pub fn fit(&self, machine: &MachineInfo) -> bool {
         let has = |(name, asked): (&String, &f64)| {
             *asked <= machine.allocatable.get(name).copied().unwrap_or_default()
         };
@@ -98,10 +98,10 @@ mod tests {
     use super::*;
     use serde_json::{Value, json};
 
-    fn machine(labels: Value, allocatable: Value) -> Seen {
+    fn machine(labels: Value, allocatable: Value) -> MachineInfo {
         let node =
             json!({"metadata": {"name": "m", "labels": labels}, "status": {"allocatable": allocatable}});
-        Seen::of(serde_json::from_value(node).expect("a node"))
+        MachineInfo::of(serde_json::from_value(node).expect("a node"))
     }
 
     fn needs(mut pod: Value) -> Needs {

@@ -1,6 +1,6 @@
 //! Finds out whether a volume can be used on another machine when its own is lost.
 
-use super::volumes::remembered;
+use super::volumes::cached;
 use super::{Machines, TIMEOUT};
 use k8s_openapi::api::core::v1::PersistentVolume;
 use kube::Api;
@@ -10,7 +10,7 @@ impl Machines {
     /// Whether a persistent volume survives the loss of its machine; `None` if that is unknown.
     pub async fn is_portable(&self, volume: &str) -> Option<bool> {
         let known = &self.0.volumes.portable;
-        if let Some(known) = remembered(known, volume) {
+        if let Some(known) = cached(known, volume) {
             return known;
         }
         let api: Api<PersistentVolume> = Api::all(self.0.client.clone());
@@ -46,7 +46,7 @@ mod tests {
             let labels = json!({"kubernetes.io/hostname": name, "pool": "kv"});
             let node: Node = serde_json::from_value(json!({"metadata": {"name": name, "labels": labels}}))
                 .expect("a machine");
-            machines.0.known.lock().heard(Event::Apply(node), Instant::now());
+            machines.0.known.lock().apply_event(Event::Apply(node), Instant::now());
         }
         let label = |key: &str, values: Value| {
             let wanted = json!({"key": key, "operator": "In", "values": values});

@@ -1,10 +1,10 @@
 //! Taints that keep pods away from a machine permanently.
 
-use super::known::Seen;
+use super::known::MachineInfo;
 use k8s_openapi::api::core::v1::{Taint, Toleration};
 
 /// Prefixes of temporary taints: the machine is cordoned, not ready, starting, or about to be removed by an autoscaler.
-const PASSING: [&str; 4] = [
+const TEMPORARY_PREFIXES: [&str; 4] = [
     "node.kubernetes.io/",
     "node.cloudprovider.kubernetes.io/",
     "ToBeDeletedByClusterAutoscaler",
@@ -13,14 +13,14 @@ const PASSING: [&str; 4] = [
 
 /// Whether pods with these tolerations may run on a machine. Temporary taints are ignored, so that maintenance of
 /// machines does not change the set of zones.
-pub fn tolerates_all(tolerations: &[Toleration], machine: &Seen) -> bool {
+pub fn tolerates_all(tolerations: &[Toleration], machine: &MachineInfo) -> bool {
     let mut binding =
-        machine.taints.iter().filter(|taint| taint.effect != "PreferNoSchedule" && !is_passing(taint));
+        machine.taints.iter().filter(|taint| taint.effect != "PreferNoSchedule" && !is_temporary(taint));
     binding.all(|taint| tolerations.iter().any(|toleration| tolerates(toleration, taint)))
 }
 
-fn is_passing(taint: &Taint) -> bool {
-    PASSING.iter().any(|beginning| taint.key.starts_with(beginning))
+fn is_temporary(taint: &Taint) -> bool {
+    TEMPORARY_PREFIXES.iter().any(|beginning| taint.key.starts_with(beginning))
 }
 
 fn tolerates(toleration: &Toleration, taint: &Taint) -> bool {
@@ -38,9 +38,9 @@ mod tests {
     use super::*;
     use serde_json::{Value, json};
 
-    fn machine(taint: Value) -> Seen {
+    fn machine(taint: Value) -> MachineInfo {
         let node = json!({"metadata": {"name": "m"}, "spec": {"unschedulable": true, "taints": [taint]}});
-        Seen::of(serde_json::from_value(node).expect("a node"))
+        MachineInfo::of(serde_json::from_value(node).expect("a node"))
     }
 
     fn toleration(key: &str) -> Toleration {

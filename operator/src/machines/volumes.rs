@@ -10,7 +10,7 @@ use parking_lot::Mutex;
 use std::collections::HashMap;
 use std::time::{Duration, Instant};
 
-const REMEMBERED_FOR: Duration = Duration::from_secs(60);
+const CACHE_TTL: Duration = Duration::from_secs(60);
 
 /// Recent answers of the API server.
 #[derive(Default)]
@@ -26,7 +26,7 @@ impl Machines {
     pub async fn class(&self, name: Option<&str>) -> Option<Class> {
         let known = &self.0.volumes.classes;
         let key = name.unwrap_or_default();
-        if let Some(known) = remembered(known, key) {
+        if let Some(known) = cached(known, key) {
             return known;
         }
         let api: Api<StorageClass> = Api::all(self.0.client.clone());
@@ -50,7 +50,7 @@ impl Machines {
     /// The machines that can use a persistent volume. The outer `None` means unknown, the inner one all machines.
     pub async fn affinity_of(&self, volume: &str) -> Option<Option<NodeSelector>> {
         let known = &self.0.volumes.affinities;
-        if let Some(known) = remembered(known, volume) {
+        if let Some(known) = cached(known, volume) {
             return Some(known);
         }
         let api: Api<PersistentVolume> = Api::all(self.0.client.clone());
@@ -61,8 +61,8 @@ impl Machines {
     }
 }
 
-pub(super) fn remembered<T: Clone>(known: &Mutex<HashMap<String, (Instant, T)>>, key: &str) -> Option<T> {
+pub(super) fn cached<T: Clone>(known: &Mutex<HashMap<String, (Instant, T)>>, key: &str) -> Option<T> {
     let mut known = known.lock();
-    known.retain(|_, (at, _)| at.elapsed() < REMEMBERED_FOR);
+    known.retain(|_, (at, _)| at.elapsed() < CACHE_TTL);
     known.get(key).map(|(_, value)| value.clone())
 }

@@ -1,7 +1,7 @@
 //! Watches machines, and asks the API server directly for those that the watch lacks.
 
 use super::Machines;
-use super::absence::{HOSTNAME, Sought};
+use super::absence::{HOSTNAME, MachineRef};
 use crate::backoff;
 use futures::{Stream, StreamExt, TryStreamExt, stream};
 use k8s_openapi::api::core::v1::Node;
@@ -12,9 +12,9 @@ use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
 /// Timeout of the search for a machine. A search by label takes long in a large cluster.
-const ANSWERS_WITHIN: Duration = Duration::from_secs(30);
+const LOOKUP_TIMEOUT: Duration = Duration::from_secs(30);
 /// How often to check whether the API server has to be asked for a machine.
-const PAUSE: Duration = Duration::from_secs(1);
+const TICK_INTERVAL: Duration = Duration::from_secs(1);
 
 impl Machines {
     /// Keeps the state up to date. Never returns.
@@ -22,7 +22,7 @@ impl Machines {
         let asks = async {
             loop {
                 self.ask(Instant::now()).await;
-                tokio::time::sleep(PAUSE).await;
+                tokio::time::sleep(TICK_INTERVAL).await;
             }
         };
         tokio::join!(self.follow(), asks);
@@ -36,7 +36,7 @@ impl Machines {
             let outcome = self.follow_until_it_breaks().await;
             {
                 let mut known = self.0.known.lock();
-                known.lost_touch();
+                known.watch_interrupted();
                 known.are_forbidden = outcome.as_ref().is_err_and(is_forbidden);
             }
             let why = outcome.err().map_or_else(|| "the watch ended".to_owned(), |error| error.to_string());
@@ -55,7 +55,7 @@ impl Machines {
     async fn follow_until_it_breaks(&self) -> watcher::Result<()> {
         let mut events = watcher(Api::<Node>::all(self.0.client.clone()), watcher::Config::default()).boxed();
         while let Some(event) = events.try_next().await? {
-            self.0.known.lock().heard(event, Instant::now());
+            self.0.known.lock().apply_event(event, Instant::now());
         }
         Ok(())
     }
@@ -65,7 +65,7 @@ impl Machines {
         let begun = Instant::now();
         let due = self.0.known.lock().due(now);
         for sought in due {
-            let asked = tokio::time::timeout(ANSWERS_WITHIN, self.is_missing(&sought)).await;
+            let asked = tokio::time::timeout(LOOKUP_TIMEOUT, self.is_missing(&sought)).await;
             let is_missing = asked.ok().and_then(Result::ok);
             if self.0.known.lock().answered(&sought, is_missing, now + begun.elapsed()) {
                 tracing::info!(machine = sought.name(), "the machine is gone");
@@ -75,12 +75,12 @@ impl Machines {
     }
 
     /// Whether the API server has no such machine.
-    async fn is_missing(&self, sought: &Sought) -> kube::Result<bool> {
+    async fn is_missing(&self, sought: &MachineRef) -> kube::Result<bool> {
         let api: Api<Node> = Api::all(self.0.client.clone());
         let name = sought.name();
         let labels = match sought {
-            Sought::Named(_) => BTreeSet::new(),
-            Sought::Labelled { key, .. } => BTreeSet::from([key.as_str(), HOSTNAME]),
+            MachineRef::Named(_) => BTreeSet::new(),
+            MachineRef::Labelled { key, .. } => BTreeSet::from([key.as_str(), HOSTNAME]),
         };
         if api.get_metadata_opt(name).await?.is_some() {
             return Ok(false);

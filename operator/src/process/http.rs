@@ -38,7 +38,7 @@ impl Readiness {
         self.0.lock().remove(subject);
     }
 
-    fn complaint(&self) -> Option<String> {
+    fn problems(&self) -> Option<String> {
         let blocked = self.0.lock();
         let lines: Vec<String> = blocked.iter().map(|(subject, why)| format!("{subject}: {why}\n")).collect();
         (!lines.is_empty()).then(|| lines.concat())
@@ -79,9 +79,9 @@ async fn show_metrics(State(shared): State<Shared>) -> impl IntoResponse {
 }
 
 async fn show_readiness(State(shared): State<Shared>) -> impl IntoResponse {
-    match shared.readiness.complaint() {
+    match shared.readiness.problems() {
         None => (StatusCode::OK, "ready\n".to_owned()),
-        Some(complaint) => (StatusCode::SERVICE_UNAVAILABLE, complaint),
+        Some(problems) => (StatusCode::SERVICE_UNAVAILABLE, problems),
     }
 }
 

@@ -83,13 +83,13 @@ fn evaluate(lease: Option<&LeaseSpec>, unchanged: Duration, identity: &str) -> V
 pub struct Election {
     leases: Api<Lease>,
     options: Options,
-    seen: Option<Sighting>,
+    seen: Option<ObservedLease>,
     /// When the last successful renewal was sent. Others measure the expiry from when they see it, which is later.
     renewed: Instant,
 }
 
 /// The Lease as last read, and when this state was first seen.
-struct Sighting {
+struct ObservedLease {
     lease: Lease,
     since: Instant,
 }
@@ -136,7 +136,7 @@ impl Election {
     /// Reads the Lease and takes it if it is free. Returns `Mine` if this process holds it now.
     async fn attempt(&mut self) -> Result<Verdict, String> {
         let found = self.timed(self.leases.get_opt(&self.options.name)).await?;
-        self.look(found);
+        self.observe(found);
         let spec = self.seen.as_ref().map(|seen| seen.lease.spec.clone().unwrap_or_default());
         let unchanged = self.seen.as_ref().map(|seen| seen.since.elapsed()).unwrap_or_default();
         let verdict = evaluate(spec.as_ref(), unchanged, &self.options.identity);
@@ -149,14 +149,14 @@ impl Election {
 
     /// Records the Lease as just read or written. Its expiry is measured from when this process first saw its last
     /// change.
-    fn look(&mut self, found: Option<Lease>) {
+    fn observe(&mut self, found: Option<Lease>) {
         let beat =
             |lease: &Lease| lease.spec.as_ref().map(|s| (s.holder_identity.clone(), s.renew_time.clone()));
         let since = match (&self.seen, &found) {
             (Some(seen), Some(lease)) if beat(&seen.lease) == beat(lease) => seen.since,
             _ => Instant::now(),
         };
-        self.seen = found.map(|lease| Sighting { lease, since });
+        self.seen = found.map(|lease| ObservedLease { lease, since });
     }
 
     /// Creates the Lease, or replaces it if it still has the version that was read.
@@ -169,7 +169,7 @@ impl Election {
             None => self.timed(self.leases.create(&params, &lease)).await?,
             Some(_) => self.timed(self.leases.replace(name, &params, &lease)).await?,
         };
-        self.look(Some(written));
+        self.observe(Some(written));
         self.renewed = begun;
         Ok(())
     }
@@ -215,7 +215,7 @@ impl Election {
         let Err(error) = self.write(Some(identity.clone())).await else { return Ok(()) };
         // An earlier write may have succeeded although its response was lost, so read the current state.
         let found = self.timed(self.leases.get_opt(&self.options.name)).await.map_err(Renewal::Failed)?;
-        self.look(found);
+        self.observe(found);
         let holder = self.seen.as_ref().and_then(|seen| seen.lease.spec.as_ref()?.holder_identity.clone());
         match holder {
             Some(holder) if holder != identity => Err(Renewal::TakenBy(holder)),

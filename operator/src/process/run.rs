@@ -192,7 +192,7 @@ async fn work(
         () = stop.cancelled() => {}
         died = controllers.first_end() => return Err(died),
         () = strays::keep_reporting(&context, &scopes) => bail!("the search for stray keyspaces ended unexpectedly"),
-        () = controller::keep_looking_for_kinds(&context) => bail!("the check for CRDs ended unexpectedly"),
+        () = controller::poll_kinds(&context) => bail!("the check for CRDs ended unexpectedly"),
     }
     controllers.join_all().await;
     Ok(())

@@ -6,22 +6,22 @@ use dtkv_operator_decide::observed::Seconds;
 use serde::{Deserialize, Serialize};
 
 /// A request to cert-manager that takes longer counts as failed.
-pub const PATIENCE: Seconds = 300;
-const PAUSE_MIN: Seconds = 30;
-const PAUSE_MAX: Seconds = 3_600;
+pub const ISSUANCE_TIMEOUT: Seconds = 300;
+const BACKOFF_MIN: Seconds = 30;
+const BACKOFF_MAX: Seconds = 3_600;
 /// The smallest margin before expiry: several reconciles of an idle cluster.
 const MARGIN_MIN: Seconds = 60;
 
 /// The period in which a certificate and all its CAs are valid.
 #[derive(Clone, Copy, Debug)]
-pub struct Term {
+pub struct Validity {
     /// When the certificate becomes valid.
     pub begins: Seconds,
     /// When the certificate or one of its CAs first expires.
     pub ends: Seconds,
 }
 
-impl Term {
+impl Validity {
     /// Whether the certificate can no longer wait until a new CA is trusted everywhere. The margin is relative, because
     /// the issuer chooses the lifetime.
     pub fn is_nearly_over(self, now: Seconds) -> bool {
@@ -41,8 +41,8 @@ pub struct Requests {
 /// certificate's expiry (`ends`) nears.
 pub fn next_request(earlier: Option<Requests>, ends: Option<Seconds>, now: Seconds) -> Option<Requests> {
     let Some(Requests { first, last }) = earlier else { return Some(Requests { first: now, last: now }) };
-    let room = ends.map_or(PAUSE_MAX, |ends| ends.saturating_sub(last) / 4);
-    let pause = last.saturating_sub(first).min(room).clamp(PAUSE_MIN, PAUSE_MAX);
+    let delay_limit = ends.map_or(BACKOFF_MAX, |ends| ends.saturating_sub(last) / 4);
+    let pause = last.saturating_sub(first).min(delay_limit).clamp(BACKOFF_MIN, BACKOFF_MAX);
     (now.abs_diff(last) >= pause).then_some(Requests { first, last: now })
 }
 
@@ -62,14 +62,14 @@ mod tests {
             }
         }
         assert_eq!(times[..5], [0, 30, 60, 120, 240]);
-        assert!(times.windows(2).all(|pair| pair[1] - pair[0] <= PAUSE_MAX));
-        assert!(times.len() < 50 && times[times.len() - 1] >= DAY - PAUSE_MIN, "{times:?}");
+        assert!(times.windows(2).all(|pair| pair[1] - pair[0] <= BACKOFF_MAX));
+        assert!(times.len() < 50 && times[times.len() - 1] >= DAY - BACKOFF_MIN, "{times:?}");
     }
 
     #[test]
     fn a_short_certificate_waits_for_most_of_its_life() {
         for (ends, waits_until) in [(30 * DAY, 27 * DAY), (6 * DAY, 5 * DAY), (150, 90)] {
-            let term = Term { begins: 0, ends };
+            let term = Validity { begins: 0, ends };
             assert!(!term.is_nearly_over(waits_until) && term.is_nearly_over(waits_until + 1), "{ends}");
         }
     }

@@ -6,7 +6,7 @@ use dtkv_operator_decide::observed::{Clients, Loaded, Seconds};
 use std::collections::BTreeSet;
 
 /// Plaintext or TLS is turned off only after no client has used it for this long.
-pub const QUIET: Seconds = 600;
+pub const QUIET_PERIOD: Seconds = 600;
 
 /// A node of the cluster.
 #[derive(Clone, Debug, Default)]
@@ -67,7 +67,7 @@ pub fn next(
 fn quiet(members: &[Member], target: TlsStage, of: fn(&Loaded) -> &Clients) -> Result<TlsStage, Wait> {
     let open = members.iter().filter(|member| member.pod != Some(target));
     let clients = open.map(|member| member.loaded.as_ref().map(of));
-    let recent: Vec<_> = clients.filter(|clients| clients.is_none_or(|it| it.idle < QUIET)).collect();
+    let recent: Vec<_> = clients.filter(|clients| clients.is_none_or(|it| it.idle < QUIET_PERIOD)).collect();
     if recent.is_empty() {
         return Ok(target);
     }
@@ -81,7 +81,7 @@ mod tests {
     use proptest::prelude::*;
 
     fn member(pod: TlsStage) -> Member {
-        let gone = Clients { idle: QUIET, addresses: vec!["gone".into()] };
+        let gone = Clients { idle: QUIET_PERIOD, addresses: vec!["gone".into()] };
         let loaded =
             Loaded { certificate: "c".into(), plaintext: gone.clone(), encrypted: gone, ..Loaded::default() };
         Member { pod: Some(pod), loaded: Some(loaded) }
@@ -90,7 +90,7 @@ mod tests {
     #[test]
     fn recent_clients_and_silent_nodes_delay_only_the_stage_that_locks_clients_out() {
         let mut members = [member(Mixed), member(Mixed)];
-        let recent = Clients { idle: QUIET - 1, addresses: vec!["10.0.3.7".into()] };
+        let recent = Clients { idle: QUIET_PERIOD - 1, addresses: vec!["10.0.3.7".into()] };
         let waits = Err(Wait::Clients(["10.0.3.7".into()].into()));
         let all = |members: &[Member], is_forced| {
             [Plaintext, Peers, Required].map(|to| next(Mixed, to, members, is_forced))

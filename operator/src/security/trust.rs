@@ -23,7 +23,7 @@ pub enum Phase {
 pub type Phases = BTreeMap<String, Phase>;
 
 /// The input of one rotation step.
-pub struct Situation<'a> {
+pub struct RotationInput<'a> {
     /// The CAs that should sign, at least one.
     pub wanted: &'a BTreeSet<String>,
     /// The CAs of the certificates in Secrets.
@@ -36,8 +36,8 @@ pub struct Situation<'a> {
 }
 
 /// The phases after the next rotation step. `trusted` has no expired CAs, so the rotation never waits for one.
-pub fn advance(trusted: &Phases, situation: &Situation<'_>) -> Phases {
-    let Situation { wanted, in_secrets, nodes, now, overlap } = *situation;
+pub fn advance(trusted: &Phases, input: &RotationInput<'_>) -> Phases {
+    let RotationInput { wanted, in_secrets, nodes, now, overlap } = *input;
     let all_nodes = |test: &dyn Fn(&Loaded) -> bool| nodes.iter().all(|node| node.as_ref().is_some_and(test));
     let old = || trusted.iter().filter(|(ca, _)| !wanted.contains(*ca));
     let of_wanted = |ca: &String| match trusted.get(ca) {
@@ -77,7 +77,7 @@ mod tests {
     fn step(trusted: &Phases, wanted: &str, signer: &str, nodes: &[Option<Loaded>], now: Seconds) -> Phases {
         let wanted = &[wanted.to_owned()].into();
         let in_secrets = &[signer.to_owned()].into();
-        advance(trusted, &Situation { wanted, in_secrets, nodes, now, overlap: OVERLAP })
+        advance(trusted, &RotationInput { wanted, in_secrets, nodes, now, overlap: OVERLAP })
     }
 
     fn load(trusted: &Phases, signer: &str) -> Loaded {
@@ -107,7 +107,8 @@ mod tests {
         let trusted = Phases::from([("old".to_owned(), Phase::Signing)]);
         let wanted = &["old", "new"].map(str::to_owned).into();
         let in_secrets = &BTreeSet::new();
-        let next = advance(&trusted, &Situation { wanted, in_secrets, nodes: &[], now: 7, overlap: OVERLAP });
+        let next =
+            advance(&trusted, &RotationInput { wanted, in_secrets, nodes: &[], now: 7, overlap: OVERLAP });
         assert_eq!((next["old"], next["new"]), (Phase::Signing, Phase::Announced(7)));
     }
 

@@ -29,7 +29,7 @@ impl Catalog {
         }
         self.check_clusters(newest)?;
         self.check_whole(newest)?;
-        self.check_lives(newest)?;
+        self.check_lineages(newest)?;
         Ok(Some(newest))
     }
 
@@ -43,21 +43,25 @@ impl Catalog {
         for backup in self.of_clusters() {
             clusters.entry(&backup.manifest.cluster_id).or_default().push(backup);
         }
-        let mut heir = clusters.remove(&newest.manifest.cluster_id).unwrap_or_default();
-        while let Some(former) = former_ids(&heir).into_iter().find_map(|id| clusters.remove(id)) {
-            if let Some(last) = former.last().filter(|last| !has_taken_over(&heir, last)) {
+        let mut successor = clusters.remove(&newest.manifest.cluster_id).unwrap_or_default();
+        while let Some(former) = former_ids(&successor).into_iter().find_map(|id| clusters.remove(id)) {
+            if let Some(last) = former.last().filter(|last| !has_taken_over(&successor, last)) {
                 let why = format!(
                     "{} is newer than the backup that the next cluster was restored from",
                     last.location
                 );
-                return Err(self.choose(&why));
+                return Err(self.ambiguity_error(&why));
             }
-            heir = former;
+            successor = former;
         }
-        if clusters.is_empty() { Ok(()) } else { Err(self.choose("there are backups of unrelated clusters")) }
+        if clusters.is_empty() {
+            Ok(())
+        } else {
+            Err(self.ambiguity_error("there are backups of unrelated clusters"))
+        }
     }
 
-    fn choose(&self, why: &str) -> Error {
+    fn ambiguity_error(&self, why: &str) -> Error {
         let choices: BTreeSet<String> =
             self.of_clusters().map(|it| it.location.parent().join(LATEST).to_string()).collect();
         Error::Refused(format!("{why}; choose one of {}", Vec::from_iter(choices).join(", ")))
@@ -77,12 +81,12 @@ impl Catalog {
     }
 
     /// Checks that no second cluster with the same id, that is another lineage, also has whole backups.
-    fn check_lives(&self, newest: &Listed) -> Result<()> {
+    fn check_lineages(&self, newest: &Listed) -> Result<()> {
         let id = &newest.manifest.cluster_id;
         let own = Vec::from_iter(self.backups.iter().filter(|backup| backup.manifest.cluster_id == *id));
         let indexes = indexes(&newest.states);
         let is_continued = |copy: &LastCopy<'_>| {
-            if newest.manifest.notes_life() {
+            if newest.manifest.has_lineage() {
                 copy.backup.manifest.life == newest.manifest.life
             } else {
                 copy.backup.manifest.life.is_empty()
@@ -109,11 +113,12 @@ fn former_ids<'a>(backups: &[&'a Listed]) -> Vec<&'a String> {
 
 /// Whether a restored cluster started from the last backup of its predecessor. This is false after a restore drill,
 /// because the original cluster keeps running and taking backups.
-fn has_taken_over(heir: &[&Listed], last: &Listed) -> bool {
+fn has_taken_over(successor: &[&Listed], last: &Listed) -> bool {
     let end = last.manifest.began_at.max(last.manifest.ended_at);
     let is_later = |it: &&Listed| it.manifest.restored_at.unwrap_or(it.manifest.began_at) >= end;
     let of_cluster = format!("{}/", last.manifest.cluster_id);
-    let sources = heir.iter().filter_map(|it| it.source.as_ref()).filter(|it| it.starts_with(&of_cluster));
+    let sources =
+        successor.iter().filter_map(|it| it.source.as_ref()).filter(|it| it.starts_with(&of_cluster));
     // Ids begin with their timestamp, so they sort by time.
-    heir.iter().all(is_later) && sources.max().is_none_or(|source| *source >= last.name())
+    successor.iter().all(is_later) && sources.max().is_none_or(|source| *source >= last.name())
 }

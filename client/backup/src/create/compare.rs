@@ -2,7 +2,7 @@
 //! new backup was either removed on purpose, and its last copy may be pruned, or it is lost. This module does no I/O.
 //!
 //! Generations alone are not enough. They derive from the cluster id and the first members, so a cluster that is set up
-//! again with its old id repeats them. Each backup therefore also gets a lineage ([`Manifest::life`]).
+//! again with its old id repeats them. Each backup therefore also gets a lineage ([`Manifest::choose_lineage`]).
 
 use crate::catalog::Listed;
 use crate::catalog::copies::{Indexes, LastCopy, State, indexes, last_copies};
@@ -12,7 +12,7 @@ use std::collections::BTreeSet;
 
 /// Inputs to the comparison that do not come from the backups.
 #[derive(Default)]
-pub(crate) struct Facts {
+pub(crate) struct Evidence {
     /// The generations that were destroyed on request.
     pub destroyed: BTreeSet<u64>,
     /// The groups, keyspaces and backups whose loss the user accepts.
@@ -22,22 +22,22 @@ pub(crate) struct Facts {
 }
 
 /// The groups whose generation is in a last copy but not in the new backup. The caller looks them up to fill
-/// [`Facts::destroyed`].
+/// [`Evidence::destroyed`].
 pub(crate) fn vanished(new: &Manifest, earlier: &[&Listed]) -> BTreeSet<u32> {
     let indexes = indexes(&State::all_of(new));
     let states = last_copies(earlier).into_iter().filter(|copy| !copy.has_ended).map(|copy| copy.state);
     states.filter(|state| !indexes.contains_key(&state.key())).map(|state| state.id).collect()
 }
 
-/// Sets `life` and `ended` of the new manifest, and adds lost data to `missing`. `earlier` lists the backups that were
+/// Sets `choose_lineage` and `ended` of the new manifest, and adds lost data to `missing`. `earlier` lists the backups that were
 /// complete before the copying began, oldest first.
-pub(crate) fn compare(new: &mut Manifest, earlier: &[&Listed], facts: &Facts) {
+pub(crate) fn compare(new: &mut Manifest, earlier: &[&Listed], evidence: &Evidence) {
     let indexes = indexes(&State::all_of(new));
-    new.life = life(new, &indexes, earlier, facts);
-    let of_life =
+    new.life = choose_lineage(new, &indexes, earlier, evidence);
+    let same_lineage =
         earlier.iter().filter(|it| it.manifest.life == new.life || lies_between(it, new, &indexes, earlier));
-    let of_life = BTreeSet::from_iter(of_life.map(|it| &it.manifest.id));
-    let is_own = |copy: &LastCopy<'_>| of_life.contains(&copy.backup.manifest.id);
+    let same_lineage = BTreeSet::from_iter(same_lineage.map(|it| &it.manifest.id));
+    let is_own = |copy: &LastCopy<'_>| same_lineage.contains(&copy.backup.manifest.id);
     let is_continued = |copy: &LastCopy<'_>| {
         copy.backup.manifest.life == new.life && indexes.contains_key(&copy.state.key())
     };
@@ -48,7 +48,7 @@ pub(crate) fn compare(new: &mut Manifest, earlier: &[&Listed], facts: &Facts) {
         .partition(|copy| {
             copy.has_ended
                 || is_own(copy) && indexes.contains_key(&copy.state.key())
-                || ends(copy, is_own(copy), new, earlier, facts)
+                || ends(copy, is_own(copy), new, earlier, evidence)
         });
     new.ended = ended.iter().map(LastCopy::end).collect();
     if !new.is_of_cluster() {
@@ -86,7 +86,7 @@ pub(crate) fn compare(new: &mut Manifest, earlier: &[&Listed], facts: &Facts) {
 /// Whether `backup` has no lineage (releases up to 0.24.0 record none), but fits between an earlier backup of the new
 /// one's lineage and the new one.
 fn lies_between(backup: &Listed, new: &Manifest, new_indexes: &Indexes, earlier: &[&Listed]) -> bool {
-    if backup.manifest.notes_life() {
+    if backup.manifest.has_lineage() {
         return false;
     }
     let own_indexes = indexes(&backup.states);
@@ -105,33 +105,33 @@ fn is_behind(indexes: &Indexes, backup: &Listed) -> bool {
 
 /// Chooses the lineage of the new backup: the newest one that it continues, or else a new one. Backups that record no
 /// lineage are tried last.
-fn life(new: &Manifest, indexes: &Indexes, earlier: &[&Listed], facts: &Facts) -> String {
-    let mut lives = BTreeSet::new();
-    let (noted, others): (Vec<_>, Vec<_>) =
-        earlier.iter().rev().map(|backup| &backup.manifest).partition(|manifest| manifest.notes_life());
-    for life in noted.into_iter().chain(others).map(|manifest| &manifest.life) {
-        if lives.insert(life) {
+fn choose_lineage(new: &Manifest, indexes: &Indexes, earlier: &[&Listed], evidence: &Evidence) -> String {
+    let mut lineages = BTreeSet::new();
+    let (with_lineage, others): (Vec<_>, Vec<_>) =
+        earlier.iter().rev().map(|backup| &backup.manifest).partition(|manifest| manifest.has_lineage());
+    for life in with_lineage.into_iter().chain(others).map(|manifest| &manifest.life) {
+        if lineages.insert(life) {
             let backups = Vec::from_iter(earlier.iter().copied().filter(|it| it.manifest.life == *life));
-            if continues(new, indexes, &backups, facts) {
+            if continues(new, indexes, &backups, evidence) {
                 return life.clone();
             }
         }
     }
     // Name a new lineage after a node's incarnation, so that two concurrent first backups choose the same name.
-    let incarnation = new.nodes.values().find(|it| !it.is_empty()).filter(|it| !lives.contains(it));
+    let incarnation = new.nodes.values().find(|it| !it.is_empty()).filter(|it| !lineages.contains(it));
     incarnation.unwrap_or(&new.id).clone()
 }
 
 /// Whether the new backup is from the same cluster as these backups of one lineage, and has no group at a lower index
 /// than they do.
-fn continues(new: &Manifest, indexes: &Indexes, backups: &[&Listed], facts: &Facts) -> bool {
+fn continues(new: &Manifest, indexes: &Indexes, backups: &[&Listed], evidence: &Evidence) -> bool {
     let states = || backups.iter().flat_map(|backup| &backup.states);
     if backups.iter().any(|backup| is_behind(indexes, backup)) {
         return false;
     }
     let Some(old) = backups.iter().map(|it| &it.manifest.nodes).rfind(|nodes| !nodes.is_empty()) else {
         // Releases up to 0.24.0 did not list the nodes in the manifest, but recorded each whole backup on the nodes.
-        return facts.newest_at_ms > 0 || backups.iter().all(|backup| !backup.manifest.whole);
+        return evidence.newest_at_ms > 0 || backups.iter().all(|backup| !backup.manifest.whole);
     };
     let nodes = || new.nodes.iter().filter(|(_, incarnation)| !incarnation.is_empty());
     // All nodes may have been replaced since. Their successors have new ids, but hold the same groups.
@@ -144,21 +144,21 @@ fn continues(new: &Manifest, indexes: &Indexes, backups: &[&Listed], facts: &Fac
 
 /// Whether the new backup shows that a last copy may be pruned: its loss was accepted, or its group was destroyed or
 /// replaced.
-fn ends(copy: &LastCopy<'_>, is_own: bool, new: &Manifest, earlier: &[&Listed], facts: &Facts) -> bool {
+fn ends(copy: &LastCopy<'_>, is_own: bool, new: &Manifest, earlier: &[&Listed], evidence: &Evidence) -> bool {
     let name = copy.name();
     let old = &copy.backup.manifest;
     if new.missing.iter().any(|left_out| left_out.name == name) {
         return false;
     }
-    if facts.accepted.contains(&name) || facts.accepted.contains(&old.id) {
+    if evidence.accepted.contains(&name) || evidence.accepted.contains(&old.id) {
         return true;
     }
     let is_replaced = || successor(copy, new).is_some_and(|group| replaces(group, copy, earlier));
-    is_own && (was_destroyed(copy, new, facts) || is_replaced())
+    is_own && (was_destroyed(copy, new, evidence) || is_replaced())
 }
 
-fn was_destroyed(copy: &LastCopy<'_>, new: &Manifest, facts: &Facts) -> bool {
-    let has_tombstone = facts.destroyed.contains(&copy.state.generation);
+fn was_destroyed(copy: &LastCopy<'_>, new: &Manifest, evidence: &Evidence) -> bool {
+    let has_tombstone = evidence.destroyed.contains(&copy.state.generation);
     let Some(number) = copy.state.keyspace else { return has_tombstone };
     // A tombstone proves nothing while the keyspace exists, because a shard is also destroyed in order to restore it.
     let stays = new.keyspaces.iter().any(|keyspace| keyspace.number == number);
@@ -168,7 +168,7 @@ fn was_destroyed(copy: &LastCopy<'_>, new: &Manifest, facts: &Facts) -> bool {
     let is_same_catalog = new.catalog_generation.is_some()
         && new.catalog_generation == copy.backup.manifest.catalog_generation
         && number <= new.last_keyspace_number
-        && copy.backup.manifest.began_at.as_millisecond() <= facts.newest_at_ms as i64;
+        && copy.backup.manifest.began_at.as_millisecond() <= evidence.newest_at_ms as i64;
     is_known && !stays && (has_tombstone || is_same_catalog)
 }
 

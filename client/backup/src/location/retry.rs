@@ -22,11 +22,11 @@ const PAUSE_MAX: Duration = Duration::from_secs(5);
 const CAUSE_CHARS_MAX: usize = 200;
 
 /// Retries the requests to one store, and tracks whether that store has ever answered.
-pub(super) struct Patience {
+pub(super) struct Retrier {
     /// The bucket and its server, for messages.
     store: String,
     /// The retry timeout until the server has answered once.
-    at_first: Duration,
+    initial_timeout: Duration,
     outages: Outages,
     contact: Mutex<Contact>,
 }
@@ -39,19 +39,19 @@ enum Contact {
     GivenUp,
 }
 
-impl Patience {
-    pub fn new(store: String) -> Patience {
-        Patience {
+impl Retrier {
+    pub fn new(store: String) -> Retrier {
+        Retrier {
             store,
-            at_first: WAIT_BRIEFLY,
+            initial_timeout: WAIT_BRIEFLY,
             outages: Outages::default(),
             contact: Contact::Never.into(),
         }
     }
 
     /// A new instance for the same store, with another initial timeout.
-    pub fn with(&self, at_first: Duration, outages: Outages) -> Patience {
-        Patience { at_first, outages, ..Patience::new(self.store.clone()) }
+    pub fn with(&self, initial_timeout: Duration, outages: Outages) -> Retrier {
+        Retrier { initial_timeout, outages, ..Retrier::new(self.store.clone()) }
     }
 
     /// Runs `request` until it succeeds, fails permanently or times out. The request must be idempotent.
@@ -63,14 +63,19 @@ impl Patience {
         let mut pause = PAUSE_MIN;
         let answer = loop {
             let error = match request().await {
-                Err(error) if may_pass(&error) => error,
+                Err(error) if is_transient(&error) => error,
                 answer => {
                     *self.contact.lock() = Contact::Answered;
                     break answer;
                 }
             };
             let Some(limit) = self.limit(&error, began.elapsed()) else { break Err(error) };
-            self.outages.note(Outage { store: self.store.clone(), cause: root_cause(&error), began, limit });
+            self.outages.record(Outage {
+                store: self.store.clone(),
+                cause: root_cause(&error),
+                began,
+                limit,
+            });
             tokio::time::sleep(pause).await;
             pause = (2 * pause).min(PAUSE_MAX);
         };
@@ -85,8 +90,8 @@ impl Patience {
             *contact = Contact::Answered;
         }
         let limit = match *contact {
-            Contact::Never => self.at_first,
-            Contact::Answered => self.at_first.max(WAIT_FOR_OUTAGE),
+            Contact::Never => self.initial_timeout,
+            Contact::Answered => self.initial_timeout.max(WAIT_FOR_OUTAGE),
             Contact::GivenUp => Duration::ZERO,
         };
         if waited >= limit {
@@ -113,7 +118,7 @@ fn status(error: &Error) -> Option<StatusCode> {
     cause::<RetryError>(error)?.status()
 }
 
-fn may_pass(error: &Error) -> bool {
+fn is_transient(error: &Error) -> bool {
     match status(error) {
         Some(StatusCode::NOT_IMPLEMENTED) => false,
         Some(StatusCode::TOO_MANY_REQUESTS | StatusCode::REQUEST_TIMEOUT) => true,
@@ -129,7 +134,7 @@ mod tests {
     use std::io::ErrorKind;
 
     /// Simulates an outage of so many seconds. Returns whether the request succeeded, and how many seconds it took.
-    async fn during(patience: &Patience, kind: HttpErrorKind, seconds: u64) -> (bool, u64) {
+    async fn during(retrier: &Retrier, kind: HttpErrorKind, seconds: u64) -> (bool, u64) {
         let began = Instant::now();
         let request = || async move {
             let source = Box::new(HttpError::new(kind, std::io::Error::from(ErrorKind::ConnectionRefused)));
@@ -139,40 +144,40 @@ mod tests {
                 Ok(())
             }
         };
-        (patience.retry(request).await.is_ok(), began.elapsed().as_secs())
+        (retrier.retry(request).await.is_ok(), began.elapsed().as_secs())
     }
 
     #[tokio::test(start_paused = true)]
     async fn by_default_only_a_server_that_has_answered_is_waited_for_and_only_once() {
-        let patience = Patience::new(String::new());
+        let retrier = Retrier::new(String::new());
         let away = HttpErrorKind::Connect;
-        assert_eq!(during(&patience, away, 60).await, (false, 6));
-        assert_eq!(during(&patience, away, 0).await, (true, 0));
-        assert_eq!(during(&patience, away, 290).await, (true, 291));
-        assert_eq!(during(&patience, HttpErrorKind::InvalidRequest, 60).await, (false, 0));
-        assert_eq!(during(&patience, away, 900).await, (false, 301));
-        assert_eq!(during(&patience, away, 900).await, (false, 0));
+        assert_eq!(during(&retrier, away, 60).await, (false, 6));
+        assert_eq!(during(&retrier, away, 0).await, (true, 0));
+        assert_eq!(during(&retrier, away, 290).await, (true, 291));
+        assert_eq!(during(&retrier, HttpErrorKind::InvalidRequest, 60).await, (false, 0));
+        assert_eq!(during(&retrier, away, 900).await, (false, 301));
+        assert_eq!(during(&retrier, away, 900).await, (false, 0));
     }
 
     #[tokio::test(start_paused = true)]
     async fn unattended_work_waits_for_a_server_that_has_never_answered_and_says_so() {
         let progress = Progress::default();
         let away = HttpErrorKind::Connect;
-        let patience = || Patience::new("s3://b".into()).with(WAIT_FOR_OUTAGE, progress.outages());
+        let retrier = || Retrier::new("s3://b".into()).with(WAIT_FOR_OUTAGE, progress.outages());
         let watch = async {
             progress.outage_begins().await;
             let first = progress.to_string();
             tokio::time::sleep(Duration::from_secs(100)).await;
             [first, progress.to_string()]
         };
-        let first = patience();
+        let first = retrier();
         let (ended, shown) = tokio::join!(during(&first, away, 290), watch);
         assert_eq!(ended, (true, 291));
         assert!(shown[0].starts_with("waiting up to 300 s more for s3://b: "), "{shown:?}");
         assert!(shown[1].contains("200 s more") && shown[1].ends_with("connection refused"), "{shown:?}");
         assert_eq!(progress.to_string(), Progress::default().to_string());
 
-        let second = patience();
+        let second = retrier();
         assert_eq!(during(&second, away, 900).await, (false, 301));
         assert_eq!(during(&second, away, 900).await, (false, 0));
     }

@@ -16,7 +16,7 @@ pub(super) struct Plan<'a> {
     pub shards: Vec<(&'a Group, u32)>,
     /// The current identities of lost shards, by group id. The backup may have their records in an ancestor from before
     /// a split.
-    pub heirs: BTreeMap<u32, Shard>,
+    pub current_shards: BTreeMap<u32, Shard>,
     /// The replica counts that the cluster has recorded for these shards, by their ids.
     pub recorded_counts: BTreeMap<u32, usize>,
     /// The replica counts to record.
@@ -91,7 +91,7 @@ impl<'a> Plan<'a> {
                         plan.new_counts.push((other.clone(), count));
                     }
                     plan.shards.extend(lost);
-                    plan.heirs
+                    plan.current_shards
                         .extend((0..other.shards).map(|shard| (other.group_id(shard), other.shard(shard))));
                     continue;
                 }
@@ -120,7 +120,7 @@ impl<'a> Plan<'a> {
             let catalog = Catalog::open_or_create(admin).await?;
             for entry in &self.new {
                 catalog.swap(None, Some(entry)).await?;
-                progress.note_change();
+                progress.record_change();
             }
             catalog.skip_numbers(self.last_number).await?;
             let counts = Vec::from_iter(self.new_counts.iter().map(|(entry, count)| (entry, *count)));

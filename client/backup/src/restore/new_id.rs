@@ -3,7 +3,7 @@
 //! nodes take the cluster id from their certificates.
 
 use super::Options;
-use super::record::line_of;
+use super::record::cluster_chain;
 use crate::manifest::Manifest;
 use crate::{Backup, Error, Result};
 use dtkv_client::admin::{Admin, GroupInfo, backup_history};
@@ -20,7 +20,7 @@ pub(super) async fn check(
     let joined = nodes.iter().map(|node| &node.cluster_id).find(|id| !id.is_empty());
     let certified = nodes.iter().filter_map(|node| node.tls.as_ref()).map(|tls| &tls.cluster);
     let Some(id) = joined.or(certified.into_iter().find(|id| !id.is_empty())) else { return Ok(()) };
-    let is_former = line_of(&backup.manifest).contains(id);
+    let is_former = cluster_chain(&backup.manifest).contains(id);
     let is_taken = if nodes.iter().any(|node| node.cluster_id.is_empty()) {
         is_former || joined.is_none() && has_backups(backup, id).await
     } else {

@@ -2,7 +2,7 @@
 //! backups. Until it ends, whole backups are refused and the clients of the old cluster wait, so that neither sees a
 //! partial cluster.
 
-use super::{Options, check_losses, name, overruling, survey};
+use super::{Options, check_losses, name, survey, with_operator_epoch};
 use crate::manifest::{Manifest, Missing};
 use crate::{Error, Progress, Result};
 use dtkv_client::admin::{Admin, GiveUp, GroupInfo, backup_history, restore_state};
@@ -95,7 +95,7 @@ impl fmt::Display for Parts {
 
 /// The state of a cluster's restore after a run.
 #[derive(Debug, PartialEq, Eq)]
-pub enum Standing {
+pub enum RestoreStatus {
     /// The restore is complete. Holds the id of the cluster whose clients this run has taken over, if any.
     Finished(Option<String>),
     /// The cluster still lacks these parts. An empty set means that no backup has yet said which parts the cluster
@@ -104,11 +104,13 @@ pub enum Standing {
 }
 
 /// The cluster of a backup and all its predecessors, newest first.
-pub(super) fn line_of(manifest: &Manifest) -> Vec<String> {
-    line([&manifest.cluster_id].into_iter().chain(&manifest.restored_from).chain(&manifest.former_clusters))
+pub(super) fn cluster_chain(manifest: &Manifest) -> Vec<String> {
+    deduplicated_chain(
+        [&manifest.cluster_id].into_iter().chain(&manifest.restored_from).chain(&manifest.former_clusters),
+    )
 }
 
-fn line<'a>(ids: impl IntoIterator<Item = &'a String>) -> Vec<String> {
+fn deduplicated_chain<'a>(ids: impl IntoIterator<Item = &'a String>) -> Vec<String> {
     let mut seen = BTreeSet::new();
     ids.into_iter()
         .filter(|id| !id.is_empty() && seen.insert(*id))
@@ -176,7 +178,7 @@ pub(super) fn begun(
         .into_iter()
         .collect();
     if replaces {
-        restore.replaces = line(restore.replaces.iter().chain(&line_of(manifest)));
+        restore.replaces = deduplicated_chain(restore.replaces.iter().chain(&cluster_chain(manifest)));
         restore.is_open &= !manifest.is_of_cluster();
     } else if continues && options.is_copy {
         restore.replaces = Vec::new();
@@ -190,7 +192,7 @@ pub(super) fn begun(
 }
 
 /// Stores this state on every node that has an older revision. Nodes up to 0.24.0 cannot store it, and are skipped.
-pub(super) async fn spread(
+pub(super) async fn broadcast(
     admin: &Admin,
     nodes: &[IdentityResponse],
     state: &RestoreState,
@@ -200,7 +202,7 @@ pub(super) async fn spread(
         |node: &&IdentityResponse| node.restore.as_ref().is_some_and(|its| its.revision < state.revision);
     for node in nodes.iter().filter(lacks_it) {
         admin.node(node.node_id).set_restore_state(state.clone()).await?;
-        progress.note_change();
+        progress.record_change();
     }
     Ok(())
 }
@@ -225,7 +227,7 @@ pub(super) async fn conclude(
     begun: RestoreState,
     proof: Option<u64>,
     progress: &Progress,
-) -> Result<Standing> {
+) -> Result<RestoreStatus> {
     let (nodes, existing) = survey(admin, &options.lost).await?;
     // Another run may have changed the state meanwhile.
     let current = restore_state(&nodes);
@@ -233,10 +235,10 @@ pub(super) async fn conclude(
     if let Some(restore) = &state.unfinished {
         let lacking = lacking(admin, restore, &existing).await?;
         if restore.is_open || !lacking.is_empty() {
-            return Ok(Standing::Unfinished(lacking));
+            return Ok(RestoreStatus::Unfinished(lacking));
         }
     }
-    end(admin, &nodes, state, proof, progress).await.map(Standing::Finished)
+    end(admin, &nodes, state, proof, progress).await.map(RestoreStatus::Finished)
 }
 
 /// Records on the nodes that the restore has ended. Returns the cluster whose clients this cluster now takes over.
@@ -250,10 +252,11 @@ async fn end(
     let ended = state.unfinished.take();
     if let Some(restore) = &ended {
         let earlier = backup_history(nodes).restored_from;
-        state.former_clusters = line(restore.replaces.iter().chain(&state.former_clusters).chain([&earlier]));
+        state.former_clusters =
+            deduplicated_chain(restore.replaces.iter().chain(&state.former_clusters).chain([&earlier]));
         state.revision += 1;
     }
-    spread(admin, nodes, &state, progress).await?;
+    broadcast(admin, nodes, &state, progress).await?;
     // Record the restore last, because the operator treats this record as the end of the restore.
     let replaced = state.former_clusters.first();
     for node in nodes {
@@ -313,8 +316,8 @@ pub async fn finish(admin: &Admin, options: &Finish, progress: &Progress) -> Res
         let named = entries.iter().filter(|entry| keyspaces.contains(&entry.name));
         let without: Vec<u32> = named.flat_map(Keyspace::group_ids).chain(groups.iter().copied()).collect();
         check_losses(admin, &options.lost, &without, &options.given_up).await?;
-        overruling(admin, &nodes).remove_lost(&Vec::from_iter(options.lost.clone())).await?;
-        progress.note_change();
+        with_operator_epoch(admin, &nodes).remove_lost(&Vec::from_iter(options.lost.clone())).await?;
+        progress.record_change();
     }
     let proof = state.unfinished.is_some().then(now_ms);
     end(admin, &nodes, state, proof, progress).await

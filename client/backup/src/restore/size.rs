@@ -9,8 +9,8 @@ use dtkv_client::admin::placing::{Seeded, place_seeded};
 use dtkv_client::keyspace::{CATALOG_GROUP, numbers_of};
 use dtkv_client::v1::IdentityResponse;
 use dtkv_contract::capacity;
-use dtkv_planner::room::needs_relief;
-use dtkv_planner::{Picture, Placed, Site};
+use dtkv_planner::utilization::needs_relief;
+use dtkv_planner::{GroupInput, NodeInput, PlacementInput};
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
 
@@ -47,10 +47,10 @@ pub async fn nodes_needed(admin: &Admin, manifest: &Manifest, growth: Growth) ->
     if existing.iter().any(|group| group.group_id != CATALOG_GROUP) {
         return Ok(None);
     }
-    let takers = Vec::from_iter(Options::default().takers(&nodes).into_iter().cloned());
+    let eligible_nodes = Vec::from_iter(Options::default().eligible_nodes(&nodes).into_iter().cloned());
     let groups = Vec::from_iter(manifest.groups_and_shards().map(|group| seeded(group, growth.replicas)));
-    let needed = size(&takers, &groups);
-    Ok(needed.filter(|needed| needed.wanted.min(growth.nodes_max).max(needed.least) > takers.len()))
+    let needed = size(&eligible_nodes, &groups);
+    Ok(needed.filter(|needed| needed.wanted.min(growth.nodes_max).max(needed.least) > eligible_nodes.len()))
 }
 
 fn seeded(group: &Group, replicas: usize) -> Seeded {
@@ -68,8 +68,9 @@ fn size(nodes: &[IdentityResponse], groups: &[Seeded]) -> Option<NodesNeeded> {
     let placed_on = |count, groups: &[Seeded]| placed(&grown(nodes, count)?, groups);
     let seeds = Vec::from_iter(groups.iter().map(|group| Seeded { replicas: 1, ..*group }));
     let least = first_count(nodes.len(), |count| placed_on(count, &seeds).is_some())?;
-    let has_room = |count| placed_on(count, groups).is_some_and(|picture| needs_relief(&picture).is_none());
-    Some(NodesNeeded { least, wanted: first_count(least, has_room).unwrap_or(least) })
+    let has_headroom =
+        |count| placed_on(count, groups).is_some_and(|cluster| needs_relief(&cluster).is_none());
+    Some(NodesNeeded { least, wanted: first_count(least, has_headroom).unwrap_or(least) })
 }
 
 /// The lowest node count from `from` on that is enough. This is a binary search, because planning for many shards is
@@ -98,39 +99,39 @@ fn grown(nodes: &[IdentityResponse], count: usize) -> Option<Vec<IdentityRespons
 
 /// Simulates placing all voters. Returns `None` if any voter exceeds the headroom of its node: a real restore would
 /// place it anyway, and leave a node that refuses writes.
-fn placed(nodes: &[IdentityResponse], groups: &[Seeded]) -> Option<Picture> {
+fn placed(nodes: &[IdentityResponse], groups: &[Seeded]) -> Option<PlacementInput> {
     let ids = Vec::from_iter(nodes.iter().map(|node| node.node_id));
     let voters = place_seeded(nodes, &ids, &[], groups).ok()?;
-    let sites = nodes.iter().map(|node| (node.node_id, empty_site(node))).collect();
-    let mut picture = Picture { sites, by_bytes: true, ..Picture::default() };
+    let nodes = nodes.iter().map(|node| (node.node_id, empty_site(node))).collect();
+    let mut cluster = PlacementInput { nodes, by_bytes: true, ..PlacementInput::default() };
     for group in groups {
-        picture.groups.insert(group.group_id, without_voters(group));
+        cluster.groups.insert(group.group_id, without_voters(group));
         for node in voters.get(&group.group_id)? {
-            let headroom = picture.sites.get(node)?.headroom;
+            let headroom = cluster.nodes.get(node)?.headroom;
             let fits = headroom.memory_bytes.is_none_or(|free| free >= group.memory_bytes)
                 && headroom.disk_bytes.is_none_or(|free| free >= group.disk_bytes);
             if !fits {
                 return None;
             }
-            picture.apply(group.group_id, None, Some(*node));
+            cluster.apply(group.group_id, None, Some(*node));
         }
     }
-    Some(picture)
+    Some(cluster)
 }
 
-fn empty_site(node: &IdentityResponse) -> Site {
-    Site {
+fn empty_site(node: &IdentityResponse) -> NodeInput {
+    NodeInput {
         zone: node.zone.clone(),
         capacity: node.disk_free_bytes.saturating_sub(node.disk_reserve_bytes),
         headroom: capacity::of_node(node, 0),
-        keeps: true,
+        keeps_replicas: true,
         open: true,
-        ..Site::default()
+        ..NodeInput::default()
     }
 }
 
-fn without_voters(group: &Seeded) -> Placed {
-    Placed {
+fn without_voters(group: &Seeded) -> GroupInput {
+    GroupInput {
         replicas: group.replicas,
         keyspace: if group.is_shard {
             numbers_of(group.group_id).map(|(keyspace, _)| keyspace)
@@ -140,7 +141,7 @@ fn without_voters(group: &Seeded) -> Placed {
         memory: group.memory_bytes,
         bytes: group.disk_bytes,
         movable: true,
-        ..Placed::default()
+        ..GroupInput::default()
     }
 }
 

@@ -32,7 +32,7 @@ pub(super) async fn grow(admin: &Admin, task: &Task<'_>, progress: &Progress) ->
     let planned = task.nodes.iter().filter(|node| !voters.contains(&node.node_id));
     let new: Vec<NodeAddress> = planned.filter_map(|node| node.address.clone()).collect();
     if !new.is_empty() && voters.len() < task.wanted {
-        progress.note_change();
+        progress.record_change();
         let added = admin.add_voters_up_to(task.id, &new, task.wanted).await;
         added.map_err(|error| error.context(format!("g{} lacks voters", task.id)))?;
         voters = admin.group_status(task.id, true).await?.voters;

@@ -3,7 +3,7 @@
 
 use super::refused;
 use crate::catalog::{Catalog, Keep, Listed, new_folder};
-use crate::create::compare::{Facts, compare};
+use crate::create::compare::{Evidence, compare};
 use crate::manifest::{Group, Keyspace, Manifest, Missing, generation_text};
 use crate::{Location, Result};
 use dtkv_client::keyspace::CATALOG_GROUP;
@@ -13,7 +13,7 @@ use jiff::{Timestamp, ToSpan};
 struct Storage {
     catalog: Catalog,
     next: Manifest,
-    facts: Facts,
+    evidence: Evidence,
 }
 
 fn group(id: u32, generation: u64, index: u64) -> Group {
@@ -39,13 +39,13 @@ impl Storage {
             catalog_generation: Some("catalog".into()),
             ..Manifest::default()
         };
-        Storage { catalog: Catalog::default(), next, facts: Facts::default() }
+        Storage { catalog: Catalog::default(), next, evidence: Evidence::default() }
     }
 
     fn with_backup() -> Storage {
         let mut storage = Storage::new();
         assert_eq!(storage.back_up(), "");
-        storage.facts.newest_at_ms = storage.next.began_at.as_millisecond() as u64;
+        storage.evidence.newest_at_ms = storage.next.began_at.as_millisecond() as u64;
         storage
     }
 
@@ -56,7 +56,7 @@ impl Storage {
         let mut manifest = Manifest { id: folder.name().into(), ..self.next.clone() };
         let earlier = self.catalog.backups.iter().filter(|it| it.manifest.cluster_id == manifest.cluster_id);
         let earlier = Vec::from_iter(earlier);
-        compare(&mut manifest, &earlier, &std::mem::take(&mut self.facts));
+        compare(&mut manifest, &earlier, &std::mem::take(&mut self.evidence));
         let missing = manifest.missing_names();
         assert_eq!(manifest.whole, self.next.whole && missing.is_empty());
         self.catalog.backups.push(Listed::new(folder, manifest));
@@ -102,18 +102,18 @@ async fn what_is_lost_stays_until_a_person_names_it() {
         ("carts", |it| (it.next.keyspaces, it.next.catalog_generation) = (vec![], Some("revived".into()))),
         // A shard that is destroyed while its keyspace stays.
         ("carts", |it| {
-            (it.next.keyspaces[0].shards[0].generation, it.facts.destroyed) = ("7".into(), [101].into())
+            (it.next.keyspaces[0].shards[0].generation, it.evidence.destroyed) = ("7".into(), [101].into())
         }),
         // The disks were rolled back.
         (all, |it| it.next.groups[0].index = 4),
         // The disks were rolled back to before carts was created. Another keyspace has since raised the last number
         // again.
-        ("carts", |it| (it.next.keyspaces, it.facts.newest_at_ms) = (vec![], 1)),
+        ("carts", |it| (it.next.keyspaces, it.evidence.newest_at_ms) = (vec![], 1)),
         // Set up again with the old id, and so with the old generations.
         (all, |it| it.next.nodes = [(1, "second".into())].into()),
         (all, |it| {
             it.make_old();
-            it.facts.newest_at_ms = 0;
+            it.evidence.newest_at_ms = 0;
         }),
         // A copy on other nodes.
         (all, |it| {
@@ -131,11 +131,11 @@ async fn what_is_lost_stays_until_a_person_names_it() {
             for _ in 0..3 {
                 assert_eq!(storage.nightly().await, (names.into(), 2), "{case}");
                 storage.next.groups[0].index += 10;
-                storage.facts.newest_at_ms = 1;
+                storage.evidence.newest_at_ms = 1;
             }
             assert_eq!(storage.first().manifest.id, id);
             refused(storage.latest(), &format!("lacks {names}"));
-            storage.facts.accepted =
+            storage.evidence.accepted =
                 if by_id { [id].into() } else { names.split(", ").map(Into::into).collect() };
             assert_eq!(storage.nightly().await, (String::new(), 1), "{case}");
             storage.latest().unwrap();
@@ -148,7 +148,7 @@ async fn what_was_continued_destroyed_or_replaced_is_pruned() {
     let changes: [Change; 8] = [
         |it| it.next.groups[0].index = 6,
         |it| it.next.nodes = [(4, "successor".into())].into(),
-        |it| (it.next.groups, it.facts.destroyed) = (vec![group(1, 11, 5)], [12].into()),
+        |it| (it.next.groups, it.evidence.destroyed) = (vec![group(1, 11, 5)], [12].into()),
         |it| it.next.keyspaces.clear(),
         |it| (it.next.keyspaces, it.next.last_keyspace_number) = (vec![keyspace("carts", 2)], 2),
         |it| it.next.groups[1] = Group { revived_from: Some(generation_text(12)), ..group(2, 22, 900) },
@@ -159,7 +159,7 @@ async fn what_was_continued_destroyed_or_replaced_is_pruned() {
         |it| {
             it.make_old();
             it.next.keyspaces.clear();
-            it.facts.destroyed = [101].into();
+            it.evidence.destroyed = [101].into();
         },
     ];
     for (case, change) in changes.into_iter().enumerate() {
@@ -180,7 +180,7 @@ async fn a_keyspace_that_is_left_out_keeps_its_last_copy_wherever_that_is() {
         let missing = Missing { name: name.into(), is_keyspace: true, is_lost: false, why: String::new() };
         storage.next.missing = vec![missing];
         storage.next.last_keyspace_number = 2;
-        storage.facts.accepted = [name.into()].into();
+        storage.evidence.accepted = [name.into()].into();
     };
     leave_out(&mut storage, "carts");
     assert_eq!(storage.nightly().await, ("carts".into(), 2));
@@ -199,7 +199,7 @@ async fn pruning_keeps_what_an_earlier_release_has_lost() {
     let manifest = &mut storage.catalog.backups[1].manifest;
     manifest.whole = true;
     manifest.missing = vec![];
-    storage.facts.newest_at_ms = 1;
+    storage.evidence.newest_at_ms = 1;
     assert_eq!(storage.nightly().await, (String::new(), 2));
     assert_eq!(storage.first().groups, [1, 2]);
 }
@@ -220,7 +220,7 @@ async fn a_backup_of_an_earlier_release_belongs_to_the_life_around_it() {
         storage.next.groups[0].index = 7;
         storage.next.groups.truncate(if is_lost { 2 } else { 3 });
         for _ in 0..2 {
-            storage.facts.newest_at_ms = 1;
+            storage.evidence.newest_at_ms = 1;
             assert_eq!(storage.nightly().await, (missing.into(), left), "{index}");
         }
         assert_eq!(storage.latest().is_ok(), left == 1);
@@ -231,7 +231,7 @@ async fn a_backup_of_an_earlier_release_belongs_to_the_life_around_it() {
 async fn two_clusters_with_one_id_keep_their_backups_and_latest_names_neither() {
     let mut storage = Storage::with_backup();
     storage.next.nodes = [(1, "copy".into())].into();
-    storage.facts.accepted = [storage.first().manifest.id.clone()].into();
+    storage.evidence.accepted = [storage.first().manifest.id.clone()].into();
     storage.back_up();
     for node in ["first", "copy", "first"] {
         storage.next.nodes = [(1, node.into())].into();

@@ -71,7 +71,7 @@ Examples:
 
 /// When a command reads the keys again.
 #[derive(Args, Clone, Copy, Debug)]
-pub struct Pace {
+pub struct Debounce {
     /// At the start, how long to wait for the store and for missing keys
     #[arg(long, value_parser = parse_duration, default_value = "0s", value_name = "TIME")]
     pub wait: Duration,
@@ -86,7 +86,7 @@ pub struct Pace {
     pub splay: Duration,
 }
 
-impl Pace {
+impl Debounce {
     pub fn max_delay(&self) -> Duration {
         self.max_delay.unwrap_or(self.settle.saturating_mul(10).max(Duration::from_secs(2)))
     }
@@ -132,7 +132,7 @@ pub struct RunArgs {
     #[arg(long, requires = "fallback_file", value_parser = parse_duration, value_name = "TIME")]
     pub fallback_max_age: Option<Duration>,
     #[command(flatten)]
-    pub pace: Pace,
+    pub pace: Debounce,
     /// Command to run, with its arguments
     #[arg(last = true, required = true, value_name = "COMMAND")]
     pub command: Vec<OsString>,
@@ -202,7 +202,7 @@ pub struct RenderArgs {
     #[arg(long)]
     pub allow_empty: bool,
     #[command(flatten)]
-    pub pace: Pace,
+    pub pace: Debounce,
     /// For the log: the options that have no effect.
     #[arg(skip)]
     pub notes: Vec<String>,
@@ -292,7 +292,7 @@ mod tests {
         for (settle, given, expected) in [(0, None, 2), (6, None, 60), (6, Some(7), 7)] {
             let settle = Duration::from_secs(settle);
             let max_delay = given.map(Duration::from_secs);
-            let pace = Pace { wait: Duration::ZERO, settle, max_delay, splay: Duration::ZERO };
+            let pace = Debounce { wait: Duration::ZERO, settle, max_delay, splay: Duration::ZERO };
             assert_eq!(pace.max_delay().as_secs(), expected);
         }
     }

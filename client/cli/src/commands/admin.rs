@@ -49,15 +49,15 @@ const CLEAN_UP_PAUSE: Duration = Duration::from_millis(300);
 
 /// An admin client for changes to the cluster: it has the longer change timeout, unless the user has set one, and it
 /// also sees shards.
-pub fn patient(context: &Context) -> Admin {
+pub fn admin_for_changes(context: &Context) -> Admin {
     context.admin().with_shards().with_change_timeout(context.settings.change_timeout)
 }
 
-/// Like [`patient`], but requests carry the operator's epoch, so that nodes accept them. This is for the repairs that
+/// Like [`admin_for_changes`], but requests carry the operator's epoch, so that nodes accept them. This is for the repairs that
 /// the operator leaves to an administrator.
-async fn overruling(context: &Context) -> Result<Admin, Error> {
+async fn admin_with_operator_epoch(context: &Context) -> Result<Admin, Error> {
     let nodes = context.admin().nodes().await?.into_iter().flat_map(|node| node.identity);
-    Ok(patient(context).with_epoch(nodes.map(|node| node.operator_epoch).max().unwrap_or(0)))
+    Ok(admin_for_changes(context).with_epoch(nodes.map(|node| node.operator_epoch).max().unwrap_or(0)))
 }
 
 pub async fn group(context: &Context, command: GroupCommand) -> Result<Exit, CommandError> {
@@ -90,7 +90,7 @@ async fn create(
     replicas: Option<u32>,
     leader: Option<u64>,
 ) -> Result<Exit, CommandError> {
-    let admin = patient(context);
+    let admin = admin_for_changes(context);
     let placement = if members.is_empty() {
         let wanted = match replicas {
             Some(replicas) => replicas as usize,
@@ -139,7 +139,7 @@ async fn create_on(
             "the leader n{preferred_leader} is not one of the members {named}"
         )));
     }
-    let admin = patient(context);
+    let admin = admin_for_changes(context);
     let cluster_id = cluster_id(&admin).await?;
     let placement = GroupPlacement { group_id: id, members, preferred_leader };
     admin.bootstrap_group(&cluster_id, &placement).await?;
@@ -176,7 +176,7 @@ async fn address(admin: &Admin, id: u64) -> Result<NodeAddress, CommandError> {
 }
 
 async fn add_learner(context: &Context, id: u32, node: u64, wait: bool) -> Result<Exit, CommandError> {
-    let admin = patient(context);
+    let admin = admin_for_changes(context);
     let address = address(&admin, node).await?;
     let config_index = if wait {
         catch_up(context, id, address).await?
@@ -200,7 +200,7 @@ async fn add_learner(context: &Context, id: u32, node: u64, wait: bool) -> Resul
 
 /// Adds a learner and waits for its copy. That may exceed the timeout, unless the leader or the learner stalls.
 async fn catch_up(context: &Context, id: u32, learner: NodeAddress) -> Result<u64, Error> {
-    let admin = patient(context);
+    let admin = admin_for_changes(context);
     let status = context.admin().with_timeout(context.settings.change_timeout).group_status(id, true).await?;
     let from = admin.node(status.node_id);
     let to = admin.node(learner.node_id);
@@ -227,7 +227,7 @@ async fn change(
     learners: Vec<u64>,
     config_index: Option<u64>,
 ) -> Result<Exit, CommandError> {
-    let admin = patient(context);
+    let admin = admin_for_changes(context);
     admin.check_generations(|group| group.group_id == id).await.map_err(generation::refusal)?;
     // The group may be electing a leader.
     let before = context.admin().with_timeout(context.settings.change_timeout).group_status(id, true).await?;
@@ -338,7 +338,7 @@ async fn transfer(
     to: Option<u64>,
     pin: Option<Duration>,
 ) -> Result<Exit, CommandError> {
-    let admin = pin.into_iter().fold(patient(context), Admin::with_pin);
+    let admin = pin.into_iter().fold(admin_for_changes(context), Admin::with_pin);
     let answer = admin.transfer_leader(id, to).await?;
     let pinned = dtkv_client::text::pinned(answer.pinned_ms);
     let text = format!("n{} leads group {id} in term {}{pinned}", answer.leader_id, answer.term);
@@ -366,7 +366,7 @@ async fn destroy(
     given_up: &[GiveUp],
     despite_operator: bool,
 ) -> Result<Exit, CommandError> {
-    let admin = patient(context);
+    let admin = admin_for_changes(context);
     check_confirmation(&admin, confirm).await?;
     let group = admin.groups().await?.groups.into_iter().find(|group| group.group_id == id);
     group.iter().try_for_each(GroupInfo::check_one_generation).map_err(CommandError::refused)?;
@@ -377,7 +377,11 @@ async fn destroy(
     let is_missing = id < CATALOG_GROUP
         && group.is_none()
         && admin.endangered_by(&[]).await?.missing.iter().any(|it| it.0 == id);
-    let admin = if is_shard || is_missing || despite_operator { overruling(context).await? } else { admin };
+    let admin = if is_shard || is_missing || despite_operator {
+        admin_with_operator_epoch(context).await?
+    } else {
+        admin
+    };
     let admin = admin.with_given_up(given_up);
     let replicas = if lost.is_empty() {
         admin.group_destroy(id).await?

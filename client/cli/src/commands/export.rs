@@ -1,6 +1,6 @@
 //! `dtkv export`.
 
-use super::history::{exceptions, name_moment};
+use super::history::{exceptions, log_moment};
 use crate::args::{ExportArgs, When};
 use crate::context::Context;
 use crate::output::{count, show};
@@ -22,7 +22,7 @@ pub async fn run(context: &Context, args: ExportArgs) -> Result<Exit, CommandErr
     let group = context.group();
     let exceptions = exceptions::read(&key.0, &except)?;
     super::history::correct_ages(&group, &key.0, &mut at).await?;
-    name_moment(at);
+    log_moment(at);
     let top = match at {
         Some(at) => group.get_at(&key.0, at.into()).await?,
         None => group.get(&key.0).await?,
@@ -49,9 +49,14 @@ pub async fn run(context: &Context, args: ExportArgs) -> Result<Exit, CommandErr
         match node {
             Ok(node) => written = exporter.add(&node),
             Err(error) => {
-                let error =
-                    exceptions::with_way_out(error, &group, &key.0, at.unwrap_or(When::Now), &exceptions)
-                        .await;
+                let error = exceptions::with_except_advice(
+                    error,
+                    &group,
+                    &key.0,
+                    at.unwrap_or(When::Now),
+                    &exceptions,
+                )
+                .await;
                 return Err(error.then("The output is incomplete; export again."));
             }
         }

@@ -4,7 +4,7 @@
 //! Watches only report that something has changed, and the library then reads the keys anew. A cache would not do: events do
 //! not say whether a node is temporary, and one stream takes fewer keys than a template may read.
 
-use crate::args::Pace;
+use crate::args::Debounce;
 use crate::context::{self, Context};
 use crate::output::{log, show};
 use crate::settings::Settings;
@@ -27,9 +27,9 @@ const PROBE_INTERVAL: Duration = Duration::from_secs(5);
 const PAUSE_MIN: Duration = Duration::from_millis(250);
 const PAUSE_MAX: Duration = Duration::from_secs(10);
 
-pub struct Follower {
+pub struct KeyWatcher {
     settings: Settings,
-    pace: Pace,
+    debounce: Debounce,
     group: Option<Group>,
     watches: BTreeMap<Bytes, Watch>,
     changed: Arc<Notify>,
@@ -38,22 +38,22 @@ pub struct Follower {
     /// The last logged error, to avoid repeating it.
     logged: String,
     /// Whether the last attempt to connect or read could not reach the store.
-    has_met_outage: bool,
+    saw_outage: bool,
 }
 
-impl Follower {
-    pub fn new(settings: Settings, pace: Pace) -> Follower {
+impl KeyWatcher {
+    pub fn new(settings: Settings, debounce: Debounce) -> KeyWatcher {
         let watches = BTreeMap::new();
         let changed = Arc::default();
-        Follower {
+        KeyWatcher {
             settings,
-            pace,
+            debounce,
             group: None,
             watches,
             changed,
             failures: 0,
             logged: String::new(),
-            has_met_outage: false,
+            saw_outage: false,
         }
     }
 
@@ -65,7 +65,7 @@ impl Follower {
         let settings = self.settings.clone();
         let builder = context::configured(Client::builder(), &settings).await?;
         let connected = builder.connect(&settings.endpoints).await;
-        self.has_met_outage = connected.as_ref().is_err_and(is_outage);
+        self.saw_outage = connected.as_ref().is_err_and(is_outage);
         let client = connected.map_err(|error| context::advised(error, &settings))?;
         Ok(self.group.insert(Context { client, settings }.group()).clone())
     }
@@ -73,12 +73,12 @@ impl Follower {
     /// Like [`read`], and records an outage.
     pub async fn read(&mut self, wanted: &Selection) -> Result<Nodes, CommandError> {
         let result = self.group().await?.read_selection(wanted).await;
-        self.has_met_outage = matches!(&result, Err(ReadError::Store { source, .. }) if is_outage(source));
+        self.saw_outage = matches!(&result, Err(ReadError::Store { source, .. }) if is_outage(source));
         result.map_err(read_failure)
     }
 
-    pub fn has_met_outage(&self) -> bool {
-        self.has_met_outage
+    pub fn saw_outage(&self) -> bool {
+        self.saw_outage
     }
 
     /// A handle for signalling changes to something other than keys, such as a template.
@@ -99,12 +99,12 @@ impl Follower {
     /// Repeats an attempt until it succeeds, fails with a usage error, or `--wait` has passed.
     pub async fn first<T>(
         &mut self,
-        mut attempt: impl AsyncFnMut(&mut Follower) -> Result<T, CommandError>,
+        mut attempt: impl AsyncFnMut(&mut KeyWatcher) -> Result<T, CommandError>,
     ) -> Result<T, CommandError> {
         let began = Instant::now();
         loop {
             let result = attempt(self).await;
-            let left = self.pace.wait.saturating_sub(began.elapsed());
+            let left = self.debounce.wait.saturating_sub(began.elapsed());
             match result {
                 Err(error) if error.exit != Exit::Usage && !left.is_zero() => {
                     self.failed(&error.at("waiting"))
@@ -139,18 +139,18 @@ impl Follower {
         self.due_within(None).await;
     }
 
-    /// Like [`Follower::due`], but without a change it waits at most this long.
+    /// Like [`KeyWatcher::due`], but without a change it waits at most this long.
     pub async fn due_within(&self, limit: Option<Duration>) {
         tokio::select! {
             biased;
             () = self.changed.notified() => {}
             () = sleep(limit.unwrap_or_default()), if limit.is_some() && self.failures == 0 => return,
-            () = sleep(pause(self.failures)), if self.failures > 0 => {}
+            () = sleep(backoff(self.failures)), if self.failures > 0 => {}
             () = self.outage() => return,
         }
-        let settled = async { while timeout(self.pace.settle, self.changed.notified()).await.is_ok() {} };
-        let _ = timeout(self.pace.max_delay(), settled).await;
-        sleep(self.pace.splay.mul_f64(rand::random())).await;
+        let settled = async { while timeout(self.debounce.settle, self.changed.notified()).await.is_ok() {} };
+        let _ = timeout(self.debounce.max_delay(), settled).await;
+        sleep(self.debounce.splay.mul_f64(rand::random())).await;
     }
 
     /// Probes the store periodically, and returns when a read fails.
@@ -196,7 +196,7 @@ pub fn name_of(key: &[u8]) -> String {
 }
 
 /// The exponential backoff before the next attempt.
-fn pause(failures: u32) -> Duration {
+fn backoff(failures: u32) -> Duration {
     PAUSE_MIN.saturating_mul(2_u32.saturating_pow(failures)).min(PAUSE_MAX)
 }
 
@@ -225,6 +225,6 @@ async fn watch(group: Group, key: Bytes, changed: Arc<Notify>) {
         // Trigger a read, which will hit the same error and log it.
         changed.notify_one();
         failures = failures.saturating_add(1);
-        sleep(pause(failures)).await;
+        sleep(backoff(failures)).await;
     }
 }

@@ -40,7 +40,7 @@ pub async fn run(context: &Context, mut args: HistoryArgs) -> Result<Exit, Comma
 }
 
 /// Logs how a moment was interpreted, for commands whose standard output has only the keys.
-pub fn name_moment(at: Option<When>) {
+pub fn log_moment(at: Option<When>) {
     at.iter().for_each(|at| output::log(&format!("as of {at}")));
 }
 

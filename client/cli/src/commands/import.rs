@@ -36,7 +36,7 @@ pub async fn run(context: &Context, args: ImportArgs) -> Result<Exit, CommandErr
     // Prune with a random client id. The store lets an owner remove its own temporary nodes, and a key can become
     // temporary after the comparison.
     let group = if args.prune && context.settings.owner.is_some() {
-        context.alone().await?.group()
+        context.with_new_client_id().await?.group()
     } else {
         context.group()
     };

@@ -1,6 +1,6 @@
 //! The commands for keys: put, get, ls, rm, mkdir and cas.
 
-use super::history::{name_moment, removal};
+use super::history::{log_moment, removal};
 use crate::args::{CasArgs, GetArgs, LsArgs, MkdirArgs, PutArgs, RmArgs, When};
 use crate::context::Context;
 use crate::input::source;
@@ -44,7 +44,7 @@ pub async fn get(context: &Context, mut args: GetArgs) -> Result<Exit, CommandEr
         super::history::correct_ages(&context.group(), &key.0, &mut args.at).await?;
     }
     if context.is_for_people() {
-        name_moment(args.at);
+        log_moment(args.at);
     }
     let reads = match args.at {
         Some(at) => read_past(context, &args, at).await?,
@@ -112,7 +112,7 @@ pub async fn ls(context: &Context, mut args: LsArgs) -> Result<Exit, CommandErro
     let group = context.group();
     super::history::correct_ages(&group, &args.dir.0, &mut args.at).await?;
     if context.is_for_people() {
-        name_moment(args.at);
+        log_moment(args.at);
     }
     let mut listing =
         Listing { at: args.at, long: args.long, keys_only: args.keys_only, ..Listing::default() };

@@ -1,7 +1,7 @@
 //! `dtkv lock`: runs a command while holding a lock. This code runs in the keeper, the child process that
 //! `process::front` starts and supervises.
 
-use super::process::{self, Family, Signals, descendants};
+use super::process::{self, ProcessTree, Signals, descendants};
 use crate::args::LockArgs;
 use crate::context::Context;
 use crate::output::log;
@@ -20,7 +20,7 @@ const LOST: Exit = Exit::Program(123);
 /// The lock was not granted in time.
 const NOT_GRANTED: Exit = Exit::Program(124);
 /// How long remaining processes may take to end after the command, before a message names them.
-const PATIENCE: Duration = Duration::from_secs(1);
+const LINGER_TIMEOUT: Duration = Duration::from_secs(1);
 const REASON: &str = "DTKV_REASON";
 
 /// The error to report if the keeper process was killed.
@@ -35,7 +35,7 @@ pub async fn run(context: &Context, args: LockArgs) -> Result<Exit, CommandError
     let mut signals = Signals::new()?;
     // Use a random client id. Locks are reentrant per client id, so two runs with the same owner would both be granted
     // the lock.
-    let alone = context.alone().await?;
+    let alone = context.with_new_client_id().await?;
     let group = alone.group();
     // No safety margin is needed, because `ending` already leaves the command time to stop.
     let margin = Some(Duration::ZERO);
@@ -53,7 +53,7 @@ pub async fn run(context: &Context, args: LockArgs) -> Result<Exit, CommandError
         return Err(CommandError { exit: NOT_GRANTED, message });
     };
     let result = match start(context, lock.token(), &args) {
-        Ok(family) => Ok(keep(&lock, family, &args, &mut signals).await),
+        Ok(process_tree) => Ok(supervise(&lock, process_tree, &args, &mut signals).await),
         Err(error) => Err(error),
     };
     if let Err(error) = lock.release().await
@@ -65,54 +65,59 @@ pub async fn run(context: &Context, args: LockArgs) -> Result<Exit, CommandError
 }
 
 /// Waits until all processes of the command have ended, and stops them if the lock cannot be kept.
-async fn keep(lock: &LockGuard, mut family: Family, args: &LockArgs, signals: &mut Signals) -> Exit {
+async fn supervise(
+    lock: &LockGuard,
+    mut process_tree: ProcessTree,
+    args: &LockArgs,
+    signals: &mut Signals,
+) -> Exit {
     let mut is_reported = false;
     loop {
         tokio::select! {
-            exit = finished(&mut family, &mut is_reported) => break exit,
+            exit = finished(&mut process_tree, &mut is_reported) => break exit,
             () = ending(lock, args) => {
                 let message = format!("{} was lost or cannot be renewed in time; stopping the command", args.key);
                 // Killed processes need a moment to end.
                 let left = lock.time_left() * 3 / 4;
                 let grace = if left.is_zero() { args.grace } else { left.min(args.grace) };
-                tokio::join!(family.stop(grace), log_apart(message));
+                tokio::join!(process_tree.stop(grace), log_from_thread(message));
                 break LOST;
             }
             signal = signals.next() => {
                 if process::is_front_gone() {
-                    family.stop(args.grace).await;
+                    process_tree.stop(args.grace).await;
                     break LOST;
                 }
-                family.forward(signal);
+                process_tree.forward(signal);
             }
         }
     }
 }
 
 /// Waits until all processes have ended. Logs once which of them outlive the command.
-async fn finished(family: &mut Family, is_reported: &mut bool) -> Exit {
-    family.ended().await;
-    if !*is_reported && tokio::time::timeout(PATIENCE, family.gone()).await.is_err() {
+async fn finished(process_tree: &mut ProcessTree, is_reported: &mut bool) -> Exit {
+    process_tree.ended().await;
+    if !*is_reported && tokio::time::timeout(LINGER_TIMEOUT, process_tree.gone()).await.is_err() {
         let ids: Vec<String> = descendants::running().iter().map(|id| format!("process {id}")).collect();
         let ids = ids.join(", ");
         *is_reported = true;
-        log_apart(format!(
+        log_from_thread(format!(
             "the command has ended; holding the lock until the processes that it started end too: {ids}"
         ))
         .await;
     }
-    family.gone().await
+    process_tree.gone().await
 }
 
 /// Logs from another thread, with a timeout. Standard error may be a full pipe, which must not block stopping the
 /// command.
-async fn log_apart(message: String) {
+async fn log_from_thread(message: String) {
     let (done, written) = oneshot::channel();
     std::thread::spawn(move || {
         log(&message);
         let _ = done.send(());
     });
-    let _ = tokio::time::timeout(PATIENCE, written).await;
+    let _ = tokio::time::timeout(LINGER_TIMEOUT, written).await;
 }
 
 /// Waits until the lock is lost, or so close to expiry that the command needs the remaining time to stop.
@@ -126,7 +131,7 @@ async fn ending(lock: &LockGuard, args: &LockArgs) {
     }
 }
 
-fn start(context: &Context, token: &LockToken, args: &LockArgs) -> Result<Family, CommandError> {
+fn start(context: &Context, token: &LockToken, args: &LockArgs) -> Result<ProcessTree, CommandError> {
     let [program, arguments @ ..] = args.command.as_slice() else {
         return Err(CommandError::usage("the command is missing"));
     };
@@ -146,7 +151,7 @@ fn start(context: &Context, token: &LockToken, args: &LockArgs) -> Result<Family
     } else if std::env::var_os("DTKV_KEYSPACE").is_some_and(|name| !name.is_empty()) {
         command.env("DTKV_GROUP", context.settings.group.to_string()).env_remove("DTKV_KEYSPACE");
     }
-    Family::start(&mut command)
+    ProcessTree::start(&mut command)
 }
 
 /// The `DTKV_REASON` for a child process. An empty reason is passed too if it must override an inherited one, as after
@@ -157,7 +162,7 @@ fn reason_variable(settings: &Settings) -> Option<(&'static str, &str)> {
 }
 
 /// Runs `dtkv lock` as a separate process, for the shell.
-pub async fn run_apart(settings: &Settings, args: &LockArgs) -> Result<Exit, CommandError> {
+pub async fn run_in_subprocess(settings: &Settings, args: &LockArgs) -> Result<Exit, CommandError> {
     // An interrupt from the terminal also reaches the command, which decides what to do with it.
     let _interrupts = unix::signal(SignalKind::interrupt())?;
     let owner = settings.owner.as_ref().map(|owner| ("DTKV_OWNER", owner.to_string()));

@@ -76,7 +76,7 @@ impl Overview {
 }
 
 /// Prints the nodes that did not answer. Returns a failure if their groups may be missing from the report.
-pub fn note_silence(report: &GroupsReport) -> Exit {
+pub fn warn_of_silent_nodes(report: &GroupsReport) -> Exit {
     for (address, error) in &report.unreachable {
         eprintln!("dtkv: note: {address} does not answer: {}", error.message());
     }
@@ -90,7 +90,7 @@ pub fn note_silence(report: &GroupsReport) -> Exit {
 pub async fn groups(context: &Context) -> Result<Exit, CommandError> {
     let admin = context.admin();
     let (nodes, report) = tokio::try_join!(admin.nodes(), admin.groups())?;
-    let exit = note_silence(&report);
+    let exit = warn_of_silent_nodes(&report);
     let groups = Overview::of(nodes, report).groups;
     context.print(&GroupsTable(&groups))?;
     Ok(exit)

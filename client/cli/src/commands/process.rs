@@ -5,13 +5,13 @@
 
 mod any_signal;
 pub mod descendants;
-mod family;
 #[cfg(target_os = "linux")]
 pub mod front;
+mod process_tree;
 mod signals;
 
 pub use any_signal::AnySignal;
-pub use family::Family;
+pub use process_tree::ProcessTree;
 pub use signals::Signals;
 
 use dtkv_cli::exit::Exit;

@@ -5,6 +5,7 @@ mod adapt;
 mod binary;
 mod diff;
 mod file;
+mod file_lock;
 mod files;
 mod filters;
 mod functions;
@@ -18,10 +19,9 @@ mod stage;
 mod status;
 mod store;
 mod template;
-mod turn;
 mod typed;
 
-use super::follow::Follower;
+use super::follow::KeyWatcher;
 use super::process::{self, AnySignal::Named, Signals};
 use crate::args::{Layout, RenderArgs};
 use crate::output::{self, log};
@@ -58,25 +58,25 @@ pub async fn run(settings: Settings, args: &RenderArgs) -> Result<Exit, CommandE
         logged_notes: Vec::new(),
         reloading,
     };
-    let mut follower = Follower::new(Settings { owner: None, ..settings }, args.pace);
+    let mut watcher = KeyWatcher::new(Settings { owner: None, ..settings }, args.pace);
     // Fail at once on invalid file names, even with `--follow` or `--wait`.
     Files::find(args, &job.access)?;
     if !args.follow {
         return tokio::select! {
-            result = follower.first(async |follower| job.once(follower).await) => result,
+            result = watcher.first(async |watcher| job.once(watcher).await) => result,
             exit = until_stopped(&mut signals, None, reloading) => Ok(exit),
         };
     }
     let status =
         args.status_file.as_deref().map(|path| StatusFile::create(path, args.parents)).transpose()?;
-    let changes = follower.changes();
+    let changes = watcher.changes();
     // Poll this first, so that it records the versions of the templates before the job reads them.
     let edits = source::watch(args.templates(), &changes);
     tokio::select! {
         biased;
         never = edits => match never {},
         exit = until_stopped(&mut signals, Some(&changes), reloading) => Ok(exit),
-        never = job.follow(follower, status) => match never {},
+        never = job.follow(watcher, status) => match never {},
     }
 }
 
@@ -126,30 +126,30 @@ struct Done {
 }
 
 impl Job<'_> {
-    async fn once(&mut self, follower: &mut Follower) -> Result<Exit, CommandError> {
+    async fn once(&mut self, watcher: &mut KeyWatcher) -> Result<Exit, CommandError> {
         let args = self.args;
         if args.file.is_none() {
-            output::write(binary::for_reader(&self.render(follower).await?.contents.concat())?)?;
+            output::write(binary::for_reader(&self.render(watcher).await?.contents.concat())?)?;
         } else if args.dry_run {
             let files = Files::find(args, &self.access)?;
-            diff::print(&files, &self.render(follower).await?.contents, args, self.layout)?;
+            diff::print(&files, &self.render(watcher).await?.contents, args, self.layout)?;
         } else {
-            let done = self.update(follower).await?;
+            let done = self.update(watcher).await?;
             args.files().into_iter().zip(done).for_each(|(file, done)| self.report(file, done));
         }
         Ok(Exit::Done)
     }
 
-    async fn follow(&mut self, mut follower: Follower, mut status: Option<StatusFile>) -> Infallible {
+    async fn follow(&mut self, mut watcher: KeyWatcher, mut status: Option<StatusFile>) -> Infallible {
         let mut is_first = true;
         loop {
-            let result = self.update(&mut follower).await;
+            let result = self.update(&mut watcher).await;
             if let Some(status) = &mut status {
                 status.record(result.as_ref().err());
             }
             match result {
                 Ok(done) => {
-                    let has_recovered = follower.succeeded();
+                    let has_recovered = watcher.succeeded();
                     for (file, done) in self.args.files().into_iter().zip(done) {
                         if has_recovered {
                             log(&format!("{} follows the keys again", file.display()));
@@ -160,18 +160,18 @@ impl Job<'_> {
                     }
                     is_first = false;
                 }
-                Err(error) => follower.failed(&error),
+                Err(error) => watcher.failed(&error),
             }
-            follower.due_within(status.as_ref().map(|_| status::CONFIRM_INTERVAL)).await;
+            watcher.due_within(status.as_ref().map(|_| status::CONFIRM_INTERVAL)).await;
         }
     }
 
     /// Brings the files up to date, and runs the reload that this or an earlier change needs.
-    async fn update(&mut self, follower: &mut Follower) -> Result<Vec<Done>, CommandError> {
+    async fn update(&mut self, watcher: &mut KeyWatcher) -> Result<Vec<Done>, CommandError> {
         let args = self.args;
         let files = Files::find(args, &self.access)?;
         let _locks = files.lock(args).await.map_err(|error| files.unchanged(error))?;
-        let changed = self.replace(follower, &files).await;
+        let changed = self.replace(watcher, &files).await;
         // Skip the reload: a render that was killed between two files may have left a mix of old and new ones, which no
         // server may load.
         if files.len() > 1
@@ -191,10 +191,10 @@ impl Job<'_> {
     }
 
     /// Returns for each file whether its content has changed.
-    async fn replace(&mut self, follower: &mut Follower, files: &Files) -> Result<Vec<bool>, CommandError> {
+    async fn replace(&mut self, watcher: &mut KeyWatcher, files: &Files) -> Result<Vec<bool>, CommandError> {
         let args = self.args;
         let checked = async {
-            let Rendered { contents, snapshot, .. } = self.render(follower).await?;
+            let Rendered { contents, snapshot, .. } = self.render(watcher).await?;
             let next = files.prepare(&contents)?;
             if let Some(check) = &args.check
                 && next.iter().any(Option::is_some)
@@ -225,7 +225,7 @@ impl Job<'_> {
         Ok(due)
     }
 
-    async fn render(&mut self, follower: &mut Follower) -> Result<Rendered, CommandError> {
+    async fn render(&mut self, watcher: &mut KeyWatcher) -> Result<Rendered, CommandError> {
         let args = self.args;
         if args.follow {
             self.texts = source::read_all(args).await?;
@@ -233,11 +233,11 @@ impl Job<'_> {
         let compile = |(path, text): (&Path, &String)| template::compile(path, text, args);
         let templates: Vec<_> =
             args.templates().into_iter().zip(&self.texts).map(compile).collect::<Result<_, _>>()?;
-        let store = Store::new(follower.group().await?, args.at);
+        let store = Store::new(watcher.group().await?, args.at);
         let rendered = template::render(&templates, &store, &mut self.wanted).await;
         // Watch after a failure too, because a missing key may appear.
         if args.follow || !args.pace.wait.is_zero() {
-            follower.watch(&self.wanted);
+            watcher.watch(&self.wanted);
         }
         if let Ok(Rendered { notes, .. }) = &rendered {
             notes.iter().filter(|note| !self.logged_notes.contains(note)).for_each(|note| log(note));

@@ -5,9 +5,9 @@ mod fallback;
 mod protected;
 mod variables;
 
-use super::follow::Follower;
+use super::follow::KeyWatcher;
 use super::process::AnySignal::Named;
-use super::process::{self, Family, INTERRUPTED, Signals};
+use super::process::{self, INTERRUPTED, ProcessTree, Signals};
 use crate::args::{OnChange, RunArgs};
 use crate::output::log;
 use crate::settings::Settings;
@@ -33,37 +33,37 @@ pub async fn run(settings: Settings, args: &RunArgs) -> Result<Exit, CommandErro
     let mut signals = Signals::new()?;
     args.notes.iter().for_each(|note| log(note));
     let mut fallback = Fallback::new(&settings, args);
-    let mut follower = Follower::new(settings, args.pace);
+    let mut watcher = KeyWatcher::new(settings, args.pace);
     let variables = tokio::select! {
-        first = first_variables(&mut follower, fallback.as_mut(), args) => {
+        first = first_variables(&mut watcher, fallback.as_mut(), args) => {
             first.map_err(|error| error.at("the command was not run"))?
         }
         signal = signals.fatal() => return Ok(process::exit_of_signal(signal)),
     };
     signals.add(INTERRUPTED)?;
-    let family = Family::start(&mut command(args, &variables))?;
+    let process_tree = ProcessTree::start(&mut command(args, &variables))?;
     let (sender, latest) = watch::channel(variables);
     tokio::select! {
-        result = keep(family, args, latest, signals) => result,
-        never = follow(follower, fallback, args, &sender), if args.on_change != OnChange::Ignore => match never {},
+        result = supervise(process_tree, args, latest, signals) => result,
+        never = follow(watcher, fallback, args, &sender), if args.on_change != OnChange::Ignore => match never {},
     }
 }
 
 /// Reads the initial variables from the store, or from the fallback file during an outage.
 async fn first_variables(
-    follower: &mut Follower,
+    watcher: &mut KeyWatcher,
     fallback: Option<&mut Fallback>,
     args: &RunArgs,
 ) -> Result<Variables, CommandError> {
-    let result = follower.first(async |follower| read(follower, args).await).await;
+    let result = watcher.first(async |watcher| read(watcher, args).await).await;
     match (result, fallback) {
         (Ok(variables), Some(fallback)) => {
             fallback.save(&variables).await;
             Ok(variables)
         }
-        (Err(error), Some(fallback)) if follower.has_met_outage() => match fallback.load() {
+        (Err(error), Some(fallback)) if watcher.saw_outage() => match fallback.load() {
             Ok((variables, news)) => {
-                follower.failed(&error.at(news));
+                watcher.failed(&error.at(news));
                 Ok(variables)
             }
             Err(cause) => Err(error.then(cause)),
@@ -72,30 +72,30 @@ async fn first_variables(
     }
 }
 
-async fn read(follower: &mut Follower, args: &RunArgs) -> Result<Variables, CommandError> {
+async fn read(watcher: &mut KeyWatcher, args: &RunArgs) -> Result<Variables, CommandError> {
     let mut wanted = Selection::default();
     args.directories.iter().for_each(|directory| wanted.add(directory.key.as_bytes(), Reach::Tree));
     args.key.iter().for_each(|(_, key)| wanted.add(key.0.as_bytes(), Reach::Node));
-    follower.group().await?;
+    watcher.group().await?;
     if args.on_change != OnChange::Ignore {
-        follower.watch(&wanted);
+        watcher.watch(&wanted);
     }
-    variables::from(&follower.read(&wanted).await?, args).map_err(CommandError::refused)
+    variables::from(&watcher.read(&wanted).await?, args).map_err(CommandError::refused)
 }
 
 /// Sends the variables after each change, if they are valid.
 async fn follow(
-    mut follower: Follower,
+    mut watcher: KeyWatcher,
     mut fallback: Option<Fallback>,
     args: &RunArgs,
     latest: &watch::Sender<Variables>,
 ) -> Infallible {
     let confirm_interval = fallback.as_ref().map(Fallback::confirm_interval);
     loop {
-        follower.due_within(confirm_interval).await;
-        match read(&mut follower, args).await {
+        watcher.due_within(confirm_interval).await;
+        match read(&mut watcher, args).await {
             Ok(variables) => {
-                if follower.succeeded() {
+                if watcher.succeeded() {
                     log("the variables follow the keys again");
                 }
                 latest.send_replace(variables.clone());
@@ -103,14 +103,14 @@ async fn follow(
                     fallback.save(&variables).await;
                 }
             }
-            Err(error) => follower.failed(&error.at("the command keeps its variables")),
+            Err(error) => watcher.failed(&error.at("the command keeps its variables")),
         }
     }
 }
 
 /// Forwards signals and changes to the command until it ends.
-async fn keep(
-    mut family: Family,
+async fn supervise(
+    mut process_tree: ProcessTree,
     args: &RunArgs,
     mut latest: watch::Receiver<Variables>,
     mut signals: Signals,
@@ -122,13 +122,13 @@ async fn keep(
     loop {
         tokio::select! {
             biased;
-            _ = family.ended() => return Ok(family.stop(args.grace).await),
+            _ = process_tree.ended() => return Ok(process_tree.stop(args.grace).await),
             signal = signals.next() => {
                 if process::is_front_gone() {
-                    return Ok(stop(&mut family, args).await);
+                    return Ok(stop(&mut process_tree, args).await);
                 }
                 if signal != Named(INTERRUPTED) {
-                    family.signal(signal);
+                    process_tree.signal(signal);
                 }
                 is_ending |= signal == Named(SIGTERM);
                 if matches!(signal, Named(SIGINT | SIGQUIT | INTERRUPTED)) {
@@ -140,16 +140,16 @@ async fn keep(
                 current = next;
                 if let OnChange::Signal(signal) = args.on_change {
                     log(&format!("{names} changed; sending {signal} to the command"));
-                    family.signal(signal);
+                    process_tree.signal(signal);
                     continue;
                 }
                 log(&format!("{names} changed; restarting the command"));
-                let exit = stop(&mut family, args).await;
+                let exit = stop(&mut process_tree, args).await;
                 if is_asked_to_end(&mut signals) {
                     return Ok(exit);
                 }
                 current = latest.borrow().clone();
-                family.start_again(&mut command(args, &current))?;
+                process_tree.start_again(&mut command(args, &current))?;
             }
         }
     }
@@ -166,11 +166,11 @@ async fn change(
 }
 
 /// Signals only the command first, so that it can stop its own workers, and then stops the remaining processes.
-async fn stop(family: &mut Family, args: &RunArgs) -> Exit {
+async fn stop(process_tree: &mut ProcessTree, args: &RunArgs) -> Exit {
     let began = Instant::now();
-    family.signal(args.stop_signal);
-    let _ = timeout(args.grace, family.ended()).await;
-    family.stop(args.grace.saturating_sub(began.elapsed())).await
+    process_tree.signal(args.stop_signal);
+    let _ = timeout(args.grace, process_tree.ended()).await;
+    process_tree.stop(args.grace.saturating_sub(began.elapsed())).await
 }
 
 /// Drains the signals that arrived during a restart, and returns whether one asks to end. The others were meant for the

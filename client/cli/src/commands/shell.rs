@@ -78,7 +78,7 @@ fn execute(runtime: &Runtime, context: &Context, cli: Cli) -> Result<Exit, Comma
     }
     let line = context.with(context.settings.with(&cli.global));
     if let Command::Lock(args) = &cli.command {
-        return runtime.block_on(lock::run_apart(&line.settings, args));
+        return runtime.block_on(lock::run_in_subprocess(&line.settings, args));
     }
     // The console handles Ctrl-C itself, as its normal way to end.
     if matches!(cli.command, Command::Console(_)) {

@@ -342,7 +342,7 @@ fn the_timeout_ends_a_change_but_a_copy_only_if_a_node_stalls() {
 #[test]
 fn the_timeout_ends_the_wait_for_the_leaders_of_new_groups() {
     let user = User::new();
-    user.world.rumours.lock().extend([(3, 2), (9, 2)]);
+    user.world.reported_leaders.lock().extend([(3, 2), (9, 2)]);
     for line in ["cluster init --groups 3", "group create 9 --members 1"] {
         user.fails(&format!("--timeout 1s {line}"), 4, "no leader after 1000 ms");
     }
@@ -355,11 +355,11 @@ fn nothing_moves_to_new_nodes_while_no_majority_answers() {
         user.world.cluster_ids.lock().insert(id, CLUSTER_ID.into());
         FakeNode::start(id, &user.world, 0)
     });
-    fourth.settings().loses_list_of_nodes = true;
+    fourth.settings().fails_list_nodes = true;
     fifth.settings().identity.draining = true;
     let ran = user.run("cluster rebalance --dry-run");
     assert!(ran.code == 0 && ran.out.contains("g1: add n2"), "n4 alone is no majority either: {ran:?}");
-    fifth.settings().loses_list_of_nodes = true;
+    fifth.settings().fails_list_nodes = true;
     for line in ["cluster rebalance --yes", "node remove 2 --yes", "group grow"] {
         user.fails(line, 3, "no majority of the nodes answers");
     }

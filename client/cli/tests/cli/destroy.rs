@@ -87,7 +87,7 @@ impl Stopped {
 fn a_node_that_misses_the_survey_keeps_its_intact_replica() {
     for (id, first) in [(SHARD, Emptied), (SHARD, Damaged), (CATALOG_GROUP, Emptied)] {
         let group = Stopped::new(id, [first, Intact]);
-        group.second.settings().misses_surveys = true;
+        group.second.settings().fails_list_groups = true;
         group.assert_kept(&group.give_up(), REFUSAL);
     }
 }
@@ -147,6 +147,6 @@ fn a_catalog_that_cannot_be_read_does_not_hide_the_advice() {
 #[test]
 fn giving_up_is_not_advised_while_a_node_may_have_an_intact_replica() {
     let group = Stopped::new(SHARD, [Damaged, Intact]);
-    group.second.settings().misses_surveys = true;
+    group.second.settings().fails_list_groups = true;
     group.assert_kept("", REFUSAL);
 }

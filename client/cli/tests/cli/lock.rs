@@ -15,7 +15,7 @@ fn command_runs_under_the_lock_and_its_exit_code_is_returned() {
     let script = "test \"$DTKV_GUARD\" = \"l:$DTKV_FENCING_TOKEN\" && test $DTKV_LOCK = l && exit 7";
     let ran = user.run_with_input(&["lock", "l", "--", "sh", "-c", script], b"");
     assert_eq!(ran.code, 7, "{ran:?}");
-    assert_eq!(user.world.owners.lock().places(1, "l"), 0, "it was released");
+    assert_eq!(user.world.owners.lock().queue_len(1, "l"), 0, "it was released");
     assert_eq!(user.run("lock l -- true").code, 0);
     assert_eq!(user.run("lock l -- /nowhere/at/all").code, 127);
     assert_eq!(user.run("lock l -- /").code, 126);
@@ -53,7 +53,7 @@ fn lock_that_is_held_is_not_granted_in_time() {
     assert!(refused.code == 124 && refused.err.contains("not granted"), "{refused:?}");
     signal(&holder, SIGTERM);
     assert_eq!(holder.wait().unwrap().code(), Some(143), "the command got the signal");
-    assert_eq!(user.world.owners.lock().places(1, "l"), 0);
+    assert_eq!(user.world.owners.lock().queue_len(1, "l"), 0);
 }
 
 #[test]
@@ -75,7 +75,7 @@ fn runs_of_one_owner_exclude_each_other() {
     let mut holder = hold(&user, "l", &["--owner", OWNER, "--", "sh", "-c", &script]);
     let refused = user.run(&format!("lock l --owner {OWNER} -- true"));
     assert_eq!(refused.code, 124, "{refused:?}");
-    assert_eq!(user.world.owners.lock().places(1, "l"), 1);
+    assert_eq!(user.world.owners.lock().queue_len(1, "l"), 1);
     assert_eq!(holder.try_wait().unwrap(), None, "the command runs");
     signal(&holder, SIGTERM);
     assert_eq!(holder.wait().unwrap().code(), Some(143));
@@ -125,7 +125,7 @@ fn signals_reach_the_command_and_the_lock_is_held_until_it_has_ended() {
     eventually_blocking("the notes of the command", || notes().len() == signals.len());
     holders.iter().zip(signals).for_each(|((holder, _), which)| signal(holder, which));
     for (mut holder, key) in holders {
-        eventually_blocking("the release", || user.world.owners.lock().places(1, &key) == 0);
+        eventually_blocking("the release", || user.world.owners.lock().queue_len(1, &key) == 0);
         assert!(notes().contains(&key), "{key} was free while its command was running");
         assert_eq!(holder.wait().unwrap().code(), Some(9));
     }
@@ -143,7 +143,7 @@ fn command_does_not_outlive_dtkv_lock_when_that_is_killed() {
     eventually_blocking("the notes of the command", || notes().len() == 2);
     holder.kill().unwrap();
     holder.wait().unwrap();
-    eventually_blocking("the release", || user.world.owners.lock().places(1, "l") == 0);
+    eventually_blocking("the release", || user.world.owners.lock().queue_len(1, "l") == 0);
     assert!(!notes().iter().any(|id| is_running(id)), "the lock was free while they were running");
 }
 
@@ -199,7 +199,7 @@ fn hang_up_of_a_terminal_reaches_the_command() {
     eventually_blocking("the notes of the command", || !notes().is_empty());
     terminal.kill().unwrap();
     terminal.wait().unwrap();
-    eventually_blocking("the release", || user.world.owners.lock().places(1, "l") == 0);
+    eventually_blocking("the release", || user.world.owners.lock().queue_len(1, "l") == 0);
 }
 
 #[test]

@@ -1,7 +1,7 @@
 //! Import and export. `dtkv-transfer` has the tests of the formats.
 
 use super::User;
-use dtkv_checker::wait::PATIENCE;
+use dtkv_checker::wait::WAIT_TIMEOUT;
 use dtkv_client::v1::{Failure, failure::Reason};
 use dtkv_fake_node::Act;
 use serde_json::json;
@@ -28,7 +28,7 @@ fn interfere(user: &User, import: &str, key: &str) {
     });
     std::thread::scope(|scope| {
         scope.spawn(|| user.done(import));
-        first_write.recv_timeout(PATIENCE).unwrap();
+        first_write.recv_timeout(WAIT_TIMEOUT).unwrap();
         user.done(&format!("put {key} theirs"));
         user.fake.serve();
     });

@@ -59,14 +59,14 @@ impl Scope {
         let acknowledged_below = reader.u64()?;
         let operations = reader.u16()?;
         let flags = reader.u8()?;
-        let is_sound = reader.is_done()
+        let is_valid = reader.is_done()
             && flags & !RETRY == 0
             && sequence > 0
             && operations > 0
             && acknowledged_below <= sequence
             && op.packed_len() == Scope::PACKED_BYTES;
         let is_retry = flags & RETRY != 0;
-        is_sound.then_some(Scope { client_id, sequence, acknowledged_below, operations, is_retry })
+        is_valid.then_some(Scope { client_id, sequence, acknowledged_below, operations, is_retry })
     }
 }
 

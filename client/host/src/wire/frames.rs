@@ -38,7 +38,7 @@ impl Frames {
     }
 
     /// Whether a frame of any type may come next.
-    pub fn is_between(&self) -> bool {
+    pub fn is_at_boundary(&self) -> bool {
         self.allows_any && self.skipped == 0 && self.head_bytes == 0
     }
 

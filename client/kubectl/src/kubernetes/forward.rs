@@ -1,6 +1,6 @@
 //! Forwards ports of this machine to ports of pods, through the API server.
 
-use crate::error::deepest;
+use crate::error::root_cause;
 use k8s_openapi::api::core::v1::Pod;
 use kube::Api;
 use parking_lot::Mutex;
@@ -35,7 +35,7 @@ impl Forward {
                 let pod = pod.clone();
                 let last_failure = last_failure.clone();
                 tokio::spawn(async move {
-                    *last_failure.lock() = carry(&pods, &pod, port, connection).await.err();
+                    *last_failure.lock() = forward_connection(&pods, &pod, port, connection).await.err();
                 });
             }
         });
@@ -59,8 +59,13 @@ impl Drop for Forward {
     }
 }
 
-async fn carry(pods: &Api<Pod>, pod: &str, port: u16, mut connection: TcpStream) -> Result<(), String> {
-    let refused = |e: kube::Error| format!("cannot forward ports to the pod {pod}: {}", deepest(&e));
+async fn forward_connection(
+    pods: &Api<Pod>,
+    pod: &str,
+    port: u16,
+    mut connection: TcpStream,
+) -> Result<(), String> {
+    let refused = |e: kube::Error| format!("cannot forward ports to the pod {pod}: {}", root_cause(&e));
     let mut forwarder = pods.portforward(pod, &[port]).await.map_err(refused)?;
     let (Some(mut stream), Some(failure)) = (forwarder.take_stream(port), forwarder.take_error(port)) else {
         return Err(format!("the API server does not forward port {port}"));
@@ -82,7 +87,7 @@ pub async fn http_get(
     timeout: Duration,
 ) -> Result<Vec<u8>, String> {
     let answer = async {
-        let mut forwarder = pods.portforward(pod, &[port]).await.map_err(|e| deepest(&e))?;
+        let mut forwarder = pods.portforward(pod, &[port]).await.map_err(|e| root_cause(&e))?;
         let mut stream = forwarder.take_stream(port).ok_or("no stream")?;
         // HTTP/1.0, so that the answer ends with the connection and is not cut into chunks.
         let request = format!("GET {path} HTTP/1.0\r\nHost: {pod}\r\n\r\n");

@@ -70,7 +70,7 @@ async fn a_pause_of_the_earlier_field_manager_can_be_resumed() {
 #[tokio::test]
 async fn a_pause_counts_as_noticed_once_the_operator_has_seen_it() {
     let kubernetes = shop(&json!({})).connect();
-    paused::noticed(&kubernetes, "orders").await.expect("seen");
+    paused::wait_until_observed(&kubernetes, "orders").await.expect("seen");
 }
 
 fn of_node(node: &str) -> NodeArg {

@@ -106,7 +106,7 @@ fn only_plans_that_wait_for_approval_can_be_approved() {
 #[tokio::test]
 async fn nodes_are_accepted_only_for_modes_that_need_them() {
     let fake = fake("Pending");
-    let wanted = |mode, nodes: &[&str]| Wanted {
+    let wanted = |mode, nodes: &[&str]| CreateArgs {
         name: None,
         cluster: ClusterOption::default(),
         mode,

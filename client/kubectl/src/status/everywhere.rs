@@ -14,7 +14,7 @@ use jiff::Timestamp;
 use serde::Serialize;
 
 /// Maximum number of clusters that are queried at the same time.
-const AT_ONCE: usize = 8;
+const CONCURRENCY_MAX: usize = 8;
 
 /// A cluster, or why it could not be read.
 struct Found {
@@ -33,7 +33,7 @@ async fn read(kubernetes: &Kubernetes, global: &Global) -> Result<Vec<Found>, Co
         Found { namespace, name, read }
     };
     let clusters = kubernetes.clusters(true).await?;
-    Ok(stream::iter(clusters).map(read).buffered(AT_ONCE).collect().await)
+    Ok(stream::iter(clusters).map(read).buffered(CONCURRENCY_MAX).collect().await)
 }
 
 /// The output of `status` for all clusters.
@@ -108,7 +108,7 @@ impl Report for Overview {
 
 /// A node with its namespace.
 #[derive(Serialize)]
-struct Placed {
+struct NamespacedNode {
     namespace: String,
     #[serde(flatten)]
     node: NodeRow,
@@ -117,7 +117,7 @@ struct Placed {
 /// The output of `nodes` for all clusters.
 #[derive(Serialize)]
 #[serde(transparent)]
-struct NodesPage(Vec<Placed>);
+struct NodesPage(Vec<NamespacedNode>);
 
 impl Report for NodesPage {
     fn text(&self) -> String {
@@ -125,8 +125,9 @@ impl Report for NodesPage {
             return "there are no nodes in any namespace\n".to_owned();
         }
         let header: Vec<&str> = std::iter::once("NAMESPACE").chain(HEADER).collect();
-        let row = |placed: &Placed| std::iter::once(placed.namespace.clone()).chain(columns(&placed.node));
-        let named = |placed: &Placed| {
+        let row =
+            |placed: &NamespacedNode| std::iter::once(placed.namespace.clone()).chain(columns(&placed.node));
+        let named = |placed: &NamespacedNode| {
             let place = format!("{}/{}", placed.namespace, placed.node.name);
             placed.node.warnings.iter().map(move |warning| format!("{place}: {warning}")).collect::<Vec<_>>()
         };
@@ -142,7 +143,7 @@ pub async fn nodes(kubernetes: &Kubernetes, global: &Global) -> Result<Exit, Com
     for Found { namespace, name, read } in read(kubernetes, global).await? {
         match read {
             Ok((objects, answers)) => {
-                let placed = |node| Placed { namespace: namespace.clone(), node };
+                let placed = |node| NamespacedNode { namespace: namespace.clone(), node };
                 rows.extend(node_rows(&objects, &answers, now).into_iter().map(placed));
                 if let Some(silence) = answers.silence {
                     eprintln!(

@@ -72,7 +72,10 @@ impl KeyspacesPage {
         };
         KeyspacesPage {
             keyspaces: views.into_iter().map(row).collect(),
-            not_ready: by_name.into_iter().filter_map(|(name, it)| Some((name, obstacle(it)?))).collect(),
+            not_ready: by_name
+                .into_iter()
+                .filter_map(|(name, it)| Some((name, not_ready_reason(it)?)))
+                .collect(),
         }
     }
 
@@ -87,7 +90,7 @@ impl KeyspacesPage {
 }
 
 /// Why an object is not ready.
-fn obstacle(object: &DtKvKeyspace) -> Option<String> {
+fn not_ready_reason(object: &DtKvKeyspace) -> Option<String> {
     let mut conditions = object.status.iter().flat_map(|status| &status.conditions);
     match conditions.find(|it| it.type_ == condition::READY) {
         Some(ready) => (ready.status != "True").then(|| ready.message.clone()),

@@ -40,8 +40,8 @@ pub struct NodeRow {
 pub fn rows(objects: &Objects, answers: &Answers, now: Timestamp) -> Vec<NodeRow> {
     let mut rows: Vec<NodeRow> = objects.nodes.iter().map(|node| row(objects, answers, node, now)).collect();
     let known = |id: u64| objects.nodes.iter().any(|node| node.spec.node_id == id);
-    let strangers = answers.nodes.values().filter(|node| node.state != "tombstone" && !known(node.node_id));
-    rows.extend(strangers.map(|node| stranger(objects, node)));
+    let unmanaged = answers.nodes.values().filter(|node| node.state != "tombstone" && !known(node.node_id));
+    rows.extend(unmanaged.map(|node| unmanaged_row(objects, node)));
     rows
 }
 
@@ -105,7 +105,7 @@ fn warnings(pod: Option<&k8s_openapi::api::core::v1::Pod>, store: Option<&NodeVi
 }
 
 /// The row of a node that the store knows but that has no `DtKvNode`.
-fn stranger(objects: &Objects, node: &NodeView) -> NodeRow {
+fn unmanaged_row(objects: &Objects, node: &NodeView) -> NodeRow {
     NodeRow {
         name: names::node(objects.name(), node.node_id),
         node_id: node.node_id,

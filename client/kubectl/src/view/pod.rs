@@ -30,11 +30,11 @@ pub fn problem(pod: &Pod) -> Option<String> {
     if let Some(condition) = unscheduled.next() {
         return condition.message.clone();
     }
-    if let Some(problem) = container(pod).and_then(waits) {
+    if let Some(problem) = container(pod).and_then(waiting_message) {
         return Some(problem);
     }
     let others = statuses(pod).filter(|container| container.name != names::CONTAINER_NODE);
-    let mut waiting = others.filter_map(|container| Some((container, waits(container)?)));
+    let mut waiting = others.filter_map(|container| Some((container, waiting_message(container)?)));
     waiting.next().map(|(container, why)| {
         let reason = waiting_reason(container).unwrap_or_default();
         format!("its container {} is waiting ({reason}): {why}", container.name)
@@ -42,7 +42,7 @@ pub fn problem(pod: &Pod) -> Option<String> {
 }
 
 /// Why a container is not running, unless it is still being created.
-fn waits(container: &ContainerStatus) -> Option<String> {
+fn waiting_message(container: &ContainerStatus) -> Option<String> {
     let waiting = container.state.as_ref()?.waiting.as_ref()?;
     if matches!(waiting.reason.as_deref(), Some("ContainerCreating" | "PodInitializing")) {
         return None;

@@ -118,21 +118,21 @@ impl Model {
         self.serving(group).first().copied().filter(|_| 2 * alive > group.voters.len())
     }
 
-    fn site(&self, id: NodeId) -> Site {
+    fn node_input(&self, id: NodeId) -> NodeInput {
         let node = &self.nodes[&id];
-        Site {
+        NodeInput {
             zone: node.zone.to_string(),
             capacity: node.disk,
             headroom: if node.is_dead { Headroom::default() } else { self.headroom(id) },
-            keeps: !node.is_leaving,
+            keeps_replicas: !node.is_leaving,
             open: !node.is_dead && !node.is_leaving && !self.is_full(id),
             is_full: self.is_full(id),
-            ..Site::default()
+            ..NodeInput::default()
         }
     }
 
-    fn placed(&self, group: &Group) -> Placed {
-        Placed {
+    fn placed(&self, group: &Group) -> GroupInput {
+        GroupInput {
             voters: group.voters.clone(),
             replicas: group.count.target(group.voters.len()),
             learners: group.learners.iter().map(|node| (*node, group.bytes)).collect(),
@@ -147,16 +147,16 @@ impl Model {
         }
     }
 
-    fn picture(&self) -> Picture {
-        let mut picture = Picture {
-            sites: self.nodes.keys().map(|id| (*id, self.site(*id))).collect(),
+    fn placement_input(&self) -> PlacementInput {
+        let mut placement_input = PlacementInput {
+            nodes: self.nodes.keys().map(|id| (*id, self.node_input(*id))).collect(),
             groups: self.groups.iter().map(|(id, group)| (*id, self.placed(group))).collect(),
             rule: self.rule,
             tolerance_percent: 10,
             by_bytes: true,
         };
-        self.failed.exclude_from(&mut picture);
-        picture
+        self.failed.exclude_from(&mut placement_input);
+        placement_input
     }
 
     fn plan(&self) -> MembersPlan {
@@ -166,7 +166,7 @@ impl Model {
             unhealthy: &group.voters - &self.serving(group),
             missing: BTreeSet::new(),
         };
-        plan_members(&self.picture(), &led.map(|(id, group)| (*id, members(group))).collect(), true)
+        plan_members(&self.placement_input(), &led.map(|(id, group)| (*id, members(group))).collect(), true)
     }
 
     fn status(&self, group: &Group, leader: NodeId) -> GroupStatus {
@@ -269,7 +269,7 @@ impl Model {
 
     /// The memory and the disk space that a node lacks for a voter of a group.
     fn lack(&self, group: &Group, node: NodeId) -> (u64, u64) {
-        let Headroom { memory_bytes, disk_bytes } = self.site(node).headroom;
+        let Headroom { memory_bytes, disk_bytes } = self.node_input(node).headroom;
         let needed = if group.learners.contains(&node) { 0 } else { group.bytes };
         let lack = |headroom: Option<u64>| needed.saturating_sub(headroom.unwrap_or(u64::MAX));
         (lack(memory_bytes), lack(disk_bytes))
@@ -295,10 +295,10 @@ impl Model {
         let is_allowed = |node: &NodeId| {
             self.rule == ZoneRule::Preferred || self.voters_in_zone_of(group, *node, from) == 0
         };
-        let excluded = self.picture().groups[&id].excluded.clone();
+        let excluded = self.placement_input().groups[&id].excluded.clone();
         let can_take = |node: &NodeId| {
             is_allowed(node)
-                && self.site(*node).open
+                && self.node_input(*node).open
                 && !excluded.contains(node)
                 && self.lack(group, *node) == (0, 0)
         };
@@ -307,7 +307,7 @@ impl Model {
             Shortfall::Zones => !others.iter().any(is_allowed),
             Shortfall::Memory { node, bytes } => self.lack(group, node).0 == bytes,
             Shortfall::Disk { node, bytes } => self.lack(group, node).1 == bytes,
-            Shortfall::Unavailable { node } => !self.site(node).open,
+            Shortfall::Unavailable { node } => !self.node_input(node).open,
             Shortfall::Failed { node } => excluded.contains(&node),
             Shortfall::Unhealthy { node } => {
                 group.voters.contains(&node) && !self.serving(group).contains(&node)
@@ -335,16 +335,16 @@ proptest! {
         }
         assert_eq!(plan.changes, [], "the plans do not end");
 
-        let board = Board::new(&model.picture());
+        let planner = Planner::new(&model.placement_input());
         for (&id, group) in model.groups.iter().filter(|(_, group)| model.leader(group).is_some()) {
             match plan.unmet.get(&id) {
                 None => {
                     model.check_complete(id, group);
-                    assert!(board.well_placed(id), "g{id} is in the wrong zones");
+                    assert!(planner.well_placed(id), "g{id} is in the wrong zones");
                 }
                 Some((Need::OtherZone(_), _)) => {
                     model.check_complete(id, group);
-                    assert!(!board.well_placed(id), "g{id} is in the right zones");
+                    assert!(!planner.well_placed(id), "g{id} is in the right zones");
                 }
                 Some((Need::Headroom(node), _)) => {
                     model.check_complete(id, group);

@@ -58,7 +58,7 @@ class Link:
         return since is not None and time.monotonic() - since >= SILENCE_SECONDS
 
     @property
-    def has_room_for_watch(self) -> bool:
+    def has_watch_capacity(self) -> bool:
         return self.watches < min(max(self.channel.calls_max // 2, 1), WATCHES_PER_LINK_MAX)
 
 
@@ -183,7 +183,7 @@ class Connection:
         try:
             async with asyncio.timeout(timeout):
                 link = await self._wait_for_current()
-                return await self._with_room_for_watch(link) if is_watch else link
+                return await self._link_for_watch(link) if is_watch else link
         except TimeoutError:
             error = RpcError("DEADLINE_EXCEEDED", f"no connection within {timeout:.3g} s")
             raise FailedAttempt(error, self._last_dialed, was_sent=False) from None
@@ -277,13 +277,13 @@ class Connection:
         self._links.add(link)
         return link
 
-    async def _with_room_for_watch(self, current: Link) -> Link:
+    async def _link_for_watch(self, current: Link) -> Link:
         """Returns a link for a watch. Watches spill over to further links, to leave streams for calls."""
-        if current.has_room_for_watch:
+        if current.has_watch_capacity:
             return current
         async with self._adding_link:
             for link in self._links:
-                if link.endpoint == current.endpoint and self._is_good(link) and link.has_room_for_watch:
+                if link.endpoint == current.endpoint and self._is_good(link) and link.has_watch_capacity:
                     return link
             return await self._open(current.address, current.endpoint)
 

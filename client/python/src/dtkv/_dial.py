@@ -24,7 +24,7 @@ class Dialer:
         options: Mapping[str, str | int],
     ) -> None:
         self._addresses = itertools.cycle(random.sample(addresses, len(addresses)))
-        self._turns = {address: itertools.count(random.randrange(1 << 16)) for address in addresses}
+        self._rotations = {address: itertools.count(random.randrange(1 << 16)) for address in addresses}
         self._sizes = dict.fromkeys(addresses, 1)
         self._compresses = compresses
         self._grpcio = None
@@ -49,7 +49,7 @@ class Dialer:
         except (OSError, UnicodeError) as error:
             raise RpcError("UNAVAILABLE", f"cannot resolve the name: {error}") from None
         self._sizes[address] = len(ips)
-        first = next(self._turns[address]) % len(ips)
+        first = next(self._rotations[address]) % len(ips)
         return [Endpoint(address.host, ip, address.port) for ip in ips[first:] + ips[:first]]
 
     async def open(self, endpoint: Endpoint, tls: Tls | None) -> Channel:

@@ -139,7 +139,7 @@ class FailedAttempt(Exception):
         was_sent &= error.was_sent
         self.name = error.status
         self.detail = f"{address}: {error.message}"
-        self.transient = _may_pass(error, method_exists)
+        self.transient = _is_transient(error, method_exists)
         self.unknown = was_sent and error.status != "UNIMPLEMENTED"
         self.timed_out = error.status == "DEADLINE_EXCEEDED"
         self.retry_after = 0.0
@@ -167,7 +167,7 @@ class FailedAttempt(Exception):
         return (OutcomeUnknown if unknown else definite)(self.name, self.detail, self.transient)
 
 
-def _may_pass(error: RpcError, method_exists: bool) -> bool:
+def _is_transient(error: RpcError, method_exists: bool) -> bool:
     """Whether an error without a node's details is transient."""
     if error.status == "UNIMPLEMENTED":
         # This also stands for the 404 of a proxy that has just started.

@@ -26,7 +26,7 @@ SPARE_SESSIONS_MAX = 1024
 KEYS_OF_SESSION_MAX = 64
 VALUE_BYTES_MAX = 1 << 20
 # A hold counts as lost after this fraction of its TTL. The rest covers clock drift, and lets the holder stop.
-TRUSTED_SHARE = 0.9
+SAFE_TTL_FRACTION = 0.9
 
 log = logging.getLogger("dtkv")
 
@@ -86,7 +86,7 @@ class Hold(Resource):
         # A late renewal of an earlier hold must not shorten this one.
         return self._ttl <= spare.renewed_ttl
 
-    async def _wait_for_turn(self, seconds: float) -> None:
+    async def _wait_to_retry(self, seconds: float) -> None:
         await asyncio.sleep(min(seconds, RETRY_SECONDS))
 
     async def _start(self) -> Self:
@@ -124,10 +124,10 @@ class Hold(Resource):
                     log.log(logging.WARNING if error.name == "NOT_OWNER" else logging.DEBUG, error.detail)
                     is_waiting = True
                 # Keep waiting through an outage, but only if the store has answered before.
-                may_pass = isinstance(error, Taken) or (is_waiting and error.transient)
-                if not may_pass or time.monotonic() >= deadline:
+                is_retryable = isinstance(error, Taken) or (is_waiting and error.transient)
+                if not is_retryable or time.monotonic() >= deadline:
                     raise
-                await self._wait_for_turn(min(sent + self._ttl / 3, deadline) - time.monotonic())
+                await self._wait_to_retry(min(sent + self._ttl / 3, deadline) - time.monotonic())
 
     async def _keep(self) -> Error:
         """Renews the hold until it is lost, and returns the cause."""
@@ -215,7 +215,7 @@ class Hold(Resource):
                 self._target.spare_sessions.append(self._target.session)
 
     def _time_left(self) -> float:
-        return self._renewed + self._ttl * TRUSTED_SHARE - time.monotonic()
+        return self._renewed + self._ttl * SAFE_TTL_FRACTION - time.monotonic()
 
 
 class Registration(Hold):
@@ -345,7 +345,7 @@ class Lock(Hold):
         is_same_grant = response.code == pb.SUCCESS and response.fencing_token == self.token
         return sent if is_same_grant else None
 
-    async def _wait_for_turn(self, seconds: float) -> None:
+    async def _wait_to_retry(self, seconds: float) -> None:
         entry = pb.WatchedKey(key=encode(f"{self._key}.{self._target.session.id.hex()}"))
         request = pb.WatchStateRequest(group_id=self._target.group, keys=[entry])
         responses = self._target.stream("WatchState", request, pb.WatchStateResponse)

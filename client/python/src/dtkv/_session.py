@@ -19,8 +19,8 @@ class Session:
         self.renewed_ttl = math.inf
         """The TTL of its last renewal, which is the shortest."""
         self._next = 1
-        self._is_settled: OrderedDict[int, bool] = OrderedDict()
-        self._room = asyncio.Semaphore(WINDOW)
+        self._is_complete: OrderedDict[int, bool] = OrderedDict()
+        self._permits = asyncio.Semaphore(WINDOW)
 
     def identify(self, owner_prefix: bytes) -> bytes:
         """Chooses the id on first use, because only a node knows the prefix."""
@@ -29,18 +29,18 @@ class Session:
 
     @property
     def acknowledged_below(self) -> int:
-        return next(iter(self._is_settled), self._next)
+        return next(iter(self._is_complete), self._next)
 
     async def take(self, at_least: int = 0) -> int:
-        await self._room.acquire()
+        await self._permits.acquire()
         sequence = max(self._next, at_least)
         self._next = sequence + 1
-        self._is_settled[sequence] = False
+        self._is_complete[sequence] = False
         return sequence
 
-    def settle(self, sequence: int) -> None:
+    def complete(self, sequence: int) -> None:
         """Records that this sequence number will not be sent again."""
-        self._is_settled[sequence] = True
-        while self._is_settled.get(self.acknowledged_below):
-            self._is_settled.popitem(last=False)
-            self._room.release()
+        self._is_complete[sequence] = True
+        while self._is_complete.get(self.acknowledged_below):
+            self._is_complete.popitem(last=False)
+            self._permits.release()

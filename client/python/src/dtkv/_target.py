@@ -32,7 +32,7 @@ Streamed = TypeVar(
 )
 
 ATTEMPT_SECONDS = 3.0
-PATIENCE_MAX = 8
+TIMEOUT_FACTOR_MAX = 8
 # A group forgets an idle client after an hour, and would then apply a retry again.
 TIMEOUT_SECONDS_MAX = 1800
 # Escaped, a longer key would not fit into the metadata.
@@ -46,7 +46,7 @@ def checked_timeout(seconds: float) -> float:
 
 
 @dataclass
-class Patience:
+class SilenceBackoff:
     """On a slow link, a large response looks like silence. So each timeout doubles the next stream's."""
 
     factor: int = 1
@@ -92,7 +92,7 @@ class Target:
             try:
                 response = await self.call(f"Kv/{method}", request, kind, deadline, prepare)
             finally:
-                self.session.settle(request.session.sequence)
+                self.session.complete(request.session.sequence)
             if response.code != pb.SESSION_EXPIRED:
                 return response
             if request.session.retry:
@@ -144,10 +144,10 @@ class Target:
         return await retries.run(partial(self._attempt, retries, kind, prepare_write))
 
     async def stream(
-        self, method: str, request: Message, kind: type[Streamed], patience: Patience | None = None
+        self, method: str, request: Message, kind: type[Streamed], silence_backoff: SilenceBackoff | None = None
     ) -> AsyncGenerator[Streamed, None]:
         """Opens a watch once. It ends with `FailedAttempt`, also if the node falls silent."""
-        patience = patience or Patience()
+        silence_backoff = silence_backoff or SilenceBackoff()
         method = f"Kv/{method}"
         async with self.connection.attempt(method, ATTEMPT_SECONDS, is_watch=True) as link:
             metadata = (*self.connection.metadata(), *self._metadata(), ("dtkv-missing-shards", "allow"))
@@ -155,14 +155,14 @@ class Target:
             responses = link.channel.stream(f"/dtkv.v1.{method}", request, kind, metadata)
             async with aclosing(responses):
                 while True:
-                    silence *= patience.factor
+                    silence *= silence_backoff.factor
                     try:
                         async with asyncio.timeout(silence):
                             response, headers = await anext(responses)
                     except StopAsyncIteration:
                         raise RpcError("UNAVAILABLE", "the watch has ended early") from None
                     except TimeoutError:
-                        patience.factor = min(2 * patience.factor, PATIENCE_MAX)
+                        silence_backoff.factor = min(2 * silence_backoff.factor, TIMEOUT_FACTOR_MAX)
                         raise RpcError("UNAVAILABLE", f"the watch was silent for {silence:g} s") from None
                     self.connection.record_answer(method, headers)
                     silence = max(2 * response.progress_interval_ms / 1000, ATTEMPT_SECONDS)

@@ -20,7 +20,7 @@ from dtkv._errors import DidNotHappen, Error, FailedAttempt, Unexpected
 from dtkv._listing import Listing, read_goal, read_listing, read_present
 from dtkv._resource import Resource, Scope
 from dtkv._retries import pauses
-from dtkv._target import Patience, Target
+from dtkv._target import SilenceBackoff, Target
 from dtkv._values import Event, Leader, Resync, encode, to_event
 from dtkv.v1 import kv_pb2 as pb
 
@@ -53,7 +53,7 @@ class Follower(Resource):
         # Empty and None mean "from now on".
         self._cursor = b"" if start is None and target.keyspace else start
         self._backoff, self._misses = pauses(), 0
-        self._patience = Patience()
+        self._silence_backoff = SilenceBackoff()
         self._problem: Error | None = _loading()
         self._catch_up = CatchUp()
         self.missing_shards: tuple[int, ...] = ()
@@ -95,15 +95,15 @@ class Follower(Resource):
                 raise _loading()
             except (FailedAttempt, Error) as failure:
                 error = failure if isinstance(failure, Error) else failure.as_error()
-                may_pass = self._may_pass(failure)
-            if not self._is_ready and (not may_pass or time.monotonic() >= deadline):
+                is_retryable = self._is_retryable(failure)
+            if not self._is_ready and (not is_retryable or time.monotonic() >= deadline):
                 raise error
-            if self.connected and may_pass:
+            if self.connected and is_retryable:
                 log.info("resuming the watch of %r after %s: %s", self._key, error.name, error.detail)
             self._catch_up.interrupt()
             self._problem = error
             self._notify()
-            if not may_pass:
+            if not is_retryable:
                 await self._on_refusal(error)
             if isinstance(error, Unexpected):
                 await self._on_unexpected()
@@ -122,7 +122,7 @@ class Follower(Resource):
             self._needs_state = False
         await self._follow()
 
-    def _may_pass(self, failure: FailedAttempt | Error) -> bool:
+    def _is_retryable(self, failure: FailedAttempt | Error) -> bool:
         # Unlike a listing, a stream has not tried other nodes yet.
         if failure.name == "GROUP_NOT_FOUND" and (self._is_ready or isinstance(failure, FailedAttempt)):
             self._misses += 1
@@ -139,25 +139,25 @@ class Follower(Resource):
         responses: AsyncGenerator[pb.WatchKeyspaceResponse | pb.WatchEventsResponse, None]
         if isinstance(self._cursor, bytes):
             responses = self._target.stream(
-                "WatchKeyspace", pb.WatchKeyspaceRequest(**fields), pb.WatchKeyspaceResponse, self._patience
+                "WatchKeyspace", pb.WatchKeyspaceRequest(**fields), pb.WatchKeyspaceResponse, self._silence_backoff
             )
         else:
             request = pb.WatchEventsRequest(group_id=self._target.group, **fields)
-            responses = self._target.stream("WatchEvents", request, pb.WatchEventsResponse, self._patience)
+            responses = self._target.stream("WatchEvents", request, pb.WatchEventsResponse, self._silence_backoff)
         # Above the partitions, the first response is empty. It does not show that the link can carry large
         # ones, so it must not reset the timeout.
-        skips_first = self._is_ready and isinstance(self._cursor, bytes) and self._patience.factor > 1
+        skips_first = self._is_ready and isinstance(self._cursor, bytes) and self._silence_backoff.factor > 1
         async with aclosing(responses):
             async for response in responses:
                 if skips_first:
                     skips_first = False
                     if not response.events and not response.HasField("end"):
                         continue
-                self._patience.factor = 1
+                self._silence_backoff.factor = 1
                 shard = 0
                 if isinstance(response, pb.WatchKeyspaceResponse):
                     shard = response.shard
-                    self._note_missing(tuple(response.missing_shards))
+                    self._record_missing(tuple(response.missing_shards))
                 cursors = _cursors.after_each(response.events, self._cursor, response.cursor)
                 pairs = zip(response.events, cursors, strict=True)
                 events = [to_event(event, self._keys_only, cursor) for event, cursor in pairs]
@@ -191,7 +191,7 @@ class Follower(Resource):
         if self._has_caught_up():
             self._problem = None
 
-    def _note_missing(self, shards: tuple[int, ...]) -> None:
+    def _record_missing(self, shards: tuple[int, ...]) -> None:
         if shards and shards != self.missing_shards:
             log.warning("the watch of %r goes on without the shards %s", self._key, list(shards))
         self.missing_shards = shards

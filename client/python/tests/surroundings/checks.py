@@ -18,13 +18,13 @@ from pathlib import Path
 import dtkv
 
 HERE = Path(__file__).parent
-PATIENCE_SECONDS = 60
+TIMEOUT_SECONDS = 60
 
 
 class Check(unittest.TestCase):
     def setUp(self) -> None:
         self.root = f"shop.{uuid.uuid4().hex}"
-        self.store = self.enterContext(dtkv.Client(timeout=PATIENCE_SECONDS)).store()
+        self.store = self.enterContext(dtkv.Client(timeout=TIMEOUT_SECONDS)).store()
         self.directory = self.enterContext(tempfile.TemporaryDirectory())
 
     def start(
@@ -49,10 +49,10 @@ class Check(unittest.TestCase):
             process.wait()
 
     def run_program(self, name: str, packages: str = "servers", **more: str) -> None:
-        self.assertEqual(self.start(f"-m programs {name}", packages, 0, **more).wait(PATIENCE_SECONDS), 0)
+        self.assertEqual(self.start(f"-m programs {name}", packages, 0, **more).wait(TIMEOUT_SECONDS), 0)
 
     def wait_until(self, condition: Callable[[], object]) -> None:
-        deadline = time.monotonic() + PATIENCE_SECONDS
+        deadline = time.monotonic() + TIMEOUT_SECONDS
         while not condition():
             self.assertLess(time.monotonic(), deadline, "it has not happened in time")
             time.sleep(0.05)
@@ -94,7 +94,7 @@ class Interrupts(Check):
             self.wait_for_contenders(count)
         for count in (1, 0):
             programs[count].send_signal(signal.SIGINT)
-            self.assertEqual(programs[count].wait(PATIENCE_SECONDS), -signal.SIGINT)
+            self.assertEqual(programs[count].wait(TIMEOUT_SECONDS), -signal.SIGINT)
             self.assertEqual(len([*self.store.list(f"{self.root}.lock")]), count)
 
     def test_greenlets_call_at_once_and_take_time_limits(self) -> None:
@@ -109,7 +109,7 @@ class Interrupts(Check):
 
 class Gunicorn(Check):
     def get(self, path: str) -> str:
-        connection = HTTPConnection("127.0.0.1", self.port, timeout=PATIENCE_SECONDS)
+        connection = HTTPConnection("127.0.0.1", self.port, timeout=TIMEOUT_SECONDS)
         self.addCleanup(connection.close)
         connection.request("GET", path)
         return connection.getresponse().read().decode()
@@ -126,7 +126,7 @@ class Gunicorn(Check):
             self.wait_until(lambda: self.get("/greeting") == "bye")
         self.assertEqual(waiting.result(), "2")
         server.terminate()
-        self.assertEqual(server.wait(PATIENCE_SECONDS), 0)
+        self.assertEqual(server.wait(TIMEOUT_SECONDS), 0)
 
     def test_preloaded_workers(self) -> None:
         self.serve("--preload --workers 2 --max-requests 1")
@@ -176,7 +176,7 @@ class Versions(Check):
     def test_the_recipe_for_tests(self) -> None:
         self.assertEqual(
             self.start(f"-m pytest -q -p no:cacheprovider {shlex.quote(str(HERE))}/testing").wait(
-                PATIENCE_SECONDS
+                TIMEOUT_SECONDS
             ),
             0,
         )

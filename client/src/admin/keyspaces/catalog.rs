@@ -1,9 +1,9 @@
 //! A point-in-time view of the catalog and the replicas of a cluster, from which every change of keyspaces starts.
 
 use super::calls::{Change, check_epoch, check_limits};
-use super::{Run, not_yet, refused, unlisted};
+use super::{Retries, not_yet, refused, unlisted};
 use crate::admin::init::GROUPS_AT_ONCE;
-use crate::admin::known::Attendance;
+use crate::admin::known::MajorityCheck;
 use crate::admin::{Admin, GroupInfo};
 use crate::error::Error;
 use crate::keyspace::{CATALOG_GROUP, numbers_of};
@@ -172,7 +172,7 @@ impl Catalog {
     /// Calls the leader itself, because the right of local callers to operate does not apply to a forwarded call. Only if
     /// the leader is at its connection limit do the other nodes forward it.
     pub(super) async fn transact(&self, change: Change) -> Result<TxnResponse, Error> {
-        let mut run = Run::new(&self.admin, String::new());
+        let mut retries = Retries::new(&self.admin, String::new());
         loop {
             let leader = self.admin.group_status(CATALOG_GROUP, false).await?.node_id;
             let mut outcome = self.admin.node(leader).write_catalog(change.clone(), FORWARD_OFF).await;
@@ -182,7 +182,7 @@ impl Catalog {
                 }
             }
             match outcome {
-                Err(error) if error.is_definite() => run.pause_after(error).await?,
+                Err(error) if error.is_definite() => retries.back_off(error).await?,
                 outcome => return outcome,
             }
         }
@@ -199,8 +199,8 @@ impl Catalog {
         self.groups.iter().find(|group| group.group_id == CATALOG_GROUP && !group.is_numbered())
     }
 
-    pub(super) fn attendance(&self) -> Attendance<'_> {
-        Attendance { nodes: &self.nodes, silent: &self.silent, empty: &self.empty, groups: &self.groups }
+    pub(super) fn majority_check(&self) -> MajorityCheck<'_> {
+        MajorityCheck { nodes: &self.nodes, silent: &self.silent, empty: &self.empty, groups: &self.groups }
     }
 
     /// Whether the cluster has ever had a catalog.
@@ -214,7 +214,7 @@ impl Catalog {
     }
 
     /// The nodes that accept new replicas.
-    pub(super) fn takers(&self) -> Vec<u64> {
+    pub(super) fn eligible_nodes(&self) -> Vec<u64> {
         self.nodes.iter().filter(|node| !node.draining).map(|node| node.node_id).collect()
     }
 

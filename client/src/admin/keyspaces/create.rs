@@ -1,16 +1,16 @@
 //! Creates a keyspace: writes its entry, bootstraps the shards, defines them once all have a leader, and marks it ready.
 
 use super::catalog::{Catalog, run_all};
-use super::{Run, not_yet, refused, shards_of};
+use super::{Retries, not_yet, refused, shards_of};
 use crate::admin::placing::place_keyspace;
-use crate::admin::{Admin, HistoryView, situation};
+use crate::admin::{Admin, HistoryView, planner_input};
 use crate::error::Error;
 use crate::keyspace::{check_name, check_shape};
 use crate::placement::{GroupPlacement, first_index};
 use crate::text;
 use crate::v1::keyspace::State;
 use crate::v1::{DefineShardRequest, FirstMembers, HistoryLimits, Keyspace, NodeAddress};
-use dtkv_planner::{Picture, REPLICAS_DEFAULT, ReplicaCount};
+use dtkv_planner::{PlacementInput, REPLICAS_DEFAULT, ReplicaCount};
 
 /// Options of [`Admin::keyspace_create`].
 #[derive(Clone, Debug)]
@@ -123,20 +123,20 @@ impl Admin {
         }
         check_shape(*partition_depth, *max_shards.max(shards)).map_err(Error::invalid)?;
         new.entry.history.iter().try_for_each(HistoryLimits::check).map_err(Error::invalid)?;
-        let mut run = Run::new(self, format!("keyspace {name} is not ready"));
+        let mut retries = Retries::new(self, format!("keyspace {name} is not ready"));
         let mut is_new = false;
         loop {
-            match Box::pin(self.try_create(new, &mut run, &mut is_new)).await {
+            match Box::pin(self.try_create(new, &mut retries, &mut is_new)).await {
                 Ok(keyspace) => {
                     let grown = Box::pin(self.apply_count(&keyspace, new.replicas)).await;
                     let is_ready = |error: Error| error.after(format!("keyspace {name} is ready"));
-                    grown.map_err(|error| if run.has_written { is_ready(error) } else { error })?;
+                    grown.map_err(|error| if retries.has_written { is_ready(error) } else { error })?;
                     if new.entry.keeps_history() {
                         Box::pin(self.await_history(&keyspace)).await?;
                     }
                     return Ok((keyspace, is_new));
                 }
-                Err(error) => run.pause_after(error).await?,
+                Err(error) => retries.back_off(error).await?,
             }
         }
     }
@@ -144,12 +144,12 @@ impl Admin {
     async fn try_create(
         &self,
         new: &NewKeyspace,
-        run: &mut Run,
+        retries: &mut Retries,
         is_new: &mut bool,
     ) -> Result<Keyspace, Error> {
         let name = &new.entry.name;
         let survey = Catalog::survey(self).await?;
-        let majority = survey.attendance().check_majority(&format!("keyspace {name}"));
+        let majority = survey.majority_check().check_majority(&format!("keyspace {name}"));
         let is_ready = |entry: &Keyspace| entry.name == *name && entry.state() == State::Ready;
         // The copies need no quorum, so a minority neither begins a catalog nor waits for one.
         if majority.is_err()
@@ -157,7 +157,7 @@ impl Admin {
         {
             majority.clone()?;
         }
-        let catalog = survey.found(false).await?.read().await?;
+        let catalog = survey.ensure_group(false).await?.read().await?;
         catalog.sweep().await;
         let found = catalog.entry(name);
         if !found.is_some_and(is_ready) {
@@ -176,11 +176,11 @@ impl Admin {
                 return Ok(ready.clone());
             }
             Some(begun) if catalog.can_finish(begun)? => begun.clone(),
-            None if run.number.is_some() => return Err(refused("it was destroyed meanwhile")),
+            None if retries.number.is_some() => return Err(refused("it was destroyed meanwhile")),
             // Take a new number, so that old and new replicas can never be in one group.
             _ => {
                 let entry = catalog.plan(new)?;
-                run.swap(&catalog, found, Some(&entry)).await?;
+                retries.swap(&catalog, found, Some(&entry)).await?;
                 if found.is_some() {
                     return Err(not_yet("its shards need other nodes"));
                 }
@@ -188,8 +188,8 @@ impl Admin {
                 entry
             }
         };
-        run.number = Some(entry.number);
-        run.has_written = true;
+        retries.number = Some(entry.number);
+        retries.has_written = true;
         catalog.record_first_count(&entry, new.replicas).await?;
         let started = catalog.start_shards(&entry).await;
         // A destroy that begins after this sees all replicas. After an earlier one, the next attempt sweeps them.
@@ -241,35 +241,35 @@ impl Catalog {
         self.check_history_format(&entry)?;
         // Silent nodes count, so that a shard does not get too few replicas.
         let replicas = new.replicas.unwrap_or((self.nodes.len() + self.silent.len()).min(REPLICAS_DEFAULT));
-        let takers = self.takers().len();
-        if takers < replicas {
+        let eligible_nodes = self.eligible_nodes().len();
+        if eligible_nodes < replicas {
             // Fewer voters tolerate fewer failures, so only the caller may choose them.
-            let possible = takers.max(1);
+            let possible = eligible_nodes.max(1);
             let way_out = format!(
                 "begin with --replicas {possible}, and repeat the command with --replicas {replicas} later"
             );
             let checked = self.check_all_answer(&format!("each shard needs {replicas} nodes"));
             checked.map_err(|error| refused(format!("{}, or {way_out}", error.message())))?;
         }
-        let first_members = place_keyspace(&self.picture(), &entry, replicas)?;
+        let first_members = place_keyspace(&self.placement_input(), &entry, replicas)?;
         let first_index = first_index::choose(self.nodes.iter().map(|node| node.next_first_index));
         Ok(Keyspace { first_members, first_index, ..entry })
     }
 
     /// The input for the planner. It includes the shards that other callers are about to create.
-    fn picture(&self) -> Picture {
+    fn placement_input(&self) -> PlacementInput {
         let absent = [&self.silent[..], &self.empty].concat();
-        let mut picture = situation::picture_of(&self.nodes, &absent, &self.groups);
+        let mut placement_input = planner_input::placement_input_of(&self.nodes, &absent, &self.groups);
         for entry in &self.listed.keyspaces {
             if let Some(first) = entry.first_members.first() {
-                picture.expect(entry, first.nodes.len());
+                placement_input.expect(entry, first.nodes.len());
             }
         }
-        picture
+        placement_input
     }
 
     fn is_deliberate(&self, replicas: usize) -> bool {
-        ReplicaCount::is_deliberate(replicas, self.takers().len())
+        ReplicaCount::is_deliberate(replicas, self.eligible_nodes().len())
     }
 
     /// Records the requested replica count before the shards exist, so that no rebalance gives them the default. A call
@@ -303,9 +303,9 @@ impl Catalog {
         if self.is_revived() {
             self.check_all_answer("may have keys that the revived catalog does not know of")?;
         }
-        let takers = self.takers();
+        let eligible_nodes = self.eligible_nodes();
         let is_there = |first: &&FirstMembers| {
-            !first.nodes.is_empty() && first.nodes.iter().all(|node| takers.contains(node))
+            !first.nodes.is_empty() && first.nodes.iter().all(|node| eligible_nodes.contains(node))
         };
         Ok(entry.first_members.iter().take_while(is_there).count() == entry.shards as usize)
     }

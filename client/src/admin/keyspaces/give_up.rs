@@ -4,7 +4,7 @@
 mod ancestor;
 
 use super::catalog::Catalog;
-use super::{Run, refused};
+use super::{Retries, refused};
 use crate::admin::placing::{Seeded, place_seeded};
 use crate::admin::{Admin, GroupInfo};
 use crate::error::Error;
@@ -52,10 +52,10 @@ impl Admin {
         shards: &[u32],
     ) -> Result<Vec<ReplacedShard>, Error> {
         check_name(name).map_err(Error::invalid)?;
-        let mut run = Run::new(self, format!("the lost shards of {name} are only partly replaced"));
+        let mut retries = Retries::new(self, format!("the lost shards of {name} are only partly replaced"));
         let mut done = BTreeMap::new();
-        while let Err(error) = Box::pin(self.try_replace(name, shards, &mut run, &mut done)).await {
-            run.pause_after(error).await?;
+        while let Err(error) = Box::pin(self.try_replace(name, shards, &mut retries, &mut done)).await {
+            retries.back_off(error).await?;
         }
         Ok(done.into_iter().map(|(shard, recovered_from)| ReplacedShard { shard, recovered_from }).collect())
     }
@@ -65,11 +65,11 @@ impl Admin {
         &self,
         name: &str,
         named: &[u32],
-        run: &mut Run,
+        retries: &mut Retries,
         done: &mut BTreeMap<u32, Option<u32>>,
     ) -> Result<(), Error> {
         let catalog = Catalog::open(self).await?;
-        let entry = run.entry(&catalog, name).ok_or_else(|| {
+        let entry = retries.entry(&catalog, name).ok_or_else(|| {
             let message = format!("keyspace {name} does not exist; dtkv keyspace ls lists all keyspaces");
             Error::did_not_happen(Reason::KeyspaceNotFound, message)
         })?;
@@ -85,7 +85,7 @@ impl Admin {
                 Some(_) => continue,
                 None => {
                     let ancestor = Ancestor::of(&catalog.groups, entry, shard)?;
-                    run.observe_write(catalog.seed(entry, shard, ancestor.as_ref()).await)?;
+                    retries.observe_write(catalog.seed(entry, shard, ancestor.as_ref()).await)?;
                     *done.entry(shard).or_insert(ancestor.map(|ancestor| ancestor.shard.number))
                 }
             };
@@ -97,7 +97,7 @@ impl Admin {
             }
             let placed = catalog.admin.place_missing_voters(&[id]).await?.remove(&id);
             if let Some(new) = placed.filter(|new| !new.nodes.is_empty()) {
-                run.has_written = true;
+                retries.has_written = true;
                 catalog.admin.add_voters_up_to(id, &new.nodes, new.wanted).await?;
                 done.insert(shard, recovered_from);
             }
@@ -221,7 +221,7 @@ impl Catalog {
             Some(ancestor) => format!("{RECOVERED_FROM}{}", ancestor.shard.number),
             None => GIVEN_UP.to_owned(),
         };
-        let voters = self.replica_count(entry).count.min(self.takers().len()) as u32;
+        let voters = self.replica_count(entry).count.min(self.eligible_nodes().len()) as u32;
         let header = RestoreHeader {
             cluster_id: self.cluster_id.clone(),
             group_id,
@@ -247,12 +247,12 @@ impl Catalog {
     /// Chooses the node for the first replica. As in a restore, it follows from the group id, so that concurrent
     /// callers choose the same one.
     fn first_node(&self, group_id: u32, bytes: u64) -> Result<u64, Error> {
-        let takers = self.takers();
-        if takers.is_empty() {
+        let eligible_nodes = self.eligible_nodes();
+        if eligible_nodes.is_empty() {
             return Err(refused("all nodes are draining; undrain one"));
         }
         let seeded = Seeded { group_id, is_shard: true, replicas: 1, memory_bytes: bytes, disk_bytes: bytes };
-        let placed = place_seeded(&self.nodes, &takers, &self.groups, &[seeded]);
+        let placed = place_seeded(&self.nodes, &eligible_nodes, &self.groups, &[seeded]);
         let placed =
             placed.map_err(|(_, shortfall)| refused(format!("g{group_id} fits on no node: {shortfall}")))?;
         Ok(placed[&group_id][0])

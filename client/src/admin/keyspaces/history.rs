@@ -1,7 +1,7 @@
 //! Sets the limits of a keyspace's history. They are written to the catalog, and the leaders of the shards apply them.
 
-use super::{Catalog, Run, check_ready, not_yet, refused, shards_of};
-use crate::admin::situation::leader_of;
+use super::{Catalog, Retries, check_ready, not_yet, refused, shards_of};
+use crate::admin::planner_input::leader_of;
 use crate::admin::{Admin, GroupInfo, POLL_INTERVAL};
 use crate::error::Error;
 use crate::keyspace::SHARDS_MAX;
@@ -34,21 +34,22 @@ impl Admin {
     /// Waits until the shards have the limits of the catalog, which another caller may have changed again.
     pub(super) async fn await_history(&self, entry: &Keyspace) -> Result<(), Error> {
         let unfinished = format!("the history of {} is set, but not yet in every shard", entry.name);
-        let mut run = Run { number: Some(entry.number), has_written: true, ..Run::new(self, unfinished) };
-        run.deadline = run.deadline.max(Instant::now() + APPLY_TIMEOUT_MIN);
+        let mut retries =
+            Retries { number: Some(entry.number), has_written: true, ..Retries::new(self, unfinished) };
+        retries.deadline = retries.deadline.max(Instant::now() + APPLY_TIMEOUT_MIN);
         loop {
             let attempt = async {
                 let catalog = Catalog::open(self).await?;
-                Ok(catalog.lagging_shard(run.living_entry(&catalog, &entry.name)?))
+                Ok(catalog.lagging_shard(retries.living_entry(&catalog, &entry.name)?))
             };
             match attempt.await {
                 Ok(None) => return Ok(()),
-                Ok(Some(_)) if Instant::now() < run.deadline => tokio::time::sleep(POLL_INTERVAL).await,
+                Ok(Some(_)) if Instant::now() < retries.deadline => tokio::time::sleep(POLL_INTERVAL).await,
                 Ok(Some(shard)) => {
                     let why = format!("shard {shard} applies it once it has a leader; see dtkv status");
-                    run.pause_after(not_yet(&why)).await?;
+                    retries.back_off(not_yet(&why)).await?;
                 }
-                Err(error) => run.pause_after(error).await?,
+                Err(error) => retries.back_off(error).await?,
             }
         }
     }

@@ -1,7 +1,7 @@
 //! Reads and sets the rate limits of a keyspace, by compare-and-set of a record beside its entry in the catalog.
 
 use super::calls::Change;
-use super::{Catalog, Run, enforces_rate_limits, not_found, refused};
+use super::{Catalog, Retries, enforces_rate_limits, not_found, refused};
 use crate::admin::Admin;
 use crate::error::Error;
 use crate::keyspace::catalog::rate_limits_key;
@@ -48,11 +48,11 @@ impl Admin {
     /// `KeyspaceNotFound`. `Precondition` if an operator manages the cluster, or no node would enforce the limits.
     pub async fn set_rate_limits(&self, name: &str, change: RateLimitChange) -> Result<RateLimits, Error> {
         check_name(name).map_err(Error::invalid)?;
-        let mut run = Run::new(self, format!("the rate limits of {name} may have changed"));
+        let mut retries = Retries::new(self, format!("the rate limits of {name} may have changed"));
         loop {
-            match Box::pin(self.try_set_rate_limits(name, change, &mut run)).await {
+            match Box::pin(self.try_set_rate_limits(name, change, &mut retries)).await {
                 Ok(limits) => return Ok(limits),
-                Err(error) => run.pause_after(error).await?,
+                Err(error) => retries.back_off(error).await?,
             }
         }
     }
@@ -61,10 +61,10 @@ impl Admin {
         &self,
         name: &str,
         change: RateLimitChange,
-        run: &mut Run,
+        retries: &mut Retries,
     ) -> Result<RateLimits, Error> {
         let catalog = Catalog::open(self).await?;
-        let entry = run.living_entry(&catalog, name)?;
+        let entry = retries.living_entry(&catalog, name)?;
         let record = catalog.read_record(rate_limits_key(name)).await?;
         let after = change.applied_to(limits_in(record.as_deref(), entry)?);
         if !after.is_unlimited() && !catalog.nodes.iter().any(enforces_rate_limits) {
@@ -72,7 +72,7 @@ impl Admin {
         }
         let unchanged = Change::default().if_entry(name, Some(entry)).if_rate_limits(name, record);
         let written = catalog.write(unchanged.set_rate_limits(name, after)).await;
-        run.observe_write(written)?;
+        retries.observe_write(written)?;
         catalog.publish().await;
         Ok(after)
     }

@@ -3,7 +3,7 @@
 
 use super::calls::Change;
 use super::catalog::{Catalog, is_empty};
-use super::{Run, not_yet, refused, shards_of, unlisted};
+use super::{Retries, not_yet, refused, shards_of, unlisted};
 use crate::admin::{Admin, GroupInfo};
 use crate::error::Error;
 use crate::keyspace::{CATALOG_GROUP, numbers_of};
@@ -23,26 +23,26 @@ impl Admin {
     /// others first. `GroupNotReady` if the catalog has replicas but no quorum; it then needs a
     /// [revival](crate::admin::revival).
     pub async fn catalog_repair(&self) -> Result<Vec<Keyspace>, Error> {
-        let mut run = Run::new(self, "the catalog is only partly repaired".into());
+        let mut retries = Retries::new(self, "the catalog is only partly repaired".into());
         let mut written = Vec::new();
-        while let Err(error) = Box::pin(self.try_repair(&mut run, &mut written)).await {
-            run.has_written |= !written.is_empty();
-            run.pause_after(error).await?;
+        while let Err(error) = Box::pin(self.try_repair(&mut retries, &mut written)).await {
+            retries.has_written |= !written.is_empty();
+            retries.back_off(error).await?;
         }
         Ok(written)
     }
 
-    async fn try_repair(&self, run: &mut Run, written: &mut Vec<Keyspace>) -> Result<(), Error> {
+    async fn try_repair(&self, retries: &mut Retries, written: &mut Vec<Keyspace>) -> Result<(), Error> {
         let catalog = Catalog::survey(self).await?;
         catalog
             .check_all_answer("may have shards or the catalog (--lost removes a node whose data is gone)")?;
         if !catalog.is_known() {
             return Ok(());
         }
-        catalog.remove_twin(run).await?;
+        catalog.remove_duplicate(retries).await?;
         catalog.check_nodes()?;
-        run.has_written |= catalog.group().is_none();
-        let catalog = catalog.found(true).await?;
+        retries.has_written |= catalog.group().is_none();
+        let catalog = catalog.ensure_group(true).await?;
         written.extend(catalog.refill().await?);
         let catalog = catalog.read().await?;
         catalog.skip_numbers(catalog.last_number()).await?;
@@ -96,7 +96,7 @@ fn name_conflict(name: &str, shards: &[GroupInfo]) -> Error {
 
 impl Catalog {
     /// If the catalog has several generations, destroys the empty one with the fewest replicas.
-    async fn remove_twin(&self, run: &mut Run) -> Result<(), Error> {
+    async fn remove_duplicate(&self, retries: &mut Retries) -> Result<(), Error> {
         let (Some(group), Err(twice)) = (self.group(), self.check_single()) else { return Ok(()) };
         let of =
             |generation: u64| group.replicas.iter().filter(move |replica| replica.generation == generation);
@@ -107,7 +107,7 @@ impl Catalog {
             .min_by_key(|it| of(*it).count());
         let both = "two catalogs have entries; dtkv status names them, and how to give up the outdated one";
         let generation = unused.ok_or_else(|| refused(both))?;
-        run.has_written = true;
+        retries.has_written = true;
         for replica in &group.replicas {
             self.admin
                 .node(replica.node_id)

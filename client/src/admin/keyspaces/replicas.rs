@@ -4,7 +4,7 @@
 //! same count and revision.
 
 use super::calls::Change;
-use super::{Catalog, Run, refused, shards_of};
+use super::{Catalog, Retries, refused, shards_of};
 use crate::admin::Admin;
 use crate::admin::health::{NodeReport, Reports};
 use crate::admin::init::GROUPS_AT_ONCE;
@@ -43,20 +43,25 @@ impl Admin {
                 "an operator manages this cluster; set the replicas of all keyspaces with spec.groups.replicas",
             ));
         }
-        let mut run = Run::new(self, format!("the replica count of {name} may have changed"));
+        let mut retries = Retries::new(self, format!("the replica count of {name} may have changed"));
         loop {
-            match Box::pin(self.try_set_replicas(name, replicas, &mut run)).await {
+            match Box::pin(self.try_set_replicas(name, replicas, &mut retries)).await {
                 Ok(entry) => return Ok(entry),
-                Err(error) => run.pause_after(error).await?,
+                Err(error) => retries.back_off(error).await?,
             }
         }
     }
 
-    async fn try_set_replicas(&self, name: &str, replicas: usize, run: &mut Run) -> Result<Keyspace, Error> {
+    async fn try_set_replicas(
+        &self,
+        name: &str,
+        replicas: usize,
+        retries: &mut Retries,
+    ) -> Result<Keyspace, Error> {
         let catalog = Catalog::open(self).await?;
-        let entry = run.living_entry(&catalog, name)?;
+        let entry = retries.living_entry(&catalog, name)?;
         let written = catalog.set_replica_counts(&[(entry, replicas)]).await;
-        run.observe_write(written)?;
+        retries.observe_write(written)?;
         Ok(entry.clone())
     }
 
@@ -66,9 +71,10 @@ impl Admin {
         numbers: &BTreeSet<u32>,
         replicas: usize,
     ) -> Result<(), Error> {
-        let mut run = Run::new(self, "the replica count may be recorded for only some keyspaces".into());
-        while let Err(error) = Box::pin(self.try_record_counts(numbers, replicas, &mut run)).await {
-            run.pause_after(error).await?;
+        let mut retries =
+            Retries::new(self, "the replica count may be recorded for only some keyspaces".into());
+        while let Err(error) = Box::pin(self.try_record_counts(numbers, replicas, &mut retries)).await {
+            retries.back_off(error).await?;
         }
         Ok(())
     }
@@ -77,7 +83,7 @@ impl Admin {
         &self,
         numbers: &BTreeSet<u32>,
         replicas: usize,
-        run: &mut Run,
+        retries: &mut Retries,
     ) -> Result<(), Error> {
         let catalog = Catalog::open(self).await?;
         let mut counts = Vec::new();
@@ -86,8 +92,8 @@ impl Admin {
                 counts.push((entry, replicas));
             }
         }
-        run.has_written |= counts.len() > 1;
-        run.observe_write(catalog.set_replica_counts(&counts).await)
+        retries.has_written |= counts.len() > 1;
+        retries.observe_write(catalog.set_replica_counts(&counts).await)
     }
 }
 

@@ -1,14 +1,14 @@
 //! Requests shard splits. The planner chooses the nodes, one write to the catalog names them, and the nodes do the
 //! rest.
 
-use super::{Catalog, Run, check_ready, not_yet, refused};
-use crate::admin::situation::{absent_members, is_healthy, leader_of, picture_of};
+use super::{Catalog, Retries, check_ready, not_yet, refused};
+use crate::admin::planner_input::{absent_members, is_healthy, leader_of, placement_input_of};
 use crate::admin::{Admin, POLL_INTERVAL};
 use crate::error::Error;
 use crate::keyspace::{check_name, check_shape};
 use crate::v1::Keyspace;
 use crate::v1::failure::Reason;
-use dtkv_planner::growth::{NodeUsage, Situation, SplitRule, Verdict};
+use dtkv_planner::growth::{GrowthInput, NodeUsage, SplitRule, Verdict};
 use tokio::time::Instant;
 
 impl Admin {
@@ -25,20 +25,20 @@ impl Admin {
         mut progress: impl FnMut(&Keyspace) + Send,
     ) -> Result<Keyspace, Error> {
         check_name(name).map_err(Error::invalid)?;
-        let mut run = Run::new(self, format!("keyspace {name} does not have {shards} shards yet"));
+        let mut retries = Retries::new(self, format!("keyspace {name} does not have {shards} shards yet"));
         let mut awaited = None;
         loop {
-            match Box::pin(self.advance_to(name, shards, &mut run, &mut awaited, &mut progress)).await {
+            match Box::pin(self.advance_to(name, shards, &mut retries, &mut awaited, &mut progress)).await {
                 Ok(Some(entry)) => return Ok(entry),
                 Ok(None) => {
-                    run.deadline = Instant::now() + self.change_timeout;
+                    retries.deadline = Instant::now() + self.change_timeout;
                     tokio::time::sleep(POLL_INTERVAL).await;
                 }
                 // No split is in progress, so the refusal is definite.
                 Err(error) if awaited.is_none() && error.reason() == Reason::Precondition => {
                     return Err(error);
                 }
-                Err(error) => run.pause_after(error).await?,
+                Err(error) => retries.back_off(error).await?,
             }
         }
     }
@@ -49,14 +49,14 @@ impl Admin {
         &self,
         name: &str,
         shards: u32,
-        run: &mut Run,
+        retries: &mut Retries,
         awaited: &mut Option<u32>,
         progress: &mut impl FnMut(&Keyspace),
     ) -> Result<Option<Keyspace>, Error> {
         let catalog = Catalog::open(self).await?;
-        let entry = run.living_entry(&catalog, name)?;
+        let entry = retries.living_entry(&catalog, name)?;
         check_growth(entry, shards)?;
-        if entry.shards > shards && !run.has_written {
+        if entry.shards > shards && !retries.has_written {
             return Err(refused(format!(
                 "keyspace {name} has {} shards, and shards never merge",
                 entry.shards
@@ -64,7 +64,7 @@ impl Admin {
         }
         if let Some(split) = entry.split() {
             *awaited = Some(split.shard);
-            run.has_written = true;
+            retries.has_written = true;
             return catalog.check_split_continues(entry, split.shard).map(|()| None);
         }
         match (awaited.take(), entry.growth.as_ref().map(|growth| &growth.failure)) {
@@ -81,21 +81,22 @@ impl Admin {
             catalog.publish().await;
             return Ok(Some(entry.clone()));
         }
-        let mut situation = catalog.situation(|other| other.number == entry.number);
+        let mut planner_input = catalog.planner_input(|other| other.number == entry.number);
         if let Some(parent) = entry.parent_of(entry.shards).map(|parent| entry.group_id(parent.number))
-            && situation.shards.contains_key(&parent)
+            && planner_input.shards.contains_key(&parent)
         {
             // Only a confirmed status has the sample of the half that moves.
             let status = self.group_status(parent, true).await?;
-            situation.shards.insert(parent, (&status).into());
+            planner_input.shards.insert(parent, (&status).into());
         }
-        match situation.plan_split(entry, format!("{shards} shards were asked for")) {
-            Verdict::NoRoom(why) | Verdict::Refuse(why) => {
+        match planner_input.plan_split(entry, format!("{shards} shards were asked for")) {
+            Verdict::NoHeadroom(why) | Verdict::Refuse(why) => {
                 Err(refused(format!("keyspace {name} stays at {}: {why}", entry.shards)))
             }
             Verdict::Wait(why) => Err(not_yet(&why)),
             verdict => {
-                run.swap(&catalog, Some(entry), Some(verdict.applied_to(entry).as_ref().unwrap_or(entry)))
+                retries
+                    .swap(&catalog, Some(entry), Some(verdict.applied_to(entry).as_ref().unwrap_or(entry)))
                     .await?;
                 *awaited = Some(entry.shards);
                 catalog.publish().await;
@@ -126,23 +127,23 @@ impl Admin {
     #[doc(hidden)]
     pub async fn split_where_needed(&self, rule: SplitRule) -> Result<Vec<Keyspace>, Error> {
         let catalog = Catalog::open(self).await?;
-        let mut situation = Situation { rule, ..catalog.situation(|entry| entry.max_shards > 0) };
+        let mut planner_input = GrowthInput { rule, ..catalog.planner_input(|entry| entry.max_shards > 0) };
         for (at, entry) in catalog.listed.keyspaces.iter().enumerate() {
             // Only a confirmed status has the samples of the halves, and names partitions.
-            let mut ids = situation.shards_to_confirm(entry, 0);
-            ids.retain(|id| situation.shards.contains_key(id));
+            let mut ids = planner_input.shards_to_confirm(entry, 0);
+            ids.retain(|id| planner_input.shards.contains_key(id));
             for id in ids {
                 match self.group_status(id, true).await {
-                    Ok(status) => situation.shards.insert(id, (&status).into()),
-                    Err(_) => situation.shards.remove(&id),
+                    Ok(status) => planner_input.shards.insert(id, (&status).into()),
+                    Err(_) => planner_input.shards.remove(&id),
                 };
             }
-            if let Some(changed) = situation.judge(entry, 0).applied_to(entry) {
+            if let Some(changed) = planner_input.evaluate(entry, 0).applied_to(entry) {
                 catalog.swap(Some(entry), Some(&changed)).await?;
-                situation.entries[at] = changed;
+                planner_input.entries[at] = changed;
             }
         }
-        Ok(situation.entries)
+        Ok(planner_input.entries)
     }
 }
 
@@ -159,20 +160,20 @@ fn check_growth(entry: &Keyspace, shards: u32) -> Result<(), Error> {
 }
 
 impl Catalog {
-    fn situation(&self, may_split: impl Fn(&Keyspace) -> bool) -> Situation {
+    fn planner_input(&self, may_split: impl Fn(&Keyspace) -> bool) -> GrowthInput {
         let absent = absent_members(&self.silent, &self.empty, &self.groups);
-        let mut picture = picture_of(&self.nodes, &absent, &self.groups);
+        let mut placement_input = placement_input_of(&self.nodes, &absent, &self.groups);
         // An interrupted change of voters may last until somebody repeats it, and does not disturb a split.
         for group in &self.groups {
-            picture.groups.entry(group.group_id).or_default().movable = is_healthy(group);
+            placement_input.groups.entry(group.group_id).or_default().movable = is_healthy(group);
         }
         // A child gets the count of its keyspace, and not the extra or missing voters of its parent.
         for entry in self.listed.keyspaces.iter().filter(|entry| may_split(entry)) {
             let count = self.replica_count(entry).count;
-            picture.groups.range_mut(entry.group_ids()).for_each(|(_, shard)| shard.replicas = count);
+            placement_input.groups.range_mut(entry.group_ids()).for_each(|(_, shard)| shard.replicas = count);
         }
-        Situation {
-            picture,
+        GrowthInput {
+            placement_input,
             nodes: self.nodes.iter().map(|node| (node.node_id, node.into())).collect(),
             shards: self
                 .groups
@@ -224,7 +225,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn the_splits_of_a_destroyed_keyspace_are_not_worth_repeating() {
-        let mut run = Run {
+        let mut retries = Retries {
             timeout: Duration::ZERO,
             deadline: Instant::now(),
             attempts: 0,
@@ -232,7 +233,7 @@ mod tests {
             has_written: true,
             unfinished: "keyspace carts does not have 2 shards yet".into(),
         };
-        assert!(!run.pause_after(not_yet("no leader")).await.unwrap_err().is_definite());
-        assert!(run.pause_after(not_found("carts")).await.unwrap_err().is_definite());
+        assert!(!retries.back_off(not_yet("no leader")).await.unwrap_err().is_definite());
+        assert!(retries.back_off(not_found("carts")).await.unwrap_err().is_definite());
     }
 }

@@ -36,16 +36,18 @@ fn restore(nodes: &[IdentityResponse], sizes: &[u64]) -> Result<BTreeMap<u32, Ve
         memory_bytes: size * MIB,
         disk_bytes: size * MIB,
     };
-    let takers = Vec::from_iter(nodes.iter().map(|node| node.node_id));
-    place_seeded(nodes, &takers, &[], &Vec::from_iter((1..).zip(sizes).map(group)))
+    let eligible_nodes = Vec::from_iter(nodes.iter().map(|node| node.node_id));
+    place_seeded(nodes, &eligible_nodes, &[], &Vec::from_iter((1..).zip(sizes).map(group)))
 }
 
 #[test]
 fn no_new_group_has_two_voters_in_one_zone() {
     let nodes = nodes("aabbcc");
-    let picture = situation::picture_of(&nodes, &[], &[]);
-    let mut all = vec![catalog_members(&nodes), place_group(picture.clone(), 1, 3).unwrap().members];
-    all.extend(place_keyspace(&picture, &entry(1, 4), 3).unwrap().into_iter().map(|first| first.nodes));
+    let placement_input = planner_input::placement_input_of(&nodes, &[], &[]);
+    let mut all = vec![catalog_members(&nodes), place_group(placement_input.clone(), 1, 3).unwrap().members];
+    all.extend(
+        place_keyspace(&placement_input, &entry(1, 4), 3).unwrap().into_iter().map(|first| first.nodes),
+    );
     all.extend(restore(&nodes, &[1; 8]).unwrap().into_values());
     assert!(all.iter().all(|voters| (voters.len(), zones_of(&nodes, voters)) == (3, 3)), "{all:?}");
 }
@@ -63,13 +65,13 @@ fn without_zones_the_catalog_is_where_earlier_releases_put_it() {
 fn the_replicas_and_leaders_of_each_keyspace_are_spread_evenly() {
     for count in 3..=12 {
         let nodes = nodes(&"a".repeat(count));
-        let mut picture = situation::picture_of(&nodes, &[], &[]);
+        let mut placement_input = planner_input::placement_input_of(&nodes, &[], &[]);
         for (number, shards) in (1..).zip([1, 16, 2, 64, 1, 4, 7, 32]) {
-            let first_members = place_keyspace(&picture, &entry(number, shards), 3).unwrap();
+            let first_members = place_keyspace(&placement_input, &entry(number, shards), 3).unwrap();
             let voters = Vec::from_iter(first_members.iter().flat_map(|first| first.nodes.clone()));
             let leaders = Vec::from_iter(first_members.iter().map(|first| first.nodes[0]));
             assert!(gap(&nodes, &voters) <= 1 && gap(&nodes, &leaders) <= 1, "{first_members:?}");
-            picture.expect(&Keyspace { first_members, ..entry(number, shards) }, 3);
+            placement_input.expect(&Keyspace { first_members, ..entry(number, shards) }, 3);
         }
     }
 }
@@ -78,10 +80,10 @@ fn the_replicas_and_leaders_of_each_keyspace_are_spread_evenly() {
 fn a_new_keyspace_avoids_a_full_node_or_names_it() {
     let mut nodes = nodes("aaaa");
     nodes[0].memory_low = true;
-    let picture = situation::picture_of(&nodes, &[], &[]);
-    let placed = place_keyspace(&picture, &entry(1, 4), 3).unwrap();
+    let placement_input = planner_input::placement_input_of(&nodes, &[], &[]);
+    let placed = place_keyspace(&placement_input, &entry(1, 4), 3).unwrap();
     assert!(placed.iter().all(|first| !first.nodes.contains(&1)), "{placed:?}");
-    let error = place_keyspace(&picture, &entry(1, 4), 4).unwrap_err();
+    let error = place_keyspace(&placement_input, &entry(1, 4), 4).unwrap_err();
     assert!(error.message().contains("keyspace a cannot get 4 voters: n1 is full"), "{error}");
 }
 

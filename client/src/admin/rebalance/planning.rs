@@ -4,12 +4,13 @@ use super::request::Request;
 use super::{FewCopies, IdleLearners, Plan, Step};
 use crate::admin::GroupInfo;
 use crate::admin::backoff::Backoff;
-use crate::admin::known::Census;
+use crate::admin::known::ClusterSurvey;
 use crate::admin::membership::Goal;
-use crate::admin::situation::{self, UNFINISHED_KEYSPACE};
+use crate::admin::planner_input::{self, UNFINISHED_KEYSPACE};
 use crate::text;
 use dtkv_planner::{
-    Cause, Change, Members, MembersPlan, Need, Picture, Placed, REPLICAS_DEFAULT, Shortfall, plan_members,
+    Cause, Change, GroupInput, Members, MembersPlan, Need, PlacementInput, REPLICAS_DEFAULT, Shortfall,
+    plan_members,
 };
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
@@ -17,20 +18,25 @@ use std::sync::Arc;
 
 /// Plans a rebalance. The previous plan has taken replicas off the `relieved` nodes. They need a moment to free the
 /// space, and do not count as full meanwhile.
-pub(super) fn plan(census: Census, request: Request, backoff: Arc<Mutex<Backoff>>, relieved: &[u64]) -> Plan {
+pub(super) fn plan(
+    survey: ClusterSurvey,
+    request: Request,
+    backoff: Arc<Mutex<Backoff>>,
+    relieved: &[u64],
+) -> Plan {
     let mut planning = Planning {
-        census: &census,
+        survey: &survey,
         request: &request,
-        picture: request.picture(&census),
+        placement_input: request.placement_input(&survey),
         members: BTreeMap::new(),
         obstacles: Vec::new(),
     };
-    backoff.lock().apply_to(&mut planning.picture, &census.nodes);
+    backoff.lock().apply_to(&mut planning.placement_input, &survey.nodes);
     for node in relieved {
-        planning.picture.sites.entry(*node).and_modify(|site| site.is_full = false);
+        planning.placement_input.nodes.entry(*node).and_modify(|node_input| node_input.is_full = false);
     }
-    census.report.groups.iter().for_each(|group| planning.add_group(group));
-    let planned = plan_members(&planning.picture, &planning.members, true);
+    survey.report.groups.iter().for_each(|group| planning.add_group(group));
+    let planned = plan_members(&planning.placement_input, &planning.members, true);
     planning.add_unmet(&planned);
 
     let mut steps = planning.steps(&planned);
@@ -39,16 +45,17 @@ pub(super) fn plan(census: Census, request: Request, backoff: Arc<Mutex<Backoff>
     steps.sort_by_key(|step| failed_groups.contains(&step.change.group));
     let few_copies = planning.few_copies(&planned.after);
     let idle_learners = planning.idle_learners(&planned.after);
-    let is_relieved = |node: &u64| planning.picture.sites[node].is_full && !planned.after.sites[node].is_full;
-    let relieved = planning.picture.sites.keys().copied().filter(is_relieved).collect();
-    let Planning { picture, obstacles, .. } = planning;
-    Plan { steps, obstacles, few_copies, idle_learners, relieved, request, census, picture, backoff }
+    let is_relieved =
+        |node: &u64| planning.placement_input.nodes[node].is_full && !planned.after.nodes[node].is_full;
+    let relieved = planning.placement_input.nodes.keys().copied().filter(is_relieved).collect();
+    let Planning { placement_input, obstacles, .. } = planning;
+    Plan { steps, obstacles, few_copies, idle_learners, relieved, request, survey, placement_input, backoff }
 }
 
 struct Planning<'a> {
-    census: &'a Census,
+    survey: &'a ClusterSurvey,
     request: &'a Request,
-    picture: Picture,
+    placement_input: PlacementInput,
     /// The groups that may change.
     members: BTreeMap<u32, Members>,
     obstacles: Vec<(GroupInfo, String)>,
@@ -56,23 +63,23 @@ struct Planning<'a> {
 
 impl Planning<'_> {
     fn add_group(&mut self, group: &GroupInfo) {
-        let count = self.request.count_of(self.census, group);
-        let is_unfinished = situation::is_of_unfinished_keyspace(self.census, group);
+        let count = self.request.count_of(self.survey, group);
+        let is_unfinished = planner_input::is_of_unfinished_keyspace(self.survey, group);
         // The command that would finish or destroy such a keyspace may wait for the removal of a lost node.
         let only_leaves = is_unfinished && self.request.concerns(group);
-        let placed = self.picture.groups.entry(group.group_id).or_default();
+        let placed = self.placement_input.groups.entry(group.group_id).or_default();
         placed.replicas = count.target(group.voters.len());
-        placed.movable &= !is_unfinished && !situation::is_splitting(self.census, group);
+        placed.movable &= !is_unfinished && !planner_input::is_splitting(self.survey, group);
         if only_leaves {
             placed.replicas = placed.replicas.min(group.voters.len());
         }
         let unfinished = (is_unfinished && !only_leaves).then(|| UNFINISHED_KEYSPACE.to_owned());
-        match situation::obstacle(group).or(unfinished) {
+        match planner_input::obstacle(group).or(unfinished) {
             Some(why) if self.is_due(group) => self.obstacles.push((group.clone(), why)),
             Some(_) => {}
             None => {
                 let replicas_min = self.request.voters_min(group, count);
-                let unhealthy = situation::unhealthy_voters(group).into_iter().collect();
+                let unhealthy = planner_input::unhealthy_voters(group).into_iter().collect();
                 let missing = group.missing.iter().copied().collect();
                 self.members.insert(group.group_id, Members { replicas_min, unhealthy, missing });
             }
@@ -81,9 +88,11 @@ impl Planning<'_> {
 
     /// Whether a group that cannot change keeps the request from being met.
     fn is_due(&self, group: &GroupInfo) -> bool {
-        let placed = &self.picture.groups[&group.group_id];
-        let stays = |node: &u64| self.picture.sites.get(node).is_some_and(|site| site.keeps);
-        let fewest = placed.replicas.min(self.picture.keeping_nodes());
+        let placed = &self.placement_input.groups[&group.group_id];
+        let stays = |node: &u64| {
+            self.placement_input.nodes.get(node).is_some_and(|node_input| node_input.keeps_replicas)
+        };
+        let fewest = placed.replicas.min(self.placement_input.keeping_nodes());
         let needs_change = !(fewest..=placed.replicas).contains(&placed.voters.len())
             || !group.voters.iter().chain(&group.learners).all(stays)
             || !placed.unloaded.is_empty()
@@ -92,12 +101,12 @@ impl Planning<'_> {
     }
 
     fn add_unmet(&mut self, planned: &MembersPlan) {
-        let census = self.census;
+        let survey = self.survey;
         let leaving = &self.request.leaving;
         for (id, &(need, shortfall)) in &planned.unmet {
             let after = &planned.after.groups[id];
             let is_due = leaving.is_empty() || leaving.iter().any(|node| after.voters.contains(node));
-            if is_due && let Some(group) = census.group(*id) {
+            if is_due && let Some(group) = survey.group(*id) {
                 self.obstacles.push((group.clone(), explain(need, shortfall, after)));
             }
         }
@@ -106,23 +115,24 @@ impl Planning<'_> {
     /// The steps of the plan. Interrupted changes come first, because their leftover replicas take headroom.
     fn steps(&self, planned: &MembersPlan) -> Vec<Step> {
         let may_change = |group: &&GroupInfo| self.members.contains_key(&group.group_id);
-        let is_interrupted =
-            |group: &&GroupInfo| situation::is_joint(group) || !situation::leftovers(group).is_empty();
+        let is_interrupted = |group: &&GroupInfo| {
+            planner_input::is_joint(group) || !planner_input::leftovers(group).is_empty()
+        };
         let completion = |group: &GroupInfo| {
             let change = Change { group: group.group_id, remove: None, add: None, cause: Cause::Replicas };
             (change, Goal::default())
         };
         let step = |(change, goal): (Change, Goal)| Step {
-            name: self.census.group(change.group).map(GroupInfo::name).unwrap_or_default(),
-            bytes: change.add.map_or(0, |_| self.picture.groups[&change.group].bytes),
+            name: self.survey.group(change.group).map(GroupInfo::name).unwrap_or_default(),
+            bytes: change.add.map_or(0, |_| self.placement_input.groups[&change.group].bytes),
             change,
             goal,
         };
-        let interrupted = self.census.report.groups.iter().filter(may_change).filter(is_interrupted);
+        let interrupted = self.survey.report.groups.iter().filter(may_change).filter(is_interrupted);
         interrupted.map(completion).chain(planned.changes.iter().copied()).map(step).collect()
     }
 
-    fn idle_learners(&self, after: &Picture) -> Vec<IdleLearners> {
+    fn idle_learners(&self, after: &PlacementInput) -> Vec<IdleLearners> {
         let idle = |group: &GroupInfo| {
             let placed = after.groups.get(&group.group_id).filter(|placed| !placed.learners.is_empty())?;
             self.members.contains_key(&group.group_id).then(|| IdleLearners {
@@ -132,24 +142,24 @@ impl Planning<'_> {
                 voters: placed.voters.iter().copied().collect(),
             })
         };
-        self.census.report.groups.iter().filter_map(idle).collect()
+        self.survey.report.groups.iter().filter_map(idle).collect()
     }
 
-    fn few_copies(&self, after: &Picture) -> Vec<FewCopies> {
+    fn few_copies(&self, after: &PlacementInput) -> Vec<FewCopies> {
         let few_copies = |group: &GroupInfo| {
             let voters = after.groups.get(&group.group_id)?.voters.len();
-            let is_finished = !situation::is_being_created(group)
-                && !situation::is_of_unfinished_keyspace(self.census, group);
+            let is_finished = !planner_input::is_being_created(group)
+                && !planner_input::is_of_unfinished_keyspace(self.survey, group);
             let few = FewCopies { group_id: group.group_id, name: group.name(), voters };
             (is_finished && (1..REPLICAS_DEFAULT).contains(&voters)).then_some(few)
         };
-        self.census.report.groups.iter().filter_map(few_copies).collect()
+        self.survey.report.groups.iter().filter_map(few_copies).collect()
     }
 }
 
 /// Explains why a need stays unmet, as the rest of a sentence that begins with the name of the group. `after` is the
 /// group after all steps.
-fn explain(need: Need, shortfall: Shortfall, after: &Placed) -> String {
+fn explain(need: Need, shortfall: Shortfall, after: &GroupInput) -> String {
     let voters = after.voters.len();
     let wanted = text::count(after.replicas, "voter");
     match need {

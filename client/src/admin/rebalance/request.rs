@@ -1,11 +1,11 @@
 //! The user's request for a rebalance, and the numbers of voters that follow from it. The request is fixed with the
 //! first plan, so that later plans shrink no group further than the plan that the user has seen.
 
-use crate::admin::known::Census;
+use crate::admin::known::ClusterSurvey;
 use crate::admin::membership::refused;
-use crate::admin::{GroupInfo, situation};
+use crate::admin::{GroupInfo, planner_input};
 use crate::error::Error;
-use dtkv_planner::{Picture, ReplicaCount};
+use dtkv_planner::{PlacementInput, ReplicaCount};
 use std::collections::BTreeSet;
 
 #[derive(Clone)]
@@ -21,8 +21,8 @@ pub(super) struct Request {
 }
 
 impl Request {
-    pub fn new(census: &Census, leaving: &[u64], replicas: Option<usize>) -> Result<Request, Error> {
-        let keeping = without(situation::picture(census), leaving).keeping_nodes();
+    pub fn new(survey: &ClusterSurvey, leaving: &[u64], replicas: Option<usize>) -> Result<Request, Error> {
+        let keeping = without(planner_input::placement_input(survey), leaving).keeping_nodes();
         if let Some(replicas) = replicas.filter(|replicas| *replicas > keeping) {
             return Err(refused(format!(
                 "{replicas} replicas need as many nodes, but there would be only {keeping}; see dtkv cluster add-nodes"
@@ -32,10 +32,10 @@ impl Request {
         // A sole voter moves in two steps, with two voters in between. In that state, an earlier run has drained its
         // node.
         let is_drained = |id: &u64| {
-            leaving.contains(id) && census.nodes.iter().any(|node| node.node_id == *id && node.draining)
+            leaving.contains(id) && survey.nodes.iter().any(|node| node.node_id == *id && node.draining)
         };
         let has_requested_copies = |group: &GroupInfo| {
-            let replicas = census.known.replica_count(group);
+            let replicas = survey.known.replica_count(group);
             replicas.is_requested && replicas.count >= 2
         };
         let moves_alone = |group: &&GroupInfo| match group.voters.len() {
@@ -45,7 +45,7 @@ impl Request {
         };
         let mut moving_to_single_node = BTreeSet::new();
         if keeping == 1 {
-            let moving = census.report.groups.iter().filter(moves_alone);
+            let moving = survey.report.groups.iter().filter(moves_alone);
             moving_to_single_node.extend(moving.map(|group| group.group_id));
         }
         Ok(Request {
@@ -57,12 +57,12 @@ impl Request {
     }
 
     /// The input of the planner, in which the leaving nodes keep no replicas.
-    pub fn picture(&self, census: &Census) -> Picture {
-        without(situation::picture(census), &self.leaving)
+    pub fn placement_input(&self, survey: &ClusterSurvey) -> PlacementInput {
+        without(planner_input::placement_input(survey), &self.leaving)
     }
 
-    pub fn count_of(&self, census: &Census, group: &GroupInfo) -> ReplicaCount {
-        self.count.map_or_else(|| census.known.replica_count(group), ReplicaCount::requested)
+    pub fn count_of(&self, survey: &ClusterSurvey, group: &GroupInfo) -> ReplicaCount {
+        self.count.map_or_else(|| survey.known.replica_count(group), ReplicaCount::requested)
     }
 
     /// The fewest voters that a group with this count may be left with, if a leaving one finds no replacement.
@@ -80,7 +80,10 @@ impl Request {
     }
 }
 
-fn without(mut picture: Picture, leaving: &[u64]) -> Picture {
-    picture.sites.iter_mut().for_each(|(id, site)| site.keeps &= !leaving.contains(id));
-    picture
+fn without(mut placement_input: PlacementInput, leaving: &[u64]) -> PlacementInput {
+    placement_input
+        .nodes
+        .iter_mut()
+        .for_each(|(id, node_input)| node_input.keeps_replicas &= !leaving.contains(id));
+    placement_input
 }

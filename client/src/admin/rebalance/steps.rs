@@ -2,7 +2,7 @@
 
 use super::{Plan, Step};
 use crate::admin::membership::{Driver, Fault, Goal, Outcome};
-use crate::admin::{Admin, GroupInfo, situation};
+use crate::admin::{Admin, GroupInfo, planner_input};
 use crate::error::Error;
 use crate::text;
 use crate::v1::failure::Reason;
@@ -37,7 +37,7 @@ impl Admin {
             }
         }
         while !rest.is_empty() {
-            let count = together(&rest);
+            let count = concurrent_steps(&rest);
             let steps: Vec<Step> = rest.drain(..count).collect();
             let running: Vec<_> = steps.iter().map(|step| Box::pin(self.take_step(plan, step))).collect();
             let outcomes = join_all(running).await;
@@ -58,25 +58,25 @@ impl Admin {
     /// Records the requested replica count. A service carries out a plan every few seconds, so this writes only if a
     /// group has another count.
     async fn record_count(&self, plan: &Plan) -> Result<(), Error> {
-        let (census, Some(count)) = (&plan.census, plan.request.count) else { return Ok(()) };
-        let groups: Vec<&GroupInfo> = census.report.groups.iter().collect();
+        let (survey, Some(count)) = (&plan.survey, plan.request.count) else { return Ok(()) };
+        let groups: Vec<&GroupInfo> = survey.report.groups.iter().collect();
         let is_recorded = groups.iter().all(|group| {
-            census.known.replica_count(group) == ReplicaCount::requested(count)
-                || situation::is_of_unfinished_keyspace(census, group)
+            survey.known.replica_count(group) == ReplicaCount::requested(count)
+                || planner_input::is_of_unfinished_keyspace(survey, group)
         });
-        if is_recorded { Ok(()) } else { self.record_replica_count(census, &groups, count).await }
+        if is_recorded { Ok(()) } else { self.record_replica_count(survey, &groups, count).await }
     }
 
     async fn take_step(&self, plan: &Plan, step: &Step) -> Result<Outcome, Error> {
-        let Some(group) = plan.census.group(step.change.group) else { return Ok(Outcome::Outdated) };
-        let answering = |id: Option<u64>| plan.census.nodes.iter().find(|node| Some(node.node_id) == id);
+        let Some(group) = plan.survey.group(step.change.group) else { return Ok(Outcome::Outdated) };
+        let answering = |id: Option<u64>| plan.survey.nodes.iter().find(|node| Some(node.node_id) == id);
         let new = answering(step.change.add).and_then(|node| node.address.clone());
         let removed = if step.is_completion() {
-            situation::leftovers(group)
+            planner_input::leftovers(group)
         } else {
             Vec::from_iter(answering(step.change.remove).map(|node| node.node_id))
         };
-        let mut driver = Driver::new(self, group.group_id, situation::generation_of(group));
+        let mut driver = Driver::new(self, group.group_id, planner_input::generation_of(group));
         // A survey can reach a node just before another driver adds it, and the leader just after.
         let is_missing_learner = |node: &u64| group.missing.contains(node) && group.learners.contains(node);
         if let Some(node) = step.change.remove.filter(is_missing_learner)
@@ -96,8 +96,8 @@ impl Admin {
 
 /// The number of voters that the group of a step should have without the request of the plan.
 fn recorded_voters(plan: &Plan, step: &Step) -> usize {
-    let group = plan.census.group(step.change.group);
-    group.map_or(0, |group| plan.census.known.replica_count(group).target(group.voters.len()))
+    let group = plan.survey.group(step.change.group);
+    group.map_or(0, |group| plan.survey.known.replica_count(group).target(group.voters.len()))
 }
 
 /// Whether a goal removes a voter without a replacement, and leaves fewer than these.
@@ -131,7 +131,7 @@ fn record_outcome(plan: &Plan, step: &Step, outcome: Result<Outcome, Error>) -> 
         Ok(Outcome::Reached) => Ok(true),
         Ok(Outcome::Outdated) => Ok(false),
         Ok(Outcome::LearnerFailed(failure)) => {
-            backoff.record(id, &failure, &plan.picture);
+            backoff.record(id, &failure, &plan.placement_input);
             Err(failure.into_error())
         }
         Err(error) => {
@@ -156,7 +156,7 @@ fn combined(failures: &[Error]) -> Option<Error> {
 }
 
 /// How many of the first steps can run at once. A large one may need the headroom that the one before it frees.
-fn together(steps: &[Step]) -> usize {
+fn concurrent_steps(steps: &[Step]) -> usize {
     let joins = |at: &usize| {
         steps[..=*at].iter().map(|step| step.bytes).sum::<u64>() <= BYTES_AT_ONCE
             && steps[..*at].iter().all(|earlier| earlier.change.group != steps[*at].change.group)

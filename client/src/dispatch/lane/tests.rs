@@ -2,7 +2,7 @@ use super::*;
 use crate::answer::OpResult;
 use crate::dispatch::limiter::units;
 use crate::packed::{Op, ops};
-use crate::route::Way;
+use crate::route::Hop;
 use crate::v1::failure::Reason;
 use crate::v1::{Code, FrameReply};
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -17,7 +17,7 @@ fn lane_and_pipe(small_frames_max: usize) -> (Arc<Lane>, Arc<Pipe>) {
 fn lane_of(small_frames_max: usize, identity: Option<Identity>) -> (Arc<Lane>, Arc<Pipe>) {
     let options = LaneOptions { frame_ops_max: 4, small_frames_max, identity };
     let lane = Arc::new(Lane::new(1, LaneKind::Write, options));
-    let pipe = Arc::new(Pipe::new(Way::direct("n1:9332".into())));
+    let pipe = Arc::new(Pipe::new(Hop::direct("n1:9332".into())));
     lane.set_route(pipe.clone());
     (lane, pipe)
 }
@@ -32,22 +32,25 @@ fn push(lane: &Lane, timeout: Duration, op: Op<'_>) -> (bool, oneshot::Receiver<
     let (caller, answer) = oneshot::channel();
     let bytes = op.packed_len();
     let size = Size { ops: 1, bytes, units: units(bytes) };
-    let destination =
-        lane.push(op.kind, Waiter::Call(caller), size, Terms { timeout, stamp: None, reason: None }, || {
-            std::iter::once(op)
-        });
+    let destination = lane.push(
+        op.kind,
+        Waiter::Call(caller),
+        size,
+        FrameOptions { timeout, stamp: None, reason: None },
+        || std::iter::once(op),
+    );
     (destination.is_some(), answer)
 }
 
-fn cut(lane: &Arc<Lane>, pipe: &Arc<Pipe>) -> Option<Frame> {
-    match lane.cut(pipe, Instant::now()) {
-        Cut::Frame(frame, _) => Some(frame),
+fn dequeue(lane: &Arc<Lane>, pipe: &Arc<Pipe>) -> Option<Frame> {
+    match lane.dequeue(pipe, Instant::now()) {
+        Dequeued::Frame(frame, _) => Some(frame),
         _ => None,
     }
 }
 
 fn counts(lane: &Arc<Lane>, pipe: &Arc<Pipe>) -> Vec<u32> {
-    std::iter::from_fn(|| cut(lane, pipe)).map(|frame| frame.count).collect()
+    std::iter::from_fn(|| dequeue(lane, pipe)).map(|frame| frame.count).collect()
 }
 
 #[test]
@@ -62,12 +65,12 @@ fn lane_with_many_operations_is_queued_once() {
 fn next_small_frame_fills_while_one_is_unanswered() {
     let (lane, pipe) = lane_and_pipe(1);
     put(&lane, TIMEOUT).1.close();
-    let first = cut(&lane, &pipe).unwrap();
+    let first = dequeue(&lane, &pipe).unwrap();
     assert!(first.is_small);
     assert!(!put(&lane, TIMEOUT).0);
     assert!(!put(&lane, TIMEOUT).0);
-    assert!(cut(&lane, &pipe).is_none());
-    assert!(lane.settle(first.is_small, None).is_some(), "the answer makes room for the next one");
+    assert!(dequeue(&lane, &pipe).is_none());
+    assert!(lane.complete(first.is_small, None).is_some(), "the answer makes room for the next one");
     assert_eq!(counts(&lane, &pipe), [2]);
 }
 
@@ -75,7 +78,7 @@ fn next_small_frame_fills_while_one_is_unanswered() {
 fn full_frames_never_wait() {
     let (lane, pipe) = lane_and_pipe(1);
     put(&lane, TIMEOUT).1.close();
-    assert!(cut(&lane, &pipe).is_some());
+    assert!(dequeue(&lane, &pipe).is_some());
     let queued: Vec<bool> = (0..4).map(|_| put(&lane, TIMEOUT).0).collect();
     assert_eq!(queued, [false, false, false, true]);
     assert_eq!(counts(&lane, &pipe), [4]);
@@ -85,13 +88,13 @@ fn full_frames_never_wait() {
 fn repeated_frames_keep_their_order() {
     let (lane, pipe) = lane_and_pipe(4);
     let _answers: Vec<_> = (0..12).map(|_| put(&lane, TIMEOUT)).collect();
-    let mut frames: Vec<Frame> = std::iter::from_fn(|| cut(&lane, &pipe)).collect();
+    let mut frames: Vec<Frame> = std::iter::from_fn(|| dequeue(&lane, &pipe)).collect();
     let third = frames.pop().unwrap();
     assert!(lane.give_back(third, Duration::ZERO).is_some());
     for frame in frames {
         assert!(lane.give_back(frame, Duration::ZERO).is_none(), "it is queued already");
     }
-    let order: Vec<u64> = std::iter::from_fn(|| cut(&lane, &pipe)).map(|frame| frame.place).collect();
+    let order: Vec<u64> = std::iter::from_fn(|| dequeue(&lane, &pipe)).map(|frame| frame.position).collect();
     assert_eq!(order, [0, 1, 2]);
 }
 
@@ -100,7 +103,7 @@ fn a_refused_frame_gives_up_its_renewals_first_and_then_its_locks() {
     let (lane, pipe) = lane_and_pipe(4);
     let kinds = [Kind::Put, Kind::UpdateTtl, Kind::TryLock, Kind::Remove];
     let mut answers = kinds.map(|kind| push(&lane, TIMEOUT, Op::new(kind, &[b'a' + kind as u8], b"")).1);
-    let mut frame = cut(&lane, &pipe).unwrap();
+    let mut frame = dequeue(&lane, &pipe).unwrap();
     let all_units = frame.units;
     let kinds_of = |frame: &Frame| Vec::from_iter(ops(&frame.ops()).flatten().map(|op| op.kind));
     let [first, second] = [(); 2].map(|()| frame.take_urgent().0.unwrap());
@@ -117,12 +120,12 @@ async fn a_frame_that_is_set_aside_holds_up_no_other_and_keeps_its_deadline() {
     let (lane, pipe) = lane_and_pipe(1);
     let _first = put(&lane, TIMEOUT);
     let second = Duration::from_secs(1);
-    lane.set_aside(cut(&lane, &pipe).unwrap(), second);
+    lane.defer(dequeue(&lane, &pipe).unwrap(), second);
     let _next = put(&lane, TIMEOUT);
-    lane.set_aside(cut(&lane, &pipe).unwrap(), 100 * TIMEOUT);
-    assert!(cut(&lane, &pipe).is_none());
+    lane.defer(dequeue(&lane, &pipe).unwrap(), 100 * TIMEOUT);
+    assert!(dequeue(&lane, &pipe).is_none());
     assert!(lane.tick(Instant::now() + second).1.is_some());
-    assert_eq!(cut(&lane, &pipe).map(|frame| frame.place), Some(0));
+    assert_eq!(dequeue(&lane, &pipe).map(|frame| frame.position), Some(0));
     assert_eq!(lane.tick(Instant::now() + TIMEOUT).0.len(), 1);
 }
 
@@ -130,10 +133,10 @@ async fn a_frame_that_is_set_aside_holds_up_no_other_and_keeps_its_deadline() {
 async fn paused_lane_sends_nothing() {
     let (lane, pipe) = lane_and_pipe(4);
     let _first = put(&lane, TIMEOUT);
-    let frame = cut(&lane, &pipe).unwrap();
+    let frame = dequeue(&lane, &pipe).unwrap();
     assert!(lane.give_back(frame, Duration::from_secs(1)).is_none());
     assert!(!put(&lane, TIMEOUT).0);
-    assert!(cut(&lane, &pipe).is_none());
+    assert!(dequeue(&lane, &pipe).is_none());
     let (expired, destination) = lane.tick(Instant::now());
     assert!(expired.is_empty() && destination.is_none());
     let (_, destination) = lane.tick(Instant::now() + Duration::from_secs(2));
@@ -154,7 +157,7 @@ fn writes_of_one_key_do_not_share_a_frame_and_keep_their_order() {
     let keys = ["a", "b", "a", "b", "c", "d", "a", "a.x"];
     let _answers = keys.map(|key| push(&lane, TIMEOUT, Op::new(Kind::Put, key.as_bytes(), b"v")));
     let keys_of = |frame: Frame| ops(&frame.ops()).flat_map(|op| op.unwrap().key.to_vec()).collect();
-    let frames: Vec<Vec<u8>> = std::iter::from_fn(|| cut(&lane, &pipe)).map(keys_of).collect();
+    let frames: Vec<Vec<u8>> = std::iter::from_fn(|| dequeue(&lane, &pipe)).map(keys_of).collect();
     assert_eq!(frames, ["ab", "abcd", "a", "a.x"].map(str::as_bytes));
 }
 
@@ -173,10 +176,12 @@ fn unsent_operations_expire_definitely() {
 fn old_pipe_passes_a_moved_lane_on() {
     let (lane, old) = lane_and_pipe(4);
     let _answer = put(&lane, TIMEOUT);
-    let new = Arc::new(Pipe::new(Way::direct("n2:9332".into())));
+    let new = Arc::new(Pipe::new(Hop::direct("n2:9332".into())));
     lane.set_route(new.clone());
     lane.leave(&old);
-    assert!(matches!(lane.cut(&old, Instant::now()), Cut::Elsewhere(Some(to)) if Arc::ptr_eq(&to, &new)));
+    assert!(
+        matches!(lane.dequeue(&old, Instant::now()), Dequeued::Elsewhere(Some(to)) if Arc::ptr_eq(&to, &new))
+    );
     assert_eq!(counts(&lane, &new), [1]);
 }
 
@@ -186,7 +191,7 @@ fn short_answer_fails_only_those_without_a_result() {
     let mut first = put(&lane, TIMEOUT).1;
     let mut second = put(&lane, TIMEOUT).1;
     let reply = FrameReply { results: vec![0].into(), index: 7, ..FrameReply::default() };
-    cut(&lane, &pipe).unwrap().answer(LaneKind::Write, &reply);
+    dequeue(&lane, &pipe).unwrap().answer(LaneKind::Write, &reply);
     let result = first.try_recv().unwrap().unwrap();
     assert_eq!((result.index, result.code()), (7, Code::Success));
     assert!(!second.try_recv().unwrap().unwrap_err().is_definite());
@@ -202,35 +207,35 @@ fn scope(frame: &Frame) -> Scope {
 fn frames_are_numbered_when_sent_and_keep_their_number() {
     let (lane, pipe) = lane_of(4, Some(Identity { client_id: [7; 16], is_shared: false }));
     let _answers: Vec<_> = (0..6).map(|_| put(&lane, TIMEOUT)).collect();
-    let first = cut(&lane, &pipe).unwrap();
+    let first = dequeue(&lane, &pipe).unwrap();
     let wanted =
         Scope { client_id: [7; 16], sequence: 1, acknowledged_below: 1, operations: 4, is_retry: false };
     assert_eq!(scope(&first), wanted);
-    let mut second = cut(&lane, &pipe).unwrap();
+    let mut second = dequeue(&lane, &pipe).unwrap();
     assert_eq!(scope(&second), Scope { sequence: 2, operations: 2, ..wanted });
-    lane.settle(false, first.sequence);
-    second.note(Error::did_not_happen(Reason::NotLeader, "not leader"));
+    lane.complete(false, first.sequence);
+    second.record_failure(Error::did_not_happen(Reason::NotLeader, "not leader"));
     lane.give_back(second, Duration::ZERO);
-    let mut second = cut(&lane, &pipe).unwrap();
+    let mut second = dequeue(&lane, &pipe).unwrap();
     assert_eq!(scope(&second), Scope { sequence: 2, operations: 2, ..wanted }, "the very same frame");
-    second.note(Error::outcome_unknown(Reason::Timeout, "late"));
+    second.record_failure(Error::outcome_unknown(Reason::Timeout, "late"));
     lane.give_back(second, Duration::ZERO);
-    let mut second = cut(&lane, &pipe).unwrap();
+    let mut second = dequeue(&lane, &pipe).unwrap();
     let retry = Scope { sequence: 2, acknowledged_below: 2, operations: 2, is_retry: true, ..wanted };
     assert_eq!(scope(&second), retry);
     let sequence = second.unnumber().unwrap();
     lane.refuse_number(sequence, None);
     lane.give_back(second, Duration::ZERO);
-    assert_eq!(scope(&cut(&lane, &pipe).unwrap()).sequence, 3);
+    assert_eq!(scope(&dequeue(&lane, &pipe).unwrap()).sequence, 3);
 }
 
 #[test]
 fn frame_that_may_have_happened_never_fails_definitely() {
     let (lane, pipe) = lane_of(4, Some(Identity { client_id: [7; 16], is_shared: false }));
     let (_, mut answer) = put(&lane, TIMEOUT);
-    let mut frame = cut(&lane, &pipe).unwrap();
-    frame.note(Error::outcome_unknown(Reason::Timeout, "late"));
-    frame.note(Error::did_not_happen(Reason::NotLeader, "not leader"));
+    let mut frame = dequeue(&lane, &pipe).unwrap();
+    frame.record_failure(Error::outcome_unknown(Reason::Timeout, "late"));
+    frame.record_failure(Error::did_not_happen(Reason::NotLeader, "not leader"));
     let error = frame.expired_unsent();
     frame.fail(&error);
     let error = answer.try_recv().unwrap().unwrap_err();

@@ -18,7 +18,8 @@ impl Task {
         let now = Instant::now();
         let search = registration.search.get_or_insert_with(|| Search::new(now));
         // A relay has asked all replicas.
-        let is_relayed = self.homes.get(&registration.spec.group).is_some_and(|home| home.is_relayed);
+        let is_relayed =
+            self.assignments.get(&registration.spec.group).is_some_and(|assignment| assignment.is_relayed);
         if is_relayed || search.rule_out(address, &replicas, now) {
             self.resync(id);
         } else {
@@ -64,8 +65,8 @@ impl Task {
                 let full = registration.resynced(state.index, &Change::Resynced(state));
                 let group = registration.spec.group;
                 self.set_location(id, Location::Nowhere);
-                self.set_aside(id, full);
-                self.settle(group);
+                self.pause_inboxes(id, full);
+                self.register_waiting(group);
             }
             Err(error) if retry::is_final(&error) => self.fail(id, &error),
             Err(error) => {

@@ -27,7 +27,7 @@ impl Task {
     pub(super) fn located(&mut self, id: u64, found: Result<Shard, Error>) {
         let shard = match found {
             Ok(shard) => shard,
-            Err(error) if retry::may_pass(&error) => return self.locate(id, Lookup::Cached),
+            Err(error) if retry::may_succeed_later(&error) => return self.locate(id, Lookup::Cached),
             Err(error) => return self.fail(id, &error),
         };
         let Some(registration) = self.registrations.get_mut(&id) else { return };
@@ -35,19 +35,19 @@ impl Task {
         let before = std::mem::replace(&mut registration.spec.group, shard.id());
         if before != shard.id() {
             registration.search = None;
-            self.leave_home(id, before);
-            self.homes.entry(shard.id()).or_default().registrations.insert(id);
+            self.unassign(id, before);
+            self.assignments.entry(shard.id()).or_default().registrations.insert(id);
         }
         self.set_location(id, Location::Nowhere);
-        self.settle(shard.id());
+        self.register_waiting(shard.id());
     }
 
-    pub(super) fn leave_home(&mut self, id: u64, group: u32) {
-        let Some(home) = self.homes.get_mut(&group) else { return };
-        home.registrations.remove(&id);
-        home.waiting.remove(&id);
-        if home.registrations.is_empty() {
-            self.homes.remove(&group);
+    pub(super) fn unassign(&mut self, id: u64, group: u32) {
+        let Some(assignment) = self.assignments.get_mut(&group) else { return };
+        assignment.registrations.remove(&id);
+        assignment.waiting.remove(&id);
+        if assignment.registrations.is_empty() {
+            self.assignments.remove(&group);
         }
     }
 }

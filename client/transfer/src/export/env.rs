@@ -37,8 +37,8 @@ impl Variables {
         if RESERVED.split(' ').any(|reserved| reserved == name) {
             notes.key("bash cannot set a variable of this name; add a --prefix", key.as_bytes());
         }
-        let (quoted, doubt) = quote(value);
-        doubt.into_iter().for_each(|text| notes.key(text, key.as_bytes()));
+        let (quoted, warning) = quote(value);
+        warning.into_iter().for_each(|text| notes.key(text, key.as_bytes()));
         Ok(format!("{name}={quoted}\n"))
     }
 }
@@ -48,11 +48,11 @@ fn quote(value: &str) -> (String, Option<&'static str>) {
     // Within single quotes, python-dotenv and Compose treat a backslash before a quote as an escape, and python-dotenv
     // also one before another backslash.
     if !value.contains('\'') && !value.contains(r"\\") && !value.ends_with('\\') {
-        let doubt =
+        let warning =
             "python-dotenv expands ${...} in spite of quotes, unless it is called with interpolate=False";
-        return (format!("'{value}'"), value.contains("${").then_some(doubt));
+        return (format!("'{value}'"), value.contains("${").then_some(warning));
     }
-    let doubt = if value.contains('`') {
+    let warning = if value.contains('`') {
         Some(
             "python-dotenv and Compose misread a backtick in a value that also has ' or \\; only shells read it",
         )
@@ -68,5 +68,5 @@ fn quote(value: &str) -> (String, Option<&'static str>) {
         }
         quoted.push(c);
     }
-    (quoted + "\"", doubt)
+    (quoted + "\"", warning)
 }

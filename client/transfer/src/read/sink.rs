@@ -5,7 +5,7 @@ use super::documents::Documents;
 use super::names::{Names, repeated};
 use crate::document::{Entry, check_length};
 use crate::error::{Error, Result};
-use crate::spool::Place;
+use crate::spool::SpoolRef;
 use crate::{Action, Document, Format, NESTING_MAX, key};
 use dtkv_contract::limits::VALUE_BYTES_MAX;
 use dtkv_text::names::path_to_key;
@@ -241,7 +241,7 @@ impl<'a> Sink<'a> {
             return Err(Error::at(line, format!("the file has more than {limit}; split it")));
         }
         let value = self.document.spool.push(value)?;
-        let old = Place::default();
+        let old = SpoolRef::default();
         self.document.entries.push(Entry {
             key: key.into(),
             value,
@@ -249,7 +249,7 @@ impl<'a> Sink<'a> {
             is_dir,
             action: Action::Created,
             old,
-            makes_room: false,
+            frees_space: false,
         });
         Ok(())
     }

@@ -8,7 +8,7 @@ use toml::de::{DeTable, DeValue};
 
 const BYTES_MAX: usize = 1 << 20;
 /// A TOML file may have at most the general size limit divided by this.
-const SHARE: usize = 64;
+const LIMIT_DIVISOR: usize = 64;
 /// Each dot or bracket can begin a table, which costs the parser about a kilobyte.
 const TABLES_MAX: usize = 100_000;
 
@@ -20,7 +20,7 @@ struct Source<'a> {
 pub fn read(text: &mut Text, sink: &mut Sink) -> Result<()> {
     let too_large =
         |limit: String| Error::new(format!("TOML is limited to {limit}; split the file, or use JSON"));
-    let bytes_max = BYTES_MAX.min(sink.options.bytes_max / SHARE);
+    let bytes_max = BYTES_MAX.min(sink.options.bytes_max / LIMIT_DIVISOR);
     while text.rest().len() <= bytes_max && text.fill()? {}
     let text = text.rest();
     if text.len() > bytes_max {

@@ -122,7 +122,7 @@ proptest! {
         let plan = store.plan(wanted.export(Format::Jsonl, None).0, &named(""), DiffOptions { prune, ..PLAIN }).unwrap();
         let (before, sizes, mut usual) = (usage(&store), plan.sizes(), store.clone());
         usual.apply(&plan, usize::MAX);
-        store.apply_changes(&plan, plan.writes_of(Stage::MakeRoom).chain(plan.removals_of(Stage::MakeRoom)));
+        store.apply_changes(&plan, plan.writes_of(Stage::FreeSpace).chain(plan.removals_of(Stage::FreeSpace)));
         prop_assert_eq!(usage(&store), before - sizes.freed);
         let moves = plan.changes().filter(|change| change.as_ref().unwrap().action == Action::Moved);
         let rest = plan.writes_of(Stage::Rest).chain(plan.removals_of(Stage::Rest));

@@ -70,12 +70,12 @@ async fn compare_puts(cluster: &Cluster, arguments: &Arguments) -> Result<()> {
     let mut ratios = Vec::new();
     for round in 0..arguments.rounds {
         let mut rates = [0.0; 2];
-        for turn in [round % 2, 1 - round % 2] {
-            let name = ["without", "with"][turn];
+        for variant in [round % 2, 1 - round % 2] {
+            let name = ["without", "with"][variant];
             let bench =
                 ["--keyspace", name, "bench", "put", "-s", &size, "-w", "2s", "-d", "3s", "-q", "-o", "json"];
             let report: serde_json::Value = serde_json::from_str(&cluster.dtkv(&bench).await?.success()?)?;
-            rates[turn] = report["ops_per_second"]["median"].as_f64().context("no rate")?;
+            rates[variant] = report["ops_per_second"]["median"].as_f64().context("no rate")?;
         }
         println!("puts a second: {:.0} without a history, {:.0} with one", rates[0], rates[1]);
         ratios.push(rates[1] / rates[0]);

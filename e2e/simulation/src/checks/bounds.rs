@@ -141,7 +141,7 @@ fn leak_of(machine: &Machine, setup: &Setup) -> Option<String> {
     Some(format!("{name} at {:?}", gauges.get(*name)))
 }
 
-pub(super) fn unsettled(cluster: &Cluster, replicas: &Replicas) -> Option<String> {
+pub(super) fn why_not_converged(cluster: &Cluster, replicas: &Replicas) -> Option<String> {
     let setup = &cluster.records.setup;
     for (node, machine) in cluster.nodes() {
         if let Some(leak) = leak_of(machine, setup) {

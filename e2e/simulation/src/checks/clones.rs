@@ -1,7 +1,7 @@
 //! Checks fencing of cloned nodes: the cluster refuses a clone, the clone then writes nothing, and the original keeps
 //! its identity.
 
-use super::owed::Owed;
+use super::allowances::Allowances;
 use crate::cluster::{Cluster, Machine, Parts};
 use crate::time::{self, Ms};
 use crate::trace::{self, ProcessId, conditions, require};
@@ -35,7 +35,7 @@ fn logs_of((_, store, ..): &Parts) -> Logs {
 
 /// Checks that no original is fenced or has lost its address to a clone. Runs in every seed, because a restart must not
 /// be mistaken for a clone either.
-fn check_places(cluster: &Cluster) {
+fn check_identities(cluster: &Cluster) {
     let setup = &cluster.records.setup;
     for (node, machine) in cluster.nodes() {
         require!(!machine.is_fenced(), PLACE, "n{node} is refused as a duplicate");
@@ -56,21 +56,21 @@ fn check_places(cluster: &Cluster) {
 }
 
 impl Clones {
-    pub fn check(&mut self, cluster: &Cluster, owed: &Owed) {
-        check_places(cluster);
+    pub fn check(&mut self, cluster: &Cluster, allowances: &Allowances) {
+        check_identities(cluster);
         for (clone, _, machine) in cluster.clones() {
             let Some((fault, _)) = machine.clone_of else { continue };
             let new = Seen { started_at: time::tick(), refused_at: None, logs: Logs::new() };
-            self.seen.entry((fault, clone)).or_insert(new).check(&trace::name(clone), machine, owed);
+            self.seen.entry((fault, clone)).or_insert(new).check(&trace::name(clone), machine, allowances);
         }
     }
 }
 
 impl Seen {
-    fn check(&mut self, name: &str, machine: &Machine, owed: &Owed) {
+    fn check(&mut self, name: &str, machine: &Machine, allowances: &Allowances) {
         let now = time::tick();
         if !machine.is_fenced() {
-            let is_early = now < self.started_at + REFUSED_WITHIN + owed.allowance(self.started_at);
+            let is_early = now < self.started_at + REFUSED_WITHIN + allowances.allowance(self.started_at);
             require!(is_early && self.refused_at.is_none(), "a clone is refused", "{name} is not fenced");
             return;
         }

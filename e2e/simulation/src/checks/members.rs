@@ -55,7 +55,7 @@ impl Members {
     /// A learner may be unloaded between the driver's check and its change. But the change is a compare-and-set, so the
     /// learner must have been loaded at some time in the configuration before it.
     fn check_promotions(&self, change: &VoterChange, replicas: &Replicas) {
-        let VoterChange { life: (group, generation), id, old, new } = change;
+        let VoterChange { incarnation: (group, generation), id, old, new } = change;
         // The entry of a replaced leader may arrive late, and need not follow the configurations of later terms.
         let earlier = replicas
             .committed(*group)
@@ -73,7 +73,7 @@ impl Members {
 }
 
 fn check_count(change: &VoterChange, counts: &BTreeSet<usize>) {
-    let VoterChange { life: (group, _), old, new, .. } = change;
+    let VoterChange { incarnation: (group, _), old, new, .. } = change;
     let bounds = || counts.iter().copied().chain([old.len()]);
     let fewest = bounds().fold(usize::MAX, usize::min);
     let most = bounds().fold(0, usize::max);

@@ -20,11 +20,11 @@ use std::sync::Arc;
 use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
 
 /// A group and its generation.
-pub(super) type Life = (u32, u64);
+pub(super) type Incarnation = (u32, u64);
 
 /// An entry with a joint configuration.
 pub(super) struct VoterChange {
-    pub life: Life,
+    pub incarnation: Incarnation,
     pub id: pb::LogId,
     pub old: Vec<u64>,
     pub new: Vec<u64>,
@@ -33,19 +33,19 @@ pub(super) struct VoterChange {
 #[derive(Default)]
 struct Seen {
     /// The leader of each term.
-    leaders: FxHashMap<(Life, u64), u64>,
+    leaders: FxHashMap<(Incarnation, u64), u64>,
     /// The candidate that got the vote, by term and voter.
-    votes: FxHashMap<(Life, u64, u64), u64>,
+    votes: FxHashMap<(Incarnation, u64, u64), u64>,
     /// The hash of each entry, by term and index.
-    entries: FxHashMap<(Life, u64, u64), u64>,
+    entries: FxHashMap<(Incarnation, u64, u64), u64>,
     /// The last term in which an entry was sent, by index.
-    sent: FxHashMap<(Life, u64), u64>,
+    sent: FxHashMap<(Incarnation, u64), u64>,
     /// The term of the committed entry, by index.
-    committed: FxHashMap<(Life, u64), u64>,
+    committed: FxHashMap<(Incarnation, u64), u64>,
     /// By follower: the highest committed index that it has acknowledged.
-    acknowledged: FxHashMap<(Life, u64), u64>,
+    acknowledged: FxHashMap<(Incarnation, u64), u64>,
     /// By follower: the term of the last leader that it accepted, and the end of that leader's lease.
-    leases: FxHashMap<(Life, u64), (u64, Ms)>,
+    leases: FxHashMap<(Incarnation, u64), (u64, Ms)>,
     /// The changes that [`take_voter_changes`] has not returned yet.
     voter_changes: Vec<VoterChange>,
 }
@@ -66,9 +66,11 @@ pub(super) fn always<K: Copy + Eq + Hash + Debug, V: PartialEq + Debug>(
     false
 }
 
-pub(super) fn note_leader(life: Life, term: u64, node: u64) {
-    if SEEN.with_borrow_mut(|seen| always("a term has one leader", &mut seen.leaders, (life, term), node)) {
-        trace::event(&format!("n{node} leads g{} in term {term}", life.0));
+pub(super) fn record_leader(incarnation: Incarnation, term: u64, node: u64) {
+    if SEEN
+        .with_borrow_mut(|seen| always("a term has one leader", &mut seen.leaders, (incarnation, term), node))
+    {
+        trace::event(&format!("n{node} leads g{} in term {term}", incarnation.0));
         trace::reach_on(node as trace::ProcessId, reach::LEADER_ELECTED);
     }
 }
@@ -78,9 +80,9 @@ pub(super) fn take_voter_changes() -> Vec<VoterChange> {
     SEEN.with_borrow_mut(|seen| std::mem::take(&mut seen.voter_changes))
 }
 
-fn note_vote(life: Life, term: u64, voter: u64, candidate: u64) {
+fn record_vote(incarnation: Incarnation, term: u64, voter: u64, candidate: u64) {
     SEEN.with_borrow_mut(|seen| {
-        always("a node has one vote in a term", &mut seen.votes, (life, term, voter), candidate)
+        always("a node has one vote in a term", &mut seen.votes, (incarnation, term, voter), candidate)
     });
 }
 
@@ -123,7 +125,7 @@ fn show(node: NodeId, message: &pb::Message) {
     );
 }
 
-fn note_entries(seen: &mut Seen, life: Life, append: &pb::AppendRequest) {
+fn record_entries(seen: &mut Seen, incarnation: Incarnation, append: &pb::AppendRequest) {
     let commit = append.leader_commit.unwrap_or_default();
     for entry in &append.entries {
         let id = entry.log_id.unwrap_or_default();
@@ -133,27 +135,36 @@ fn note_entries(seen: &mut Seen, life: Life, append: &pb::AppendRequest) {
             }
             other => xxh3_64(format!("{other:?}").as_bytes()),
         };
-        let is_new = always("entries never change", &mut seen.entries, (life, id.term, id.index), hash);
+        let is_new =
+            always("entries never change", &mut seen.entries, (incarnation, id.term, id.index), hash);
         if let Some(Payload::Commands(commands)) = &entry.payload
             && is_new
             && trace::shows(Detail::All)
         {
-            trace::print(Detail::All, format_args!("g{} entry {}: {}", life.0, id.index, describe(commands)));
+            trace::print(
+                Detail::All,
+                format_args!("g{} entry {}: {}", incarnation.0, id.index, describe(commands)),
+            );
         }
         if let Some(Payload::Membership(members)) = &entry.payload
             && is_new
             && let [.., old, new] = &members.configs[..]
         {
             trace::reach(reach::MEMBERS_CHANGING);
-            seen.voter_changes.push(VoterChange { life, id, old: old.nodes.clone(), new: new.nodes.clone() });
+            seen.voter_changes.push(VoterChange {
+                incarnation,
+                id,
+                old: old.nodes.clone(),
+                new: new.nodes.clone(),
+            });
         }
-        if is_new && seen.sent.insert((life, id.index), id.term).is_some() {
+        if is_new && seen.sent.insert((incarnation, id.index), id.term).is_some() {
             trace::reach(reach::ENTRY_REPLACED);
         }
     }
     let ids = append.entries.iter().filter_map(|entry| entry.log_id).chain([commit]);
     for id in ids.filter(|id| (1..=commit.index).contains(&id.index)) {
-        always("committed entries never change", &mut seen.committed, (life, id.index), id.term);
+        always("committed entries never change", &mut seen.committed, (incarnation, id.index), id.term);
     }
 }
 
@@ -165,12 +176,12 @@ pub(super) fn is_unsynced(disk: &Disk, group: GroupId, id: pb::LogId) -> bool {
 
 /// Checks that a voter supports no candidate that lacks committed entries which the voter has acknowledged. This must
 /// hold even after the voter's disk was rolled back, or its replica was created again.
-fn check_candidate(life: Life, voter: u64, acknowledged: u64, last_index: u64) {
+fn check_candidate(incarnation: Incarnation, voter: u64, acknowledged: u64, last_index: u64) {
     require!(
         last_index >= acknowledged,
         "voters remember what they have acknowledged",
         "g{}: n{voter} has acknowledged the committed index {acknowledged}, and supports a log that ends at {last_index}",
-        life.0
+        incarnation.0
     );
 }
 
@@ -183,7 +194,7 @@ struct Tapped(Arc<dyn Inbound>, Arc<Disk>);
 
 impl Inbound for Tapped {
     fn message(&self, from: NodeId, message: pb::Message, mut reply: ReplySender) {
-        let life = (message.group_id, message.generation);
+        let incarnation = (message.group_id, message.generation);
         let me = trace::running() as u64;
         require!(
             trace::running() <= trace::NODES_MAX,
@@ -202,10 +213,10 @@ impl Inbound for Tapped {
         };
         let vote_in = match &message.body {
             Some(Body::Append(append)) => {
-                note_leader(life, append.vote.unwrap_or_default().term, from.0);
+                record_leader(incarnation, append.vote.unwrap_or_default().term, from.0);
                 lease = Some((append.vote.unwrap_or_default().term, time::now() + Ms::from(append.lease_ms)));
-                SEEN.with_borrow_mut(|seen| note_entries(seen, life, append));
-                super::waste::note_entries(life, from.0 as trace::ProcessId, append);
+                SEEN.with_borrow_mut(|seen| record_entries(seen, incarnation, append));
+                super::waste::record_entries(incarnation, from.0 as trace::ProcessId, append);
                 None
             }
             Some(Body::Vote(request)) => {
@@ -220,45 +231,51 @@ impl Inbound for Tapped {
             _ => return self.0.message(from, message, reply),
         };
         show(from, &message);
-        vote_in.inspect(|term| note_vote(life, *term, from.0, from.0));
+        vote_in.inspect(|term| record_vote(incarnation, *term, from.0, from.0));
         // Read this when the request arrives: the reply to later entries may overtake a vote that waits for the disk.
-        let acknowledged = SEEN.with_borrow(|seen| seen.acknowledged.get(&(life, me)).copied().unwrap_or(0));
+        let acknowledged =
+            SEEN.with_borrow(|seen| seen.acknowledged.get(&(incarnation, me)).copied().unwrap_or(0));
         let sender = reply.clone();
         let disk = self.1.clone();
         reply = reply.tapped(move |answer| {
             show(from, &answer);
             let is_refused = matches!(answer.body, Some(Body::Refused(_)));
             require!(
-                is_refused || answer.generation == life.1,
+                is_refused || answer.generation == incarnation.1,
                 "a destroyed group never returns",
                 "{answer:?}"
             );
             if let Some(Body::VoteReply(pb::VoteReply { granted: true, .. })) = &answer.body {
-                check_candidate(life, me, acknowledged, index);
+                check_candidate(incarnation, me, acknowledged, index);
             }
             if let (Some(term), Some(Body::VoteReply(pb::VoteReply { granted: true, .. }))) =
                 (vote_in, &answer.body)
             {
-                note_vote(life, term, me, from.0);
+                record_vote(incarnation, term, me, from.0);
                 trace::reach(reach::VOTE_GRANTED);
                 if disk.sync_delay() > 0 {
                     trace::count(conditions::VOTE_ON_SLOW_DISK);
                 }
-                let held = SEEN.with_borrow(|seen| seen.leases.get(&(life, me)).copied());
+                let held = SEEN.with_borrow(|seen| seen.leases.get(&(incarnation, me)).copied());
                 let held = held.filter(|(of, until)| *of < term && *until > time::now() && !is_transfer);
                 require!(
                     held.is_none(),
                     "votes respect leases",
                     "g{}: n{me} has promised the term and time {held:?}",
-                    life.0
+                    incarnation.0
                 );
             }
             if let Some(Body::AppendReply(pb::AppendReply { log_id: Some(id), .. })) = &answer.body {
-                let is_durable = !is_unsynced(&disk, GroupId(life.0), *id);
-                require!(is_durable, "entries are durable when they are acknowledged", "g{}: {id:?}", life.0);
+                let is_durable = !is_unsynced(&disk, GroupId(incarnation.0), *id);
+                require!(
+                    is_durable,
+                    "entries are durable when they are acknowledged",
+                    "g{}: {id:?}",
+                    incarnation.0
+                );
                 SEEN.with_borrow_mut(|seen| {
-                    seen.leases.extend(lease.map(|lease| ((life, me), lease)));
-                    let acknowledged = seen.acknowledged.entry((life, me)).or_default();
+                    seen.leases.extend(lease.map(|lease| ((incarnation, me), lease)));
+                    let acknowledged = seen.acknowledged.entry((incarnation, me)).or_default();
                     *acknowledged = index.min(id.index).max(*acknowledged);
                 });
             }

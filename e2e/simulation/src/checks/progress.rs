@@ -2,7 +2,7 @@
 //! must then serve, and a node must not report itself ready if it cannot.
 
 use super::INTERVAL;
-use super::owed::Owed;
+use super::allowances::Allowances;
 use super::replicas::{Replicas, describe};
 use crate::cluster::{Cluster, Machine};
 use crate::machine::disk::{DiskFault, Part};
@@ -90,8 +90,8 @@ fn working_majorities(cluster: &Cluster, replicas: &Replicas, group: u32) -> Vec
             })
     };
     let flawless: ProcessSet = cluster.nodes().filter(is_flawless).map(|(node, _)| node).collect();
-    let electorates = replicas.electorates(group);
-    let is_quorum = |nodes: &ProcessSet| electorates.iter().all(|voters| is_majority(*nodes, *voters));
+    let voter_sets = replicas.voter_sets(group);
+    let is_quorum = |nodes: &ProcessSet| voter_sets.iter().all(|voters| is_majority(*nodes, *voters));
     let is_connected = |nodes: &ProcessSet| {
         let is_clean = |a, b| network::with(|network| network.rules.is_clean(a, b));
         let is_clean_one_way = |a, b| {
@@ -126,7 +126,7 @@ fn describe_group(replicas: &Replicas, group: u32) -> String {
     replicas.of(group).map(|(node, status)| format!("\n  n{node}: {}", describe(status))).collect()
 }
 
-fn check_resumed(cluster: &Cluster, replicas: &Replicas, owed: &Owed) {
+fn check_resumed(cluster: &Cluster, replicas: &Replicas, allowances: &Allowances) {
     let records = &cluster.records;
     let disturbed = cluster.records.disturbed.get();
     let Some(((group, _), began)) = records.setup.lone_group().zip(records.probes.borrow().steady_since)
@@ -136,7 +136,7 @@ fn check_resumed(cluster: &Cluster, replicas: &Replicas, owed: &Owed) {
     let calm_from = disturbed.calm_but_for_pauses_from().max(records.probes.borrow().frozen_until);
     let since = began.max(disturbed.paused_at).max(calm_from);
     require!(
-        time::tick() <= since + RESUMED_WITHIN + owed.allowance(since),
+        time::tick() <= since + RESUMED_WITHIN + allowances.allowance(since),
         "writes resume after a pause",
         "g{group}: no write since {}, although the last pause ended at {}{}",
         time::show(since),
@@ -146,16 +146,16 @@ fn check_resumed(cluster: &Cluster, replicas: &Replicas, owed: &Owed) {
 }
 
 impl Progress {
-    pub(super) fn check(&mut self, cluster: &Cluster, replicas: &Replicas, owed: &Owed) {
-        self.check_writes(cluster, replicas, owed);
-        self.check_ready_nodes(cluster, replicas, owed);
-        self.check_followers(cluster, replicas, owed);
-        self.check_leaders(cluster, replicas, owed);
-        check_resumed(cluster, replicas, owed);
+    pub(super) fn check(&mut self, cluster: &Cluster, replicas: &Replicas, allowances: &Allowances) {
+        self.check_writes(cluster, replicas, allowances);
+        self.check_ready_nodes(cluster, replicas, allowances);
+        self.check_followers(cluster, replicas, allowances);
+        self.check_leaders(cluster, replicas, allowances);
+        check_resumed(cluster, replicas, allowances);
         cluster.records.setup.groups().for_each(|group| self.check_outage(cluster, replicas, group));
     }
 
-    fn check_writes(&mut self, cluster: &Cluster, replicas: &Replicas, owed: &Owed) {
+    fn check_writes(&mut self, cluster: &Cluster, replicas: &Replicas, allowances: &Allowances) {
         let now = time::tick();
         let probes = &cluster.records.probes.borrow().of_groups;
         self.working.retain(|group, majorities| {
@@ -174,7 +174,7 @@ impl Progress {
                 let awaited = if is_quiet { cluster.records.probes.borrow().on_quiet_group } else { "write" };
                 self.longest_wait = self.longest_wait.max(now - since);
                 require!(
-                    now - since < WRITE_WITHIN + owed.allowance_for_write(group, *since),
+                    now - since < WRITE_WITHIN + allowances.allowance_for_write(group, *since),
                     "a majority that can work serves",
                     "g{group}: no {awaited} since {}, although {nodes} can work{}",
                     time::show(*since),
@@ -185,7 +185,7 @@ impl Progress {
         }
     }
 
-    fn check_ready_nodes(&mut self, cluster: &Cluster, replicas: &Replicas, owed: &Owed) {
+    fn check_ready_nodes(&mut self, cluster: &Cluster, replicas: &Replicas, allowances: &Allowances) {
         let now = time::tick();
         let before = std::mem::take(&mut self.claimed);
         for (&(group, node), &began) in &cluster.records.probes.borrow().of_nodes {
@@ -201,7 +201,7 @@ impl Progress {
                 let is_quiet = cluster.records.setup.quiet_group() == Some(group);
                 let failure = if is_quiet { "answered no linearizable read" } else { "took no write" };
                 require!(
-                    now - since < WRITE_WITHIN + owed.allowance(since),
+                    now - since < WRITE_WITHIN + allowances.allowance(since),
                     "a ready node can serve",
                     "n{node} has been ready since {}, but {failure} for g{group}{}",
                     time::show(since),
@@ -211,7 +211,7 @@ impl Progress {
         }
     }
 
-    fn check_followers(&mut self, cluster: &Cluster, replicas: &Replicas, owed: &Owed) {
+    fn check_followers(&mut self, cluster: &Cluster, replicas: &Replicas, allowances: &Allowances) {
         let now = time::tick();
         let before = std::mem::take(&mut self.starving);
         for group in cluster.records.setup.groups() {
@@ -225,7 +225,7 @@ impl Progress {
                 let since = known.map_or(now, |(since, _)| *since);
                 self.starving.insert((group, node), (since, state));
                 require!(
-                    now - since < REPORTED_WITHIN + owed.allowance(since),
+                    now - since < REPORTED_WITHIN + allowances.allowance(since),
                     "a replica that gets no entries is not ready",
                     "n{node} has got none since {}{}",
                     time::show(since),
@@ -235,7 +235,7 @@ impl Progress {
         }
     }
 
-    fn check_leaders(&mut self, cluster: &Cluster, replicas: &Replicas, owed: &Owed) {
+    fn check_leaders(&mut self, cluster: &Cluster, replicas: &Replicas, allowances: &Allowances) {
         let now = time::tick();
         let before = std::mem::take(&mut self.stalled);
         let has_bad_links = network::with(|network| !network.rules.active.is_empty());
@@ -263,7 +263,7 @@ impl Progress {
                     self.stalled.insert((group, node, nodes), since);
                     let limit = (since + REPORTED_WITHIN).min(since.max(calm_from) + REPLACED_WITHIN);
                     require!(
-                        now < limit + owed.allowance(since),
+                        now < limit + allowances.allowance(since),
                         "a leader with a stalled disk is replaced",
                         "n{node} has led since {}, although {nodes} can work{}",
                         time::show(since),
@@ -277,7 +277,7 @@ impl Progress {
     fn check_outage(&mut self, cluster: &Cluster, replicas: &Replicas, group: u32) {
         let now = time::tick();
         let before: BTreeMap<_, _> = self.unaware.extract_if(.., |(of, _), _| *of == group).collect();
-        let [voters] = replicas.electorates(group)[..] else { return };
+        let [voters] = replicas.voter_sets(group)[..] else { return };
         if is_without_quorum(cluster, voters) {
             let mut outages = cluster.records.outages.borrow_mut();
             match outages.entry(group).or_default() {

@@ -1,7 +1,7 @@
 //! Tracks the states of all replicas, and checks their safety invariants.
 
 use super::INTERVAL;
-use super::messages::{self, Life};
+use super::messages::{self, Incarnation};
 use crate::clients::keyspaces;
 use crate::cluster::{Cluster, Machine};
 use crate::machine::network::ProcessSet;
@@ -32,7 +32,7 @@ pub(crate) struct Replicas {
     pub ready: ProcessSet,
     /// By group: the newest configuration that is known to be committed.
     committed: BTreeMap<u32, GroupStatus>,
-    digests: FxHashMap<(Life, u64), String>,
+    digests: FxHashMap<(Incarnation, u64), String>,
 }
 
 pub(super) fn set_of(nodes: &[u64]) -> ProcessSet {
@@ -51,7 +51,7 @@ fn stored_log_id(machine: &Machine, group: GroupId) -> Option<LogId> {
 }
 
 impl Replicas {
-    pub(super) fn look(&mut self, cluster: &Cluster) {
+    pub(super) fn observe(&mut self, cluster: &Cluster) {
         let takes_digests = (time::tick() / INTERVAL).is_multiple_of(DIGEST_EVERY);
         (self.seen, self.ready) = Default::default();
         for (node, machine) in cluster.nodes() {
@@ -66,9 +66,9 @@ impl Replicas {
                     self.check(node, machine, store, &group);
                     let shard = self.get(group.id().0, node).and_then(|status| status.shard.as_ref());
                     let is_left = shard.is_some_and(|shard| shard.keyspace == keyspaces::NAME)
-                        && cluster.records.lives.borrow().is_free;
+                        && cluster.records.keyspace_lifecycle.borrow().is_free;
                     require!(
-                        !is_left || machine.has_gone_back,
+                        !is_left || machine.was_rolled_back,
                         "a free name has no replicas",
                         "{} on n{node}",
                         group.id()
@@ -91,7 +91,7 @@ impl Replicas {
         let status = group.status_now();
         trace::print(Detail::All, format_args!("{}", fmt::from_fn(|f| f.write_str(&describe(&status)))));
         if status.role() == Role::Leader {
-            messages::note_leader((id, group.generation()), status.term, node as u64);
+            messages::record_leader((id, group.generation()), status.term, node as u64);
         }
         let is_doubted = matches!(status.integrity(), Integrity::Damaged | Integrity::Disputed);
         require!(
@@ -101,7 +101,7 @@ impl Replicas {
             status.integrity_detail
         );
         require!(
-            !status.gone_back || machine.has_gone_back,
+            !status.gone_back || machine.was_rolled_back,
             "a crash is not taken for a loss",
             "g{id} on n{node}"
         );
@@ -167,7 +167,7 @@ impl Replicas {
     }
 
     /// All sets of voters of which a quorum may need a majority.
-    pub fn electorates(&self, group: u32) -> Vec<ProcessSet> {
+    pub fn voter_sets(&self, group: u32) -> Vec<ProcessSet> {
         let Some(committed) = self.committed.get(&group) else { return Vec::new() };
         let newer = self
             .of(group)
@@ -177,12 +177,12 @@ impl Replicas {
         sets.filter(|voters| !voters.is_empty()).map(|voters| set_of(voters)).collect()
     }
 
-    pub fn is_any_gone_back(&self) -> bool {
+    pub fn is_any_rolled_back(&self) -> bool {
         self.last.values().any(|status| status.gone_back)
     }
 
     /// Why the replicas have not converged: all members of all groups must be ready, with the same state.
-    pub(super) fn unsettled(&mut self, cluster: &Cluster) -> Option<String> {
+    pub(super) fn why_not_converged(&mut self, cluster: &Cluster) -> Option<String> {
         for group in cluster.records.setup.groups() {
             let Some(leader) = self.leader(group).and_then(|node| self.get(group, node)).cloned() else {
                 return Some(format!("g{group} has no leader"));

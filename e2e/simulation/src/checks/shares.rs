@@ -18,7 +18,7 @@ pub(super) fn check(node: ProcessId, machine: &Machine, setup: &Setup, replicas:
         for status in setup.shards().filter_map(|id| replicas.get(id, node)) {
             check_history(node, status, setup);
         }
-        service.activities().iter().for_each(|activity| check_passing(node, activity, setup));
+        service.activities().iter().for_each(|activity| check_in_flight(node, activity, setup));
     });
 }
 
@@ -49,7 +49,7 @@ fn check_history(node: ProcessId, status: &GroupStatus, setup: &Setup) {
     );
 }
 
-fn check_passing(node: ProcessId, activity: &KeyspaceActivity, setup: &Setup) {
+fn check_in_flight(node: ProcessId, activity: &KeyspaceActivity, setup: &Setup) {
     let config = setup.config(node);
     let share_of = |limit: u64| limit * 3 / 4;
     require!(

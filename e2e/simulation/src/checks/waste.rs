@@ -2,8 +2,8 @@
 //! cluster is *calm*, without recent faults: then every connection makes progress, and load is the only reason for a
 //! late answer.
 
-use super::messages::Life;
-use super::owed::CROSSINGS_MAX;
+use super::allowances::CROSSINGS_MAX;
+use super::messages::Incarnation;
 use crate::cluster::Cluster;
 use crate::machine::network;
 use crate::plan::Addition;
@@ -16,7 +16,7 @@ use std::cell::RefCell;
 /// An entry on its way from one leader to one follower.
 #[derive(PartialEq, Eq, Hash)]
 struct Crossing {
-    life: Life,
+    incarnation: Incarnation,
     term: u64,
     index: u64,
     to: ProcessId,
@@ -54,22 +54,22 @@ pub(crate) fn check(cluster: &Cluster) {
 }
 
 /// Counts the entries that the running node has received.
-pub(super) fn note_entries(life: Life, from: ProcessId, append: &AppendRequest) {
+pub(super) fn record_entries(incarnation: Incarnation, from: ProcessId, append: &AppendRequest) {
     COUNTS.with_borrow_mut(|counts| {
-        if !counts.groups.contains(&life.0) {
+        if !counts.groups.contains(&incarnation.0) {
             return;
         }
         let to = trace::running();
 let term = append.vote.unwrap_or_default().term;
         let dialled = network::with(|network| network.dialled(from, to));
         for index in append.entries.iter().map(|entry| entry.log_id.unwrap_or_default().index) {
-            let count = counts.crossings.entry(Crossing { life, term, index, to, dialled }).or_default();
+            let count = counts.crossings.entry(Crossing { incarnation, term, index, to, dialled }).or_default();
             *count += 1;
             require!(
                 *count <= CROSSINGS_MAX,
                 "an entry crosses a connection at most twice",
                 "g{}: n{from} has sent entry {index} to n{to} {count} times in term {term}, without any fault",
-                life.0
+                incarnation.0
             );
         }
     });

@@ -1,6 +1,6 @@
 //! The bank workload: transactions move amounts between two keys, whose sum must never change.
 
-use super::{Place, Program};
+use super::{GroupHandle, Program};
 use crate::time::Ms;
 use crate::trace::require;
 use dtkv_client::v1::Code;
@@ -15,18 +15,18 @@ const SUM: u32 = 1_000;
 #[derive(Default)]
 pub(super) struct Accounts(BTreeSet<(u32, u64)>);
 
-pub(super) async fn open(group: &Place) -> Result<(), Error> {
+pub(super) async fn open(group: &GroupHandle) -> Result<(), Error> {
     let keys = KEYS.map(|key| group.key(key));
     group.batch_put([(&keys[0], SUM.to_string()), (&keys[1], 0.to_string())]).await.map(drop)
 }
 
 pub(super) async fn work(program: Program, pause_max: Ms) {
-    while let Some(group) = program.next_turn(pause_max, || program.any_group()).await {
+    while let Some(group) = program.next_active_group(pause_max, || program.any_group()).await {
         let _ = program.answered("a transaction", transfer(&program, &group).await);
     }
 }
 
-async fn transfer(program: &Program, group: &Place) -> Result<(), Error> {
+async fn transfer(program: &Program, group: &GroupHandle) -> Result<(), Error> {
     let keys = KEYS.map(|key| group.key(key));
     let id = group.id();
     let nodes = group.batch_get(&keys).await?.nodes;
@@ -47,7 +47,7 @@ async fn transfer(program: &Program, group: &Place) -> Result<(), Error> {
             .await
         {
             Err(error) if error.code() == Some(Code::CasMismatch) => Ok(()),
-            written => written.map(|_| note_replaced(program, id, index)),
+            written => written.map(|_| record_replaced(program, id, index)),
         };
     }
     let (txn, refusal) = match rand::random_range(0..3) {
@@ -66,14 +66,14 @@ async fn transfer(program: &Program, group: &Place) -> Result<(), Error> {
         ),
     };
     match txn.commit().await {
-        Ok(done) if done.succeeded => note_replaced(program, id, index),
+        Ok(done) if done.succeeded => record_replaced(program, id, index),
         Err(error) if refusal.is_none() || error.code() != refusal => return Err(error),
         _ => {}
     }
     Ok(())
 }
 
-fn note_replaced(program: &Program, group: u32, index: u64) {
+fn record_replaced(program: &Program, group: u32, index: u64) {
     let is_first = program.records.accounts.borrow_mut().0.insert((group, index));
     require!(is_first, RULE, "g{group}: two writes replaced the account of index {index}");
 }

@@ -1,8 +1,8 @@
 //! Sets the cluster up, and administers it as a person would: every step may fail, and nobody cleans up after it.
 
 use super::{
-    Program, accounts, filling, imports, keyspaces, leases, locks, noted, probes, quiet, rebalancing,
-    recovery, registers, steady,
+    Program, accounts, filling, imports, keyspaces, leases, locks, probes, quiet, rebalancing, recovery,
+    registers, steady, trace_failure,
 };
 use crate::plan::pick;
 use crate::time::{self, Ms};
@@ -88,7 +88,7 @@ impl Program {
         if self.setup().has_disasters {
             tokio::task::spawn_local(recovery::work(self.clone()));
         }
-        if self.setup().has_passing_keyspace {
+        if self.setup().has_transient_keyspace {
             tokio::task::spawn_local(keyspaces::administer(self.clone()));
         }
         if let Some(group) = self.setup().quiet_group() {
@@ -150,7 +150,7 @@ impl Program {
             // No seed reaches the quota, but nodes add up the sizes of the shards for it.
             let new = NewKeyspace::new(&keyspace.name)
                 .partition_depth(keyspace.partition_depth)
-                .shards(keyspace.shards - setup.unborn.get())
+                .shards(keyspace.shards - setup.pending_shards.get())
                 .quota_bytes(pick(&mut rand::rng(), &[0, 1 << 30]));
             self.client.admin().keyspace_create(&new).await?;
             try_join_all(setup.shards().map(|id| self.prepare(id))).await?;
@@ -162,7 +162,7 @@ impl Program {
     }
 
     async fn prepare(&self, group: u32) -> Result<(), Error> {
-        let group = self.place(group);
+        let group = self.group_handle(group);
         for directory in
             group.partitions().chain(&[registers::DIRECTORY, leases::DIRECTORY].map(|key| group.key(key)))
         {
@@ -285,8 +285,8 @@ impl Program {
     /// format.
     pub async fn clean_up(self) {
         let recursive = RemoveOptions { recursive: true, ..RemoveOptions::default() };
-        for group in self.setup().groups().map(|id| self.place(id)) {
-            while noted(
+        for group in self.setup().groups().map(|id| self.group_handle(id)) {
+            while trace_failure(
                 "the removal of imports",
                 group.remove_with(group.key(imports::DIRECTORY), recursive).await,
             )

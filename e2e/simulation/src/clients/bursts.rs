@@ -2,9 +2,9 @@
 //! they see when a node closes their connection, and how much it buffers for them. Meanwhile, the probes show that
 //! other connections are served.
 
-use super::{Program, noted};
+use super::{Program, trace_failure};
 use crate::machine::network;
-use crate::plan::{FAULTS_FREEZE, spread};
+use crate::plan::{FAULTS_FREEZE, log_uniform};
 use crate::time::{self, Ms};
 use crate::trace::{self, ProcessId, conditions, require};
 use bytes::Bytes;
@@ -37,7 +37,8 @@ const FROZEN_FOR: Ms = 4_000;
 pub(super) async fn run(program: Program) {
     let group = program.first_group();
     for (key, bytes) in [LARGE, SMALL] {
-        while noted("a value for bursts", group.put(group.key(key), vec![b'v'; bytes]).await).is_err() {
+        while trace_failure("a value for bursts", group.put(group.key(key), vec![b'v'; bytes]).await).is_err()
+        {
             time::sleep(1_000).await;
         }
     }
@@ -70,10 +71,10 @@ struct Burst<'a> {
 impl Burst<'_> {
     /// Asks for far more than the node may buffer, and reads slowly but steadily.
     async fn read_slowly(&self) -> Option<()> {
-        let rate = spread(&mut rand::rng(), 100_000, 10_000_000);
+        let rate = log_uniform(&mut rand::rng(), 100_000, 10_000_000);
         trace::event(&format!("a burst of gets on n{}, read at {rate} bytes a second", self.node));
         let mut connection = Connection::open(self.node, WINDOW_BYTES, Some(rate)).await?;
-        self.owe_answers();
+        self.add_answers_to_backlog();
         let reads = self.get_all(&mut connection, LARGE).await.into_iter().map(async |response| {
             let mut body = response.await.ok()?.into_body();
             while let Some(data) = body.data().await {
@@ -89,11 +90,11 @@ impl Burst<'_> {
 
     /// Adds the answers to the backlog. If the node forwards the gets, they cross a link from the leader, even after
     /// the reader has given up.
-    fn owe_answers(&self) {
+    fn add_answers_to_backlog(&self) {
         let records = self.program.records.clone();
         let on_their_way = records.setup.links.allowance(HELD_BYTES_MAX as u64);
         spawn_local(async move {
-            records.owing(HELD_BYTES_MAX, 1, time::sleep(READS_FOR + on_their_way)).await;
+            records.with_backlog(HELD_BYTES_MAX, 1, time::sleep(READS_FOR + on_their_way)).await;
         });
     }
 

@@ -1,6 +1,6 @@
 //! Fills small disks until growth is refused, and empties them again: once among the faults, and once after them.
 
-use super::{Place, Program, noted};
+use super::{GroupHandle, Program, trace_failure};
 use crate::plan::{FAULTS_BEGIN, FAULTS_END, FAULTS_FREEZE, pick};
 use crate::time::{self, Ms};
 use crate::trace::{self, conditions, require};
@@ -18,7 +18,7 @@ const EMPTIED_WITHIN: Ms = 60_000;
 const WRITTEN_WITHIN: Ms = 20_000;
 
 pub(super) async fn run(program: Program, group: u32) {
-    let group = program.place(group);
+    let group = program.group_handle(group);
     time::sleep(FAULTS_BEGIN).await;
     fill(&program, &group, LAST_FILL_BEGINS / 2).await;
     time::sleep(rand::random_range(0..20_000)).await;
@@ -36,14 +36,14 @@ pub(super) async fn run(program: Program, group: u32) {
 }
 
 /// Returns whether the cluster became full in time.
-async fn fill(program: &Program, group: &Place, until: Ms) -> bool {
+async fn fill(program: &Program, group: &GroupHandle, until: Ms) -> bool {
     let at_once = pick(&mut rand::rng(), &[2, 4, 16]);
     let limit =
         WRITTEN_WITHIN + program.setup().links.allowance(2 * (at_once * VALUE_BYTES * VOTERS.len()) as u64);
     let mut answered_at = time::now();
     while time::now() < until {
         let writes = join_all((0..at_once).map(|_| put(group)));
-        let results = program.records.owing(at_once * VALUE_BYTES, VOTERS.len(), writes).await;
+        let results = program.records.with_backlog(at_once * VALUE_BYTES, VOTERS.len(), writes).await;
         let is_refused = |result: &Result<(), String>| result.as_ref().is_err_and(|it| it.contains("full"));
         // The client has retried each write until its timeout.
         if results.iter().all(is_refused) {
@@ -67,10 +67,11 @@ async fn fill(program: &Program, group: &Place, until: Ms) -> bool {
 }
 
 /// Removes the keys, and waits until the cluster takes a new one.
-async fn empty(group: &Place) {
+async fn empty(group: &GroupHandle) {
     let options = RemoveOptions { recursive: true, ..RemoveOptions::default() };
     loop {
-        let removed = noted("the removal of the filling", group.remove_with(DIRECTORY, options).await);
+        let removed =
+            trace_failure("the removal of the filling", group.remove_with(DIRECTORY, options).await);
         if removed.is_ok() && put(group).await.is_ok() {
             return trace::event("the cluster has been emptied");
         }
@@ -78,9 +79,9 @@ async fn empty(group: &Place) {
     }
 }
 
-async fn put(group: &Place) -> Result<(), String> {
+async fn put(group: &GroupHandle) -> Result<(), String> {
     let key = format!("{DIRECTORY}.{:x}", rand::random::<u64>());
     let options = PutOptions { create_parents: true, ..PutOptions::default() };
     let written = group.put_with(key, vec![b'f'; VALUE_BYTES], options).await;
-    noted("a write of the filling", written).map(drop).map_err(|error| error.to_string())
+    trace_failure("a write of the filling", written).map(drop).map_err(|error| error.to_string())
 }

@@ -1,7 +1,7 @@
 //! A noisy neighbour: a keyspace whose clients exceed its limits, and ignore refusals. `checks::shares` checks that it
 //! stays within the limits, and the probes show meanwhile that other keyspaces are served.
 
-use super::{Program, insist};
+use super::{Program, retry_until_ok};
 use crate::plan::{Addition, FAULTS_FREEZE};
 use crate::time::{self, Ms};
 use crate::trace::{self, conditions};
@@ -34,7 +34,7 @@ const REFUSALS: [(&str, &str); 4] = [
 
 pub(super) async fn run(program: Program) {
     let new = NewKeyspace::new(NAME).partition_depth(1).shards(SHARDS).quota_bytes(QUOTA_BYTES);
-    insist("the greedy keyspace", async || {
+    retry_until_ok("the greedy keyspace", async || {
         program.client.admin().keyspace_create(&new).await?;
         Ok(program.client.keyspace(NAME).put(LARGE_KEY, vec![b'v'; LARGE_BYTES]).await?)
     })
@@ -46,7 +46,7 @@ pub(super) async fn run(program: Program) {
     // The keyspace's deduplication cache keeps answers for an hour, and can fill a small disk on its own.
     if program.setup().has(Addition::SmallDisks) {
         let destroy = async || Ok(program.client.admin().keyspace_destroy(NAME).await?);
-        insist("the destroy of the greedy keyspace", destroy).await;
+        retry_until_ok("the destroy of the greedy keyspace", destroy).await;
     }
 }
 

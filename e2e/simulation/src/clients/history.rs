@@ -12,8 +12,8 @@ mod writes;
 
 pub(super) use recovery::Recovered;
 
-use super::{Program, insist};
-use crate::plan::{Addition, FAULTS_END, WORK_END, pick, split_time, spread};
+use super::{Program, retry_until_ok};
+use crate::plan::{Addition, FAULTS_END, WORK_END, log_uniform, pick, split_time};
 use crate::time::{self, Ms};
 use crate::trace;
 use diary::Diary;
@@ -84,7 +84,7 @@ async fn write(program: Program, shard: u32) {
     let pause = || match time::now() {
         now if (splits_at..splits_at + BUSY_TIME).contains(&now) => rand::random_range(1..BUSY_PAUSE_MAX),
         now => {
-            let usual = spread(&mut rand::rng(), 16, PAUSE_MAX * Ms::from(keyspace.shards));
+            let usual = log_uniform(&mut rand::rng(), 16, PAUSE_MAX * Ms::from(keyspace.shards));
             if now < splits_at { usual.min(splits_at - now) } else { usual }
         }
     };
@@ -127,20 +127,20 @@ async fn read(program: Program) {
 pub(super) async fn read_all(program: &Program) {
     let limits = program.records.history.borrow().limits.clone();
     // Without memory, the catalog may refuse every change.
-    while program.setup().has_room() && !limits.borrow().are_final {
+    while program.setup().has_enough_memory() && !limits.borrow().are_final {
         time::sleep(200).await;
     }
     for diary in program.diaries() {
         reads::read_whole(program, &program.lasting_group(), &diary).await;
     }
-    if !program.setup().has_room() {
+    if !program.setup().has_enough_memory() {
         return;
     }
     limits::set(program, &limits, limits::SHORTEST).await;
     let options = HistoryOptions::default().recursive(true).keys_only(true).limit(1);
     let newest =
         async || Ok(program.lasting_group().history(DIRECTORY, options.clone()).await?.changes.pop());
-    while let Some(change) = insist("the last read of the history", &newest).await {
+    while let Some(change) = retry_until_ok("the last read of the history", &newest).await {
         trace::event(&format!("the history still has {change:?}"));
         time::sleep(500).await;
     }

@@ -1,7 +1,7 @@
 //! Fills large directories, counts their keys, and removes them.
 
-use super::{Place, Program, noted};
-use crate::plan::{FAULTS_END, spread};
+use super::{GroupHandle, Program, trace_failure};
+use crate::plan::{FAULTS_END, log_uniform};
 use crate::time::{self, Ms};
 use crate::trace::{self, conditions, require};
 use dtkv_client::limits::VALUE_BYTES_MAX;
@@ -26,7 +26,7 @@ pub(super) async fn count_ballast(program: &Program) {
         return;
     }
     loop {
-        match noted("a list of the ballast", count(&program.first_group(), BALLAST).await) {
+        match trace_failure("a list of the ballast", count(&program.first_group(), BALLAST).await) {
             Ok(found) => return require!(found == keys, RULE, "{BALLAST} has {found} of {keys}"),
             Err(_) => time::sleep(200).await,
         }
@@ -39,10 +39,10 @@ pub(super) async fn import(
     lasts: Ms,
     rng: &mut SmallRng,
 ) -> Result<(), Error> {
-    let group = program.place(group);
+    let group = program.group_handle(group);
     let directory = format!("{DIRECTORY}.{:x}", rng.random::<u32>());
-    let keys = spread(rng, 32, 400) as usize;
-    let value_bytes = spread(rng, 100, 6_000) as usize;
+    let keys = log_uniform(rng, 32, 400) as usize;
+    let value_bytes = log_uniform(rng, 100, 6_000) as usize;
     let filled = fill(&group, &directory, keys, if keys.is_multiple_of(8) { 0 } else { value_bytes }).await;
     time::sleep(lasts).await;
     if filled.is_ok()
@@ -72,15 +72,15 @@ pub(super) async fn write_at_once(
     let records = &program.records;
     let setup = program.setup();
     let timeout = LARGE_TIMEOUT + setup.links.allowance((bytes * setup.configs.len()) as u64);
-    let group =
-        Program::new(records.clone(), Client::builder().request_timeout(time::ms(timeout))).place(group);
+    let group = Program::new(records.clone(), Client::builder().request_timeout(time::ms(timeout)))
+        .group_handle(group);
     let directory = group.key(&format!("{DIRECTORY}.{:x}", rng.random::<u32>()));
-    let keys = bytes.div_ceil(VALUE_BYTES_MAX) * spread(rng, 1, 64) as usize;
+    let keys = bytes.div_ceil(VALUE_BYTES_MAX) * log_uniform(rng, 1, 64) as usize;
     let key = |number: usize| format!("{directory}.{number}");
     let value = vec![b'x'; bytes / keys - key(keys).len()];
     let options = PutOptions { create_parents: true, ..PutOptions::default() };
     let batch = group.batch_put_with((0..keys).map(|number| (key(number), &value)), options);
-    let written = records.owing(bytes, setup.configs.len(), batch).await;
+    let written = records.with_backlog(bytes, setup.configs.len(), batch).await;
     let written = program.answered("a large batch", written);
     if written.is_ok() {
         trace::count(conditions::LARGE_BATCH_WRITTEN);
@@ -90,7 +90,7 @@ pub(super) async fn write_at_once(
     written.map(drop)
 }
 
-async fn fill(group: &Place, directory: &str, keys: usize, value_bytes: usize) -> Result<(), Error> {
+async fn fill(group: &GroupHandle, directory: &str, keys: usize, value_bytes: usize) -> Result<(), Error> {
     let keys: Vec<String> = (0..keys).map(|key| group.key(&format!("{directory}.{key}"))).collect();
     let value = vec![b'x'; value_bytes];
     let options = PutOptions { create_parents: true, ..PutOptions::default() };
@@ -101,7 +101,7 @@ async fn fill(group: &Place, directory: &str, keys: usize, value_bytes: usize) -
     Ok(())
 }
 
-async fn count(group: &Place, directory: &str) -> Result<usize, Error> {
+async fn count(group: &GroupHandle, directory: &str) -> Result<usize, Error> {
     Ok(group
         .list(group.key(directory), ListOptions { keys_only: true, ..ListOptions::default() })
         .await?

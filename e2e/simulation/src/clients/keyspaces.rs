@@ -1,8 +1,8 @@
 //! Creates and destroys a keyspace of the same name again and again, with the code of `dtkv keyspace`, while unaware
 //! clients use that name. Commands are killed at random, and retried.
 
-use super::{Program, attempt, insist};
-use crate::plan::{Addition, FAULTS_END, WORK_END, pick, spread};
+use super::{Program, attempt, retry_until_ok};
+use crate::plan::{Addition, FAULTS_END, WORK_END, log_uniform, pick};
 use crate::time;
 use crate::trace::{self, reach, require};
 use dtkv_client::admin::NewKeyspace;
@@ -12,7 +12,7 @@ use std::collections::BTreeMap;
 pub(crate) const NAME: &str = "passing";
 
 #[derive(Default)]
-pub(crate) struct Lives {
+pub(crate) struct KeyspaceLifecycle {
     pub(super) is_running: bool,
     /// Whether the name is free: from a successful destroy until the next create.
     pub is_free: bool,
@@ -26,36 +26,38 @@ pub(crate) struct Lives {
 
 pub(super) async fn administer(program: Program) {
     let admin = program.client.admin();
-    let lives = &program.records.lives;
+    let keyspace_lifecycle = &program.records.keyspace_lifecycle;
     let mut last = 0;
-    lives.borrow_mut().is_running = true;
+    keyspace_lifecycle.borrow_mut().is_running = true;
     time::sleep(rand::random_range(0..60_000)).await;
     while time::now() < FAULTS_END {
-        lives.borrow_mut().is_free = false;
+        keyspace_lifecycle.borrow_mut().is_free = false;
         if let Some(number) = create(&program).await {
             require!(number > last, "no number of a keyspace is used again", "{number} after {last}");
             trace::reach(if last == 0 { reach::KEYSPACE_CREATED } else { reach::KEYSPACE_RECREATED });
-            (last, lives.borrow_mut().ready) = (number, Some(number));
+            (last, keyspace_lifecycle.borrow_mut().ready) = (number, Some(number));
             visit(&program).await;
-            time::sleep(spread(&mut rand::rng(), 2_000, 30_000)).await;
+            time::sleep(log_uniform(&mut rand::rng(), 2_000, 30_000)).await;
             if program.setup().has(Addition::Splits) {
                 // The destroy may meet a split at any step.
-                let patience = time::ms(spread(&mut rand::rng(), 100, 8_000));
-                let _ = tokio::time::timeout(patience, admin.keyspace_set_shards(NAME, 3, |_| ())).await;
+                let kill_after = time::ms(log_uniform(&mut rand::rng(), 100, 8_000));
+                let _ = tokio::time::timeout(kill_after, admin.keyspace_set_shards(NAME, 3, |_| ())).await;
             }
             visit(&program).await;
         }
-        let was_ready = lives.borrow_mut().ready.take().is_some();
+        let was_ready = keyspace_lifecycle.borrow_mut().ready.take().is_some();
         let was_found =
-            insist("the destroy of a keyspace", async || Ok(admin.keyspace_destroy(NAME).await?)).await;
-        lives.borrow_mut().has_open_create = !was_ready && !was_found;
+            retry_until_ok("the destroy of a keyspace", async || Ok(admin.keyspace_destroy(NAME).await?))
+                .await;
+        keyspace_lifecycle.borrow_mut().has_open_create = !was_ready && !was_found;
         if was_found {
             trace::reach(if was_ready { reach::KEYSPACE_DESTROYED } else { reach::KEYSPACE_GIVEN_UP });
         }
-        lives.borrow_mut().is_free = true;
-        time::sleep(spread(&mut rand::rng(), 500, 60_000).min(FAULTS_END.saturating_sub(time::now()))).await;
+        keyspace_lifecycle.borrow_mut().is_free = true;
+        time::sleep(log_uniform(&mut rand::rng(), 500, 60_000).min(FAULTS_END.saturating_sub(time::now())))
+            .await;
     }
-    lives.borrow_mut().is_running = false;
+    keyspace_lifecycle.borrow_mut().is_running = false;
 }
 
 /// Creates the keyspace and returns its number, or `None` if the command is given up.
@@ -68,10 +70,12 @@ async fn create(program: &Program) -> Option<u32> {
     let admin = program.client.admin();
     if rand::random_bool(0.3) {
         // Kill the command after about as long as it takes without faults.
-        let patience = time::ms(rand::random_range(1..60) * program.setup().tick);
-        return Some(tokio::time::timeout(patience, admin.keyspace_create(&new)).await.ok()?.ok()?.0.number);
+        let kill_after = time::ms(rand::random_range(1..60) * program.setup().tick);
+        return Some(
+            tokio::time::timeout(kill_after, admin.keyspace_create(&new)).await.ok()?.ok()?.0.number,
+        );
     }
-    let has_open_create = program.records.lives.borrow().has_open_create;
+    let has_open_create = program.records.keyspace_lifecycle.borrow().has_open_create;
     let command = async || match admin.keyspace_create(&new).await {
         Err(error) if has_open_create && error.message().contains("exists already") => Ok(None),
         result => Ok(Some(result?)),
@@ -85,7 +89,7 @@ async fn create(program: &Program) -> Option<u32> {
             return Some(keyspace.number);
         }
         // A node without memory may never take a shard.
-        if time::now() >= FAULTS_END && !program.setup().has_room() {
+        if time::now() >= FAULTS_END && !program.setup().has_enough_memory() {
             return None;
         }
     }
@@ -101,17 +105,18 @@ pub(super) async fn work(program: Program) {
 /// Writes a new key and lists all keys, in random order, so that either call can meet a stale shard map.
 async fn visit(program: &Program) {
     let keyspace = program.client.keyspace(NAME);
-    let lives = &program.records.lives;
+    let keyspace_lifecycle = &program.records.keyspace_lifecycle;
     for writes in pick(&mut rand::rng(), &[[true, false], [false, true]]) {
-        let (life, written) = (lives.borrow().ready, lives.borrow().written.clone());
-        let lasting = || if life == lives.borrow().ready { life } else { None };
+        let (life, written) =
+            (keyspace_lifecycle.borrow().ready, keyspace_lifecycle.borrow().written.clone());
+        let lasting = || if life == keyspace_lifecycle.borrow().ready { life } else { None };
         if writes {
             let key = format!("keys.{:016x}", rand::random::<u64>());
             let options = PutOptions { create_parents: true, ..PutOptions::default() };
             let put = program
                 .answered("a write to a passing keyspace", keyspace.put_with(&key, "v", options).await);
             if let Some(life) = put.ok().and(lasting()) {
-                lives.borrow_mut().written.insert(key, life);
+                keyspace_lifecycle.borrow_mut().written.insert(key, life);
             }
             continue;
         }

@@ -1,7 +1,7 @@
 //! Creates temporary nodes, renews them for a while, and checks when they expire.
 
-use super::{Place, Program};
-use crate::plan::{pick_group, spread};
+use super::{GroupHandle, Program};
+use crate::plan::{log_uniform, pick_group};
 use crate::time::{self, Ms};
 use crate::trace::{self, reach, require};
 use dtkv_client::ListOptions;
@@ -27,10 +27,10 @@ pub(super) struct Lease {
 }
 
 pub(super) async fn work(program: Program, ttl_min: Ms) {
-    let choose = || program.place(pick_group(&mut rand::rng(), program.setup().used().take(2)));
-    while let Some(group) = program.next_turn(3_000, choose).await {
+    let choose = || program.group_handle(pick_group(&mut rand::rng(), program.setup().used().take(2)));
+    while let Some(group) = program.next_active_group(3_000, choose).await {
         let key = group.key(&format!("{DIRECTORY}.{:08x}", rand::random::<u32>()));
-        let ttl = spread(&mut rand::rng(), ttl_min, 20_000);
+        let ttl = log_uniform(&mut rand::rng(), ttl_min, 20_000);
         let sent = time::now();
         if program.answered("a temporary put", group.put_temp(&key, "v", time::ms(ttl)).await).is_ok() {
             let lease =
@@ -43,7 +43,7 @@ pub(super) async fn work(program: Program, ttl_min: Ms) {
 }
 
 /// Renews a temporary node a few times, often at the last moment, and then polls it until it has expired.
-async fn follow(program: &Program, group: &Place, mut lease: Lease, ttl: Ms) -> Lease {
+async fn follow(program: &Program, group: &GroupHandle, mut lease: Lease, ttl: Ms) -> Lease {
     for _ in 0..rand::random_range(0..3) {
         let ahead = if rand::random() { rand::random_range(0..ttl) } else { 0 };
         time::sleep((lease.safe_until - ahead + rand::random_range(0..20)).saturating_sub(time::now())).await;
@@ -69,7 +69,7 @@ async fn follow(program: &Program, group: &Place, mut lease: Lease, ttl: Ms) -> 
 /// Waits until all temporary nodes are gone.
 pub(super) async fn await_expiry(program: &Program) {
     trace::event("waiting for all TTLs to expire");
-    for group in program.setup().used().take(2).map(|id| program.place(id)) {
+    for group in program.setup().used().take(2).map(|id| program.group_handle(id)) {
         while !group
             .list(group.key(DIRECTORY), ListOptions::default())
             .await

@@ -1,7 +1,7 @@
 //! Competes for a lock, and makes fenced writes under it, sometimes after the lock has expired.
 
 use super::Program;
-use crate::plan::spread;
+use crate::plan::log_uniform;
 use crate::time::{self, Ms};
 use crate::trace::{self, ProcessId, reach, require};
 use dtkv_client::v1::Code;
@@ -34,8 +34,8 @@ impl Drop for Holding<'_> {
 
 pub(super) async fn work(program: Program) {
     let lock = program.first_group().lock(program.first_group().key("lock")).expect("it is the only one");
-    while let Some(group) = program.next_turn(2_000, || program.first_group()).await {
-        let hold = spread(&mut rand::rng(), 500, 10_000);
+    while let Some(group) = program.next_active_group(2_000, || program.first_group()).await {
+        let hold = log_uniform(&mut rand::rng(), 500, 10_000);
         let wait = rand::random_range(0..3) * 4_000;
         let granted = lock.try_lock(time::ms(hold), time::ms(wait)).await;
         let Ok(Some(token)) = program.answered("a request for the lock", granted) else { continue };

@@ -3,7 +3,7 @@
 //! While a node is full, probes only remove keys, which no limit refuses. A probe follows each fault. Otherwise probes
 //! are rare, so that groups can become quiescent.
 
-use super::{Program, noted};
+use super::{Program, trace_failure};
 use crate::plan::{FAULTS_FREEZE, WORK_END, pick, pick_group};
 use crate::time::{self, Ms};
 use crate::trace::{self, Detail, ProcessId};
@@ -66,9 +66,9 @@ async fn write(program: &Program, group: u32, bytes: Option<usize>) -> Result<()
 
 pub(super) async fn grow_all(program: &Program) {
     for group in program.setup().groups() {
-        while noted(
+        while trace_failure(
             "the last write",
-            write(program, group, program.setup().has_room().then_some(VALUE_BYTES[1])).await,
+            write(program, group, program.setup().has_enough_memory().then_some(VALUE_BYTES[1])).await,
         )
         .is_err()
         {
@@ -83,8 +83,11 @@ async fn probe_group(program: Program, group: u32) {
         probes.borrow_mut().of_groups.insert(group, time::now());
         let what = format!("the probe of g{group}");
         let bytes = pick(&mut rand::rng(), &VALUE_BYTES);
-        while noted(&what, write(&program, group, program.records.may_grow.get().then_some(bytes)).await)
-            .is_err()
+        while trace_failure(
+            &what,
+            write(&program, group, program.records.may_grow.get().then_some(bytes)).await,
+        )
+        .is_err()
         {
             time::sleep(RETRY_AFTER).await;
         }

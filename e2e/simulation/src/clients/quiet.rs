@@ -2,7 +2,7 @@
 //! reads and TTLs work without them.
 
 use super::probes::RETRY_AFTER;
-use super::{Place, Program, noted};
+use super::{GroupHandle, Program, trace_failure};
 use crate::plan::WORK_END;
 use crate::time::{self, Ms};
 use crate::trace::ProcessId;
@@ -15,10 +15,10 @@ pub(super) const VOTERS: [u64; 3] = [1, 2, 3];
 const KEY: &str = "probe";
 /// Often long enough for the group to become quiescent.
 const PAUSE_MAX: Ms = 15_000;
-const LOOK_EVERY: Ms = 1_000;
+const POLL_INTERVAL: Ms = 1_000;
 
 pub(super) async fn run(program: Program, group: u32) {
-    let group = program.place(group);
+    let group = program.group_handle(group);
     while time::now() < WORK_END - PAUSE_MAX {
         time::sleep(rand::random_range(0..PAUSE_MAX)).await;
         match rand::random_range(0..3) {
@@ -34,7 +34,12 @@ pub(super) async fn run(program: Program, group: u32) {
 }
 
 /// Registers a probe with the liveness check while it waits.
-async fn watched(program: &Program, group: &Place, what: &'static str, probe: impl Future<Output = ()>) {
+async fn watched(
+    program: &Program,
+    group: &GroupHandle,
+    what: &'static str,
+    probe: impl Future<Output = ()>,
+) {
     let probes = &program.records.probes;
     probes.borrow_mut().of_groups.insert(group.id(), time::now());
     probes.borrow_mut().on_quiet_group = what;
@@ -42,14 +47,14 @@ async fn watched(program: &Program, group: &Place, what: &'static str, probe: im
     probes.borrow_mut().of_groups.remove(&group.id());
 }
 
-async fn read(program: &Program, group: &Place) {
+async fn read(program: &Program, group: &GroupHandle) {
     while program.answered("a read of the quiet group", program.probed(group.id()).get(KEY).await).is_err() {
         time::sleep(RETRY_AFTER).await;
     }
 }
 
 /// Probes one node with a linearizable read, for the invariant that a ready node can serve.
-async fn read_on(program: Program, group: Place, node: ProcessId) {
+async fn read_on(program: Program, group: GroupHandle, node: ProcessId) {
     let probes = &program.records.probes;
     let key = (group.id(), node);
     if probes.borrow().of_nodes.contains_key(&key) {
@@ -58,22 +63,22 @@ async fn read_on(program: Program, group: Place, node: ProcessId) {
     probes.borrow_mut().of_nodes.insert(key, time::now());
     let what = format!("a read of the quiet group on n{node}");
     while program.answered(&what, get(&program, &group, node, Consistency::Linearizable).await).is_err() {
-        time::sleep(LOOK_EVERY).await;
+        time::sleep(POLL_INTERVAL).await;
     }
     probes.borrow_mut().of_nodes.remove(&key);
 }
 
 /// Creates a temporary key, and waits until any replica has removed it. Polls with stale reads, because they do not
 /// wake or confirm the leader.
-async fn expire(program: &Program, group: &Place) {
+async fn expire(program: &Program, group: &GroupHandle) {
     let ttl = rand::random_range(1_000..4_000);
     let written = program.probed(group.id()).put_temp(KEY, "v", time::ms(ttl)).await;
-    let Ok(written) = noted("a temporary put in the quiet group", written) else { return };
+    let Ok(written) = trace_failure("a temporary put in the quiet group", written) else { return };
     time::sleep(ttl).await;
     let is_gone = |answer: GetResponse| answer.index >= written.index && answer.code() == Code::NotFound;
     let gone_on = async |node: u64| {
         while !get(program, group, node as ProcessId, Consistency::Stale).await.is_ok_and(is_gone) {
-            time::sleep(LOOK_EVERY).await;
+            time::sleep(POLL_INTERVAL).await;
         }
     };
     let gone = async { drop(select_all(VOTERS.map(|node| Box::pin(gone_on(node)))).await) };
@@ -82,7 +87,7 @@ async fn expire(program: &Program, group: &Place) {
 
 async fn get(
     program: &Program,
-    group: &Place,
+    group: &GroupHandle,
     node: ProcessId,
     consistency: Consistency,
 ) -> Result<GetResponse, Error> {

@@ -5,7 +5,7 @@
 mod cargo;
 mod driver;
 
-use super::{Program, insist};
+use super::{Program, retry_until_ok};
 use crate::plan::{FAULTS_BEGIN, FAULTS_END, FAULTS_FREEZE, Setup, pick};
 use crate::time::{self, Ms};
 use crate::trace::{ProcessId, require};
@@ -120,7 +120,7 @@ async fn follow_under_faults(program: &Program) {
 async fn undrain_all(program: &Program) {
     for node in program.setup().nodes() {
         let node = program.client.admin().node(node as u64);
-        insist("the end of a drain", async || Ok(node.set_draining(false).await?)).await;
+        retry_until_ok("the end of a drain", async || Ok(node.set_draining(false).await?)).await;
     }
 }
 
@@ -135,7 +135,7 @@ async fn request_last_count(program: &Program) {
         plan.steps.clear();
         Ok(Box::pin(admin.rebalance(&plan, |_| ())).await?)
     };
-    insist("the last request for a count", record).await;
+    retry_until_ok("the last request for a count", record).await;
     program.records.rebalancing.borrow_mut().counts = BTreeSet::from([count]);
 }
 

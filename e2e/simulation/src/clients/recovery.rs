@@ -5,8 +5,8 @@ pub(super) mod revival;
 
 use super::admin::CLUSTER;
 use super::history::Recovered;
-use super::{Program, attempt, insist};
-use crate::plan::{Addition, FAULTS_END, spread};
+use super::{Program, attempt, retry_until_ok};
+use crate::plan::{Addition, FAULTS_END, log_uniform};
 use crate::time;
 use crate::trace::{self, ProcessId, reach, require};
 use anyhow::Result;
@@ -48,7 +48,7 @@ pub(super) async fn work(program: Program) {
             Some(keyspace) if rand::random_bool(0.75) => Box::pin(keyspace.round()).await,
             _ => recovery.round().await,
         }
-        time::sleep(spread(&mut rand::rng(), 1_000, 30_000)).await;
+        time::sleep(log_uniform(&mut rand::rng(), 1_000, 30_000)).await;
     }
     program.records.admin.borrow_mut().is_recovering = false;
 }
@@ -56,7 +56,8 @@ pub(super) async fn work(program: Program) {
 impl Recovery {
     async fn round(&self) {
         self.write().await;
-        let (backup, ()) = tokio::join!(insist("the backup", async || self.back_up().await), self.write());
+        let (backup, ()) =
+            tokio::join!(retry_until_ok("the backup", async || self.back_up().await), self.write());
         self.write().await;
         let written = self.written.borrow().clone();
         self.loss().at_times(self.lose_and_revive()).await;
@@ -68,7 +69,7 @@ impl Recovery {
         };
         while attempt("the restore", async || self.restore(&backup, &options).await).await.is_none() {
             // A node without memory may never take a replica.
-            if time::now() >= FAULTS_END && !self.program.setup().has_room() {
+            if time::now() >= FAULTS_END && !self.program.setup().has_enough_memory() {
                 return;
             }
         }
@@ -82,7 +83,7 @@ impl Recovery {
         for _ in 0..rand::random_range(1..4) {
             let key = format!("{:016x}", rand::random::<u64>());
             if let Ok(written) = self.group.put(&key, &key).await {
-                self.note_number(written.index);
+                self.record_index(written.index);
                 self.written.borrow_mut().insert(key, written.index);
             }
         }
@@ -92,7 +93,7 @@ impl Recovery {
         }
     }
 
-    fn note_number(&self, index: u64) {
+    fn record_index(&self, index: u64) {
         let before = self.highest_before.get();
         require!(index > before, "no index or token is given out again", "{index} after {before}");
         self.highest.update(|highest| highest.max(index));
@@ -166,14 +167,16 @@ impl Recovery {
         trace::reach(reach::REVIVED);
         let survivors: Vec<_> =
             survivors.iter().map(|node| self.program.setup().node_address(*node as ProcessId)).collect();
-        insist("the growth", async || Ok(self.admin.add_voters(self.group.id(), &survivors).await?)).await;
+        retry_until_ok("the growth", async || Ok(self.admin.add_voters(self.group.id(), &survivors).await?))
+            .await;
         self.write().await;
     }
 
     /// Checks that all writes up to index `kept` are there, and none after `last`. Returns whether any write is gone.
     async fn check(&self, rule: &str, kept: u64, last: u64) -> bool {
         let page =
-            insist("the listing", async || Ok(self.group.list("", ListOptions::default()).await?)).await;
+            retry_until_ok("the listing", async || Ok(self.group.list("", ListOptions::default()).await?))
+                .await;
         let mut written = self.written.borrow_mut();
         let count = written.len();
         written.retain(|key, index| {

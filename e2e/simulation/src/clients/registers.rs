@@ -1,7 +1,7 @@
 //! Reads and writes a few keys of each group, and checks that the history is linearizable.
 
-use super::{Place, Program, place::WIDE};
-use crate::plan::{pick, spread};
+use super::{GroupHandle, Program, group_handle::WIDE};
+use crate::plan::{log_uniform, pick};
 use crate::time::{self, Ms};
 use crate::trace::{self, Detail, reach, require};
 use dtkv_checker::history::{Action, Answer, History, Key, Operation, Outcome, Value};
@@ -21,7 +21,7 @@ pub(super) struct Registers {
     /// effect.
     calls: BTreeMap<u32, Vec<Option<Operation>>>,
     stale_reads: Vec<StaleRead>,
-    pub sightings: Vec<Sighting>,
+    pub observations: Vec<Observation>,
     last_value: Value,
     /// The last written value of each key, which the next compare-and-set expects.
     last_written: BTreeMap<(u32, Key), Value>,
@@ -29,7 +29,7 @@ pub(super) struct Registers {
 
 /// What a key was at an index, according to a stale read or a watch.
 #[derive(Debug)]
-pub(super) struct Sighting {
+pub(super) struct Observation {
     pub group: u32,
     pub key: Key,
     pub index: u64,
@@ -43,7 +43,7 @@ struct StaleRead {
     complete_before: Ms,
 }
 
-pub(super) fn name(group: &Place, key: Key) -> String {
+pub(super) fn name(group: &GroupHandle, key: Key) -> String {
     group.key(&format!("{DIRECTORY}.{key}"))
 }
 
@@ -59,14 +59,14 @@ pub(super) fn decode(bytes: &[u8]) -> Value {
 }
 
 pub(super) async fn work(program: Program, client: u32, pause_max: Ms) {
-    while let Some(group) = program.next_turn(pause_max, || program.any_group()).await {
+    while let Some(group) = program.next_active_group(pause_max, || program.any_group()).await {
         // Several calls at once share frames and entries.
-        let at_once = if rand::random_ratio(1, 10) { spread(&mut rand::rng(), 2, 8) } else { 1 };
+        let at_once = if rand::random_ratio(1, 10) { log_uniform(&mut rand::rng(), 2, 8) } else { 1 };
         futures::future::join_all((0..at_once).map(|_| operate(&program, &group, client))).await;
     }
 }
 
-pub(super) async fn operate(program: &Program, group: &Place, client: u32) {
+pub(super) async fn operate(program: &Program, group: &GroupHandle, client: u32) {
     let key = rand::random_range(0..KEYS);
     let (value, expect) = {
         let mut registers = program.records.registers.borrow_mut();
@@ -84,7 +84,13 @@ pub(super) async fn operate(program: &Program, group: &Place, client: u32) {
 }
 
 /// Performs and records one call. Returns whether it was answered.
-pub(super) async fn call(program: &Program, group: &Place, client: u32, key: Key, action: Action) -> bool {
+pub(super) async fn call(
+    program: &Program,
+    group: &GroupHandle,
+    client: u32,
+    key: Key,
+    action: Action,
+) -> bool {
     let id = group.id();
     let registers = &program.records.registers;
     let mut operation = Operation { client, key, action, invoked_ns: time::now() * NS_PER_MS, answer: None };
@@ -132,7 +138,7 @@ fn any_consistency() -> Consistency {
     pick(&mut rand::rng(), &[Consistency::Linearizable, Consistency::Lease])
 }
 
-async fn perform(group: &Place, key: Key, action: Action) -> Result<(u64, Outcome), Error> {
+async fn perform(group: &GroupHandle, key: Key, action: Action) -> Result<(u64, Outcome), Error> {
     Ok(match action {
         Action::Get => {
             let read = (**group).clone().with_consistency(any_consistency()).read(name(group, key)).await?;
@@ -164,7 +170,7 @@ async fn perform(group: &Place, key: Key, action: Action) -> Result<(u64, Outcom
 /// A put or a get on any node, without a retry.
 async fn call_plainly(
     program: &Program,
-    group: &Place,
+    group: &GroupHandle,
     key: Key,
     action: Action,
 ) -> Result<(u64, Outcome), Error> {
@@ -186,7 +192,7 @@ async fn call_plainly(
     }
 }
 
-async fn read_stale(program: &Program, group: &Place, key: Key) {
+async fn read_stale(program: &Program, group: &GroupHandle, key: Key) {
     let asked = time::now();
     let read = (**group).clone().with_consistency(Consistency::Stale).read(name(group, key)).await;
     let Ok(read) = program.answered("a stale read", read) else { return };
@@ -194,7 +200,7 @@ async fn read_stale(program: &Program, group: &Place, key: Key) {
     let index = read.index;
     let mut registers = program.records.registers.borrow_mut();
     let value = read.node.and_then(|node| node.value).map(|bytes| decode(&bytes));
-    registers.sightings.push(Sighting { group, key, index, value });
+    registers.observations.push(Observation { group, key, index, value });
     // Ages are rounded down.
     let aged =
         |lag| StaleRead { group, index, complete_before: asked.saturating_sub(time::stretched(lag + 1)) };
@@ -203,7 +209,7 @@ async fn read_stale(program: &Program, group: &Place, key: Key) {
 
 /// Lists the registers of all shards. A listing counts as a read of each of them.
 pub(super) async fn list_shards(program: Program, pause_max: Ms) {
-    while let Some(keyspace) = program.next_turn(pause_max, || program.first_group()).await {
+    while let Some(keyspace) = program.next_active_group(pause_max, || program.first_group()).await {
         let client = trace::running() as u32 * WORKERS_MAX;
         let invoked_ns = time::now() * NS_PER_MS;
         let Ok(nodes) = program.answered("a listing across shards", list(&keyspace).await) else { continue };
@@ -228,7 +234,7 @@ pub(super) async fn list_shards(program: Program, pause_max: Ms) {
     }
 }
 
-async fn list(keyspace: &Place) -> Result<Vec<Node>, Error> {
+async fn list(keyspace: &GroupHandle) -> Result<Vec<Node>, Error> {
     let limit = pick(&mut rand::rng(), &[0, 7, 13]);
     let mut nodes = Vec::new();
     let mut continuation = None;
@@ -245,14 +251,14 @@ async fn list(keyspace: &Place) -> Result<Vec<Node>, Error> {
 }
 
 pub(super) async fn read_all(program: &Program) {
-    let read_group = async |group: Place| {
+    let read_group = async |group: GroupHandle| {
         for key in 0..KEYS {
             while !call(program, &group, 0, key, Action::Get).await {
                 time::sleep(100).await;
             }
         }
     };
-    futures::future::join_all(program.setup().used().map(|id| read_group(program.place(id)))).await;
+    futures::future::join_all(program.setup().used().map(|id| read_group(program.group_handle(id)))).await;
 }
 
 /// The index, key and new value of a call that is known to have changed something.
@@ -280,7 +286,7 @@ impl Registers {
             }
             self.verify_indexes(group);
             self.verify_stale_reads(group);
-            self.verify_sightings(group);
+            self.verify_observations(group);
         }
     }
 
@@ -298,12 +304,12 @@ impl Registers {
         }
     }
 
-    fn verify_sightings(&self, group: u32) {
+    fn verify_observations(&self, group: u32) {
         let changes = self.calls(group).filter_map(change_of);
         let changes: BTreeMap<_, _> = changes.map(|(index, key, value)| ((key, index), value)).collect();
         let unknown = self.calls(group).filter(|call| call.answer.is_none());
         let unknown: BTreeSet<_> = unknown.map(|call| (call.key, call.action.written())).collect();
-        for seen in self.sightings.iter().filter(|seen| seen.group == group) {
+        for seen in self.observations.iter().filter(|seen| seen.group == group) {
             let last = changes
                 .range((seen.key, 0)..=(seen.key, seen.index))
                 .next_back()

@@ -1,8 +1,8 @@
 //! Checks exactly-once semantics: sends plain writes with sequence numbers in any order, and repeats them late and on
 //! other nodes.
 
-use super::{Place, Program};
-use crate::plan::{pick, spread};
+use super::{GroupHandle, Program};
+use crate::plan::{log_uniform, pick};
 use crate::time;
 use crate::trace::{self, reach, require};
 use dtkv_client::Error;
@@ -16,7 +16,7 @@ const WRITES_PER_ROUND: u64 = 3;
 pub(super) async fn work(program: Program) {
     let client_id = rand::random::<[u8; 16]>();
     let mut first = 1;
-    while let Some(group) = program.next_turn(10_000, || program.first_group()).await {
+    while let Some(group) = program.next_active_group(10_000, || program.first_group()).await {
         let mut sequences: Vec<u64> = (first..first + WRITES_PER_ROUND).flat_map(|it| [it, it]).collect();
         sequences.shuffle(&mut rand::rng());
         // For each write that has been sent, the index of its first success.
@@ -34,14 +34,14 @@ pub(super) async fn work(program: Program) {
                 require!(known == index, RULE, "write {sequence} of a client is at {known} and at {index}");
             }
             *known = known.or(index);
-            time::sleep(spread(&mut rand::rng(), 10, 16_000)).await;
+            time::sleep(log_uniform(&mut rand::rng(), 10, 16_000)).await;
         }
         first += WRITES_PER_ROUND;
     }
 }
 
 /// Sends one numbered write to any node, and returns its index if it has succeeded.
-pub(super) async fn put(program: &Program, group: &Place, session: Session) -> Option<u64> {
+pub(super) async fn put(program: &Program, group: &GroupHandle, session: Session) -> Option<u64> {
     let request = |group_id| PutRequest {
         group_id,
         key: group.key("repeated").into(),

@@ -1,7 +1,7 @@
 //! Splits the keyspace of the other clients, with the code of `dtkv keyspace set`, and keeps it busy meanwhile. Commands
 //! are killed at random, and repeated.
 
-use super::place::Place;
+use super::group_handle::GroupHandle;
 use super::{Program, attempt, registers, repeats};
 use crate::plan::{FAULTS_END, Setup, split_time};
 use crate::time::{self, Ms};
@@ -15,7 +15,7 @@ const BUSY_PAUSE_MAX: Ms = 30;
 
 /// Whether further splits must succeed. A small node may never have the headroom for them.
 pub(super) fn are_awaited(setup: &Setup) -> bool {
-    setup.unborn.get() > 0 && (time::now() < FAULTS_END || !setup.has_small_node)
+    setup.pending_shards.get() > 0 && (time::now() < FAULTS_END || !setup.has_small_node)
 }
 
 pub(super) async fn run(program: Program) {
@@ -33,14 +33,14 @@ pub(super) async fn run(program: Program) {
                 return;
             }
         }
-        setup.unborn.update(|shards| shards - 1);
+        setup.pending_shards.update(|shards| shards - 1);
         program.records.last_split_at.set(time::now());
     }
 }
 
 /// Loads the parent and the child of a split, so both the keys that move and those that stay.
 async fn keep_busy(program: Program, child: u32) {
-    let halves = Vec::from_iter(program.setup().lineage(child).take(2).map(|id| program.place(id)));
+    let halves = Vec::from_iter(program.setup().lineage(child).take(2).map(|id| program.group_handle(id)));
     let operate = async |worker| {
         loop {
             registers::operate(
@@ -59,7 +59,7 @@ async fn keep_busy(program: Program, child: u32) {
 }
 
 /// Writes throughout the split, and then repeats its first write.
-async fn write_numbered(program: &Program, place: &Place) {
+async fn write_numbered(program: &Program, group_handle: &GroupHandle) {
     let client_id = rand::random::<[u8; 16]>();
     let began = time::now();
     let put = async |sequence, retry| {
@@ -70,14 +70,14 @@ async fn write_numbered(program: &Program, place: &Place) {
             retry,
             generation: 0,
         };
-        let index = repeats::put(program, place, session).await;
+        let index = repeats::put(program, group_handle, session).await;
         let is_calm =
             program.records.disturbed.get().calm_from() <= began && program.setup().additions.len() == 1;
         require!(
             index.is_some() || !is_calm || program.setup().sessions_max.is_some(),
             "no call fails because of a split",
             "write {sequence} to the keys of g{}",
-            place.id()
+            group_handle.id()
         );
         index
     };

@@ -1,8 +1,8 @@
 //! Watches the registers, and compares what arrives with what was written.
 
 use super::registers::{self, DIRECTORY, KEYS, Registers, change_of};
-use super::{Place, Program, noted, place::WIDE};
-use crate::plan::{WORK_END, spread};
+use super::{GroupHandle, Program, group_handle::WIDE, trace_failure};
+use crate::plan::{WORK_END, log_uniform};
 use crate::time;
 use crate::trace::{self, reach, require};
 use dtkv_checker::history::{Action, Key, Value};
@@ -28,10 +28,10 @@ pub(super) struct Watches {
 struct Seen {
     group: u32,
     /// Gapless runs of events, each with the index after which it is complete. A resync begins a new run.
-    runs: Vec<(u64, Vec<Seeing>)>,
+    runs: Vec<(u64, Vec<ObservedEvent>)>,
 }
 
-struct Seeing {
+struct ObservedEvent {
     index: u64,
     key: Key,
     value: Option<Value>,
@@ -43,12 +43,12 @@ impl Seen {
         self.runs.last().map_or(0, |(after, events)| events.last().map_or(*after, |event| event.index))
     }
 
-    fn add(&mut self, group: &Place, event: &Event) {
+    fn add(&mut self, group: &GroupHandle, event: &Event) {
         let Some(key) = (0..KEYS).find(|key| registers::name(group, *key) == event.key) else { return };
         let value =
             if event.kind == EventKind::Put { event.value.as_deref().map(registers::decode) } else { None };
-        let seeing = Seeing { index: event.index, key, value, prev_index: event.prev_index };
-        self.runs.last_mut().expect("it has begun").1.push(seeing);
+        let observed = ObservedEvent { index: event.index, key, value, prev_index: event.prev_index };
+        self.runs.last_mut().expect("it has begun").1.push(observed);
     }
 }
 
@@ -63,7 +63,7 @@ pub(super) async fn watch_events(program: Program) {
         };
         let builder = group.watch_events(group.key(DIRECTORY));
         let mut watch = if let Some(from) = from { builder.from(from + 1).start() } else { builder.start() };
-        let Ok(begun) = noted("a watch", watch.begun().await) else {
+        let Ok(begun) = trace_failure("a watch", watch.begun().await) else {
             time::sleep(1_000).await;
             continue;
         };
@@ -72,9 +72,9 @@ pub(super) async fn watch_events(program: Program) {
             runs: vec![(from.unwrap_or(begun), Vec::new())],
         }));
         program.records.watches.borrow_mut().events.push(seen.clone());
-        let ends = time::now() + spread(&mut rand::rng(), 4_000, 400_000);
+        let ends = time::now() + log_uniform(&mut rand::rng(), 4_000, 400_000);
         while time::now() < ends || time::now() >= WORK_END {
-            match noted("a watch", watch.next().await) {
+            match trace_failure("a watch", watch.next().await) {
                 Ok(Change::Event(event)) => seen.borrow_mut().add(&group, &event),
                 Ok(Change::Resynced(resync)) => {
                     trace::reach(reach::WATCH_RESYNCED);
@@ -94,7 +94,7 @@ pub(super) async fn watch_shards(program: Program) {
     let shards = program.shards();
     loop {
         let mut watch = shards[0].watch_events(WIDE).start();
-        if noted("a watch across shards", watch.begun().await).is_err() {
+        if trace_failure("a watch across shards", watch.begun().await).is_err() {
             time::sleep(1_000).await;
             continue;
         }
@@ -115,7 +115,7 @@ pub(super) async fn watch_shards(program: Program) {
             }
         };
         begin_runs(&watch);
-        while let Ok(change) = noted("a watch across shards", watch.next().await) {
+        while let Ok(change) = trace_failure("a watch across shards", watch.next().await) {
             match change {
                 Change::Event(event) => {
                     trace::reach(reach::WIDE_WATCHED);
@@ -127,7 +127,7 @@ pub(super) async fn watch_shards(program: Program) {
                 }
             }
             if rand::random_ratio(1, 50) && time::now() < WORK_END {
-                time::sleep(spread(&mut rand::rng(), 1, 5_000)).await;
+                time::sleep(log_uniform(&mut rand::rng(), 1, 5_000)).await;
                 watch = shards[0].watch_events(WIDE).after(cursor(&watch)).start();
             }
         }
@@ -142,13 +142,13 @@ pub(super) async fn watch_state(program: Program) {
         let mut index = None;
         let last = Rc::new((group.id(), key, Cell::new(None)));
         program.records.watches.borrow_mut().states.push(Rc::downgrade(&last));
-        while let Ok(state) = noted("a state watch", watch.next().await) {
+        while let Ok(state) = trace_failure("a state watch", watch.next().await) {
             require!(index < Some(state.index), RULE, "a state at {} came after {index:?}", state.index);
             index = Some(state.index);
             last.2.set(state.value().map(|bytes| registers::decode(bytes)));
             let seen =
-                registers::Sighting { group: group.id(), key, index: state.index, value: last.2.get() };
-            program.records.registers.borrow_mut().sightings.push(seen);
+                registers::Observation { group: group.id(), key, index: state.index, value: last.2.get() };
+            program.records.registers.borrow_mut().observations.push(seen);
         }
         time::sleep(1_000).await;
     }
@@ -160,7 +160,7 @@ pub(super) async fn catch_up(program: &Program) {
     let running = watches.borrow().events.iter().filter(|seen| Rc::strong_count(seen) > 1).count();
     trace::event(&format!("waiting for {running} watches"));
     for id in program.setup().used() {
-        let group = program.place(id);
+        let group = program.group_handle(id);
         // A watch may skip a change if a later one replaces it, so this comes before any other write.
         let states: Vec<_> = watches.borrow().states.iter().filter_map(Weak::upgrade).collect();
         for (_, key, seen) in states.iter().map(|state| &**state).filter(|(group, ..)| *group == id) {
@@ -204,7 +204,7 @@ impl Watches {
             for seen in self.events.iter().map(|seen| seen.borrow()).filter(|seen| seen.group == group) {
                 for (after, events) in &seen.runs {
                     verify_run(group, *after, events, &changes);
-                    for Seeing { index, key, value, .. } in events {
+                    for ObservedEvent { index, key, value, .. } in events {
                         let was_written = changes.contains(&(*index, *key, *value))
                             || unknown.iter().any(|(at, action)| at == key && action.written() == *value);
                         require!(was_written, RULE, "g{group}: nobody set key {key} to {value:?} at {index}");
@@ -221,11 +221,16 @@ impl Watches {
     }
 }
 
-fn verify_run(group: u32, after: u64, events: &[Seeing], changes: &BTreeSet<(u64, Key, Option<Value>)>) {
+fn verify_run(
+    group: u32,
+    after: u64,
+    events: &[ObservedEvent],
+    changes: &BTreeSet<(u64, Key, Option<Value>)>,
+) {
     let mut reached = after + 1;
     let mut latest = BTreeMap::new();
     let mut reported = BTreeSet::new();
-    for &Seeing { index, key, value, prev_index } in events {
+    for &ObservedEvent { index, key, value, prev_index } in events {
         require!(index >= reached, RULE, "g{group}: index {index} came when {reached} was due");
         require!(reported.insert((index, key, value)), RULE, "g{group}: key {key} at {index} came twice");
         let before = latest.insert(key, if value.is_some() { index } else { 0 });

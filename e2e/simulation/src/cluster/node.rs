@@ -74,7 +74,7 @@ impl Node {
 async fn watch_space(engine: Engine, disk: Arc<Disk>) {
     loop {
         time::sleep(500).await;
-        engine.look_at_space();
+        engine.refresh_disk_space();
         if engine.is_disk_low() {
             disk.reclaim();
         }

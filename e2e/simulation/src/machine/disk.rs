@@ -186,7 +186,7 @@ impl Disk {
         files.as_mut().map_or(Ok(()), |files| change(files, &databases[part as usize]))
     }
 
-    fn take_room<'a>(&self, part: Part, mut ops: impl Iterator<Item = &'a WriteOp>) -> io::Result<()> {
+    fn allocate_space<'a>(&self, part: Part, mut ops: impl Iterator<Item = &'a WriteOp>) -> io::Result<()> {
         self.files(part, |files, database| {
             ops.try_for_each(|op| files.write(op.family(), op.bytes() as u64))?;
             if part == Part::Log && files.is_log_full() {
@@ -247,7 +247,7 @@ impl Databases for Disk {
     fn write(&self, writes: &[Write], bytes: usize) -> io::Result<usize> {
         self.pass(Part::Log, DiskFault::WritesStall(Part::Log))?;
         let ops = || writes.iter().flat_map(|write| &write.ops);
-        self.take_room(Part::Log, ops())?;
+        self.allocate_space(Part::Log, ops())?;
         self.database(Part::Log, |database| database.write(ops()));
         let oldest_bytes = writes.iter().take(1).flat_map(|write| &write.ops).map(WriteOp::bytes).sum();
         if bytes > usize::max(oldest_bytes, *self.batch_bytes_max.lock()) {
@@ -266,7 +266,7 @@ impl Databases for Disk {
         let ops: Vec<WriteOp> = ops.inspect(|_| traps::pass(Work::Checkpoint)).collect();
         Box::new(move || {
             self.pass(Part::State, DiskFault::WritesStall(Part::State))?;
-            self.take_room(Part::State, ops.iter())?;
+            self.allocate_space(Part::State, ops.iter())?;
             Ok(self.database(Part::State, |database| database.write(&ops)))
         })
     }
@@ -275,8 +275,8 @@ impl Databases for Disk {
         Ok(self.database(Part::State, |database| database.unsynced_bytes()))
     }
 
-    fn owed_bytes(&self, log_bytes: u64) -> u64 {
-        self.content.lock().files.as_ref().map_or(0, |files| files.owed_bytes(log_bytes))
+    fn pending_write_bytes(&self, log_bytes: u64) -> u64 {
+        self.content.lock().files.as_ref().map_or(0, |files| files.pending_write_bytes(log_bytes))
     }
 
     fn compaction_bytes(&self, log_bytes: u64) -> u64 {

@@ -54,7 +54,7 @@ pub(crate) struct Network {
     pub links: Links,
     budgets: links::Budgets,
     /// The round-robin queue of the connection sides that have packets for a narrow link.
-    turns: VecDeque<(u64, usize)>,
+    send_queue: VecDeque<(u64, usize)>,
     /// How many connections each process has opened to each other one.
     dialled: BTreeMap<[ProcessId; 2], u64>,
     listeners: BTreeMap<SocketAddr, Backlog>,
@@ -74,7 +74,7 @@ struct Connection {
 struct Side {
     /// Packets that wait for bandwidth on a narrow link, each with its latency once it is sent.
     queued: VecDeque<(Ms, Packet)>,
-    awaits_turn: bool,
+    is_scheduled: bool,
     /// Packets on their way to the other side, each with its earliest arrival.
     sent: VecDeque<(Ms, Packet)>,
     is_due: bool,
@@ -178,8 +178,8 @@ impl Network {
         }
         let sender = &mut connection.sides[side];
         sender.queued.push_back((delay, packet));
-        if !std::mem::replace(&mut sender.awaits_turn, true) {
-            self.turns.push_back((id, side));
+        if !std::mem::replace(&mut sender.is_scheduled, true) {
+            self.send_queue.push_back((id, side));
         }
     }
 
@@ -190,32 +190,32 @@ impl Network {
         self.budgets.refill(rate * tick / 1_000);
         // Connections that find no budget left go first in the next tick.
         let mut waiting = VecDeque::new();
-        while let Some((id, side)) = self.turns.pop_front() {
+        while let Some((id, side)) = self.send_queue.pop_front() {
             let Some(connection) = self.connections.get_mut(&id) else { continue };
             let from = connection.processes[side];
             let to = connection.processes[1 - side];
-            if !self.budgets.has_room(from, to) {
+            if !self.budgets.has_budget(from, to) {
                 waiting.push_back((id, side));
                 continue;
             }
             let sender = &mut connection.sides[side];
             let mut packets = Vec::new();
             let mut bytes = 0;
-            while Some(bytes) < self.links.turn_bytes()
+            while Some(bytes) < self.links.quantum_bytes()
                 && let Some((delay, packet)) = sender.queued.pop_front()
             {
                 bytes += packet.bytes();
                 packets.push((time::tick() - tick + delay, packet));
             }
-            sender.awaits_turn = !sender.queued.is_empty();
-            self.turns.extend(sender.awaits_turn.then_some((id, side)));
+            sender.is_scheduled = !sender.queued.is_empty();
+            self.send_queue.extend(sender.is_scheduled.then_some((id, side)));
             self.budgets.spend(from, to, bytes);
             packets.into_iter().for_each(|(arrival, packet)| self.launch(id, side, arrival, packet));
         }
         if !waiting.is_empty() {
             trace::count(conditions::LINK_SATURATED);
         }
-        self.turns = waiting;
+        self.send_queue = waiting;
     }
 
     fn launch(&mut self, id: u64, side: usize, arrival: Ms, packet: Packet) {

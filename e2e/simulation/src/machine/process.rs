@@ -44,9 +44,9 @@ impl Process {
     }
 
     /// Calls a function between two ticks, in the context of the process and with its clock.
-    pub fn inspect<T>(&self, look: impl FnOnce() -> T) -> T {
+    pub fn inspect<T>(&self, inspect: impl FnOnce() -> T) -> T {
         let _entered = self.runtime.enter();
-        trace::run_as(self.id, look).0
+        trace::run_as(self.id, inspect).0
     }
 
     /// Whether the process has run in the last tick.

@@ -6,7 +6,7 @@
 
 use crate::cluster::{Cluster, Machine};
 use crate::machine::network::{self, ProcessSet};
-use crate::plan::{Fault, pick, spread};
+use crate::plan::{Fault, log_uniform, pick};
 use crate::time::{self, Ms};
 use crate::trace::{self, CLONES, ProcessId, conditions};
 use rand::rngs::SmallRng;
@@ -63,7 +63,7 @@ impl Clones {
         let originals: ProcessSet = nodes.iter().copied().collect();
         nodes.truncate(rng.random_range(1..=nodes.len()));
         let down_at = time::tick() + rng.random_range(3_000..12_000);
-        let up_at = down_at + spread(&mut rng, 500, 30_000);
+        let up_at = down_at + log_uniform(&mut rng, 500, 30_000);
         let nodes = nodes.into_iter().collect();
         self.restart = Some(Restart { fault: fault.number, nodes, down_at: Some(down_at), up_at });
         let starts_together = rng.random_ratio(1, 3);
@@ -99,7 +99,7 @@ impl Clones {
             trace::count(conditions::ORIGINAL_RESTARTED);
             for node in restart.nodes.iter() {
                 cluster.kill(node);
-                cluster.machine(node).holds.push(restart.fault);
+                cluster.machine(node).down_faults.push(restart.fault);
             }
         }
         if let Some(restart) = self.restart.take_if(|it| it.down_at.is_none() && it.up_at <= now) {

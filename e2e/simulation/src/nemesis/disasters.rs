@@ -1,7 +1,7 @@
 //! The faults that backups, restores and revivals need: nodes that are lost, and crashes in steps that take milliseconds.
 
 use crate::cluster::Cluster;
-use crate::plan::spread;
+use crate::plan::log_uniform;
 use crate::time::{self, Ms};
 use crate::trace::{self, ProcessId, reach};
 
@@ -17,18 +17,19 @@ pub(super) struct Disasters {
 impl Disasters {
     pub fn act(&mut self, cluster: &mut Cluster, moments: &[(&str, ProcessId)]) {
         let struck = moments.iter().filter(|(moment, _)| STEPS.contains(moment) && rand::random_bool(0.25));
-        self.crashes
-            .extend(struck.map(|(_, node)| (time::tick() + spread(&mut rand::rng(), 1, 500) - 1, *node)));
+        self.crashes.extend(
+            struck.map(|(_, node)| (time::tick() + log_uniform(&mut rand::rng(), 1, 500) - 1, *node)),
+        );
         for (_, node) in self.crashes.extract_if(.., |(at, _)| *at <= time::tick()) {
             trace::event(&format!("n{node} crashes"));
             cluster.kill(node);
         }
         for node in cluster.records.setup.nodes() {
             let is_lost = cluster.records.admin.borrow().lost.contains(&(node as u64));
-            match (is_lost, cluster.machine(node).holds.contains(&HOLD)) {
+            match (is_lost, cluster.machine(node).down_faults.contains(&HOLD)) {
                 (true, false) => {
                     cluster.kill(node);
-                    cluster.machine(node).holds.push(HOLD);
+                    cluster.machine(node).down_faults.push(HOLD);
                 }
                 (false, true) => cluster.repair(node, |fault| fault == HOLD),
                 _ => {}

@@ -1,7 +1,7 @@
 //! Chooses the links that a fault strikes, and what it does to them.
 
 use crate::machine::network::{Effect, ProcessSet};
-use crate::plan::{pick, spread};
+use crate::plan::{log_uniform, pick};
 use crate::trace::{ADMIN, CLIENTS, ProcessId};
 use rand::RngExt;
 use rand::rngs::SmallRng;
@@ -37,8 +37,8 @@ pub(super) fn shape(node: ProcessId, nodes: ProcessSet, rng: &mut SmallRng) -> V
 }
 
 pub(super) fn effect(rng: &mut SmallRng) -> Effect {
-    let delay = spread(rng, 30, 3_000);
-    let rate = spread(rng, 16 << 10, 1 << 20);
+    let delay = log_uniform(rng, 30, 3_000);
+    let rate = log_uniform(rng, 16 << 10, 1 << 20);
     pick(
         rng,
         &[

@@ -60,7 +60,7 @@ impl OlderCopy {
         }
         if !is_quiet
             || !self.steps.is_empty()
-            || replicas.is_any_gone_back()
+            || replicas.is_any_rolled_back()
             || cluster.nodes().any(|(node, _)| !replicas.ready.contains(node))
         {
             self.last_trouble = now;
@@ -96,7 +96,7 @@ impl Step {
         let done = match self {
             Step::Kill => {
                 cluster.kill(node);
-                cluster.machine(node).holds.push(HOLD);
+                cluster.machine(node).down_faults.push(HOLD);
                 "is killed for the older copy"
             }
             Step::Start => {
@@ -106,7 +106,7 @@ impl Step {
             Step::Restore(copy) => {
                 cluster.kill(node);
                 cluster.machine(node).disk.restore(*copy);
-                cluster.machine(node).has_gone_back = true;
+                cluster.machine(node).was_rolled_back = true;
                 "starts from the copy of its disk"
             }
             Step::Restart => {

@@ -8,7 +8,7 @@ use crate::machine;
 use crate::machine::disk::{DiskFault, Part};
 use crate::machine::network::{self, Effect, LookupFault, ProcessSet, Route};
 use crate::machine::traps::{self, Trap, Work};
-use crate::plan::{Fault, Kind, pick, pick_group, spread};
+use crate::plan::{Fault, Kind, log_uniform, pick, pick_group};
 use crate::time;
 use crate::trace::{self, ADMIN, CLIENTS, ProcessId, conditions};
 use dtkv_node_base::config::ByteSize;
@@ -42,7 +42,7 @@ impl<'a> Strike<'a> {
         let mut rng = SmallRng::seed_from_u64(fault.seed);
         let setup = &cluster.records.setup;
         let group = if rng.random() {
-            setup.home_of(setup.first_group())
+            setup.current_owner_of(setup.first_group())
         } else {
             pick_group(&mut rng, setup.groups())
         };
@@ -105,11 +105,11 @@ impl<'a> Strike<'a> {
             Kind::LeaderDeath => self.kill(own, "is killed"),
             Kind::Stop => {
                 self.cluster.stop(node);
-                self.cluster.machine(node).holds.push(self.fault.number);
+                self.cluster.machine(node).down_faults.push(self.fault.number);
                 format!("n{node} is stopped")
             }
             Kind::LessMemory => {
-                let limit = ByteSize(spread(&mut self.rng, 128 << 10, 1 << 20) as usize);
+                let limit = ByteSize(log_uniform(&mut self.rng, 128 << 10, 1 << 20) as usize);
                 self.cluster.kill(node);
                 self.cluster.machine(node).memory = Some((self.fault.number, limit));
                 format!("n{node} is restarted with {} of memory", dtkv_client::text::size(limit.0 as u64))
@@ -149,7 +149,7 @@ impl<'a> Strike<'a> {
                 self.disturb_lookups(all, effect)
             }
             Kind::SlowDisk => {
-                let delay = spread(&mut self.rng, 30, 4_000);
+                let delay = log_uniform(&mut self.rng, 30, 4_000);
                 self.disks(own, DiskFault::Slow(part, delay))
             }
             Kind::StalledDisk => self.disks(own, stall),
@@ -160,7 +160,7 @@ impl<'a> Strike<'a> {
             Kind::FullDisk => self.disks(own, DiskFault::Full),
             Kind::DiskError => self.disks(own, DiskFault::Error(part)),
             Kind::SlowApplies => {
-                let delay = spread(&mut self.rng, 30, 1_000);
+                let delay = log_uniform(&mut self.rng, 30, 1_000);
                 Plot::here().slow_applies(3, time::ms(delay));
                 return Some(format!("the next three replicas that apply entries take {delay} ms for it"));
             }
@@ -169,7 +169,7 @@ impl<'a> Strike<'a> {
             Kind::Import => return self.administer(Task::Import { group, lasts }),
             Kind::LargeRequest => {
                 let largest = self.cluster.records.setup.batch_bytes_max();
-                let any = spread(&mut self.rng, 128 << 10, largest as u64) as usize;
+                let any = log_uniform(&mut self.rng, 128 << 10, largest as u64) as usize;
                 let bytes = pick(&mut self.rng, &[any, largest]);
                 return self.administer(Task::LargeRequest { group, bytes, lasts });
             }
@@ -218,7 +218,7 @@ impl<'a> Strike<'a> {
     fn kill(&mut self, processes: ProcessSet, how: &str) -> String {
         for id in processes.iter() {
             self.cluster.kill(id);
-            self.cluster.machine(id).holds.push(self.fault.number);
+            self.cluster.machine(id).down_faults.push(self.fault.number);
         }
         format!("{processes} {how}")
     }
@@ -260,7 +260,7 @@ impl<'a> Strike<'a> {
 
     /// Leaves a bare majority of the group, in which the chosen node, or else another voter, cannot dial one of the others.
     fn forbid_dialling(&mut self) -> Option<String> {
-        let mut voters: Vec<ProcessId> = self.replicas.electorates(self.group).first()?.iter().collect();
+        let mut voters: Vec<ProcessId> = self.replicas.voter_sets(self.group).first()?.iter().collect();
         voters.shuffle(&mut self.rng);
         voters.sort_by_key(|voter| *voter != self.node);
         let (&[from, to, ..], others) = voters.split_at_checked(voters.len() / 2 + 1)? else { return None };
@@ -271,7 +271,7 @@ impl<'a> Strike<'a> {
     }
 
     fn set_clock(&mut self, id: ProcessId) -> String {
-        let error = spread(&mut self.rng, 1_000, 1 << 32).cast_signed() * pick(&mut self.rng, &[-1, 1]);
+        let error = log_uniform(&mut self.rng, 1_000, 1 << 32).cast_signed() * pick(&mut self.rng, &[-1, 1]);
         machine::set_clock_error(id, error);
         format!("the wall clock of {} is off by {error} ms", trace::name(id))
     }

@@ -2,7 +2,7 @@
 //! streams, so they do not change the run of a seed without them.
 
 use super::setup::lasting_keyspace;
-use super::{FAULTS_BEGIN, FAULTS_FREEZE, Fault, Kind, Setup, pick, rebalancing, spread};
+use super::{FAULTS_BEGIN, FAULTS_FREEZE, Fault, Kind, Setup, log_uniform, pick, rebalancing};
 use crate::machine::disk::Volume;
 use crate::machine::network::Links;
 use crate::time::Ms;
@@ -115,9 +115,9 @@ pub(super) fn change_setup(setup: &mut Setup, additions: &[Addition]) {
         match addition {
             Addition::LongLinks => lengthen(&mut setup.links, setup.tick + setup.latency_max, rng),
             Addition::NarrowLinks => {
-                setup.links.bytes_per_second = Some(spread(rng, 1, 100) * BYTES_PER_MEGABIT);
+                setup.links.bytes_per_second = Some(log_uniform(rng, 1, 100) * BYTES_PER_MEGABIT);
             }
-            Addition::Drift => setup.drifts = setup.nodes().map(|_| spread(rng, 1, DRIFT_MAX)).collect(),
+            Addition::Drift => setup.drifts = setup.nodes().map(|_| log_uniform(rng, 1, DRIFT_MAX)).collect(),
             Addition::LargeRequests | Addition::PausesInWork => fit_limits(setup),
             Addition::Bursts => fit_bursts(setup),
             Addition::SmallDisks => shrink_disks(setup, rng),
@@ -148,7 +148,7 @@ fn shrink_disks(setup: &mut Setup, rng: &mut SmallRng) {
     let most = pick(rng, &[least + (64 << 10), 64 << 20]);
     let volume = |_| Volume {
         total_bytes: rng.random_range(least..=most),
-        bytes_per_second: spread(rng, 5, 200) * 1_000_000,
+        bytes_per_second: log_uniform(rng, 5, 200) * 1_000_000,
     };
     setup.volumes = setup.nodes().map(volume).collect();
     // The liveness checks do not allow for snapshots that take a minute.
@@ -208,10 +208,10 @@ fn fit_greedy(setup: &mut Setup) {
 /// Replaces all groups but one with a keyspace that begins with one shard.
 fn let_grow(setup: &mut Setup) {
     setup.holds_format = false;
-    setup.has_passing_keyspace |= setup.seed.is_multiple_of(4) && !setup.has(Addition::Rebalancing);
+    setup.has_transient_keyspace |= setup.seed.is_multiple_of(4) && !setup.has(Addition::Rebalancing);
     setup.layout.truncate(1);
     setup.keyspace = Some(lasting_keyspace(GROWN_SHARDS));
-    setup.unborn.set(GROWN_SHARDS - 1);
+    setup.pending_shards.set(GROWN_SHARDS - 1);
 }
 
 /// Replaces all groups but one with a keyspace, unless there is one.
@@ -385,8 +385,8 @@ mod tests {
                 setup.config(1).limits.inflight_bytes_max == QUEUE_BYTES_MIN && !has_few_watches,
                 !setup.volumes.is_empty(),
                 has_few_watches,
-                setup.unborn.get() > 0,
-                setup.keyspace.is_some() && setup.unborn.get() == 0 && !has_zones,
+                setup.pending_shards.get() > 0,
+                setup.keyspace.is_some() && setup.pending_shards.get() == 0 && !has_zones,
                 has(Kind::SlowSyncs) && has(Kind::LeaderDeath),
                 has(Kind::SlowLookups) && setup.config(1).listen.advertised_peer.is_some(),
                 has(Kind::Clones),

@@ -1,7 +1,7 @@
 //! The fault schedule of a seed, by swarm testing: the seed first chooses which kinds of faults are enabled and how
 //! often they strike. A run with all of them at once would mostly test a total outage.
 
-use super::{FAULTS_BEGIN, FAULTS_END, FAULTS_FREEZE, Setup, pick, spread};
+use super::{FAULTS_BEGIN, FAULTS_END, FAULTS_FREEZE, Setup, log_uniform, pick};
 use crate::time::Ms;
 use crate::trace::reach;
 use rand::RngExt;
@@ -105,7 +105,7 @@ const LASTING: [Kind; 9] = [
 const LASTING_BEFORE: Ms = 6_000;
 
 /// The trigger events for faults: moments that are too short to be hit by chance.
-const MOMENTS: [&str; 8] = [
+const TRIGGERS: [&str; 8] = [
     reach::SNAPSHOT_BEGUN,
     reach::SNAPSHOT_BEGUN,
     reach::SNAPSHOT_INSTALLED,
@@ -156,10 +156,10 @@ pub(super) fn choose(setup: &Setup, rng: &mut SmallRng) -> Vec<Fault> {
             _ if rng.random_bool(long) => rng.random_range(12_000..30_000),
             0 => rng.random_range(45_000..120_000),
             1..3 => rng.random_range(22_000..30_000),
-            3..12 => spread(rng, 16, 1_000),
-            _ => spread(rng, 1_000, lasts_max),
+            3..12 => log_uniform(rng, 16, 1_000),
+            _ => log_uniform(rng, 1_000, lasts_max),
         };
-        let moment = pick(rng, &MOMENTS);
+        let moment = pick(rng, &TRIGGERS);
         let awaits = rng.random_bool(waiting).then_some(moment);
         faults.push(Fault {
             number: faults.len() + 1,
@@ -169,7 +169,8 @@ pub(super) fn choose(setup: &Setup, rng: &mut SmallRng) -> Vec<Fault> {
             awaits,
             seed: rng.random(),
         });
-        begins += if rng.random_bool(0.2) { spread(rng, 1, 1_000) } else { rng.random_range(0..2 * gap) };
+        begins +=
+            if rng.random_bool(0.2) { log_uniform(rng, 1, 1_000) } else { rng.random_range(0..2 * gap) };
     }
     for begins in (1..=rng.random_range(1..=3)).rev().map(|left| FAULTS_FREEZE - left * LASTING_BEFORE / 3) {
         let number = faults.len() + 1;

@@ -39,7 +39,7 @@ pub(super) fn change_setup(setup: &mut Setup, rng: &mut SmallRng) {
     setup.has_few_voters = rng.random_bool(0.25);
     // Turn off the workloads that choose members themselves, destroy groups, or need a node that never answers.
     setup.has_disasters = false;
-    setup.has_passing_keyspace = false;
+    setup.has_transient_keyspace = false;
     setup.holds_format = false;
 }
 
@@ -88,7 +88,7 @@ mod tests {
             let Plan { setup, faults } = Plan::new(seed, None, &additions);
             let has = |kind| faults.iter().any(|fault| fault.kind == kind);
             assert!(!has(Kind::ChangeMembers) && !has(Kind::RecreateGroup), "seed {seed}");
-            assert!(!setup.has_disasters && !setup.has_passing_keyspace, "seed {seed}");
+            assert!(!setup.has_disasters && !setup.has_transient_keyspace, "seed {seed}");
             assert_eq!(setup.drifts.len(), setup.configs.len());
         }
     }

@@ -41,10 +41,10 @@ pub struct Setup {
     /// A keyspace that exists from the start. Its shards take the place of numbered groups.
     pub(crate) keyspace: Option<Keyspace>,
     /// The number of the keyspace's shards that splits have yet to create.
-    pub(crate) unborn: Cell<u32>,
+    pub(crate) pending_shards: Cell<u32>,
     /// Whether a further keyspace is created and destroyed. If `keyspace` is `None`, the catalog is then created under
     /// faults.
-    pub(crate) has_passing_keyspace: bool,
+    pub(crate) has_transient_keyspace: bool,
     /// Whether the nodes stay on the first data format until a fault releases them.
     pub(crate) holds_format: bool,
     /// Whether n1 or others have little memory, and faults lower the limits of nodes.
@@ -108,8 +108,8 @@ impl Setup {
             drifts: Vec::new(),
             volumes: Vec::new(),
             keyspace: None,
-            unborn: Cell::default(),
-            has_passing_keyspace: matches!(seed % 8, 1 | 2),
+            pending_shards: Cell::default(),
+            has_transient_keyspace: matches!(seed % 8, 1 | 2),
             layout: (0..groups).map(voters).collect(),
             tick: pick(rng, if load == Load::Light { &[10, 20, 20, 25] } else { &[2, 5, 10, 10] }),
             latency_max: pick(rng, &[0, 0, 3, 20]),
@@ -170,7 +170,7 @@ impl Setup {
     }
 
     /// Whether all nodes have memory for everything that stays until the end.
-    pub(crate) fn has_room(&self) -> bool {
+    pub(crate) fn has_enough_memory(&self) -> bool {
         self.config(1).node.memory_bytes >= Some(ByteSize::mib(2))
     }
 
@@ -238,19 +238,19 @@ impl Setup {
         })
     }
 
-    fn is_born(&self, group: u32) -> bool {
+    fn exists_yet(&self, group: u32) -> bool {
         !self
             .keyspace
             .iter()
             .flat_map(Keyspace::group_ids)
             .rev()
-            .take(self.unborn.get() as usize)
+            .take(self.pending_shards.get() as usize)
             .any(|id| id == group)
     }
 
     /// The group that has the keys of this one now.
-    pub(crate) fn home_of(&self, group: u32) -> u32 {
-        self.lineage(group).find(|id| self.is_born(*id)).expect("the first shard exists")
+    pub(crate) fn current_owner_of(&self, group: u32) -> u32 {
+        self.lineage(group).find(|id| self.exists_yet(*id)).expect("the first shard exists")
     }
 
     /// The group with the lock, the repeated writes and the ballast.
@@ -260,7 +260,7 @@ impl Setup {
 
     /// The groups that exist now, and to the end of the run.
     pub(crate) fn groups(&self) -> impl Iterator<Item = u32> + Clone {
-        self.used().filter(|id| self.is_born(*id)).chain(self.keyspace.is_some().then_some(CATALOG_GROUP))
+        self.used().filter(|id| self.exists_yet(*id)).chain(self.keyspace.is_some().then_some(CATALOG_GROUP))
     }
 }
 

@@ -6,7 +6,7 @@ use dtkv_client::v1::TreeDigestResponse;
 use dtkv_client::v1::failure::Reason;
 use dtkv_client::{Change, Client, Consistency, Error};
 use dtkv_e2e::checker::promise;
-use dtkv_e2e::checker::wait::{PATIENCE, wait_until};
+use dtkv_e2e::checker::wait::{WAIT_TIMEOUT, wait_until};
 use dtkv_e2e::cluster::{Cluster, ClusterOptions, host, run_program};
 use std::process::Stdio;
 use std::time::Duration;
@@ -30,7 +30,7 @@ async fn take_over(cluster: &mut Cluster, node: u64, other: &mut Cluster) -> Res
     other.node_mut(1).kill()?;
     other.node_mut(1).serve_clients_at(port)?;
     other.restart(1).await?;
-    wait_until("the other cluster to serve", PATIENCE, async || {
+    wait_until("the other cluster to serve", WAIT_TIMEOUT, async || {
         let status = other.admin(1).group_status(1, true).await?;
         let is_quiet = status.confirmed && status.applied_index == status.last_index;
         Ok(if is_quiet { Ok(()) } else { Err(status) })
@@ -56,7 +56,7 @@ fn refused<T>(what: &str, answer: Result<T, Error>) -> Result<()> {
 }
 
 async fn connect(cluster: &Cluster) -> Result<Client> {
-    Ok(Client::builder().request_timeout(PATIENCE).connect(cluster.endpoints()).await?)
+    Ok(Client::builder().request_timeout(WAIT_TIMEOUT).connect(cluster.endpoints()).await?)
 }
 
 /// Starts a shell, waits until it has printed the value of `key`, and returns it with the rest of its output.
@@ -111,7 +111,7 @@ async fn a_client_never_works_on_the_cluster_that_took_over_its_only_address() -
     cluster.node_mut(1).serve_clients_at(port)?;
     cluster.restart(1).await?;
     let endpoints = [cluster.endpoints(), other.endpoints()].concat().join(",");
-    wait_until("the endpoints to be refused", PATIENCE, async || {
+    wait_until("the endpoints to be refused", WAIT_TIMEOUT, async || {
         let output = run_program(&host::program("dtkv")?, &["-e", &endpoints, "get", "key"], "").await?;
         let is_told = output.code == Some(2) && output.stderr.contains("belong to different clusters");
         Ok(if is_told { Ok(()) } else { Err(output) })

@@ -3,7 +3,7 @@
 use anyhow::{Result, ensure};
 use dtkv_client::Group;
 use dtkv_e2e::checker::promise;
-use dtkv_e2e::checker::wait::PATIENCE;
+use dtkv_e2e::checker::wait::WAIT_TIMEOUT;
 use dtkv_e2e::cluster::{Cluster, Output, host};
 use serde_json::Value;
 use std::collections::BTreeMap;
@@ -69,7 +69,7 @@ impl Shell {
 }
 
 pub async fn finish(child: Child) -> Result<Output> {
-    let output = tokio::time::timeout(4 * PATIENCE, child.wait_with_output()).await??;
+    let output = tokio::time::timeout(4 * WAIT_TIMEOUT, child.wait_with_output()).await??;
     let [stdout, stderr] =
         [output.stdout, output.stderr].map(|bytes| String::from_utf8_lossy(&bytes).into_owned());
     Ok(Output { code: output.status.code(), stdout, stderr })
@@ -86,12 +86,12 @@ pub fn random_value() -> Result<Vec<u8>> {
 pub async fn fill(group: &Group, mib: usize) -> Result<()> {
     let value = random_value()?;
     for number in 0..mib {
-        group.clone().with_timeout(PATIENCE).put(format!("large{number}"), &value).await?;
+        group.clone().with_timeout(WAIT_TIMEOUT).put(format!("large{number}"), &value).await?;
     }
     Ok(())
 }
 
 pub async fn value(group: &Group, key: &str) -> Result<Option<String>> {
-    let value = group.clone().with_timeout(PATIENCE).get(key).await?.and_then(|node| node.value);
+    let value = group.clone().with_timeout(WAIT_TIMEOUT).get(key).await?.and_then(|node| node.value);
     Ok(value.map(|bytes| String::from_utf8_lossy(&bytes).into_owned()))
 }

@@ -5,7 +5,7 @@ use crate::cluster::security::callers::rules;
 use anyhow::{Context, Result, ensure};
 use dtkv_client::ListOptions;
 use dtkv_e2e::checker::promise;
-use dtkv_e2e::checker::wait::{PATIENCE, wait_until};
+use dtkv_e2e::checker::wait::{WAIT_TIMEOUT, wait_until};
 use dtkv_e2e::cluster::{Cluster, ClusterOptions, host};
 use dtkv_e2e::workload::{Workload, WorkloadOptions};
 use futures::TryStreamExt;
@@ -18,7 +18,7 @@ fn streams_of(cluster: &Cluster, node: u64) -> usize {
 
 async fn keys(cluster: &Cluster, group: u32) -> Result<BTreeSet<bytes::Bytes>> {
     let options = ListOptions { recursive: true, keys_only: true, ..ListOptions::default() };
-    let group = cluster.client().group(group).with_timeout(PATIENCE);
+    let group = cluster.client().group(group).with_timeout(WAIT_TIMEOUT);
     Ok(group.list_all(dtkv_e2e::workload::INSERTS, options).map_ok(|node| node.key).try_collect().await?)
 }
 
@@ -37,7 +37,7 @@ async fn a_backup_has_all_earlier_writes_through_lost_nodes_and_is_never_complet
     cluster.client().group(1).put("last", "before").await?;
     cluster.node_mut(leader).kill()?;
     let backup = shell.start("exec dtkv backup create b")?;
-    let source = wait_until("a stream", PATIENCE, async || {
+    let source = wait_until("a stream", WAIT_TIMEOUT, async || {
         Ok(cluster.running().find(|node| streams_of(&cluster, *node) > 0))
     })
     .await?;
@@ -75,7 +75,7 @@ async fn a_backup_has_all_earlier_writes_through_lost_nodes_and_is_never_complet
     shell.run("dtkv backup restore b/latest -g 2 --lost 2").await?;
     promise!(shell.json("dtkv nodes").await?[1]["state"] == "tombstone", "n2 could come back");
     let mut killed = shell.start("exec dtkv backup create killed -g 1 --rate 2MiB")?;
-    wait_until("a part", PATIENCE, async || Ok(shell.run("ls killed/*/*/g1/*0").await.is_ok())).await?;
+    wait_until("a part", WAIT_TIMEOUT, async || Ok(shell.run("ls killed/*/*/g1/*0").await.is_ok())).await?;
     killed.kill().await?;
     shell.fails("dtkv backup verify killed/*/*", 1, "not a complete backup").await?;
     // As on a full disk, the first part cannot be written.
@@ -119,7 +119,7 @@ async fn a_backup_needs_the_right_to_read_all_keys_and_is_in_the_audit_and_the_s
     ensure!(shell.run(&by("reader", "get -g 9 secret")).await? == "hidden\n");
     ensure!(status().await?.contains("ago, restored"));
 
-    cluster.node_mut(1).terminate(PATIENCE).await?;
+    cluster.node_mut(1).terminate(WAIT_TIMEOUT).await?;
     let text = std::fs::read_to_string(audit.path())?;
     let lines: Vec<Value> = text.lines().map(serde_json::from_str).collect::<Result<_, _>>()?;
     for expected in [

@@ -4,7 +4,7 @@ use super::command::{Shell, fill, finish};
 use anyhow::{Result, ensure};
 use dtkv_client::keyspace::CATALOG_GROUP;
 use dtkv_e2e::checker::promise;
-use dtkv_e2e::checker::wait::{PATIENCE, wait_until};
+use dtkv_e2e::checker::wait::{WAIT_TIMEOUT, wait_until};
 use dtkv_e2e::cluster::{Cluster, ClusterOptions};
 
 const NIGHTLY: &str = "dtkv --timeout 2s backup create b --keep-last 1";
@@ -26,7 +26,7 @@ async fn the_last_copy_is_pruned_only_after_a_destroy_or_an_accepted_loss() -> R
     }
     let running = shell.start(&format!("echo $$ >pid; exec {NIGHTLY} --rate 512KiB"))?;
     let streams = || cluster.node(1).log().matches("streaming a backup").count();
-    wait_until("the second backup", PATIENCE, async || Ok(streams() > 7)).await?;
+    wait_until("the second backup", WAIT_TIMEOUT, async || Ok(streams() > 7)).await?;
     let destroys = format!("dtkv keyspace destroy preview --yes; {}", destroy(5));
     shell.run(&format!("kill -STOP $(cat pid); trap 'kill -CONT $(cat pid)' EXIT; {destroys}")).await?;
     let said = finish(running).await?.success()?;

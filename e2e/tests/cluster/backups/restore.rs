@@ -7,7 +7,7 @@ use dtkv_client::v1::failure::Reason;
 use dtkv_client::v1::{self, Code};
 use dtkv_client::{Change, EventWatch, ListOptions, LockToken};
 use dtkv_e2e::checker::promise;
-use dtkv_e2e::checker::wait::{PATIENCE, wait_until};
+use dtkv_e2e::checker::wait::{WAIT_TIMEOUT, wait_until};
 use dtkv_e2e::cluster::{Cluster, ClusterOptions};
 use dtkv_e2e::workload::{Workload, WorkloadOptions};
 use std::time::Duration;
@@ -30,13 +30,13 @@ async fn finish_without_node(cluster: &mut Cluster, options: &str) -> Result<ser
     shell.fails(&line, 3, "but n3 does not").await?;
     let line = format!("{line} --lost 3");
     let answer =
-        wait_until("n3 to count as lost", PATIENCE, async || shell.json(&line).await.map(Some)).await?;
+        wait_until("n3 to count as lost", WAIT_TIMEOUT, async || shell.json(&line).await.map(Some)).await?;
     promise!(shell.json("dtkv nodes").await?[2]["state"] == "tombstone", "n3 can come back");
     Ok(answer)
 }
 
 async fn next(watch: &mut EventWatch) -> Result<Change> {
-    Ok(timeout(PATIENCE, watch.next()).await??)
+    Ok(timeout(WAIT_TIMEOUT, watch.next()).await??)
 }
 
 /// Sends the same numbered write whenever it is called.
@@ -78,7 +78,7 @@ async fn running_clients_go_on_in_a_restored_cluster() -> Result<()> {
     let options = ClusterOptions::new(3, 2).in_plaintext().with("node.awaits_restore", true);
     let mut cluster = Cluster::start("restore", "the test destroys all nodes", options).await?;
     let shell = Shell::new(&cluster)?;
-    let group = cluster.new_client().await?.group(2).with_timeout(PATIENCE);
+    let group = cluster.new_client().await?.group(2).with_timeout(WAIT_TIMEOUT);
     let workload =
         Workload::start(&cluster, WorkloadOptions { clients: 4, ..WorkloadOptions::new(vec![1]) }).await?;
     workload.progress(300).await?;
@@ -122,7 +122,7 @@ async fn running_clients_go_on_in_a_restored_cluster() -> Result<()> {
         matches!(&resync, Change::Resynced(now) if now.nodes[0].value == Some("kept".into())),
         "{resync:?}"
     );
-    while timeout(PATIENCE, state.next()).await??.value() != Some(&"kept".into()) {}
+    while timeout(WAIT_TIMEOUT, state.next()).await??.value() != Some(&"kept".into()) {}
     let index = group.guarded(&token).put("key", "new").await?.index;
     promise!(
         index > lost && matches!(next(&mut events).await?, Change::Event(event) if event.index == index),
@@ -203,7 +203,7 @@ async fn a_restore_is_repeated_after_a_kill_at_every_step() -> Result<()> {
                 }
             }
         };
-        let node = timeout(PATIENCE, reached).await.context(step)?;
+        let node = timeout(WAIT_TIMEOUT, reached).await.context(step)?;
         if kills_node {
             cluster.node_mut(node).kill()?;
             cluster.restart(node).await?;
@@ -211,7 +211,7 @@ async fn a_restore_is_repeated_after_a_kill_at_every_step() -> Result<()> {
             restore.start_kill()?;
         }
         finish(restore).await?;
-        wait_until("a second run", PATIENCE, async || shell.run(&line).await.map(Some)).await?;
+        wait_until("a second run", WAIT_TIMEOUT, async || shell.run(&line).await.map(Some)).await?;
         promise!(cluster.same_digest(id, &[1, 2, 3]).await?.digest == digest, "g{id} differs after {step}");
         ensure!(cluster.client().admin().group_status(id, true).await?.voters == [1, 2, 3]);
     }

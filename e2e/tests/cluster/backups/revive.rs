@@ -4,7 +4,7 @@ use super::command::{Shell, value};
 use anyhow::{Context, Result, ensure};
 use dtkv_client::Change;
 use dtkv_e2e::checker::promise;
-use dtkv_e2e::checker::wait::{PATIENCE, wait_until};
+use dtkv_e2e::checker::wait::{WAIT_TIMEOUT, wait_until};
 use dtkv_e2e::cluster::{Cluster, ClusterOptions, http_get};
 use serde_json::Value;
 
@@ -14,14 +14,14 @@ async fn a_revival_loses_what_it_names_and_lost_nodes_that_come_back_serve_nothi
         Cluster::start("revive", "the test kills a majority", ClusterOptions::new(3, 2).with_rules()).await?;
     let shell = Shell::new(&cluster)?;
     let client = cluster.new_client().await?;
-    let [first, second] = [1, 2].map(|id| client.group(id).with_timeout(PATIENCE));
+    let [first, second] = [1, 2].map(|id| client.group(id).with_timeout(WAIT_TIMEOUT));
     cluster.add_node(4).await?;
     shell.run("dtkv group create 3 --members 1,2,4").await?;
     let untouched = cluster.status(1, 3).await?.generation;
     let kept = first.put("kept", "v").await?.index;
     second.put("kept", "v").await?;
     futures::try_join!(cluster.same_digest(1, &[1, 2, 3]), cluster.same_digest(2, &[1, 2, 3]))?;
-    cluster.node_mut(1).terminate(PATIENCE).await?;
+    cluster.node_mut(1).terminate(WAIT_TIMEOUT).await?;
     let lost = first.put("lost", "v").await?.index;
     let mut events = first.watch_events("").start();
     events.begun().await?;
@@ -52,15 +52,15 @@ async fn a_revival_loses_what_it_names_and_lost_nodes_that_come_back_serve_nothi
         );
         promise!(group.put("new", "v").await?.index > lost, "an index was used again");
     }
-    while !matches!(tokio::time::timeout(PATIENCE, events.next()).await??, Change::Resynced(_)) {}
+    while !matches!(tokio::time::timeout(WAIT_TIMEOUT, events.next()).await??, Change::Resynced(_)) {}
     promise!(cluster.status(1, 3).await?.generation == untouched, "a group with a quorum was revived");
-    cluster.start_stranger(5).await?;
+    cluster.start_unjoined(5).await?;
     shell.run(&format!("dtkv cluster add-nodes {}", cluster.node(5).client_address())).await?;
     ensure!(shell.run(&approve).await?.contains("g2 serves with 3 of 3 voters"));
 
     cluster.restart_all().await?;
     for node in [2, 3] {
-        wait_until("the lost node to stop its replicas", PATIENCE, async || {
+        wait_until("the lost node to stop its replicas", WAIT_TIMEOUT, async || {
             let (_, why) = http_get(&cluster.node(node).http_address(), "/readyz").await?;
             Ok(why.contains("permanently removed")
                 && cluster.admin(node).list_groups().await?.groups.is_empty())
@@ -77,7 +77,8 @@ async fn a_revival_loses_what_it_names_and_lost_nodes_that_come_back_serve_nothi
     cluster.kill_all()?;
     cluster.restart(2).await?;
     let replicas =
-        wait_until("n2", PATIENCE, async || Ok(Some(cluster.admin(2).list_groups().await?.groups))).await?;
+        wait_until("n2", WAIT_TIMEOUT, async || Ok(Some(cluster.admin(2).list_groups().await?.groups)))
+            .await?;
     promise!(replicas.is_empty(), "n2 has forgotten its removal");
     cluster.finish()
 }

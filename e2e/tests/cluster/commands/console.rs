@@ -3,7 +3,7 @@
 use anyhow::{Context, Result, ensure};
 use dtkv_credentials::names::Role;
 use dtkv_e2e::checker::promise;
-use dtkv_e2e::checker::wait::{PATIENCE, wait_until};
+use dtkv_e2e::checker::wait::{WAIT_TIMEOUT, wait_until};
 use dtkv_e2e::cluster::{Cluster, ClusterOptions, host};
 use dtkv_e2e::relay::Relay;
 use serde_json::Value;
@@ -28,7 +28,7 @@ fn console_as(cluster: &Cluster, name: &str) -> Result<Command> {
 }
 
 async fn fails(command: &mut Command, code: i32, text: &str) -> Result<()> {
-    let output = tokio::time::timeout(PATIENCE, command.output()).await??;
+    let output = tokio::time::timeout(WAIT_TIMEOUT, command.output()).await??;
     let is_explained = String::from_utf8_lossy(&output.stderr).contains(text);
     ensure!(output.status.code() == Some(code) && is_explained, "{output:?}");
     Ok(())
@@ -102,7 +102,7 @@ async fn the_relay_serves_its_own_page_while_any_node_responds() -> Result<()> {
     let waiter = lock("waiter");
     ensure!(relay.curl(&holder).args(["--fail", "-XPOST"]).output().await?.status.success());
     let kill = async {
-        wait_until("the waiter", PATIENCE, async || {
+        wait_until("the waiter", WAIT_TIMEOUT, async || {
             let lock = relay.expect(200, "/v1/groups/1/locks/job", &[]).await?;
             Ok(field(&lock, "waiting")?.get(0).map(drop).ok_or(lock))
         })
@@ -145,7 +145,8 @@ async fn the_relay_lends_credentials_only_to_requests_with_its_secret() -> Resul
         let mut command = console_as(&cluster, name)?;
         let opened = directory.path().join("opened");
         let relay = Relay::start(command.env("BROWSER", format!("ln -s %s {}", opened.display()))).await?;
-        let page = wait_until("the browser", PATIENCE, async || Ok(std::fs::read_to_string(&opened))).await?;
+        let page =
+            wait_until("the browser", WAIT_TIMEOUT, async || Ok(std::fs::read_to_string(&opened))).await?;
         ensure!(page.contains(&relay.url) && relay.url.ends_with(&format!("/#token={}", relay.token)));
         promise!(opened.metadata()?.permissions().mode() & 0o077 == 0, "others can read the secret");
 

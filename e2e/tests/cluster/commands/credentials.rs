@@ -10,7 +10,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 use tempfile::TempDir;
 
-const PATIENCE: Duration = Duration::from_secs(90);
+const WAIT_TIMEOUT: Duration = Duration::from_secs(90);
 /// The options for the shortest benchmark.
 const BRIEF: &str = "-d 200ms -w 100ms -q";
 
@@ -36,7 +36,7 @@ impl User {
         let program = host::program("dtkv")?.canonicalize()?;
         let variables =
             [("HOME", self.home.path()), ("PROGRAM", &program), ("DTKV_CREDENTIALS", Path::new(who))];
-        run_program_with(Path::new("sh"), &["-c", &script], "", PATIENCE, &variables).await
+        run_program_with(Path::new("sh"), &["-c", &script], "", WAIT_TIMEOUT, &variables).await
     }
 
     async fn done(&self, who: &str, line: &str) -> Result<Value> {
@@ -47,7 +47,7 @@ impl User {
     /// Retries a command that can fail on a busy machine, because nodes are still starting or a brief benchmark gets no
     /// answer.
     async fn soon(&self, who: &str, line: &str) -> Result<Value> {
-        wait_until(line, PATIENCE, async || Ok(self.done(who, line).await)).await
+        wait_until(line, WAIT_TIMEOUT, async || Ok(self.done(who, line).await)).await
     }
 
     async fn fails(&self, who: &str, line: &str, code: i32, text: &str) -> Result<()> {
@@ -141,7 +141,7 @@ async fn a_cluster_to_try_out_prints_its_credentials() -> Result<()> {
     dev.args(["dev", "--tls", "--nodes", "1", "--groups", "1", "--port", &first.to_string(), "--data"]);
     let _dev =
         dev.arg(user.path("data")).stdout(File::create(user.path("out"))?).kill_on_drop(true).spawn()?;
-    let who = wait_until("the line to export", PATIENCE, async || {
+    let who = wait_until("the line to export", WAIT_TIMEOUT, async || {
         let out = fs::read_to_string(user.path("out"))?;
         let named = out.split_once("export DTKV_CREDENTIALS=").and_then(|(_, rest)| rest.split_once('\n'));
         Ok(named.map(|(directory, _)| directory.to_owned()).ok_or(out))

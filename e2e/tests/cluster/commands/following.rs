@@ -6,7 +6,7 @@ use anyhow::{Result, ensure};
 use dtkv_client::admin::NewKeyspace;
 use dtkv_client::{Group, PutOptions};
 use dtkv_e2e::checker::promise;
-use dtkv_e2e::checker::wait::{PATIENCE, wait_until};
+use dtkv_e2e::checker::wait::{WAIT_TIMEOUT, wait_until};
 use dtkv_e2e::cluster::{Cluster, ClusterOptions, host};
 use std::collections::BTreeSet;
 use std::convert::Infallible;
@@ -20,7 +20,7 @@ pub fn read(shell: &Shell, name: &str) -> String {
 }
 
 pub async fn wait_for(shell: &Shell, name: &str, text: &str) -> Result<()> {
-    wait_until(&format!("{text:?} in {name}"), PATIENCE, async || {
+    wait_until(&format!("{text:?} in {name}"), WAIT_TIMEOUT, async || {
         let found = read(shell, name);
         Ok(if found.contains(text) { Ok(()) } else { Err((found, read(shell, "log"))) })
     })
@@ -43,7 +43,7 @@ async fn changes_that_never_stop_are_rendered_and_never_by_half() -> Result<()> 
     let name = format!("render-{}", std::process::id());
     let admin = cluster.client().admin();
     admin.keyspace_create(&NewKeyspace::new(&name).partition_depth(2).shards(3)).await?;
-    let group = cluster.client().keyspace(&name).with_timeout(PATIENCE);
+    let group = cluster.client().keyspace(&name).with_timeout(WAIT_TIMEOUT);
     let mut shell = Shell::new(&cluster)?;
     shell.set("DTKV_KEYSPACE", &name);
     let keys_of = |partition: &str| ["a.x", "a.y.z", "b.x", "c"].map(|rest| format!("{partition}.{rest}"));
@@ -55,7 +55,8 @@ async fn changes_that_never_stop_are_rendered_and_never_by_half() -> Result<()> 
     fs::write(shell.path("t"), template)?;
     let line = "exec dtkv render t out --follow --max-delay 10ms --reload 'cat {} >>all' >log 2>&1";
     let render = shell.start(line)?;
-    let rendered = wait_until("30 reloads", PATIENCE, async || Ok(read(&shell, "all").lines().count() >= 60));
+    let rendered =
+        wait_until("30 reloads", WAIT_TIMEOUT, async || Ok(read(&shell, "all").lines().count() >= 60));
     tokio::select! {
         result = rendered => result?,
         Err(error) = count_up(&group, &one) => return Err(error),

@@ -3,7 +3,7 @@
 use super::tour::prints_what_it_says;
 use anyhow::{Result, ensure};
 use dtkv_checker::ports::free_ports;
-use dtkv_e2e::checker::wait::{PATIENCE, wait_until};
+use dtkv_e2e::checker::wait::{WAIT_TIMEOUT, wait_until};
 use dtkv_e2e::cluster::{Cluster, ClusterOptions, host, run_program};
 use dtkv_e2e::languages::Process;
 use std::path::Path;
@@ -38,7 +38,7 @@ async fn start_etcd(directory: &Path) -> Result<(Process, String)> {
     for (key, value) in KEYS {
         let put =
             async || run_program(&etcdctl, &[&endpoints, "put", key, value], "").await?.success().map(drop);
-        wait_until("a put into etcd", PATIENCE, put).await?;
+        wait_until("a put into etcd", WAIT_TIMEOUT, put).await?;
     }
     Ok((etcd, format!("'{}' {endpoints} --dial-timeout=60s --command-timeout=60s", etcdctl.display())))
 }
@@ -50,7 +50,7 @@ async fn run_table(cluster: &Cluster) -> Result<()> {
     cluster.dtkv(&["keyspace", "create", "table"]).await?.success()?;
     let dtkv = host::program("dtkv")?.display().to_string();
     let address = cluster.node(1).client_address();
-    let store = cluster.client().keyspace("table").with_timeout(PATIENCE);
+    let store = cluster.client().keyspace("table").with_timeout(WAIT_TIMEOUT);
     for command in commands {
         let words = [&dtkv, "-e", &address, "-K", "table"].into_iter().chain(command.split(' '));
         let mut process = Process::start(&Vec::from_iter(words.map(str::to_owned)), &[])?;
@@ -60,7 +60,7 @@ async fn run_table(cluster: &Cluster) -> Result<()> {
                 store.put("a.x", "watched").await?;
                 Ok(process.output()?.contains("watched"))
             };
-            wait_until(command, PATIENCE, sees_a_write).await?;
+            wait_until(command, WAIT_TIMEOUT, sees_a_write).await?;
         } else if command.starts_with("keep-alive") {
             ensure!(command.contains("--every"), "{command} renews only once");
             process.wait_for("renewed").await?;

@@ -7,7 +7,7 @@ use crate::cluster::backups::command::Shell;
 use anyhow::{Context, Result, ensure};
 use dtkv_checker::ports::free_address;
 use dtkv_e2e::checker::promise;
-use dtkv_e2e::checker::wait::{PATIENCE, wait_until};
+use dtkv_e2e::checker::wait::{WAIT_TIMEOUT, wait_until};
 use dtkv_e2e::cluster::{Cluster, ClusterOptions, host};
 use k8s_openapi::api::apps::v1::Deployment;
 use k8s_openapi::api::core::v1::{Container, PodSpec};
@@ -99,7 +99,7 @@ async fn answering(nginx: SocketAddr) -> Result<BTreeSet<String>> {
 }
 
 async fn wait_for_services(nginx: SocketAddr, wanted: &[&str]) -> Result<()> {
-    wait_until(&format!("answers of {wanted:?}"), PATIENCE, async || {
+    wait_until(&format!("answers of {wanted:?}"), WAIT_TIMEOUT, async || {
         let names = answering(nginx).await?;
         Ok(if names.iter().eq(wanted) { Ok(()) } else { Err(names) })
     })
@@ -116,7 +116,7 @@ async fn survives(shell: &Shell, nginx: SocketAddr, good: &str, cause: &str) -> 
         if is_logged {
             return Ok(fs::write(shell.path("log"), "")?);
         }
-        ensure!(began.elapsed() < PATIENCE, "{cause} is not in the log: {}", read(shell, "log"));
+        ensure!(began.elapsed() < WAIT_TIMEOUT, "{cause} is not in the log: {}", read(shell, "log"));
         tokio::time::sleep(std::time::Duration::from_millis(100)).await;
     }
 }

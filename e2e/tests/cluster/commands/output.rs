@@ -3,7 +3,7 @@
 use anyhow::{Context, Result, ensure};
 use dtkv_checker::ports::free_ports;
 use dtkv_e2e::checker::promise;
-use dtkv_e2e::checker::wait::{PATIENCE, wait_until};
+use dtkv_e2e::checker::wait::{WAIT_TIMEOUT, wait_until};
 use dtkv_e2e::cluster::{Cluster, ClusterOptions, host, run_program};
 use serde_json::Value;
 
@@ -152,7 +152,7 @@ async fn output_for_programs_is_json() -> Result<()> {
         let run = async || Ok(cluster.dtkv(&all).await?.success());
         let stdout = match arguments {
             // Retry, because the status fails while the new group of another test elects its leader.
-            ["status"] => wait_until("a clean status", PATIENCE, run).await?,
+            ["status"] => wait_until("a clean status", WAIT_TIMEOUT, run).await?,
             _ => run().await?.with_context(|| format!("{arguments:?}"))?,
         };
         let parsed: Result<Vec<Value>, _> =

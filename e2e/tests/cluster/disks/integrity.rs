@@ -4,7 +4,7 @@
 use anyhow::{Context, Result, ensure};
 use dtkv_client::v1::Integrity;
 use dtkv_e2e::checker::promise;
-use dtkv_e2e::checker::wait::{PATIENCE, wait_until};
+use dtkv_e2e::checker::wait::{WAIT_TIMEOUT, wait_until};
 use dtkv_e2e::cluster::{Cluster, ClusterOptions, KEYSPACE};
 use prost::Message;
 use rocksdb::{DB, Options};
@@ -58,7 +58,7 @@ fn state_key(cluster: &Cluster, epoch: u64, key: &str) -> Vec<u8> {
 }
 
 async fn stop_and_open(cluster: &mut Cluster, node: u64) -> Result<(Family, Progress)> {
-    cluster.node_mut(node).terminate(PATIENCE).await?;
+    cluster.node_mut(node).terminate(WAIT_TIMEOUT).await?;
     let state = Family::open(&cluster.node(node).data_path().join("state"), "state")?;
     let progress = Progress::decode(&state.get(&state_key(cluster, 0, ""))?[1..])?;
     Ok((state, progress))
@@ -92,7 +92,7 @@ async fn start(name: &str, options: ClusterOptions) -> Result<Cluster> {
         index = cluster.store().put(key, key).await?.index;
     }
     for node in NODES {
-        wait_until("a comparison of all keys", PATIENCE, async || {
+        wait_until("a comparison of all keys", WAIT_TIMEOUT, async || {
             let status = cluster.status(node, cluster.group()).await?;
             Ok(if status.compared_index >= index { Ok(()) } else { Err(status) })
         })
@@ -103,16 +103,20 @@ async fn start(name: &str, options: ClusterOptions) -> Result<Cluster> {
 
 /// Waits until every replica is ready with this integrity, and the nodes keep this many quarantined states.
 async fn wait_for(cluster: &Cluster, integrity: Integrity, set_aside: [u32; 3]) -> Result<()> {
-    wait_until(&format!("{integrity:?} replicas, and {set_aside:?} states set aside"), PATIENCE, async || {
-        for (node, wanted) in NODES.into_iter().zip(set_aside) {
-            let kept = cluster.admin(node).identity().await?.states_set_aside;
-            let status = cluster.status(node, cluster.group()).await?;
-            if (status.integrity(), status.ready, kept) != (integrity, true, wanted) {
-                return Ok(Err((kept, status)));
+    wait_until(
+        &format!("{integrity:?} replicas, and {set_aside:?} states set aside"),
+        WAIT_TIMEOUT,
+        async || {
+            for (node, wanted) in NODES.into_iter().zip(set_aside) {
+                let kept = cluster.admin(node).identity().await?.states_set_aside;
+                let status = cluster.status(node, cluster.group()).await?;
+                if (status.integrity(), status.ready, kept) != (integrity, true, wanted) {
+                    return Ok(Err((kept, status)));
+                }
             }
-        }
-        Ok(Ok(()))
-    })
+            Ok(Ok(()))
+        },
+    )
     .await
 }
 
@@ -213,7 +217,7 @@ async fn a_group_without_a_sound_replica_serves_nothing_until_a_person_accepts_o
         append(&mut cluster, node, "a", &node.to_string()).await?;
     }
     cluster.restart_all().await?;
-    wait_until("the status to ask for a choice", PATIENCE, async || {
+    wait_until("the status to ask for a choice", WAIT_TIMEOUT, async || {
         Ok(status_warns(&cluster, "no sound replica answers").await)
     })
     .await?;

@@ -11,7 +11,7 @@ use serde_json::Value;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-const PATIENCE: Duration = Duration::from_secs(30);
+const WAIT_TIMEOUT: Duration = Duration::from_secs(30);
 const GONE_BACK: &str = "dtkv_node_groups_gone_back";
 
 async fn copy(from: &Path, to: &Path) -> Result<()> {
@@ -33,21 +33,21 @@ async fn lose_a_write(cluster: &mut Cluster, value: &'static str) -> Result<()> 
     // n3 has answered n2 since then, and saves what it knows when it stops.
     cluster.client().admin().transfer_leader(cluster.group(), Some(3)).await?;
     cluster.same_digest(cluster.group(), &[1, 2, 3]).await?;
-    cluster.node_mut(3).terminate(PATIENCE).await?;
+    cluster.node_mut(3).terminate(WAIT_TIMEOUT).await?;
     group.put("key", value).await?;
     cluster.kill_all()?;
     cluster.node(2).wipe()?;
     std::fs::rename(copy_of_n2(cluster), cluster.node(2).data_path())?;
     cluster.restart(2).await?;
     cluster.restart(3).await?;
-    wait_gone_back(cluster, true).await
+    wait_rolled_back(cluster, true).await
 }
 
 /// Waits until the shard on n2 is rolled back, or until no replica is. The metric must agree with the replicas.
 ///
 /// Whether the catalog is rolled back too depends on its elections since the copy was made.
-async fn wait_gone_back(cluster: &Cluster, is_wanted: bool) -> Result<()> {
-    wait_until(&format!("n2 to be rolled back: {is_wanted}"), PATIENCE, async || {
+async fn wait_rolled_back(cluster: &Cluster, is_wanted: bool) -> Result<()> {
+    wait_until(&format!("n2 to be rolled back: {is_wanted}"), WAIT_TIMEOUT, async || {
         let replicas = cluster.admin(2).list_groups().await?.groups;
         let ids: Vec<u32> = replicas.iter().filter(|it| it.gone_back).map(|it| it.group_id).collect();
         let counted = cluster.metric(2, GONE_BACK).await?;
@@ -58,7 +58,7 @@ async fn wait_gone_back(cluster: &Cluster, is_wanted: bool) -> Result<()> {
 }
 
 async fn expect(cluster: &Cluster, expected: &str) -> Result<()> {
-    let value = cluster.store().with_timeout(PATIENCE).get("key").await?.and_then(|node| node.value);
+    let value = cluster.store().with_timeout(WAIT_TIMEOUT).get("key").await?.and_then(|node| node.value);
     promise!(value.as_deref() == Some(expected.as_bytes()), "the key is {value:?}, not {expected}");
     Ok(())
 }
@@ -80,7 +80,7 @@ async fn an_older_copy_waits_for_a_majority_or_for_a_person() -> Result<()> {
     ensure!(text.contains("cannot serve, because disks went back in time"), "{status}");
     ensure!(problem["groups"].as_array().is_some_and(|groups| groups.contains(&shard.into())), "{status}");
     cluster.restart(1).await?;
-    wait_gone_back(&cluster, false).await?;
+    wait_rolled_back(&cluster, false).await?;
     expect(&cluster, "kept").await?;
 
     lose_a_write(&mut cluster, "lost").await?;
@@ -115,7 +115,7 @@ async fn a_shard_that_an_older_copy_lacks_comes_back_as_a_shard() -> Result<()> 
     std::fs::rename(copy_of_n2(&cluster), cluster.node(2).data_path())?;
     cluster.restart(2).await?;
     let n2 = cluster.client().admin().with_shards().node(cluster.node(2).client_address());
-    let replicas = wait_until("n2 to have the catalog and the shards again", PATIENCE, async || {
+    let replicas = wait_until("n2 to have the catalog and the shards again", WAIT_TIMEOUT, async || {
         let replicas = n2.list_groups().await.unwrap_or_default().groups;
         Ok(if replicas.iter().filter(|it| it.ready).count() == 4 {
             Ok(replicas)

@@ -7,7 +7,7 @@ use dtkv_client::v1::failure::Reason;
 use dtkv_client::v1::{Code, PutRequest, WatchEventsRequest};
 use dtkv_client::{Change, Group};
 use dtkv_e2e::checker::promise;
-use dtkv_e2e::checker::wait::{PATIENCE, wait_until};
+use dtkv_e2e::checker::wait::{WAIT_TIMEOUT, wait_until};
 use dtkv_e2e::cluster::cut::{CLIENT, Cut, Port};
 use dtkv_e2e::cluster::{Cluster, ClusterOptions, KEYSPACE};
 use std::time::{Duration, Instant};
@@ -114,7 +114,7 @@ async fn use_everything(group: &Group, other: &Group, round: &str) -> Result<()>
     println!("{key} took {:?}", began.elapsed());
     ensure!(began.elapsed() < DELAY_MAX, "{key} took {:?}", began.elapsed());
     let (denied, allowed) =
-        tokio::join!(group.put("other", "1"), group.put_temp(format!("{key}_temp"), "1", PATIENCE));
+        tokio::join!(group.put("other", "1"), group.put_temp(format!("{key}_temp"), "1", WAIT_TIMEOUT));
     refused(denied, Reason::Forbidden, "")?;
     allowed?;
     ensure!(group.keep_alive().await?.count > 0 && group.get(&key).await?.is_some());
@@ -124,25 +124,25 @@ async fn use_everything(group: &Group, other: &Group, round: &str) -> Result<()>
     let mut states = group.watch(&key);
     let last = other.put(&key, "2").await?.index;
     for index in [written.index, last] {
-        let change = timeout(PATIENCE, events.next()).await??;
+        let change = timeout(WAIT_TIMEOUT, events.next()).await??;
         promise!(
             matches!(&change, Change::Event(event) if event.index == index),
             "{change:?} is not {index}"
         );
     }
-    while timeout(PATIENCE, states.next()).await??.index < last {}
+    while timeout(WAIT_TIMEOUT, states.next()).await??.index < last {}
 
     let held = other.lock(format!("{key}_lock"))?;
     let wanted = group.lock(format!("{key}_lock"))?;
-    let first = held.try_lock(PATIENCE * 2, PATIENCE).await?.context("the lock is free")?;
+    let first = held.try_lock(WAIT_TIMEOUT * 2, WAIT_TIMEOUT).await?.context("the lock is free")?;
     let release = async {
-        wait_until("the client to wait for the lock", PATIENCE, async || {
+        wait_until("the client to wait for the lock", WAIT_TIMEOUT, async || {
             Ok(other.get(first.lock()).await?.is_some_and(|lock| lock.child_count == 2))
         })
         .await?;
         anyhow::Ok(held.unlock().await?)
     };
-    let (second, released) = tokio::join!(wanted.try_lock(PATIENCE, PATIENCE), release);
+    let (second, released) = tokio::join!(wanted.try_lock(WAIT_TIMEOUT, WAIT_TIMEOUT), release);
     released?;
     promise!(second?.context("no grant")?.fencing_token() > first.fencing_token(), "the token is old");
     Ok(())
@@ -165,7 +165,7 @@ async fn the_rust_client_goes_through_other_nodes_and_returns_to_the_leader() ->
     use_everything(&group, &other, "without_replicas").await?;
 
     cuts.reconnect();
-    wait_until("a write that is not forwarded", PATIENCE, async || {
+    wait_until("a write that is not forwarded", WAIT_TIMEOUT, async || {
         let before = stage.forwarded().await;
         group.put("app.direct", "2").await?;
         Ok(stage.forwarded().await == before)

@@ -10,14 +10,14 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 use tokio::task::JoinHandle;
 
-const PATIENCE: Duration = Duration::from_secs(30);
+const WAIT_TIMEOUT: Duration = Duration::from_secs(30);
 /// A client looks for another leader after 1 s, and closes a silent connection after 5 s.
 const DELAY_MAX: Duration = Duration::from_secs(3);
 
 /// Writes and reads until `is_over` is set. Returns the longest duration of a call.
 fn work(group: Group, key: String, is_over: &Arc<AtomicBool>) -> JoinHandle<Result<Duration>> {
     let is_over = is_over.clone();
-    let group = group.with_timeout(PATIENCE * 2);
+    let group = group.with_timeout(WAIT_TIMEOUT * 2);
     tokio::spawn(async move {
         let mut longest = Duration::ZERO;
         for number in 0u64.. {
@@ -62,7 +62,7 @@ async fn calls_leave_a_hanging_leader_before_its_connection_closes() -> Result<(
             Ok(indexes)
         };
         let before = indexes(leader).await?;
-        wait_until("all groups to be written", PATIENCE, async || {
+        wait_until("all groups to be written", WAIT_TIMEOUT, async || {
             let now = indexes(leader).await?;
             Ok(if now.iter().zip(&before).all(|(now, before)| *now > before + 20) {
                 Ok(())
@@ -74,7 +74,7 @@ async fn calls_leave_a_hanging_leader_before_its_connection_closes() -> Result<(
         let paused = Instant::now();
         cluster.node_mut(leader).pause()?;
         for group in cluster.groups() {
-            wait_until("another leader", PATIENCE, async || {
+            wait_until("another leader", WAIT_TIMEOUT, async || {
                 for node in cluster.running().filter(|node| *node != leader) {
                     if cluster.status(node, group).await?.role() == Role::Leader {
                         return Ok(Ok(()));

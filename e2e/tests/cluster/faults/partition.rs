@@ -4,7 +4,7 @@ use crate::cluster::plain_client::in_keyspace;
 use anyhow::{Context, Result, ensure};
 use dtkv_client::v1::{Consistency, GetRequest};
 use dtkv_e2e::checker::promise;
-use dtkv_e2e::checker::wait::{PATIENCE, wait_until};
+use dtkv_e2e::checker::wait::{WAIT_TIMEOUT, wait_until};
 use dtkv_e2e::cluster::cut::{Cut, Port};
 use dtkv_e2e::cluster::{Cluster, ClusterOptions};
 use dtkv_e2e::workload::{Workload, WorkloadOptions};
@@ -34,7 +34,7 @@ async fn verify(cluster: Cluster, workload: Workload) -> Result<()> {
 /// Waits until a node other than `old` is leader.
 async fn successor(cluster: &Cluster, old: u64) -> Result<u64> {
     let others: Vec<u64> = cluster.node_ids().into_iter().filter(|node| *node != old).collect();
-    wait_until("another leader", PATIENCE, async || {
+    wait_until("another leader", WAIT_TIMEOUT, async || {
         for &node in &others {
             let status = cluster.admin(node).group_status(cluster.group(), true).await;
             if status.as_ref().is_ok_and(|status| status.confirmed && status.leader_id == node) {
@@ -49,7 +49,7 @@ async fn successor(cluster: &Cluster, old: u64) -> Result<u64> {
 /// Retries a write of the key until it is acknowledged.
 async fn write(cluster: &Cluster, value: &str) -> Result<()> {
     let group = cluster.store().with_timeout(Duration::from_secs(5));
-    wait_until("a write", PATIENCE, async || Ok(group.put(KEY, value).await)).await.map(drop)
+    wait_until("a write", WAIT_TIMEOUT, async || Ok(group.put(KEY, value).await)).await.map(drop)
 }
 
 /// The value that the node returns for a lease read of the key; none if it rejects the read.
@@ -126,7 +126,7 @@ async fn replaces_leader(name: &str, cut: impl Fn(u64) -> Cut) -> Result<()> {
     successor(&cluster, old).await?;
     workload.progress(300).await?;
     cluster.cuts().reconnect();
-    let read = cluster.store().with_timeout(PATIENCE).get(KEY).await?;
+    let read = cluster.store().with_timeout(WAIT_TIMEOUT).get(KEY).await?;
     promise!(read.and_then(|node| node.value).is_some_and(|read| read == value), "the write is lost");
     verify(cluster, workload).await
 }

@@ -5,7 +5,7 @@ use crate::cluster::security::callers::rules;
 use anyhow::{Context, Result, ensure};
 use dtkv_client::admin::GroupInfo;
 use dtkv_e2e::checker::promise;
-use dtkv_e2e::checker::wait::{PATIENCE, wait_until};
+use dtkv_e2e::checker::wait::{WAIT_TIMEOUT, wait_until};
 use dtkv_e2e::cluster::{Cluster, ClusterOptions};
 
 /// Shard 0 of the first keyspace.
@@ -16,7 +16,7 @@ const DATA_MIB: usize = 80;
 
 async fn add(cluster: &mut Cluster, shell: &Shell, nodes: &[u64]) -> Result<()> {
     for node in nodes {
-        cluster.start_stranger(*node).await?;
+        cluster.start_unjoined(*node).await?;
         shell.run(&format!("dtkv cluster add-nodes {}", cluster.node(*node).client_address())).await?;
     }
     Ok(())
@@ -32,7 +32,7 @@ async fn voters(cluster: &Cluster, id: u32) -> Result<Vec<u64>> {
 
 /// Waits until the groups from this id on have `copies` voters that serve, and no other replica.
 async fn wait_for_copies(cluster: &Cluster, first: u32, copies: usize) -> Result<()> {
-    wait_until("the replicas of each group", PATIENCE, async || {
+    wait_until("the replicas of each group", WAIT_TIMEOUT, async || {
         for group in groups(cluster).await?.iter().filter(|group| group.group_id >= first) {
             let ready = group.replicas.iter().filter(|replica| replica.ready).count();
             ensure!([group.voters.len(), group.replicas.len(), ready] == [copies; 3], "{group:?}");
@@ -43,7 +43,7 @@ async fn wait_for_copies(cluster: &Cluster, first: u32, copies: usize) -> Result
 }
 
 async fn limit_memory(cluster: &mut Cluster, node: u64) -> Result<()> {
-    cluster.node_mut(node).terminate(PATIENCE).await?;
+    cluster.node_mut(node).terminate(WAIT_TIMEOUT).await?;
     cluster.node(node).set("node.memory_bytes", SMALL_MEMORY)?;
     cluster.restart(node).await
 }
@@ -99,7 +99,7 @@ async fn only_a_request_changes_a_replica_count() -> Result<()> {
     // One driver adds a learner while another destroys the earlier replica on that node.
     add(&mut cluster, &shell, &[6]).await?;
     shell.run(&format!("dtkv group add-learner {SHARD} 6")).await?;
-    wait_until("the learner to lose its replica", PATIENCE, async || {
+    wait_until("the learner to lose its replica", WAIT_TIMEOUT, async || {
         let last_index = cluster.client().admin().group_status(SHARD, true).await?.last_index;
         Ok(Some(cluster.admin(6).destroy_replica(SHARD, last_index + 1).await?))
     })
@@ -174,7 +174,7 @@ async fn a_replica_goes_only_where_it_fits_and_an_unloaded_one_moves() -> Result
     shell.run("dtkv node undrain 3").await?;
 
     limit_memory(&mut cluster, 3).await?;
-    wait_until("an unloaded replica", PATIENCE, async || {
+    wait_until("an unloaded replica", WAIT_TIMEOUT, async || {
         let is_led = cluster.status(1, SHARD).await?.ready && cluster.leader(SHARD).await? == 1;
         Ok(is_led && cluster.status(3, SHARD).await?.unloaded_bytes > 0)
     })
@@ -182,11 +182,11 @@ async fn a_replica_goes_only_where_it_fits_and_an_unloaded_one_moves() -> Result
     add(&mut cluster, &shell, &[4]).await?;
     shell.fails("dtkv cluster rebalance -y", 1, "stays at 2 of 3 voters").await?;
     promise!(voters(&cluster, SHARD).await? == [1, 4], "the unloaded replica has not moved");
-    let store = cluster.client().keyspace("large").with_timeout(PATIENCE);
+    let store = cluster.client().keyspace("large").with_timeout(WAIT_TIMEOUT);
     store.put("new", "v").await.context("a write after the move")?;
 
     // A program may choose a node without asking the planner.
-    let admin = cluster.client().admin().with_timeout(PATIENCE);
+    let admin = cluster.client().admin().with_timeout(WAIT_TIMEOUT);
     let added = admin.add_voters(SHARD, &[cluster.address(2)]).await;
     let status = admin.group_status(SHARD, true).await?;
     promise!(added.is_err() && status.voters == [1, 4] && status.learners.is_empty(), "{status:?}");

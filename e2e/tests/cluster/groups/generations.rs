@@ -3,7 +3,7 @@
 use crate::cluster::backups::command::Shell;
 use anyhow::{Context, Result, ensure};
 use dtkv_e2e::checker::promise;
-use dtkv_e2e::checker::wait::{PATIENCE, wait_until};
+use dtkv_e2e::checker::wait::{WAIT_TIMEOUT, wait_until};
 use dtkv_e2e::cluster::{Cluster, ClusterOptions};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -39,7 +39,7 @@ async fn no_rival_is_removed_until_one_is_given_up() -> Result<()> {
     shell.fails(&format!("{destroy} --generation {original}"), 1, "no node reports generation").await?;
     shell.fails(&format!("{destroy} --generation {rival}"), 1, "another generation").await?;
     shell.run(&format!("dtkv set-aside rm 3 {name} --yes")).await?;
-    wait_until("the alarm to end", PATIENCE, async || {
+    wait_until("the alarm to end", WAIT_TIMEOUT, async || {
         Ok(Some(shell.run("dtkv status && dtkv -g 9 put key value").await?))
     })
     .await?;

@@ -3,7 +3,7 @@
 use crate::cluster::backups::command::Shell;
 use anyhow::{Result, ensure};
 use dtkv_e2e::checker::promise;
-use dtkv_e2e::checker::wait::{PATIENCE, wait_until};
+use dtkv_e2e::checker::wait::{WAIT_TIMEOUT, wait_until};
 use dtkv_e2e::cluster::{Cluster, ClusterOptions};
 use dtkv_e2e::workload::{Workload, WorkloadOptions};
 
@@ -12,7 +12,7 @@ const REPLICAS: usize = 30;
 
 async fn add(cluster: &mut Cluster, shell: &Shell, nodes: &[u64]) -> Result<()> {
     for node in nodes {
-        cluster.start_stranger(*node).await?;
+        cluster.start_unjoined(*node).await?;
         shell.run(&format!("dtkv cluster add-nodes {}", cluster.node(*node).client_address())).await?;
     }
     Ok(())
@@ -20,7 +20,7 @@ async fn add(cluster: &mut Cluster, shell: &Shell, nodes: &[u64]) -> Result<()> 
 
 /// Requires that these nodes have all replicas, about evenly, and that nothing else is left.
 async fn is_spread(cluster: &Cluster, shell: &Shell, nodes: &[u64]) -> Result<()> {
-    let groups = wait_until("three replicas of each group", PATIENCE, async || {
+    let groups = wait_until("three replicas of each group", WAIT_TIMEOUT, async || {
         let groups = cluster.client().admin().with_shards().groups().await?.groups;
         for group in &groups {
             ensure!(group.voters.len() == 3 && group.learners.is_empty(), "{group:?}");
@@ -63,10 +63,11 @@ async fn one_node_becomes_three_then_five_and_three_again() -> Result<()> {
     add(&mut cluster, &shell, &[4, 5]).await?;
     let mut interrupted = shell.start("exec dtkv cluster rebalance -y")?;
     let fourth = cluster.client().admin().with_shards().node(cluster.node(4).client_address());
-    wait_until("a first move", PATIENCE, async || Ok(!fourth.list_groups().await?.groups.is_empty())).await?;
+    wait_until("a first move", WAIT_TIMEOUT, async || Ok(!fourth.list_groups().await?.groups.is_empty()))
+        .await?;
     interrupted.kill().await?;
     // The nodes may still be busy with the command's last calls.
-    wait_until("the rest", PATIENCE, async || {
+    wait_until("the rest", WAIT_TIMEOUT, async || {
         Ok(shell.run("dtkv cluster rebalance -y").await? == "nothing to move\n")
     })
     .await?;
@@ -74,8 +75,10 @@ async fn one_node_becomes_three_then_five_and_three_again() -> Result<()> {
 
     cluster.node_mut(2).kill()?;
     add(&mut cluster, &shell, &[6]).await?;
-    wait_until("new leaders", PATIENCE, async || Ok(Some(shell.run("dtkv node remove 2 --dry-run").await?)))
-        .await?;
+    wait_until("new leaders", WAIT_TIMEOUT, async || {
+        Ok(Some(shell.run("dtkv node remove 2 --dry-run").await?))
+    })
+    .await?;
     shell.run("dtkv node remove 2 -y").await?;
     is_spread(&cluster, &shell, &[1, 3, 4, 5, 6]).await?;
 

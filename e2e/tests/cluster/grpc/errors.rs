@@ -4,7 +4,7 @@ use crate::cluster::plain_client::{self, failure, http, kv, origin, outsider, pu
 use anyhow::{Context, Result, ensure};
 use dtkv_client::v1::failure::Reason;
 use dtkv_client::v1::{self, DESCRIPTOR};
-use dtkv_e2e::checker::wait::{PATIENCE, wait_until};
+use dtkv_e2e::checker::wait::{WAIT_TIMEOUT, wait_until};
 use dtkv_e2e::cluster::{Cluster, ClusterOptions};
 use futures::future::join_all;
 use futures::stream::FuturesUnordered;
@@ -94,7 +94,7 @@ async fn without_a_quorum_every_timeout_has_details_and_an_honest_outcome() -> R
         // The deadlines cover the time between two ticks of a group.
         let write = async |ms| kv.clone().put(with("grpc-timeout", &format!("{ms}m"), put("k"))).await;
         // The nodes' own deadline is longer than this.
-        let results = tokio::time::timeout(PATIENCE / 2, join_all((200..300).map(write))).await?;
+        let results = tokio::time::timeout(WAIT_TIMEOUT / 2, join_all((200..300).map(write))).await?;
         for result in results {
             let failure = failure(result)?;
             // A write that still waited behind others was dropped.
@@ -116,7 +116,7 @@ async fn without_a_quorum_every_timeout_has_details_and_an_honest_outcome() -> R
         ensure!(refused.reason() == Reason::Overloaded && !refused.outcome_unknown, "{refused:?}");
         ensure!(refused.retry_after_ms > 0 && !refused.message.contains("forwarded"), "{refused:?}");
     }
-    wait_until("the writes to reach the leader", PATIENCE, async || {
+    wait_until("the writes to reach the leader", WAIT_TIMEOUT, async || {
         let bytes = cluster.metric(leader, "dtkv_service_inflight_bytes").await?;
         Ok(if bytes > 7e6 { Ok(()) } else { Err(bytes) })
     })
@@ -128,7 +128,7 @@ async fn without_a_quorum_every_timeout_has_details_and_an_honest_outcome() -> R
         ensure!(lost.reason() == Reason::GroupNotReady && lost.outcome_unknown, "{lost:?}");
     }
     followers.iter().try_for_each(|node| cluster.node_mut(*node).kill())?;
-    wait_until("a definite failure", PATIENCE, async || {
+    wait_until("a definite failure", WAIT_TIMEOUT, async || {
         let failure = failure(kv.clone().put(with("grpc-timeout", "500m", put("k"))).await)?;
         Ok(if failure.reason() == Reason::GroupNotReady && !failure.outcome_unknown {
             Ok(())

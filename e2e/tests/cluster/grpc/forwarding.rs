@@ -6,7 +6,7 @@ use bytes::Bytes;
 use dtkv_client::v1::admin_client::AdminClient;
 use dtkv_client::v1::failure::Reason;
 use dtkv_client::v1::{self, Code, Consistency};
-use dtkv_e2e::checker::wait::PATIENCE;
+use dtkv_e2e::checker::wait::WAIT_TIMEOUT;
 use dtkv_e2e::cluster::Cluster;
 use std::time::{Duration, Instant};
 
@@ -123,7 +123,7 @@ async fn follower_reads_see_every_write(cluster: &Cluster) -> Result<()> {
         let written = leader.put(put("fresh")).await?.into_inner().index;
         let read = follower.get(request!(GetRequest { key: "fresh".into() })).await?.into_inner();
         ensure!(read.lag_ms.is_none() && read.node.is_some_and(|node| node.update_index == written));
-        ensure!(began.elapsed() < PATIENCE, "the follower answers no reads itself");
+        ensure!(began.elapsed() < WAIT_TIMEOUT, "the follower answers no reads itself");
     }
     let outsider = outsider(cluster).await?;
     ensure!(cluster.metric(outsider, FOLLOWER_READS).await? == 0.0);
@@ -173,7 +173,7 @@ async fn reports_the_grant_of_a_lock(cluster: &Cluster, node: u64) -> Result<()>
             kv.unlock(request!(UnlockRequest { key: key(), session: holder() })).await?;
         }
     };
-    tokio::time::timeout(PATIENCE, wait).await?
+    tokio::time::timeout(WAIT_TIMEOUT, wait).await?
 }
 
 /// The index of a missing key grows with every write to other keys. That must not cause a response each time.
@@ -185,7 +185,7 @@ async fn stays_quiet_about_a_missing_key(cluster: &Cluster, node: u64) -> Result
     let mut watch = kv.clone().watch_state(request!(WatchStateRequest { keys: keys })).await?.into_inner();
     let write = async |_| {
         while began.elapsed() < Duration::from_secs(1) {
-            cluster.client().group(1).with_timeout(PATIENCE).put("beside", "v").await?;
+            cluster.client().group(1).with_timeout(WAIT_TIMEOUT).put("beside", "v").await?;
         }
         anyhow::Ok(())
     };
@@ -197,7 +197,10 @@ async fn stays_quiet_about_a_missing_key(cluster: &Cluster, node: u64) -> Result
             break;
         }
         let marks = began.elapsed().as_millis() / u128::from(response.progress_interval_ms);
-        ensure!(count <= marks + 1 && began.elapsed() < PATIENCE, "{count} responses in {marks} intervals");
+        ensure!(
+            count <= marks + 1 && began.elapsed() < WAIT_TIMEOUT,
+            "{count} responses in {marks} intervals"
+        );
     }
     Ok(())
 }

@@ -4,7 +4,7 @@ use crate::cluster::plain_client::{self, events_through, failure, kv, outsider, 
 use anyhow::{Result, ensure};
 use dtkv_client::v1::{GetRequest, WatchCursor, WatchEventsRequest};
 use dtkv_e2e::checker::promise;
-use dtkv_e2e::checker::wait::{PATIENCE, wait_until};
+use dtkv_e2e::checker::wait::{WAIT_TIMEOUT, wait_until};
 use dtkv_e2e::cluster::{Cluster, LeaderFault};
 use std::cell::Cell;
 use std::collections::HashMap;
@@ -47,7 +47,7 @@ async fn writes_happen_at_most_once_and_reads_and_watches_continue_while_leaders
     };
     let progress = async || {
         let goal = acknowledged.get() + 50;
-        wait_until("more writes", PATIENCE, async || {
+        wait_until("more writes", WAIT_TIMEOUT, async || {
             Ok((acknowledged.get() >= goal).then_some(()).ok_or(goal))
         })
         .await
@@ -82,17 +82,17 @@ async fn a_watch_continues_on_other_replicas_if_its_own_has_no_history_or_is_rem
         Cluster::start("forwarded-watch", "the test stops nodes", plain_client::steady_options()).await?;
     let leader = cluster.leader(1).await?;
     let node = cluster.follower(1).await?;
-    let group = cluster.client().group(1).with_timeout(PATIENCE);
+    let group = cluster.client().group(1).with_timeout(WAIT_TIMEOUT);
     // A replica that is watched keeps its history for longer.
     let _watch = kv(&cluster, leader).watch_events(everything(None)).await?;
     let index = group.put("first", vec![b'v'; 1 << 20]).await?.index;
     let from_first = || everything(Some(WatchCursor { index, ..Default::default() }));
     // A restart drops the history up to the last checkpoint.
-    wait_until("a replica without the event", PATIENCE, async || {
+    wait_until("a replica without the event", WAIT_TIMEOUT, async || {
         tokio::time::sleep(Duration::from_secs(2)).await;
-        cluster.node_mut(node).terminate(PATIENCE).await?;
+        cluster.node_mut(node).terminate(WAIT_TIMEOUT).await?;
         cluster.restart(node).await?;
-        wait_until("the replica to be ready", PATIENCE, async || {
+        wait_until("the replica to be ready", WAIT_TIMEOUT, async || {
             Ok(cluster.status(node, 1).await?.ready.then_some(()).ok_or("it is catching up"))
         })
         .await?;

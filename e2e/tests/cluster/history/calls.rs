@@ -10,7 +10,7 @@ use dtkv_client::v1::failure::Reason::{Forbidden, InvalidArgument, NoHistory};
 use dtkv_client::v1::{self, Code, HistoryLimits, KeyChange};
 use dtkv_client::{Change, Group, ListOptions, PutOptions};
 use dtkv_e2e::checker::promise;
-use dtkv_e2e::checker::wait::{PATIENCE, wait_until};
+use dtkv_e2e::checker::wait::{WAIT_TIMEOUT, wait_until};
 use dtkv_e2e::cluster::{Cluster, ClusterOptions};
 use futures::TryStreamExt;
 use futures::future::try_join_all;
@@ -24,7 +24,7 @@ async fn create(cluster: &Cluster, depth: u32, shards: u32, history: HistoryLimi
     let name = format!("past-{}", std::process::id());
     let new = NewKeyspace::new(&name).partition_depth(depth).shards(shards).history(history);
     cluster.client().admin().keyspace_create(&new).await?;
-    Ok(cluster.client().keyspace(name).with_timeout(PATIENCE))
+    Ok(cluster.client().keyspace(name).with_timeout(WAIT_TIMEOUT))
 }
 
 async fn put(store: &Group, key: &str, value: &str) -> Result<u64> {
@@ -134,7 +134,7 @@ async fn an_idle_keyspace_drops_what_is_older_than_its_age() -> Result<()> {
     let cluster = Cluster::share("history-age", 1).await?;
     let store = create(&cluster, 0, 1, HistoryLimits { age_ms: 1_000, size_bytes: 0 }).await?;
     let index = put(&store, "a", "1").await?;
-    wait_until("the change is trimmed", PATIENCE, async || {
+    wait_until("the change is trimmed", WAIT_TIMEOUT, async || {
         let page = store.history("a", HistoryOptions::default()).await?;
         ensure!(page.changes.is_empty() && page.horizon_index == index, "{page:?}");
         Ok(())

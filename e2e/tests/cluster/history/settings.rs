@@ -8,7 +8,7 @@ use dtkv_client::history::{HistoryOptions, Moment};
 use dtkv_client::v1::failure::Reason;
 use dtkv_client::v1::{KeyChange, Keyspace};
 use dtkv_e2e::checker::promise;
-use dtkv_e2e::checker::wait::PATIENCE;
+use dtkv_e2e::checker::wait::WAIT_TIMEOUT;
 use dtkv_e2e::cluster::{Cluster, ClusterOptions, http_get};
 use futures::TryStreamExt;
 use serde_json::{Value, json};
@@ -18,7 +18,7 @@ const DAY_MS: u64 = 86_400_000;
 const CARTS: usize = 16;
 
 fn keyspace(cluster: &Cluster, name: &str) -> Group {
-    cluster.client().keyspace(name).with_timeout(PATIENCE)
+    cluster.client().keyspace(name).with_timeout(WAIT_TIMEOUT)
 }
 
 async fn changes(keyspace: &Group) -> Result<Vec<KeyChange>> {
@@ -179,7 +179,7 @@ async fn a_history_outlives_a_split_a_restart_restores_and_the_loss_of_its_entry
     promise!(values_at(&carts, in_between).await? == Vec::from_iter(kept), "a lost moment was guessed");
 
     let is_restored = async |cluster: &Cluster, name: &str| {
-        let restored = cluster.new_client().await?.keyspace(name).with_timeout(PATIENCE);
+        let restored = cluster.new_client().await?.keyspace(name).with_timeout(WAIT_TIMEOUT);
         promise!(changes(&restored).await? == saved, "{name} has other changes");
         promise!(values_at(&restored, first).await? == all("first"), "{name} has another past");
         promise!(values_at(&restored, before_backup).await? == all("saved"), "{name} lacks a saved moment");

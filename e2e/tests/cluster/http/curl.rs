@@ -2,7 +2,7 @@
 
 use super::contract::Contract;
 use anyhow::{Context, Result, ensure};
-use dtkv_e2e::checker::wait::PATIENCE;
+use dtkv_e2e::checker::wait::WAIT_TIMEOUT;
 use dtkv_e2e::cluster::Cluster;
 use serde_json::Value;
 use std::process::Stdio;
@@ -136,7 +136,7 @@ pub struct Running {
 
 impl Running {
     pub async fn line(&mut self) -> Result<String> {
-        let line = tokio::time::timeout(PATIENCE, self.lines.next_line())
+        let line = tokio::time::timeout(WAIT_TIMEOUT, self.lines.next_line())
             .await??
             .context("the response has ended")?;
         if let Some(id) = line.strip_prefix("id: ") {

@@ -4,7 +4,7 @@ use super::curl::Curl;
 use super::locks;
 use anyhow::{Context, Result, ensure};
 use dtkv_e2e::checker::promise;
-use dtkv_e2e::checker::wait::{PATIENCE, wait_until};
+use dtkv_e2e::checker::wait::{WAIT_TIMEOUT, wait_until};
 use dtkv_e2e::cluster::{Cluster, ClusterOptions};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
@@ -27,7 +27,7 @@ async fn write_all(cluster: &Cluster, node: u64) -> Result<Vec<String>> {
     for (options, path) in WRITES {
         let answered =
             async || Ok(Some(curl.send(options, path).await?).filter(|answer| answer.status < 500));
-        let answer = wait_until("a leader", PATIENCE, answered).await?;
+        let answer = wait_until("a leader", WAIT_TIMEOUT, answered).await?;
         promise!(answer.status < 300, "{options} {path}: {}", answer.text());
         answers.push(answer.text());
     }
@@ -70,7 +70,7 @@ async fn errors_and_the_status_say_what_has_happened() -> Result<()> {
     let curl = Curl::new(&cluster, leader).await?;
     let other = Curl::new(&cluster, follower).await?;
     let shows = async |path: &str, part: &str| {
-        wait_until(part, PATIENCE, async || curl.steps(&[("", path, 200, part)]).await).await
+        wait_until(part, WAIT_TIMEOUT, async || curl.steps(&[("", path, 200, part)]).await).await
     };
     other.expect("-d v", "keys/k?ttl=1h", 201).await?;
     shows("/v1/status", r#""problems":[]"#).await?;
@@ -83,7 +83,7 @@ async fn errors_and_the_status_say_what_has_happened() -> Result<()> {
 
     let mut watch = other.start("", "keys/k?watch")?;
     watch.line().await?;
-    cluster.node_mut(follower).terminate(PATIENCE).await?;
+    cluster.node_mut(follower).terminate(WAIT_TIMEOUT).await?;
     ensure!(watch.event().await?["code"] == "STOPPING");
     shows("/v1/status", &format!("n{follower} does not respond, which affects g1")).await?;
 
@@ -93,7 +93,7 @@ async fn errors_and_the_status_say_what_has_happened() -> Result<()> {
     curl.steps(&[("-d v", "keys/a?timeout=300ms", 504, r#""outcome":"unknown""#)]).await?;
     cluster.node_mut(third).kill()?;
     shows("/v1/status", "g1 cannot serve, because too few").await?;
-    wait_until("a definite failure", PATIENCE, async || {
+    wait_until("a definite failure", WAIT_TIMEOUT, async || {
         curl.steps(&[("-d v", "keys/b?timeout=300ms", 503, "did_not_happen")]).await
     })
     .await?;
@@ -103,7 +103,7 @@ async fn errors_and_the_status_say_what_has_happened() -> Result<()> {
         let mut answer = String::new();
         socket.write_all(format!("POST /v1/groups/1/{path}timeout=1h HTTP/1.0\r\n\r\n").as_bytes()).await?;
         socket.shutdown().await?;
-        tokio::time::timeout(PATIENCE, socket.read_to_string(&mut answer)).await??;
+        tokio::time::timeout(WAIT_TIMEOUT, socket.read_to_string(&mut answer)).await??;
         ensure!(answer.contains("keep it open") == is_answered, "{path}: {answer}");
     }
     cluster.finish()

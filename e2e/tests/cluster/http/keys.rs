@@ -4,7 +4,7 @@ use super::curl::{Curl, JSON};
 use crate::cluster::backups::command::random_value;
 use anyhow::{Result, ensure};
 use dtkv_e2e::checker::promise;
-use dtkv_e2e::checker::wait::{PATIENCE, wait_until};
+use dtkv_e2e::checker::wait::{WAIT_TIMEOUT, wait_until};
 use dtkv_e2e::cluster::Cluster;
 
 #[tokio::test]
@@ -148,7 +148,8 @@ async fn a_temporary_node_belongs_to_its_owner_and_expires() -> Result<()> {
             .contains(&curl.expect("", "keys/t", 200).await?.header("dtkv-ttl-ms").parse::<u64>()?)
     );
     curl.expect("-X PATCH", "keys/t?ttl=50ms", 200).await?;
-    wait_until("the key to expire", PATIENCE, async || curl.expect("", "keys/t", 404).await.map(drop)).await
+    wait_until("the key to expire", WAIT_TIMEOUT, async || curl.expect("", "keys/t", 404).await.map(drop))
+        .await
 }
 
 #[tokio::test]

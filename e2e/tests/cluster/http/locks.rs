@@ -3,13 +3,13 @@
 use super::curl::{Curl, Running};
 use anyhow::{Result, ensure};
 use dtkv_e2e::checker::promise;
-use dtkv_e2e::checker::wait::{PATIENCE, wait_until};
+use dtkv_e2e::checker::wait::{WAIT_TIMEOUT, wait_until};
 use dtkv_e2e::cluster::Cluster;
 use serde_json::Value;
 use std::io::Write;
 
 async fn until_waiting(curl: &Curl, count: usize) -> Result<()> {
-    wait_until("the queue", PATIENCE, async || {
+    wait_until("the queue", WAIT_TIMEOUT, async || {
         let queue = curl.expect("", "locks/l", 200).await?.json;
         ensure!(queue["waiting"].as_array().map(Vec::len) == Some(count), "{queue}");
         Ok(())

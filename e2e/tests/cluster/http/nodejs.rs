@@ -4,7 +4,7 @@ use anyhow::{Result, ensure};
 use dtkv_checker::ports::free_ports;
 use dtkv_client::admin::NewKeyspace;
 use dtkv_e2e::cluster::{Cluster, ClusterOptions, host, run_program_with};
-use dtkv_e2e::languages::PATIENCE;
+use dtkv_e2e::languages::WAIT_TIMEOUT;
 use std::path::Path;
 
 const PAGE: &str = include_str!("../../../../client/docs/nodejs.md");
@@ -68,7 +68,7 @@ async fn the_page_for_nodejs_prints_what_it_says() -> Result<()> {
     ];
     let environment = environment.map(|(name, value)| (name, Path::new(value)));
     let printed =
-        run_program_with(Path::new("node"), &[&app], "", PATIENCE, &environment).await?.success()?;
+        run_program_with(Path::new("node"), &[&app], "", WAIT_TIMEOUT, &environment).await?.success()?;
     ensure!(
         Vec::from_iter(printed.lines()) == expected,
         "the page says {expected:?}, but it prints:\n{printed}"

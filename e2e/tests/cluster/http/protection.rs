@@ -7,7 +7,7 @@ use anyhow::{Result, ensure};
 use dtkv_client::v1::PutRequest;
 use dtkv_credentials::names::Role;
 use dtkv_e2e::checker::promise;
-use dtkv_e2e::checker::wait::{PATIENCE, wait_until};
+use dtkv_e2e::checker::wait::{WAIT_TIMEOUT, wait_until};
 use dtkv_e2e::cluster::{Cluster, ClusterOptions, host, http_get};
 use prost::Message;
 
@@ -73,7 +73,7 @@ async fn callers_have_the_identities_and_rights_that_they_have_in_grpc() -> Resu
     ] {
         promise!(job.send(options, path).await?.status == 403, "{options} {path} was not forbidden");
     }
-    wait_until("the audit line", PATIENCE, async || {
+    wait_until("the audit line", WAIT_TIMEOUT, async || {
         let is_mkdir = |line: &str| [&certified, "Mkdir", "app.d"].iter().all(|part| line.contains(part));
         Ok(std::fs::read_to_string(&audit)?.lines().any(is_mkdir))
     })

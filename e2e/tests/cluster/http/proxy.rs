@@ -3,7 +3,7 @@
 use super::curl::Curl;
 use anyhow::{Context, Result, ensure};
 use dtkv_checker::ports::free_ports;
-use dtkv_e2e::checker::wait::{PATIENCE, wait_until};
+use dtkv_e2e::checker::wait::{WAIT_TIMEOUT, wait_until};
 use dtkv_e2e::cluster::{Cluster, host};
 use std::path::PathBuf;
 use tempfile::TempDir;
@@ -47,7 +47,7 @@ impl Nginx {
         let mut command = Command::new(installed("nginx")?);
         command.args(["-e", "stderr", "-c", "nginx.conf", "-p"]).arg(directory.path()).kill_on_drop(true);
         let process = command.spawn()?;
-        wait_until("nginx", PATIENCE, async || Ok(TcpStream::connect(&address).await.is_ok())).await?;
+        wait_until("nginx", WAIT_TIMEOUT, async || Ok(TcpStream::connect(&address).await.is_ok())).await?;
         Ok(Nginx { origin: format!("http://{address}"), _process: process, _directory: directory })
     }
 }

@@ -2,7 +2,7 @@
 
 use super::curl::Curl;
 use anyhow::{Result, ensure};
-use dtkv_e2e::checker::wait::{PATIENCE, wait_until};
+use dtkv_e2e::checker::wait::{WAIT_TIMEOUT, wait_until};
 use dtkv_e2e::cluster::{Cluster, ClusterOptions};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
@@ -64,7 +64,7 @@ async fn connections_beyond_the_limit_are_asked_to_come_back() -> Result<()> {
     let cluster = Cluster::start("http-connections", "it has low limits", options).await?;
     let curl = Curl::new(&cluster, 1).await?;
     let mut watches = Vec::new();
-    wait_until("the limit of connections", PATIENCE, async || {
+    wait_until("the limit of connections", WAIT_TIMEOUT, async || {
         let mut watch = curl.start("", "keys/k?watch")?;
         watch.line().await?;
         watches.push(watch);
@@ -75,7 +75,8 @@ async fn connections_beyond_the_limit_are_asked_to_come_back() -> Result<()> {
     })
     .await?;
     drop(watches);
-    wait_until("a free connection", PATIENCE, async || curl.expect("", "keys", 200).await.map(drop)).await?;
+    wait_until("a free connection", WAIT_TIMEOUT, async || curl.expect("", "keys", 200).await.map(drop))
+        .await?;
     cluster.finish()
 }
 

@@ -7,12 +7,12 @@ use dtkv_client::keyspace::CATALOG_GROUP;
 use dtkv_client::placement::{GroupPlacement, keyspace_layout_hash};
 use dtkv_client::v1::{FirstMembers, Keyspace};
 use dtkv_e2e::checker::promise;
-use dtkv_e2e::checker::wait::{PATIENCE, wait_until};
+use dtkv_e2e::checker::wait::{WAIT_TIMEOUT, wait_until};
 use dtkv_e2e::cluster::{Cluster, ClusterOptions};
 use futures::future::join_all;
 
 pub fn admin(cluster: &Cluster) -> Admin {
-    cluster.client().admin().with_shards().with_change_timeout(PATIENCE)
+    cluster.client().admin().with_shards().with_change_timeout(WAIT_TIMEOUT)
 }
 
 pub async fn shards(cluster: &Cluster, of: &Keyspace) -> Result<Vec<GroupInfo>> {
@@ -34,7 +34,7 @@ pub async fn begin_group(cluster: &Cluster, group_id: u32, members: &[u64]) -> R
         &GroupPlacement { group_id, members: members.to_vec(), preferred_leader: first },
         0,
     );
-    wait_until("the node to take the replica", PATIENCE, async || {
+    wait_until("the node to take the replica", WAIT_TIMEOUT, async || {
         Ok(Some(cluster.admin(first).bootstrap(id, group_id, members.to_vec(), &hash, Some(first)).await?))
     })
     .await?;
@@ -42,7 +42,7 @@ pub async fn begin_group(cluster: &Cluster, group_id: u32, members: &[u64]) -> R
 }
 
 pub async fn wait_healthy(shell: &Shell) -> Result<String> {
-    wait_until("a status without findings", PATIENCE, async || Ok(Some(shell.run("dtkv status").await?)))
+    wait_until("a status without findings", WAIT_TIMEOUT, async || Ok(Some(shell.run("dtkv status").await?)))
         .await
 }
 
@@ -93,7 +93,7 @@ async fn one_of_concurrent_creates_wins_and_shards_are_even_on_six_nodes() -> Re
         while !admin.keyspace_destroy("raced").await? {}
         anyhow::Ok(())
     };
-    tokio::join!(admin.keyspace_create(&raced), tokio::time::timeout(PATIENCE, destroy)).1??;
+    tokio::join!(admin.keyspace_create(&raced), tokio::time::timeout(WAIT_TIMEOUT, destroy)).1??;
     ensure!(admin.groups().await?.groups.len() == 1 + 1 + 16 + 1, "shards have outlived their keyspace");
     promise!(admin.keyspace_create(&raced).await?.0.number == 4, "a number was used again");
     promise!(cluster.client().admin().groups().await?.groups.len() == 1, "shards count as numbered groups");

@@ -8,7 +8,7 @@ use dtkv_client::admin::{Catalog, ClusterInit};
 use dtkv_client::v1::Keyspace;
 use dtkv_client::v1::keyspace::State;
 use dtkv_e2e::checker::promise;
-use dtkv_e2e::checker::wait::{PATIENCE, wait_until};
+use dtkv_e2e::checker::wait::{WAIT_TIMEOUT, wait_until};
 use dtkv_e2e::cluster::{Cluster, ClusterOptions};
 use std::time::Duration;
 
@@ -106,7 +106,8 @@ async fn keyspaces_are_backed_up_restored_and_put_back() -> Result<()> {
         .await?;
     let running = old.client().keyspace("carts");
     let lock = "cart.7.lock";
-    let token = running.lock(lock)?.try_lock(PATIENCE, Duration::ZERO).await?.context("the lock is free")?;
+    let token =
+        running.lock(lock)?.try_lock(WAIT_TIMEOUT, Duration::ZERO).await?.context("the lock is free")?;
     let last = running.put("cart.7.book", "old").await?.index;
     let one = shell.json("dtkv backup create one -K carts").await?;
     running.put("cart.7.book", "new").await?;
@@ -186,7 +187,7 @@ async fn a_backup_of_format_2_is_restored_under_an_operator_and_without_a_lost_n
     let shell = Shell::new(&cluster)?;
     admin(&cluster).with_epoch(7).cluster_init(ClusterInit::new(0, 1), drop).await?;
     cluster.node_mut(2).kill()?;
-    wait_until("n1 to lose n2", PATIENCE, async || {
+    wait_until("n1 to lose n2", WAIT_TIMEOUT, async || {
         let nodes = cluster.admin(1).list_nodes().await?.nodes;
         Ok(nodes.iter().all(|node| node.self_ || !node.connected))
     })

@@ -7,7 +7,7 @@ use dtkv_client::admin::Catalog;
 use dtkv_client::keyspace::CATALOG_GROUP;
 use dtkv_client::v1::Keyspace;
 use dtkv_e2e::checker::promise;
-use dtkv_e2e::checker::wait::{PATIENCE, wait_until};
+use dtkv_e2e::checker::wait::{WAIT_TIMEOUT, wait_until};
 use dtkv_e2e::cluster::{Cluster, ClusterOptions};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -51,7 +51,7 @@ async fn a_catalog_is_never_used_twice_or_started_empty_and_is_repaired_from_cop
     cluster.node_mut(3).kill()?;
     let revive = "dtkv group revive --lost 2,3";
     let repair = "dtkv keyspace repair --lost 2,3 --give-up 1,1000000000,unknown";
-    wait_until("a refusal", PATIENCE, async || Ok(Some(shell.fails(repair, 1, revive).await?))).await?;
+    wait_until("a refusal", WAIT_TIMEOUT, async || Ok(Some(shell.fails(repair, 1, revive).await?))).await?;
     promise!(admin.nodes().await?.iter().all(|node| !node.tombstone), "a refusal has removed nodes");
     let revived = shell
         .run(&format!(

@@ -6,7 +6,7 @@ use dtkv_client::v1::Code;
 use dtkv_client::v1::failure::Reason;
 use dtkv_client::{AutoRenewalLock, Change, EventWatch, Group, Leadership, ListOptions, Node, TxnOp};
 use dtkv_e2e::checker::promise;
-use dtkv_e2e::checker::wait::{PATIENCE, wait_until};
+use dtkv_e2e::checker::wait::{WAIT_TIMEOUT, wait_until};
 use dtkv_e2e::cluster::{Cluster, ClusterOptions};
 use futures::TryStreamExt;
 use futures::future::try_join_all;
@@ -24,7 +24,7 @@ async fn create(cluster: &Cluster, shards: u32) -> Result<(String, Group)> {
         .admin()
         .keyspace_create(&NewKeyspace::new(&name).partition_depth(2).shards(shards))
         .await?;
-    Ok((name.clone(), cluster.client().keyspace(name).with_timeout(PATIENCE)))
+    Ok((name.clone(), cluster.client().keyspace(name).with_timeout(WAIT_TIMEOUT)))
 }
 
 fn keys(prefix: &str, count: usize) -> Vec<String> {
@@ -40,7 +40,7 @@ async fn put_all(store: &Group, keys: &[String], value: &[u8]) -> Result<()> {
 }
 
 async fn next(watch: &mut EventWatch) -> Result<Change> {
-    Ok(timeout(PATIENCE, watch.next()).await.context("no change")??)
+    Ok(timeout(WAIT_TIMEOUT, watch.next()).await.context("no change")??)
 }
 
 /// Takes `count` events, each for one of the keys that are still expected.
@@ -99,14 +99,14 @@ async fn batches_listings_owners_and_locks_work_across_shards() -> Result<()> {
     let election =
         AutoRenewalLock::start(rival.lock("job.a.lock")?, LONG, move |event| drop(events.send(event)))?;
     drop(lock);
-    ensure!(matches!(timeout(PATIENCE, elected.recv()).await?, Some(Leadership::Acquired(_))));
+    ensure!(matches!(timeout(WAIT_TIMEOUT, elected.recv()).await?, Some(Leadership::Acquired(_))));
     promise!(
         guarded.put("job.a.state", "late").await.is_err_and(|e| e.code() == Some(Code::Fenced)),
         "not fenced"
     );
 
     cluster.client().admin().keyspace_set_quota(&name, 1 << 20).await?;
-    let full = wait_until("the quota", PATIENCE, async || {
+    let full = wait_until("the quota", WAIT_TIMEOUT, async || {
         store.remove("job.a.more").await?;
         Ok(store.put("job.a.more", "v").await.err().ok_or("room"))
     })
@@ -149,10 +149,11 @@ async fn wide_watches_survive_slow_callers_lost_nodes_and_a_new_keyspace() -> Re
 
     let cursor = watch.cursor().context("no cursor")?;
     let mut state = watching.watch("cart.first");
-    ensure!(timeout(PATIENCE, state.next()).await??.exists());
+    ensure!(timeout(WAIT_TIMEOUT, state.next()).await??.exists());
     cluster.wait_ready().await?;
     cluster.client().admin().keyspace_destroy(&name).await?;
-    for error in [timeout(PATIENCE, watch.next()).await?.err(), timeout(PATIENCE, state.next()).await?.err()]
+    for error in
+        [timeout(WAIT_TIMEOUT, watch.next()).await?.err(), timeout(WAIT_TIMEOUT, state.next()).await?.err()]
     {
         ensure!(error.as_ref().is_some_and(|error| error.reason() == Reason::KeyspaceNotFound), "{error:?}");
     }

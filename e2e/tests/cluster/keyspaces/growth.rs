@@ -4,7 +4,7 @@ use super::admin::{admin, wait_healthy};
 use crate::cluster::backups::command::Shell;
 use anyhow::{Context, Result, ensure};
 use dtkv_e2e::checker::promise;
-use dtkv_e2e::checker::wait::{PATIENCE, wait_until};
+use dtkv_e2e::checker::wait::{WAIT_TIMEOUT, wait_until};
 use dtkv_e2e::cluster::{Cluster, ClusterOptions};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -13,8 +13,8 @@ async fn single_copies_are_reported_and_kept_and_an_old_survivor_gives_way_to_a_
         Cluster::start("growth", "the test adds and kills nodes", ClusterOptions::new(1, 1)).await?;
     let mut shell = Shell::new(&cluster)?;
     shell.run("dtkv keyspace create a; dtkv keyspace create b; dtkv -K a put key old").await?;
-    cluster.start_stranger(2).await?;
-    cluster.start_stranger(3).await?;
+    cluster.start_unjoined(2).await?;
+    cluster.start_unjoined(3).await?;
     let [second, third] = [2, 3].map(|id| cluster.node(id).client_address());
     shell.run(&format!("dtkv cluster add-nodes {second} {third}")).await?;
     shell.run("dtkv group create 9 --members 3").await?;
@@ -24,12 +24,12 @@ async fn single_copies_are_reported_and_kept_and_an_old_survivor_gives_way_to_a_
     ensure!(left.contains("shard 0 of a (g1000001000): voters n1, the only copy"), "{left}");
 
     shell.set("DTKV_ENDPOINTS", cluster.endpoints().join(","));
-    cluster.node_mut(1).terminate(PATIENCE).await?;
+    cluster.node_mut(1).terminate(WAIT_TIMEOUT).await?;
     shell.fails("dtkv node tombstone 1", 1, "--give-up 1,1000000000,1000001000,1000002000").await?;
     shell.fails("dtkv status", 1, "No node reports a replica of g1.").await?;
     cluster.restart(1).await?;
 
-    wait_until("a with three voters", PATIENCE, async || {
+    wait_until("a with three voters", WAIT_TIMEOUT, async || {
         Ok(Some(shell.run("dtkv keyspace create a --replicas 3").await?))
     })
     .await?;
@@ -41,7 +41,7 @@ async fn single_copies_are_reported_and_kept_and_an_old_survivor_gives_way_to_a_
     for group in admin(&cluster).groups().await?.groups {
         cluster.same_digest(group.group_id, &group.voters).await?;
     }
-    cluster.node_mut(1).terminate(PATIENCE).await?;
+    cluster.node_mut(1).terminate(WAIT_TIMEOUT).await?;
     shell.run("dtkv -K a put key new; dtkv backup create b --keyspaces a --groups 1").await?;
     cluster.kill_all()?;
     cluster.restart(1).await?;

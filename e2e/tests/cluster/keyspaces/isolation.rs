@@ -5,7 +5,7 @@ use anyhow::{Context, Result, ensure};
 use dtkv_client::Change;
 use dtkv_client::admin::NewKeyspace;
 use dtkv_client::v1::failure::Reason;
-use dtkv_e2e::checker::wait::{PATIENCE, wait_until};
+use dtkv_e2e::checker::wait::{WAIT_TIMEOUT, wait_until};
 use dtkv_e2e::cluster::{Cluster, ClusterOptions, http_get};
 use std::time::Duration;
 
@@ -13,7 +13,7 @@ const HOUR: Duration = Duration::from_secs(3_600);
 
 async fn wait_for_status(address: &str, path: &str, status: u16) -> Result<()> {
     let what = format!("{status} for {path}");
-    wait_until(&what, PATIENCE, async || Ok(http_get(address, path).await?.0 == status)).await
+    wait_until(&what, WAIT_TIMEOUT, async || Ok(http_get(address, path).await?.0 == status)).await
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -96,7 +96,7 @@ async fn a_watch_goes_on_without_a_stopped_shard_and_takes_it_up_again() -> Resu
     let (map, _) = cluster.client().admin().keyspace_create(&new).await?;
     let key_on =
         |shard| (0..999).map(|n| format!("k{n}")).find(|key| map.shard_of(key.as_bytes()) == Some(shard));
-    let store = cluster.client().keyspace("pairs").with_timeout(PATIENCE);
+    let store = cluster.client().keyspace("pairs").with_timeout(WAIT_TIMEOUT);
     let mut early = store.watch_events("").start();
     early.begun().await?;
     let groups = cluster.client().admin().with_shards().groups().await?.groups;
@@ -106,13 +106,13 @@ async fn a_watch_goes_on_without_a_stopped_shard_and_takes_it_up_again() -> Resu
 
     cluster.node_mut(3).kill()?;
     let missing = early.missing_shards();
-    wait_until("the watch names the shards", PATIENCE, async || Ok(*missing.borrow() == stopped)).await?;
+    wait_until("the watch names the shards", WAIT_TIMEOUT, async || Ok(*missing.borrow() == stopped)).await?;
     let mut late = store.watch_events("").after(early.cursor().context("a cursor")?).start();
-    tokio::time::timeout(PATIENCE, late.begun()).await??;
+    tokio::time::timeout(WAIT_TIMEOUT, late.begun()).await??;
     let key = key_on(sound[0]).context("a key")?;
     store.put(&key, "v").await?;
     for watch in [&mut early, &mut late] {
-        let change = tokio::time::timeout(PATIENCE, watch.next()).await??;
+        let change = tokio::time::timeout(WAIT_TIMEOUT, watch.next()).await??;
         ensure!(matches!(&change, Change::Event(event) if event.key == key), "{change:?}");
     }
 
@@ -120,10 +120,10 @@ async fn a_watch_goes_on_without_a_stopped_shard_and_takes_it_up_again() -> Resu
     let key = key_on(stopped[0]).context("a key")?;
     store.put(&key, "v").await?;
     for watch in [&mut early, &mut late] {
-        let change = tokio::time::timeout(PATIENCE, watch.next()).await??;
+        let change = tokio::time::timeout(WAIT_TIMEOUT, watch.next()).await??;
         ensure!(matches!(&change, Change::Event(event) if event.key == key), "{change:?}");
     }
-    wait_until("no shard is missing", PATIENCE, async || Ok(missing.borrow().is_empty())).await?;
+    wait_until("no shard is missing", WAIT_TIMEOUT, async || Ok(missing.borrow().is_empty())).await?;
     cluster.finish()
 }
 

@@ -6,7 +6,7 @@ use anyhow::{Context, Result, ensure};
 use dtkv_client::admin::NewKeyspace;
 use dtkv_client::keyspace::CATALOG_GROUP;
 use dtkv_e2e::checker::promise;
-use dtkv_e2e::checker::wait::{PATIENCE, wait_until};
+use dtkv_e2e::checker::wait::{WAIT_TIMEOUT, wait_until};
 use dtkv_e2e::cluster::{Cluster, ClusterOptions};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -51,7 +51,7 @@ async fn a_lost_shard_is_given_up_and_an_outdated_one_is_restored_alone() -> Res
 
     let give_up = "dtkv keyspace repair --accept-loss single --lost 4";
     let refusal = async |command: &str, names: &str| {
-        wait_until("a refusal", PATIENCE, async || Ok(Some(shell.fails(command, 1, names).await?))).await
+        wait_until("a refusal", WAIT_TIMEOUT, async || Ok(Some(shell.fails(command, 1, names).await?))).await
     };
     let of_destroy = refusal(&format!("{} --lost 4", destroy(&without_majority[0])), "of single (g").await?;
     promise!(!of_destroy.contains(&without_majority[0].to_string()), "{of_destroy}");
@@ -60,7 +60,7 @@ async fn a_lost_shard_is_given_up_and_an_outdated_one_is_restored_alone() -> Res
     promise!(admin.nodes().await?.iter().all(|node| !node.tombstone), "a refusal has removed n4");
     let (_, losses) = of_repair.split_once("--give-up ").context("the advice")?;
     let advised = format!("{give_up} --give-up {}", losses.trim());
-    wait_until("the repair", PATIENCE, async || Ok(Some(shell.run(&advised).await?))).await?;
+    wait_until("the repair", WAIT_TIMEOUT, async || Ok(Some(shell.run(&advised).await?))).await?;
     promise!(value(&single, lost).await?.is_none(), "a lost key is there");
     promise!(value(&single, kept).await?.is_some(), "another shard has lost a key");
     promise!(single.put(lost.as_str(), "new").await?.index > lost_index, "an index was used again");
@@ -68,7 +68,8 @@ async fn a_lost_shard_is_given_up_and_an_outdated_one_is_restored_alone() -> Res
     promise!(value(&single, lost).await?.is_some(), "a repetition has emptied the shard");
 
     for id in without_majority {
-        wait_until("the shard to stop", PATIENCE, async || Ok(Some(shell.run(&destroy(id)).await?))).await?;
+        wait_until("the shard to stop", WAIT_TIMEOUT, async || Ok(Some(shell.run(&destroy(id)).await?)))
+            .await?;
     }
     shell.run("dtkv backup restore $(dirname $(find b -name manifest.json)) --keyspaces pairs").await?;
     promise!(value(&pairs, restored).await?.is_some(), "the shard was not restored");

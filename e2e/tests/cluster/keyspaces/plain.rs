@@ -9,7 +9,7 @@ use dtkv_client::keyspace::cursor::Cursor;
 use dtkv_client::v1::failure::Reason;
 use dtkv_client::v1::{GetRequest, WatchEventsRequest, WatchKeyspaceRequest};
 use dtkv_e2e::checker::promise;
-use dtkv_e2e::checker::wait::{PATIENCE, wait_until};
+use dtkv_e2e::checker::wait::{WAIT_TIMEOUT, wait_until};
 use dtkv_e2e::cluster::{Cluster, ClusterOptions};
 use serde_json::json;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -122,7 +122,8 @@ async fn a_quota_counts_the_shards_of_other_nodes_and_keys_are_served_without_th
     let length = AtomicUsize::new(2);
     let bob_gets = async |status| {
         let larger = || format!("-d {}", "v".repeat(length.fetch_add(1, Ordering::Relaxed)));
-        wait_until("the quota", PATIENCE, async || curl.expect(&larger(), &bob, status).await.map(drop)).await
+        wait_until("the quota", WAIT_TIMEOUT, async || curl.expect(&larger(), &bob, status).await.map(drop))
+            .await
     };
     curl.steps(&[
         ("-d v", &bob, 201, ""),
@@ -158,7 +159,7 @@ async fn a_quota_counts_the_shards_of_other_nodes_and_keys_are_served_without_th
     .await?;
     cluster.add_node(4).await?;
     let newcomer = Curl::new(&cluster, 4).await?;
-    wait_until("a copy on a new node", PATIENCE, async || newcomer.expect("", &bob, 200).await.map(drop))
+    wait_until("a copy on a new node", WAIT_TIMEOUT, async || newcomer.expect("", &bob, 200).await.map(drop))
         .await?;
     cluster.finish()
 }
@@ -176,7 +177,7 @@ async fn a_resumed_watch_has_no_progress_mark_before_a_split_that_it_has_missed(
         anyhow::Ok(opened.into_inner())
     };
     let before = open(Default::default()).await?.message().await?.context("no start")?.cursor;
-    cluster.client().keyspace("carts").with_timeout(PATIENCE).put("a", "1").await?;
+    cluster.client().keyspace("carts").with_timeout(WAIT_TIMEOUT).put("a", "1").await?;
     admin.keyspace_set_shards("carts", 2, |_| ()).await?;
 
     let mut resumed = open(before).await?;

@@ -6,7 +6,7 @@ use anyhow::{Context, Result, ensure};
 use dtkv_client::admin::NewKeyspace;
 use dtkv_client::metadata::KEYSPACE;
 use dtkv_client::v1::{Code, PutRequest, Session, TryLockRequest};
-use dtkv_e2e::checker::wait::{PATIENCE, poll_slowly};
+use dtkv_e2e::checker::wait::{WAIT_TIMEOUT, poll_slowly};
 use dtkv_e2e::cluster::{Cluster, host};
 use futures::future::join_all;
 use serde_json::Value;
@@ -37,7 +37,7 @@ pub async fn limited_keyspace(cluster: &Cluster) -> Result<(String, u32)> {
 
 /// The keyspace in `dtkv status`, once it is at its limit.
 async fn status_at_limit(shell: &Shell, name: &str) -> Result<Value> {
-    poll_slowly("the status shows the keyspace at its limit", PATIENCE, async || {
+    poll_slowly("the status shows the keyspace at its limit", WAIT_TIMEOUT, async || {
         // Other tests on the cluster may cause findings.
         let status: Value = serde_json::from_str(&shell.run("dtkv status -o json || true").await?)?;
         let keyspaces = status["keyspaces"].as_array().context("no keyspaces")?;

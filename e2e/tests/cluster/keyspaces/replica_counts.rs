@@ -5,7 +5,7 @@ use crate::cluster::backups::command::Shell;
 use anyhow::{Result, ensure};
 use dtkv_client::keyspace::CATALOG_GROUP;
 use dtkv_e2e::checker::promise;
-use dtkv_e2e::checker::wait::{PATIENCE, wait_until};
+use dtkv_e2e::checker::wait::{WAIT_TIMEOUT, wait_until};
 use dtkv_e2e::cluster::{Cluster, ClusterOptions};
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
@@ -23,7 +23,7 @@ async fn shown(shell: &Shell, name: &str) -> Result<Value> {
 }
 
 async fn expect(shell: &Shell, name: &str, expected: Value) -> Result<()> {
-    wait_until(&format!("{name} to show {expected}"), PATIENCE, async || {
+    wait_until(&format!("{name} to show {expected}"), WAIT_TIMEOUT, async || {
         let found = shown(shell, name).await?;
         ensure!(found == expected, "{found}");
         Ok(())
@@ -66,7 +66,7 @@ async fn a_count_outlasts_a_split_a_backup_and_the_quorum_of_the_catalog_but_not
     let admin = admin(&cluster);
     let shell = Shell::new(&cluster)?;
     shell.run("dtkv keyspace create cache --partition-depth 1 --replicas 1").await?;
-    wait_until("a split", PATIENCE, async || {
+    wait_until("a split", WAIT_TIMEOUT, async || {
         Ok(Some(shell.run("dtkv keyspace set cache --shards 2").await?))
     })
     .await?;

@@ -7,7 +7,7 @@ use anyhow::{Result, ensure};
 use dtkv_client::admin::NewKeyspace;
 use dtkv_client::keyspace::CATALOG_GROUP;
 use dtkv_client::v1::failure::Reason::{Forbidden, GroupNotFound};
-use dtkv_e2e::checker::wait::PATIENCE;
+use dtkv_e2e::checker::wait::WAIT_TIMEOUT;
 use dtkv_e2e::cluster::Cluster;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -73,7 +73,7 @@ async fn no_way_leads_into_a_keyspace_without_a_rule_that_names_it() -> Result<(
     cluster.client().group(CATALOG_GROUP).put("without-rules", "v").await?;
 
     for node in cluster.node_ids() {
-        cluster.node_mut(node).terminate(PATIENCE).await?;
+        cluster.node_mut(node).terminate(WAIT_TIMEOUT).await?;
     }
     ensure!(cluster.node_ids().into_iter().any(|node| cluster.node(node).log().contains("without-rules")));
     let log = cluster.node(1).log();

@@ -8,7 +8,7 @@ use bytes::Bytes;
 use dtkv_client::v1::backup_chunk::Part;
 use dtkv_client::v1::{GroupOrigin, RestoreHeader};
 use dtkv_e2e::checker::promise;
-use dtkv_e2e::checker::wait::{PATIENCE, wait_until};
+use dtkv_e2e::checker::wait::{WAIT_TIMEOUT, wait_until};
 use dtkv_e2e::cluster::{Cluster, ClusterOptions};
 use std::time::Duration;
 
@@ -79,10 +79,10 @@ async fn a_revived_parent_that_has_missed_its_switch_leaves_the_child_its_keys()
     finish(split).await?.success()?;
     let entry = admin.keyspaces(true).await?.keyspaces.remove(0);
     let written =
-        cluster.client().keyspace("carts").with_timeout(PATIENCE).put(key_in(&entry, 1)?, "v").await?;
+        cluster.client().keyspace("carts").with_timeout(WAIT_TIMEOUT).put(key_in(&entry, 1)?, "v").await?;
     let keys = shell.run("dtkv -K carts ls -r").await?;
     let has_write = async || Ok(cluster.status(6, entry.group_id(1)).await?.applied_index >= written.index);
-    wait_until("the write on n6", PATIENCE, has_write).await?;
+    wait_until("the write on n6", WAIT_TIMEOUT, has_write).await?;
     // n6 has made no checkpoint yet, so only its log shows that the child has opened.
     cluster.kill_all()?;
     cluster.restart(3).await?;
@@ -90,9 +90,9 @@ async fn a_revived_parent_that_has_missed_its_switch_leaves_the_child_its_keys()
 
     // Without the catalog, only the child shows that there was a split.
     let propose = async || Ok(Some(admin.propose_revival(&[1, 2, 4, 5], &[parent]).await?));
-    admin.revive(&wait_until("both nodes to answer", PATIENCE, propose).await?).await?;
+    admin.revive(&wait_until("both nodes to answer", WAIT_TIMEOUT, propose).await?).await?;
     let shard =
-        wait_until("the parent", PATIENCE, async || Ok(cluster.status(3, parent).await?.shard)).await?;
+        wait_until("the parent", WAIT_TIMEOUT, async || Ok(cluster.status(3, parent).await?.shard)).await?;
     promise!(shard.level == 1, "the parent serves the keys of its child");
     let proposal = shell.fails("dtkv group revive --lost 1,2,4,5", 1, "--approve").await?;
     let (_, hash) = proposal.split_once("--approve ").context("a hash")?;

@@ -9,7 +9,7 @@ use dtkv_client::{
     CasOutcome, Change, Error, EventWatch, Expect, Group, ListOptions, New, PutOptions, RemoveOptions,
 };
 use dtkv_e2e::checker::promise;
-use dtkv_e2e::checker::wait::{PATIENCE, wait_until};
+use dtkv_e2e::checker::wait::{WAIT_TIMEOUT, wait_until};
 use dtkv_e2e::cluster::{Cluster, ClusterOptions};
 use futures::TryStreamExt;
 use rand::rngs::SmallRng;
@@ -104,7 +104,7 @@ async fn events(mut watch: EventWatch) -> Result<Vec<Vec<String>>> {
     let mut events = vec![Vec::new(); PARTITIONS];
     let mut ended = 0;
     while ended < PARTITIONS {
-        let Change::Event(event) = tokio::time::timeout(2 * PATIENCE, watch.next()).await?? else {
+        let Change::Event(event) = tokio::time::timeout(2 * WAIT_TIMEOUT, watch.next()).await?? else {
             bail!("a watch has skipped events")
         };
         let key = String::from_utf8_lossy(&event.key);
@@ -120,7 +120,7 @@ async fn events(mut watch: EventWatch) -> Result<Vec<Vec<String>>> {
 pub async fn logged(cluster: &Cluster, step: &str, shard: u32) -> Result<(u64, String)> {
     let is_it = |line: &&str| line.contains(step) && line.contains(&format!(" shard={shard} "));
     let find = |node| Some((node, cluster.node(node).log().lines().find(is_it)?.to_owned()));
-    wait_until(step, PATIENCE, async || Ok(cluster.running().find_map(find))).await
+    wait_until(step, WAIT_TIMEOUT, async || Ok(cluster.running().find_map(find))).await
 }
 
 /// A new key in this shard, for a partition depth of 2.
@@ -147,15 +147,13 @@ async fn grow(cluster: &mut Cluster, shell: &Shell, done: &Cell<u64>) -> Result<
             logged(cluster, SWITCH, shard).await?;
         }
         let before = done.get();
-        wait_until(
-            &format!("operations without {victim:?}"),
-            PATIENCE,
-            async || Ok(done.get() > before + 50),
-        )
+        wait_until(&format!("operations without {victim:?}"), WAIT_TIMEOUT, async || {
+            Ok(done.get() > before + 50)
+        })
         .await?;
         cluster.restart_all().await?;
         // Retry, because on a slow machine the nodes may have undone the split.
-        wait_until("the split", PATIENCE, async || Ok(Some(shell.run(&command).await?))).await?;
+        wait_until("the split", WAIT_TIMEOUT, async || Ok(Some(shell.run(&command).await?))).await?;
     }
     Ok(())
 }
@@ -176,7 +174,7 @@ async fn a_keyspace_that_splits_under_faults_behaves_like_one_shard() -> Result<
     admin.change_membership(CATALOG_GROUP, index, vec![CATALOG_NODE], Vec::new()).await?;
     cluster.admin(CATALOG_NODE).set_draining(true).await?;
 
-    let stores = ["grown", "single"].map(|name| cluster.client().keyspace(name).with_timeout(PATIENCE));
+    let stores = ["grown", "single"].map(|name| cluster.client().keyspace(name).with_timeout(WAIT_TIMEOUT));
     let [mut of_grown, mut of_single] = stores.each_ref().map(|store| store.watch_events("cart").start());
     tokio::try_join!(of_grown.begun(), of_single.begun())?;
     let done = Cell::new(0);
@@ -215,7 +213,7 @@ async fn shards_split_by_themselves_or_say_why_not() -> Result<()> {
     let mut service = shell.start("exec dtkv cluster rebalance --follow --split-size 1MiB")?;
     for (name, words) in [("even", "has reached its maximum"), ("skewed", "it is \"huge\"")] {
         let show = async || shell.run(&format!("dtkv keyspace show {name}")).await;
-        wait_until(words, PATIENCE, async || Ok(show().await?.contains(words))).await?;
+        wait_until(words, WAIT_TIMEOUT, async || Ok(show().await?.contains(words))).await?;
     }
     service.kill().await?;
     for (name, shards) in [("even", 3), ("skewed", 1), ("fixed", 1)] {
@@ -238,7 +236,7 @@ async fn shards_split_by_themselves_or_say_why_not() -> Result<()> {
     shell.fails("dtkv keyspace set flat --shards 2", 2, "depth 0").await?;
     wait_healthy(&shell).await?;
 
-    cluster.node_mut(1).terminate(PATIENCE).await?;
+    cluster.node_mut(1).terminate(WAIT_TIMEOUT).await?;
     cluster.node(1).set("node.memory_bytes", "150MiB")?;
     cluster.restart(1).await?;
     shell.fails("dtkv keyspace set fixed --shards 2", 1, "of memory for it").await?;
@@ -252,7 +250,7 @@ async fn quiet_watches_outlast_the_split_of_a_busy_shard_and_answers_count_once(
         .with("watch.progress_interval_ms", 60_000);
     let cluster = Cluster::start("split-history", "it has a short history", options).await?;
     let shell = Shell::new(&cluster)?;
-    let store = cluster.client().keyspace("busy").with_timeout(PATIENCE);
+    let store = cluster.client().keyspace("busy").with_timeout(WAIT_TIMEOUT);
     shell.run("dtkv keyspace create busy --partition-depth 2").await?;
     let mut watches = Vec::new();
     for key in ["cart", "cart.0", "cart.1", "cart.2", "cart.3"] {
@@ -277,7 +275,7 @@ async fn quiet_watches_outlast_the_split_of_a_busy_shard_and_answers_count_once(
 
     shell.run("printf 'put cart.%s v\\n' {0..3} | dtkv -K busy batch").await?;
     for mut watch in watches {
-        let change = tokio::time::timeout(PATIENCE, watch.next()).await??;
+        let change = tokio::time::timeout(WAIT_TIMEOUT, watch.next()).await??;
         promise!(matches!(change, Change::Event(_)), "a watch has started over");
     }
     cluster.finish()
@@ -289,7 +287,7 @@ async fn an_outage_before_a_split_counts_against_the_ttls_of_neither_half() -> R
     let mut cluster =
         Cluster::start("split-outage", "the test pauses its node", ClusterOptions::new(1, 1)).await?;
     Shell::new(&cluster)?.run("dtkv keyspace create sessions --partition-depth 1").await?;
-    let store = cluster.client().keyspace("sessions").with_timeout(PATIENCE);
+    let store = cluster.client().keyspace("sessions").with_timeout(WAIT_TIMEOUT);
     let began = Instant::now();
     for partition in 0..PARTITIONS {
         store.put_temp(partition.to_string(), "v", TTL).await?;
@@ -329,6 +327,6 @@ async fn the_node_of_a_parent_gives_the_memory_of_the_other_half_back() -> Resul
         let taken = cluster.node(1).unreclaimable_bytes()?;
         Ok(if taken < whole_bytes / 4 * 5 { Ok(()) } else { Err((taken, whole_bytes)) })
     };
-    wait_until("the memory of n1", 2 * PATIENCE, has_shrunk).await?;
+    wait_until("the memory of n1", 2 * WAIT_TIMEOUT, has_shrunk).await?;
     cluster.finish()
 }

@@ -8,7 +8,7 @@ use anyhow::{Context, Result, ensure};
 use dtkv_checker::ports::free_ports;
 use dtkv_e2e::checker::wait::wait_until;
 use dtkv_e2e::cluster::{Cluster, ClusterOptions};
-use dtkv_e2e::languages::{Balancer, Network, Object, PATIENCE};
+use dtkv_e2e::languages::{Balancer, Network, Object, WAIT_TIMEOUT};
 use futures::future::try_join_all;
 use serde_json::json;
 use std::time::{Duration, Instant};
@@ -50,7 +50,7 @@ async fn a_name_with_a_hanging_address(app: &App, cluster: &Cluster) -> Result<(
 
 /// The watches of waiters need further connections. Those must not take the calls to an address that hangs.
 async fn waiters_beside_a_hanging_node(app: &App, cluster: &Cluster) -> Result<()> {
-    let group = cluster.client().group(1).with_timeout(PATIENCE);
+    let group = cluster.client().group(1).with_timeout(WAIT_TIMEOUT);
     let hanging = Balancer::start(cluster.endpoints()).await?;
     hanging.set(Network::HoldsResponses);
     let store =
@@ -60,7 +60,7 @@ async fn waiters_beside_a_hanging_node(app: &App, cluster: &Cluster) -> Result<(
     let keys = Vec::from_iter((0..WAITERS).map(|number| app.driver.key(&format!("~.locks.{number}"))));
     let locks = try_join_all(keys.iter().map(async |key| {
         let lock = group.lock(key)?;
-        lock.try_lock(4 * PATIENCE, PATIENCE).await?.context("the lock is free")?;
+        lock.try_lock(4 * WAIT_TIMEOUT, WAIT_TIMEOUT).await?.context("the lock is free")?;
         anyhow::Ok(lock)
     }))
     .await?;
@@ -110,7 +110,7 @@ async fn two_restores(apps: &[App], cluster: &mut Cluster) -> Result<()> {
             let has_value = async || {
                 store.check("get", json!({ "key": "~.service" }), json!({ "node": value })).await.map(Some)
             };
-            wait_until("the replaced value", PATIENCE, has_value).await.with_context(describe)?;
+            wait_until("the replaced value", WAIT_TIMEOUT, has_value).await.with_context(describe)?;
         }
     }
     try_join_all(stores.iter().map(Object::close)).await.map(drop)

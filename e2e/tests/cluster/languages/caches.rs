@@ -9,7 +9,7 @@ use dtkv_credentials::{Files, token};
 use dtkv_e2e::checker::promise;
 use dtkv_e2e::checker::wait::wait_until;
 use dtkv_e2e::cluster::Cluster;
-use dtkv_e2e::languages::{Network, Object, PATIENCE};
+use dtkv_e2e::languages::{Network, Object, WAIT_TIMEOUT};
 use serde_json::json;
 use std::cell::Cell;
 use std::time::Instant;
@@ -41,7 +41,7 @@ async fn follow_writes<'a>(app: &'a App, store: &Object<'a>) -> Result<Vec<Objec
     open_reporting(store, &mut caches).await?;
     let broken = app.balancer.broken();
     app.balancer.set(Network::LosesResponses);
-    wait_until("broken connections", PATIENCE, async || Ok(app.balancer.broken() >= broken + 3)).await?;
+    wait_until("broken connections", WAIT_TIMEOUT, async || Ok(app.balancer.broken() >= broken + 3)).await?;
     app.balancer.set(Network::Healthy);
     open_reporting(store, &mut caches).await?;
     Ok(caches)
@@ -70,7 +70,7 @@ async fn whole_writes(apps: &[App], stores: &[Object<'_>], group: &Group) -> Res
     for (app, caches) in apps.iter().zip(caches) {
         for cache in caches {
             wait_cached(&cache, group, DIRECTORIES[0]).await.with_context(|| app.driver.describe())?;
-            wait_until("a report", PATIENCE, async || Ok(!cache.events().is_empty())).await?;
+            wait_until("a report", WAIT_TIMEOUT, async || Ok(!cache.events().is_empty())).await?;
             for view in cache.events() {
                 promise!(view == whole, "a cache showed {view} {}", app.driver.describe());
             }
@@ -84,7 +84,7 @@ async fn wait_all(caches: &[Object<'_>], value: &str, is_behind: bool) -> Result
     for cache in caches {
         let expected = json!({ "values": { "~.config.a": value }, "behind": is_behind });
         let check = async || cache.check("cached", json!({}), expected.clone()).await;
-        wait_until(&format!("a cache with {expected}"), PATIENCE, check).await?;
+        wait_until(&format!("a cache with {expected}"), WAIT_TIMEOUT, check).await?;
     }
     Ok(())
 }
@@ -135,7 +135,7 @@ async fn refusals(apps: &[App], stores: &[Object<'_>], cluster: &Cluster, group:
 async fn caches_show_whole_writes_and_return_after_refusals() -> Result<()> {
     let cluster = scenario::cluster("caches", 1).await?;
     let apps = App::start_all(&cluster).await?;
-    let group = cluster.client().keyspace(PARTS).with_timeout(PATIENCE);
+    let group = cluster.client().keyspace(PARTS).with_timeout(WAIT_TIMEOUT);
     let stores = each(&apps, async |app| app.connect(json!({ "keyspace": PARTS })).await).await?;
     whole_writes(&apps, &stores, &group).await?;
     refusals(&apps, &stores, &cluster, &group).await?;

@@ -5,7 +5,7 @@ use anyhow::{Result, ensure};
 use dtkv_checker::ports::free_ports;
 use dtkv_e2e::checker::promise;
 use dtkv_e2e::cluster::{Cluster, ClusterOptions};
-use dtkv_e2e::languages::{Balancer, Network, Object, PATIENCE};
+use dtkv_e2e::languages::{Balancer, Network, Object, WAIT_TIMEOUT};
 use serde_json::json;
 
 async fn single_keys(store: &Object<'_>) -> Result<()> {
@@ -139,7 +139,7 @@ async fn permanent_failures(app: &App) -> Result<()> {
 }
 
 async fn lost_responses(app: &App, cluster: &Cluster) -> Result<()> {
-    let group = cluster.client().keyspace(PARTS).with_timeout(PATIENCE);
+    let group = cluster.client().keyspace(PARTS).with_timeout(WAIT_TIMEOUT);
     let store = app.connect(json!({ "keyspace": PARTS })).await?;
     store.call("batch_put", json!({ "items": [["~.once.old", "1"]] })).await?;
     let txn = json!({
@@ -219,7 +219,7 @@ async fn a_client_does_not_follow_its_address_to_another_cluster() -> Result<()>
         put.failure().await?;
         store.close().await?;
     }
-    let stray = other.client().group(1).with_timeout(PATIENCE).get("shop").await?;
+    let stray = other.client().group(1).with_timeout(WAIT_TIMEOUT).get("shop").await?;
     promise!(stray.is_none(), "a client wrote to another cluster");
     other.finish()?;
     scenario::finish(apps, own).await

@@ -9,7 +9,7 @@ use dtkv_credentials::{Files, token};
 use dtkv_e2e::checker::promise;
 use dtkv_e2e::checker::wait::wait_until;
 use dtkv_e2e::cluster::{Cluster, Keys};
-use dtkv_e2e::languages::{Network, Object, PATIENCE, grpcurl_as};
+use dtkv_e2e::languages::{Network, Object, WAIT_TIMEOUT, grpcurl_as};
 use futures::future::try_join_all;
 use serde_json::json;
 use std::time::{Duration, SystemTime};
@@ -59,7 +59,7 @@ async fn grpcurl_is_kept_to_its_prefix(cluster: &Cluster) -> Result<()> {
             grpcurl_as(&shop, &["-max-time", "60", "-d", &put, &follower, "dtkv.v1.Kv/Put"])?.exit().await?;
         ensure!(output.stdout.contains(expected) || output.stderr.contains(expected), "{output:?}");
     }
-    let group = cluster.client().group(1).with_timeout(PATIENCE);
+    let group = cluster.client().group(1).with_timeout(WAIT_TIMEOUT);
     ensure!(group.get("shop.a").await?.is_some() && group.get("bank").await?.is_none());
     Ok(())
 }
@@ -102,7 +102,7 @@ async fn damage_files(apps: &[App], cluster: &Cluster) -> Result<()> {
             app.balancer.set(Network::Down);
             let pending = store.send("put", put.clone()).await?;
             let has_tried = async || Ok(app.balancer.broken() > broken || !pending.is_running());
-            wait_until("a broken connection", PATIENCE, has_tried).await?;
+            wait_until("a broken connection", WAIT_TIMEOUT, has_tried).await?;
             app.balancer.set(Network::Healthy);
             pending.success().await.with_context(|| app.driver.describe())
         }))
@@ -113,7 +113,7 @@ async fn damage_files(apps: &[App], cluster: &Cluster) -> Result<()> {
 
 /// The retry of a write is refused, but its first attempt has happened.
 async fn withdraw_rights(apps: &[App], stores: &[&Object<'_>], cluster: &Cluster, token: &str) -> Result<()> {
-    let group = cluster.client().group(1).with_timeout(PATIENCE);
+    let group = cluster.client().group(1).with_timeout(WAIT_TIMEOUT);
     let mut puts = Vec::new();
     for (app, store) in apps.iter().zip(stores) {
         store.call("put", json!({ "key": "~.last", "value": "1" })).await?;
@@ -134,7 +134,7 @@ async fn withdraw_rights(apps: &[App], stores: &[&Object<'_>], cluster: &Cluster
 async fn credentials_are_replaced_without_a_restart() -> Result<()> {
     let mut cluster = scenario::cluster("credentials", 3).await?;
     let apps = App::start_all(&cluster).await?;
-    let group = cluster.client().group(1).with_timeout(PATIENCE);
+    let group = cluster.client().group(1).with_timeout(WAIT_TIMEOUT);
     let watching = each(&apps, async |app| {
         let store = app.connect(json!({ "group": 1 })).await?;
         store.call("mkdir", json!({ "key": "~" })).await?;
@@ -171,7 +171,7 @@ async fn credentials_are_replaced_without_a_restart() -> Result<()> {
     withdraw_rights(&apps, &Vec::from_iter(watching.iter().map(|(store, _)| store)), &cluster, &token)
         .await?;
     for (store, watch) in watching {
-        wait_until("the end of the watch", PATIENCE, async || {
+        wait_until("the end of the watch", WAIT_TIMEOUT, async || {
             let last = watch.events().pop().unwrap_or_default();
             Ok(if last["kind"] == "ERROR" && last["name"] == "FORBIDDEN" { Ok(()) } else { Err(last) })
         })

@@ -6,7 +6,7 @@ use dtkv_client::{ListOptions, Node};
 use dtkv_e2e::checker::wait::wait_until;
 use dtkv_e2e::cluster::{Cluster, host};
 use dtkv_e2e::languages::counting::{counted, watched};
-use dtkv_e2e::languages::{Language, PATIENCE, Process, bundles, projects};
+use dtkv_e2e::languages::{Language, Process, WAIT_TIMEOUT, bundles, projects};
 use futures::future::try_join_all;
 use rustix::process::Signal;
 
@@ -36,11 +36,11 @@ async fn count_and_watch(language: Language, environment: &[(&str, &str)]) -> Re
 }
 
 async fn lock(language: Language, cluster: &Cluster, environment: &[(&str, &str)]) -> Result<()> {
-    let group = cluster.client().group(cluster.group()).with_timeout(PATIENCE);
+    let group = cluster.client().group(cluster.group()).with_timeout(WAIT_TIMEOUT);
     let mut holder = language.start(&bundles()?, "lock LANGUAGE-lock LANGUAGE-work", environment)?;
     let read = async || scenario::stored(&group, &format!("{language}-work")).await;
     holder.wait_for("acquired").await?;
-    let token = wait_until("a guarded write", PATIENCE, read).await?;
+    let token = wait_until("a guarded write", WAIT_TIMEOUT, read).await?;
     drop_owner(cluster, group.list(format!("{language}-lock"), ListOptions::default()).await?.nodes.pop())
         .await?;
     holder.wait_for(&format!("acquired {token}\nlost {token}\nacquired")).await?;
@@ -50,7 +50,7 @@ async fn lock(language: Language, cluster: &Cluster, environment: &[(&str, &str)
 }
 
 async fn register(language: Language, cluster: &Cluster, environment: &[(&str, &str)]) -> Result<()> {
-    let group = cluster.client().group(cluster.group()).with_timeout(PATIENCE);
+    let group = cluster.client().group(cluster.group()).with_timeout(WAIT_TIMEOUT);
     let key = format!("services.{language}");
     let mut service = language.start(&bundles()?, "register services.LANGUAGE web:80", environment)?;
     service.wait_for("registered").await?;
@@ -94,7 +94,7 @@ async fn the_examples_count_watch_lock_and_register() -> Result<()> {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_service_outside_the_checkout_registers_and_follows_its_configuration() -> Result<()> {
     let cluster = scenario::cluster("service", 1).await?;
-    let group = cluster.client().keyspace(TREE).with_timeout(PATIENCE);
+    let group = cluster.client().keyspace(TREE).with_timeout(WAIT_TIMEOUT);
     let address = cluster.node(1).client_address();
     let shop = cluster.keys().path("shop").display().to_string();
     let environment = [("DTKV_KEYSPACE", TREE), ("DTKV_ENDPOINTS", &address), ("DTKV_CREDENTIALS", &shop)];

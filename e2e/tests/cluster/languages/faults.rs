@@ -10,7 +10,7 @@ use dtkv_e2e::checker::events::{Event, Seen};
 use dtkv_e2e::checker::wait::wait_until;
 use dtkv_e2e::checker::{self, locks};
 use dtkv_e2e::cluster::{Cluster, LeaderFault};
-use dtkv_e2e::languages::{Balancer, Network, Object, PATIENCE};
+use dtkv_e2e::languages::{Balancer, Network, Object, WAIT_TIMEOUT};
 use futures::future::try_join_all;
 use serde_json::{Value, json};
 
@@ -77,7 +77,8 @@ impl<'a> Clients<'a> {
     async fn wait_watched(&self, load: &Workload) -> Result<()> {
         let last = load.log.borrow().keys().last().copied();
         let has_reached = |watch: &Object<'_>| watch.events().iter().any(|it| it["index"].as_u64() >= last);
-        let reached = wait_until("the events", PATIENCE, async || Ok(self.watches.iter().all(has_reached)));
+        let reached =
+            wait_until("the events", WAIT_TIMEOUT, async || Ok(self.watches.iter().all(has_reached)));
         reached.await.with_context(|| self.app.driver.describe())
     }
 }
@@ -110,7 +111,7 @@ async fn break_connections(all: &[Clients<'_>], load: &Workload) -> Result<()> {
     let balancers = || all.iter().flat_map(|clients| [&clients.app.balancer, &clients.outsider]);
     try_join_all(balancers().map(async |balancer| {
         balancer.set(Network::LosesResponses);
-        wait_until("lost responses", PATIENCE, async || Ok(balancer.broken() >= 20)).await?;
+        wait_until("lost responses", WAIT_TIMEOUT, async || Ok(balancer.broken() >= 20)).await?;
         balancer.set(Network::Healthy);
         anyhow::Ok(())
     }))
@@ -154,7 +155,7 @@ pub async fn verify(cluster: &Cluster, store: &Group, all: &[Clients<'_>], load:
     locks::verify_increments(load.increments.take(), count.context("no count")?.parse()?)?;
     // Several writes can share an index, so only a later one shows that all of their events have arrived.
     load.announce(0, &all[0].group).await?;
-    let parts = cluster.client().keyspace(PARTS).with_timeout(PATIENCE);
+    let parts = cluster.client().keyspace(PARTS).with_timeout(WAIT_TIMEOUT);
     for clients in all {
         let describe = || clients.app.driver.describe();
         clients.wait_watched(load).await?;
@@ -178,7 +179,7 @@ async fn nothing_is_lost_repeated_or_reordered_while_connections_and_leaders_fai
         let request = WatchEventsRequest { group_id: 1, keys: vec!["idle".into()], ..Default::default() };
         idle_watches.push(cluster.kv(node).await?.watch_events(request).await?);
     }
-    let store = cluster.client().group(1).with_timeout(PATIENCE);
+    let store = cluster.client().group(1).with_timeout(WAIT_TIMEOUT);
     let all =
         each(&apps, async |app| Clients::connect(app, cluster.node(outsider).client_address(), &store).await)
             .await?;

@@ -4,7 +4,7 @@ use super::scenario::{self, App, PARTS, TREE, each, wait_stored};
 use anyhow::{Context, Result, ensure};
 use dtkv_e2e::checker::wait::wait_until;
 use dtkv_e2e::cluster::Cluster;
-use dtkv_e2e::languages::{Object, PATIENCE};
+use dtkv_e2e::languages::{Object, WAIT_TIMEOUT};
 use serde_json::{Value, json};
 
 /// A keyspace with a history.
@@ -12,7 +12,7 @@ const PAST: &str = "past";
 
 /// Waits for the event with this value, and returns all events up to it.
 async fn events_until(object: &Object<'_>, value: &str) -> Result<Vec<Value>> {
-    wait_until(&format!("an event with {value:?}"), PATIENCE, async || {
+    wait_until(&format!("an event with {value:?}"), WAIT_TIMEOUT, async || {
         let events = object.events();
         let last = events.iter().position(|event| event["value"] == value);
         Ok(last.map(|last| events[..=last].to_vec()).ok_or(events))
@@ -32,7 +32,7 @@ async fn options(app: &App) -> Result<()> {
 }
 
 async fn new_values(app: &App, cluster: &Cluster) -> Result<()> {
-    let group = cluster.client().keyspace(PARTS).with_timeout(PATIENCE);
+    let group = cluster.client().keyspace(PARTS).with_timeout(WAIT_TIMEOUT);
     let store = app.connect(json!({ "keyspace": PARTS })).await?;
     let key = app.driver.key("~.web.1");
     let registration = store.call("register", json!({ "key": key, "value": "up", "ttl_ms": 6_000 })).await?;
@@ -65,7 +65,7 @@ async fn new_values(app: &App, cluster: &Cluster) -> Result<()> {
 
 /// Each language continues at the cursor of the next one, within a partition and above.
 async fn cursors(apps: &[App], cluster: &Cluster) -> Result<()> {
-    let group = cluster.client().keyspace(PARTS).with_timeout(PATIENCE);
+    let group = cluster.client().keyspace(PARTS).with_timeout(WAIT_TIMEOUT);
     let stores = each(apps, async |app| app.connect(json!({ "keyspace": PARTS })).await).await?;
     let values = |events: Vec<Value>| json!(Vec::from_iter(events.iter().map(|event| &event["value"])));
     group.mkdir("shop.feed.a").await?;
@@ -73,7 +73,7 @@ async fn cursors(apps: &[App], cluster: &Cluster) -> Result<()> {
         let mut watches = Vec::new();
         for store in &stores {
             let watch = store.call("watch", json!({ "key": key })).await?;
-            wait_until("the state", PATIENCE, async || Ok(!watch.events().is_empty())).await?;
+            wait_until("the state", WAIT_TIMEOUT, async || Ok(!watch.events().is_empty())).await?;
             watches.push(watch);
         }
         let put = async |value| {

@@ -3,7 +3,7 @@
 use anyhow::{Context, Result, ensure};
 use dtkv_e2e::checker::wait::wait_until;
 use dtkv_e2e::cluster::{Cluster, host};
-use dtkv_e2e::languages::{PATIENCE, Process, grpcurl};
+use dtkv_e2e::languages::{Process, WAIT_TIMEOUT, grpcurl};
 use serde_json::{Deserializer, Value, json};
 
 const KEY: &str = "a2V5";
@@ -43,7 +43,12 @@ async fn every_node_answers_writes_reads_and_pages() -> Result<()> {
         let get = call(&cluster, node, "Get", json!({ "key": KEY })).await?;
         ensure!(get["node"]["value"] == ONE && get["node"]["updateIndex"] == put["index"], "{put} {get}");
     }
-    cluster.client().group(cluster.group()).with_timeout(PATIENCE).put("key", vec![b'x'; 1_000_000]).await?;
+    cluster
+        .client()
+        .group(cluster.group())
+        .with_timeout(WAIT_TIMEOUT)
+        .put("key", vec![b'x'; 1_000_000])
+        .await?;
     let page = call(&cluster, 1, "BatchGetPage", json!({ "keys": vec![KEY; 5] })).await?;
     let items = page["items"].as_array().context("no items")?.len();
     ensure!(items == 3 && page["remaining"] == 2, "{items} items, {} remaining", page["remaining"]);
@@ -66,7 +71,7 @@ async fn errors_show_their_details() -> Result<()> {
     }
 
     // Repeated, because the leader may change at any time.
-    wait_until("a follower that names its leader", PATIENCE, async || {
+    wait_until("a follower that names its leader", WAIT_TIMEOUT, async || {
         let leader = cluster.node(cluster.leader(cluster.group()).await?).client_address();
         let follower = cluster.follower(cluster.group()).await?;
         let error = fail(follower, &["-H", "dtkv-forward: off"], json!({ "key": KEY, "value": ONE })).await?;
@@ -83,7 +88,7 @@ async fn errors_show_their_details() -> Result<()> {
 async fn watches_deliver_plain_messages_and_resume_on_another_node() -> Result<()> {
     host::needs("grpcurl");
     let cluster = Cluster::share("grpcurl-watches", 1).await?;
-    let group = cluster.client().group(cluster.group()).with_timeout(PATIENCE);
+    let group = cluster.client().group(cluster.group()).with_timeout(WAIT_TIMEOUT);
     let events = |cursor: &Value| json!({ "keys": [KEY], "cursor": cursor });
     let with_event =
         |it: &Process| anyhow::Ok(messages(&it.output()?).into_iter().find(|it| it["events"].is_array()));

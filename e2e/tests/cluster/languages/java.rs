@@ -5,7 +5,7 @@ use super::watches::wait_cached;
 use anyhow::{Context, Result, ensure};
 use dtkv_checker::ports::free_ports;
 use dtkv_e2e::cluster::{Cluster, host};
-use dtkv_e2e::languages::{Balancer, Driver, Language, Network, PATIENCE, Process, bundles, projects};
+use dtkv_e2e::languages::{Balancer, Driver, Language, Network, Process, WAIT_TIMEOUT, bundles, projects};
 use rustix::process::Signal;
 use serde_json::json;
 
@@ -33,7 +33,7 @@ fn shop(cluster: &Cluster, jars: &str, address: &str, arguments: &[&str]) -> Res
 
 /// With Spring Boot 4 and Spring Cloud, which refreshes the beans.
 async fn beans_follow_changes(cluster: &Cluster, token: &str) -> Result<()> {
-    let group = cluster.client().keyspace(TREE).with_timeout(PATIENCE);
+    let group = cluster.client().keyspace(TREE).with_timeout(WAIT_TIMEOUT);
     let mut shop = shop(cluster, "spring/lib", &cluster.node(1).client_address(), &[])?;
     shop.wait_for("environment: grüß dich\ngreeter: grüß dich\nproperties: [a.example, b.example], 3 items")
         .await?;
@@ -76,7 +76,7 @@ async fn only_an_optional_import_may_be_missing(cluster: &Cluster) -> Result<()>
         ["--spring.config.location=optional:dtkv:app", "--spring.main.keep-alive=true", "--dtkv.timeout=2s"];
     let mut shop = start(&optional)?;
     shop.wait_for("environment: none").await?;
-    cluster.client().keyspace(TREE).with_timeout(PATIENCE).put("app.shop.greeting", "late").await?;
+    cluster.client().keyspace(TREE).with_timeout(WAIT_TIMEOUT).put("app.shop.greeting", "late").await?;
     balancer.set(Network::Healthy);
     shop.wait_for("environment: late\ngreeter: none").await
 }
@@ -87,7 +87,7 @@ async fn the_oldest_grpc_and_protobuf_work(cluster: &Cluster) -> Result<()> {
         "addresses": cluster.endpoints(),
         "credentials": cluster.keys().path("shop"),
         "keyspace": TREE,
-        "timeout_ms": PATIENCE.as_secs() * 1_000,
+        "timeout_ms": WAIT_TIMEOUT.as_secs() * 1_000,
     });
     let store = driver.library().call("connect", options).await?;
     let cache = store.call("cache", json!({ "key": "~.values" })).await?;
@@ -95,7 +95,7 @@ async fn the_oldest_grpc_and_protobuf_work(cluster: &Cluster) -> Result<()> {
     store.call("batch_put", json!({ "guard": lock.id, "items": [["~.values.a", "1"]] })).await?;
     let put = json!({ "op": "put", "key": "~.values.b", "value": "2" });
     store.call("txn", json!({ "if": [], "then": [put], "else": [] })).await?;
-    let group = cluster.client().keyspace(TREE).with_timeout(PATIENCE);
+    let group = cluster.client().keyspace(TREE).with_timeout(WAIT_TIMEOUT);
     ensure!(wait_cached(&cache, &group, &driver.key("~.values")).await? == 2);
     store.refused("history", json!({ "key": "~" }), "NO_HISTORY").await?;
     store.close().await?;

@@ -6,7 +6,7 @@ use anyhow::{Context, Result, ensure};
 use dtkv_client::{Group, ListOptions, Node, RemoveOptions};
 use dtkv_e2e::checker::wait::wait_until;
 use dtkv_e2e::checker::{locks, promise};
-use dtkv_e2e::languages::{Network, Object, PATIENCE};
+use dtkv_e2e::languages::{Network, Object, WAIT_TIMEOUT};
 use futures::future::try_join_all;
 use rustix::process::Signal;
 use serde_json::{Value, json};
@@ -21,7 +21,7 @@ async fn entries(group: &Group, directory: &str) -> Result<Vec<Node>> {
 }
 
 pub async fn wait_entries(group: &Group, directory: &str, count: usize) -> Result<()> {
-    wait_until(&format!("{count} entries in {directory}"), PATIENCE, async || {
+    wait_until(&format!("{count} entries in {directory}"), WAIT_TIMEOUT, async || {
         let entries = entries(group, directory).await?;
         Ok(if entries.len() == count { Ok(()) } else { Err(entries) })
     })
@@ -31,7 +31,7 @@ pub async fn wait_entries(group: &Group, directory: &str, count: usize) -> Resul
 /// Waits until the TTL of the only entry grows, without the entry being written again.
 async fn wait_renewed(group: &Group, directory: String) -> Result<()> {
     let mut last: Option<Node> = None;
-    wait_until(&format!("a renewal in {directory}"), PATIENCE, async || {
+    wait_until(&format!("a renewal in {directory}"), WAIT_TIMEOUT, async || {
         let now = entries(group, &directory).await?.pop().context("no entry")?;
         let before = last.replace(now.clone()).filter(|before| before.update_index == now.update_index);
         let is_renewed = before.is_some_and(|before| before.ttl_remaining_ms < now.ttl_remaining_ms);
@@ -94,7 +94,7 @@ impl<'a> Owner<'a> {
         let (order, name) = (self.key("order"), self.key("order.lock"));
         group.mkdir(&order).await?;
         let lock = group.lock(&name)?;
-        let grant = lock.try_lock(2 * PATIENCE, PATIENCE).await?.context("the lock is free")?;
+        let grant = lock.try_lock(2 * WAIT_TIMEOUT, WAIT_TIMEOUT).await?.context("the lock is free")?;
         let waiter = self.store.send("lock", json!({ "key": name, "ttl_ms": LONG_MS })).await?;
         wait_entries(group, &name, 2).await?;
         group
@@ -113,10 +113,11 @@ impl<'a> Owner<'a> {
             .await?;
         self.app.driver.signal(Signal::STOP)?;
         let lock = group.lock(&name)?;
-        let grant = lock.try_lock(2 * PATIENCE, PATIENCE).await?.context("the lock did not expire")?;
+        let grant =
+            lock.try_lock(2 * WAIT_TIMEOUT, WAIT_TIMEOUT).await?.context("the lock did not expire")?;
         wait_entries(group, &self.key("election"), 0).await?;
         wait_stored(group, &service, None).await?;
-        group.put_temp(&service, "another process", 2 * PATIENCE).await?;
+        group.put_temp(&service, "another process", 2 * WAIT_TIMEOUT).await?;
 
         self.app.driver.signal(Signal::CONT)?;
         self.wait_lost().await?;
@@ -197,7 +198,7 @@ async fn elect_in_turn(apps: &[App], group: &Group) -> Result<()> {
         for (store, observer) in stores.iter().zip(&observers) {
             store.check("leader", json!({ "key": KEY }), json!({ "value": value })).await?;
             let is_seen = async || Ok(observer.events().pop().is_some_and(|event| event["value"] == value));
-            wait_until(&format!("an observer that reports {value}"), PATIENCE, is_seen).await?;
+            wait_until(&format!("an observer that reports {value}"), WAIT_TIMEOUT, is_seen).await?;
         }
         anyhow::Ok(())
     };
@@ -224,7 +225,7 @@ async fn elect_in_turn(apps: &[App], group: &Group) -> Result<()> {
 async fn locks_registrations_and_leaders_survive_nodes_but_not_a_pause_of_their_owner() -> Result<()> {
     let mut cluster = scenario::cluster("owners", 3).await?;
     let apps = App::start_all(&cluster).await?;
-    let group = cluster.client().keyspace(PARTS).with_timeout(PATIENCE);
+    let group = cluster.client().keyspace(PARTS).with_timeout(WAIT_TIMEOUT);
     each(&apps, async |app| wait_and_give_up(app, &group).await).await?;
     elect_in_turn(&apps, &group).await?;
     each(&apps, cut_off).await?;

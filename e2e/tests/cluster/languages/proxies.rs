@@ -8,7 +8,7 @@ use dtkv_checker::ports::free_ports;
 use dtkv_client::Group;
 use dtkv_e2e::checker::wait::wait_until;
 use dtkv_e2e::cluster::{Cluster, ClusterOptions, host};
-use dtkv_e2e::languages::{Object, PATIENCE};
+use dtkv_e2e::languages::{Object, WAIT_TIMEOUT};
 use futures::future::try_join_all;
 use serde_json::json;
 use std::path::Path;
@@ -68,7 +68,7 @@ async fn spawn(directory: &Path, address: &str) -> Result<Child> {
     let mut command = Command::new(host::installed("http/nginx", "e2e/tools/http-clients.sh")?);
     command.args(["-e", "stderr", "-c", "nginx.conf", "-p"]).arg(directory).kill_on_drop(true);
     let process = command.spawn()?;
-    wait_until("nginx", PATIENCE, async || Ok(TcpStream::connect(address).await.is_ok())).await?;
+    wait_until("nginx", WAIT_TIMEOUT, async || Ok(TcpStream::connect(address).await.is_ok())).await?;
     Ok(process)
 }
 
@@ -149,7 +149,7 @@ async fn nothing_is_lost_while_a_proxy_answers_404_or_passes_calls_to_a_hanging_
     let options = ClusterOptions::new(3, 1).in_plaintext().with("watch.progress_interval_ms", 2_000);
     let mut cluster = Cluster::start("languages-proxies", "the test pauses a node", options).await?;
     let apps = App::start_all(&cluster).await?;
-    let group = cluster.client().group(1).with_timeout(PATIENCE);
+    let group = cluster.client().group(1).with_timeout(WAIT_TIMEOUT);
     let follower = cluster.follower(1).await?;
 
     let services = each(&apps, async |app| {

@@ -5,7 +5,7 @@ use anyhow::{Result, ensure};
 use dtkv_client::MkdirOptions;
 use dtkv_e2e::checker::wait::wait_until;
 use dtkv_e2e::cluster::{Cluster, ClusterOptions};
-use dtkv_e2e::languages::{Balancer, PATIENCE};
+use dtkv_e2e::languages::{Balancer, WAIT_TIMEOUT};
 use futures::future::try_join_all;
 use serde_json::json;
 use std::time::{Duration, Instant};
@@ -23,12 +23,12 @@ async fn short_timeouts(app: &App, cluster: &Cluster) -> Result<()> {
         json!({ "group": 1, "timeout_ms": 400 }),
     );
     let connect = async || app.connect(options.clone()).await.map(Some);
-    let store = wait_until("a client", PATIENCE, connect).await?;
+    let store = wait_until("a client", WAIT_TIMEOUT, connect).await?;
     let read = async || store.call("get", json!({ "key": "~" })).await.map(drop);
-    wait_until("a first read", PATIENCE, read).await?;
+    wait_until("a first read", WAIT_TIMEOUT, read).await?;
     balancer.delay_new_connections(Duration::from_secs(1));
     balancer.silence_open_connections();
-    wait_until("a read after the stall", PATIENCE, read).await?;
+    wait_until("a read after the stall", WAIT_TIMEOUT, read).await?;
     store.close().await
 }
 
@@ -57,7 +57,7 @@ async fn an_empty_node(app: &App, cluster: &Cluster) -> Result<()> {
 /// Encoded, this key exceeds the limit of metadata.
 async fn a_long_lock(app: &App, cluster: &Cluster) -> Result<()> {
     let key = app.driver.key(&format!("~.long.{}", "ä".repeat(3_500)));
-    let group = cluster.client().keyspace(PARTS).with_timeout(PATIENCE);
+    let group = cluster.client().keyspace(PARTS).with_timeout(WAIT_TIMEOUT);
     group.mkdir_with(app.driver.key("~.long"), MkdirOptions { create_parents: true }).await?;
     let store = app.connect(json!({ "keyspace": PARTS })).await?;
     let lock = store.call("lock", json!({ "key": key, "ttl_ms": 60_000 })).await?;
@@ -81,7 +81,7 @@ async fn many_watches(app: &App) -> Result<()> {
 async fn a_narrow_link(app: &App, cluster: &Cluster) -> Result<()> {
     const VALUES: usize = 24;
     let balancer = Balancer::start(vec![cluster.node(1).client_address()]).await?;
-    balancer.narrow_to(4_000_000);
+    balancer.limit_bandwidth(4_000_000);
     let store = app
         .connect(app.only_through(&balancer, &cluster.node(1).client_address(), json!({ "keyspace": PARTS })))
         .await?;
@@ -102,7 +102,7 @@ async fn slow_links_empty_nodes_long_keys_and_many_watches_stop_no_call() -> Res
     let options = ClusterOptions::new(1, 1).with("limits.streams_per_connection_max", STREAMS);
     let mut cluster = scenario::cluster_with("reach", options).await?;
     let apps = App::start_all(&cluster).await?;
-    cluster.start_stranger(EMPTY_NODE).await?;
+    cluster.start_unjoined(EMPTY_NODE).await?;
     each(&apps, async |app| {
         an_empty_node(app, &cluster).await?;
         a_long_lock(app, &cluster).await?;

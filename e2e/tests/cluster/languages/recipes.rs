@@ -6,7 +6,7 @@ use dtkv_client::{Group, ListOptions, Node, PutOptions};
 use dtkv_e2e::checker::promise;
 use dtkv_e2e::checker::wait::wait_until;
 use dtkv_e2e::cluster::{Cluster, ClusterOptions, host};
-use dtkv_e2e::languages::{Language, PATIENCE, Process};
+use dtkv_e2e::languages::{Language, Process, WAIT_TIMEOUT};
 use futures::TryStreamExt;
 use rustix::process::Signal;
 use std::cell::Cell;
@@ -74,7 +74,7 @@ impl Contenders {
     async fn progress(&self) -> Result<()> {
         let goal = self.line_count()? + CONTENDERS;
         let what = format!("progress of {}", self.command);
-        wait_until(&what, PATIENCE, async || Ok(self.line_count()? >= goal)).await
+        wait_until(&what, WAIT_TIMEOUT, async || Ok(self.line_count()? >= goal)).await
     }
 
     /// Kills and restarts every node, so also the leader.
@@ -144,7 +144,7 @@ async fn queue(cluster: &mut Cluster, store: &Group) -> Result<()> {
     };
     let faults = async { all.endure(cluster).await.map(|()| is_done.set(true)) };
     tokio::try_join!(produce, faults)?;
-    wait_until("an empty queue", PATIENCE, async || Ok(list("mail.jobs").await?.is_empty())).await?;
+    wait_until("an empty queue", WAIT_TIMEOUT, async || Ok(list("mail.jobs").await?.is_empty())).await?;
     all.kill(CONTENDERS).await?;
     let results = list("mail.results").await?;
     promise!(results.len() == jobs, "{jobs} jobs have {} results", results.len());
@@ -159,7 +159,7 @@ async fn a_counter_a_semaphore_and_a_queue_survive_the_death_of_nodes_and_conten
     let options = ClusterOptions::new(3, 1).in_plaintext();
     let mut cluster = Cluster::start("languages-recipes", "the test kills nodes", options).await?;
     cluster.client().admin().keyspace_create(&NewKeyspace::new(KEYSPACE)).await?;
-    let store = cluster.client().keyspace(KEYSPACE).with_timeout(PATIENCE);
+    let store = cluster.client().keyspace(KEYSPACE).with_timeout(WAIT_TIMEOUT);
     counter(&mut cluster, &store).await?;
     semaphore(&mut cluster).await?;
     queue(&mut cluster, &store).await?;

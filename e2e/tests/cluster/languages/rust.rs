@@ -5,7 +5,7 @@ use anyhow::{Context, Result, ensure};
 use dtkv_client::v1::Code;
 use dtkv_client::{TxnOp, Update};
 use dtkv_e2e::checker::promise;
-use dtkv_e2e::checker::wait::{PATIENCE, wait_until};
+use dtkv_e2e::checker::wait::{WAIT_TIMEOUT, wait_until};
 use dtkv_e2e::cluster::Cluster;
 use serde::Deserialize;
 use serde_json::{Value, json};
@@ -31,12 +31,12 @@ async fn an_imported_file_deserializes_from_a_cache() -> Result<()> {
     let mut cache = group.cache("app").await?;
     std::fs::write(shell.path("app.yaml"), YAML)?;
     shell.run(&format!("dtkv -g {} import app.yaml --under app --atomic --yes", cluster.group())).await?;
-    let imported = timeout(PATIENCE, cache.changed()).await?;
+    let imported = timeout(WAIT_TIMEOUT, cache.changed()).await?;
     let hosts = vec!["a".to_owned(), "b".to_owned()];
     let expected = Settings { port: 8080, debug: false, proxy: None, hosts, spares: Vec::new() };
 
     group.put("app.port", [0xff]).await?;
-    let damaged = timeout(PATIENCE, cache.changed()).await?;
+    let damaged = timeout(WAIT_TIMEOUT, cache.changed()).await?;
     ensure!(damaged.deserialize::<Settings>().is_err_and(|error| error.key() == "app.port"));
     ensure!(imported.deserialize::<Settings>()? == expected, "an earlier snapshot has changed");
     ensure!(group.get_text("app.port").await.is_err_and(|error| error.code() == Some(Code::InvalidValue)));
@@ -47,7 +47,7 @@ async fn an_imported_file_deserializes_from_a_cache() -> Result<()> {
 async fn a_large_transaction_is_one_write_for_the_library_and_for_dtkv_watch() -> Result<()> {
     const KEYS: usize = 1_000;
     let cluster = Cluster::share("languages-rust-writes", 1).await?;
-    let group = cluster.client().group(cluster.group()).with_timeout(PATIENCE);
+    let group = cluster.client().group(cluster.group()).with_timeout(WAIT_TIMEOUT);
     let shell = Shell::new(&cluster)?;
     group.mkdir("app").await?;
     let mut watch = group.watch_writes("app");
@@ -55,7 +55,7 @@ async fn a_large_transaction_is_one_write_for_the_library_and_for_dtkv_watch() -
     // More than one response can carry.
     let put = |key| TxnOp::put(format!("app.{key}"), [b'x'; 1_200]);
     let index = (0..KEYS).fold(group.txn(), |txn, key| txn.then(put(key))).commit().await?.index;
-    let Update::Write(write) = timeout(PATIENCE, watch.next()).await?? else { anyhow::bail!("no write") };
+    let Update::Write(write) = timeout(WAIT_TIMEOUT, watch.next()).await?? else { anyhow::bail!("no write") };
     promise!((write.index, write.events.len()) == (index, KEYS), "a write has {} events", write.events.len());
 
     let command =
@@ -70,23 +70,23 @@ async fn a_large_transaction_is_one_write_for_the_library_and_for_dtkv_watch() -
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_registration_returns_after_a_removal_and_leaves_the_key_of_another_alone() -> Result<()> {
     let cluster = Cluster::share("languages-rust-registration", 1).await?;
-    let group = cluster.client().group(cluster.group()).with_timeout(PATIENCE);
+    let group = cluster.client().group(cluster.group()).with_timeout(WAIT_TIMEOUT);
     let registration = group.register("web.a", "up", Duration::from_secs(3)).await?;
     let impatient = group.clone().with_timeout(Duration::from_millis(100));
     let second =
-        impatient.register("web.a", "twice", PATIENCE).await.err().context("a second registration")?;
+        impatient.register("web.a", "twice", WAIT_TIMEOUT).await.err().context("a second registration")?;
     ensure!(second.code() == Some(Code::NotOwner), "{second}");
 
     group.remove("web.a").await?;
-    wait_until("the key", PATIENCE, async || Ok(group.get_text("web.a").await?)).await?;
+    wait_until("the key", WAIT_TIMEOUT, async || Ok(group.get_text("web.a").await?)).await?;
     let replace = group.txn().then(TxnOp::remove("web.a")).then(TxnOp::put("web.a", "permanent"));
     replace.commit().await?;
-    timeout(PATIENCE, registration.lost()).await?;
+    timeout(WAIT_TIMEOUT, registration.lost()).await?;
     registration.release().await?;
     let value = group.get_text("web.a").await?;
     promise!(value.as_deref() == Some("permanent"), "the value of another became {value:?}");
 
-    drop(group.register("web.b", "up", PATIENCE * 2).await?);
-    wait_until("the removal", PATIENCE, async || Ok(group.get("web.b").await?.is_none())).await?;
+    drop(group.register("web.b", "up", WAIT_TIMEOUT * 2).await?);
+    wait_until("the removal", WAIT_TIMEOUT, async || Ok(group.get("web.b").await?.is_none())).await?;
     cluster.finish()
 }

@@ -5,7 +5,7 @@ use dtkv_client::Group;
 use dtkv_client::admin::NewKeyspace;
 use dtkv_e2e::checker::wait::wait_until;
 use dtkv_e2e::cluster::{Cluster, ClusterOptions};
-use dtkv_e2e::languages::{Balancer, Driver, Language, Object, PATIENCE, bundles};
+use dtkv_e2e::languages::{Balancer, Driver, Language, Object, WAIT_TIMEOUT, bundles};
 use futures::future::try_join_all;
 use serde_json::{Value, json};
 use std::path::{Path, PathBuf};
@@ -99,7 +99,7 @@ impl App {
     pub fn options(&self, options: Value) -> Value {
         // The timeout is longer than the test waits, so that the test notices if a library retries a permanent failure.
         let mut all =
-            json!({ "addresses": [self.balancer.address()], "timeout_ms": 2_000 * PATIENCE.as_secs() });
+            json!({ "addresses": [self.balancer.address()], "timeout_ms": 2_000 * WAIT_TIMEOUT.as_secs() });
         if let Some(credentials) = &self.credentials {
             all["credentials"] = json!(credentials);
         }
@@ -132,9 +132,9 @@ impl App {
     /// A store of group 1 with a short timeout. It has already written, so it has a connection and a session.
     pub async fn impatient(&self) -> Result<Object<'_>> {
         let connect = async || self.connect(json!({ "group": 1, "timeout_ms": 2_000 })).await.map(Some);
-        let store = wait_until("a connection", PATIENCE, connect).await?;
+        let store = wait_until("a connection", WAIT_TIMEOUT, connect).await?;
         let write = async || store.call("mkdir", json!({ "key": "~" })).await.map(drop);
-        wait_until("a first write", PATIENCE, write).await?;
+        wait_until("a first write", WAIT_TIMEOUT, write).await?;
         Ok(store)
     }
 }
@@ -158,5 +158,5 @@ pub async fn stored(group: &Group, key: &str) -> Result<Option<String>> {
 
 pub async fn wait_stored(group: &Group, key: &str, value: Option<&str>) -> Result<()> {
     let is_stored = async || Ok(stored(group, key).await?.as_deref() == value);
-    wait_until(&format!("{value:?} in {key}"), PATIENCE, is_stored).await
+    wait_until(&format!("{value:?} in {key}"), WAIT_TIMEOUT, is_stored).await
 }

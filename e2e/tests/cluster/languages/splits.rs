@@ -10,7 +10,7 @@ use anyhow::{Context, Result, ensure};
 use dtkv_client::admin::NewKeyspace;
 use dtkv_e2e::checker::promise;
 use dtkv_e2e::checker::wait::wait_until;
-use dtkv_e2e::languages::{PATIENCE, bundles};
+use dtkv_e2e::languages::{WAIT_TIMEOUT, bundles};
 use futures::future::try_join_all;
 use serde_json::json;
 
@@ -25,7 +25,7 @@ const WRITER: &str = r#"for ((n = 0; ; n++)); do [ ! -e stop ] || break; echo "p
 async fn no_call_fails_and_no_watch_skips_while_keyspaces_split() -> Result<()> {
     let cluster = scenario::cluster("splits", 4).await?;
     let admin = cluster.client().admin();
-    let store = cluster.client().keyspace(MOVING).with_timeout(PATIENCE);
+    let store = cluster.client().keyspace(MOVING).with_timeout(WAIT_TIMEOUT);
     let (entry, _) = admin.keyspace_create(&NewKeyspace::new(MOVING).partition_depth(1)).await?;
     ensure!(entry.grown_to(SHARDS).shard_of(b"shop") > Some(0), "the partition would not move");
     let apps = App::start_from(&cluster, &earlier("libraries").map_or_else(bundles, Ok)?).await?;
@@ -46,7 +46,7 @@ async fn no_call_fails_and_no_watch_skips_while_keyspaces_split() -> Result<()> 
     let lines = |file| anyhow::Ok(std::fs::read_to_string(shell.path(file))?.lines().count());
     let _watch = shell
         .start(r#"exec "$DTKV" -K parts watch own --events --kinds put --with-state -o json >events"#)?;
-    wait_until("the watch to begin", PATIENCE, async || Ok(lines("events")? == 1)).await?;
+    wait_until("the watch to begin", WAIT_TIMEOUT, async || Ok(lines("events")? == 1)).await?;
     let writer = shell.start(WRITER)?;
 
     let load = Workload::new();
@@ -68,13 +68,13 @@ async fn no_call_fails_and_no_watch_skips_while_keyspaces_split() -> Result<()> 
 
     shell.run("touch stop").await?;
     finish(writer).await?.success()?;
-    wait_until("an event for each write", PATIENCE, async || Ok(lines("events")? == 1 + lines("sent")?))
+    wait_until("an event for each write", WAIT_TIMEOUT, async || Ok(lines("events")? == 1 + lines("sent")?))
         .await?;
     shell.run("! grep -v ^Connected errors").await?;
     for (service, owner, lock) in owners {
         let node = async || store.get(&service).await?.context("a registration is gone");
         let before = node().await?.ttl_remaining_ms;
-        wait_until("a renewal", PATIENCE, async || {
+        wait_until("a renewal", WAIT_TIMEOUT, async || {
             Ok(node().await?.ttl_remaining_ms > before.min(Some(13_000)))
         })
         .await?;

@@ -5,7 +5,7 @@ use anyhow::{Result, ensure};
 use dtkv_client::{Group, ListOptions};
 use dtkv_e2e::checker::wait::wait_until;
 use dtkv_e2e::cluster::Cluster;
-use dtkv_e2e::languages::{Network, Object, PATIENCE};
+use dtkv_e2e::languages::{Network, Object, WAIT_TIMEOUT};
 use futures::TryStreamExt;
 use serde_json::{Map, Value, json};
 use std::time::Duration;
@@ -27,7 +27,7 @@ fn since_listing(watch: &Object<'_>) -> Option<Vec<String>> {
 }
 
 pub async fn wait_seen(watch: &Object<'_>, expected: &[String]) -> Result<()> {
-    wait_until(&format!("the events {expected:?}"), PATIENCE, async || {
+    wait_until(&format!("the events {expected:?}"), WAIT_TIMEOUT, async || {
         let seen = since_listing(watch);
         Ok(if seen.as_deref() == Some(expected) { Ok(()) } else { Err(seen) })
     })
@@ -43,7 +43,7 @@ pub async fn wait_cached(cache: &Object<'_>, group: &Group, directory: &str) -> 
         .await?;
     let values: Map<_, _> =
         nodes.into_iter().filter_map(|it| Some((text(&it.key), text(&it.value?).into()))).collect();
-    wait_until(&format!("a current copy of {directory}"), PATIENCE, async || {
+    wait_until(&format!("a current copy of {directory}"), WAIT_TIMEOUT, async || {
         let cached = cache.call("cached", json!({})).await?.result;
         ensure!(cached["values"].as_object() == Some(&values), "{:.500}", cached.to_string());
         Ok(Some(values.len()))
@@ -53,7 +53,7 @@ pub async fn wait_cached(cache: &Object<'_>, group: &Group, directory: &str) -> 
 
 /// `~.a` is missing at first, and `~` is above the partitions.
 async fn all_kinds_of_events(app: &App, cluster: &Cluster) -> Result<()> {
-    let group = cluster.client().keyspace(PARTS).with_timeout(PATIENCE);
+    let group = cluster.client().keyspace(PARTS).with_timeout(WAIT_TIMEOUT);
     let key = |key| app.driver.key(key);
     let store = app.connect(json!({ "keyspace": PARTS })).await?;
     group.put(key("~.old"), "1").await?;
@@ -87,7 +87,7 @@ async fn watches_and_caches_catch_up_from_the_history_or_else_from_a_listing() -
     let apps = App::start_all(&cluster).await?;
     each(&apps, async |app| all_kinds_of_events(app, &cluster).await).await?;
 
-    let group = cluster.client().group(1).with_timeout(PATIENCE);
+    let group = cluster.client().group(1).with_timeout(WAIT_TIMEOUT);
     for directory in ["shop", "shop.big", "shop.small"] {
         group.mkdir(directory).await?;
     }

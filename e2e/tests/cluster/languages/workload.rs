@@ -5,7 +5,7 @@ use dtkv_e2e::checker::events::Log;
 use dtkv_e2e::checker::history::{Action, Answer, History, Operation, Outcome};
 use dtkv_e2e::checker::once::Tally;
 use dtkv_e2e::checker::wait::wait_until;
-use dtkv_e2e::languages::{Object, PATIENCE};
+use dtkv_e2e::languages::{Object, WAIT_TIMEOUT};
 use serde_json::{Value, json};
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
@@ -56,7 +56,7 @@ impl Workload {
     /// Waits until every loop has begun and finished another step.
     pub async fn progress(&self, when: &str) -> Result<()> {
         let mut behind = self.steps.borrow().clone();
-        wait_until(&format!("progress {when}"), PATIENCE, async || {
+        wait_until(&format!("progress {when}"), WAIT_TIMEOUT, async || {
             behind.retain(|name, before| self.steps.borrow()[name] < *before + 2);
             Ok(if behind.is_empty() { Ok(()) } else { Err(behind.clone()) })
         })

@@ -5,7 +5,7 @@ use super::sites::{Mirror, create, shell, tree, wait_equal, with_parents};
 use crate::cluster::backups::command::Shell;
 use anyhow::{Context, Result, ensure};
 use dtkv_client::{Error, Group, MkdirOptions, RemoveOptions, TxnOp};
-use dtkv_e2e::checker::wait::{PATIENCE, wait_until};
+use dtkv_e2e::checker::wait::{WAIT_TIMEOUT, wait_until};
 use dtkv_e2e::cluster::{Cluster, ClusterOptions};
 use rand::rngs::SmallRng;
 use rand::seq::{IndexedRandom, SliceRandom};
@@ -128,7 +128,8 @@ impl Run<'_> {
         };
         let inject = async {
             let reaches = async |count| Ok(left.get() < usize::MAX - count);
-            wait_until("the first writes", PATIENCE, async || reaches(WRITES_PER_FAULT / 2).await).await?;
+            wait_until("the first writes", WAIT_TIMEOUT, async || reaches(WRITES_PER_FAULT / 2).await)
+                .await?;
             self.inject(fault).await.map(|()| left.set(WRITES_PER_FAULT / 2))
         };
         tokio::try_join!(writer, inject).map(drop)
@@ -149,7 +150,7 @@ impl Run<'_> {
                 self.mirror.signal(Signal::KILL)?;
                 self.write_ballast().await?;
                 self.mirror = Run::start_mirror(&self.shell, self.dir)?;
-                wait_until("a comparison", PATIENCE, async || {
+                wait_until("a comparison", WAIT_TIMEOUT, async || {
                     Ok(self.mirror.metric("comparisons_total").await? > 0.0)
                 })
                 .await?;
@@ -190,11 +191,11 @@ impl Run<'_> {
 
     async fn split(&mut self, side: usize) -> Result<()> {
         self.shards[side] += 1;
-        let admin = self.clusters[side].client().admin().with_change_timeout(PATIENCE);
+        let admin = self.clusters[side].client().admin().with_change_timeout(WAIT_TIMEOUT);
         // A node that has just been restarted can make the split fail.
         let split =
             async || Ok(admin.keyspace_set_shards(&self.name, self.shards[side], |_| {}).await.map(drop)?);
-        wait_until("a split", PATIENCE, split).await
+        wait_until("a split", WAIT_TIMEOUT, split).await
     }
 }
 

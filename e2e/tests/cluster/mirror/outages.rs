@@ -2,11 +2,11 @@
 
 use super::sites::{Mirror, create, shell, wait_equal, with_parents};
 use anyhow::{Result, ensure};
-use dtkv_e2e::checker::wait::{PATIENCE, wait_until};
+use dtkv_e2e::checker::wait::{WAIT_TIMEOUT, wait_until};
 use dtkv_e2e::cluster::{Cluster, ClusterOptions};
 
 async fn wait_for_lag(mirror: &Mirror, seconds: f64) -> Result<()> {
-    wait_until("a lag", PATIENCE, async || Ok(mirror.metric("lag_seconds").await? > seconds)).await
+    wait_until("a lag", WAIT_TIMEOUT, async || Ok(mirror.metric("lag_seconds").await? > seconds)).await
 }
 
 /// The repair and the probe both search for the nodes of the source.

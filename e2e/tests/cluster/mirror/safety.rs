@@ -5,7 +5,7 @@ use anyhow::{Context, Result, ensure};
 use dtkv_client::v1::failure::Reason;
 use dtkv_client::{Error, Group, RemoveOptions};
 use dtkv_e2e::checker::promise;
-use dtkv_e2e::checker::wait::{PATIENCE, wait_until};
+use dtkv_e2e::checker::wait::{WAIT_TIMEOUT, wait_until};
 use dtkv_e2e::cluster::{Cluster, ClusterOptions};
 use rustix::process::Signal;
 use std::cell::Cell;
@@ -119,8 +119,10 @@ async fn a_mirror_whose_state_is_removed_leaves_the_new_writers_alone() -> Resul
     let active = Mirror::start(&shell, "")?;
     let standby = Mirror::start(&shell, "")?;
     wait_equal(&source, &target, "").await?;
-    wait_until("a standby", PATIENCE, async || Ok((active.log() + &standby.log()).contains("standing by")))
-        .await?;
+    wait_until("a standby", WAIT_TIMEOUT, async || {
+        Ok((active.log() + &standby.log()).contains("standing by"))
+    })
+    .await?;
     target.remove("%mirror.%.state").await?;
     target.put("new", "v").await?;
     active.exits(1, "").await?;
@@ -143,7 +145,7 @@ async fn a_mirror_whose_state_is_removed_neither_follows_nor_compares() -> Resul
         let shell = shell(&cluster, &names[0], &cluster, &names[1])?;
         if is_comparing {
             // This temporary node blocks the mirror at the first of three pages.
-            target.put_temp("a", "in the way", 10 * PATIENCE).await?;
+            target.put_temp("a", "in the way", 10 * WAIT_TIMEOUT).await?;
             source.batch_put(["a", "b", "c"].map(|key| (key, vec![b'v'; 600 << 10]))).await?;
         }
         let mirror = Mirror::start(&shell, "")?;
@@ -194,7 +196,7 @@ async fn rights_for_the_directory_and_the_state_are_enough() -> Result<()> {
     // The mirror cannot see that the directory above is temporary.
     let recursive = RemoveOptions { recursive: true, ..RemoveOptions::default() };
     source.remove_with("app", recursive).await?;
-    source.make_temp_dir("app", 10 * PATIENCE).await?;
+    source.make_temp_dir("app", 10 * WAIT_TIMEOUT).await?;
     source.put_with("app.db.pool.size", "9", with_parents()).await?;
     shell.run(&format!("{line} --overwrite")).await?;
     source.remove_with("app", recursive).await?;
@@ -248,7 +250,7 @@ async fn a_planned_move_under_a_writer_loses_nothing() -> Result<()> {
     new.set_rules(&rules_of_page(&new_tokens, true)?).await?;
     let connect = async |cluster: &Cluster| {
         let client = cluster.builder_as("shop").connect(cluster.endpoints()).await?;
-        anyhow::Ok(client.keyspace("config").with_timeout(PATIENCE))
+        anyhow::Ok(client.keyspace("config").with_timeout(WAIT_TIMEOUT))
     };
     let sites = [connect(&old).await?, connect(&new).await?];
     promise!(sites[1].put("p0", "v").await.is_err(), "the rules let another writer into the target");
@@ -263,7 +265,7 @@ async fn a_planned_move_under_a_writer_loses_nothing() -> Result<()> {
     let is_over = Cell::new(false);
     let progress = async || {
         let goal = steps.get() + 100;
-        wait_until("writes", PATIENCE, async || Ok(steps.get() >= goal)).await
+        wait_until("writes", WAIT_TIMEOUT, async || Ok(steps.get() >= goal)).await
     };
     let move_over = async {
         progress().await?;

@@ -8,7 +8,7 @@ use dtkv_client::key::covers;
 use dtkv_client::{Group, ListOptions, Node, PutOptions};
 use dtkv_e2e::checker::ports::free_ports;
 use dtkv_e2e::checker::promise;
-use dtkv_e2e::checker::wait::{PATIENCE, wait_until};
+use dtkv_e2e::checker::wait::{WAIT_TIMEOUT, wait_until};
 use dtkv_e2e::cluster::{Cluster, http_get};
 use futures::TryStreamExt;
 use rustix::process::{Pid, Signal, kill_process};
@@ -26,7 +26,7 @@ pub fn with_parents() -> PutOptions {
 pub async fn create(cluster: &Cluster, name: &str, depth: u32, shards: u32) -> Result<Group> {
     let new = NewKeyspace::new(name).partition_depth(depth).shards(shards);
     cluster.client().admin().keyspace_create(&new).await?;
-    Ok(cluster.client().keyspace(name).with_timeout(PATIENCE).with_empty_values())
+    Ok(cluster.client().keyspace(name).with_timeout(WAIT_TIMEOUT).with_empty_values())
 }
 
 /// A shell for the source, in which `$TO` has the options for the target.
@@ -69,7 +69,7 @@ pub async fn assert_equal(source: &Group, target: &Group, dir: &str) -> Result<(
 }
 
 pub async fn wait_equal(source: &Group, target: &Group, dir: &str) -> Result<()> {
-    wait_until("equal trees", PATIENCE, async || {
+    wait_until("equal trees", WAIT_TIMEOUT, async || {
         let keys = differences(source, target, dir).await?;
         Ok(if keys.is_empty() { Ok(()) } else { Err(keys) })
     })
@@ -99,7 +99,7 @@ impl Mirror {
 
     pub async fn wait_for(&self, words: &str) -> Result<()> {
         let check = async || Ok(Some(self.log()).filter(|log| !log.contains(words)).map_or(Ok(()), Err));
-        wait_until(&format!("{words:?} in the log of the mirror"), PATIENCE, check).await
+        wait_until(&format!("{words:?} in the log of the mirror"), WAIT_TIMEOUT, check).await
     }
 
     pub async fn metric(&self, name: &str) -> Result<f64> {
@@ -128,7 +128,7 @@ impl Mirror {
 
     /// Requires that the mirror exits with this code and these words.
     pub async fn exits(mut self, code: i32, words: &str) -> Result<()> {
-        let status = tokio::time::timeout(PATIENCE, self.child.wait()).await;
+        let status = tokio::time::timeout(WAIT_TIMEOUT, self.child.wait()).await;
         let status = status.with_context(|| format!("the mirror still runs:\n{}", self.log()))??;
         ensure!(status.code() == Some(code) && self.log().contains(words), "{status}:\n{}", self.log());
         Ok(())

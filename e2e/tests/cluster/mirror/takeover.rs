@@ -4,7 +4,7 @@ use super::sites::{Mirror, assert_equal, create, shell, wait_equal, with_parents
 use anyhow::{Result, ensure};
 use dtkv_client::Change;
 use dtkv_e2e::checker::promise;
-use dtkv_e2e::checker::wait::{PATIENCE, wait_until};
+use dtkv_e2e::checker::wait::{WAIT_TIMEOUT, wait_until};
 use dtkv_e2e::cluster::cut::{CLIENT, Cut};
 use dtkv_e2e::cluster::{Cluster, ClusterOptions};
 use rustix::process::Signal;
@@ -33,7 +33,7 @@ async fn write_late(name: &str, depth: u32) -> Result<(String, f64)> {
 
     cluster.cuts().add(Cut { from: Some(CLIENT), bytes_min: LARGE_BYTES, ..Cut::default() });
     source.put(KEY, "2".repeat(LARGE_BYTES)).await?;
-    wait_until("a write on its way", PATIENCE, async || Ok(cluster.cuts().has_held_back())).await?;
+    wait_until("a write on its way", WAIT_TIMEOUT, async || Ok(cluster.cuts().has_held_back())).await?;
     former.signal(Signal::STOP)?;
     source.put(KEY, "3").await?;
     next.wait_for("caught up").await?;
@@ -41,7 +41,7 @@ async fn write_late(name: &str, depth: u32) -> Result<(String, f64)> {
 
     let passed = cluster.cuts().passed(1);
     cluster.cuts().reconnect();
-    wait_until("the late write", PATIENCE, async || {
+    wait_until("the late write", WAIT_TIMEOUT, async || {
         Ok(cluster.cuts().passed(1) > passed + LARGE_BYTES as u64)
     })
     .await?;

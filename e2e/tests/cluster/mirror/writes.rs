@@ -7,7 +7,7 @@ use bytes::Bytes;
 use dtkv_client::plan::CopyOptions;
 use dtkv_client::{Group, RemoveOptions, TxnOp, Update, WriteWatch};
 use dtkv_e2e::checker::promise;
-use dtkv_e2e::checker::wait::{PATIENCE, wait_until};
+use dtkv_e2e::checker::wait::{WAIT_TIMEOUT, wait_until};
 use dtkv_e2e::cluster::Cluster;
 use std::time::Duration;
 
@@ -26,7 +26,7 @@ async fn finish(cluster: Cluster, names: [String; 2]) -> Result<()> {
 }
 
 async fn next_keys(watch: &mut WriteWatch) -> Result<Vec<Bytes>> {
-    let Update::Write(write) = tokio::time::timeout(PATIENCE, watch.next()).await?? else {
+    let Update::Write(write) = tokio::time::timeout(WAIT_TIMEOUT, watch.next()).await?? else {
         bail!("a resync")
     };
     let mut keys = Vec::from_iter(write.events.into_iter().map(|event| event.key));
@@ -85,7 +85,7 @@ async fn a_write_to_one_partition_arrives_as_one_and_nothing_temporary_does() ->
             && mirror.metric("repaired_keys_total").await? == 0.0
     );
     let has_counted = async || Ok(mirror.metric("change_lag_seconds_count").await? > 6_000.0);
-    wait_until("the lag of all changes", PATIENCE, has_counted).await?;
+    wait_until("the lag of all changes", WAIT_TIMEOUT, has_counted).await?;
     mirror.stop().await?;
     finish(cluster, names).await
 }
@@ -122,10 +122,10 @@ async fn the_lag_grows_while_a_temporary_node_of_the_target_is_in_the_way() -> R
     target.put_temp("key", "theirs", Duration::from_secs(3_600)).await?;
     source.put("key", "ours").await?;
     mirror.wait_for("a temporary node or a lock is in the way of key").await?;
-    wait_until("a lag", PATIENCE, async || Ok(mirror.metric("lag_seconds").await? > 3.0)).await?;
+    wait_until("a lag", WAIT_TIMEOUT, async || Ok(mirror.metric("lag_seconds").await? > 3.0)).await?;
     target.remove("key").await?;
     wait_equal(&source, &target, "").await?;
-    wait_until("no lag", PATIENCE, async || Ok(mirror.metric("lag_seconds").await? < 2.0)).await?;
+    wait_until("no lag", WAIT_TIMEOUT, async || Ok(mirror.metric("lag_seconds").await? < 2.0)).await?;
     mirror.wait_for("the lag is at most").await?;
     mirror.stop().await?;
     finish(cluster, names).await
@@ -159,7 +159,7 @@ async fn a_value_that_becomes_a_directory_during_a_comparison_keeps_its_keys() -
     let mirror = Mirror::start(&shell, "--once --overwrite")?;
     mirror.wait_for("in the way of a").await?;
     source.txn().then(TxnOp::remove("k")).then(TxnOp::put("k.x", "v").create_parents()).commit().await?;
-    wait_until("a lag", PATIENCE, async || Ok(mirror.metric("lag_seconds").await? > 1.0)).await?;
+    wait_until("a lag", WAIT_TIMEOUT, async || Ok(mirror.metric("lag_seconds").await? > 1.0)).await?;
     target.remove("a").await?;
     mirror.exits(0, "followed").await?;
     assert_equal(&source, &target, "").await?;
@@ -204,7 +204,7 @@ mod long {
         mirror.wait_for("caught up").await?;
         source.remove_with("dir", RemoveOptions { recursive: true, ..Default::default() }).await?;
         mirror.wait_for("the watch of the source has missed changes").await?;
-        wait_until("the removal", PATIENCE, async || Ok(target.get("dir").await?.is_none())).await?;
+        wait_until("the removal", WAIT_TIMEOUT, async || Ok(target.get("dir").await?.is_none())).await?;
         assert_equal(&source, &target, "").await?;
         mirror.stop().await?;
         finish(cluster, names).await

@@ -2,7 +2,7 @@
 
 use anyhow::{Context, Result, ensure};
 use dtkv_client::{AutoRenewalLock, Leadership, Lock};
-use dtkv_e2e::checker::wait::{PATIENCE, wait_until};
+use dtkv_e2e::checker::wait::{WAIT_TIMEOUT, wait_until};
 use dtkv_e2e::checker::{self, promise};
 use dtkv_e2e::cluster::{Cluster, ClusterOptions, LeaderFault};
 use std::sync::{Arc, Mutex, PoisonError};
@@ -17,7 +17,7 @@ struct Candidate {
 
 impl Candidate {
     async fn start(cluster: &Cluster) -> Result<Candidate> {
-        let client = cluster.builder().request_timeout(PATIENCE).connect(cluster.endpoints()).await?;
+        let client = cluster.builder().request_timeout(WAIT_TIMEOUT).connect(cluster.endpoints()).await?;
         let events = Arc::new(Mutex::new(Vec::new()));
         let election = AutoRenewalLock::start(cluster.store_of(&client).lock("leader")?, TTL, {
             let events = events.clone();
@@ -68,7 +68,7 @@ async fn there_is_never_more_than_one_leader_and_soon_another_one() -> Result<()
         let locks = [0, 1].map(|at: usize| candidates[at].election.lock().clone());
         let watched = tokio::spawn(watch_over(locks.clone()));
         let leads = async || {
-            wait_until("a leader", PATIENCE, async || {
+            wait_until("a leader", WAIT_TIMEOUT, async || {
                 Ok(locks.iter().position(|lock| lock.token().is_some()).ok_or("no leader"))
             })
             .await

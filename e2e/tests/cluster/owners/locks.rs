@@ -5,7 +5,7 @@ use anyhow::{Context, Result, ensure};
 use dtkv_client::packed::lock::entry_key;
 use dtkv_client::v1::Code;
 use dtkv_client::{Client, Group, Lock, LockToken};
-use dtkv_e2e::checker::wait::{PATIENCE, wait_until};
+use dtkv_e2e::checker::wait::{WAIT_TIMEOUT, wait_until};
 use dtkv_e2e::checker::{self, promise};
 use dtkv_e2e::cluster::{Cluster, ClusterOptions, LeaderFault};
 use std::sync::Arc;
@@ -93,15 +93,15 @@ async fn queue_up(
 ) -> Result<Vec<u64>> {
     let mut passing = Vec::new();
     while !stop.load(Ordering::Relaxed) {
-        let client = Client::builder().request_timeout(PATIENCE).connect(endpoints.clone()).await?;
+        let client = Client::builder().request_timeout(WAIT_TIMEOUT).connect(endpoints.clone()).await?;
         let entry = entry_key(LOCK.as_bytes(), &client.client_id());
         let passes = tokio::spawn(pass(client.group(1).lock(LOCK)?, granted.clone()));
-        wait_until("a place in the queue", PATIENCE, async || {
+        wait_until("a place in the queue", WAIT_TIMEOUT, async || {
             Ok(passes.is_finished() || group.get(&entry).await?.is_some())
         })
         .await?;
         passing.push(passes);
-        wait_until("a shorter queue", PATIENCE, async || {
+        wait_until("a shorter queue", WAIT_TIMEOUT, async || {
             let waiting = passing.len() as u64 - granted.load(Ordering::Relaxed);
             Ok(if waiting <= QUEUE { Ok(()) } else { Err(waiting) })
         })
@@ -115,7 +115,7 @@ async fn queue_up(
 }
 
 async fn group_of(cluster: &Cluster) -> Result<Group> {
-    let client = cluster.builder().request_timeout(PATIENCE).connect(cluster.endpoints()).await?;
+    let client = cluster.builder().request_timeout(WAIT_TIMEOUT).connect(cluster.endpoints()).await?;
     Ok(cluster.store_of(&client))
 }
 
@@ -129,7 +129,7 @@ async fn pass(lock: Lock, granted: Arc<AtomicU64>) -> Result<LockToken> {
 
 async fn more(granted: &AtomicU64, more: u64) -> Result<()> {
     let goal = granted.load(Ordering::Relaxed) + more;
-    wait_until("grants", PATIENCE, async || {
+    wait_until("grants", WAIT_TIMEOUT, async || {
         let now = granted.load(Ordering::Relaxed);
         Ok(if now >= goal { Ok(()) } else { Err((now, goal)) })
     })
@@ -164,9 +164,10 @@ async fn contend(group: Group, stop: Arc<AtomicBool>, granted: Arc<AtomicU64>) -
 /// rejected. Returns the stale fencing token.
 async fn hold_and_stall(group: &Group, granted: &AtomicU64) -> Result<u64> {
     let lock = group.lock(LOCK)?;
-    let token =
-        wait_until("a grant", PATIENCE, async || Ok(lock.try_lock(HOLD, HOLD).await?.ok_or("not granted")))
-            .await?;
+    let token = wait_until("a grant", WAIT_TIMEOUT, async || {
+        Ok(lock.try_lock(HOLD, HOLD).await?.ok_or("not granted"))
+    })
+    .await?;
     let old = number(group).await?;
     more(granted, CONTENDERS + 1).await?;
     let late = group.guarded(&token).put(NUMBER, (old + 1).to_string()).await;

@@ -4,7 +4,7 @@ use anyhow::{Context, Result, ensure};
 use dtkv_client::Group;
 use dtkv_e2e::checker::expiry::Expiry;
 use dtkv_e2e::checker::promise;
-use dtkv_e2e::checker::wait::PATIENCE;
+use dtkv_e2e::checker::wait::WAIT_TIMEOUT;
 use dtkv_e2e::cluster::{Cluster, ClusterOptions, LeaderFault, wall_clock};
 use std::io::Write;
 use std::time::Duration;
@@ -19,7 +19,7 @@ const KEPT_TTL: Duration = Duration::from_secs(8);
 async fn temporary_nodes_expire_after_their_ttl_and_never_before() -> Result<()> {
     let mut cluster =
         Cluster::start("temp", "the test makes leaders fail", ClusterOptions::keyspace(3, 1)).await?;
-    let setup = cluster.store().with_timeout(PATIENCE);
+    let setup = cluster.store().with_timeout(WAIT_TIMEOUT);
     setup.mkdir("temp").await?;
     let alive = group_of(&cluster).await?;
     alive.put_temp("temp.alive", "value", KEPT_TTL).await?;
@@ -90,7 +90,7 @@ async fn jumps_of_wall_clocks_do_not_change_when_temporary_nodes_expire() -> Res
         ended.push(watch_expiry(group.clone(), key, began));
         // The TTL of the lock starts between the request and the response.
         let asked = Instant::now();
-        let token = lock.try_lock(TTL, PATIENCE).await?.context("the lock is free")?;
+        let token = lock.try_lock(TTL, WAIT_TIMEOUT).await?.context("the lock is free")?;
         for (id, offset) in (1..).zip(offsets) {
             cluster.node(id).wall_clock.as_ref().context("the clock can be changed")?.set(offset)?;
         }
@@ -109,7 +109,7 @@ async fn jumps_of_wall_clocks_do_not_change_when_temporary_nodes_expire() -> Res
 }
 
 async fn group_of(cluster: &Cluster) -> Result<Group> {
-    let client = cluster.builder().request_timeout(PATIENCE).connect(cluster.endpoints()).await?;
+    let client = cluster.builder().request_timeout(WAIT_TIMEOUT).connect(cluster.endpoints()).await?;
     Ok(cluster.store_of(&client))
 }
 
@@ -117,7 +117,7 @@ async fn group_of(cluster: &Cluster) -> Result<Group> {
 fn watch_expiry(group: Group, key: String, renewed: Instant) -> JoinHandle<Result<()>> {
     tokio::spawn(async move {
         let mut expiry = Expiry::default();
-        let deadline = Instant::now() + PATIENCE;
+        let deadline = Instant::now() + WAIT_TIMEOUT;
         while !expiry.has_expired() && Instant::now() < deadline {
             // A failed read does not show whether the node exists.
             if let Ok(node) = group.get(&key).await {

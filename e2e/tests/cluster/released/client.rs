@@ -5,7 +5,7 @@ use crate::cluster::upgrade::earlier;
 use anyhow::{Context, Result, ensure};
 use dtkv_client::v1::kv_client::KvClient;
 use dtkv_e2e::checker::promise;
-use dtkv_e2e::checker::wait::{PATIENCE, wait_until};
+use dtkv_e2e::checker::wait::{WAIT_TIMEOUT, wait_until};
 use dtkv_e2e::cluster::{Cluster, ClusterOptions, LeaderFault};
 use prost::Message;
 use std::process::Stdio;
@@ -67,13 +67,13 @@ async fn the_released_client_follows_leaders_after_an_upgrade_of_the_nodes() -> 
         if let Some(fault) = fault {
             fault.begin(&mut cluster, 1).await?;
         }
-        wait_until("a hint that leads to the leader", PATIENCE, async || Ok(follow_hint(&cluster).await))
+        wait_until("a hint that leads to the leader", WAIT_TIMEOUT, async || Ok(follow_hint(&cluster).await))
             .await?;
         let Some(input) = shell.as_mut().and_then(|shell| shell.stdin.as_mut()) else { continue };
         // A list is a unary call, whose errors have details.
         input.write_all(format!("ls\nput round{round} v\n").as_bytes()).await?;
         let group = cluster.client().group(1);
-        wait_until("its write", PATIENCE, async || {
+        wait_until("its write", WAIT_TIMEOUT, async || {
             Ok(group.get(format!("round{round}")).await?.ok_or(round))
         })
         .await?;

@@ -173,7 +173,7 @@ async fn scripts_and_dashboards_find_what_they_read() -> Result<()> {
     })
     .await?;
 
-    cluster.start_stranger(4).await?;
+    cluster.start_unjoined(4).await?;
     let stranger = cluster.node(4).client_address();
     let id = cluster.cluster_id().to_owned();
     print(&cluster, &mut fields, ("cluster add-nodes", &[&[&stranger]], "")).await?;

@@ -6,7 +6,7 @@ use crate::cluster::plain_client::put;
 use anyhow::{Context, Result, ensure};
 use dtkv_client::v1::failure::Reason::Forbidden;
 use dtkv_client::{Compare, Relation, RemoveOptions, TxnOp};
-use dtkv_e2e::checker::wait::{PATIENCE, wait_until};
+use dtkv_e2e::checker::wait::{WAIT_TIMEOUT, wait_until};
 use dtkv_e2e::cluster::{Cluster, ClusterOptions, host};
 use serde_json::{Value, json};
 use std::path::Path;
@@ -39,7 +39,7 @@ async fn refusals_changes_and_writes_are_found_by_identity() -> Result<()> {
     cluster.set_rules(&text.replace("enforce", "log")).await?;
     app.group(1).put("elsewhere", "hidden").await?;
     ensure!(cluster.metric(1, "dtkv_access_refused_total{reason=\"logged\"}").await? == 1.0);
-    cluster.node_mut(1).terminate(PATIENCE).await?;
+    cluster.node_mut(1).terminate(WAIT_TIMEOUT).await?;
 
     let text = std::fs::read_to_string(file.path())?;
     let lines: Vec<Value> = text.lines().map(serde_json::from_str).collect::<Result<_, _>>()?;
@@ -71,13 +71,13 @@ async fn a_full_disk_under_the_audit_stops_no_write() -> Result<()> {
     let group = client(&cluster, "app").await?.group(1);
     futures::future::try_join_all((0..100).map(|_| group.put("secret", "v"))).await?;
     let lost = async || Ok(cluster.metric(1, "dtkv_audit_lines_lost_total").await? >= 100.0);
-    wait_until("100 lost lines", PATIENCE, lost).await?;
+    wait_until("100 lost lines", WAIT_TIMEOUT, lost).await?;
     ensure!(cluster.node(1).log().contains("No space left"));
     let is_reported =
         async || Ok(cluster.admin(1).identity().await?.problems.concat().contains("audit.file"));
-    wait_until("a problem in the status", PATIENCE, is_reported).await?;
+    wait_until("a problem in the status", WAIT_TIMEOUT, is_reported).await?;
     std::fs::remove_file(&file)?;
-    wait_until("a line about the loss", PATIENCE, async || {
+    wait_until("a line about the loss", WAIT_TIMEOUT, async || {
         Ok(std::fs::read_to_string(&file)?.contains(r#""outcome":"lost""#))
     })
     .await?;
@@ -119,7 +119,7 @@ async fn each_line_has_the_kind_and_the_outcome_of_its_own_operation() -> Result
     operator.put("plain", "v").await?;
     operator.remove_with("secret", RemoveOptions { recursive: true, expect_index: None }).await?;
     cluster.set_rules("mode = 'off'").await?;
-    cluster.node_mut(1).terminate(PATIENCE).await?;
+    cluster.node_mut(1).terminate(WAIT_TIMEOUT).await?;
 
     let text = std::fs::read_to_string(file.path())?;
     let lines: Vec<Value> = text.lines().map(serde_json::from_str).collect::<Result<_, _>>()?;

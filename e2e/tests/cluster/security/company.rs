@@ -7,7 +7,7 @@ use dtkv_credentials::Files;
 use dtkv_credentials::inspect::Certificate;
 use dtkv_credentials::issue::{DAY, Pair};
 use dtkv_credentials::names::{Name, Role};
-use dtkv_e2e::checker::wait::{PATIENCE, wait_until};
+use dtkv_e2e::checker::wait::{WAIT_TIMEOUT, wait_until};
 use dtkv_e2e::cluster::{Cluster, ClusterOptions, host, http_get, run_program};
 use rcgen::{
     BasicConstraints, CertificateParams, DnType, GeneralSubtree, IsCa, Issuer, KeyPair, NameConstraints,
@@ -125,10 +125,10 @@ async fn a_node_names_callers_without_a_name_and_the_ca_that_expires() -> Result
             ensure!(status == code && text.contains(words), "{status}: {text}");
             Ok(())
         };
-        wait_until(words, PATIENCE, is_reached).await
+        wait_until(words, WAIT_TIMEOUT, is_reached).await
     };
     let status = async |words: &str| {
-        wait_until(words, PATIENCE, async || Ok(cluster.dtkv(&["status"]).await?.stdout.contains(words)))
+        wait_until(words, WAIT_TIMEOUT, async || Ok(cluster.dtkv(&["status"]).await?.stdout.contains(words)))
             .await
     };
     cluster.set_rules(&rules("enforce", &[("cert:ann.test", "ann", "read")], &[])).await?;
@@ -154,7 +154,7 @@ async fn a_node_names_callers_without_a_name_and_the_ca_that_expires() -> Result
         let curl = "curl -sS --noproxy * --cacert @/bob/ca.crt --cert @/bob/tls.crt --key @/bob/tls.key";
         expect(&at, &format!("{curl} https://{address}/v1/status"), 0, &["CN=bob", words]).await?;
     }
-    wait_until("the audit", PATIENCE, async || Ok(cluster.node(1).log().contains("CN=bob"))).await?;
+    wait_until("the audit", WAIT_TIMEOUT, async || Ok(cluster.node(1).log().contains("CN=bob"))).await?;
 
     renew(&cluster, &expired)?;
     status("the CA \"CN=old\" has expired").await?;

@@ -7,7 +7,7 @@ use dtkv_client::v1::failure::Reason::{Forbidden, Overloaded};
 use dtkv_credentials::connect::Connector;
 use dtkv_credentials::names::Role;
 use dtkv_credentials::{Credentials, Files};
-use dtkv_e2e::checker::wait::{PATIENCE, wait_until};
+use dtkv_e2e::checker::wait::{WAIT_TIMEOUT, wait_until};
 use dtkv_e2e::cluster::{Cluster, ClusterOptions};
 use futures::stream;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -33,8 +33,10 @@ async fn an_identity_cannot_take_the_connections_of_others() -> Result<()> {
     }
     refused(kv(&cluster, 1, "a").await?.put(put("k")).await, Overloaded, "token:a has 2 connections")?;
     held.remove(0);
-    wait_until("a free connection", PATIENCE, async || Ok(kv(&cluster, 1, "a").await?.put(put("k")).await))
-        .await?;
+    wait_until("a free connection", WAIT_TIMEOUT, async || {
+        Ok(kv(&cluster, 1, "a").await?.put(put("k")).await)
+    })
+    .await?;
 
     // A connection with a certificate counts against its identity even before its first call.
     let certified = keys.issue("c", Role::Client("c".to_owned()))?;
@@ -59,7 +61,7 @@ async fn a_caller_gets_little_time_and_few_bytes_before_it_is_known() -> Result<
     let codec = ProstCodec::<Vec<u8>, ()>::default;
     grpc.ready().await?;
     let endless = grpc.client_streaming(Request::new(stream::pending()), "/dtkv.v1.Kv/Put".parse()?, codec());
-    refused(timeout(PATIENCE, endless).await?, Forbidden, "without credentials")?;
+    refused(timeout(WAIT_TIMEOUT, endless).await?, Forbidden, "without credentials")?;
     grpc.ready().await?;
     let large =
         grpc.unary(Request::new(vec![b'a'; 2_000]), "/grpc.health.v1.Health/Check".parse()?, codec()).await;
@@ -76,8 +78,8 @@ async fn a_caller_gets_little_time_and_few_bytes_before_it_is_known() -> Result<
         unfinished.push(socket);
     }
     // Each connection is closed or reset.
-    let _ = timeout(PATIENCE, silent.read_to_end(&mut Vec::new())).await?;
-    wait_until("refused handshakes", PATIENCE, async || {
+    let _ = timeout(WAIT_TIMEOUT, silent.read_to_end(&mut Vec::new())).await?;
+    wait_until("refused handshakes", WAIT_TIMEOUT, async || {
         let count = async |why| {
             cluster
                 .metric(1, &format!("dtkv_handshakes_refused_total{{port=\"client\",reason={why:?}}}"))

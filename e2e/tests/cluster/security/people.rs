@@ -11,7 +11,7 @@ use anyhow::{Context, Result, ensure};
 use dtkv_client::admin::NewKeyspace;
 use dtkv_client::v1::failure::Reason::{Forbidden, Unauthenticated};
 use dtkv_client::v1::{HistoryLimits, WatchEventsRequest};
-use dtkv_e2e::checker::wait::{PATIENCE, wait_until};
+use dtkv_e2e::checker::wait::{WAIT_TIMEOUT, wait_until};
 use dtkv_e2e::cluster::{Cluster, ClusterOptions};
 use provider::{Key, Provider};
 use serde_json::{Value, json};
@@ -95,7 +95,7 @@ async fn groups_and_ownership_hold_on_a_node_that_forwards_and_the_records_name_
     cluster.add_node(2).await?;
     let directory = cluster.keys().store_token("ann", &corp.token(json!({})))?;
     let ann = client(&cluster, "ann").await?;
-    ann.group(1).put_temp("ann", "v", PATIENCE).await?;
+    ann.group(1).put_temp("ann", "v", WAIT_TIMEOUT).await?;
     refused(ann.group(1).put("bank", "v").await, Forbidden, "write ann; read, write shop")?;
 
     let mut forwarding = kv(&cluster, 2, "ann").await?;
@@ -119,7 +119,7 @@ async fn groups_and_ownership_hold_on_a_node_that_forwards_and_the_records_name_
     let written = cluster.dtkv(&[&credentials, "-K", "config", "put", "color", "red"]).await?;
     let history = cluster.dtkv(&["-K", "config", "history", "color"]).await?;
     ensure!(history.stdout.contains("as user:corp/ann@example.com"), "{written:?}\n{history:?}");
-    wait_until("the write in the audit", PATIENCE, async || {
+    wait_until("the write in the audit", WAIT_TIMEOUT, async || {
         let text = std::fs::read_to_string(audit.path())?;
         let mut lines = text.lines().filter_map(|line| serde_json::from_str::<Value>(line).ok());
         Ok(lines.any(|line| line["key"] == "color" && line["who"] == "user:corp/ann@example.com"))
@@ -153,7 +153,7 @@ async fn the_command_line_gets_its_token_from_a_command_and_renews_it() -> Resul
     std::fs::remove_file(&runs)?;
     let arguments = [&credentials, &command, "watch", "shop"];
     let renew = async {
-        wait_until("the first run", PATIENCE, async || Ok(runs.exists())).await?;
+        wait_until("the first run", WAIT_TIMEOUT, async || Ok(runs.exists())).await?;
         // Only the new token lacks the right, so the end of the watch shows that it is in use.
         issue(corp.token(json!({"groups": []})))
     };

@@ -8,7 +8,7 @@ use dtkv_credentials::inspect::Certificate;
 use dtkv_credentials::issue::{Authority, DAY};
 use dtkv_credentials::names::Role;
 use dtkv_e2e::checker::promise;
-use dtkv_e2e::checker::wait::{PATIENCE, wait_until};
+use dtkv_e2e::checker::wait::{WAIT_TIMEOUT, wait_until};
 use dtkv_e2e::cluster::{Cluster, ClusterOptions, Keys, RELOAD_MS, http_get};
 use dtkv_e2e::workload::{Workload, WorkloadOptions};
 use std::time::{Duration, SystemTime};
@@ -23,11 +23,9 @@ async fn renew_all(cluster: &Cluster) -> Result<()> {
     for id in cluster.node_ids() {
         let files = Files::read(&cluster.keys().issue(&format!("n{id}"), Role::Node(id))?)?;
         let new = Certificate::all("", &files.certificate.context("a certificate")?)?.remove(0).fingerprint;
-        wait_until(
-            "the new certificate",
-            PATIENCE,
-            async || Ok(state(cluster, id).await?.certificate == new),
-        )
+        wait_until("the new certificate", WAIT_TIMEOUT, async || {
+            Ok(state(cluster, id).await?.certificate == new)
+        })
         .await?;
     }
     Ok(())
@@ -42,7 +40,7 @@ async fn certificates_and_cas_are_replaced_under_load_without_a_failure_or_an_el
     let options = ClusterOptions::new(3, 2).with_rules().with_long_elections();
     let mut cluster = Cluster::start("tls-renewal", "the test replaces its CA", options).await?;
     // Without sequence numbers, a write on a connection that is cut would fail.
-    let load = WorkloadOptions { timeout: PATIENCE, ..WorkloadOptions::new(cluster.groups()) };
+    let load = WorkloadOptions { timeout: WAIT_TIMEOUT, ..WorkloadOptions::new(cluster.groups()) };
     let workload =
         Workload::start_with(|| cluster.builder().exactly_once(false), cluster.endpoints(), load).await?;
     let terms = async |cluster: &Cluster| {
@@ -56,7 +54,7 @@ async fn certificates_and_cas_are_replaced_under_load_without_a_failure_or_an_el
         for _ in 0..repeats {
             renew_all(cluster).await?;
             let index = group.put("round", "done").await?.index;
-            let event = tokio::time::timeout(PATIENCE, events.next()).await??;
+            let event = tokio::time::timeout(WAIT_TIMEOUT, events.next()).await??;
             promise!(
                 matches!(&event, Change::Event(event) if event.index == index),
                 "{event:?} instead of {index}"
@@ -82,7 +80,7 @@ async fn certificates_and_cas_are_replaced_under_load_without_a_failure_or_an_el
     // The node sees the newest certificate of the client, and old connections are closed.
     let marked = cluster.keys().files(Role::Operator, SystemTime::now() - DAY)?;
     cluster.keys().store("operator", &marked)?;
-    wait_until("old connections to close", PATIENCE, async || {
+    wait_until("old connections to close", WAIT_TIMEOUT, async || {
         ensure!(cluster.admin(1).who_am_i().await?.not_after < loaded.not_after - DAY.as_secs() / 2);
         let open =
             async |port| cluster.metric(1, &format!("dtkv_connections{{port={port:?},tls=\"true\"}}")).await;
@@ -123,7 +121,7 @@ async fn bad_files_change_nothing_and_a_node_that_starts_with_them_waits() -> Re
                 .context("not reported")
                 .map(Some)
         };
-        promise!(wait_until(words, PATIENCE, noticed).await?.certificate == before, "{words}");
+        promise!(wait_until(words, WAIT_TIMEOUT, noticed).await?.certificate == before, "{words}");
         cluster.new_client().await?.group(1).put("key", words).await?;
     }
     cluster.node_mut(1).kill()?;
@@ -134,6 +132,6 @@ async fn bad_files_change_nothing_and_a_node_that_starts_with_them_waits() -> Re
         "{text}"
     );
     cluster.keys().store("n1", &good)?;
-    cluster.client().group(1).with_timeout(PATIENCE).put("key", "back").await?;
+    cluster.client().group(1).with_timeout(WAIT_TIMEOUT).put("key", "back").await?;
     cluster.finish()
 }

@@ -11,7 +11,7 @@ use dtkv_client::{Error, ListOptions};
 use dtkv_credentials::names::Role;
 use dtkv_credentials::{owner, write_file};
 use dtkv_e2e::checker::promise;
-use dtkv_e2e::checker::wait::{PATIENCE, wait_until};
+use dtkv_e2e::checker::wait::{WAIT_TIMEOUT, wait_until};
 use dtkv_e2e::cluster::{Cluster, ClusterOptions, http_get};
 use futures::stream;
 use prost::Message;
@@ -196,7 +196,7 @@ async fn what_one_identity_owns_is_safe_from_another_with_its_client_id() -> Res
     ensure!(known.identity == certified && known.owner_prefix == id[..8], "{known:?}");
     let group = owner.group(1);
     let (allowed, denied) =
-        tokio::join!(group.put_temp("job", "mine", PATIENCE * 10), group.put("jobs", "v"));
+        tokio::join!(group.put_temp("job", "mine", WAIT_TIMEOUT * 10), group.put("jobs", "v"));
     allowed?;
     refused(denied, Forbidden, "")?;
 
@@ -204,7 +204,7 @@ async fn what_one_identity_owns_is_safe_from_another_with_its_client_id() -> Res
     let other = with_id("other", id).await?.group(1);
     promise!(other.remove("job").await.is_err_and(|error| error.code() == Some(Code::NotOwner)), "removed");
     refused(other.owned(id, ListOptions::default()).await, Forbidden, "every key")?;
-    with_id("ci", [7; 16]).await?.group(1).update_ttl("job", PATIENCE).await?;
+    with_id("ci", [7; 16]).await?.group(1).update_ttl("job", WAIT_TIMEOUT).await?;
 
     let session = Some(Session { client_id: Bytes::from_iter(id), ..Default::default() });
     let by_operator = cluster.kv(1).await?.drop_owner(DropOwnerRequest { group_id: 1, session }).await?;
@@ -219,7 +219,8 @@ async fn a_broken_file_opens_nothing_and_a_node_certificate_always_gets_in() -> 
     let saved = rules("enforce", &[("anyone", "open", "read")], &[]).replace('\n', "\r\n");
     cluster.set_rules(&format!("\u{feff}{saved}")).await?;
     write_file(&cluster.keys().access_file(), "", false)?;
-    wait_until("a problem", PATIENCE, async || Ok(cluster.admin(1).identity().await?.problems.pop())).await?;
+    wait_until("a problem", WAIT_TIMEOUT, async || Ok(cluster.admin(1).identity().await?.problems.pop()))
+        .await?;
     let anyone = client(&cluster, "anyone").await?.group(1);
     anyone.get("open").await?;
     refused(anyone.get("closed").await, Forbidden, "rules for it: read open")?;

@@ -10,7 +10,7 @@ use dtkv_client::v1::failure::Reason::{Forbidden, Unauthenticated};
 use dtkv_client::v1::kv_client::KvClient;
 use dtkv_credentials::token;
 use dtkv_e2e::checker::promise;
-use dtkv_e2e::checker::wait::{PATIENCE, wait_until};
+use dtkv_e2e::checker::wait::{WAIT_TIMEOUT, wait_until};
 use dtkv_e2e::cluster::{Cluster, ClusterOptions};
 use dtkv_e2e::workload::{Workload, WorkloadOptions};
 use futures::TryStreamExt;
@@ -80,7 +80,7 @@ async fn only_a_current_token_of_the_issuer_for_this_cluster_is_accepted() -> Re
         refused(client(&cluster, "bad").await, reason, words)?;
     }
     cluster.keys().store_token("cart", &good)?;
-    client(&cluster, "cart").await?.group(1).put_temp("cart", "v", PATIENCE).await?;
+    client(&cluster, "cart").await?.group(1).put_temp("cart", "v", WAIT_TIMEOUT).await?;
     let request = |key| anyhow::Ok(with("authorization", &bearer(&cluster, "cart")?, put(key)));
     let plain = KvClient::with_origin(stranger(), origin(&cluster, 1)).put(request("cart")?).await;
     refused(plain, Unauthenticated, "replace it")?;
@@ -91,11 +91,11 @@ async fn only_a_current_token_of_the_issuer_for_this_cluster_is_accepted() -> Re
     let events = kv(&cluster, 1, "cart").await?.watch_events(watch).await?.into_inner();
     cluster.set_rules(&format!("{allowed}{}", Issuer::new().section())).await?;
     refused(
-        tokio::time::timeout(PATIENCE, events.try_collect::<Vec<_>>()).await?,
+        tokio::time::timeout(WAIT_TIMEOUT, events.try_collect::<Vec<_>>()).await?,
         Unauthenticated,
         "not signed",
     )?;
-    wait_until("the refusal in the log", PATIENCE, async || {
+    wait_until("the refusal in the log", WAIT_TIMEOUT, async || {
         Ok(cluster.node(1).log().contains("is not accepted"))
     })
     .await?;
@@ -123,7 +123,7 @@ async fn a_static_token_is_replaced_without_a_failed_request() -> Result<()> {
     ensure!(known.identity == "anyone" && known.owner_prefix == early.client_id()[..8], "{known:?}");
     accept(&[&old]).await?;
     let mut left_behind = kv(&cluster, 1, "app").await?;
-    let load = WorkloadOptions { timeout: PATIENCE, ..WorkloadOptions::new(vec![1]) };
+    let load = WorkloadOptions { timeout: WAIT_TIMEOUT, ..WorkloadOptions::new(vec![1]) };
     let workload = Workload::start_with(|| cluster.builder_as("app"), cluster.endpoints(), load).await?;
     accept(&[&old, &new]).await?;
     cluster.keys().store_token("app", &new)?;

@@ -8,7 +8,7 @@ use dtkv_client::v1::failure::Reason::{Precondition, Unauthenticated};
 use dtkv_client::v1::kv_client::KvClient;
 use dtkv_credentials::Files;
 use dtkv_credentials::names::Role;
-use dtkv_e2e::checker::wait::{PATIENCE, wait_until};
+use dtkv_e2e::checker::wait::{WAIT_TIMEOUT, wait_until};
 use dtkv_e2e::cluster::{Cluster, ClusterOptions, Keys, http_get, run_program};
 use dtkv_e2e::workload::{Workload, WorkloadOptions};
 use std::time::SystemTime;
@@ -54,11 +54,13 @@ async fn roll(cluster: &mut Cluster, mode: &str, workload: &Workload) -> Result<
     for id in cluster.node_ids() {
         cluster.node(id).set("tls.dir", cluster.keys().issue(&format!("n{id}"), Role::Node(id))?)?;
         cluster.node(id).set("tls.mode", mode)?;
-        cluster.node_mut(id).terminate(PATIENCE).await?;
+        cluster.node_mut(id).terminate(WAIT_TIMEOUT).await?;
         cluster.restart(id).await?;
         let http = cluster.node(id).http_address();
-        wait_until("the node to be ready", PATIENCE, async || Ok(http_get(&http, "/readyz").await?.0 == 200))
-            .await?;
+        wait_until("the node to be ready", WAIT_TIMEOUT, async || {
+            Ok(http_get(&http, "/readyz").await?.0 == 200)
+        })
+        .await?;
         workload.progress(100).await?;
     }
     Ok(())

@@ -7,14 +7,14 @@ use anyhow::{Context, Result, ensure};
 use dtkv_client::admin::health::{FindingKind, Reports, assess};
 use dtkv_client::v1::failure::Reason::{Forbidden, GroupNotReady};
 use dtkv_credentials::names::Role;
-use dtkv_e2e::checker::wait::{PATIENCE, wait_until};
+use dtkv_e2e::checker::wait::{WAIT_TIMEOUT, wait_until};
 use dtkv_e2e::cluster::{Cluster, ClusterOptions};
 use std::time::Duration;
 
 const HOUR: Duration = Duration::from_secs(3_600);
 
 async fn restart(cluster: &mut Cluster, node: u64) -> Result<()> {
-    cluster.node_mut(node).terminate(PATIENCE).await?;
+    cluster.node_mut(node).terminate(WAIT_TIMEOUT).await?;
     cluster.restart(node).await
 }
 
@@ -24,7 +24,7 @@ async fn is_reported(cluster: &Cluster, rules: &str) -> Result<()> {
         Curl::with_tls(cluster, 1).await?.with(&format!("-H 'Authorization: {}'", bearer(cluster, "app")?));
     let admin = cluster.client().admin();
     let text = format!("n3 has other access rules: {rules}");
-    wait_until(&text, PATIENCE, async || {
+    wait_until(&text, WAIT_TIMEOUT, async || {
         let findings = assess(&Reports::new(&admin.nodes().await?, &admin.groups().await?)).findings;
         ensure!(matches!(&findings[..], [one] if one.kind == FindingKind::RulesDiffer), "{findings:?}");
         ensure!(cluster.metric(3, "dtkv_access_differing_peers").await? == 2.0);
@@ -62,7 +62,7 @@ async fn a_node_with_other_rules_is_reported_and_one_without_serves_no_keys() ->
     let operator = client(&cluster, "operator").await?.group(1);
     operator.put_temp("timer", "v", Duration::from_secs(3)).await?;
     let term = cluster.status(3, 1).await?.term;
-    wait_until("an expiry", PATIENCE, async || Ok(operator.get("timer").await?.is_none())).await?;
+    wait_until("an expiry", WAIT_TIMEOUT, async || Ok(operator.get("timer").await?.is_none())).await?;
     ensure!(cluster.status(3, 1).await?.term <= term + 2);
 
     // A node remembers the rules of others even if no other node is there.
@@ -72,8 +72,10 @@ async fn a_node_with_other_rules_is_reported_and_one_without_serves_no_keys() ->
     anyone.steps(&[("", "keys/k?consistency=stale", 503, "has no access rules")]).await?;
     std::fs::write(cluster.keys().access_file(), text.replace("enforce", "off"))?;
     cluster.restart_all().await?;
-    wait_until("an open cluster", PATIENCE, async || anyone.steps(&[("", "keys/k", 200, "secret")]).await)
-        .await?;
+    wait_until("an open cluster", WAIT_TIMEOUT, async || {
+        anyone.steps(&[("", "keys/k", 200, "secret")]).await
+    })
+    .await?;
     cluster.finish()
 }
 
@@ -91,19 +93,19 @@ async fn the_certificate_of_a_removed_node_has_no_rights_even_on_later_nodes() -
     // n2 has no replica, and alone would not object.
     let mistake = cluster.dtkv(&["node", "tombstone", "1"]).await?;
     ensure!(mistake.stderr.contains("still a member of g1"), "{mistake:?}");
-    cluster.node_mut(2).terminate(PATIENCE).await?;
+    cluster.node_mut(2).terminate(WAIT_TIMEOUT).await?;
     cluster.admin(1).tombstone(2).await?;
-    refused(tokio::time::timeout(PATIENCE, watch.next()).await?, Forbidden, "permanently removed")?;
+    refused(tokio::time::timeout(WAIT_TIMEOUT, watch.next()).await?, Forbidden, "permanently removed")?;
     refused(retired.group(1).put("k", "w").await, Forbidden, "permanently removed")?;
 
     cluster.add_node(3).await?;
     let later = retired.admin().node(cluster.node(3).client_address());
     let is_refused =
         async || Ok(later.set_draining(false).await.is_err_and(|error| error.reason() == Forbidden));
-    wait_until("a refusal", PATIENCE, is_refused).await?;
+    wait_until("a refusal", WAIT_TIMEOUT, is_refused).await?;
     cluster.node_mut(1).kill()?;
     restart(&mut cluster, 3).await?;
-    wait_until("a refusal after a restart", PATIENCE, is_refused).await?;
+    wait_until("a refusal after a restart", WAIT_TIMEOUT, is_refused).await?;
     cluster.finish()
 }
 

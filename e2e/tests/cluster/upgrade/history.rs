@@ -7,7 +7,7 @@ use dtkv_client::history::{HistoryOptions, Moment};
 use dtkv_client::v1::key_state::Gap;
 use dtkv_client::{Client, Group};
 use dtkv_e2e::checker::promise;
-use dtkv_e2e::checker::wait::PATIENCE;
+use dtkv_e2e::checker::wait::WAIT_TIMEOUT;
 use dtkv_e2e::cluster::{Cluster, ClusterOptions, NodeProcess, Ports, host};
 use flate2::read::GzDecoder;
 use std::path::Path;
@@ -50,9 +50,9 @@ async fn a_stored_history_opens_whole() -> Result<()> {
     let ports = Ports { peer: ports[0], client: ports[1], http: ports[2], external: None };
     let mut node = NodeProcess::start(1, ports, directory.path().to_owned(), &ClusterOptions::new(1, 0))?;
     let client = Client::builder().connect_lazily([node.client_address()])?;
-    let store = client.keyspace("past").with_timeout(PATIENCE);
+    let store = client.keyspace("past").with_timeout(WAIT_TIMEOUT);
     has_history(&store, &["only in the log", "second", "first"]).await.with_context(|| node.log())?;
-    node.terminate(PATIENCE).await.map(drop)
+    node.terminate(WAIT_TIMEOUT).await.map(drop)
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -62,7 +62,7 @@ async fn the_history_in_a_backup_is_restored_whole() -> Result<()> {
     let shell = Shell::new(&cluster)?;
     unpack(&shell.path(""))?;
     shell.run("dtkv backup restore backups/latest").await?;
-    let store = cluster.new_client().await?.keyspace("past").with_timeout(PATIENCE);
+    let store = cluster.new_client().await?.keyspace("past").with_timeout(WAIT_TIMEOUT);
     has_history(&store, &["second", "first"]).await?;
     cluster.finish()
 }

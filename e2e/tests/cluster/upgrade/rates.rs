@@ -8,7 +8,7 @@ use anyhow::{Result, ensure};
 use dtkv_client::admin::NewKeyspace;
 use dtkv_client::metadata::KEYSPACE;
 use dtkv_client::v1::{Code, PutRequest};
-use dtkv_e2e::checker::wait::{PATIENCE, poll_slowly, wait_until};
+use dtkv_e2e::checker::wait::{WAIT_TIMEOUT, poll_slowly, wait_until};
 use dtkv_e2e::cluster::{Cluster, ClusterOptions, host};
 use std::io::Write;
 use std::path::PathBuf;
@@ -73,17 +73,17 @@ async fn an_earlier_node_serves_a_limited_keyspace_and_is_reported_for_not_enfor
     let (name, _) = limited_keyspace(&cluster).await?;
 
     let put = PutRequest { key: "key".into(), value: "v".into(), ..Default::default() };
-    wait_until("a put through the earlier node", PATIENCE, async || {
+    wait_until("a put through the earlier node", WAIT_TIMEOUT, async || {
         let answer = cluster.kv(3).await?.put(with(KEYSPACE, &name, put.clone())).await?.into_inner();
         ensure!(answer.code() == Code::Success, "{answer:?}");
         Ok(())
     })
     .await?;
-    ensure!(cluster.client().keyspace(&name).with_timeout(PATIENCE).get("key").await?.is_some());
+    ensure!(cluster.client().keyspace(&name).with_timeout(WAIT_TIMEOUT).get("key").await?.is_some());
 
     let shell = Shell::new(&cluster)?;
     let finding = format!("n3 does not enforce the rate limits of keyspace {name}.");
-    poll_slowly("the status names the earlier node", PATIENCE, async || {
+    poll_slowly("the status names the earlier node", WAIT_TIMEOUT, async || {
         // A finding can change the exit code.
         let status = shell.run("dtkv status -o json || true").await?;
         ensure!(status.contains(&finding), "{status}");

@@ -5,7 +5,7 @@ use super::recording::{all_events, all_states, end};
 use anyhow::{Context, Result, ensure};
 use dtkv_client::Group;
 use dtkv_e2e::checker::events::{Log, verify_states};
-use dtkv_e2e::checker::wait::{PATIENCE, wait_until};
+use dtkv_e2e::checker::wait::{WAIT_TIMEOUT, wait_until};
 use dtkv_e2e::cluster::{Cluster, ClusterOptions, LeaderFault};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -60,12 +60,12 @@ async fn watches_lose_double_and_reorder_nothing_when_leaders_fail_and_a_followe
         }
     }
     let below = end(&setup, FIRST, &mut log).await?;
-    while let Some(seen) = timeout(PATIENCE, events.join_next()).await.context("watchers that end")? {
+    while let Some(seen) = timeout(WAIT_TIMEOUT, events.join_next()).await.context("watchers that end")? {
         let seen = seen??;
         seen.verify(&log, below)?;
         ensure!(seen.gaps.is_empty(), "history was there all the time, but: {:?}", seen.gaps);
     }
-    while let Some(reported) = timeout(PATIENCE, states.join_next()).await.context("watchers that end")? {
+    while let Some(reported) = timeout(WAIT_TIMEOUT, states.join_next()).await.context("watchers that end")? {
         let reported = reported??;
         verify_states(FIRST, &reported, &log)?;
         println!("{} states", reported.len());
@@ -75,13 +75,13 @@ async fn watches_lose_double_and_reorder_nothing_when_leaders_fail_and_a_followe
 }
 
 async fn group_of(cluster: &Cluster) -> Result<Group> {
-    let client = cluster.builder().request_timeout(PATIENCE).connect(cluster.endpoints()).await?;
+    let client = cluster.builder().request_timeout(WAIT_TIMEOUT).connect(cluster.endpoints()).await?;
     Ok(cluster.store_of(&client))
 }
 
 async fn more(written: &AtomicU64, more: u64) -> Result<()> {
     let goal = written.load(Ordering::Relaxed) + more;
-    wait_until("writes", PATIENCE, async || {
+    wait_until("writes", WAIT_TIMEOUT, async || {
         let now = written.load(Ordering::Relaxed);
         Ok(if now >= goal { Ok(()) } else { Err((now, goal)) })
     })

@@ -5,7 +5,7 @@ use super::recording::{Writer, all_events, all_states, end, serving};
 use anyhow::{Context, Result, ensure};
 use dtkv_client::Change;
 use dtkv_e2e::checker::events::verify_states;
-use dtkv_e2e::checker::wait::PATIENCE;
+use dtkv_e2e::checker::wait::WAIT_TIMEOUT;
 use dtkv_e2e::cluster::{Cluster, ClusterOptions};
 use std::time::Duration;
 
@@ -64,7 +64,7 @@ async fn watchers_whose_node_was_paused_for_too_long_learn_that_events_are_missi
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn watchers_that_read_nothing_for_too_long_learn_that_events_are_missing() -> Result<()> {
     let cluster = cluster("watch-history-watcher").await?;
-    let group = cluster.store().with_timeout(PATIENCE);
+    let group = cluster.store().with_timeout(WAIT_TIMEOUT);
     let from = group.mkdir("w").await?.index + 1;
     let watching = cluster.store_of(&cluster.new_client().await?);
     let mut events = watching.watch_events("w").from(from).start();
@@ -79,9 +79,9 @@ async fn watchers_that_read_nothing_for_too_long_learn_that_events_are_missing()
     }
     // A new watch from the start learns immediately that the history is no longer available.
     let mut late = watching.watch_events("w").from(from).start();
-    let first = tokio::time::timeout(PATIENCE, late.next()).await.context("a change in time")??;
+    let first = tokio::time::timeout(WAIT_TIMEOUT, late.next()).await.context("a change in time")??;
     ensure!(matches!(&first, Change::Resynced(now) if now.nodes.len() == 6), "{first:?}");
-    let state = tokio::time::timeout(PATIENCE, states.next()).await.context("a state in time")??;
+    let state = tokio::time::timeout(WAIT_TIMEOUT, states.next()).await.context("a state in time")??;
     let last = log.iter().rev().find(|(_, entries)| entries.iter().any(|(key, _)| key == "w.k0"));
     ensure!(
         last.map(|(index, _)| *index) == Some(state.index),

@@ -3,9 +3,9 @@
 use anyhow::{Context, Result};
 use dtkv_client::{Change, EventWatch, Group, StateWatch};
 use dtkv_e2e::checker::events::{Event, Log, Seen};
-use dtkv_e2e::checker::wait::{PATIENCE, wait_until};
+use dtkv_e2e::checker::wait::{WAIT_TIMEOUT, wait_until};
 use dtkv_e2e::cluster::Cluster;
-use dtkv_e2e::workload::Pace;
+use dtkv_e2e::workload::Throttle;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::Duration;
@@ -19,7 +19,7 @@ pub const END: &str = "the end";
 pub struct Writer {
     is_over: Arc<AtomicBool>,
     acknowledged: Arc<AtomicUsize>,
-    pace: Arc<Pace>,
+    throttle: Arc<Throttle>,
     task: JoinHandle<Result<Log>>,
 }
 
@@ -29,11 +29,11 @@ impl Writer {
         let directory = directory.to_owned();
         let is_over = Arc::new(AtomicBool::new(false));
         let acknowledged = Arc::new(AtomicUsize::new(0));
-        let group = group.with_timeout(PATIENCE);
+        let group = group.with_timeout(WAIT_TIMEOUT);
         let over = is_over.clone();
         let count = acknowledged.clone();
-        let pace = Arc::new(Pace::new(Duration::ZERO));
-        let task_pace = pace.clone();
+        let throttle = Arc::new(Throttle::new(Duration::ZERO));
+        let task_throttle = throttle.clone();
         let task = tokio::spawn(async move {
             let mut written = Log::new();
             for number in 0.. {
@@ -45,18 +45,18 @@ impl Writer {
                 let done = group.put(&key, &value).await?;
                 written.entry(done.index).or_default().push((key, value));
                 count.fetch_add(1, Ordering::Relaxed);
-                task_pace.pause().await;
+                task_throttle.pause().await;
             }
             Ok(written)
         });
-        Writer { is_over, acknowledged, pace, task }
+        Writer { is_over, acknowledged, throttle, task }
     }
 
     /// Waits until `more` further writes have been acknowledged.
     pub async fn progress(&self, more: usize) -> Result<()> {
         let wanted = self.acknowledged.load(Ordering::Relaxed) + more;
-        wait_until("more writes", PATIENCE, async || {
-            self.pace.hurry();
+        wait_until("more writes", WAIT_TIMEOUT, async || {
+            self.throttle.hurry();
             Ok(self.acknowledged.load(Ordering::Relaxed) >= wanted)
         })
         .await
@@ -71,7 +71,7 @@ impl Writer {
 
 /// Writes [`END`] to a key, adds it to the log, and returns the next index.
 pub async fn end(group: &Group, key: &str, log: &mut Log) -> Result<u64> {
-    let at = group.clone().with_timeout(PATIENCE).put(key, END).await?.index;
+    let at = group.clone().with_timeout(WAIT_TIMEOUT).put(key, END).await?.index;
     log.entry(at).or_default().push((key.to_owned(), END.to_owned()));
     Ok(at + 1)
 }
@@ -81,7 +81,7 @@ pub async fn all_events(mut watch: EventWatch, from: u64) -> Result<Seen> {
     let mut seen = Seen::default();
     let mut last = from;
     loop {
-        match timeout(PATIENCE, watch.next()).await.context("a change in time")?? {
+        match timeout(WAIT_TIMEOUT, watch.next()).await.context("a change in time")?? {
             Change::Event(event) => {
                 last = event.index;
                 let value = event.value.context("a put has a value")?;
@@ -108,7 +108,7 @@ pub async fn all_events(mut watch: EventWatch, from: u64) -> Result<Seen> {
 pub async fn all_states(mut watch: StateWatch) -> Result<Vec<(u64, String)>> {
     let mut states = Vec::new();
     loop {
-        let state = timeout(PATIENCE, watch.next()).await.context("a state in time")??;
+        let state = timeout(WAIT_TIMEOUT, watch.next()).await.context("a state in time")??;
         let Some(value) = state.value() else { continue };
         states.push((state.index, String::from_utf8(value.to_vec())?));
         if value == END {
@@ -119,7 +119,7 @@ pub async fn all_states(mut watch: StateWatch) -> Result<Vec<(u64, String)>> {
 
 /// Waits until all watches are on the same node, and returns it. After a kill, they are briefly on none.
 pub async fn serving(cluster: &Cluster) -> Result<u64> {
-    wait_until("the watches on one node", PATIENCE, async || serving_now(cluster).await.map(Some)).await
+    wait_until("the watches on one node", WAIT_TIMEOUT, async || serving_now(cluster).await.map(Some)).await
 }
 
 async fn serving_now(cluster: &Cluster) -> Result<u64> {

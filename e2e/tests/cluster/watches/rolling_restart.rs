@@ -3,7 +3,7 @@
 use super::recording::{Writer, all_events, end};
 use anyhow::{Result, ensure};
 use dtkv_client::{Group, StateWatch};
-use dtkv_e2e::checker::wait::{PATIENCE, wait_until};
+use dtkv_e2e::checker::wait::{WAIT_TIMEOUT, wait_until};
 use dtkv_e2e::cluster::{Cluster, ClusterOptions};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -33,7 +33,7 @@ async fn watches(cluster: &Cluster) -> Result<Vec<usize>> {
 }
 
 async fn wait_for_total(cluster: &Cluster, total: usize) -> Result<Vec<usize>> {
-    wait_until(&format!("{total} watches"), PATIENCE, async || {
+    wait_until(&format!("{total} watches"), WAIT_TIMEOUT, async || {
         let counts = watches(cluster).await?;
         Ok(if counts.iter().sum::<usize>() == total { Ok(counts) } else { Err(counts) })
     })
@@ -43,7 +43,7 @@ async fn wait_for_total(cluster: &Cluster, total: usize) -> Result<Vec<usize>> {
 /// A watch avoids a replica that is not ready, and would then begin on another node than the one to which it returns.
 async fn wait_for_replicas(cluster: &Cluster, group: u32, index: u64) -> Result<()> {
     for node in cluster.node_ids() {
-        wait_until(&format!("n{node} to serve g{group}"), PATIENCE, async || {
+        wait_until(&format!("n{node} to serve g{group}"), WAIT_TIMEOUT, async || {
             let status = cluster.status(node, group).await?;
             Ok(status.ready && status.applied_index >= index)
         })
@@ -64,7 +64,7 @@ async fn begin_on_preferred_nodes<T>(
     begin: impl AsyncFn(Group) -> Result<T>,
 ) -> Result<T> {
     let total: usize = counts.iter().sum();
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + WAIT_TIMEOUT;
     loop {
         let streams = Arc::new(AtomicUsize::new(0));
         let opened = streams.clone();
@@ -72,7 +72,7 @@ async fn begin_on_preferred_nodes<T>(
             opened.fetch_add(usize::from(path == "/dtkv.v1.Kv/Watch"), Ordering::Relaxed);
         });
         let store = cluster.store_of(&builder.connect(cluster.endpoints()).await?);
-        let begun = timeout(PATIENCE, begin(store)).await??;
+        let begun = timeout(WAIT_TIMEOUT, begin(store)).await??;
         let now = wait_for_total(cluster, total + count).await?;
         let nodes = now.iter().zip(counts.iter()).filter(|(now, before)| now > before).count();
         let streams = streams.load(Ordering::Relaxed);

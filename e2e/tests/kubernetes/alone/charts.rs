@@ -111,14 +111,14 @@ async fn helm_installs_upgrades_uninstalls_and_installs_again_while_the_store_is
     managed.helm("install", &[]).await?;
     operators(&managed, 2).await?;
     managed.helm_cluster("install", &["--set", SMALL, "--set", "spec.nodes=3"]).await?;
-    managed.wait_settled().await?;
+    managed.wait_converged().await?;
     managed.start_writer().await?;
     let before = uids(&managed).await?;
     ensure!(before.len() == DEFINITIONS.len() + 4, "{before:?}");
 
     let upgrade = async || {
         upgrade_operator(&managed).await?;
-        managed.wait_settled().await
+        managed.wait_converged().await
     };
     managed.under_writer("the operator's chart upgraded", upgrade).await?;
     ensure!(uids(&managed).await? == before, "{:?}, not {before:?}", uids(&managed).await?);
@@ -126,7 +126,7 @@ async fn helm_installs_upgrades_uninstalls_and_installs_again_while_the_store_is
     let grow = async || {
         managed.namespace.kubectl(&["scale", "dtkv", managed.name(), "--replicas=4"]).await?;
         managed.helm_cluster("upgrade", &["--reset-values", "--set", SMALL]).await?;
-        managed.wait_settled().await
+        managed.wait_converged().await
     };
     managed.under_writer("from 3 to 4 nodes by kubectl, and the cluster's chart upgraded", grow).await?;
     ensure!(managed.ids().await? == [1, 2, 3, 4]);
@@ -139,7 +139,7 @@ async fn helm_installs_upgrades_uninstalls_and_installs_again_while_the_store_is
 
     let again = async || {
         managed.helm("install", &[]).await?;
-        managed.wait_settled().await
+        managed.wait_converged().await
     };
     managed.under_writer("the operator's chart installed again", again).await?;
     ensure!(uids(&managed).await? == grown, "{grown:?} became {:?}", uids(&managed).await?);
@@ -149,7 +149,7 @@ async fn helm_installs_upgrades_uninstalls_and_installs_again_while_the_store_is
         earlier::upgrades_leave_nodes_groups_and_size_alone(&managed).await?;
         another_release_takes_the_definitions_over(&managed).await?;
         definitions_of_kubectl_are_taken_over(&managed).await?;
-        managed.wait_settled().await
+        managed.wait_converged().await
     };
     managed.under_writer("definitions taken over from another release and from kubectl", take).await?;
     ensure!(uids(&managed).await? == grown, "{grown:?} became {:?}", uids(&managed).await?);

@@ -12,7 +12,7 @@ async fn a_machine_that_is_cut_off_comes_back_and_nothing_was_lost() -> Result<(
     }
     let managed = Managed::install(Namespace::create_alone("cut-off").await?, "store", &[]).await?;
     managed.create(managed.spec(3, 4)).await?;
-    managed.wait_settled().await?;
+    managed.wait_converged().await?;
     managed.start_writer().await?;
     // Do not cut off the machines of the writer and the operator.
     let busy = |pod: &Pod| pod.spec.as_ref().and_then(|spec| spec.node_name.clone());
@@ -29,7 +29,7 @@ async fn a_machine_that_is_cut_off_comes_back_and_nothing_was_lost() -> Result<(
     managed.under_writer("a machine cut off", cut).await?;
     let heal = async || {
         cluster.reconnect(machine)?;
-        managed.wait_settled().await
+        managed.wait_converged().await
     };
     managed.under_writer("the machine reconnected", heal).await?;
     managed.verify().await?;

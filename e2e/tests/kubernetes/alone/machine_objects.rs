@@ -4,7 +4,7 @@
 use anyhow::{Context, Result, ensure};
 use dtkv_crds::names;
 use dtkv_e2e::checker::wait::wait_until;
-use dtkv_e2e::kubernetes::managed::{Managed, is_settled};
+use dtkv_e2e::kubernetes::managed::{Managed, is_converged};
 use dtkv_e2e::kubernetes::{HOSTNAME, Kubernetes, MachineObjects, Namespace, is_node_ready};
 use k8s_openapi::api::core::v1::{Node, PersistentVolumeClaim, Pod};
 use kube::api::ListParams;
@@ -82,7 +82,7 @@ async fn machines_are_neither_lost_with_their_objects_nor_known_by_their_names_a
     let mut spec = managed.spec(3, 4);
     spec.storage.storage_class_name = Some(managed.namespace.name().to_owned());
     managed.create(spec).await?;
-    managed.wait(LONG, is_settled).await.context("a cluster on local volumes")?;
+    managed.wait(LONG, is_converged).await.context("a cluster on local volumes")?;
     let before = uids(&managed).await?;
     let of_node = |id| [names::node(managed.name(), id), names::volume(managed.name(), id)];
     let first: Vec<String> = (1..=3).flat_map(of_node).collect();
@@ -104,7 +104,7 @@ async fn machines_are_neither_lost_with_their_objects_nor_known_by_their_names_a
         for object in &objects {
             machines.create(object).await?;
         }
-        managed.wait(LONG, is_settled).await
+        managed.wait(LONG, is_converged).await
     };
     managed.under_writer("the objects of two machines deleted and made again", missing).await?;
     ensure!(uids(&managed).await? == before, "{before:?} became {:?}", uids(&managed).await?);

@@ -101,7 +101,7 @@ async fn services_in_python_go_and_java_keep_working_through_a_rolling_update() 
     namespace.apply(KEYSPACE).await?;
     let image = namespace.cluster().image(Kind::Examples).await?;
     namespace.wait_for::<ConfigMap>(CONFIG_MAP, LONG, |_| true).await?;
-    managed.wait_settled().await?;
+    managed.wait_converged().await?;
 
     namespace.apply(&Language::ALL.map(|language| pod(language, &image)).join("\n---\n")).await?;
     for language in Language::ALL {
@@ -113,7 +113,7 @@ async fn services_in_python_go_and_java_keep_working_through_a_rolling_update() 
     let uids = |pods: Vec<Pod>| pods.into_iter().map(|pod| pod.metadata.uid).collect::<BTreeSet<_>>();
     let before = uids(managed.pods().await?);
     managed.edit(|spec| drop(spec.settings.insert("raft.log_bytes_max".into(), "32MiB".into()))).await?;
-    managed.wait_settled().await?;
+    managed.wait_converged().await?;
     ensure!(uids(managed.pods().await?).is_disjoint(&before), "a node was not restarted");
 
     wait_owned(&managed).await?;

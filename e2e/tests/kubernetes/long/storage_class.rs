@@ -3,7 +3,7 @@
 use anyhow::{Result, ensure};
 use dtkv_crds::{DtKvCluster, Retention, condition, names};
 use dtkv_e2e::kubernetes::Namespace;
-use dtkv_e2e::kubernetes::managed::{LONG, Managed, has_condition, is_settled};
+use dtkv_e2e::kubernetes::managed::{LONG, Managed, has_condition, is_converged};
 use k8s_openapi::api::core::v1::PersistentVolumeClaim;
 
 #[tokio::test]
@@ -21,13 +21,13 @@ provisioner: kubernetes.io/host-path
     let mut spec = managed.spec(3, 2);
     spec.storage.when_scaled = Retention::Delete;
     managed.create(spec).await?;
-    managed.wait_settled().await?;
+    managed.wait_converged().await?;
     managed.start_writer().await?;
 
     let change = async || {
         managed.edit(|spec| spec.storage.storage_class_name = Some(class.clone())).await?;
         let is_done =
-            |object: &DtKvCluster| is_settled(object) && has_condition(object, condition::READY, "True");
+            |object: &DtKvCluster| is_converged(object) && has_condition(object, condition::READY, "True");
         managed.wait(3 * LONG, is_done).await
     };
     managed.under_writer("three nodes replaced for another storage class", change).await?;

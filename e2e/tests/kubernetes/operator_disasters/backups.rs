@@ -142,7 +142,7 @@ async fn everything_is_lost_and_restored(managed: &Managed, manual: &Manual<'_>)
     namespace.wait_gone::<DtKvAccess>("orders-dtkv-restore", LONG).await?;
     let revision = managed.object().await?.status.and_then(|status| status.update_revision);
     managed.edit(|spec| spec.bootstrap = None).await?;
-    ensure!(managed.wait_settled().await?.status.and_then(|status| status.update_revision) == revision);
+    ensure!(managed.wait_converged().await?.status.and_then(|status| status.update_revision) == revision);
     Ok(())
 }
 
@@ -203,14 +203,14 @@ mod long {
         source.optional = true;
 
         managed.create(spec.clone()).await?;
-        let first = managed.wait_settled().await?.status.and_then(|status| status.cluster_id);
+        let first = managed.wait_converged().await?.status.and_then(|status| status.cluster_id);
         dtkv(&managed, "orders-1", "put k precious").await?;
         manual.run("kubectl dtkv backup create last --wait").await?;
         managed.delete().await?;
         namespace.wait_gone::<PersistentVolumeClaim>("data-orders-1", LONG).await?;
 
         managed.create(spec).await?;
-        let second = managed.wait_settled().await?.status.and_then(|status| status.cluster_id);
+        let second = managed.wait_converged().await?.status.and_then(|status| status.cluster_id);
         promise!(first != second, "the restored cluster has the id {first:?}");
         promise!(dtkv(&managed, "orders-1", "get k").await?.contains("precious"), "the key is lost");
         managed.namespace.finish().await

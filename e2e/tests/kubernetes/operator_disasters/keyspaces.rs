@@ -56,7 +56,7 @@ impl Teams {
             async |name| Managed::without_operator(store.namespace.neighbour(name).await?, "orders").await;
         let teams = Teams { shop: team("shop").await?, bank: team("bank").await?, store };
         teams.store.create(DtKvClusterSpec { nodes, ..teams.spec()? }).await?;
-        teams.store.wait_settled().await?;
+        teams.store.wait_converged().await?;
         Ok(teams)
     }
 
@@ -175,7 +175,7 @@ impl Teams {
             team.namespace.kubectl(&["annotate", "pod", WRITER, "refresh=1"]).await?;
             team.more_writes(5).await?;
         }
-        self.store.wait_settled().await?;
+        self.store.wait_converged().await?;
         self.each_reads_only_its_own().await?;
         self.bank.verify_log(WRITER, &of_bank).await?;
         self.history_is_restored_and_turned_off().await?;
@@ -241,7 +241,7 @@ async fn teams_get_keyspaces_with_one_manifest_and_keep_their_data() -> Result<(
 
     let scale = shop.under_writer("scale to six nodes", async || {
         store.edit(|spec| spec.nodes = 6).await?;
-        store.wait_settled().await?;
+        store.wait_converged().await?;
         poll_slowly("even shards", LONG, async || teams.shards_are_even().await.map(Some)).await
     });
     tokio::try_join!(Box::pin(scale), Box::pin(teams.data_outlives_its_namespace()))?;

@@ -42,7 +42,7 @@ async fn groups_without_a_quorum_continue_after_an_approval_and_lose_what_was_na
     let manual = Manual::open(&managed.namespace, None)?;
     let [destroy, propose, approve] = manual.steps("Recover from a lost quorum")?;
     create(&managed).await?;
-    managed.wait_settled().await?;
+    managed.wait_converged().await?;
     let kept = write(&managed, "orders-1", "kept").await?;
     // While the cluster is paused, node 1 gets no new pod.
     managed.edit(|spec| spec.paused = true).await?;

@@ -3,7 +3,7 @@
 use super::{LIFE, Process};
 use anyhow::{Context, Result, ensure};
 use dtkv_crds::{Retention, names};
-use dtkv_e2e::kubernetes::managed::{Managed, is_settled};
+use dtkv_e2e::kubernetes::managed::{Managed, is_converged};
 use dtkv_e2e::kubernetes::{Kubernetes, Namespace};
 use k8s_openapi::api::coordination::v1::Lease;
 use kube::api::DeleteParams;
@@ -56,7 +56,7 @@ async fn dies_at(managed: &Managed, lease: &str, boundary: &str) -> Result<bool>
             ensure!(is_expected, "expected a crash at {boundary}, but the operator exited with {status}: {log}");
             true
         }
-        settled = managed.wait(LIFE, is_settled) => {
+        settled = managed.wait(LIFE, is_converged) => {
             settled.with_context(|| format!("{boundary} was not reached: {log}"))?;
             operator.process.kill().await?;
             false
@@ -84,7 +84,7 @@ fn boundaries(step: &str) -> Vec<String> {
 /// steps. Adds the boundaries that were reached to `deaths`.
 async fn run_dying(managed: &Managed, steps: &[&str], deaths: &mut BTreeSet<String>) -> Result<()> {
     for boundary in steps.iter().flat_map(|step| boundaries(step)) {
-        if is_settled(&managed.object().await?) {
+        if is_converged(&managed.object().await?) {
             return Ok(());
         }
         if dies_at(managed, "dying", &boundary).await? {

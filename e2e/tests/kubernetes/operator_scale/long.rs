@@ -4,7 +4,7 @@ use super::scale;
 use anyhow::{Context, Result, ensure};
 use dtkv_e2e::checker::wait::poll_slowly;
 use dtkv_e2e::kubernetes::Namespace;
-use dtkv_e2e::kubernetes::managed::{LONG, Managed, has_condition, is_settled};
+use dtkv_e2e::kubernetes::managed::{LONG, Managed, has_condition, is_converged};
 use serde_json::Value;
 use std::collections::BTreeSet;
 
@@ -34,12 +34,12 @@ async fn write_long_logs(managed: &Managed) -> Result<()> {
 async fn an_idle_cluster_grows_to_six_nodes_restarts_and_shrinks_without_many_elections() -> Result<()> {
     let managed = Managed::install(Namespace::create("six").await?, "store", &[]).await?;
     managed.create(managed.spec(3, 8)).await?;
-    managed.wait_settled().await?;
+    managed.wait_converged().await?;
     write_long_logs(&managed).await?;
-    managed.live_in().await?;
+    managed.add_aged_keyspace().await?;
 
     scale(&managed, 6).await?;
-    managed.wait(LONG, |object| is_settled(object) && has_condition(object, "Balanced", "True")).await?;
+    managed.wait(LONG, |object| is_converged(object) && has_condition(object, "Balanced", "True")).await?;
     let ask = async || {
         let nodes = managed.nodes().await?;
         Ok(nodes
@@ -50,7 +50,7 @@ async fn an_idle_cluster_grows_to_six_nodes_restarts_and_shrinks_without_many_el
     poll_slowly("every node has its share of 33 replicas", LONG, ask).await?;
 
     managed.edit(|spec| drop(spec.settings.insert("raft.log_bytes_max".into(), "32MiB".into()))).await?;
-    managed.wait_settled().await?;
+    managed.wait_converged().await?;
 
     let before = groups(&managed).await?;
     let voters = before[0]["voters"].as_array().context("voters")?;
@@ -60,7 +60,7 @@ async fn an_idle_cluster_grows_to_six_nodes_restarts_and_shrinks_without_many_el
         managed.namespace.kubectl(&["annotate", "dtkvn", &managed.pod(*id), &first]).await?;
     }
     scale(&managed, 3).await?;
-    managed.wait_settled().await?;
+    managed.wait_converged().await?;
     ensure!(
         managed.ids().await?.iter().all(|id| !leaving.contains(id)),
         "other nodes than {leaving:?} have left"
@@ -69,6 +69,6 @@ async fn an_idle_cluster_grows_to_six_nodes_restarts_and_shrinks_without_many_el
         let term = |group: &Value| group["term"].as_u64().context("a term");
         ensure!(term(&after)? <= term(before)? + ELECTIONS_MAX, "{before} became {after}");
     }
-    managed.verify_past().await?;
+    managed.verify_aged_keys().await?;
     managed.namespace.finish().await
 }

@@ -1,7 +1,7 @@
 //! Authorization: checks the needs of a call against the caller's grants.
 
-use super::bar::Bar;
-use super::{Need, Pass, Realm};
+use super::veto::Veto;
+use super::{AuthContext, Need, Realm};
 use dtkv_contract::keyspace::CATALOG_GROUP;
 use dtkv_contract::v1::failure::Reason;
 use dtkv_credentials::access_file::{Mode, Verb};
@@ -12,7 +12,7 @@ use dtkv_node_net::audit::{Line, shortened};
 
 /// The check of one call or frame.
 pub(super) struct Check<'p> {
-    pass: &'p Pass,
+    auth: &'p AuthContext,
     realm: Realm,
     /// The first need that no rule meets.
     denial: Option<Denial>,
@@ -28,7 +28,7 @@ struct Denial {
     is_refused: bool,
 }
 
-impl Pass {
+impl AuthContext {
     /// Checks a call that has a single need. `group` matters only if the need concerns keys.
     ///
     /// # Errors
@@ -75,14 +75,14 @@ impl Pass {
     pub(crate) fn may_see(&self, name: &str) -> bool {
         self.mode != Mode::Enforce
             || self.may_operate()
-            || self.holder.grants.any_in(&Realm::Keyspace(name.into(), None)).is_some()
+            || self.grantee.grants.any_in(&Realm::Keyspace(name.into(), None)).is_some()
     }
 
     /// Whether the caller has any right in a group, so that its requests may count for the keyspace. Nothing is audited.
     pub(crate) fn may_use(&self, group: u32) -> bool {
         self.mode != Mode::Enforce
             || self.may_operate()
-            || self.holder.grants.any_in(&self.realm(group)).is_some()
+            || self.grantee.grants.any_in(&self.realm(group)).is_some()
     }
 
     #[inline]
@@ -98,37 +98,37 @@ impl Pass {
     }
 
     pub(super) fn is_own(&self, client: &[u8]) -> bool {
-        self.holder.owner_prefix.map_or(!owner::is_bound(client), |prefix| client.starts_with(&prefix))
+        self.grantee.owner_prefix.map_or(!owner::is_bound(client), |prefix| client.starts_with(&prefix))
     }
 }
 
 impl<'p> Check<'p> {
-    pub fn new(pass: &'p Pass, realm: Realm) -> Check<'p> {
-        Check { pass, realm, denial: None, denied: 0, is_denied: false }
+    pub fn new(auth: &'p AuthContext, realm: Realm) -> Check<'p> {
+        Check { auth, realm, denial: None, denied: 0, is_denied: false }
     }
 
     /// Checks one need of the current operation, and remembers the first denial.
     #[inline]
     pub fn need(&mut self, need: Need<'_>) {
-        let pass = self.pass;
+        let auth = self.auth;
         let realm = &self.realm;
-        let grants = &self.pass.holder.grants;
+        let grants = &self.auth.grantee.grants;
         let is_met = match need {
             Need::Read(key) => grants.find(Verb::Read, realm, key).is_some(),
             Need::Write(key) => grants.find(Verb::Write, realm, key).is_some(),
             Need::AnyWrite => grants.writing(realm).next().is_some() || grants.may_operate(),
-            Need::AnyRule => !grants.all().is_empty() || pass.has_right_to_operate(),
+            Need::AnyRule => !grants.all().is_empty() || auth.has_right_to_operate(),
             Need::Group => grants.any_in(realm).is_some() || grants.may_operate(),
-            Need::Owner(client) => pass.is_own(client) || grants.may_operate(),
+            Need::Owner(client) => auth.is_own(client) || grants.may_operate(),
             Need::Owned(client) => {
-                let is_own = pass.holder.owner_prefix.is_some_and(|prefix| client.starts_with(&prefix));
+                let is_own = auth.grantee.owner_prefix.is_some_and(|prefix| client.starts_with(&prefix));
                 (is_own && grants.any_in(realm).is_some()) || grants.find(Verb::Read, realm, b"").is_some()
             }
-            Need::Operate => pass.has_right_to_operate(),
+            Need::Operate => auth.has_right_to_operate(),
         };
-        if !pass.bar.map_or(is_met, |bar| bar.lets_pass(pass, need)) {
+        if !auth.veto.map_or(is_met, |veto| veto.permits(auth, need)) {
             self.is_denied = true;
-            self.denial.get_or_insert_with(|| Denial::new(pass, realm, need));
+            self.denial.get_or_insert_with(|| Denial::new(auth, realm, need));
         }
     }
 
@@ -136,7 +136,7 @@ impl<'p> Check<'p> {
     #[inline]
     pub fn end_operation(&mut self) -> bool {
         self.denied += u64::from(self.is_denied);
-        std::mem::take(&mut self.is_denied) && self.pass.mode == Mode::Enforce
+        std::mem::take(&mut self.is_denied) && self.auth.mode == Mode::Enforce
     }
 
     /// Audits the denial, if there is one. Returns the failure for the first refused operation.
@@ -144,17 +144,18 @@ impl<'p> Check<'p> {
         let Some(Denial { line, message, is_refused }) = self.denial else { return Ok(()) };
         // This node may just not know the shard's keyspace yet. The caller may have the right, so let it try another
         // node.
-        if is_refused && let Some(id) = self.realm.unknown_shard(|| self.pass.holder.grants.has_keyspaces()) {
+        if is_refused && let Some(id) = self.realm.unknown_shard(|| self.auth.grantee.grants.has_keyspaces())
+        {
             return Err(Failure::new(
                 Reason::GroupNotFound,
                 format!("this node knows no keyspace with the shard g{id}"),
             ));
         }
-        let barred = self.pass.bar.map(Bar::failure);
-        let detail = barred.as_ref().map(|failure| failure.message.clone()).or(line.detail);
-        self.pass.record_refusal(Line { count: self.denied, detail, ..line });
+        let veto_failure = self.auth.veto.map(Veto::failure);
+        let detail = veto_failure.as_ref().map(|failure| failure.message.clone()).or(line.detail);
+        self.auth.record_refusal(Line { count: self.denied, detail, ..line });
         if is_refused {
-            Err(barred.unwrap_or_else(|| Failure::new(Reason::Forbidden, message)))
+            Err(veto_failure.unwrap_or_else(|| Failure::new(Reason::Forbidden, message)))
         } else {
             Ok(())
         }
@@ -162,16 +163,16 @@ impl<'p> Check<'p> {
 }
 
 /// The cluster of this node, if the caller has the administrator's certificate of another one, as after a restore.
-fn other_cluster_than_of_operator(pass: &Pass) -> Option<String> {
-    let name = Name::parse(pass.identity().strip_prefix("cert:")?)?;
-    let own = pass.control.entrance.tls.state().cluster;
+fn own_cluster_if_foreign_operator(auth: &AuthContext) -> Option<String> {
+    let name = Name::parse(auth.identity().strip_prefix("cert:")?)?;
+    let own = auth.control.entrance.tls.state().cluster;
     (name.role == Role::Operator && name.cluster != own).then_some(own)
 }
 
 impl Denial {
     #[cold]
-    fn new(pass: &Pass, realm: &Realm, need: Need<'_>) -> Denial {
-        let has_credentials = pass.holder.owner_prefix.is_some();
+    fn new(auth: &AuthContext, realm: &Realm, need: Need<'_>) -> Denial {
+        let has_credentials = auth.grantee.owner_prefix.is_some();
         let (verb, key) = match need {
             Need::Read(key) => ("read", Some(shortened(key))),
             Need::Write(key) => ("write", Some(shortened(key))),
@@ -181,7 +182,7 @@ impl Denial {
             Need::Owner(_) => ("own", None),
             Need::Operate => ("operate", None),
         };
-        let rules = format!("rules for it: {}", shortened(pass.holder.grants.text().as_bytes()));
+        let rules = format!("rules for it: {}", shortened(auth.grantee.grants.text().as_bytes()));
         let what = match (need, key.as_deref()) {
             (_, Some("")) => format!("{verb} every key of {realm}; {rules}"),
             (_, Some(key)) => format!("{verb} {key:.200} in {realm}; {rules}"),
@@ -194,18 +195,18 @@ impl Denial {
             (Need::Operate, _) => format!(
                 "call {}, which operates the cluster; use the certificate of a node or of the operator, or credentials \
                  with a rule for operate",
-                pass.call
+                auth.call
             ),
             _ if has_credentials => {
                 "use this cluster, because no rule names it; add one to the access file, or a DtKvAccess on Kubernetes".to_owned()
             }
             _ => "use this cluster, because no rule names it; give --credentials that have one".to_owned(),
         };
-        let who = if has_credentials { pass.identity() } else { "a caller without credentials" };
-        let is_refused = pass.mode == Mode::Enforce || (need == Need::Operate && !pass.may_operate());
+        let who = if has_credentials { auth.identity() } else { "a caller without credentials" };
+        let is_refused = auth.mode == Mode::Enforce || (need == Need::Operate && !auth.may_operate());
         let outcome = if is_refused { "forbidden" } else { "logged" };
-        let detail = pass.nameless_certificate();
-        let message = match (&detail, other_cluster_than_of_operator(pass)) {
+        let detail = auth.nameless_certificate();
+        let message = match (&detail, own_cluster_if_foreign_operator(auth)) {
             (Some(cause), _) => format!("{cause}. Without one, it may not {what}"),
             (None, Some(own)) => format!(
                 "{who} is the administrator of another cluster; make a certificate for this one with dtkv cert operator \
@@ -213,7 +214,7 @@ impl Denial {
             ),
             (None, None) => format!("{who} may not {what}"),
         };
-        let line = Line { key, outcome, detail, ..pass.line(verb) };
+        let line = Line { key, outcome, detail, ..auth.line(verb) };
         let line = if matches!(need, Need::AnyRule | Need::Operate) { line } else { realm.add_to(line) };
         Denial { line, message, is_refused }
     }

@@ -52,7 +52,7 @@ pub(crate) fn of_batch<'a>(
 }
 
 /// The outcome of a transaction.
-pub(crate) struct TxnEnd {
+pub(crate) struct TxnOutcome {
     pub code: Code,
     pub succeeded: bool,
     pub failed_op: Option<usize>,
@@ -64,15 +64,15 @@ pub(crate) struct TxnEnd {
 /// because another one failed.
 pub(crate) fn of_txn<'a>(
     [then, otherwise]: [impl Iterator<Item = Op<'a>>; 2],
-    end: Option<TxnEnd>,
+    end: Option<TxnOutcome>,
     report: &mut impl Report,
 ) {
     match end {
-        Some(TxnEnd { code: Code::Success, succeeded, codes, .. }) => {
+        Some(TxnOutcome { code: Code::Success, succeeded, codes, .. }) => {
             let taken = if succeeded { then } else { otherwise };
             taken.zip(codes).for_each(|(op, code)| report(&op, Some(code), 1));
         }
-        Some(TxnEnd { code, succeeded, failed_op: Some(at), .. }) => {
+        Some(TxnOutcome { code, succeeded, failed_op: Some(at), .. }) => {
             let mut taken = if succeeded { then } else { otherwise };
             taken.nth(at).iter().for_each(|op| report(op, Some(code), 1));
         }

@@ -1,8 +1,8 @@
 //! Checks and audits the packed operations of a frame.
 
 use super::check::Check;
-use super::effects::{self, Effects, Report, TxnEnd};
-use super::{Need, Pass, needs};
+use super::effects::{self, Effects, Report, TxnOutcome};
+use super::{AuthContext, Need, needs};
 use bytes::Bytes;
 use dtkv_contract::packed::scope::Scope;
 use dtkv_contract::packed::txn::{Txn, TxnResult};
@@ -12,7 +12,7 @@ use dtkv_credentials::access_file::{Mode, Verb};
 use dtkv_node_base::failure::Failure;
 use dtkv_node_raft::group::reply::FrameResult;
 
-impl Pass {
+impl AuthContext {
     /// Checks `count` well-formed operations that follow this scope. Returns the positions of those that are refused.
     ///
     /// # Errors
@@ -28,7 +28,7 @@ impl Pass {
         if self.mode == Mode::Off || self.is_catalog(group) {
             return self.require(group, Need::Group).map(|()| Vec::new());
         }
-        let grants = &self.holder.grants;
+        let grants = &self.grantee.grants;
         let realm = self.realm(group);
         let reads_all = || grants.find(Verb::Read, &realm, b"").is_some();
         if is_read && reads_all() {
@@ -52,7 +52,7 @@ impl Pass {
         // retry the code could be false: it says that the operation did not happen, but earlier rules may have allowed
         // the first attempt.
         let is_whole = refused.len() == count as usize
-            || self.holder.owner_prefix.is_none()
+            || self.grantee.owner_prefix.is_none()
             || scope.is_some_and(|scope| scope.is_retry);
         match check.finish() {
             Err(failure) if is_whole => Err(failure),
@@ -126,7 +126,7 @@ fn of_op(op: &Op<'_>, result: Option<PackedResult<'_>>, report: &mut impl Report
                 let mut results = packed::results(results);
                 let codes =
                     txn.branch(succeeded).flatten().map_while(|op| results.next(op.kind).ok().map(code_of));
-                TxnEnd { code, succeeded, failed_op: failed_op.map(usize::from), codes: codes.collect() }
+                TxnOutcome { code, succeeded, failed_op: failed_op.map(usize::from), codes: codes.collect() }
             });
             effects::of_txn([txn.then_ops, txn.else_ops].map(inside), end, report);
         }

@@ -97,7 +97,7 @@ impl Issuer {
 
     /// Creates the issuer for an OpenID Connect provider. Reuses the cached keys from `before`, so that a change of
     /// rules works while the provider is down.
-    pub fn of_people(provider: &Provider, before: &[Issuer]) -> Result<Issuer, Problem> {
+    pub fn of_oidc(provider: &Provider, before: &[Issuer]) -> Result<Issuer, Problem> {
         let cached = before.iter().filter_map(Issuer::discovery).find(|it| it.serves(provider));
         let keys = match (&provider.keys, cached) {
             (Some(text), _) => Keys::parse(&provider.url, text)?,

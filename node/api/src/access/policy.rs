@@ -20,7 +20,7 @@ const VERIFIED_PERSON_BYTES_MAX: usize = 4 << 20;
 
 /// An identity and what it may do.
 #[derive(Debug)]
-pub(super) struct Holder {
+pub(super) struct Grantee {
     pub identity: String,
     /// The prefix of the identity's client ids. `None` for a caller without credentials.
     pub owner_prefix: Option<[u8; 8]>,
@@ -40,25 +40,25 @@ pub(crate) struct Principal {
 }
 
 /// The identity of a verified token, and when the token expires, in seconds since the Unix epoch.
-pub(super) type Login = (Arc<Holder>, Option<u64>);
+pub(super) type Login = (Arc<Grantee>, Option<u64>);
 
 pub(super) struct Policy {
     pub mode: Mode,
     /// Hash of the file; empty if there is none.
     pub hash: String,
     /// The identities, and the groups of users, that rules name.
-    holders: HashMap<String, Arc<Holder>>,
-    anyone: Arc<Holder>,
+    grantees: HashMap<String, Arc<Grantee>>,
+    anyone: Arc<Grantee>,
     /// The rules that audit each write.
     pub audited: Vec<Arc<Grant>>,
     tokens: BTreeMap<String, Hashes>,
     issuers: Vec<Issuer>,
     doubtful_rules: Vec<String>,
-    verified: Mutex<Verified>,
+    verified: Mutex<TokenCache>,
 }
 
 #[derive(Default)]
-struct Verified {
+struct TokenCache {
     /// Verified tokens, by their SHA-256.
     logins: HashMap<[u8; 32], Login>,
     person_bytes: usize,
@@ -66,7 +66,7 @@ struct Verified {
     generation: u64,
 }
 
-impl Verified {
+impl TokenCache {
     fn insert(&mut self, key: [u8; 32], login: Login) {
         if self.logins.len() >= VERIFIED_MAX || self.person_bytes >= VERIFIED_PERSON_BYTES_MAX {
             self.clear();
@@ -81,10 +81,10 @@ impl Verified {
     }
 }
 
-impl Holder {
-    pub fn new(identity: &str, grants: Vec<Arc<Grant>>) -> Holder {
+impl Grantee {
+    pub fn new(identity: &str, grants: Vec<Arc<Grant>>) -> Grantee {
         let owner_prefix = (identity != ANYONE).then(|| owner::prefix(identity));
-        Holder {
+        Grantee {
             identity: identity.to_owned(),
             owner_prefix,
             grants: Grants::new(grants),
@@ -96,13 +96,13 @@ impl Holder {
 
 impl Policy {
     pub fn without_rules(mode: Mode) -> Policy {
-        let (hash, holders, tokens, issuers, verified) = Default::default();
+        let (hash, grantees, tokens, issuers, verified) = Default::default();
         Policy {
             mode,
             hash,
-            holders,
+            grantees,
             audited: Vec::new(),
-            anyone: Arc::new(Holder::new(ANYONE, Vec::new())),
+            anyone: Arc::new(Grantee::new(ANYONE, Vec::new())),
             tokens,
             issuers,
             doubtful_rules: Vec::new(),
@@ -111,8 +111,8 @@ impl Policy {
     }
 
     pub fn new(file: AccessFile, hash: String, before: &Policy) -> Result<Policy, Problem> {
-        let of_people = file.oidc.iter().map(|provider| Issuer::of_people(provider, &before.issuers));
-        let issuers = file.issuer.iter().map(Issuer::new).chain(of_people).collect::<Result<_, _>>()?;
+        let of_oidc = file.oidc.iter().map(|provider| Issuer::of_oidc(provider, &before.issuers));
+        let issuers = file.issuer.iter().map(Issuer::new).chain(of_oidc).collect::<Result<_, _>>()?;
         let mut named: HashMap<String, Vec<Arc<Grant>>> = HashMap::new();
         let mut audited = Vec::new();
         for rule in file.allow.iter().filter(|_| file.mode != Mode::Off) {
@@ -123,16 +123,16 @@ impl Policy {
                 .for_each(|who| named.entry(normalized(&file, who)).or_default().push(grant.clone()));
         }
         let public = named.remove(ANYONE).unwrap_or_default();
-        let holder = |(who, own): (String, Vec<_>)| {
-            let holder = Holder::new(&who, [own, public.clone()].concat());
-            (who, Arc::new(holder))
+        let grantee = |(who, own): (String, Vec<_>)| {
+            let grantee = Grantee::new(&who, [own, public.clone()].concat());
+            (who, Arc::new(grantee))
         };
-        let holders = named.into_iter().map(holder).collect();
-        let anyone = Arc::new(Holder::new(ANYONE, public));
+        let grantees = named.into_iter().map(grantee).collect();
+        let anyone = Arc::new(Grantee::new(ANYONE, public));
         Ok(Policy {
             mode: file.mode,
             hash,
-            holders,
+            grantees,
             anyone,
             audited,
             doubtful_rules: file.warnings(),
@@ -150,40 +150,41 @@ impl Policy {
         self.unusable_issuers().chain(self.doubtful_rules.iter().cloned())
     }
 
-    pub fn holder(&self, identity: &str) -> Arc<Holder> {
-        match self.holders.get(identity) {
-            Some(holder) => holder.clone(),
+    pub fn grantee(&self, identity: &str) -> Arc<Grantee> {
+        match self.grantees.get(identity) {
+            Some(grantee) => grantee.clone(),
             None if identity == ANYONE => self.anyone.clone(),
-            None => Arc::new(Holder::new(identity, self.anyone.grants.all().to_vec())),
+            None => Arc::new(Grantee::new(identity, self.anyone.grants.all().to_vec())),
         }
     }
 
     /// A user has the rules for its identity and for each of its groups.
-    pub fn user(&self, identity: &str, person: Person) -> Arc<Holder> {
-        let own = self.holder(identity);
+    pub fn user(&self, identity: &str, person: Person) -> Arc<Grantee> {
+        let own = self.grantee(identity);
         let provider = oidc::provider_of(identity).unwrap_or_default();
         let of_groups =
-            person.groups.iter().filter_map(|name| self.holders.get(&oidc::group(provider, name)));
-        let holders = std::iter::once(&own).chain(of_groups);
+            person.groups.iter().filter_map(|name| self.grantees.get(&oidc::group(provider, name)));
+        let grantees = std::iter::once(&own).chain(of_groups);
         let mut seen = HashSet::new();
-        let grants = holders.flat_map(|holder| holder.grants.all()).filter(|it| seen.insert(Arc::as_ptr(it)));
-        Arc::new(Holder {
+        let grants =
+            grantees.flat_map(|grantee| grantee.grants.all()).filter(|it| seen.insert(Arc::as_ptr(it)));
+        Arc::new(Grantee {
             owner_prefix: Some(person.owner_prefix.to_be_bytes()),
             person: person.encode_to_vec().into(),
-            ..Holder::new(identity, grants.cloned().collect())
+            ..Grantee::new(identity, grants.cloned().collect())
         })
     }
 
     /// Grants everything to a node or the operator. Anyone with a node's private key can read its data, so rules for
     /// nodes would protect nothing.
-    pub fn insider(&self, identity: &str) -> Arc<Holder> {
+    pub fn insider(&self, identity: &str) -> Arc<Grantee> {
         let verbs = vec![Verb::Operate, Verb::Read, Verb::Write];
         let of_groups = Rule { verbs, prefix: Some(String::new()), ..Rule::default() };
         let keyspaces = Some(vec![ALL_KEYSPACES.to_owned()]);
         let of_keyspaces = Rule { verbs: vec![Verb::Read, Verb::Write], keyspaces, ..of_groups.clone() };
         let everything = [of_groups, of_keyspaces].map(|rule| Arc::new(Grant::new(&rule)));
-        let grants = [&everything, self.holder(identity).grants.all()].concat();
-        Arc::new(Holder { is_insider: true, ..Holder::new(identity, grants) })
+        let grants = [&everything, self.grantee(identity).grants.all()].concat();
+        Arc::new(Grantee { is_insider: true, ..Grantee::new(identity, grants) })
     }
 
     /// Checks everything about a token except its expiry.
@@ -197,10 +198,10 @@ impl Policy {
             verified.generation
         };
         let login = match token::static_name(text) {
-            Some(name) => (self.static_holder(name, text)?, None),
+            Some(name) => (self.static_grantee(name, text)?, None),
             None => {
                 let (subject, not_after) = jwt::verify(&self.issuers, text, now_seconds)?;
-                (self.holder_of(subject), Some(not_after))
+                (self.grantee_of(subject), Some(not_after))
             }
         };
         let mut verified = self.verified.lock();
@@ -210,7 +211,7 @@ impl Policy {
         Ok(login)
     }
 
-    pub fn forget_logins(&self) {
+    pub fn clear_token_cache(&self) {
         let mut verified = self.verified.lock();
         verified.clear();
         verified.generation += 1;
@@ -231,21 +232,21 @@ impl Policy {
         jwt::stale_discovery(&self.issuers, text).cloned()
     }
 
-    fn holder_of(&self, subject: Subject) -> Arc<Holder> {
+    fn grantee_of(&self, subject: Subject) -> Arc<Grantee> {
         match subject {
-            Subject::ServiceAccount(identity) => self.holder(&identity),
+            Subject::ServiceAccount(identity) => self.grantee(&identity),
             Subject::User(User { identity, groups, owner_prefix }) => {
                 self.user(&identity, Person { groups, owner_prefix: u64::from_be_bytes(owner_prefix) })
             }
         }
     }
 
-    fn static_holder(&self, name: &str, text: &str) -> Result<Arc<Holder>, String> {
+    fn static_grantee(&self, name: &str, text: &str) -> Result<Arc<Grantee>, String> {
         // Only hashes are compared, so timing reveals nothing about a token.
         let hash = token::hash(text);
         let known = self.tokens.get(name).map_or(&[][..], Hashes::all);
         if known.iter().any(|known| known.eq_ignore_ascii_case(&hash)) {
-            Ok(self.holder(&format!("token:{name}")))
+            Ok(self.grantee(&format!("token:{name}")))
         } else {
             Err("its hash is not in the access file under its name; use the current token".to_owned())
         }

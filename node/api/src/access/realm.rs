@@ -1,6 +1,6 @@
 //! Maps a group id to the resource that rules name: a numbered group, a keyspace or the catalog.
 
-use super::{AccessControl, Pass};
+use super::{AccessControl, AuthContext};
 use dtkv_contract::keyspace::CATALOG_GROUP;
 use dtkv_node_base::ids::GroupId;
 use dtkv_node_net::audit::Line;
@@ -76,7 +76,7 @@ impl AccessControl {
     }
 }
 
-impl Pass {
+impl AuthContext {
     /// The realm of a group. From `CATALOG_GROUP` up it can change, so a call that has waited must ask again.
     #[inline]
     pub(crate) fn realm(&self, group: u32) -> Realm {

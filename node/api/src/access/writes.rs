@@ -3,7 +3,7 @@
 use super::effects::Effects;
 use super::grants::Grant;
 use super::policy::Policy;
-use super::{Pass, Realm};
+use super::{AuthContext, Realm};
 use dtkv_contract::history::plain_reason;
 use dtkv_contract::packed::{Kind, Op};
 use dtkv_contract::v1::Code;
@@ -13,7 +13,7 @@ use dtkv_node_net::audit::{Line, shortened};
 use std::sync::Arc;
 
 /// A guard that audits an authorized request, with its caller and realm. Holds `None` if there is nothing to record.
-pub(crate) struct Writes<E: Effects>(Option<Box<(Pass, Realm, E)>>);
+pub(crate) struct Writes<E: Effects>(Option<Box<(AuthContext, Realm, E)>>);
 
 #[derive(Clone, Copy, PartialEq)]
 enum Outcome {
@@ -53,10 +53,10 @@ impl Outcome {
 
 impl<E: Effects> Writes<E> {
     /// Pass `None` to record nothing: for a request that only reads, or that another node audits.
-    pub fn new(pass: Option<&Pass>, group: u32, request: impl FnOnce() -> E) -> Writes<E> {
+    pub fn new(auth: Option<&AuthContext>, group: u32, request: impl FnOnce() -> E) -> Writes<E> {
         Writes(
-            pass.filter(|pass| pass.mode != Mode::Off || pass.is_catalog(group))
-                .map(|pass| Box::new((pass.clone(), pass.realm(group), request()))),
+            auth.filter(|auth| auth.mode != Mode::Off || auth.is_catalog(group))
+                .map(|auth| Box::new((auth.clone(), auth.realm(group), request()))),
         )
     }
 
@@ -69,15 +69,15 @@ impl<E: Effects> Writes<E> {
     }
 
     fn write(&mut self, answer: Option<&E::Answer>) {
-        let Some((pass, realm, request)) = self.0.take().map(|all| *all) else { return };
+        let Some((auth, realm, request)) = self.0.take().map(|all| *all) else { return };
         let index = answer.map(E::index).filter(|index| *index != 0);
-        let policy = pass.policies.borrow().clone();
-        let mut lines = Lines { pass: &pass, policy, realm, index, sums: Vec::new() };
+        let policy = auth.policies.borrow().clone();
+        let mut lines = Lines { auth: &auth, policy, realm, index, sums: Vec::new() };
         request.effects(answer, &mut |op: &Op<'_>, code, count| lines.add(op, code, count));
         for (grant, outcome, count) in &lines.sums {
             let sum =
                 Line { rule: Some(grant.text.clone()), count: *count, call: "", ..lines.line(*outcome) };
-            pass.control.entrance.audit.summarize(sum);
+            auth.control.entrance.audit.summarize(sum);
         }
     }
 }
@@ -89,7 +89,7 @@ impl<E: Effects> Drop for Writes<E> {
     }
 }
 
-impl Pass {
+impl AuthContext {
     /// Records that the caller begins to erase values from the history.
     pub(crate) fn record_forget(&self, group: u32, key: &[u8], is_recursive: bool) {
         let op = if is_recursive { "forget_recursive" } else { "forget" };
@@ -106,7 +106,7 @@ impl Pass {
 
 /// Builds the audit lines of one request.
 struct Lines<'p> {
-    pass: &'p Pass,
+    auth: &'p AuthContext,
     policy: Arc<Policy>,
     realm: Realm,
     index: Option<u64>,
@@ -121,19 +121,19 @@ impl Lines<'_> {
             Kind::KeepAlive | Kind::DropOwner => return self.add_owner(op, code, count),
             _ if self.realm == Realm::Catalog => {
                 let line = Line { verb: "operate", key: Some(shortened(op.key)), ..self.single(op, code) };
-                return self.pass.control.entrance.audit.write(line);
+                return self.auth.control.entrance.audit.write(line);
             }
             _ => {}
         }
-        let holder = &self.pass.holder;
+        let grantee = &self.auth.grantee;
         let outcome = Outcome::of(op, code);
         // Without a rule, the write has been logged as a refusal.
-        let Some(grant) = holder.grants.find(Verb::Write, &self.realm, op.key) else { return };
-        let is_drastic = || op.is_recursive_remove() || holder.grants.may_operate();
+        let Some(grant) = grantee.grants.find(Verb::Write, &self.realm, op.key) else { return };
+        let is_far_reaching = || op.is_recursive_remove() || grantee.grants.may_operate();
         let is_audited_for_others = |other: &Arc<Grant>| other.is_touched(&self.realm, op.key);
-        if grant.audits_each || is_drastic() && self.policy.audited.iter().any(is_audited_for_others) {
+        if grant.audits_each || is_far_reaching() && self.policy.audited.iter().any(is_audited_for_others) {
             let line = || Line { key: Some(shortened(op.key)), ..self.single(op, code) };
-            self.pass.control.entrance.audit.single_write(line);
+            self.auth.control.entrance.audit.single_write(line);
         }
         match self.sums.iter_mut().find(|sum| Arc::ptr_eq(sum.0, grant) && sum.1 == outcome) {
             Some((.., sum)) => *sum += 1,
@@ -145,7 +145,7 @@ impl Lines<'_> {
     /// Audits a keep-alive or the drop of an owner. These name no key, and `count` is the number of tree nodes.
     fn add_owner(&self, op: &Op<'_>, code: Option<Code>, count: u32) {
         let Some((owner, _)) = op.session else { return };
-        let audit = &self.pass.control.entrance.audit;
+        let audit = &self.auth.control.entrance.audit;
         let line = Line { count: count.into(), ..self.single(op, code) };
         let with_owner = |line| Line { owner: Some(format!("{:032x}", u128::from_be_bytes(owner))), ..line };
         match op.kind {
@@ -153,7 +153,7 @@ impl Lines<'_> {
             Kind::KeepAlive => audit.summarize(Line { call: "", detail: None, reason: None, ..line }),
             // Dropping another identity's owner is an administrative act, which a flood of single writes must not crowd
             // out.
-            _ if !self.pass.is_own(&owner) && self.pass.holder.grants.may_operate() => {
+            _ if !self.auth.is_own(&owner) && self.auth.grantee.grants.may_operate() => {
                 audit.write(with_owner(line))
             }
             _ => audit.single_write(|| with_owner(line)),
@@ -162,12 +162,12 @@ impl Lines<'_> {
 
     fn single(&self, op: &Op<'_>, code: Option<Code>) -> Line {
         let detail = code.map(|code| code.as_str_name().to_owned());
-        Line { op: name(op), detail, reason: self.pass.audited_reason(), ..self.line(Outcome::of(op, code)) }
+        Line { op: name(op), detail, reason: self.auth.audited_reason(), ..self.line(Outcome::of(op, code)) }
     }
 
     fn line(&self, outcome: Outcome) -> Line {
         let indexes = self.index.map(|index| [index; 2]);
-        self.realm.add_to(Line { indexes, outcome: outcome.name(), ..self.pass.line("write") })
+        self.realm.add_to(Line { indexes, outcome: outcome.name(), ..self.auth.line("write") })
     }
 }
 

@@ -8,7 +8,7 @@
 use crate::admission::{Access, RETRY_AFTER_MS};
 use dtkv_node_base::counter::Subtract;
 use dtkv_node_base::failure::{Failure, Limit};
-use dtkv_node_base::memory::MemoryWatch;
+use dtkv_node_base::memory::MemoryMonitor;
 use dtkv_node_base::planted::{self, Mistake};
 use dtkv_node_base::threshold::DynamicThreshold;
 use dtkv_node_net::accept::Origin;
@@ -52,13 +52,17 @@ pub(crate) struct Ledger {
     totals: [AtomicIsize; 2],
     inflight_bytes_max: usize,
     pub message_bytes_max: usize,
-    memory: Arc<MemoryWatch>,
+    memory: Arc<MemoryMonitor>,
     /// When a watch last took a large event although nothing was free.
     overdrawn_at: Mutex<Option<Instant>>,
 }
 
 impl Ledger {
-    pub fn new(inflight_bytes_max: usize, message_bytes_max: usize, memory: Arc<MemoryWatch>) -> Arc<Ledger> {
+    pub fn new(
+        inflight_bytes_max: usize,
+        message_bytes_max: usize,
+        memory: Arc<MemoryMonitor>,
+    ) -> Arc<Ledger> {
         let (totals, overdrawn_at) = Default::default();
         Arc::new(Ledger { totals, inflight_bytes_max, message_bytes_max, memory, overdrawn_at })
     }
@@ -72,7 +76,7 @@ impl Ledger {
             held,
             is_watched,
             has_called,
-            lasting_streams: Arc::default(),
+            long_lived_streams: Arc::default(),
             runtime: Handle::current(),
         })
     }
@@ -89,8 +93,8 @@ impl Ledger {
     /// The limit for large requests that are arriving. One message of the largest size always fits, because it may be a
     /// removal that frees memory.
     fn large_arriving_max(&self) -> usize {
-        let room = usize::try_from(self.memory.room() / 4).unwrap_or(usize::MAX);
-        room.min(self.inflight_bytes_max).max(self.message_bytes_max)
+        let headroom = usize::try_from(self.memory.room() / 4).unwrap_or(usize::MAX);
+        headroom.min(self.inflight_bytes_max).max(self.message_bytes_max)
     }
 
     fn limit(&self, direction: Direction) -> usize {
@@ -130,14 +134,14 @@ pub(crate) struct Account {
     is_watched: AtomicBool,
     has_called: AtomicBool,
     /// Its reference count is the number of long-lived streams: open watches, and calls that wait for a rate limit.
-    pub lasting_streams: Arc<()>,
+    pub long_lived_streams: Arc<()>,
     /// For spawning the stall check, because groups also answer on threads outside the runtime.
     runtime: Handle,
 }
 
 impl Account {
     /// Reserves memory for a request of this size while the rest of it arrives.
-    pub fn claim(self: &Arc<Self>, bytes: usize) -> Result<Charge, Failure> {
+    pub fn reserve(self: &Arc<Self>, bytes: usize) -> Result<BufferReservation, Failure> {
         let has_share = bytes >= LARGE_BYTES_MIN || self.has_share(Direction::Arriving, bytes);
         let charge = self.charge(Direction::Arriving, bytes + CALL_BYTES);
         // Measured after our own reservation, so that two large requests cannot both take the last free bytes.
@@ -156,7 +160,7 @@ impl Account {
     }
 
     /// Counts the bytes of a response until they are sent. They exist already, so this never fails.
-    pub fn owe(self: &Arc<Self>, bytes: usize) -> Charge {
+    pub fn count_unsent(self: &Arc<Self>, bytes: usize) -> BufferReservation {
         let bytes = if planted::has(Mistake::UnsentNotCounted) { 0 } else { bytes };
         let charge = self.charge(Direction::Unsent, bytes);
         if self.is_behind() && !self.is_watched.load(SeqCst) && !self.is_watched.swap(true, SeqCst) {
@@ -198,14 +202,14 @@ impl Account {
     }
 
     /// Whether a watch may take its next events, however large they are.
-    pub fn has_room_for_events(&self) -> bool {
+    pub fn has_headroom_for_events(&self) -> bool {
         let held = self.held(Direction::Unsent);
         self.ledger.allows(Direction::Unsent, 1, held + 1)
             || (held < SHARE_BYTES_MIN && self.ledger.may_overdraw())
     }
 
     /// Records an overdraft, if large events have used up the limit. Call it after their bytes are counted.
-    pub fn note_events(&self, bytes: usize) {
+    pub fn record_events(&self, bytes: usize) {
         if bytes >= LARGE_BYTES_MIN && self.ledger.free(Direction::Unsent) == 0 {
             *self.ledger.overdrawn_at.lock() = Some(Instant::now());
         }
@@ -221,10 +225,10 @@ impl Account {
         wanted <= SHARE_BYTES_MIN || self.ledger.allows(direction, factor, wanted)
     }
 
-    fn charge(self: &Arc<Self>, direction: Direction, bytes: usize) -> Charge {
+    fn charge(self: &Arc<Self>, direction: Direction, bytes: usize) -> BufferReservation {
         let before = self.held[direction as usize].fetch_add(bytes, SeqCst);
         self.report(direction, before, before + bytes);
-        Charge { account: self.clone(), direction, bytes }
+        BufferReservation { account: self.clone(), direction, bytes }
     }
 
     fn report(&self, direction: Direction, before: usize, after: usize) {
@@ -279,13 +283,13 @@ impl Account {
 }
 
 /// A reservation of bytes in an account, released on drop.
-pub(crate) struct Charge {
+pub(crate) struct BufferReservation {
     account: Arc<Account>,
     direction: Direction,
     bytes: usize,
 }
 
-impl Drop for Charge {
+impl Drop for BufferReservation {
     fn drop(&mut self) {
         let before = self.account.held[self.direction as usize].subtract(self.bytes, SeqCst);
         self.account.report(self.direction, before, before - self.bytes);
@@ -302,21 +306,21 @@ pub(crate) mod tests {
 
     /// A node without free memory, on which just one request of this size fits.
     pub(crate) fn full_node(message_bytes_max: usize) -> Arc<Ledger> {
-        Ledger::new(8 * MIB, message_bytes_max, Arc::new(MemoryWatch::of_data_alone(1)))
+        Ledger::new(8 * MIB, message_bytes_max, Arc::new(MemoryMonitor::of_data_alone(1)))
     }
 
     pub(crate) fn connect(ledger: &Arc<Ledger>) -> Arc<Account> {
         ledger.open(Arc::new(Origin::new(PortKind::Client, [127, 0, 0, 1].into(), false, None)))
     }
 
-    fn read(account: &Arc<Account>, bytes: usize) -> Result<Charge, Failure> {
+    fn read(account: &Arc<Account>, bytes: usize) -> Result<BufferReservation, Failure> {
         account.check_call()?;
         account.check_answer(bytes, Access::Read)?;
-        Ok(account.owe(bytes))
+        Ok(account.count_unsent(bytes))
     }
 
     /// Returns the reservations for those answers of 3,000 reads that the connection may keep.
-    fn burst(account: &Arc<Account>, bytes: usize) -> Vec<Charge> {
+    fn burst(account: &Arc<Account>, bytes: usize) -> Vec<BufferReservation> {
         (0..3_000).map_while(|_| read(account, bytes).ok()).collect()
     }
 
@@ -342,7 +346,7 @@ pub(crate) mod tests {
         let ledger = full_node(MIB);
         let freeze = |_| {
             let account = connect(&ledger);
-            let requests: Vec<_> = (0..1_000).map_while(|_| account.claim(15_000).ok()).collect();
+            let requests: Vec<_> = (0..1_000).map_while(|_| account.reserve(15_000).ok()).collect();
             (requests, burst(&account, 15_000))
         };
         let frozen: Vec<_> = (0..30).map(freeze).collect();
@@ -350,8 +354,8 @@ pub(crate) mod tests {
             frozen.iter().map(|(requests, answers)| 15_000 * (requests.len() + answers.len())).sum();
         assert!(bytes <= 41 * MIB + 30 * 2 * SHARE_BYTES_MIN, "{bytes}");
         let other = connect(&ledger);
-        assert!(other.claim(15_000).is_ok() && read(&other, 15_000).is_ok());
-        assert!(other.claim(MIB).is_err() && read(&other, MIB).is_err());
+        assert!(other.reserve(15_000).is_ok() && read(&other, 15_000).is_ok());
+        assert!(other.reserve(MIB).is_err() && read(&other, MIB).is_err());
         assert!(other.check_answer(MIB, Access::Write).is_err_and(|failure| failure.outcome_unknown));
     }
 
@@ -361,13 +365,13 @@ pub(crate) mod tests {
         let frozen = connect(&ledger);
         let slow = connect(&ledger);
         let idle = connect(&ledger);
-        let _unread = frozen.owe(MIB);
+        let _unread = frozen.count_unsent(MIB);
         tokio::time::sleep(60 * CHECK_INTERVAL).await;
         assert!(!frozen.origin.is_closing());
-        let _answers = (slow.owe(100 * MIB), idle.owe(100));
+        let _answers = (slow.count_unsent(100 * MIB), idle.count_unsent(100));
         for _ in 0..20 {
             tokio::time::sleep((STALLED_CHECKS - 1) * CHECK_INTERVAL).await;
-            slow.origin.note_sent(1);
+            slow.origin.record_sent(1);
         }
         assert_eq!([&frozen, &slow, &idle].map(|it| it.origin.is_closing()), [true, false, false]);
         tokio::time::sleep((STALLED_CHECKS + 2) * CHECK_INTERVAL).await;

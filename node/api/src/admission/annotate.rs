@@ -1,6 +1,6 @@
 //! Annotates operations with the caller's label or writable prefixes, which the tree needs; see [`Annotation`].
 
-use crate::access::Pass;
+use crate::access::AuthContext;
 use bytes::Bytes;
 use dtkv_contract::packed::{self, Kind, Op};
 use dtkv_node_base::failure::Failure;
@@ -15,7 +15,7 @@ const LENGTH_BYTES: usize = 4;
 /// 0.24.0 reuse owners, and treat the expected number of nodes as proof that they still hold a lock.
 pub(crate) fn annotate(
     ops: &mut Bytes,
-    pass: &Pass,
+    auth: &AuthContext,
     group: u32,
     is_grpc_call: bool,
     bytes_max: usize,
@@ -23,8 +23,8 @@ pub(crate) fn annotate(
     if packed::ops(ops).flatten().all(|op| Annotation::taken_by(&op).is_none()) {
         return Ok(());
     }
-    let prefixes = pass.writable_prefixes(group);
-    *ops = annotated(ops, &pass.label(), prefixes.as_deref(), is_grpc_call, bytes_max).ok_or_else(|| {
+    let prefixes = auth.writable_prefixes(group);
+    *ops = annotated(ops, &auth.label(), prefixes.as_deref(), is_grpc_call, bytes_max).ok_or_else(|| {
         Failure::invalid(format!(
             "with the prefixes of the caller's rules, the request is larger than the limit of {bytes_max} bytes \
              (limits.request_bytes_max); renew or drop fewer owners at a time"
@@ -51,7 +51,7 @@ fn annotated(
     bytes_max: usize,
 ) -> Option<Bytes> {
     let mut all = Vec::with_capacity(ops.len() + LENGTH_BYTES + label.len());
-    let mut room = bytes_max.saturating_sub(ops.len());
+    let mut headroom = bytes_max.saturating_sub(ops.len());
     let mut renewed = None;
     for op in packed::ops(ops).flatten() {
         let Some(kind) = Annotation::taken_by(&op) else {
@@ -63,14 +63,16 @@ fn annotated(
         let within_key = (op.kind == Kind::DropOwner && !op.key.is_empty()).then(|| within(op.key, prefixes));
         let op = if within_key.is_some() { Op { key: b"", ..op } } else { op };
         let annotation = match kind {
-            Annotation::Label => (!label.is_empty() && LENGTH_BYTES + label.len() <= room).then_some(label),
+            Annotation::Label => {
+                (!label.is_empty() && LENGTH_BYTES + label.len() <= headroom).then_some(label)
+            }
             // The tree renews an owner only once in an entry, so a repeated renewal needs no copy of the prefixes.
             Annotation::Prefixes if is_renewal && renewed.replace(op.session) == Some(op.session) => {
                 prefixes.and(Some(&[][..]))
             }
             Annotation::Prefixes => within_key.as_deref().or(prefixes),
         };
-        room = room.checked_sub(annotation.map_or(0, |bytes| LENGTH_BYTES + bytes.len()))?;
+        headroom = headroom.checked_sub(annotation.map_or(0, |bytes| LENGTH_BYTES + bytes.len()))?;
         let op = Op { recursive: op.recursive || is_renewal && is_grpc_call, ..op };
         Annotation::add(op, annotation).pack(&mut all);
     }
@@ -112,8 +114,8 @@ mod tests {
         let put = Op::new(Kind::Put, b"k", b"v");
         let mut ops = Vec::new();
         [keep_alive, put, keep_alive, Op { ttl_ms: Some(1), ..put }].iter().for_each(|op| op.pack(&mut ops));
-        let lengths = |room: usize| {
-            let all = annotated(&ops, b"label", Some(b"a b"), false, ops.len() + room)?;
+        let lengths = |headroom: usize| {
+            let all = annotated(&ops, b"label", Some(b"a b"), false, ops.len() + headroom)?;
             let is_refused = |op: Op<'_>| op.expect.is_none() || check_options(&op).is_err();
             assert!(packed::ops(&all).flatten().all(is_refused), "clients cannot send annotations");
             Some(Vec::from_iter(packed::ops(&all).flatten().map(|op| op.expect.map(<[u8]>::len))))

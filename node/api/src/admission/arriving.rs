@@ -5,7 +5,7 @@
 //! message is refused, and the rest of it is discarded as it arrives. A minimum transfer rate keeps slow senders
 //! (slowloris) from holding reservations.
 
-use crate::admission::account::{Account, Charge, LARGE_BYTES_MIN};
+use crate::admission::account::{Account, BufferReservation, LARGE_BYTES_MIN};
 use bytes::{Buf, Bytes};
 use dtkv_contract::v1::failure::Reason;
 use dtkv_node_base::failure::Failure;
@@ -29,31 +29,31 @@ const STEP_BYTES: usize = 256 << 10;
 const STEP_TIME: Duration = Duration::from_secs(30);
 /// The flow-control window of a stream is `limits.inflight_bytes_max` divided by this, within the bounds below. A
 /// connection also keeps a buffer for its largest frame.
-const WINDOW_PART: usize = 64;
+const WINDOW_DIVISOR: usize = 64;
 const WINDOW_BYTES_MIN: usize = 256 << 10;
 const WINDOW_BYTES_MAX: usize = 4 << 20;
 
 /// The HTTP/2 flow-control window: the bytes that may be buffered for a stream that the node does not read.
 pub(crate) fn window_bytes(inflight_bytes_max: usize) -> usize {
-    (inflight_bytes_max / WINDOW_PART).clamp(WINDOW_BYTES_MIN, WINDOW_BYTES_MAX)
+    (inflight_bytes_max / WINDOW_DIVISOR).clamp(WINDOW_BYTES_MIN, WINDOW_BYTES_MAX)
 }
 
 /// A read deadline that moves as the request makes progress.
-pub(crate) struct Patience {
+pub(crate) struct ReadDeadline {
     /// Only whole steps count, so a client that trickles gains no time.
     steps: usize,
     deadline: Instant,
 }
 
-impl Patience {
-    pub fn new() -> Patience {
-        Patience { steps: 0, deadline: Instant::now() + STEP_TIME }
+impl ReadDeadline {
+    pub fn new() -> ReadDeadline {
+        ReadDeadline { steps: 0, deadline: Instant::now() + STEP_TIME }
     }
 
     /// When to give up on a request of which so many bytes have arrived.
     pub fn deadline(&mut self, bytes: usize) -> Instant {
         if bytes / STEP_BYTES > self.steps {
-            *self = Patience { steps: bytes / STEP_BYTES, ..Patience::new() };
+            *self = ReadDeadline { steps: bytes / STEP_BYTES, ..ReadDeadline::new() };
         }
         self.deadline
     }
@@ -69,11 +69,11 @@ impl Patience {
 }
 
 /// The reservation and the read deadline of a request that is arriving.
-struct Claim {
+struct PendingRead {
     bytes: usize,
-    patience: Patience,
+    read_deadline: ReadDeadline,
     timer: Pin<Box<Sleep>>,
-    _charge: Charge,
+    _charge: BufferReservation,
 }
 
 /// A message with its prefix.
@@ -91,8 +91,8 @@ pub(crate) struct Arriving {
     /// Received bytes that have not been parsed yet.
     chunk: Bytes,
     /// The beginning of a message that spans chunks.
-    begun: Vec<u8>,
-    claim: Option<Claim>,
+    partial: Vec<u8>,
+    pending: Option<PendingRead>,
     /// See [`Arriving::keep`].
     kept: Option<usize>,
     /// The bytes of a refused message that are still to come.
@@ -105,8 +105,8 @@ impl Arriving {
             account,
             body,
             chunk: Bytes::new(),
-            begun: Vec::new(),
-            claim: None,
+            partial: Vec::new(),
+            pending: None,
             kept: None,
             skipped: 0,
         }
@@ -123,14 +123,14 @@ impl Arriving {
     }
 
     /// Ensures a reservation for the kept bytes and a message of this size.
-    fn claim(&mut self, bytes: usize) -> Result<(), Failure> {
+    fn reserve(&mut self, bytes: usize) -> Result<(), Failure> {
         let bytes = bytes + self.kept.unwrap_or(0);
-        if self.claim.as_ref().is_none_or(|claim| claim.bytes < bytes) {
-            self.claim = None;
-            let _charge = self.account.claim(bytes)?;
-            let patience = Patience::new();
-            let timer = Box::pin(tokio::time::sleep_until(patience.deadline));
-            self.claim = Some(Claim { bytes, patience, timer, _charge });
+        if self.pending.as_ref().is_none_or(|pending| pending.bytes < bytes) {
+            self.pending = None;
+            let _charge = self.account.reserve(bytes)?;
+            let read_deadline = ReadDeadline::new();
+            let timer = Box::pin(tokio::time::sleep_until(read_deadline.deadline));
+            self.pending = Some(PendingRead { bytes, read_deadline, timer, _charge });
         }
         Ok(())
     }
@@ -150,7 +150,7 @@ impl Arriving {
         let skipped = self.skipped.min(self.chunk.len());
         self.chunk.advance(skipped);
         self.skipped -= skipped;
-        if self.begun.is_empty()
+        if self.partial.is_empty()
             && let Some(length) = self.length(&self.chunk)?.filter(|length| *length <= self.chunk.len())
         {
             return Ok(Some(Arrival::Whole(self.chunk.split_to(length))));
@@ -158,12 +158,12 @@ impl Arriving {
         if !self.collect(PREFIX_BYTES) {
             return Ok(None);
         }
-        let length = self.length(&self.begun)?.unwrap_or(PREFIX_BYTES);
+        let length = self.length(&self.partial)?.unwrap_or(PREFIX_BYTES);
         if length >= LARGE_BYTES_MIN {
             if !self.collect(HEAD_BYTES) {
                 return Ok(None);
             }
-            if let Err(failure) = self.claim(length - PREFIX_BYTES) {
+            if let Err(failure) = self.reserve(length - PREFIX_BYTES) {
                 return self.refuse(failure).map(Some);
             }
         }
@@ -171,46 +171,46 @@ impl Arriving {
             return Ok(None);
         }
         if self.kept.is_none() {
-            self.claim = None;
+            self.pending = None;
         }
-        Ok(Some(Arrival::Whole(std::mem::take(&mut self.begun).into())))
+        Ok(Some(Arrival::Whole(std::mem::take(&mut self.partial).into())))
     }
 
     /// Moves bytes from the chunk until `bytes` of the message are buffered. Returns false if the chunk ends first.
     fn collect(&mut self, bytes: usize) -> bool {
-        let missing = bytes.saturating_sub(self.begun.len());
+        let missing = bytes.saturating_sub(self.partial.len());
         if !self.chunk.is_empty() {
-            self.begun.reserve_exact(missing);
-            self.begun.extend_from_slice(&self.chunk.split_to(missing.min(self.chunk.len())));
+            self.partial.reserve_exact(missing);
+            self.partial.extend_from_slice(&self.chunk.split_to(missing.min(self.chunk.len())));
         }
-        self.begun.len() >= bytes
+        self.partial.len() >= bytes
     }
 
     fn refuse(&mut self, failure: Failure) -> Result<Arrival, Status> {
-        let begun = std::mem::take(&mut self.begun);
-        self.skipped = self.length(&begun)?.map_or(0, |length| length - begun.len());
-        self.claim = None;
+        let partial = std::mem::take(&mut self.partial);
+        self.skipped = self.length(&partial)?.map_or(0, |length| length - partial.len());
+        self.pending = None;
         self.kept = None;
-        Ok(Arrival::Refused(Bytes::copy_from_slice(&begun[..HEAD_BYTES.min(begun.len())]), failure))
+        Ok(Arrival::Refused(Bytes::copy_from_slice(&partial[..HEAD_BYTES.min(partial.len())]), failure))
     }
 
     /// Holds a reservation while the body is pending, except between the messages of a stream. Becomes ready only with
     /// a refusal: no memory, or a timeout.
-    fn poll_room(&mut self, context: &mut Context<'_>) -> Poll<Result<Arrival, Status>> {
-        if self.begun.len() < HEAD_BYTES && self.kept.is_none() {
+    fn poll_reservation(&mut self, context: &mut Context<'_>) -> Poll<Result<Arrival, Status>> {
+        if self.partial.len() < HEAD_BYTES && self.kept.is_none() {
             return Poll::Pending;
         }
-        let bytes = self.length(&self.begun)?.map_or(0, |length| length - PREFIX_BYTES);
-        if let Err(failure) = self.claim(bytes) {
+        let bytes = self.length(&self.partial)?.map_or(0, |length| length - PREFIX_BYTES);
+        if let Err(failure) = self.reserve(bytes) {
             return Poll::Ready(self.refuse(failure));
         }
-        let Some(claim) = &mut self.claim else { return Poll::Pending };
-        let deadline = claim.patience.deadline(self.begun.len());
-        if deadline != claim.timer.deadline() {
-            claim.timer.as_mut().reset(deadline);
+        let Some(pending) = &mut self.pending else { return Poll::Pending };
+        let deadline = pending.read_deadline.deadline(self.partial.len());
+        if deadline != pending.timer.deadline() {
+            pending.timer.as_mut().reset(deadline);
         }
-        ready!(claim.timer.as_mut().poll(context));
-        Poll::Ready(self.refuse(Failure::new(Reason::Timeout, Patience::message())))
+        ready!(pending.timer.as_mut().poll(context));
+        Poll::Ready(self.refuse(Failure::new(Reason::Timeout, ReadDeadline::message())))
     }
 }
 
@@ -226,12 +226,12 @@ impl Stream for Arriving {
             self.chunk = Bytes::new();
             match Pin::new(&mut self.body).poll_frame(context)? {
                 Poll::Ready(Some(frame)) => self.chunk = frame.into_data().unwrap_or_default(),
-                Poll::Ready(None) if self.begun.is_empty() => {
-                    self.claim = None;
+                Poll::Ready(None) if self.partial.is_empty() => {
+                    self.pending = None;
                     return Poll::Ready(None);
                 }
                 Poll::Ready(None) => return Poll::Ready(Some(Err(Status::internal("it is incomplete")))),
-                Poll::Pending => return self.poll_room(context).map(Some),
+                Poll::Pending => return self.poll_reservation(context).map(Some),
             }
         }
     }
@@ -266,8 +266,8 @@ mod tests {
 
     /// A large message whose end never comes.
     fn stall(account: &Arc<Account>) -> Arriving {
-        let begun = stream::iter([message(LARGE)[..100].to_vec()]);
-        let mut stalled = Arriving::new(account.clone(), body(begun.chain(stream::pending())));
+        let partial = stream::iter([message(LARGE)[..100].to_vec()]);
+        let mut stalled = Arriving::new(account.clone(), body(partial.chain(stream::pending())));
         assert!(stalled.next().now_or_never().is_none());
         stalled
     }
@@ -343,8 +343,8 @@ mod tests {
         for sent in [0, 3, 100, whole.len() - 1, whole.len()] {
             let account = connect(&full_node(LARGE));
             let stall = |_| {
-                let begun = stream::iter([whole[..sent].to_vec()]);
-                let mut call = Arriving::new(account.clone(), body(begun.chain(stream::pending())));
+                let partial = stream::iter([whole[..sent].to_vec()]);
+                let mut call = Arriving::new(account.clone(), body(partial.chain(stream::pending())));
                 call.keep(0);
                 if sent == whole.len() {
                     assert!(matches!(call.next().now_or_never(), Some(Some(Ok(Arrival::Whole(_))))));

@@ -66,16 +66,16 @@ impl Budget {
     }
 
     /// Reserves bytes for an answer that already exists, even beyond the limit.
-    pub fn force(self: &Arc<Budget>, amount: usize) -> Hold {
+    pub fn force(self: &Arc<Budget>, amount: usize) -> BudgetPermit {
         self.used.fetch_add(amount, Relaxed);
-        Hold { budget: self.clone(), account: None, amount, expected: 0 }
+        BudgetPermit { budget: self.clone(), account: None, amount, expected: 0 }
     }
 
     /// Reserves an amount for a request to this group.
     ///
     /// # Errors
     /// `OVERLOADED`, with a retry delay, if it exceeds the rest of the budget or the share of the keyspace.
-    pub fn take(self: &Arc<Budget>, group: GroupId, amount: usize) -> Result<Hold, Failure> {
+    pub fn take(self: &Arc<Budget>, group: GroupId, amount: usize) -> Result<BudgetPermit, Failure> {
         let account = self.account_of(group);
         self.check_share(account.as_deref(), amount)?;
         let fits = |used: usize| used.checked_add(amount).filter(|sum| *sum <= self.limit);
@@ -88,7 +88,7 @@ impl Budget {
         if let Some(account) = &account {
             account.fetch_add(amount, Relaxed);
         }
-        Ok(Hold { budget: self.clone(), account, amount, expected: 0 })
+        Ok(BudgetPermit { budget: self.clone(), account, amount, expected: 0 })
     }
 
     /// Like [`Budget::take`]. Until the answer exists, it also reserves the bytes that the request is expected to
@@ -101,11 +101,11 @@ impl Budget {
         group: GroupId,
         bytes: usize,
         expected: usize,
-    ) -> Result<Hold, Failure> {
+    ) -> Result<BudgetPermit, Failure> {
         let expected = expected.min(self.limit.saturating_sub(bytes) / 2);
-        let mut hold = self.take(group, bytes + expected)?;
-        hold.expected = expected;
-        Ok(hold)
+        let mut permit = self.take(group, bytes + expected)?;
+        permit.expected = expected;
+        Ok(permit)
     }
 
     fn check_share(&self, account: Option<&AtomicUsize>, amount: usize) -> Result<(), Failure> {
@@ -127,7 +127,7 @@ impl Budget {
 
 /// A reservation in a budget. Dropping it releases the amount: with the answer, or when the client stops waiting.
 #[derive(Debug)]
-pub struct Hold {
+pub struct BudgetPermit {
     budget: Arc<Budget>,
     account: Option<Arc<AtomicUsize>>,
     amount: usize,
@@ -135,7 +135,7 @@ pub struct Hold {
     expected: usize,
 }
 
-impl Hold {
+impl BudgetPermit {
     /// The bytes that all other requests and answers have in flight.
     pub fn of_others(&self) -> usize {
         let used = self.budget.used();
@@ -197,7 +197,7 @@ impl Hold {
     }
 }
 
-impl Drop for Hold {
+impl Drop for BudgetPermit {
     fn drop(&mut self) {
         self.resize(0);
     }

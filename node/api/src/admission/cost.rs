@@ -1,11 +1,11 @@
 //! Refuses writes that would cost every replica far more than their size.
 
-use crate::admission::{Hold, RETRY_AFTER_MS};
+use crate::admission::{BudgetPermit, RETRY_AFTER_MS};
 use dtkv_contract::cost::Cost;
 use dtkv_contract::limits::{ANSWER_BYTES_MAX, BATCH_ITEMS_MAX, CREATED_BYTES_MAX, CREATED_NODE_BYTES};
 use dtkv_node_base::disk_format::FORMAT_RULES_IN_ENTRY;
 use dtkv_node_base::failure::{Failure, Limit};
-use dtkv_node_base::memory::MemoryWatch;
+use dtkv_node_base::memory::MemoryMonitor;
 use dtkv_node_raft::group::Group;
 
 /// Writes that create at most this much are admitted without checking the tree or the memory.
@@ -17,7 +17,7 @@ pub(crate) fn check(ops: &[u8], group: &Group, format: u32) -> Result<Cost, Fail
     if cost.read_bytes > 0 {
         cost.read_bytes = group.bytes_read_by(ops)?;
     }
-    judge(cost, format).map_err(Failure::invalid)?;
+    check_limits(cost, format).map_err(Failure::invalid)?;
     // Clients do not count the directories above partitions, so these must not make a frame fail.
     let implicit = group.shard().map_or(0, |it| it.shard.partition_depth.saturating_sub(1)) as usize;
     if cost.created_bytes > 0 {
@@ -31,14 +31,18 @@ pub(crate) fn check(ops: &[u8], group: &Group, format: u32) -> Result<Cost, Fail
 
 /// Checks that the nodes that a request creates fit into memory. It measures again, because a few small requests can
 /// fill the memory between two regular measurements.
-pub(crate) fn check_memory(created_bytes: usize, hold: &Hold, memory: &MemoryWatch) -> Result<(), Failure> {
+pub(crate) fn check_memory(
+    created_bytes: usize,
+    permit: &BudgetPermit,
+    memory: &MemoryMonitor,
+) -> Result<(), Failure> {
     if created_bytes <= CREATED_BYTES_SMALL {
         return Ok(());
     }
     // Read the budget before the memory, so that tree nodes that another request creates meanwhile are counted at least
     // once.
-    let in_flight = hold.of_others() as u64;
-    memory.look();
+    let in_flight = permit.of_others() as u64;
+    memory.refresh();
     let state = memory.state();
     let needed = state.needed_to_create(created_bytes) + in_flight;
     let limit = state.limit_bytes;
@@ -53,7 +57,7 @@ pub(crate) fn check_memory(created_bytes: usize, hold: &Hold, memory: &MemoryWat
     Err(Failure::overloaded(Limit::RequestMemory, message, RETRY_AFTER_MS))
 }
 
-fn judge(Cost { created_bytes, read_bytes, removes }: Cost, format: u32) -> Result<(), String> {
+fn check_limits(Cost { created_bytes, read_bytes, removes }: Cost, format: u32) -> Result<(), String> {
     if created_bytes > CREATED_BYTES_MAX {
         return Err(format!(
             "the request can create {created_bytes} bytes of nodes, the limit is {CREATED_BYTES_MAX}; split it, or \
@@ -91,11 +95,11 @@ mod tests {
             (Cost { removes: BATCH_ITEMS_MAX + 1, ..none }, "recursive removes", false),
         ];
         for (cost, text, is_always_refused) in cases {
-            assert!(judge(cost, 3).unwrap_err().contains(text), "{cost:?}");
-            assert_eq!(judge(cost, FORMAT_RULES_IN_ENTRY).is_err(), is_always_refused, "{cost:?}");
+            assert!(check_limits(cost, 3).unwrap_err().contains(text), "{cost:?}");
+            assert_eq!(check_limits(cost, FORMAT_RULES_IN_ENTRY).is_err(), is_always_refused, "{cost:?}");
         }
         let most =
             Cost { created_bytes: CREATED_BYTES_MAX, read_bytes: ANSWER_BYTES_MAX, removes: BATCH_ITEMS_MAX };
-        assert_eq!(judge(most, 3), Ok(()));
+        assert_eq!(check_limits(most, 3), Ok(()));
     }
 }

@@ -110,15 +110,15 @@ fn the_budget_refuses_what_has_no_room_and_takes_everything_back() {
 #[test]
 fn an_expected_answer_is_reserved_once_and_never_makes_a_request_impossible() {
     let budget = Budget::new(Limit::InflightBytes, 1000, "bytes");
-    let mut hold = budget.take_expecting(NO_GROUP, 100, 300).expect("room");
+    let mut permit = budget.take_expecting(NO_GROUP, 100, 300).expect("room");
     assert!(budget.take_expecting(NO_GROUP, 400, 300).is_err());
-    hold.grow(350);
+    permit.grow(350);
     assert_eq!(budget.used(), 450);
-    drop(hold);
-    let mut hold = budget.take_expecting(NO_GROUP, 100, 300).expect("room");
-    hold.grow(1);
+    drop(permit);
+    let mut permit = budget.take_expecting(NO_GROUP, 100, 300).expect("room");
+    permit.grow(1);
     assert_eq!(budget.used(), 101);
-    drop(hold);
+    drop(permit);
     assert!(budget.take_expecting(NO_GROUP, 1000, 5000).is_ok());
 }
 

@@ -1,6 +1,6 @@
 //! Counts each part of a response in the account of its connection, until the connection has written or dropped it.
 
-use crate::admission::account::{Account, Charge};
+use crate::admission::account::{Account, BufferReservation};
 use bytes::Bytes;
 use hyper::body::{Body, Frame, SizeHint};
 use std::pin::Pin;
@@ -20,21 +20,21 @@ pub(crate) struct Unsent<B> {
     account: Arc<Account>,
     is_watch: bool,
     pause: Option<Pin<Box<Sleep>>>,
-    /// See [`Account::lasting_streams`].
+    /// See [`Account::long_lived_streams`].
     _stream: Option<Arc<()>>,
 }
 
 impl<B> Unsent<B> {
     /// Wraps a body. If it is a watch, it gets backpressure while its connection is beyond its share.
     pub fn new(body: B, account: Arc<Account>, is_watch: bool) -> Unsent<B> {
-        let _stream = is_watch.then(|| account.lasting_streams.clone());
+        let _stream = is_watch.then(|| account.long_lived_streams.clone());
         Unsent { body, account, is_watch, pause: None, _stream }
     }
 
     fn count(&self, data: Bytes) -> Bytes {
-        let _charge = self.account.owe(data.len() + PART_BYTES);
+        let _charge = self.account.count_unsent(data.len() + PART_BYTES);
         if self.is_watch {
-            self.account.note_events(data.len());
+            self.account.record_events(data.len());
         }
         Bytes::from_owner(Part { data, _charge })
     }
@@ -42,7 +42,7 @@ impl<B> Unsent<B> {
 
 struct Part {
     data: Bytes,
-    _charge: Charge,
+    _charge: BufferReservation,
 }
 
 impl AsRef<[u8]> for Part {
@@ -59,7 +59,7 @@ impl<B: Body<Data = Bytes> + Unpin> Body for Unsent<B> {
         mut self: Pin<&mut Self>,
         context: &mut Context<'_>,
     ) -> Poll<Option<Result<Frame<Bytes>, B::Error>>> {
-        while self.is_watch && !self.account.has_room_for_events() {
+        while self.is_watch && !self.account.has_headroom_for_events() {
             ready!(
                 self.pause.get_or_insert_with(|| Box::pin(tokio::time::sleep(WAIT))).as_mut().poll(context)
             );
@@ -85,9 +85,9 @@ mod tests {
     use http_body_util::{BodyExt, Full};
 
     /// An event of this size, unless its watch waits longer than this many ms.
-    async fn event(account: &Arc<Account>, bytes: usize, patience: u64) -> Option<Bytes> {
+    async fn event(account: &Arc<Account>, bytes: usize, timeout_ms: u64) -> Option<Bytes> {
         let mut body = Unsent::new(Full::new(Bytes::from(vec![0; bytes])), account.clone(), true);
-        let frame = tokio::time::timeout(Duration::from_millis(patience), body.frame()).await.ok()?;
+        let frame = tokio::time::timeout(Duration::from_millis(timeout_ms), body.frame()).await.ok()?;
         frame?.ok()?.into_data().ok()
     }
 
@@ -107,14 +107,14 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn small_events_pass_a_full_node_and_large_ones_take_turns() {
         let ledger = full_node(0);
-        let _unread = connect(&ledger).owe(32 << 20);
+        let _unread = connect(&ledger).count_unsent(32 << 20);
         let other = connect(&ledger);
         for bytes in [100, 100, 1 << 20] {
             assert!(event(&other, bytes, 0).await.is_some());
         }
         assert!(event(&other, 1 << 20, 900).await.is_none());
         assert!(event(&other, 1 << 20, 200).await.is_some());
-        let _more = connect(&ledger).owe(16 << 20);
+        let _more = connect(&ledger).count_unsent(16 << 20);
         assert!(event(&other, 100, 2_000).await.is_none());
     }
 }

@@ -34,14 +34,14 @@ impl Service {
                 ..Default::default()
             });
         }
-        let look = |tree: &Tree, _| first_below_temporary(tree, &request.edits);
-        let (misplaced, ..) = group.read_tree(Consistency::Linearizable, deadline, look).await?;
+        let read = |tree: &Tree, _| first_below_temporary(tree, &request.edits);
+        let (misplaced, ..) = group.read_tree(Consistency::Linearizable, deadline, read).await?;
         // Send a write even if a key is misplaced, so that a retry gets the answer of its first attempt.
         let value = misplaced.as_deref().map_or_else(|| step.pack(), pack_failing);
         write.op.value = &value;
         // Skip validation, because this transaction may have more items than that of a client.
         write.is_checked = true;
-        let (answer, _hold) = self.write(request.group_id, deadline, &write).await?;
+        let (answer, _permit) = self.write(request.group_id, deadline, &write).await?;
         let Ok(PackedResult::Txn(result)) = packed::results(&answer.results).next(Kind::Txn) else {
             return Err(not_a_result().unknown());
         };
@@ -49,7 +49,7 @@ impl Service {
         let (code, key) = if has_failed_compare && misplaced.is_some() {
             (Code::UnderTempDir, misplaced)
         } else if has_failed_compare {
-            let changed = group.look(|tree| first_changed(tree, &request.edits));
+            let changed = group.with_tree(|tree| first_changed(tree, &request.edits));
             (Code::CasMismatch, changed.ok().and_then(|(key, _)| key))
         } else {
             let failed = result.failed_op.and_then(|at| step.ops().nth(at.into()));

@@ -3,7 +3,7 @@
 
 use super::forward::{Hop, Route, Target};
 use super::{Call, Needs};
-use crate::access::{Pass, Realm, Writes};
+use crate::access::{AuthContext, Realm, Writes};
 use crate::admission::Access;
 use crate::admission::account::Account;
 use crate::caller::{Author, Caller, margin};
@@ -22,7 +22,7 @@ impl Service {
     pub(crate) async fn answer_measured<C: Call>(
         &self,
         caller: Caller,
-        pass: &Pass,
+        auth: &AuthContext,
         account: &Account,
         request: &C::Request,
     ) -> Result<C::Response, Failure> {
@@ -31,7 +31,7 @@ impl Service {
         let access = Access::of(needs != Needs::Write);
         let result = async {
             account.check_call()?;
-            let response = self.answer_allowed::<C>(caller, pass, Some(account), request).await?;
+            let response = self.answer_allowed::<C>(caller, auth, Some(account), request).await?;
             account.check_answer(response.encoded_len(), access).map(|()| response)
         }
         .await;
@@ -46,19 +46,19 @@ impl Service {
     pub(crate) async fn answer_allowed<C: Call>(
         &self,
         caller: Caller,
-        pass: &Pass,
+        auth: &AuthContext,
         account: Option<&Account>,
         request: &C::Request,
     ) -> Result<C::Response, Failure> {
         let (group, needs) = C::destination(request);
-        let realm = pass.realm(group.0);
-        C::check(pass, request)?;
+        let realm = auth.realm(group.0);
+        C::check(auth, request)?;
         let ticket = match account {
-            Some(account) => self.limit_call::<C>(caller, pass, account, None, request).await?,
+            Some(account) => self.limit_call::<C>(caller, auth, account, None, request).await?,
             None => None,
         };
-        let writes = Writes::new((needs == Needs::Write).then_some(pass), group.0, || request);
-        let result = self.answer::<C>(caller, pass, &realm, request).await;
+        let writes = Writes::new((needs == Needs::Write).then_some(auth), group.0, || request);
+        let result = self.answer::<C>(caller, auth, &realm, request).await;
         writes.record(result.as_ref());
         if let (Some(ticket), Ok(response)) = (ticket, &result) {
             ticket.end(response.encoded_len());
@@ -70,7 +70,7 @@ impl Service {
     async fn answer<C: Call>(
         &self,
         caller: Caller,
-        pass: &Pass,
+        auth: &AuthContext,
         checked: &Realm,
         request: &C::Request,
     ) -> Result<C::Response, Failure> {
@@ -78,9 +78,9 @@ impl Service {
         let deadline = self.deadline_of(caller);
         let mut route = Route::new(&self.0.peers, caller, group, needs, deadline, request.encoded_len());
         let mut target = route.first().await?;
-        let by = Author { pass, once: caller.once, stamp: caller.stamp };
+        let by = Author { auth, once: caller.once, stamp: caller.stamp };
         // The group may have become a shard of another keyspace since the rights were checked.
-        let check = || if pass.realm(group.0) == *checked { Ok(()) } else { C::check(pass, request) };
+        let check = || if auth.realm(group.0) == *checked { Ok(()) } else { C::check(auth, request) };
         if needs == Needs::FreshRead
             && target != Target::Here
             && let Some(response) =
@@ -100,11 +100,11 @@ impl Service {
                     let hop = Hop {
                         to,
                         method: C::METHOD,
-                        principal: pass.principal(),
-                        label: if needs == Needs::Write { pass.label() } else { Bytes::new() },
-                        reason: pass.reason(),
+                        principal: auth.principal(),
+                        label: if needs == Needs::Write { auth.label() } else { Bytes::new() },
+                        reason: auth.reason(),
                         group,
-                        is_http: pass.is_http(),
+                        is_http: auth.is_http(),
                         once: caller.once,
                         stamp: caller.stamp,
                         is_write: needs == Needs::Write,
@@ -141,12 +141,12 @@ impl Service {
         {
             shard.check_after_read(by.stamp)?;
         }
-        answer.unwrap_or_else(|_| Err(late((group, needs))))
+        answer.unwrap_or_else(|_| Err(deadline_exceeded((group, needs))))
     }
 }
 
 /// The failure for a call that has missed its deadline.
-pub(super) fn late((group, needs): (GroupId, Needs)) -> Failure {
+pub(super) fn deadline_exceeded((group, needs): (GroupId, Needs)) -> Failure {
     let (what, advice) = match needs {
         Needs::Write => {
             ("commit the write", "retry it with its sequence or idempotency key, or read before you retry")

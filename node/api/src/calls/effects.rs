@@ -1,6 +1,6 @@
 //! The effects of each unary call, for the audit log. A unary call does not compile without a row here.
 
-use crate::access::effects::{self, Effects, Report, TxnEnd};
+use crate::access::effects::{self, Effects, Report, TxnOutcome};
 use crate::calls::owner::DropPartitionRequest;
 use crate::calls::request::{compare_and_set_op, mkdir_op, put_op, remove_op, update_ttl_op};
 use crate::calls::scan::{ScanRequest, ScanResponse};
@@ -125,7 +125,7 @@ fn of_edits(edits: &[v1::Edit], answer: Option<&v1::ApplyResponse>, report: &mut
 
 fn of_txn(request: &v1::TxnRequest, answer: Option<&v1::TxnResponse>, report: &mut impl Report) {
     let branches = [&request.then_ops, &request.else_ops];
-    let end = answer.map(|answer| TxnEnd {
+    let end = answer.map(|answer| TxnOutcome {
         code: answer.code(),
         succeeded: answer.succeeded,
         failed_op: answer.failed_op.map(|at| at as usize),

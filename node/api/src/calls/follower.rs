@@ -23,7 +23,7 @@ impl Service {
         let request = C::as_stale(request)?;
         let group = self.0.store.group(id).ok()?;
         let caught_up = {
-            let _hold = self.0.budget.take(id, request.encoded_len() + REQUEST_OVERHEAD_BYTES).ok()?;
+            let _permit = self.0.budget.take(id, request.encoded_len() + REQUEST_OVERHEAD_BYTES).ok()?;
             group.catch_up_for_read(deadline.saturating_duration_since(clock::now())).await?
         };
         if !check() {

@@ -98,7 +98,7 @@ impl PeerClient {
     ) -> Result<A, Failure> {
         // A split limits its own bytes in flight. In the budget, they would count against the writes of clients.
         let bytes = request.encoded_len() + REQUEST_OVERHEAD_BYTES;
-        let _hold =
+        let _permit =
             if hop.method == super::SPLIT_COPY { None } else { Some(self.budget.take(hop.group, bytes)?) };
         let relays = self.relays_to(hop.to);
         self.send(hop, &relays, request).await
@@ -110,8 +110,8 @@ impl PeerClient {
         relays: &[NodeId],
         request: &impl Message,
     ) -> Result<A, Failure> {
-        let mut way = relays.iter().copied().chain([hop.to]);
-        let next = way.next().unwrap_or(hop.to);
+        let mut path = relays.iter().copied().chain([hop.to]);
+        let next = path.next().unwrap_or(hop.to);
         let call = pb::ForwardedCall {
             method: hop.method.to_owned(),
             request: request.encode_to_vec().into(),
@@ -123,15 +123,15 @@ impl PeerClient {
             shard_stamp: hop.stamp,
             once: hop.once.into_iter().flatten().collect(),
             timeout_us: hop.timeout.as_micros() as u64,
-            onward: way.map(|node| node.0).collect(),
+            onward: path.map(|node| node.0).collect(),
         };
         let write = hop.is_write.then(|| renewal::describe(hop.group, &call));
         let forwarder = self.forwarder_for(next, &call, write);
-        let answer = pass_on(forwarder, hop.group, call, hop.is_write, hop.deadline).await;
+        let answer = send_to_next(forwarder, hop.group, call, hop.is_write, hop.deadline).await;
         self.metrics.forwarded(hop.method, &answer);
         match answer? {
-            Body::ForwardedResponse(response) => A::decode(response).map_err(|_| garbled(hop.to)),
-            _ => Err(garbled(hop.to)),
+            Body::ForwardedResponse(response) => A::decode(response).map_err(|_| unreadable_answer(hop.to)),
+            _ => Err(unreadable_answer(hop.to)),
         }
     }
 
@@ -192,7 +192,7 @@ impl PeerClient {
 }
 
 /// Sends a call to the next node on its path.
-async fn pass_on(
+async fn send_to_next(
     forwarder: Forwarder<'_>,
     group: GroupId,
     mut call: pb::ForwardedCall,
@@ -215,9 +215,9 @@ async fn ask_peer(
 ) -> Result<Body, Failure> {
     let peer = forwarder.peer();
     let message = pb::Message { group_id: group.0, body: Some(question), ..pb::Message::default() };
-    match forwarder.send(message, deadline).await?.body.ok_or_else(|| garbled(peer))? {
+    match forwarder.send(message, deadline).await?.body.ok_or_else(|| unreadable_answer(peer))? {
         Body::ForwardedFailure(failure) => {
-            let failure = errors::from_v1(v1::Failure::decode(failure).map_err(|_| garbled(peer))?);
+            let failure = errors::from_v1(v1::Failure::decode(failure).map_err(|_| unreadable_answer(peer))?);
             // Name the peer, because its message may speak of "this node".
             Err(Failure { message: format!("forwarded to {peer}: {}", failure.message), ..failure })
         }
@@ -225,6 +225,6 @@ async fn ask_peer(
     }
 }
 
-fn garbled(peer: NodeId) -> Failure {
+fn unreadable_answer(peer: NodeId) -> Failure {
     Failure::internal(format!("the answer of {peer} to a forwarded call cannot be read")).unknown()
 }

@@ -1,10 +1,10 @@
 //! The frames of a pipe, and how they are forwarded for a client that cannot reach the leader.
 
-use super::dispatch::late;
+use super::dispatch::deadline_exceeded;
 use super::forward::{Hop, Route, Target};
-use super::submit::{Judged, Submission, unknown_consistency};
+use super::submit::{CheckedBy, Submission, unknown_consistency};
 use super::{Needs, decode};
-use crate::access::{FrameOps, Pass, Writes};
+use crate::access::{AuthContext, FrameOps, Writes};
 use crate::admission::{self, Access, scope};
 use crate::caller::{Caller, margin};
 use crate::service::Service;
@@ -30,7 +30,7 @@ const CALL: &str = "Pipe";
 struct ForwardedFrame {
     #[prost(message, required, tag = "1")]
     frame: Frame,
-    /// See [`Judged::AtEntry`].
+    /// See [`CheckedBy::AtEntry`].
     #[prost(uint32, repeated, tag = "2")]
     forbidden: Vec<u32>,
 }
@@ -53,11 +53,11 @@ pub(super) fn is_renewal(kind: Kind) -> bool {
 }
 
 /// Checks the form of a frame and the rights of its caller, without a replica. Returns the positions of forbidden operations.
-pub(crate) fn check_at_entry(pass: &Pass, frame: &Frame) -> Result<Vec<usize>, Failure> {
+pub(crate) fn check_at_entry(auth: &AuthContext, frame: &Frame) -> Result<Vec<usize>, Failure> {
     admission::check_count(frame.count)?;
     admission::check(&frame.ops, frame.count, Access::of(frame.read))?;
     let (scope, ops) = scope::take(&frame.ops, frame.count)?;
-    pass.check_frame(frame.group_id, scope, ops, frame.count, frame.read)
+    auth.check_frame(frame.group_id, scope, ops, frame.count, frame.read)
 }
 
 /// The fields of a frame that its reply needs.
@@ -111,7 +111,7 @@ impl Service {
             follows_write: false,
             is_checked: false,
             reason: frame.reason,
-            judged: Judged::Here,
+            checked_by: CheckedBy::Here,
         })
     }
 
@@ -119,17 +119,17 @@ impl Service {
     pub(crate) async fn forward_frame(
         &self,
         caller: Caller,
-        pass: &Pass,
+        auth: &AuthContext,
         frame: Frame,
         deadline: Instant,
     ) -> Result<FrameReply, Failure> {
-        let forbidden = check_at_entry(pass, &frame)?;
-        let pass = &pass.clone().because(&frame.reason);
+        let forbidden = check_at_entry(auth, &frame)?;
+        let auth = &auth.clone().with_reason(&frame.reason);
         let request = ForwardedFrame { frame, forbidden: forbidden.iter().map(|at| *at as u32).collect() };
         let Frame { group_id, read, ref ops, .. } = request.frame;
         let writes =
-            Writes::new((!read).then_some(pass), group_id, || FrameOps { ops: ops.clone(), forbidden });
-        let result = self.route_frame(caller, pass, &request, deadline).await;
+            Writes::new((!read).then_some(auth), group_id, || FrameOps { ops: ops.clone(), forbidden });
+        let result = self.route_frame(caller, auth, &request, deadline).await;
         let answer = result.as_ref().map(|reply| FrameResult {
             index: reply.index,
             results: reply.results.clone(),
@@ -142,7 +142,7 @@ impl Service {
     async fn route_frame(
         &self,
         caller: Caller,
-        pass: &Pass,
+        auth: &AuthContext,
         request: &ForwardedFrame,
         deadline: Instant,
     ) -> Result<FrameReply, Failure> {
@@ -152,18 +152,18 @@ impl Service {
         let mut target = route.first().await?;
         loop {
             let result = match target {
-                Target::Here => self.answer_frame(pass, request, deadline).await,
+                Target::Here => self.answer_frame(auth, request, deadline).await,
                 Target::Peer(to) => {
                     let left = deadline.saturating_duration_since(clock::now());
                     let is_write = needs == Needs::Write;
                     let timeout = left - margin(left);
-                    let label = if is_write { pass.label() } else { Bytes::new() };
+                    let label = if is_write { auth.label() } else { Bytes::new() };
                     let hop = Hop {
                         to,
                         method: METHOD,
-                        principal: pass.principal(),
+                        principal: auth.principal(),
                         label,
-                        reason: pass.reason(),
+                        reason: auth.reason(),
                         group,
                         is_http: false,
                         once: None,
@@ -194,26 +194,26 @@ impl Service {
     /// Answers a frame that a peer has forwarded for this caller.
     pub(crate) async fn answer_peers_frame(
         &self,
-        pass: Pass,
+        auth: AuthContext,
         request: Bytes,
         timeout: Duration,
     ) -> Result<Vec<u8>, Failure> {
-        let pass = pass.for_call(CALL);
-        Ok(self.answer_frame(&pass, &decode(request)?, self.deadline(Some(timeout))).await?.encode_to_vec())
+        let auth = auth.for_call(CALL);
+        Ok(self.answer_frame(&auth, &decode(request)?, self.deadline(Some(timeout))).await?.encode_to_vec())
     }
 
     /// Answers a frame from this node's replica.
     async fn answer_frame(
         &self,
-        pass: &Pass,
+        auth: &AuthContext,
         request: &ForwardedFrame,
         deadline: Instant,
     ) -> Result<FrameReply, Failure> {
         let head = self.head_of(&request.frame);
-        let judged = Judged::AtEntry(request.forbidden.iter().map(|at| *at as usize).collect());
-        let submission = Submission { judged, ..self.read_frame(request.frame.clone(), deadline)? };
-        let answer = tokio::time::timeout_at(deadline.into(), self.ask(submission, pass)).await;
-        let (answer, _hold) = answer.map_err(|_| late(request.destination()))??;
+        let checked_by = CheckedBy::AtEntry(request.forbidden.iter().map(|at| *at as usize).collect());
+        let submission = Submission { checked_by, ..self.read_frame(request.frame.clone(), deadline)? };
+        let answer = tokio::time::timeout_at(deadline.into(), self.ask(submission, auth)).await;
+        let (answer, _permit) = answer.map_err(|_| deadline_exceeded(request.destination()))??;
         Ok(self.frame_reply(head, answer))
     }
 }

@@ -29,7 +29,7 @@ const BYTES_PER_SCANNED_NODE: u64 = 1 << 10;
 const FORGOTTEN_BLOCKS_AT_ONCE: usize = 16;
 
 /// One read of the history of a shard.
-struct Reading<'a> {
+struct HistoryRead<'a> {
     service: &'a Service,
     group: Group,
     consistency: Consistency,
@@ -39,7 +39,7 @@ struct Reading<'a> {
     lag_ms: Option<u64>,
 }
 
-impl Reading<'_> {
+impl HistoryRead<'_> {
     fn present(&self) -> Present {
         let Clocks { time_ms, clock_ms, .. } = self.group.entry_clocks();
         let is_disputed = self.service.0.transport.cluster_time().is_disputed();
@@ -70,7 +70,7 @@ impl Reading<'_> {
         keys: impl Iterator<Item = &'k Bytes>,
     ) -> Result<(Past, Vec<KeyState>), Failure> {
         let read = |tree: &Tree| (tree.past(), keys.map(|key| tree.key_state(key)).collect());
-        let (taken, index) = self.group.look(read)?;
+        let (taken, index) = self.group.with_tree(read)?;
         if index < std::mem::replace(&mut self.index, index) {
             let message =
                 format!("the replica of {} was repaired during the read; try again", self.group.id());
@@ -85,10 +85,10 @@ impl Reading<'_> {
         search: impl FnOnce(&Past) -> Result<T, Unreadable> + Send + 'static,
     ) -> Result<T, Failure> {
         let id = self.group.id();
-        let turn =
+        let permit =
             self.service.0.searches.clone().acquire_owned().await.map_err(|_| Failure::stopping(id))?;
         // The thread keeps the permit, even if the caller gives up.
-        let found = dtkv_host::thread::spawn_blocking(move || (search(&past), past.bytes(), drop(turn)));
+        let found = dtkv_host::thread::spawn_blocking(move || (search(&past), past.bytes(), drop(permit)));
         let (found, bytes, ()) = found.await.map_err(|_| Failure::stopping(id))?;
         self.service.add_debt(id, Cost::of_scan(bytes / BYTES_PER_SCANNED_NODE));
         found.map_err(|unreadable| refusals::explain(&self.group, &unreadable))
@@ -156,10 +156,15 @@ impl Service {
         self.0.transport.cluster_time().now_ms()
     }
 
-    fn reading(&self, group_id: u32, consistency: i32, deadline: Instant) -> Result<Reading<'_>, Failure> {
+    fn reading(
+        &self,
+        group_id: u32,
+        consistency: i32,
+        deadline: Instant,
+    ) -> Result<HistoryRead<'_>, Failure> {
         let group = self.0.store.group(GroupId(group_id))?;
         let consistency = Consistency::try_from(consistency).map_err(|_| unknown_consistency(consistency))?;
-        Ok(Reading { service: self, group, consistency, deadline, index: 0, lag_ms: None })
+        Ok(HistoryRead { service: self, group, consistency, deadline, index: 0, lag_ms: None })
     }
 
     pub(crate) async fn get_at(
@@ -173,7 +178,7 @@ impl Service {
         if let Err(code) = check_key_or_root(&key) {
             return Ok(v1::GetResponse { code: code.into(), ..Default::default() });
         }
-        let _hold = self.hold_page(reading.group.id())?;
+        let _permit = self.reserve_page(reading.group.id())?;
         let (past, present) = reading.take(&[moment], |tree| (tree.past(), tree.key_state(&key))).await?;
         let now = reading.present();
         let node =
@@ -204,7 +209,7 @@ impl Service {
         let query = Query { key, after: continuation, limit, keys_only, recursive };
         let moment = moment.unwrap_or_default();
         check_continuation(&query)?;
-        let _hold = self.hold_page(reading.group.id())?;
+        let _permit = self.reserve_page(reading.group.id())?;
         let listed = if !recursive && reading.has_implicit_children(&query.key) {
             Ok(reading.list_implicit(&query, moment).await?)
         } else {
@@ -234,7 +239,7 @@ impl Service {
             recursive,
         };
         check_named_key(&query.key)?;
-        let _hold = self.hold_page(reading.group.id())?;
+        let _permit = self.reserve_page(reading.group.id())?;
 
         let read = |tree: &Tree| (tree.past(), check_removal && tree.is_removal_too_large(&query.key));
         let (past, is_removal_too_large) = reading.take(&[], read).await?;
@@ -268,7 +273,7 @@ impl Service {
         let query = Query { key, after: continuation, limit, keys_only, recursive: true };
         check_named_key(&query.key)?;
         check_continuation(&query)?;
-        let _hold = self.hold_page(reading.group.id())?;
+        let _permit = self.reserve_page(reading.group.id())?;
 
         let [from, to] = [from, to].map(Option::unwrap_or_default);
         let past = reading.take(&[from, to], Tree::past).await?;
@@ -301,7 +306,7 @@ impl Service {
         let wanted = key.clone();
         let search = move |past: &Past| past.horizon().map(|_| past.values_of(&wanted, recursive));
         let (blocks, count) = reading.search(past, search).await?;
-        by.pass.record_forget(group_id, key, recursive);
+        by.auth.record_forget(group_id, key, recursive);
         for (done, blocks) in blocks.chunks(FORGOTTEN_BLOCKS_AT_ONCE).enumerate() {
             let step =
                 journal_step::Step::Forget(Forget { key: key.clone(), recursive, blocks: blocks.to_vec() });

@@ -4,7 +4,7 @@ use super::renewal::Renewals;
 use super::rights::Guarded;
 use super::{Call, Needs};
 use crate::access::effects::Effects;
-use crate::access::{Need, Pass};
+use crate::access::{AuthContext, Need};
 use crate::admission::account::Account;
 use crate::admission::{Access, scope};
 use crate::caller::Caller;
@@ -34,14 +34,14 @@ impl Service {
     pub(crate) async fn limit_call<C: Call>(
         &self,
         caller: Caller,
-        pass: &Pass,
+        auth: &AuthContext,
         account: &Account,
         keyspace: Option<&Keyspace>,
         request: &C::Request,
     ) -> Result<Option<Ticket>, Failure> {
         let group = keyspace.map_or(C::destination(request).0, |keyspace| GroupId(keyspace.group_id(0)));
         let cost = || {
-            let cost = cost_of_call::<C>(pass, group, request)?;
+            let cost = cost_of_call::<C>(auth, group, request)?;
             Some(cost.with_connection(account.take_first_call()).bulk(caller.is_admitted))
         };
         let Some(ticket) = self.ticket(group, cost) else { return Ok(None) };
@@ -50,7 +50,7 @@ impl Service {
         } else if !ticket.try_begin() {
             // Boxed, so that calls within the limit do not carry its state.
             Box::pin(self.delay_call::<C>(caller, account, keyspace, request, &ticket)).await?;
-            check_again::<C>(pass, keyspace, request)?;
+            check_again::<C>(auth, keyspace, request)?;
         }
         Ok(Some(ticket))
     }
@@ -69,7 +69,7 @@ impl Service {
             ticket.begin_in_debt();
             return Ok(());
         }
-        let waiting = account.lasting_streams.clone();
+        let waiting = account.long_lived_streams.clone();
         let streams = self.0.options.streams_per_connection_max as usize;
         let may_wait = Arc::strong_count(&waiting) <= streams - streams / HEADROOM_DIVISOR;
         let time = if may_wait { wait_max(deadline).min(slack) } else { Duration::ZERO };
@@ -85,14 +85,14 @@ impl Service {
     /// Whether the keyspace has a rate limit from which this call is exempt as a renewal.
     pub(crate) async fn is_exempt<C: Call>(
         &self,
-        pass: &Pass,
+        auth: &AuthContext,
         keyspace: Option<&Keyspace>,
         request: &C::Request,
     ) -> bool {
         let group = keyspace.map_or(C::destination(request).0.0, |keyspace| keyspace.group_id(0));
         let has_limit = numbers_of(group)
             .is_some_and(|(number, _)| !self.0.store.catalog().rate_limits(number).is_unlimited());
-        has_limit && pass.may_use(group) && self.slack_of_call::<C>(keyspace, request).await.is_zero()
+        has_limit && auth.may_use(group) && self.slack_of_call::<C>(keyspace, request).await.is_zero()
     }
 
     async fn slack_of_call<C: Call>(&self, keyspace: Option<&Keyspace>, request: &C::Request) -> Duration {
@@ -103,9 +103,14 @@ impl Service {
     }
 
     /// The rate-limit ticket of a frame. `None` for a numbered group, and for a frame that the rules forbid.
-    pub(crate) fn frame_ticket(&self, pass: &Pass, account: &Account, frame: &Frame) -> Option<Ticket> {
+    pub(crate) fn frame_ticket(
+        &self,
+        auth: &AuthContext,
+        account: &Account,
+        frame: &Frame,
+    ) -> Option<Ticket> {
         let cost = || cost_of_frame(frame).with_connection(account.take_first_call());
-        self.ticket(GroupId(frame.group_id), || pass.allows_any(frame).then(cost))
+        self.ticket(GroupId(frame.group_id), || auth.allows_any(frame).then(cost))
     }
 
     /// Takes the tokens of a frame. Returns a reservation to wait for, or `None` if the frame may begin at once.
@@ -154,7 +159,7 @@ impl Service {
 
 /// The cost of a call in tokens. `None` for a caller without rights in the keyspace, who must not spend its tokens: a
 /// request without keys passes authorization even then.
-fn cost_of_call<C: Call>(pass: &Pass, group: GroupId, request: &C::Request) -> Option<Cost> {
+fn cost_of_call<C: Call>(auth: &AuthContext, group: GroupId, request: &C::Request) -> Option<Cost> {
     let mut needs = 0_usize;
     let mut reads = 0_usize;
     let mut writes = 0_usize;
@@ -165,7 +170,7 @@ fn cost_of_call<C: Call>(pass: &Pass, group: GroupId, request: &C::Request) -> O
     request.effects(None, &mut |_: &Op<'_>, _: Option<Code>, _: u32| writes += 1);
     let access = Access::of(C::destination(request).1 != Needs::Write);
     let operations = if access == Access::Read { reads } else { writes };
-    (needs > 0 || pass.may_use(group.0)).then(|| Cost::of_request(access, operations, request.encoded_len()))
+    (needs > 0 || auth.may_use(group.0)).then(|| Cost::of_request(access, operations, request.encoded_len()))
 }
 
 fn cost_of_frame(frame: &Frame) -> Cost {
@@ -179,14 +184,14 @@ fn cost_of_frame(frame: &Frame) -> Cost {
 
 /// Authorizes a delayed call again, if the rules have changed or its token has expired meanwhile.
 fn check_again<C: Call>(
-    pass: &Pass,
+    auth: &AuthContext,
     keyspace: Option<&Keyspace>,
     request: &C::Request,
 ) -> Result<(), Failure> {
-    if !pass.is_outdated() {
+    if !auth.is_outdated() {
         return Ok(());
     }
-    let mut renewed = pass.clone();
+    let mut renewed = auth.clone();
     renewed.renew()?;
     match keyspace {
         Some(keyspace) => renewed.check_keyspace(&keyspace.name, |need| request.needs(need)),
@@ -203,7 +208,8 @@ mod tests {
 
     fn operations<C: Call>(request: &C::Request) -> Option<usize> {
         let control = AccessControl::new(&Default::default(), Arc::default(), &prometheus::Registry::new());
-        cost_of_call::<C>(&Arc::new(control).vouched("", ""), GroupId(1), request).map(|cost| cost.operations)
+        cost_of_call::<C>(&Arc::new(control).trust_identity("", ""), GroupId(1), request)
+            .map(|cost| cost.operations)
     }
 
     #[test]

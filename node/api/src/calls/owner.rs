@@ -25,11 +25,11 @@ pub(crate) struct DropPartitionRequest {
 
 /// Keep-alives of owners that seem to own nothing in this group. A read answers them, so they cost no log entry. That
 /// matters because a keep-alive goes to all shards, and no rate limit refuses it.
-pub(super) struct EmptyHeartbeat(Vec<ClientId>);
+pub(super) struct EmptyKeepAlive(Vec<ClientId>);
 
-impl EmptyHeartbeat {
+impl EmptyKeepAlive {
     /// Returns `Some` if this replica leads, and the well-formed operations are all such keep-alives.
-    pub fn find(group: &Group, ops: &[u8]) -> Option<EmptyHeartbeat> {
+    pub fn find(group: &Group, ops: &[u8]) -> Option<EmptyKeepAlive> {
         let scope = scope::first(ops);
         let idle_owner = |op: Op<'_>| {
             let owner = op.session.map(|(client, _)| client).or(scope.map(|scope| scope.client_id))?;
@@ -43,7 +43,7 @@ impl EmptyHeartbeat {
             !group.remembers(&scope) && lowest.is_none_or(|lowest| lowest <= scope.sequence)
         };
         (!owners.is_empty() && group.is_leader() && scope.is_none_or(is_new))
-            .then_some(EmptyHeartbeat(owners))
+            .then_some(EmptyKeepAlive(owners))
     }
 
     /// Answers by a linearizable read. Returns `None` if an owner has a temporary node after all.

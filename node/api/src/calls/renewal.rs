@@ -43,7 +43,7 @@ pub(super) struct Renewals {
 }
 
 #[derive(Message)]
-struct Question {
+struct SlackQuery {
     #[prost(bytes = "vec", tag = "1")]
     candidates: Vec<u8>,
 }
@@ -151,7 +151,7 @@ impl Service {
         if let Some(slack) = self.slack_here(group, renewals) {
             return slack;
         }
-        let question = Question { candidates: renewals.candidates.clone() };
+        let question = SlackQuery { candidates: renewals.candidates.clone() };
         match tokio::time::timeout(ANSWER_TIME_MAX, self.ask_replica_about(group, &question)).await {
             Ok(Ok(slack_ms)) => renewals.within_ttl(Duration::from_millis(slack_ms)),
             _ => Duration::ZERO,
@@ -174,7 +174,7 @@ impl Service {
         replica.slack_of(candidates)
     }
 
-    async fn ask_replica_about(&self, group: GroupId, question: &Question) -> Result<u64, Failure> {
+    async fn ask_replica_about(&self, group: GroupId, question: &SlackQuery) -> Result<u64, Failure> {
         let deadline = clock::now() + ANSWER_TIME_MAX;
         let mut route = Route::new(&self.0.peers, Caller::default(), group, Needs::FreshRead, deadline, 0)
             .without_waiting();
@@ -188,7 +188,7 @@ impl Service {
 
     /// Answers [`METHOD`], in ms.
     pub(crate) fn answer_renews(&self, group: GroupId, question: Bytes) -> Result<Vec<u8>, Failure> {
-        let Question { candidates } = decode(question)?;
+        let SlackQuery { candidates } = decode(question)?;
         let slack = self.slack_in_tree(group, &candidates).unwrap_or_default();
         Ok((slack.as_millis() as u64).encode_to_vec())
     }

@@ -12,38 +12,38 @@ use dtkv_contract::v1;
 /// The permission that the gate checks before it reads a request. Calls on keys are checked again once their keys are
 /// known.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Row {
+pub(crate) enum Requirement {
     Public,
     AnyRule,
     Operate,
 }
 
 #[rustfmt::skip]
-const ROWS: &[(&str, Row, &[&str])] = &[
-    ("dtkv.v1.Kv", Row::AnyRule, &[
+const ROWS: &[(&str, Requirement, &[&str])] = &[
+    ("dtkv.v1.Kv", Requirement::AnyRule, &[
         "Get", "Put", "List", "Remove", "Mkdir", "BatchPut", "BatchGet", "BatchGetPage", "BatchRemove", "CompareAndSet",
         "UpdateTtl", "KeepAlive", "DropOwner", "ListOwned", "TryLock", "Unlock", "UpdateLease", "Txn", "WatchState",
         "WatchEvents", "WatchKeyspace", "Watch", "Pipe", "Apply", "ListChanges", "GetAt", "ListAt", "Diff",
     ]),
-    ("dtkv.v1.Kv", Row::Operate, &["ForgetHistory"]),
-    ("dtkv.v1.Admin", Row::AnyRule, &[
+    ("dtkv.v1.Kv", Requirement::Operate, &["ForgetHistory"]),
+    ("dtkv.v1.Admin", Requirement::AnyRule, &[
         "Identity", "WhoAmI", "Limits", "ListGroups", "GroupStatus", "ListNodes", "ListExternalAddresses", "TreeDigest",
         "ListSetAside", "ReadSetAside", "BackupGroup", "RecordBackup", "GetKeyspace", "ListKeyspaces",
         "ListDestroyed",
     ]),
-    ("dtkv.v1.Admin", Row::Operate, &[
+    ("dtkv.v1.Admin", Requirement::Operate, &[
         "AddNodes", "SetExternalAddresses", "JoinCluster", "Bootstrap", "AddLearner", "ChangeMembership",
         "TransferLeader", "SetLeaderEviction", "SetDraining", "DestroyReplica", "DestroyGroup", "Tombstone",
         "RecordGroups", "AcceptLoss", "RepairReplica", "RemoveSetAside", "RestoreGroup", "ReviveGroup", "DestroyGeneration",
         "RecordRestore", "SetRestoreState", "TombstoneLost", "DefineShard",
     ]),
-    ("grpc.reflection.v1.ServerReflection", Row::AnyRule, &["ServerReflectionInfo"]),
-    ("grpc.reflection.v1alpha.ServerReflection", Row::AnyRule, &["ServerReflectionInfo"]),
-    ("grpc.health.v1.Health", Row::Public, &["Check", "Watch"]),
+    ("grpc.reflection.v1.ServerReflection", Requirement::AnyRule, &["ServerReflectionInfo"]),
+    ("grpc.reflection.v1alpha.ServerReflection", Requirement::AnyRule, &["ServerReflectionInfo"]),
+    ("grpc.health.v1.Health", Requirement::Public, &["Check", "Watch"]),
 ];
 
 /// The name and the row of the call at this path.
-pub(crate) fn row(path: &str) -> Option<(&'static str, Row)> {
+pub(crate) fn row(path: &str) -> Option<(&'static str, Requirement)> {
     let (service, call) = path.strip_prefix('/')?.split_once('/')?;
     let mut rows = ROWS.iter().filter(|(name, ..)| *name == service);
     rows.find_map(|(_, row, calls)| Some((*calls.iter().find(|name| **name == call)?, *row)))
@@ -157,7 +157,8 @@ mod tests {
                     "ForgetHistory",
                 ]
                 .contains(&method.name());
-                let expected = if has_epoch || is_for_people { Row::Operate } else { Row::AnyRule };
+                let expected =
+                    if has_epoch || is_for_people { Requirement::Operate } else { Requirement::AnyRule };
                 let path = format!("/dtkv.v1.{}/{}", service.name(), method.name());
                 assert_eq!(row(&path), Some((method.name(), expected)), "{path}");
                 calls += 1;

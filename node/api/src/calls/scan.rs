@@ -85,8 +85,8 @@ impl Service {
         request: &ScanRequest,
     ) -> Result<ScanResponse, Failure> {
         let group = self.0.store.group(GroupId(request.group_id))?;
-        let room = LIST_BYTES_MAX.saturating_sub(request.bytes_before as usize);
-        let _hold = self.0.budget.take(group.id(), room + REQUEST_OVERHEAD_BYTES)?;
+        let headroom = LIST_BYTES_MAX.saturating_sub(request.bytes_before as usize);
+        let _permit = self.0.budget.take(group.id(), headroom + REQUEST_OVERHEAD_BYTES)?;
         let generation = group.client_generation();
         let step = |tree: &Tree, clock_ms| {
             Ok::<_, Code>((

@@ -1,9 +1,9 @@
 //! Admits packed operations and passes them to their group. Every read and write of keys comes through here.
 
-use super::owner::EmptyHeartbeat;
-use crate::access::{FrameOps, Pass, Writes};
+use super::owner::EmptyKeepAlive;
+use crate::access::{AuthContext, FrameOps, Writes};
 use crate::admission::annotate::{annotate, check_without_annotations};
-use crate::admission::{self, Access, Checked, Hold, Partly, cost, scope};
+use crate::admission::{self, Access, BudgetPermit, Checked, Partly, cost, scope};
 use crate::quota::Reservation;
 use crate::service::{REQUEST_OVERHEAD_BYTES, Service};
 use bytes::Bytes;
@@ -48,11 +48,11 @@ pub(crate) struct Submission {
     pub is_checked: bool,
     /// The reason in a frame. Unless it is empty, it replaces the one in the caller's metadata.
     pub reason: String,
-    pub judged: Judged,
+    pub checked_by: CheckedBy,
 }
 
 /// Where the rights of the caller are checked, and its writes audited.
-pub(crate) enum Judged {
+pub(crate) enum CheckedBy {
     /// `submit` checks and audits: for a frame from a client.
     Here,
     /// `dispatch` checks and audits: for a unary call.
@@ -67,7 +67,7 @@ struct Admitted {
     checked: Checked,
     group: Group,
     note: Option<ShardNote>,
-    hold: Hold,
+    permit: BudgetPermit,
     reservation: Option<Reservation>,
     /// The positions of the operations that are forbidden.
     forbidden: Vec<usize>,
@@ -75,27 +75,27 @@ struct Admitted {
 
 impl Service {
     /// Passes operations to their group. `reply` is called exactly once, with the memory reserved for the answer.
-    pub(crate) fn submit<F>(&self, mut submission: Submission, pass: &Pass, reply: F)
+    pub(crate) fn submit<F>(&self, mut submission: Submission, auth: &AuthContext, reply: F)
     where
-        F: FnOnce(Result<FrameResult, Failure>, Option<Hold>) + Send + 'static,
+        F: FnOnce(Result<FrameResult, Failure>, Option<BudgetPermit>) + Send + 'static,
     {
-        let explained = (!submission.reason.is_empty()).then(|| pass.clone().because(&submission.reason));
-        let pass = explained.as_ref().unwrap_or(pass);
-        match self.admit(&mut submission, pass) {
+        let explained = (!submission.reason.is_empty()).then(|| auth.clone().with_reason(&submission.reason));
+        let auth = explained.as_ref().unwrap_or(auth);
+        match self.admit(&mut submission, auth) {
             Ok(Admitted { group, .. }) if has_invalid_sequence(&submission, &group) => {
                 let results = admission::refuse_all(&submission.ops, Code::SessionExpired);
                 reply(Ok(FrameResult { results, ..FrameResult::default() }), None);
             }
-            Ok(Admitted { checked, group, note, hold, mut reservation, forbidden }) => {
+            Ok(Admitted { checked, group, note, permit, mut reservation, forbidden }) => {
                 let until_queued = reservation.take_if(|reservation| reservation.ends_when_queued());
                 let is_audited =
-                    submission.access == Access::Write && matches!(submission.judged, Judged::Here);
+                    submission.access == Access::Write && matches!(submission.checked_by, CheckedBy::Here);
                 let ops = || FrameOps { ops: submission.ops.clone(), forbidden };
-                let writes = Writes::new(is_audited.then_some(pass), submission.group.0, ops);
-                pass_to_group(submission, checked, &group, note, hold, move |answer, hold| {
+                let writes = Writes::new(is_audited.then_some(auth), submission.group.0, ops);
+                pass_to_group(submission, checked, &group, note, permit, move |answer, permit| {
                     drop(reservation);
                     writes.record(answer.as_ref());
-                    reply(answer, hold);
+                    reply(answer, permit);
                 });
                 drop(until_queued);
             }
@@ -103,7 +103,7 @@ impl Service {
         }
     }
 
-    fn admit(&self, submission: &mut Submission, pass: &Pass) -> Result<Admitted, Failure> {
+    fn admit(&self, submission: &mut Submission, auth: &AuthContext) -> Result<Admitted, Failure> {
         let Submission { ref ops, count, access, .. } = *submission;
         let group = self.0.store.group(submission.group)?;
         let mut note = group.check_stamp(submission.stamp, access == Access::Write)?;
@@ -112,11 +112,11 @@ impl Service {
             if submission.is_checked { Checked::All } else { admission::check(&ops[from..], count, access)? };
         let mut forbidden = Vec::new();
         // Check rights first: a refusal because of cost reveals something about the values that the request names.
-        if !matches!(submission.judged, Judged::AsCall) {
+        if !matches!(submission.checked_by, CheckedBy::AsCall) {
             let (scope, covered) = scope::take(ops, count)?;
             forbidden =
-                pass.check_frame(submission.group.0, scope, covered, count, access == Access::Read)?;
-            if let Judged::AtEntry(at_entry) = &submission.judged {
+                auth.check_frame(submission.group.0, scope, covered, count, access == Access::Read)?;
+            if let CheckedBy::AtEntry(at_entry) = &submission.checked_by {
                 forbidden.extend(at_entry);
             }
             if !forbidden.is_empty() {
@@ -128,26 +128,27 @@ impl Service {
                 Checked::All => &mut submission.ops,
                 Checked::Partly(partly) => &mut partly.ops,
             };
-            let is_grpc_call = matches!(submission.judged, Judged::AsCall) && !pass.is_http();
-            annotate(proceeding, pass, group.id().0, is_grpc_call, self.0.options.request_bytes_max)?;
+            let is_grpc_call = matches!(submission.checked_by, CheckedBy::AsCall) && !auth.is_http();
+            annotate(proceeding, auth, group.id().0, is_grpc_call, self.0.options.request_bytes_max)?;
         } else if access == Access::Write {
             check_without_annotations(&submission.ops)?;
         }
         if access == Access::Write {
-            check_reason(pass.reason()).map_err(|limit| Failure::invalid(limit).in_field(REASON))?;
+            check_reason(auth.reason()).map_err(|limit| Failure::invalid(limit).in_field(REASON))?;
             if group.needs_authors()
                 && let Some(note) = note.as_mut()
             {
-                note.authors = vec![Authorship { offset: 0, author: pass.author() }];
+                note.authors = vec![Authorship { offset: 0, author: auth.author() }];
             }
         }
-        let (hold, reservation) = self.reserve(submission, &checked, &group, group.is_past(note.as_ref()))?;
-        Ok(Admitted { checked, group, note, hold, reservation, forbidden })
+        let (permit, reservation) =
+            self.reserve(submission, &checked, &group, group.is_past(note.as_ref()))?;
+        Ok(Admitted { checked, group, note, permit, reservation, forbidden })
     }
 
     /// Checks that there is capacity to cache an answer. The values that a transaction with a sequence reads stay in
     /// the deduplication cache, in memory and on the disks of all replicas.
-    fn check_room_for_answer(&self, group: &Group, ops: &[u8], read_bytes: usize) -> Result<(), Failure> {
+    fn check_headroom_for_answer(&self, group: &Group, ops: &[u8], read_bytes: usize) -> Result<(), Failure> {
         if read_bytes > scope::SMALL_ANSWER_BYTES_MAX {
             self.0.store.check_own_memory().map_err(|failure| group.refuse_write(failure))?;
         }
@@ -165,7 +166,7 @@ impl Service {
         checked: &Checked,
         group: &Group,
         is_outdated: bool,
-    ) -> Result<(Hold, Option<Reservation>), Failure> {
+    ) -> Result<(BudgetPermit, Option<Reservation>), Failure> {
         let bytes = submission.ops.len() + REQUEST_OVERHEAD_BYTES;
         if submission.access == Access::Read {
             return Ok((self.0.budget.take(group.id(), bytes)?, None));
@@ -176,25 +177,25 @@ impl Service {
         };
         self.0.store.check_format(proceeding).map_err(|failure| group.refuse_write(failure))?;
         // Neither a keep-alive that becomes a read nor a frame from before a split adds to the deduplication cache.
-        let becomes_read = !submission.follows_write && EmptyHeartbeat::find(group, proceeding).is_some();
+        let becomes_read = !submission.follows_write && EmptyKeepAlive::find(group, proceeding).is_some();
         let reservation =
             if becomes_read || is_outdated { None } else { self.0.quotas.check(group, proceeding)? };
         let expected = cost::check(proceeding, group, self.0.engine.format())?;
         if expected.read_bytes > 0 && scope::first(proceeding).is_some_and(|scope| !group.remembers(&scope)) {
-            self.check_room_for_answer(group, proceeding, expected.read_bytes)?;
+            self.check_headroom_for_answer(group, proceeding, expected.read_bytes)?;
         }
-        let hold =
+        let permit =
             self.0.budget.take_expecting(group.id(), bytes, expected.created_bytes + expected.read_bytes)?;
-        cost::check_memory(expected.created_bytes, &hold, self.0.store.memory())?;
-        let of_modest_keyspace = hold.of_keyspace().filter(|bytes| *bytes <= MODEST_BYTES_MAX);
-        let in_flight = of_modest_keyspace.unwrap_or(hold.of_others() + expected.created_bytes) as u64;
+        cost::check_memory(expected.created_bytes, &permit, self.0.store.memory())?;
+        let of_modest_keyspace = permit.of_keyspace().filter(|bytes| *bytes <= MODEST_BYTES_MAX);
+        let in_flight = of_modest_keyspace.unwrap_or(permit.of_others() + expected.created_bytes) as u64;
         // Small changes of the catalog skip the check, because destroying a keyspace to free space begins with one.
         let is_catalog = group.id().0 == CATALOG_GROUP && group.is_of_keyspaces();
         if !is_catalog || proceeding.len() > CATALOG_CHANGE_BYTES_MAX {
             self.0.store.check_room(group, proceeding, in_flight)?;
         }
         self.check_disk_queue().map_err(|failure| group.refuse_write(failure))?;
-        Ok((hold, reservation))
+        Ok((permit, reservation))
     }
 
     /// Refuses writes while too much data waits for the disk.
@@ -212,12 +213,12 @@ impl Service {
     pub(super) async fn ask(
         &self,
         submission: Submission,
-        pass: &Pass,
-    ) -> Result<(FrameResult, Option<Hold>), Failure> {
+        auth: &AuthContext,
+    ) -> Result<(FrameResult, Option<BudgetPermit>), Failure> {
         let (send, receive) = tokio::sync::oneshot::channel();
-        self.submit(submission, pass, move |answer, hold| {
+        self.submit(submission, auth, move |answer, permit| {
             // The caller may be gone.
-            let _ = send.send(answer.map(|answer| (answer, hold)));
+            let _ = send.send(answer.map(|answer| (answer, permit)));
         });
         let dropped = || Failure::internal("the request was dropped without an answer").unknown();
         receive.await.unwrap_or_else(|_| Err(dropped()))
@@ -244,22 +245,22 @@ fn pass_to_group<F>(
     checked: Checked,
     group: &Group,
     note: Option<ShardNote>,
-    hold: Hold,
+    permit: BudgetPermit,
     reply: F,
 ) where
-    F: FnOnce(Result<FrameResult, Failure>, Option<Hold>) + Send + 'static,
+    F: FnOnce(Result<FrameResult, Failure>, Option<BudgetPermit>) + Send + 'static,
 {
     let Submission { ops, count, access, consistency, deadline, follows_write, stamp, .. } = submission;
     let read_shard = (access == Access::Read && stamp != 0).then(|| group.clone());
     let give = move |answer: Result<FrameResult, Failure>| {
-        let mut hold = hold;
+        let mut permit = permit;
         let answer = answer.and_then(|answer| {
             read_shard.map_or(Ok(()), |shard| shard.check_after_read(stamp))?;
-            hold.check_room(answer.results.len(), access)?;
-            hold.grow(answer.results.len());
+            permit.check_room(answer.results.len(), access)?;
+            permit.grow(answer.results.len());
             Ok(answer)
         });
-        reply(answer, Some(hold));
+        reply(answer, Some(permit));
     };
     let (ops, count, reply): (Bytes, u32, Reply) = match checked {
         Checked::All => (ops, count, Box::new(give)),
@@ -279,18 +280,18 @@ fn pass_to_group<F>(
 }
 
 fn write(group: &Group, frame: WriteFrame, note: Option<ShardNote>, follows_write: bool) {
-    let heartbeat = EmptyHeartbeat::find(group, &frame.ops);
-    let Some(heartbeat) = heartbeat else { return group.propose_noted(frame, note) };
+    let keep_alive = EmptyKeepAlive::find(group, &frame.ops);
+    let Some(keep_alive) = keep_alive else { return group.propose_with_note(frame, note) };
     // As a read, the frame could overtake the earlier writes of its stream.
     if follows_write && group.has_open_writes() {
-        return group.propose_noted(frame, note);
+        return group.propose_with_note(frame, note);
     }
     let group = group.clone();
     tokio::spawn(async move {
-        match heartbeat.answer(&group, frame.deadline).await.transpose() {
+        match keep_alive.answer(&group, frame.deadline).await.transpose() {
             // After a split, the child shard may have the owner's temporary nodes.
             Some(answer) if !group.is_past(note.as_ref()) => (frame.reply)(answer),
-            _ => group.propose_noted(frame, note),
+            _ => group.propose_with_note(frame, note),
         }
     });
 }

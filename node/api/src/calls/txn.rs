@@ -45,7 +45,7 @@ impl Service {
         let mut value = Vec::new();
         Txn { compares, then_ops: &packed_then, else_ops: &packed_else }.pack(&mut value);
         write.op.value = &value;
-        let (answer, _hold) = self.write(request.group_id, deadline, &write).await?;
+        let (answer, _permit) = self.write(request.group_id, deadline, &write).await?;
         let Ok(PackedResult::Txn(result)) = packed::results(&answer.results).next(Kind::Txn) else {
             return Err(not_a_result().unknown());
         };

@@ -1,11 +1,11 @@
 //! How unary calls work: the request becomes packed operations, which take the same path as a frame, and the
 //! packed results become the response.
 
-use crate::access::Pass;
+use crate::access::AuthContext;
 use crate::admission::scope;
-use crate::admission::{Access, Hold};
+use crate::admission::{Access, BudgetPermit};
 use crate::caller::Author;
-use crate::calls::submit::{Judged, Submission, unknown_consistency};
+use crate::calls::submit::{CheckedBy, Submission, unknown_consistency};
 use crate::service::{REQUEST_OVERHEAD_BYTES, Service};
 use bytes::Bytes;
 use dtkv_contract::check;
@@ -29,7 +29,7 @@ pub(crate) struct Write<'a> {
     /// Generation of the group for which the sequence was issued; 0: not known.
     generation: u64,
     stamp: u64,
-    pass: &'a Pass,
+    auth: &'a AuthContext,
 }
 
 impl Write<'_> {
@@ -51,7 +51,7 @@ impl Write<'_> {
 }
 
 /// An answer, and the memory reserved for it until it is encoded.
-pub(crate) type HeldResult = (FrameResult, Option<Hold>);
+pub(crate) type ResultWithPermit = (FrameResult, Option<BudgetPermit>);
 
 impl Service {
     pub(crate) async fn write_one(
@@ -156,7 +156,7 @@ impl Service {
         group_id: u32,
         deadline: Instant,
         write: &Write<'_>,
-    ) -> Result<HeldResult, Failure> {
+    ) -> Result<ResultWithPermit, Failure> {
         let submission = Submission {
             group: GroupId(group_id),
             ops: write.pack().into(),
@@ -170,9 +170,9 @@ impl Service {
             follows_write: false,
             is_checked: write.is_checked,
             reason: String::new(),
-            judged: Judged::AsCall,
+            checked_by: CheckedBy::AsCall,
         };
-        self.ask(submission, write.pass).await
+        self.ask(submission, write.auth).await
     }
 
     pub(crate) async fn read(
@@ -182,7 +182,7 @@ impl Service {
         keys: &[Bytes],
         consistency: i32,
         by: Author<'_>,
-    ) -> Result<HeldResult, Failure> {
+    ) -> Result<ResultWithPermit, Failure> {
         let consistency = Consistency::try_from(consistency).map_err(|_| unknown_consistency(consistency))?;
         let mut ops = Vec::new();
         for key in keys {
@@ -202,9 +202,9 @@ impl Service {
             follows_write: false,
             is_checked: false,
             reason: String::new(),
-            judged: Judged::AsCall,
+            checked_by: CheckedBy::AsCall,
         };
-        self.ask(submission, by.pass).await
+        self.ask(submission, by.auth).await
     }
 
     pub(crate) async fn read_batch(
@@ -214,7 +214,7 @@ impl Service {
         by: Author<'_>,
     ) -> Result<v1::BatchGetResponse, Failure> {
         check_keys(&request.keys)?;
-        let (answer, _hold) =
+        let (answer, _permit) =
             self.read(request.group_id, deadline, &request.keys, request.consistency, by).await?;
         self.batch_get_response(&answer, request, request.keys.len())
     }
@@ -227,7 +227,7 @@ impl Service {
         let bytes = check_keys(&request.keys)?;
         let group = self.0.store.group(GroupId(request.group_id))?;
         Consistency::try_from(request.consistency).map_err(|_| unknown_consistency(request.consistency))?;
-        let _hold = self.0.budget.take(group.id(), bytes + REQUEST_OVERHEAD_BYTES)?;
+        let _permit = self.0.budget.take(group.id(), bytes + REQUEST_OVERHEAD_BYTES)?;
         let (count, answer) = group.get_page(request, deadline).await?;
         self.batch_get_response(&answer, request, count)
     }
@@ -280,7 +280,7 @@ impl Service {
         if let Err(code) = check_key_or_root(&request.key) {
             return Ok(v1::ListResponse { code: code.into(), ..Default::default() });
         }
-        let _hold = self.hold_page(group.id())?;
+        let _permit = self.reserve_page(group.id())?;
         group.list(request, deadline).await
     }
 
@@ -292,12 +292,12 @@ impl Service {
         let group = self.0.store.group(GroupId(request.group_id))?;
         Consistency::try_from(request.consistency).map_err(|_| unknown_consistency(request.consistency))?;
         let owner = scope::client_id("client_id", &request.client_id)?;
-        let _hold = self.hold_page(group.id())?;
+        let _permit = self.reserve_page(group.id())?;
         group.list_owned(owner, request, deadline).await
     }
 
     /// Reserves memory for a page of maximum size, because its size is not known yet.
-    pub(crate) fn hold_page(&self, group: GroupId) -> Result<Hold, Failure> {
+    pub(crate) fn reserve_page(&self, group: GroupId) -> Result<BudgetPermit, Failure> {
         self.0.budget.take(group, dtkv_contract::limits::LIST_BYTES_MAX + REQUEST_OVERHEAD_BYTES)
     }
 }
@@ -307,7 +307,7 @@ pub(crate) fn owned<'a>(
     op: Op<'a>,
     session_of: &Option<v1::Session>,
     guard: &'a Option<v1::Guard>,
-    Author { pass, once, stamp }: Author<'a>,
+    Author { auth, once, stamp }: Author<'a>,
 ) -> Result<Write<'a>, Failure> {
     let (session, scope) = match session_of.as_ref().map(scope::of_session).transpose()? {
         None => (None, None),
@@ -318,7 +318,7 @@ pub(crate) fn owned<'a>(
     let scope = once.map(only_write).or(scope);
     let guard = guard.as_ref().map(|guard| (guard.fencing_token, guard.lock.as_ref()));
     let generation = session_of.as_ref().map_or(0, |session| session.generation);
-    Ok(Write { op: Op { session, guard, ..op }, scope, is_checked: false, generation, stamp, pass })
+    Ok(Write { op: Op { session, guard, ..op }, scope, is_checked: false, generation, stamp, auth })
 }
 
 pub(crate) fn put_item<'a>(item: &'a v1::KeyValue, batch: &v1::BatchPutRequest) -> Op<'a> {
@@ -423,7 +423,7 @@ mod tests {
 
     fn anyone() -> Author<'static> {
         let control = AccessControl::new(&Default::default(), Arc::default(), &prometheus::Registry::new());
-        Author { stamp: 0, pass: Box::leak(Box::new(Arc::new(control).vouched("", ""))), once: None }
+        Author { stamp: 0, auth: Box::leak(Box::new(Arc::new(control).trust_identity("", ""))), once: None }
     }
 
     fn put() -> Op<'static> {

@@ -55,7 +55,7 @@ pub(crate) struct CatalogFollower {
 
 /// A conditional read: names the version that the node has. If that is current, the answer has no entries.
 #[derive(Message)]
-struct Question {
+struct CatalogQuery {
     #[prost(uint64, tag = "1")]
     generation: u64,
     #[prost(uint64, tag = "2")]
@@ -68,7 +68,7 @@ struct Question {
     lacks_rate_limits: bool,
 }
 
-impl Question {
+impl CatalogQuery {
     /// Whether the given version is known to be newer. Only the leader of the catalog can order two generations.
     fn is_older_than(&self, generation: u64, index: u64, has_rate_limits: bool) -> bool {
         [0, generation].contains(&self.generation)
@@ -144,7 +144,7 @@ impl CatalogFollower {
             if self.has_heard_of_catalog()
                 && let Ok(Some(copy)) = self.read_catalog(false).await
             {
-                let _turn = self.last_read.lock().await;
+                let _guard = self.last_read.lock().await;
                 let known = self.store.catalog();
                 // After a failure, the next round tries again.
                 let _ = match known.exists() {
@@ -168,7 +168,7 @@ impl CatalogFollower {
             let was_missed = self.was_missed.swap(false, Relaxed);
             let is_stuck =
                 self.store.group(CATALOG).is_ok_and(|group| group.is_of_keyspaces() && !group.is_ready());
-            if was_missed || is_stuck || self.question(false).lacks_rate_limits {
+            if was_missed || is_stuck || self.query(false).lacks_rate_limits {
                 futures::future::join_all(self.peers.others().map(|peer| self.take_newer_copy(peer))).await;
             }
             task.succeeded();
@@ -177,29 +177,29 @@ impl CatalogFollower {
 
     async fn take_newer_copy(&self, peer: NodeId) {
         let hop = Hop::own(peer, COPY, GroupId(0), READ_TIME_MAX);
-        let Ok(copy) = self.peers.forward::<CatalogCopy>(hop, &self.question(false)).await else { return };
+        let Ok(copy) = self.peers.forward::<CatalogCopy>(hop, &self.query(false)).await else { return };
         if copy.last_number == 0 {
             return;
         }
-        let _turn = self.last_read.lock().await;
-        if self.question(false).is_older_than(copy.generation, copy.index, copy.has_rate_limits) {
+        let _guard = self.last_read.lock().await;
+        if self.query(false).is_older_than(copy.generation, copy.index, copy.has_rate_limits) {
             // After a failure, the next change is saved.
             let _ = self.save_copy(copy).await;
         }
     }
 
     /// Answers [`COPY`], with nothing unless this node's copy is newer.
-    pub(crate) fn answer_copy(&self, question: Bytes) -> Result<Vec<u8>, Failure> {
+    pub(crate) fn answer_copy(&self, query: Bytes) -> Result<Vec<u8>, Failure> {
         let own = self.store.catalog();
         let is_newer =
-            decode::<Question>(question)?.is_older_than(own.generation, own.index, own.has_rate_limits);
+            decode::<CatalogQuery>(query)?.is_older_than(own.generation, own.index, own.has_rate_limits);
         Ok(if is_newer { own.to_copy().encode_to_vec() } else { Vec::new() })
     }
 
-    fn question(&self, is_fresh: bool) -> Question {
+    fn query(&self, is_fresh: bool) -> CatalogQuery {
         let known = self.store.catalog();
         let lacks_rate_limits = known.exists() && !known.has_rate_limits;
-        Question { generation: known.generation, index: known.index, is_fresh, lacks_rate_limits }
+        CatalogQuery { generation: known.generation, index: known.index, is_fresh, lacks_rate_limits }
     }
 
     /// Tells the other nodes that the catalog exists, which nodes without a shard would not learn otherwise. Every
@@ -225,7 +225,7 @@ impl CatalogFollower {
 
     /// Reads the catalog, linearizably if `is_fresh`. Returns `None` if it equals the copy.
     async fn read_catalog(&self, is_fresh: bool) -> Result<Option<CatalogCopy>, Failure> {
-        let question = self.question(is_fresh);
+        let query = self.query(is_fresh);
         let deadline = clock::now() + READ_TIME_MAX;
         let needs = if is_fresh { Needs::FreshRead } else { Needs::AnyReplica };
         let mut route = Route::new(&self.peers, Caller::default(), CATALOG, needs, deadline, 0);
@@ -233,31 +233,28 @@ impl CatalogFollower {
         loop {
             let left = deadline.saturating_duration_since(clock::now());
             let answer = match target {
-                Target::Here => self.read_catalog_here(&question, deadline).await,
+                Target::Here => self.read_catalog_here(&query, deadline).await,
                 Target::Peer(to) => {
                     self.peers
-                        .forward(
-                            Hop { deadline, ..Hop::own(to, READ, CATALOG, left - margin(left)) },
-                            &question,
-                        )
+                        .forward(Hop { deadline, ..Hop::own(to, READ, CATALOG, left - margin(left)) }, &query)
                         .await
                 }
             };
             match answer {
-                Ok(copy) => return Ok(question.is_changed_by(&copy).then_some(copy)),
+                Ok(copy) => return Ok(query.is_changed_by(&copy).then_some(copy)),
                 Err(failure) => target = route.after(target, failure).await?,
             }
         }
     }
 
     /// Answers [`READ`].
-    pub(crate) async fn answer_read(&self, question: Bytes, deadline: Instant) -> Result<Vec<u8>, Failure> {
-        Ok(self.read_catalog_here(&decode(question)?, deadline).await?.encode_to_vec())
+    pub(crate) async fn answer_read(&self, query: Bytes, deadline: Instant) -> Result<Vec<u8>, Failure> {
+        Ok(self.read_catalog_here(&decode(query)?, deadline).await?.encode_to_vec())
     }
 
     async fn read_catalog_here(
         &self,
-        question: &Question,
+        query: &CatalogQuery,
         deadline: Instant,
     ) -> Result<CatalogCopy, Failure> {
         let group = self.store.group(CATALOG)?;
@@ -268,20 +265,19 @@ impl CatalogFollower {
         let read = |tree: &Tree, _| {
             let generation = group.generation();
             let index = tree.nearest(b"").meta().update_index;
-            let is_known =
-                (generation, index) == (question.generation, question.index) && !question.lacks_rate_limits;
+            let is_known = (generation, index) == (query.generation, query.index) && !query.lacks_rate_limits;
             CatalogCopy {
                 generation,
                 index,
                 ..if is_known { CatalogCopy::default() } else { contents(tree) }
             }
         };
-        let consistency = if question.is_fresh { Consistency::Linearizable } else { Consistency::Stale };
+        let consistency = if query.is_fresh { Consistency::Linearizable } else { Consistency::Stale };
         let found = group.read_tree(consistency, deadline, read).await?.0;
         let own = self.store.catalog();
         // After a crash, a replica without a leader may not have applied what its node already knows.
-        let is_behind = !question.is_fresh && own.generation == found.generation && own.index > found.index;
-        let is_needed = own.generation != question.generation || own.index > question.index;
+        let is_behind = !query.is_fresh && own.generation == found.generation && own.index > found.index;
+        let is_needed = own.generation != query.generation || own.index > query.index;
         Ok(if is_behind && is_needed { own.to_copy() } else { found })
     }
 }
@@ -334,12 +330,12 @@ mod tests {
         for (lacks_rate_limits, has_rate_limits) in
             [(false, false), (false, true), (true, false), (true, true)]
         {
-            let question = Question { generation: 1, index: 5, is_fresh: false, lacks_rate_limits };
+            let query = CatalogQuery { generation: 1, index: 5, is_fresh: false, lacks_rate_limits };
             let answer = CatalogCopy { generation: 1, index: 5, has_rate_limits, ..CatalogCopy::default() };
             let is_news = lacks_rate_limits && has_rate_limits;
-            assert_eq!(question.is_changed_by(&answer), is_news);
+            assert_eq!(query.is_changed_by(&answer), is_news);
             assert_eq!(
-                [4, 5, 6].map(|index| question.is_older_than(1, index, has_rate_limits)),
+                [4, 5, 6].map(|index| query.is_older_than(1, index, has_rate_limits)),
                 [false, is_news, true]
             );
         }

@@ -39,12 +39,12 @@ impl JournalUpkeep {
             shards.retain(|group| {
                 (group.has_journal() || self.wanted_limits(group).is_some()) && group.is_leader()
             });
-            let tend = |group: Group| async move {
+            let maintain = |group: Group| async move {
                 // After a failure, the next round tries again.
                 let _ = self.set_journal_limits(&group).await;
                 let _ = trim(&group).await;
             };
-            stream::iter(shards).for_each_concurrent(GROUPS_AT_ONCE, tend).await;
+            stream::iter(shards).for_each_concurrent(GROUPS_AT_ONCE, maintain).await;
         }
     }
 
@@ -59,7 +59,7 @@ impl JournalUpkeep {
     /// of the catalog. The step is a compare-and-set: it names the limits that the shard had before the catalog was
     /// read, and fails if another leader has set newer ones since.
     async fn set_journal_limits(&self, group: &Group) -> Result<(), Failure> {
-        let ((present, replaces), _) = group.look(|tree| tree.journal().limits())?;
+        let ((present, replaces), _) = group.with_tree(|tree| tree.journal().limits())?;
         let other_limits = || self.wanted_limits(group).filter(|wanted| *wanted != present);
         if other_limits().is_none() {
             return Ok(());
@@ -75,8 +75,8 @@ impl JournalUpkeep {
 async fn trim(group: &Group) -> Result<(), Failure> {
     let mut bytes_before = u64::MAX;
     loop {
-        let ((is_due, bytes), _) =
-            group.look(|tree| (tree.journal_needs_entry(group.entry_clocks()), tree.journal().bytes()))?;
+        let ((is_due, bytes), _) = group
+            .with_tree(|tree| (tree.journal_needs_entry(group.entry_clocks()), tree.journal().bytes()))?;
         if !is_due || bytes >= std::mem::replace(&mut bytes_before, bytes) {
             return Ok(());
         }

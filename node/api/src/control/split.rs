@@ -34,7 +34,7 @@ use dtkv_node_engine::Engine;
 use dtkv_node_raft::group::Group;
 use dtkv_node_raft::store::Store;
 use handler::Handler;
-use leader::{Duty, Leader};
+use leader::{Action, Leader};
 use prost::Message;
 use std::collections::BTreeSet;
 use std::convert::Infallible;
@@ -102,11 +102,11 @@ impl SplitDriver {
             round = (round + 1) % ROUNDS_FOR_ALL;
             for group in if round == 0 { self.store.groups() } else { self.splitting_shards() } {
                 self.record_switch_of(&group);
-                if (group.pending_attempt().is_some() || self.duty_of(&group).is_some())
+                if (group.pending_attempt().is_some() || self.action_for(&group).is_some())
                     && busy.insert(group.id())
                 {
                     let id = group.id();
-                    let step = self.store.supervisor().contain(self.clone().attend_to(group));
+                    let step = self.store.supervisor().contain(self.clone().reconcile(group));
                     tasks.spawn(async move { step.await.unwrap_or(id) });
                 }
             }
@@ -121,7 +121,7 @@ impl SplitDriver {
             && own.shard.keyspace == entry.name
             && own.shard.implied_shards() > entry.shards
         {
-            self.store.note_shards(entry.number, own.shard.implied_shards());
+            self.store.record_shard_count(entry.number, own.shard.implied_shards());
         }
     }
 
@@ -133,26 +133,26 @@ impl SplitDriver {
         self.store.catalog().all().filter_map(parent).collect()
     }
 
-    fn duty_of(self: &Arc<Self>, group: &Group) -> Option<(Leader, Duty)> {
+    fn action_for(self: &Arc<Self>, group: &Group) -> Option<(Leader, Action)> {
         let shard = &group.shard()?.shard;
         if !group.is_leader() {
             return None;
         }
         let entry = self.store.catalog().of_group(group.id().0)?.clone();
-        let duty = Duty::of(group, shard, &entry)?;
+        let action = Action::of(group, shard, &entry)?;
         if entry.state() != State::Ready || entry.name != shard.keyspace {
             return None;
         }
-        Some((Leader { driver: self.clone(), group: group.clone(), shard: shard.clone(), entry }, duty))
+        Some((Leader { driver: self.clone(), group: group.clone(), shard: shard.clone(), entry }, action))
     }
 
-    async fn attend_to(self: Arc<Self>, group: Group) -> GroupId {
-        let outcome = match (group.pending_attempt(), self.duty_of(&group)) {
+    async fn reconcile(self: Arc<Self>, group: Group) -> GroupId {
+        let outcome = match (group.pending_attempt(), self.action_for(&group)) {
             (Some(attempt), _) => {
                 self.client.handler.throttle.reclaim_log_if_short();
                 self.resolve_child(&group, attempt).await
             }
-            (_, Some((leader, duty))) => leader.carry_out(duty).await,
+            (_, Some((leader, action))) => leader.execute(action).await,
             (None, None) => Ok(()),
         };
         if let Err(failure) = outcome {

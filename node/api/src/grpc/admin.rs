@@ -1,9 +1,9 @@
 //! The Admin service. Most calls are authorized, audited and passed to the store.
 
 use super::{CallResult, unbuffered};
-use crate::access::{Need, Pass};
+use crate::access::{AuthContext, Need};
 use crate::caller::Caller;
-use crate::calls::rights::Row;
+use crate::calls::rights::Requirement;
 use crate::errors;
 use crate::monitoring::statuses;
 use crate::service::Service;
@@ -33,15 +33,15 @@ impl Admin for Service {
         let identity = self.own_state();
         let address = identity.address.map(|address| self.as_reached(address));
         let entrance = &self.0.access.entrance;
-        let may_operate = Pass::of(&request).may_operate();
+        let may_operate = AuthContext::of(&request).may_operate();
         let [plaintext, encrypted] =
-            [false, true].map(|is_tls| Some(entrance.census.clients(is_tls, may_operate)));
+            [false, true].map(|is_tls| Some(entrance.tracker.clients(is_tls, may_operate)));
         let tls = identity.tls.map(|tls| v1::TlsState { plaintext, encrypted, ..tls });
         Ok(Response::new(v1::IdentityResponse { address, tls, ..identity }))
     }
 
     async fn who_am_i(&self, request: Request<v1::WhoAmIRequest>) -> CallResult<v1::WhoAmIResponse> {
-        Ok(Response::new(Pass::of(&request).describe()))
+        Ok(Response::new(AuthContext::of(&request).describe()))
     }
 
     async fn limits(&self, _: Request<v1::LimitsRequest>) -> CallResult<v1::LimitsResponse> {
@@ -56,7 +56,7 @@ impl Admin for Service {
         let is_discovery = is_discovery(&request);
         self.ask_store("ListGroups", request, |store, _| async move {
             let mut groups =
-                if is_discovery { statuses(&store) } else { store.between_destructions(statuses).await };
+                if is_discovery { statuses(&store) } else { store.after_pending_deletes(statuses).await };
             groups.retain(|status| has_shards || !status.of_keyspaces);
             groups.retain(|status| !is_missed_child(&store, status.group_id));
             Ok(v1::ListGroupsResponse { groups })
@@ -65,7 +65,7 @@ impl Admin for Service {
     }
 
     async fn group_status(&self, request: Request<v1::GroupStatusRequest>) -> CallResult<v1::GroupStatus> {
-        let may_operate = Pass::of(&request).may_operate();
+        let may_operate = AuthContext::of(&request).may_operate();
         self.ask_store("GroupStatus", request, |store, request| async move {
             let group = store.group(GroupId(request.group_id))?;
             let mut status = group.status(request.confirm).await?;
@@ -82,7 +82,11 @@ impl Admin for Service {
         let is_discovery = is_discovery(&request);
         let mut answer = self
             .ask_store("ListNodes", request, |store, _| async move {
-                Ok(if is_discovery { store.list_nodes() } else { store.list_nodes_between_removals().await })
+                Ok(if is_discovery {
+                    store.list_nodes()
+                } else {
+                    store.list_nodes_after_pending_removals().await
+                })
             })
             .await?;
         for node in &mut answer.get_mut().nodes {
@@ -246,7 +250,7 @@ impl Admin for Service {
         &self,
         request: Request<v1::TreeDigestRequest>,
     ) -> CallResult<v1::TreeDigestResponse> {
-        let allowed = Pass::of(&request).require(request.get_ref().group_id, Need::Read(b""));
+        let allowed = AuthContext::of(&request).require(request.get_ref().group_id, Need::Read(b""));
         self.ask_store("TreeDigest", request, |store, request| async move {
             allowed?;
             store.tree_digest(request).await
@@ -277,7 +281,7 @@ impl Admin for Service {
     ) -> CallResult<v1::ReadSetAsideResponse> {
         // Take the group from the name, because the replica may no longer exist.
         let allowed = match Store::set_aside_group(&request.get_ref().name) {
-            Some(group) => Pass::of(&request).require(group.0, Need::Read(b"")),
+            Some(group) => AuthContext::of(&request).require(group.0, Need::Read(b"")),
             None => {
                 Err(Failure::precondition("no state of this name was set aside; dtkv set-aside ls lists all"))
             }
@@ -374,7 +378,7 @@ impl Admin for Service {
         &self,
         request: Request<v1::RecordBackupRequest>,
     ) -> CallResult<v1::BackupHistory> {
-        let pass = Pass::of(&request);
+        let auth = AuthContext::of(&request);
         let mut groups = self.0.store.groups();
         groups.retain(|group| !group.is_of_keyspaces());
         // No group has the id 0, so on a node without replicas this requires a rule that covers all groups.
@@ -383,7 +387,7 @@ impl Admin for Service {
         let sees_shards = request.metadata().get(SHARDS).is_some_and(|value| value == SHARDS_ON);
         let covers = |keyspace: &Arc<v1::Keyspace>| {
             if sees_shards {
-                pass.check_keyspace(&keyspace.name, |need| need(Need::Read(b"")))
+                auth.check_keyspace(&keyspace.name, |need| need(Need::Read(b"")))
             } else {
                 Err(Failure::precondition(
                     "this backup lacks the keyspaces; take it with dtkv 0.22.0 or later",
@@ -391,7 +395,7 @@ impl Admin for Service {
             }
         };
         let allowed = ids
-            .try_for_each(|id| pass.require(id, Need::Read(b"")))
+            .try_for_each(|id| auth.require(id, Need::Read(b"")))
             .and_then(|()| self.0.store.catalog().all().try_for_each(covers));
         self.ask_store("RecordBackup", request, |store, request| async move {
             allowed?;
@@ -403,9 +407,9 @@ impl Admin for Service {
     async fn get_keyspace(&self, request: Request<v1::GetKeyspaceRequest>) -> CallResult<v1::Keyspace> {
         let service = self.clone();
         let caller = Caller::of(&request);
-        let pass = Pass::of(&request);
+        let auth = AuthContext::of(&request);
         self.ask_store("GetKeyspace", request, |_, request| async move {
-            let map = service.show_keyspace(caller, &pass, &request.name, request.fresh).await?;
+            let map = service.show_keyspace(caller, &auth, &request.name, request.fresh).await?;
             // Omit the progress of splits, because clients keep every shard map that differs from the one before.
             Ok(v1::Keyspace { growth: None, ..Arc::unwrap_or_clone(map) })
         })
@@ -418,12 +422,12 @@ impl Admin for Service {
     ) -> CallResult<v1::ListKeyspacesResponse> {
         let service = self.clone();
         let deadline = self.deadline_of(Caller::of(&request));
-        let pass = Pass::of(&request);
+        let auth = AuthContext::of(&request);
         self.ask_store("ListKeyspaces", request, |_, request| async move {
             if request.fresh {
                 service.0.control.catalog.refresh(deadline).await?;
             }
-            Ok(service.visible_keyspaces(&pass))
+            Ok(service.visible_keyspaces(&auth))
         })
         .await
     }
@@ -471,9 +475,9 @@ impl Service {
     {
         let mut call = self.0.metrics.call(method);
         let caller = Caller::of(&request);
-        let change = (request.extensions().get() == Some(&Row::Operate)).then(|| {
+        let change = (request.extensions().get() == Some(&Requirement::Operate)).then(|| {
             let detail = Some(shortened(format!("{:?}", request.get_ref()).as_bytes()));
-            Line { detail, ..Pass::of(&request).line("operate") }
+            Line { detail, ..AuthContext::of(&request).line("operate") }
         });
         let entrance = self.0.access.entrance.clone();
         let step = work(self.0.store.clone(), request.into_inner()).inspect(move |result| {

@@ -1,6 +1,6 @@
 //! The streams of backups and restores.
 
-use crate::access::{Need, Pass};
+use crate::access::{AuthContext, Need};
 use crate::caller::Caller;
 use crate::errors;
 use crate::service::Service;
@@ -22,11 +22,11 @@ use tonic::{Request, Status, Streaming};
 /// RocksDB retains all data that an open scan can see, so the backup of a group has a time limit.
 const SCAN_TIME_MAX: Duration = Duration::from_secs(3_600);
 /// The idle timeout of a stream. It is long because the other end may be waiting for an object store.
-const SILENCE_MAX: Duration = Duration::from_secs(300);
+const IDLE_TIMEOUT: Duration = Duration::from_secs(300);
 const BUSY_RETRY_AFTER_MS: u32 = 200;
 
-fn silent() -> Failure {
-    Failure::new(Reason::Timeout, format!("the stream made no progress for {SILENCE_MAX:?}"))
+fn idle_timeout() -> Failure {
+    Failure::new(Reason::Timeout, format!("the stream made no progress for {IDLE_TIMEOUT:?}"))
 }
 
 impl Service {
@@ -38,12 +38,12 @@ impl Service {
     ) -> impl Stream<Item = Result<v1::BackupChunk, Status>> + use<> {
         let service = self.clone();
         let caller = Caller::of(&request);
-        let pass = Pass::of(&request);
+        let auth = AuthContext::of(&request);
         let request = request.into_inner();
         let (sender, parts) = mpsc::channel(2);
         let end = tokio::spawn(async move {
             let mut call = service.0.metrics.call("BackupGroup");
-            let backup = service.audited_backup(pass, request, sender);
+            let backup = service.audited_backup(auth, request, sender);
             let result = service.0.store.supervisor().contain(backup).await.flatten();
             call.ended(&result);
             result.map(Part::End).map_err(|failure| service.status(caller, failure))
@@ -55,24 +55,24 @@ impl Service {
 
     async fn audited_backup(
         &self,
-        pass: Pass,
+        auth: AuthContext,
         request: v1::BackupGroupRequest,
         parts: mpsc::Sender<Part>,
     ) -> Result<v1::RecordsSum, Failure> {
-        pass.require(request.group_id, Need::Read(b""))?;
-        let _turn = self.0.backups.try_acquire().map_err(|_| {
+        auth.require(request.group_id, Need::Read(b""))?;
+        let _permit = self.0.backups.try_acquire().map_err(|_| {
             let limit = self.0.options.backups_max;
             let message =
                 format!("this node is streaming {limit} groups, which is its limit (limits.backups_max)");
             Failure::overloaded(Limit::Backups, message, BUSY_RETRY_AFTER_MS)
         })?;
-        let line = pass.realm(request.group_id).add_to(pass.line("backup"));
+        let line = auth.realm(request.group_id).add_to(auth.line("backup"));
         let too_slow = || {
             let advice = "raise its rate, or raft.snapshot_bytes_per_second";
             Failure::precondition(format!("the backup of a group may take at most an hour; {advice}"))
         };
         let result = tokio::select! {
-            sent = timeout(SCAN_TIME_MAX, self.send_backup(pass, request, parts)) => sent.unwrap_or_else(|_| Err(too_slow())),
+            sent = timeout(SCAN_TIME_MAX, self.send_backup(auth, request, parts)) => sent.unwrap_or_else(|_| Err(too_slow())),
             () = self.0.stopping.cancelled() => Err(Failure::stopping("this node")),
         };
         self.0.access.entrance.audit.write(Line { outcome: errors::outcome(&result), ..line });
@@ -81,7 +81,7 @@ impl Service {
 
     async fn send_backup(
         &self,
-        mut pass: Pass,
+        mut auth: AuthContext,
         request: v1::BackupGroupRequest,
         parts: mpsc::Sender<Part>,
     ) -> Result<v1::RecordsSum, Failure> {
@@ -89,17 +89,17 @@ impl Service {
         header
             .shard
             .iter()
-            .try_for_each(|shard| pass.check_keyspace(&shard.keyspace, |need| need(Need::Read(b""))))?;
-        parts.send_timeout(Part::Header(header), SILENCE_MAX).await.map_err(|_| silent())?;
+            .try_for_each(|shard| auth.check_keyspace(&shard.keyspace, |need| need(Need::Read(b""))))?;
+        parts.send_timeout(Part::Header(header), IDLE_TIMEOUT).await.map_err(|_| idle_timeout())?;
         let mut hasher = Hasher::default();
         while let Some(chunk) = chunks.next().await {
             let chunk = chunk
                 .map_err(|error| Failure::internal(format!("cannot read g{}: {error}", request.group_id)))?;
-            if pass.renew()? {
-                pass.require(request.group_id, Need::Read(b""))?;
+            if auth.renew()? {
+                auth.require(request.group_id, Need::Read(b""))?;
             }
             hasher.add_chunk(&chunk.bytes, chunk.records);
-            parts.send_timeout(Part::Records(chunk.bytes), SILENCE_MAX).await.map_err(|_| silent())?;
+            parts.send_timeout(Part::Records(chunk.bytes), IDLE_TIMEOUT).await.map_err(|_| idle_timeout())?;
         }
         Ok(hasher.sum())
     }
@@ -123,8 +123,8 @@ impl Service {
         &self,
         messages: &mut Streaming<v1::RestoreGroupRequest>,
     ) -> Result<Option<v1::RestoreGroupRequest>, Failure> {
-        let next = self.0.stopping.run_until_cancelled(timeout(SILENCE_MAX, messages.message())).await;
-        let next = next.ok_or_else(|| Failure::stopping("this node"))?.map_err(|_| silent())?;
+        let next = self.0.stopping.run_until_cancelled(timeout(IDLE_TIMEOUT, messages.message())).await;
+        let next = next.ok_or_else(|| Failure::stopping("this node"))?.map_err(|_| idle_timeout())?;
         next.map_err(|status| {
             let mut causes =
                 std::iter::successors(std::error::Error::source(&status), |cause| cause.source());

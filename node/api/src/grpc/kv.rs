@@ -4,13 +4,13 @@
 //! buffers of a stream as long as the stream.
 
 use super::unbuffered;
-use crate::access::Pass;
+use crate::access::AuthContext;
 use crate::admission::arriving::{Arriving, PREFIX_BYTES};
 use crate::caller::Caller;
 use crate::calls;
 use crate::keyspace::{Address, Routed};
 use crate::service::Service;
-use crate::watch::plain::{Plain, StateWatch};
+use crate::watch::plain::{PlainWatch, StateWatch};
 use axum::http::{HeaderMap, HeaderValue, Response};
 use bytes::Bytes;
 use dtkv_contract::metadata::KEYSPACE;
@@ -30,7 +30,7 @@ type KvResult = Result<Response<Body>, Status>;
 pub(crate) struct KvCall {
     pub service: Service,
     pub caller: Caller,
-    pub pass: Pass,
+    pub auth: AuthContext,
     pub metadata: MetadataMap,
     pub requests: Arriving,
 }
@@ -77,20 +77,20 @@ impl KvCall {
 
     async fn unary<C: Routed>(mut self) -> KvResult {
         let request: C::Request = self.only_request().await?;
-        let KvCall { service, caller, pass, metadata, requests } = self;
+        let KvCall { service, caller, auth, metadata, requests } = self;
         let status = |failure| service.status(caller, failure);
         let address = Address::of(&metadata, C::destination(&request).0).map_err(status)?;
         let account = requests.account.clone();
         drop((metadata, requests));
-        let result = service.answer_at::<C>(address.as_ref(), caller, &pass, &account, &request).await;
+        let result = service.answer_at::<C>(address.as_ref(), caller, &auth, &account, &request).await;
         Ok(unbuffered::single(&result.map_err(status)?))
     }
 
-    async fn plain_watch<Q: Message + Default, W: Plain>(mut self, watch: fn(Q) -> W) -> KvResult {
+    async fn plain_watch<Q: Message + Default, W: PlainWatch>(mut self, watch: fn(Q) -> W) -> KvResult {
         let watch = watch(self.only_request().await?);
         let status = self.status();
         let address = Address::of(&self.metadata, watch.group()).map_err(&status)?;
-        let responses = self.service.watch_at(address.as_ref(), self.caller, self.pass, watch).await;
+        let responses = self.service.watch_at(address.as_ref(), self.caller, self.auth, watch).await;
         Ok(unbuffered::streamed(responses.map_err(&status)?.map_err(status)))
     }
 
@@ -101,19 +101,19 @@ impl KvCall {
             || Failure::invalid(format!("name the keyspace in the metadata {KEYSPACE}")).in_field(KEYSPACE);
         let address = Address::of(&self.metadata, GroupId(0)).map_err(&status)?;
         let address = address.ok_or_else(missing).map_err(&status)?;
-        let responses = self.service.watch_keyspace_events(&address, self.caller, self.pass, request).await;
+        let responses = self.service.watch_keyspace_events(&address, self.caller, self.auth, request).await;
         Ok(unbuffered::streamed(responses.map_err(&status)?.map_err(status)))
     }
 
     fn watch(self) -> Response<Body> {
         let service = self.service.clone();
         let caller = self.caller;
-        let pass = self.pass.clone();
-        unbuffered::streamed(service.open_watches(caller, pass, self.all_requests()))
+        let auth = self.auth.clone();
+        unbuffered::streamed(service.open_watches(caller, auth, self.all_requests()))
     }
 
     fn pipe(self) -> Response<Body> {
-        unbuffered::replies(self.service.open_pipe(self.caller, self.pass, self.requests))
+        unbuffered::replies(self.service.open_pipe(self.caller, self.auth, self.requests))
     }
 
     fn status(&self) -> impl Fn(Failure) -> Status + use<> {

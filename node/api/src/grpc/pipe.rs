@@ -11,13 +11,13 @@ mod open_writes;
 
 use super::message;
 use super::unbuffered::UNCOPIED_BYTES;
-use crate::access::Pass;
-use crate::admission::account::{Account, Charge};
+use crate::access::AuthContext;
+use crate::admission::account::{Account, BufferReservation};
 use crate::admission::arriving::{Arrival, Arriving, PREFIX_BYTES, window_bytes};
-use crate::admission::{Access, Hold};
+use crate::admission::{Access, BudgetPermit};
 use crate::caller::Caller;
 use crate::calls::submit::Submission;
-use crate::metrics::Gauged;
+use crate::metrics::GaugeGuard;
 use crate::rate_limits::{HEADROOM_DIVISOR, Ticket};
 use crate::service::{REQUEST_OVERHEAD_BYTES, Service};
 use deferred::LastWrites;
@@ -37,13 +37,13 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot};
 use tonic::{Code, Status};
 
 /// A stream that is busy but still reads its replies gets a permit within this time.
-const PLACE_PATIENCE: Duration = Duration::from_secs(1);
+const PERMIT_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// A reply on its way to the connection, with the memory and the permit that it holds until then.
 struct QueuedReply {
     reply: FrameReply,
-    charge: Charge,
-    _place: OwnedSemaphorePermit,
+    charge: BufferReservation,
+    _permit: OwnedSemaphorePermit,
 }
 
 /// Where the replies of a stream go.
@@ -53,22 +53,22 @@ struct Replies {
 }
 
 impl Replies {
-    fn send(&self, reply: FrameReply, place: OwnedSemaphorePermit) {
+    fn send(&self, reply: FrameReply, permit: OwnedSemaphorePermit) {
         let text_bytes = reply.failure.as_ref().map_or(0, |failure| failure.message.len());
-        let charge = self.account.owe(reply.results.len() + text_bytes + REQUEST_OVERHEAD_BYTES);
+        let charge = self.account.count_unsent(reply.results.len() + text_bytes + REQUEST_OVERHEAD_BYTES);
         // If the client is gone, the reply is dropped and releases what it occupies.
-        let _ = self.queue.send(QueuedReply { reply, charge, _place: place });
+        let _ = self.queue.send(QueuedReply { reply, charge, _permit: permit });
     }
 }
 
 /// A frame that has been read from the stream, with everything that is needed to answer it.
-struct Taken {
+struct ReceivedFrame {
     frame: Frame,
     arrived: Instant,
     deadline: Instant,
     ticket: Option<Ticket>,
     write: Option<OpenWrite>,
-    place: OwnedSemaphorePermit,
+    permit: OwnedSemaphorePermit,
     replies: Arc<Replies>,
 }
 
@@ -80,8 +80,8 @@ pub struct FrameReplies {
     error: oneshot::Receiver<Status>,
     /// The reservation of the last reply, if its results are sent without a copy. The encoder holds them until the
     /// connection accepts them, and polls again only after that.
-    uncopied: Option<Charge>,
-    _open: Gauged,
+    uncopied: Option<BufferReservation>,
+    _open: GaugeGuard,
 }
 
 impl Stream for FrameReplies {
@@ -102,13 +102,13 @@ impl Stream for FrameReplies {
 impl Service {
     /// Starts reading a stream. It ends when the client has sent its last frame, when the client is gone, and
     /// when the node stops. Frames in flight are answered first.
-    pub(crate) fn open_pipe(&self, caller: Caller, pass: Pass, frames: Arriving) -> FrameReplies {
+    pub(crate) fn open_pipe(&self, caller: Caller, auth: AuthContext, frames: Arriving) -> FrameReplies {
         let (send, queue) = unbounded_channel();
         let service = self.clone();
         let (report, error) = oneshot::channel();
         let replies = Arc::new(Replies { queue: send, account: frames.account.clone() });
         tokio::spawn(async move {
-            let reading = service.read_frames(caller, pass, frames, &replies);
+            let reading = service.read_frames(caller, auth, frames, &replies);
             if let Err(failure) = service.0.store.supervisor().contain(reading).await.flatten() {
                 // The client may be gone.
                 let _ = report.send(service.status(caller, failure));
@@ -120,24 +120,24 @@ impl Service {
     async fn read_frames(
         &self,
         caller: Caller,
-        mut pass: Pass,
+        mut auth: AuthContext,
         mut frames: Arriving,
         replies: &Arc<Replies>,
     ) -> Result<(), Failure> {
         let frames_max = self.0.options.frames_per_stream_max as usize;
-        let places = Arc::new(Semaphore::new(frames_max));
+        let permits = Arc::new(Semaphore::new(frames_max));
         let mut last_writes = LastWrites::default();
         let mut open_writes = OpenWrites::default();
         loop {
             // Backpressure: stop reading while the client has too many frames in flight.
             let next = async {
-                let place = self.await_place(&places, &replies.account).await?;
+                let permit = self.acquire_permit(&permits, &replies.account).await?;
                 let is_cancelled = |status: &Status| status.code() == Code::Cancelled;
                 let arrival = frames.next().await?;
                 if arrival.as_ref().is_err_and(is_cancelled) {
                     return None;
                 }
-                Some((place, arrival))
+                Some((permit, arrival))
             };
             let next = tokio::select! {
                 biased;
@@ -145,12 +145,12 @@ impl Service {
                 () = replies.queue.closed() => None,
                 () = self.0.stop.cancelled() => None,
             };
-            let Some((place, arrival)) = next else { return Ok(()) };
+            let Some((permit, arrival)) = next else { return Ok(()) };
             let message = match arrival.map_err(|status| self.unreadable(&status))? {
                 Arrival::Whole(message) => message,
                 Arrival::Refused(head, failure) => {
                     let Some(id) = id_in(&head) else { return Err(failure) };
-                    replies.send(self.failed_frame(id, failure), place);
+                    replies.send(self.failed_frame(id, failure), permit);
                     continue;
                 }
             };
@@ -159,25 +159,26 @@ impl Service {
                     .map_err(|error| Status::internal(error.to_string()))
             });
             let frame = frame.map_err(|status| self.unreadable(&status))?;
-            let renewed = pass.renew();
+            let renewed = auth.renew();
             let arrived = clock::now();
             let deadline = self.frame_deadline(&frame);
             let ticket =
-                if renewed.is_ok() { self.frame_ticket(&pass, &replies.account, &frame) } else { None };
-            let may_wait = places.available_permits() > frames_max / HEADROOM_DIVISOR;
+                if renewed.is_ok() { self.frame_ticket(&auth, &replies.account, &frame) } else { None };
+            let may_wait = permits.available_permits() > frames_max / HEADROOM_DIVISOR;
             let reservation = match &ticket {
                 Some(ticket) => self.limit_frame(caller, &frame, ticket, deadline, may_wait),
                 None => renewed.clone().map(|_| None),
             };
-            let is_deferred = caller.forwards_frames || last_writes.hold_up(&frame);
+            let is_deferred = caller.forwards_frames || last_writes.must_wait(&frame);
             let write = (!frame.read).then(|| open_writes.add(frame.group_id));
-            let taken = Taken { frame, arrived, deadline, ticket, write, place, replies: replies.clone() };
+            let received =
+                ReceivedFrame { frame, arrived, deadline, ticket, write, permit, replies: replies.clone() };
             match reservation {
-                Ok(None) if !is_deferred => self.submit_frame(taken, Ok(&pass)),
+                Ok(None) if !is_deferred => self.submit_frame(received, Ok(&auth)),
                 Ok(reservation) => {
-                    self.defer_frame(caller, pass.clone(), taken, reservation, &mut last_writes)
+                    self.defer_frame(caller, auth.clone(), received, reservation, &mut last_writes)
                 }
-                Err(failure) => self.submit_frame(taken, Err(failure)),
+                Err(failure) => self.submit_frame(received, Err(failure)),
             }
             renewed?;
         }
@@ -185,35 +186,36 @@ impl Service {
 
     /// Waits for an in-flight permit. While unread replies hold all permits, HTTP/2 buffers up to a window of the
     /// client's frames, so that window is counted in the account too.
-    async fn await_place(
+    async fn acquire_permit(
         &self,
-        places: &Arc<Semaphore>,
+        permits: &Arc<Semaphore>,
         account: &Arc<Account>,
     ) -> Option<OwnedSemaphorePermit> {
-        if places.available_permits() > 0 {
-            return places.clone().acquire_owned().await.ok();
+        if permits.available_permits() > 0 {
+            return permits.clone().acquire_owned().await.ok();
         }
         let mut collected = None;
         loop {
-            if let Ok(place) = tokio::time::timeout(PLACE_PATIENCE, places.clone().acquire_owned()).await {
-                return place.ok();
+            if let Ok(permit) = tokio::time::timeout(PERMIT_TIMEOUT, permits.clone().acquire_owned()).await {
+                return permit.ok();
             }
             drop(collected);
-            collected =
-                account.is_behind().then(|| account.owe(window_bytes(self.0.options.inflight_bytes_max)));
+            collected = account
+                .is_behind()
+                .then(|| account.count_unsent(window_bytes(self.0.options.inflight_bytes_max)));
         }
     }
 
-    fn submit_frame(&self, taken: Taken, pass: Result<&Pass, Failure>) {
-        let Taken { frame, arrived, deadline, ticket, write, place, replies } = taken;
+    fn submit_frame(&self, received: ReceivedFrame, auth: Result<&AuthContext, Failure>) {
+        let ReceivedFrame { frame, arrived, deadline, ticket, write, permit, replies } = received;
         let follows_write = write.as_ref().is_some_and(|write| write.follows_another);
         let head = self.head_of(&frame);
         let count = frame.count;
         let access = Access::of(frame.read);
         let service = self.clone();
         let group = frame.group_id;
-        let pass = pass.and_then(|pass| replies.account.check_call().map(|()| pass));
-        let answer = move |answer: Result<FrameResult, Failure>, _: Option<Hold>| {
+        let auth = auth.and_then(|auth| replies.account.check_call().map(|()| auth));
+        let answer = move |answer: Result<FrameResult, Failure>, _: Option<BudgetPermit>| {
             drop(write);
             if let (Some(ticket), Ok(answer)) = (ticket, &answer) {
                 ticket.end(answer.results.len());
@@ -227,10 +229,10 @@ impl Service {
                     FrameReply { generation: head.generation, ..service.failed_frame(head.id, failure) }
                 }
             };
-            replies.send(reply, place);
+            replies.send(reply, permit);
         };
-        match pass.and_then(|pass| Ok((pass, self.read_frame(frame, deadline)?))) {
-            Ok((pass, submission)) => self.submit(Submission { follows_write, ..submission }, pass, answer),
+        match auth.and_then(|auth| Ok((auth, self.read_frame(frame, deadline)?))) {
+            Ok((auth, submission)) => self.submit(Submission { follows_write, ..submission }, auth, answer),
             Err(failure) => answer(Err(failure), None),
         }
     }
@@ -265,10 +267,10 @@ mod tests {
         let (send, queue) = unbounded_channel();
         let (_report, error) = oneshot::channel();
         let reply = FrameReply { results: vec![1; bytes].into(), ..FrameReply::default() };
-        let place = Arc::new(Semaphore::new(1)).try_acquire_owned().unwrap();
+        let permit = Arc::new(Semaphore::new(1)).try_acquire_owned().unwrap();
         let replies = Replies { queue: send, account: connect(&ledger) };
-        replies.send(reply, place);
-        let _open = Gauged::new(&IntGauge::new("streams", "Open streams").unwrap());
+        replies.send(reply, permit);
+        let _open = GaugeGuard::new(&IntGauge::new("streams", "Open streams").unwrap());
         let mut body = unbuffered::replies(FrameReplies { queue, error, uncopied: None, _open }).into_body();
         let mut next_length = || Some(body.frame().now_or_never()??.ok()?.data_ref()?.len());
         assert!(next_length().is_some_and(|start| start < 100));

@@ -47,7 +47,7 @@ type Failed = Arc<Mutex<Option<Status>>>;
 pub(super) fn single(message: &impl Message) -> hyper::Response<Body> {
     let mut encoded = Vec::new();
     append(message, &mut encoded);
-    let end = calls::make_way(encoded.len()).map(|()| trailers(None));
+    let end = calls::yield_after_large_answer(encoded.len()).map(|()| trailers(None));
     with_frames(stream::iter([Ok(Frame::data(encoded.into()))]).chain(stream::once(end)))
 }
 

@@ -1,10 +1,10 @@
 //! The body of a request, bounded in size and in how slowly it may arrive.
 
 use super::problem::ProblemDetails;
-use super::routes::Takes;
-use crate::admission::Hold;
+use super::routes::BodyKind;
+use crate::admission::BudgetPermit;
 use crate::admission::account::Account;
-use crate::admission::arriving::Patience;
+use crate::admission::arriving::ReadDeadline;
 use crate::service::Service;
 use axum::body::{BodyDataStream, HttpBody};
 use axum::http::{HeaderMap, StatusCode};
@@ -47,9 +47,9 @@ impl Incoming {
         &mut self,
         service: &Service,
         group: GroupId,
-        takes: Takes,
+        takes: BodyKind,
         headers: &HeaderMap,
-    ) -> Result<(Bytes, Hold), ProblemDetails> {
+    ) -> Result<(Bytes, BudgetPermit), ProblemDetails> {
         if headers.contains_key("content-range")
             || headers.get("content-encoding").is_some_and(|name| name != "identity")
         {
@@ -67,41 +67,41 @@ impl Incoming {
         check_size(service, takes, self.announced)?;
         self.is_arriving = true;
         let mut bytes = Vec::new();
-        let mut claim = self.account.claim(0)?;
-        let mut patience = Patience::new();
-        while let Some(chunk) = next_chunk(&mut self.chunks, &mut patience, bytes.len()).await? {
+        let mut reservation = self.account.reserve(0)?;
+        let mut read_deadline = ReadDeadline::new();
+        while let Some(chunk) = next_chunk(&mut self.chunks, &mut read_deadline, bytes.len()).await? {
             check_size(service, takes, bytes.len() + chunk.len())?;
-            drop(claim);
-            claim = self.account.claim(bytes.len() + chunk.len())?;
+            drop(reservation);
+            reservation = self.account.reserve(bytes.len() + chunk.len())?;
             bytes.extend_from_slice(&chunk);
         }
         self.is_arriving = false;
-        drop(claim);
+        drop(reservation);
         let budget = &service.0.budget;
-        let hold = if bytes.is_empty() { budget.force(0) } else { budget.take(group, bytes.capacity())? };
-        Ok((bytes.into(), hold))
+        let permit = if bytes.is_empty() { budget.force(0) } else { budget.take(group, bytes.capacity())? };
+        Ok((bytes.into(), permit))
     }
 }
 
 /// Reads the next chunk before the read deadline. `arrived` is the number of bytes so far.
 async fn next_chunk(
     chunks: &mut BodyDataStream,
-    patience: &mut Patience,
+    read_deadline: &mut ReadDeadline,
     arrived: usize,
 ) -> Result<Option<Bytes>, ProblemDetails> {
-    let late = |_| ProblemDetails::new(StatusCode::REQUEST_TIMEOUT, "TIMEOUT", Patience::message());
+    let late = |_| ProblemDetails::new(StatusCode::REQUEST_TIMEOUT, "TIMEOUT", ReadDeadline::message());
     let broken = |_| ProblemDetails::invalid("the body is incomplete; send it again");
-    let chunk = tokio::time::timeout_at(patience.deadline(arrived), chunks.try_next()).await;
+    let chunk = tokio::time::timeout_at(read_deadline.deadline(arrived), chunks.try_next()).await;
     chunk.map_err(late)?.map_err(broken)
 }
 
-fn check_size(service: &Service, takes: Takes, bytes: usize) -> Result<(), ProblemDetails> {
+fn check_size(service: &Service, takes: BodyKind, bytes: usize) -> Result<(), ProblemDetails> {
     let limit = service.0.options.request_bytes_max;
     match takes {
-        Takes::Nothing if bytes > 0 => {
+        BodyKind::Nothing if bytes > 0 => {
             Err(ProblemDetails::invalid("this call takes no body; put its parameters into the query"))
         }
-        Takes::Value if bytes > VALUE_BYTES_MAX => Err(Code::ValueTooLong.into()),
+        BodyKind::Value if bytes > VALUE_BYTES_MAX => Err(Code::ValueTooLong.into()),
         _ if bytes > limit => {
             let detail = format!(
                 "the body is larger than the limit of {limit} bytes (limits.request_bytes_max); send less at a time"
@@ -124,9 +124,9 @@ mod tests {
             Ok::<_, std::io::Error>(vec![0_u8; bytes_per_second])
         });
         let mut chunks = axum::body::Body::from_stream(sent).into_data_stream();
-        let mut patience = Patience::new();
+        let mut read_deadline = ReadDeadline::new();
         let mut arrived = 0;
-        while let Ok(chunk) = next_chunk(&mut chunks, &mut patience, arrived).await {
+        while let Ok(chunk) = next_chunk(&mut chunks, &mut read_deadline, arrived).await {
             let Some(chunk) = chunk else { return true };
             arrived += chunk.len();
         }

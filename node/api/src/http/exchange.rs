@@ -9,16 +9,16 @@ use super::parameters::{
 };
 use super::problem::ProblemDetails;
 use super::query::{self, Query};
-use super::routes::{Named, Route};
-use crate::access::{Need, Pass};
+use super::routes::{PathParams, Route};
+use crate::access::{AuthContext, Need};
 use crate::admission::account::Account;
-use crate::admission::{Hold, NO_GROUP};
+use crate::admission::{BudgetPermit, NO_GROUP};
 use crate::caller::Caller;
 use crate::errors;
 use crate::keyspace::{Address, Routed};
 use crate::rate_limits::cost::Cost;
 use crate::service::Service;
-use crate::watch::plain::{Plain, Responses};
+use crate::watch::plain::{PlainWatch, Responses};
 use axum::http::StatusCode;
 use axum::http::header::{ACCEPT, AUTHORIZATION};
 use axum::http::request::Parts;
@@ -36,7 +36,7 @@ use std::time::Duration;
 
 pub struct Exchange {
     pub service: Service,
-    pub pass: Pass,
+    pub auth: AuthContext,
     pub head: Parts,
     /// The numbered group in the path; 0 if the path names a keyspace.
     pub group_id: u32,
@@ -46,7 +46,7 @@ pub struct Exchange {
     pub query: Query,
     pub body: Bytes,
     account: Arc<Account>,
-    _hold: Hold,
+    _permit: BudgetPermit,
 }
 
 impl Exchange {
@@ -60,8 +60,8 @@ impl Exchange {
         if let Some(refresh) = service.0.access.key_refresh(&head.headers) {
             refresh.await;
         }
-        let pass = let_in(&service, route, &mut head)?;
-        let Named { group, keyspace, key } = route.matches(head.uri.path()).unwrap_or_default();
+        let auth = authorize(&service, route, &mut head)?;
+        let PathParams { group, keyspace, key } = route.matches(head.uri.path()).unwrap_or_default();
         let group = group.unwrap_or("0");
         let group_id =
             group.parse().map_err(|_| ProblemDetails::invalid("a group is a number, like 1").at(group))?;
@@ -85,18 +85,18 @@ impl Exchange {
         if query.number(TIMEOUT) == Some(0) {
             return Err(ProblemDetails::invalid("timeout must be at least 1ms"));
         }
-        let pass = match query.text(OWNER).filter(|owner| uuid::Uuid::try_parse_ascii(owner).is_err()) {
-            Some(name) => pass.introduced(&head.headers).named(&name),
-            None => pass.introduced(&head.headers),
+        let auth = match query.text(OWNER).filter(|owner| uuid::Uuid::try_parse_ascii(owner).is_err()) {
+            Some(name) => auth.with_headers(&head.headers).named(&name),
+            None => auth.with_headers(&head.headers),
         };
-        let pass = with_reason(pass, &query)?;
+        let auth = with_reason(auth, &query)?;
         let account = body.account.clone();
         let first_shard =
             |address: &Address| Some(service.0.store.catalog().named(&address.name)?.group_id(0));
         let named = keyspace.as_ref().and_then(first_shard).unwrap_or(group_id);
-        let payer = if pass.may_use(named) { GroupId(named) } else { NO_GROUP };
-        let (body, _hold) = body.read(&service, payer, route.takes, &head.headers).await?;
-        Ok(Exchange { service, pass, head, group_id, keyspace, key, query, body, account, _hold })
+        let payer = if auth.may_use(named) { GroupId(named) } else { NO_GROUP };
+        let (body, _permit) = body.read(&service, payer, route.takes, &head.headers).await?;
+        Ok(Exchange { service, auth, head, group_id, keyspace, key, query, body, account, _permit })
     }
 
     /// All lines of a header, as one list.
@@ -131,7 +131,7 @@ impl Exchange {
     /// The keyspace in the path. `None` if the path names a numbered group.
     pub async fn find_keyspace(&self) -> Result<Option<Arc<v1::Keyspace>>, Failure> {
         let Some(address) = &self.keyspace else { return Ok(None) };
-        self.service.show_keyspace(self.caller(), &self.pass, &address.name, false).await.map(Some)
+        self.service.show_keyspace(self.caller(), &self.auth, &address.name, false).await.map(Some)
     }
 
     /// The keyspace, if the key is above its partitions.
@@ -150,10 +150,10 @@ impl Exchange {
         caller: Caller,
         request: &C::Request,
     ) -> Result<C::Response, Failure> {
-        let mut pass = self.pass.for_call(C::METHOD);
+        let mut auth = self.auth.for_call(C::METHOD);
         // The rules may have changed while the request waited for a lock or for its body.
-        pass.renew()?;
-        self.service.answer_at::<C>(self.keyspace.as_ref(), caller, &pass, &self.account, request).await
+        auth.renew()?;
+        self.service.answer_at::<C>(self.keyspace.as_ref(), caller, &auth, &self.account, request).await
     }
 
     /// The caller for a call that prepares this request. A rate limit must not delay a renewal through such a call.
@@ -162,46 +162,50 @@ impl Exchange {
         let known =
             |address: &Address| store.catalog().named(&address.name).map(|entry| store.current_map(entry));
         let keyspace = self.keyspace.as_ref().and_then(known);
-        let is_admitted = self.service.is_exempt::<C>(&self.pass, keyspace.as_deref(), request).await;
+        let is_admitted = self.service.is_exempt::<C>(&self.auth, keyspace.as_deref(), request).await;
         Caller { is_admitted, ..self.caller() }
     }
 
-    pub async fn watch<W: Plain>(&self, request: W) -> Result<Responses<W::Response>, Failure> {
+    pub async fn watch<W: PlainWatch>(&self, request: W) -> Result<Responses<W::Response>, Failure> {
         self.service
-            .watch_at(self.keyspace.as_ref(), self.caller(), self.pass.for_call(W::METHOD), request)
+            .watch_at(self.keyspace.as_ref(), self.caller(), self.auth.for_call(W::METHOD), request)
             .await
     }
 
     /// Like [`Exchange::watch`], but the rate limit is charged without delaying the watch. The caller must have rights
     /// in the keyspace.
-    pub async fn watch_in_debt<W: Plain>(&self, request: W) -> Result<Responses<W::Response>, Failure> {
+    pub async fn watch_in_debt<W: PlainWatch>(&self, request: W) -> Result<Responses<W::Response>, Failure> {
         let keyspace = self.find_keyspace().await?;
         let group = keyspace.as_ref().map_or(self.group_id, |keyspace| keyspace.group_id(0));
         self.service.add_debt(GroupId(group), Cost::of_watch(1, request.encoded_len()));
         let caller = Caller { is_admitted: true, ..self.caller() };
-        self.service.watch_at(self.keyspace.as_ref(), caller, self.pass.for_call(W::METHOD), request).await
+        self.service.watch_at(self.keyspace.as_ref(), caller, self.auth.for_call(W::METHOD), request).await
     }
 }
 
 /// Adds the reason from the query. It is validated here, so that a dry run fails where the write would.
-fn with_reason(pass: Pass, query: &Query) -> Result<Pass, ProblemDetails> {
-    if !pass.reason().is_empty() {
+fn with_reason(auth: AuthContext, query: &Query) -> Result<AuthContext, ProblemDetails> {
+    if !auth.reason().is_empty() {
         query.refuse(&[REASON], &format!("with {}", REASON_HEADER.name))?;
     }
-    let pass = pass.because(&String::from_utf8_lossy(&query.text(REASON).unwrap_or_default()));
-    check_reason(pass.reason()).map_err(ProblemDetails::invalid)?;
-    Ok(pass)
+    let auth = auth.with_reason(&String::from_utf8_lossy(&query.text(REASON).unwrap_or_default()));
+    check_reason(auth.reason()).map_err(ProblemDetails::invalid)?;
+    Ok(auth)
 }
 
-fn let_in(service: &Service, route: &Route, head: &mut Parts) -> Result<Pass, ProblemDetails> {
+fn authorize(service: &Service, route: &Route, head: &mut Parts) -> Result<AuthContext, ProblemDetails> {
     let origin = head.extensions.remove::<Arc<Origin>>();
     let origin = origin.ok_or_else(|| Failure::internal("the request has not come through a client port"))?;
-    let pass = service.0.access.pass(route.name, origin, head.headers.remove(AUTHORIZATION))?.over_http(true);
-    pass.require(0, Need::AnyRule).map_err(|failure| match pass.identity() {
+    let auth = service
+        .0
+        .access
+        .authenticate(route.name, origin, head.headers.remove(AUTHORIZATION))?
+        .over_http(true);
+    auth.require(0, Need::AnyRule).map_err(|failure| match auth.identity() {
         ANYONE => {
             let detail =
                 "this cluster needs credentials; send `Authorization: Bearer TOKEN`, or a client certificate";
-            let detail = pass.nameless_certificate().unwrap_or_else(|| detail.to_owned());
+            let detail = auth.nameless_certificate().unwrap_or_else(|| detail.to_owned());
             ProblemDetails::new(StatusCode::UNAUTHORIZED, failure.reason.as_str_name(), detail)
         }
         _ => failure.into(),
@@ -210,5 +214,5 @@ fn let_in(service: &Service, route: &Route, head: &mut Parts) -> Result<Pass, Pr
     if let Some(failure) = service.cluster_refusal(wanted, false) {
         return Err(errors::from_v1(failure).into());
     }
-    Ok(pass)
+    Ok(auth)
 }

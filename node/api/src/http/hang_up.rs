@@ -16,7 +16,7 @@ const GRACE: Duration = Duration::from_millis(500);
 
 /// Completes when a request should be abandoned. Watches and requests for a lock get no grace period, because the
 /// caller might never learn of the grant.
-pub fn notice<'o>(
+pub fn detect<'o>(
     head: &Parts,
     origin: Option<&'o Origin>,
 ) -> impl Future<Output = ProblemDetails> + use<'o> {

@@ -5,7 +5,7 @@ use super::health;
 use super::parameters::{FOR_KEYSPACES, FORMAT, Kind, Parameter, WATCH};
 use super::problem::ProblemDetails;
 use super::reply::{BYTES, EVENTS, JSON, PROBLEM, TEXT};
-use super::routes::{ROUTES, Route, Takes};
+use super::routes::{BodyKind, ROUTES, Route};
 use schemars::generate::SchemaSettings;
 use schemars::{Schema, SchemaGenerator};
 use serde_json::{Map, Value, json};
@@ -79,11 +79,13 @@ fn operation(route: &Route, path: &str, schemas: &mut SchemaGenerator) -> Value 
         "responses": responses(route, schemas),
     });
     operation["requestBody"] = match route.takes {
-        Takes::Nothing => return operation,
-        Takes::Value | Takes::File => {
+        BodyKind::Nothing => return operation,
+        BodyKind::Value | BodyKind::File => {
             json!({"content": {BYTES: {"schema": {"type": "string", "format": "binary"}}}})
         }
-        Takes::Json(describe) => json!({"required": true, "content": {JSON: {"schema": describe(schemas)}}}),
+        BodyKind::Json(describe) => {
+            json!({"required": true, "content": {JSON: {"schema": describe(schemas)}}})
+        }
     };
     operation
 }
@@ -102,7 +104,7 @@ fn responses(route: &Route, schemas: &mut SchemaGenerator) -> Value {
             all["200"]["headers"][name] = json!({"$ref": format!("#/components/headers/{name}")});
         }
     }
-    if matches!(route.takes, Takes::Value) {
+    if matches!(route.takes, BodyKind::Value) {
         all["201"] = all["200"].clone();
         all["201"]["description"] = json!("Created.");
     }

@@ -96,7 +96,7 @@ impl ProblemDetails {
     }
 
     /// Whether the same request may succeed later.
-    pub fn may_pass(&self) -> bool {
+    pub fn is_transient(&self) -> bool {
         matches!(self.status, 429 | 500 | 503 | 504)
     }
 

@@ -32,15 +32,15 @@ pub fn line(value: &impl Serialize) -> String {
 
 /// Sets headers.
 pub trait Headers: Sized {
-    fn with_any(self, name: &'static str, value: Option<impl Display>) -> Self;
+    fn with_optional(self, name: &'static str, value: Option<impl Display>) -> Self;
 
     fn with(self, name: &'static str, value: impl Display) -> Self {
-        self.with_any(name, Some(value))
+        self.with_optional(name, Some(value))
     }
 }
 
 impl Headers for Response {
-    fn with_any(mut self, name: &'static str, value: Option<impl Display>) -> Response {
+    fn with_optional(mut self, name: &'static str, value: Option<impl Display>) -> Response {
         if let Some(value) = value.and_then(|value| HeaderValue::try_from(value.to_string()).ok()) {
             self.headers_mut().insert(name, value);
         }

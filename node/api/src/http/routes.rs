@@ -19,7 +19,7 @@ pub struct Route {
     pub method: &'static str,
     pub path: &'static str,
     own_parameters: &'static [Parameter],
-    pub takes: Takes,
+    pub takes: BodyKind,
     /// The JSON schema of the response.
     pub returns: Describe,
     pub answer: fn(Exchange) -> BoxFuture<'static, HttpResult>,
@@ -27,7 +27,7 @@ pub struct Route {
 
 /// The body of a request.
 #[derive(Clone, Copy)]
-pub enum Takes {
+pub enum BodyKind {
     Nothing,
     Value,
     File,
@@ -36,8 +36,8 @@ pub enum Takes {
 
 type Describe = fn(&mut SchemaGenerator) -> Schema;
 
-const fn json<T: JsonSchema>() -> Takes {
-    Takes::Json(SchemaGenerator::subschema_for::<T>)
+const fn json<T: JsonSchema>() -> BodyKind {
+    BodyKind::Json(SchemaGenerator::subschema_for::<T>)
 }
 
 macro_rules! routes {
@@ -63,22 +63,22 @@ routes! {
     Get: GET "/v1/groups/{group}/keys/{key}"
         [CONSISTENCY, KEYS_ONLY, RECURSIVE, LIMIT, AFTER, SKIP, SEARCH, TEMPORARY, COUNT, WATCH, FROM, IF_MATCH,
          IF_NONE_MATCH, LAST_EVENT_ID, FORMAT, CURSOR, ALLOW_MISSING, AT]
-        read::get, Takes::Nothing => read::Found;
+        read::get, BodyKind::Nothing => read::Found;
     /// Stores the body as a value, or creates a directory.
     Put: PUT "/v1/groups/{group}/keys/{key}"
         [PARENTS, DIR, TTL, OWNER, GUARD, IF_MATCH, IF_NONE_MATCH, IDEMPOTENCY_KEY, ALLOW_EMPTY]
-        write_key::put, Takes::Value => write_key::Written;
+        write_key::put, BodyKind::Value => write_key::Written;
     /// The same as PUT, for `curl -d`.
     Post: POST "/v1/groups/{group}/keys/{key}"
         [PARENTS, DIR, TTL, OWNER, GUARD, IF_MATCH, IF_NONE_MATCH, IDEMPOTENCY_KEY, ALLOW_EMPTY]
-        write_key::put, Takes::Value => write_key::Written;
+        write_key::put, BodyKind::Value => write_key::Written;
     /// Gives a temporary node a new TTL, starting now.
     UpdateTtl: PATCH "/v1/groups/{group}/keys/{key}" [TTL.required(), OWNER, GUARD, IF_MATCH, IF_NONE_MATCH, IDEMPOTENCY_KEY]
-        write_key::renew, Takes::Nothing => write_key::Written;
+        write_key::renew, BodyKind::Nothing => write_key::Written;
     /// Removes a value or a directory.
     Remove: DELETE "/v1/groups/{group}/keys/{key}"
         [RECURSIVE, OWNER, GUARD, IF_MATCH, IF_NONE_MATCH, IDEMPOTENCY_KEY, AS_OWNER]
-        write_key::remove, Takes::Nothing => write_key::Written;
+        write_key::remove, BodyKind::Nothing => write_key::Written;
 
     /// Reads many nodes at the same index.
     BatchGet: POST "/v1/groups/{group}/batch/get" [CONSISTENCY]
@@ -95,71 +95,71 @@ routes! {
 
     /// Returns the permanent keys of a directory as a file.
     Export: GET "/v1/groups/{group}/export/{key}" [FILE_FORMAT, SEPARATOR, PREFIX, LISTS, AT, EXCEPT]
-        export::run, Takes::Nothing => export::ExportResult;
+        export::run, BodyKind::Nothing => export::ExportResult;
     /// Writes the keys of a file into a directory. Without `atomic`, a failure can leave a part. It can be repeated.
     Import: POST "/v1/groups/{group}/import/{key}"
         [FILE_FORMAT, FILE_NAME, SEPARATOR, STRIP_PREFIX, DOCUMENT, PROFILE, DRY_RUN, WHOLE_VALUES, IF_ABSENT, PRUNE, PLAN,
          ATOMIC, IDEMPOTENCY_KEY]
-        import::run, Takes::File => import::ImportResult;
+        import::run, BodyKind::File => import::ImportResult;
     /// Copies a value or a directory in one step.
     Copy: POST "/v1/groups/{group}/copy/{key}"
         [TO_KEY.required(), EXISTING, DRY_RUN, WHOLE_VALUES, PLAN, GUARD, IDEMPOTENCY_KEY]
-        plan::copy, Takes::Nothing => plan::PlanResult;
+        plan::copy, BodyKind::Nothing => plan::PlanResult;
     /// Moves a value or a directory in one step.
     Move: POST "/v1/groups/{group}/move/{key}"
         [TO_KEY.required(), EXISTING, DRY_RUN, WHOLE_VALUES, PLAN, GUARD, IDEMPOTENCY_KEY]
-        plan::move_keys, Takes::Nothing => plan::PlanResult;
+        plan::move_keys, BodyKind::Nothing => plan::PlanResult;
 
     /// Lists who has changed a key, when, why and how, the newest change first. Only a keyspace can keep a history.
     ListChanges: GET "/v1/groups/{group}/history/{key}"
         [CONSISTENCY, KEYS_ONLY, RECURSIVE, LIMIT, AFTER, UNTIL, REMOVALS_ONLY, FOLD_ABOVE, WRITE_INDEX, CHECK_REMOVAL]
-        history::list, Takes::Nothing => history::ChangePage;
+        history::list, BodyKind::Nothing => history::ChangePage;
     /// Lists the keys at or below a key that differ between two moments of the history.
     Diff: GET "/v1/groups/{group}/diff/{key}" [FROM_MOMENT.required(), TO_MOMENT, CONSISTENCY, KEYS_ONLY, LIMIT, AFTER]
-        history::diff, Takes::Nothing => history::DiffPage;
+        history::diff, BodyKind::Nothing => history::DiffPage;
     /// Makes a key, and everything below it, what it was at a moment of the history, in one step.
     Rollback: POST "/v1/groups/{group}/rollback/{key}"
         [TO_MOMENT.required(), EXCEPT, DRY_RUN, WHOLE_VALUES, PLAN, GUARD, IDEMPOTENCY_KEY]
-        plan::roll_back, Takes::Nothing => plan::PlanResult;
+        plan::roll_back, BodyKind::Nothing => plan::PlanResult;
     /// Erases the earlier values of a key from the history. It needs the right to operate, and can be repeated.
     ForgetHistory: POST "/v1/groups/{group}/forget/{key}" [RECURSIVE]
-        history::forget, Takes::Nothing => history::Forgotten;
+        history::forget, BodyKind::Nothing => history::Forgotten;
 
     /// Shows who holds a lock and who waits for it.
     GetLock: GET "/v1/groups/{group}/locks/{key}" [CONSISTENCY]
-        locks::show, Takes::Nothing => locks::Queue;
+        locks::show, BodyKind::Nothing => locks::Queue;
     /// Acquires a lock. Without `owner`, the request gets a new one.
     Lock: POST "/v1/groups/{group}/locks/{key}" [HOLD, WAIT, OWNER, IDEMPOTENCY_KEY, PARENTS]
-        locks::acquire, Takes::Nothing => locks::Grant;
+        locks::acquire, BodyKind::Nothing => locks::Grant;
     /// Renews a lock that the owner holds.
     RenewLock: PATCH "/v1/groups/{group}/locks/{key}" [HOLD, OWNER.required(), GUARD, IDEMPOTENCY_KEY]
-        locks::renew, Takes::Nothing => locks::Grant;
+        locks::renew, BodyKind::Nothing => locks::Grant;
     /// Releases a lock. It needs `owner` or `as_owner`.
     Unlock: DELETE "/v1/groups/{group}/locks/{key}" [OWNER, GUARD, IDEMPOTENCY_KEY, AS_OWNER]
-        locks::release, Takes::Nothing => write_key::Written;
+        locks::release, BodyKind::Nothing => write_key::Written;
 
     /// Lists an owner's temporary nodes and lock entries.
     ListOwned: GET "/v1/groups/{group}/owners/{owner}" [CONSISTENCY, KEYS_ONLY, LIMIT, AFTER, PARTITION]
-        owners::list, Takes::Nothing => owners::Owned;
+        owners::list, BodyKind::Nothing => owners::Owned;
     /// Renews all temporary nodes and locks of an owner. Returns 404 if it has none left.
     KeepAlive: PATCH "/v1/groups/{group}/owners/{owner}" [IDEMPOTENCY_KEY, PARTITION]
-        owners::renew, Takes::Nothing => owners::Counted;
+        owners::renew, BodyKind::Nothing => owners::Counted;
     /// Removes all temporary nodes of an owner, and releases its locks.
     DropOwner: DELETE "/v1/groups/{group}/owners/{owner}" [IDEMPOTENCY_KEY, PARTITION]
-        owners::remove, Takes::Nothing => owners::Counted;
+        owners::remove, BodyKind::Nothing => owners::Counted;
 
     /// Lists the keyspaces in which the caller has any right.
-    ListKeyspaces: GET "/v1/keyspaces" [] keyspaces::list, Takes::Nothing => keyspaces::Keyspaces;
+    ListKeyspaces: GET "/v1/keyspaces" [] keyspaces::list, BodyKind::Nothing => keyspaces::Keyspaces;
     /// Shows a keyspace that is ready.
-    GetKeyspace: GET "/v1/keyspaces/{keyspace}" [] keyspaces::show, Takes::Nothing => keyspaces::Keyspace;
+    GetKeyspace: GET "/v1/keyspaces/{keyspace}" [] keyspaces::show, BodyKind::Nothing => keyspaces::Keyspace;
     /// Shows the problems, nodes and groups of the cluster.
-    Status: GET "/v1/status" [] cluster::status, Takes::Nothing => overview::Status;
+    Status: GET "/v1/status" [] cluster::status, BodyKind::Nothing => overview::Status;
     /// Shows the load of the last 15 minutes.
-    History: GET "/v1/history" [NODE] cluster::history, Takes::Nothing => load::Load;
+    History: GET "/v1/history" [NODE] cluster::history, BodyKind::Nothing => load::Load;
     /// Shows the identity and the rights of the caller.
-    WhoAmI: GET "/v1/whoami" [] cluster::who_am_i, Takes::Nothing => cluster::Identity;
+    WhoAmI: GET "/v1/whoami" [] cluster::who_am_i, BodyKind::Nothing => cluster::Identity;
     /// Shows the limits for requests.
-    Limits: GET "/v1/limits" [] cluster::limits, Takes::Nothing => cluster::Limits;
+    Limits: GET "/v1/limits" [] cluster::limits, BodyKind::Nothing => cluster::Limits;
 }
 
 impl Route {
@@ -175,9 +175,9 @@ impl Route {
     }
 
     /// Reads a path of this route.
-    pub fn matches<'p>(&self, path: &'p str) -> Option<Named<'p>> {
+    pub fn matches<'p>(&self, path: &'p str) -> Option<PathParams<'p>> {
         let mut parts = path.splitn(self.path.split('/').count(), '/');
-        let mut named = Named::default();
+        let mut named = PathParams::default();
         let mut is_keyspace = false;
         for expected in self.path.split('/') {
             match (expected, parts.next()) {
@@ -197,7 +197,7 @@ impl Route {
 
 /// The variable parts of a path.
 #[derive(Default)]
-pub struct Named<'p> {
+pub struct PathParams<'p> {
     pub group: Option<&'p str>,
     pub keyspace: Option<&'p str>,
     /// The rest of the path, which may be empty or contain slashes.

@@ -34,17 +34,17 @@ impl Owner {
 
 impl Exchange {
     fn id_of(&self, parts: &[&[u8]]) -> [u8; 16] {
-        self.pass.bind(owner::derive(parts))
+        self.auth.bind(owner::derive(parts))
     }
 
     /// The owner with this name or id, bound to the caller's identity as `dtkv --owner` does.
     pub fn owner_named(&self, name: &[u8]) -> Result<Owner, ProblemDetails> {
         match Uuid::try_parse_ascii(name) {
-            Ok(id) => Ok(Owner(self.pass.bind(id.into_bytes()))),
+            Ok(id) => Ok(Owner(self.auth.bind(id.into_bytes()))),
             Err(_) if name.is_empty() => {
                 Err(ProblemDetails::invalid("the owner is empty; give a name or an id"))
             }
-            Err(_) => Ok(Owner(self.pass.bind(owner::named(name)))),
+            Err(_) => Ok(Owner(self.auth.bind(owner::named(name)))),
         }
     }
 

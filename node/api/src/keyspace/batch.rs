@@ -121,7 +121,7 @@ impl Router<'_> {
                         positions_in(&shard.ancestor(level), keys).into_iter().filter(|at| is_valid(*at)),
                     )
                 };
-                pick_remembered(&mut answer.codes, &own, (0..shard.level).map(valid_at));
+                pick_cached(&mut answer.codes, &own, (0..shard.level).map(valid_at));
             }
             answers.push(answer);
             positions.push(own);
@@ -154,7 +154,7 @@ impl Router<'_> {
         let Parts { of_shards, above } = self.split(keys);
         let mut items = vec![None; keys.len()];
         let mut lags = Vec::new();
-        let mut hold = self.hold(key_bytes)?;
+        let mut permit = self.reserve(key_bytes)?;
         if !above.is_empty() {
             let asked =
                 (0..self.keyspace.shards).map(|shard| self.ask::<calls::BatchGet>(shard, part(&above)));
@@ -171,7 +171,7 @@ impl Router<'_> {
         let mut bytes = 0;
         for (_, positions) in &of_shards {
             let answer = answers.next().await.ok_or_else(not_a_result)??;
-            hold.grow(answer.encoded_len());
+            permit.grow(answer.encoded_len());
             bytes += answer.encoded_len();
             lags.push(answer.lag_ms);
             positions.iter().zip(answer.items).for_each(|(at, item)| items[*at] = Some(item));
@@ -207,11 +207,11 @@ fn positions_in(shard: &v1::Shard, keys: &[Bytes]) -> Vec<usize> {
 /// Extracts a shard's codes from an answer that was cached before a split. In `codes`, those for the `own` items are
 /// followed by those that an ancestor gave to its part. The ancestors' `parts` contain each other, so the number of
 /// codes shows which part it was.
-fn pick_remembered(codes: &mut Vec<i32>, own: &[usize], mut parts: impl Iterator<Item = Vec<usize>>) {
-    let remembered = codes.split_off(own.len());
-    let Some(part) = parts.find(|part| part.len() == remembered.len()) else { return };
+fn pick_cached(codes: &mut Vec<i32>, own: &[usize], mut parts: impl Iterator<Item = Vec<usize>>) {
+    let cached = codes.split_off(own.len());
+    let Some(part) = parts.find(|part| part.len() == cached.len()) else { return };
     for (code, at) in codes.iter_mut().zip(own) {
-        *code = part.binary_search(at).map_or(*code, |found| remembered[found]);
+        *code = part.binary_search(at).map_or(*code, |found| cached[found]);
     }
 }
 
@@ -250,9 +250,9 @@ fn join_writes(
 }
 
 /// The items up to the first one that is missing or does not fit. The largest item always fits into an empty page.
-fn first_items(items: Vec<Option<BatchGetItem>>, mut room: usize) -> Vec<BatchGetItem> {
+fn first_items(items: Vec<Option<BatchGetItem>>, mut capacity: usize) -> Vec<BatchGetItem> {
     let take = |item: Option<BatchGetItem>| {
-        room = room.checked_sub(item.as_ref()?.encoded_len() + ITEM_OVERHEAD_BYTES)?;
+        capacity = capacity.checked_sub(item.as_ref()?.encoded_len() + ITEM_OVERHEAD_BYTES)?;
         item
     };
     items.into_iter().map_while(take).collect()

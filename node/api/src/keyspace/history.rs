@@ -32,7 +32,7 @@ impl Router<'_> {
         limit: u32,
         mut page_of: impl FnMut(C::Response) -> Page<T>,
     ) -> Result<Page<T>, Failure> {
-        let _hold = self.hold(LIST_BYTES_MAX)?;
+        let _permit = self.reserve(LIST_BYTES_MAX)?;
         let asked =
             Vec::from_iter((0..self.keyspace.shards).map(|shard| self.ask::<C>(shard, request.clone())));
         let mut answers = stream::iter(asked).buffer_unordered(SHARDS_AT_ONCE);

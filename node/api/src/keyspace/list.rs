@@ -1,7 +1,7 @@
 //! Listings across shards. A continuation names a key, so it is the same as in a group, and valid on every shard.
 
 use super::Routed;
-use super::merge::{Merge, Page, Room, bytes_of};
+use super::merge::{Capacity, Merge, Page, bytes_of};
 use super::router::Router;
 use crate::calls;
 use crate::calls::scan::{ScanRequest, ScanResponse};
@@ -59,18 +59,18 @@ impl Router<'_> {
         &self,
         mut merge: Merge,
         at_once: usize,
-        question: impl Fn(Bytes, Room) -> C::Request,
+        make_request: impl Fn(Bytes, Capacity) -> C::Request,
         mut read: impl FnMut(u32, C::Response) -> Page,
     ) -> Result<Page, Failure> {
         // Reserve memory as pages arrive, so that listings that wait for a stopped shard hold only what they have
         // received.
-        let mut holds = Vec::new();
+        let mut permits = Vec::new();
         let mut unreserved = LIST_BYTES_MAX;
         loop {
-            let ask = |(shard, after, room)| {
-                self.ask::<C>(shard, question(after, room)).map_ok(move |page| (shard, page))
+            let ask = |(shard, after, capacity)| {
+                self.ask::<C>(shard, make_request(after, capacity)).map_ok(move |page| (shard, page))
             };
-            let asked: Vec<_> = merge.questions().into_iter().map(ask).collect();
+            let asked: Vec<_> = merge.next_requests().into_iter().map(ask).collect();
             if asked.is_empty() {
                 return Ok(merge.finish());
             }
@@ -79,7 +79,7 @@ impl Router<'_> {
                 let page = read(shard, answer);
                 let bytes = page.nodes.iter().map(bytes_of).sum::<usize>().min(unreserved);
                 if bytes > 0 {
-                    holds.push(self.hold(bytes)?);
+                    permits.push(self.reserve(bytes)?);
                     unreserved -= bytes;
                 }
                 merge.add(shard, page);
@@ -99,10 +99,10 @@ impl Router<'_> {
 
     async fn scan_all(&self, request: &ScanRequest) -> Result<ScanResponse, Failure> {
         // A count needs the keys too: to know where it ends, and to count each directory once.
-        let question = |after, room: Room| ScanRequest {
+        let make_request = |after, capacity: Capacity| ScanRequest {
             after,
-            limit: room.nodes,
-            bytes_before: (LIST_BYTES_MAX - room.bytes) as u32,
+            limit: capacity.nodes,
+            bytes_before: (LIST_BYTES_MAX - capacity.bytes) as u32,
             keys_only: request.keys_only || request.count_only,
             count_only: false,
             ..request.clone()
@@ -121,12 +121,12 @@ impl Router<'_> {
             all.discovered += part.discovered;
             Page { nodes: part.nodes, next: part.next, is_full: part.is_full }
         };
-        let room = Room {
+        let capacity = Capacity {
             nodes: request.limit,
             bytes: LIST_BYTES_MAX.saturating_sub(request.bytes_before as usize),
         };
-        let merge = Merge::new(by_segment, room, self.keyspace.shards, &request.after);
-        let page = self.gather::<calls::Scan>(merge, SCANS_AT_ONCE, question, read).await?;
+        let merge = Merge::new(by_segment, capacity, self.keyspace.shards, &request.after);
+        let page = self.gather::<calls::Scan>(merge, SCANS_AT_ONCE, make_request, read).await?;
         all.cursor = Cursor { positions: positions.into_values().collect() }.to_bytes();
         Ok(self.with_page(request, all, page))
     }
@@ -191,9 +191,9 @@ impl Router<'_> {
         }
         let token = PageToken::owned(&crate::admission::scope::client_id("client_id", &request.client_id)?);
         let Some(after) = read_after(&token, &request.continuation) else { return Ok(invalid_key()) };
-        let question = |after: Bytes, room: Room| v1::ListOwnedRequest {
+        let make_request = |after: Bytes, capacity: Capacity| v1::ListOwnedRequest {
             continuation: write_after(&token, &after),
-            limit: room.nodes,
+            limit: capacity.nodes,
             ..request.clone()
         };
         let mut lag_ms = Some(0);
@@ -205,10 +205,10 @@ impl Router<'_> {
                 is_full: true,
             }
         };
-        let room = Room { nodes: nodes_max(request.limit), bytes: LIST_BYTES_MAX };
-        let merge = Merge::new(<[u8]>::cmp, room, self.keyspace.shards, &after);
+        let capacity = Capacity { nodes: nodes_max(request.limit), bytes: LIST_BYTES_MAX };
+        let merge = Merge::new(<[u8]>::cmp, capacity, self.keyspace.shards, &after);
         let Page { nodes, next, .. } =
-            self.gather::<calls::ListOwned>(merge, OWNED_AT_ONCE, question, read).await?;
+            self.gather::<calls::ListOwned>(merge, OWNED_AT_ONCE, make_request, read).await?;
         Ok(ListResponse { nodes, continuation: write_after(&token, &next), lag_ms, ..Default::default() })
     }
 }

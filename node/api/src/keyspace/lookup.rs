@@ -1,6 +1,6 @@
 //! Looks up names in this node's copy of the catalog.
 
-use crate::access::{Need, Pass};
+use crate::access::{AuthContext, Need};
 use crate::caller::Caller;
 use crate::service::Service;
 use dtkv_contract::keyspace::check_name;
@@ -22,9 +22,9 @@ impl Service {
         is_fresh: bool,
         deadline: Instant,
     ) -> Result<Arc<Keyspace>, Failure> {
-        let look =
+        let cached =
             || usable(name, self.0.store.catalog().named(name)).map(|entry| self.0.store.current_map(&entry));
-        if !is_fresh && let Ok(keyspace) = look() {
+        if !is_fresh && let Ok(keyspace) = cached() {
             return Ok(keyspace);
         }
         // Do not answer `KEYSPACE_NOT_FOUND`: clients would believe that the keyspace is gone, and not ask another
@@ -41,7 +41,7 @@ impl Service {
                 refreshed = self.0.control.catalog.refresh(deadline) => refreshed,
             }
         };
-        Box::pin(refresh).await.and_then(|()| look())
+        Box::pin(refresh).await.and_then(|()| cached())
     }
 
     /// Waits until this node knows of a split that its copy of the catalog lacks. A refresh is then pointless: the
@@ -58,24 +58,24 @@ impl Service {
     pub(crate) async fn show_keyspace(
         &self,
         caller: Caller,
-        pass: &Pass,
+        auth: &AuthContext,
         name: &str,
         is_fresh: bool,
     ) -> Result<Arc<Keyspace>, Failure> {
         check_name(name).map_err(|rule| Failure::invalid(rule).in_field("name"))?;
-        if !pass.may_see(name) {
-            pass.check_keyspace(name, |need| need(Need::Group))?;
+        if !auth.may_see(name) {
+            auth.check_keyspace(name, |need| need(Need::Group))?;
         }
         self.resolve(name, is_fresh, self.deadline_of(caller)).await
     }
 
     /// The keyspaces in this node's copy of the catalog that the caller may see.
-    pub(crate) fn visible_keyspaces(&self, pass: &Pass) -> v1::ListKeyspacesResponse {
+    pub(crate) fn visible_keyspaces(&self, auth: &AuthContext) -> v1::ListKeyspacesResponse {
         let catalog = self.0.store.catalog();
         let (seen, hidden): (Vec<&Arc<Keyspace>>, Vec<_>) =
-            catalog.all().partition(|keyspace| pass.may_see(&keyspace.name));
+            catalog.all().partition(|keyspace| auth.may_see(&keyspace.name));
         let shown = |entry: &Arc<Keyspace>| {
-            if pass.may_operate() { Keyspace::clone(entry) } else { entry.without_keys() }
+            if auth.may_operate() { Keyspace::clone(entry) } else { entry.without_keys() }
         };
         let limits = seen.iter().map(|keyspace| catalog.rate_limits(keyspace.number));
         let rate_limits = limits.filter(|limits| !limits.is_unlimited()).collect();

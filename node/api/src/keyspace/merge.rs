@@ -16,7 +16,7 @@ pub(super) type Order = fn(&[u8], &[u8]) -> Ordering;
 
 /// How much a page may hold.
 #[derive(Clone, Copy)]
-pub(super) struct Room {
+pub(super) struct Capacity {
     pub nodes: u32,
     pub bytes: usize,
 }
@@ -33,7 +33,7 @@ pub(super) struct Page {
 }
 
 /// A shard that has more nodes, and where to continue in it.
-struct Rest {
+struct Remainder {
     shard: u32,
     after: Bytes,
     may_continue: bool,
@@ -41,11 +41,11 @@ struct Rest {
 
 pub(super) struct Merge {
     order: Order,
-    room: Room,
+    capacity: Capacity,
     nodes: Vec<Node>,
     /// The size of the nodes that were added since the last sort.
     unsorted_bytes: usize,
-    rests: Vec<Rest>,
+    remainders: Vec<Remainder>,
 }
 
 pub(super) fn bytes_of(node: &Node) -> usize {
@@ -55,36 +55,36 @@ pub(super) fn bytes_of(node: &Node) -> usize {
 
 impl Merge {
     /// Starts the page after the key `after`, which is empty for the first page.
-    pub fn new(order: Order, room: Room, shards: u32, after: &Bytes) -> Merge {
-        let rests =
-            (0..shards).map(|shard| Rest { shard, after: after.clone(), may_continue: true }).collect();
-        Merge { order, room, nodes: Vec::new(), unsorted_bytes: 0, rests }
+    pub fn new(order: Order, capacity: Capacity, shards: u32, after: &Bytes) -> Merge {
+        let remainders =
+            (0..shards).map(|shard| Remainder { shard, after: after.clone(), may_continue: true }).collect();
+        Merge { order, capacity, nodes: Vec::new(), unsorted_bytes: 0, remainders }
     }
 
     /// The shards to ask next, after which keys, and for how much. Empty once the page is complete.
-    pub fn questions(&mut self) -> Vec<(u32, Bytes, Room)> {
+    pub fn next_requests(&mut self) -> Vec<(u32, Bytes, Capacity)> {
         let fitting = self.sort();
         let order = self.order;
         let last = self.is_full(fitting).then(|| &self.nodes[fitting - 1].key);
-        let stops = self.rests.iter().filter(|rest| !rest.may_continue).map(|rest| &rest.after);
+        let stops = self.remainders.iter().filter(|rest| !rest.may_continue).map(|rest| &rest.after);
         let end = stops.chain(last).min_by(|a, b| order(a, b)).cloned();
         if end.is_some() && planted::has(Mistake::PageCutTooLate) {
             return Vec::new();
         }
-        let is_short = |rest: &mut Rest| end.as_ref().is_none_or(|end| order(&rest.after, end).is_lt());
-        let short: Vec<Rest> = self.rests.extract_if(.., is_short).collect();
-        let room = self.share(short.len());
-        short.into_iter().map(|rest| (rest.shard, rest.after, room)).collect()
+        let is_short = |rest: &mut Remainder| end.as_ref().is_none_or(|end| order(&rest.after, end).is_lt());
+        let short: Vec<Remainder> = self.remainders.extract_if(.., is_short).collect();
+        let capacity = self.share(short.len());
+        short.into_iter().map(|rest| (rest.shard, rest.after, capacity)).collect()
     }
 
     /// How much to request from each shard: its share plus a margin, because hashing makes the count vary by about its
     /// square root.
-    fn share(&self, shards: usize) -> Room {
-        let nodes = self.room.nodes.div_ceil(shards.max(1) as u32);
-        let bytes = self.room.bytes / shards.max(1);
-        Room {
-            nodes: nodes.saturating_add(3 * nodes.isqrt()).min(self.room.nodes),
-            bytes: (bytes + bytes / 5).min(self.room.bytes),
+    fn share(&self, shards: usize) -> Capacity {
+        let nodes = self.capacity.nodes.div_ceil(shards.max(1) as u32);
+        let bytes = self.capacity.bytes / shards.max(1);
+        Capacity {
+            nodes: nodes.saturating_add(3 * nodes.isqrt()).min(self.capacity.nodes),
+            bytes: (bytes + bytes / 5).min(self.capacity.bytes),
         }
     }
 
@@ -93,7 +93,7 @@ impl Merge {
         self.unsorted_bytes += page.nodes.iter().map(bytes_of).sum::<usize>();
         self.nodes.extend(page.nodes);
         if !page.next.is_empty() {
-            self.rests.push(Rest { shard, after: page.next, may_continue: page.is_full });
+            self.remainders.push(Remainder { shard, after: page.next, may_continue: page.is_full });
         }
         if self.unsorted_bytes > 2 * LIST_BYTES_MAX {
             self.sort();
@@ -111,7 +111,7 @@ impl Merge {
         let mut bytes = 0;
         let fits = |(at, node): &(u32, &Node)| {
             bytes += bytes_of(node);
-            *at == 0 || *at < self.room.nodes && bytes <= self.room.bytes
+            *at == 0 || *at < self.capacity.nodes && bytes <= self.capacity.bytes
         };
         let fitting = (0..).zip(&self.nodes).take_while(fits).count();
         self.nodes.truncate(fitting + 1);
@@ -119,19 +119,19 @@ impl Merge {
     }
 
     fn is_full(&self, fitting: usize) -> bool {
-        fitting < self.nodes.len() || fitting >= self.room.nodes.max(1) as usize
+        fitting < self.nodes.len() || fitting >= self.capacity.nodes.max(1) as usize
     }
 
-    /// Returns the page. Call it once [`Merge::questions`] is empty.
+    /// Returns the page. Call it once [`Merge::next_requests`] is empty.
     pub fn finish(mut self) -> Page {
         let fitting = self.sort();
         let order = self.order;
         let is_full = self.is_full(fitting);
-        let has_more = fitting < self.nodes.len() || !self.rests.is_empty();
+        let has_more = fitting < self.nodes.len() || !self.remainders.is_empty();
         let mut nodes = self.nodes;
         nodes.truncate(fitting);
         let last = if is_full && has_more { nodes.last().map(|node| node.key.clone()) } else { None };
-        let stops = self.rests.into_iter().filter(|rest| !rest.may_continue).map(|rest| rest.after);
+        let stops = self.remainders.into_iter().filter(|rest| !rest.may_continue).map(|rest| rest.after);
         let next = stops.chain(last.clone()).min_by(|a, b| order(a, b));
         nodes.truncate(
             nodes.partition_point(|node| next.as_ref().is_none_or(|next| order(&node.key, next).is_le())),
@@ -167,7 +167,7 @@ mod tests {
             value: Some(vec![0; size].into()),
             ..Node::default()
         };
-        let step = |shard: u32, after: Bytes, room: Room| {
+        let step = |shard: u32, after: Bytes, capacity: Capacity| {
             let mut page = Page::default();
             let mut used = 0;
             let own = keys.iter().filter(|(key, (shards, _))| {
@@ -176,7 +176,7 @@ mod tests {
             for (examined, (key, (_, size))) in own.enumerate() {
                 let found = size.map(|size| node(key, size));
                 used += found.as_ref().map_or(0, bytes_of);
-                page.is_full = page.nodes.len() >= room.nodes as usize || used > room.bytes;
+                page.is_full = page.nodes.len() >= capacity.nodes as usize || used > capacity.bytes;
                 if examined > 0 && (page.is_full || examined == work) {
                     return page;
                 }
@@ -188,13 +188,13 @@ mod tests {
         let mut listed = Vec::new();
         let mut after = Some(Bytes::new());
         while let Some(key) = after {
-            let mut merge = Merge::new(by_segment, Room { nodes, bytes }, 8, &key);
-            while let questions = merge.questions()
+            let mut merge = Merge::new(by_segment, Capacity { nodes, bytes }, 8, &key);
+            while let questions = merge.next_requests()
                 && !questions.is_empty()
             {
                 questions
                     .into_iter()
-                    .for_each(|(shard, after, room)| merge.add(shard, step(shard, after, room)));
+                    .for_each(|(shard, after, capacity)| merge.add(shard, step(shard, after, capacity)));
             }
             let page = merge.finish();
             prop_assert!(page.nodes.len() <= nodes as usize);

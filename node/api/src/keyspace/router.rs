@@ -2,8 +2,8 @@
 
 use super::routes::Answer;
 use super::{Address, Routed};
-use crate::access::Pass;
-use crate::admission::{Access, Hold};
+use crate::access::AuthContext;
+use crate::admission::{Access, BudgetPermit};
 use crate::caller::{Caller, Forwarding};
 use crate::calls::Needs;
 use crate::rate_limits::cost::Cost;
@@ -31,7 +31,7 @@ pub(crate) struct Router<'a> {
     pub address: &'a Address,
     pub keyspace: Arc<Keyspace>,
     pub caller: Caller,
-    pub pass: &'a Pass,
+    pub auth: &'a AuthContext,
     /// Whether a shard has been asked. The cost of a call covers only its first part, so further ones add to the
     /// estimated load.
     has_asked: AtomicBool,
@@ -43,12 +43,12 @@ impl Service {
         &'a self,
         address: &'a Address,
         caller: Caller,
-        pass: &'a Pass,
+        auth: &'a AuthContext,
         attempt: impl Fn(Router<'a>) -> F,
     ) -> Result<T, Failure> {
         let deadline = self.deadline_of(caller);
         let keyspace = self.resolve(&address.name, false, deadline).await?;
-        self.route_from(keyspace, address, Caller { deadline: Some(deadline), ..caller }, pass, attempt).await
+        self.route_from(keyspace, address, Caller { deadline: Some(deadline), ..caller }, auth, attempt).await
     }
 
     /// Like [`Service::route`], for a caller that has looked up the map.
@@ -57,7 +57,7 @@ impl Service {
         mut keyspace: Arc<Keyspace>,
         address: &'a Address,
         caller: Caller,
-        pass: &'a Pass,
+        auth: &'a AuthContext,
         attempt: impl Fn(Router<'a>) -> F,
     ) -> Result<T, Failure> {
         let deadline = self.deadline_of(caller);
@@ -65,9 +65,9 @@ impl Service {
         loop {
             let has_asked = AtomicBool::new(false);
             let router =
-                Router { service: self, address, keyspace: keyspace.clone(), caller, pass, has_asked };
+                Router { service: self, address, keyspace: keyspace.clone(), caller, auth, has_asked };
             let failure = match attempt(router).await {
-                Err(failure) if is_map_in_doubt(&failure) => failure,
+                Err(failure) if may_have_stale_map(&failure) => failure,
                 result => return result,
             };
             keyspace = Box::pin(self.next_map(&keyspace, &failure, deadline)).await?;
@@ -105,7 +105,7 @@ pub(super) fn has_split(shard: &Shard, failure: &Failure) -> bool {
     failure.reason == Reason::WrongShard && shard.halves()[1].is_valid()
 }
 
-fn is_map_in_doubt(failure: &Failure) -> bool {
+fn may_have_stale_map(failure: &Failure) -> bool {
     !failure.outcome_unknown && matches!(failure.reason, Reason::GroupNotFound | Reason::WrongShard)
 }
 
@@ -147,7 +147,7 @@ impl Router<'_> {
     }
 
     /// Reserves bytes in the node's budget, against the share of the keyspace.
-    pub fn hold(&self, bytes: usize) -> Result<Hold, Failure> {
+    pub fn reserve(&self, bytes: usize) -> Result<BudgetPermit, Failure> {
         self.service.0.budget.take(GroupId(self.keyspace.group_id(0)), bytes)
     }
 
@@ -173,7 +173,7 @@ impl Router<'_> {
                 self.service.add_debt(GroupId(group), Cost::of_part(access));
             }
             let caller = Caller { stamp, ..self.caller };
-            let result = self.service.answer_allowed::<C>(caller, self.pass, None, &request).await;
+            let result = self.service.answer_allowed::<C>(caller, self.auth, None, &request).await;
             self.service.0.metrics.traffic.add(group, 1, result.as_ref().err());
             match result {
                 Ok(answer) if answer.is_misdirected() => {

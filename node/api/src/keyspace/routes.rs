@@ -16,7 +16,7 @@ use futures::future::BoxFuture;
 use std::time::Duration;
 
 /// How long a keep-alive for several shards waits for one that has no leader. Enough for a failover on a local network.
-const HEARTBEAT_WAIT: Duration = Duration::from_secs(1);
+const KEEP_ALIVE_WAIT: Duration = Duration::from_secs(1);
 
 /// A unary call that can name a keyspace.
 pub(crate) trait Routed: Call<Request: Clone, Response: Answer> + 'static {
@@ -150,7 +150,7 @@ impl Router<'_> {
         request: &<calls::KeepAlive as Call>::Request,
     ) -> Result<v1::OwnedResponse, Failure> {
         if self.keyspace.shards > 1 && self.address.partition.is_none() {
-            self.caller.waits_until = Some(clock::now() + HEARTBEAT_WAIT);
+            self.caller.waits_until = Some(clock::now() + KEEP_ALIVE_WAIT);
         }
         self.write_owned::<calls::KeepAlive>(request).await
     }

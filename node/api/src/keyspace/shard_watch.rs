@@ -7,7 +7,7 @@
 //! If the client allows it, a shard that fails is reported as *missing*, and retried from its cursor until it answers.
 
 use super::router::{Router, has_split};
-use crate::access::Pass;
+use crate::access::AuthContext;
 use crate::caller::Caller;
 use crate::calls::Needs;
 use crate::calls::forward::may_retry;
@@ -65,7 +65,7 @@ pub(super) struct ShardWatch {
     pub shard: Shard,
     service: Service,
     caller: Caller,
-    pass: Pass,
+    auth: AuthContext,
     /// The request, whose cursor follows the last response that was delivered.
     request: WatchEventsRequest,
     /// The open stream. `None` after a failure, or after a response was dropped.
@@ -84,7 +84,7 @@ impl ShardWatch {
             caller: Caller { stamp: shard.stamp(), ..router.caller },
             shard,
             service: router.service.clone(),
-            pass: router.pass.clone(),
+            auth: router.auth.clone(),
             request,
             responses: None,
             is_missing: true,
@@ -143,7 +143,7 @@ impl ShardWatch {
             caller: Caller { stamp: shard.stamp(), ..self.caller },
             shard,
             service: self.service.clone(),
-            pass: self.pass.clone(),
+            auth: self.auth.clone(),
             responses: None,
             is_missing: true,
             waiting_bytes_max: self.waiting_bytes_max / 2,
@@ -161,18 +161,18 @@ impl ShardWatch {
                 None => None,
             };
             let bytes = waiting.iter().flatten().map(Message::encoded_len).sum::<usize>();
-            let mut turn = pin!(sender.reserve());
+            let mut permit = pin!(sender.reserve());
             let in_time = if bytes > self.waiting_bytes_max {
-                timeout(SLOW_AFTER, &mut turn).await.ok()
+                timeout(SLOW_AFTER, &mut permit).await.ok()
             } else {
-                Some(turn.as_mut().await)
+                Some(permit.as_mut().await)
             };
-            let turn = match in_time {
-                Some(turn) => turn.ok()?,
+            let permit = match in_time {
+                Some(permit) => permit.ok()?,
                 None => {
                     waiting = None;
                     self.responses = None;
-                    turn.await.ok()?
+                    permit.await.ok()?
                 }
             };
             let response = match waiting {
@@ -181,12 +181,12 @@ impl ShardWatch {
             };
             if response.as_ref().is_err_and(|failure| has_split(&self.shard, failure)) {
                 let halves = self.shard.halves().into_iter().filter_map(|half| self.on_half(half));
-                turn.send(Arrival::Split(self.shard.number, halves.collect()));
+                permit.send(Arrival::Split(self.shard.number, halves.collect()));
                 return None;
             }
             let next = response.as_ref().ok().map(|response| response.cursor);
             self.is_missing = response.as_ref().is_err_and(|failure| is_tolerated(self.caller, failure));
-            turn.send(Arrival::Response(self.shard.number, response));
+            permit.send(Arrival::Response(self.shard.number, response));
             if self.is_missing {
                 self.responses = None;
                 sleep(RETRY_INTERVAL).await;
@@ -198,7 +198,7 @@ impl ShardWatch {
 
     async fn connect(&mut self) -> Result<WatchEventsResponse, Failure> {
         let responses =
-            self.service.plain_watch(self.caller, self.pass.clone(), self.request.clone(), None).await?;
+            self.service.plain_watch(self.caller, self.auth.clone(), self.request.clone(), None).await?;
         self.responses.insert(responses).next().await.ok_or_else(|| Failure::stopping("the watch"))?
     }
 }

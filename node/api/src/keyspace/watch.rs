@@ -3,11 +3,11 @@
 use super::Address;
 use super::router::Router;
 use super::shard_watch::{Arrival, Opening, ShardWatch, is_tolerated, part_for};
-use crate::access::{Need, Pass};
+use crate::access::{AuthContext, Need};
 use crate::caller::Caller;
 use crate::rate_limits::cost::Cost;
 use crate::service::Service;
-use crate::watch::plain::{Plain, Responses};
+use crate::watch::plain::{PlainWatch, Responses};
 use dtkv_contract::keyspace::cursor::{Cursor, Position};
 use dtkv_contract::v1::{self, Code, WatchEventsRequest, WatchEventsResponse, WatchKeyspaceResponse};
 use dtkv_node_base::clock;
@@ -26,7 +26,7 @@ use tokio::task::JoinSet;
 pub(crate) const METHOD: &str = "WatchKeyspace";
 
 /// The merged stream of all shards, for one client.
-struct Merged {
+struct MergedWatch {
     service: Service,
     caller: Caller,
     cursor: Cursor,
@@ -46,23 +46,23 @@ struct Merged {
     tasks: JoinSet<Option<Infallible>>,
 }
 
-fn check(address: &Address, pass: &Pass, request: &mut impl Plain) -> Result<(), Failure> {
+fn check(address: &Address, auth: &AuthContext, request: &mut impl PlainWatch) -> Result<(), Failure> {
     request.prepare()?;
-    pass.check_keyspace(&address.name, |need| request.keys().iter().for_each(|key| need(Need::Read(key))))
+    auth.check_keyspace(&address.name, |need| request.keys().iter().for_each(|key| need(Need::Read(key))))
 }
 
 impl Service {
     /// Opens a plain watch within one partition of a keyspace or, without one, on the group in its request.
-    pub(crate) async fn watch_at<W: Plain>(
+    pub(crate) async fn watch_at<W: PlainWatch>(
         &self,
         address: Option<&Address>,
         caller: Caller,
-        pass: Pass,
+        auth: AuthContext,
         mut request: W,
     ) -> Result<Responses<W::Response>, Failure> {
-        let Some(address) = address else { return self.plain_watch(caller, pass, request, None).await };
-        check(address, &pass, &mut request)?;
-        self.route(address, caller, &pass, |router| router.watch_partition(&request)).await
+        let Some(address) = address else { return self.plain_watch(caller, auth, request, None).await };
+        check(address, &auth, &mut request)?;
+        self.route(address, caller, &auth, |router| router.watch_partition(&request)).await
     }
 
     /// Opens a watch on the events of any partitions.
@@ -70,26 +70,30 @@ impl Service {
         &self,
         address: &Address,
         caller: Caller,
-        pass: Pass,
+        auth: AuthContext,
         v1::WatchKeyspaceRequest { keys, cursor, keys_only, kinds }: v1::WatchKeyspaceRequest,
     ) -> Result<Responses<WatchKeyspaceResponse>, Failure> {
         let mut request = WatchEventsRequest { keys, keys_only, kinds, ..Default::default() };
-        check(address, &pass, &mut request)?;
+        check(address, &auth, &mut request)?;
         let invalid =
             || Failure::invalid("the cursor is damaged; send that of a listing or watch").in_field("cursor");
         let from = if cursor.is_empty() { None } else { Some(Cursor::read(&cursor).ok_or_else(invalid)?) };
-        self.route(address, caller, &pass, |router| router.watch_shards(&request, from.clone())).await
+        self.route(address, caller, &auth, |router| router.watch_shards(&request, from.clone())).await
     }
 }
 
 impl Router<'_> {
-    async fn watch<W: Plain>(&self, shard: u32, mut request: W) -> Result<Responses<W::Response>, Failure> {
+    async fn watch<W: PlainWatch>(
+        &self,
+        shard: u32,
+        mut request: W,
+    ) -> Result<Responses<W::Response>, Failure> {
         request.set_group(self.keyspace.group_id(shard));
         let caller = Caller { stamp: self.keyspace.stamp(shard), ..self.caller };
-        self.service.plain_watch(caller, self.pass.clone(), request, Some(self.keyspace.shard(shard))).await
+        self.service.plain_watch(caller, self.auth.clone(), request, Some(self.keyspace.shard(shard))).await
     }
 
-    async fn watch_partition<W: Plain>(self, request: &W) -> Result<Responses<W::Response>, Failure> {
+    async fn watch_partition<W: PlainWatch>(self, request: &W) -> Result<Responses<W::Response>, Failure> {
         let shard = self.only_shard("a watch", request.keys().iter().map(|key| &key[..])).map_err(
             |mut failure| {
                 if W::METHOD == WatchEventsRequest::METHOD {
@@ -160,7 +164,7 @@ impl Router<'_> {
                 return Ok(ended(watch.shard.number, *end));
             }
         }
-        Merged::new(&self, opened).map(Merged::into_responses)
+        MergedWatch::new(&self, opened).map(MergedWatch::into_responses)
     }
 }
 
@@ -168,8 +172,8 @@ fn ended(shard: u32, end: v1::WatchEnd) -> Responses<WatchKeyspaceResponse> {
     stream::iter([Ok(WatchKeyspaceResponse { shard, end: Some(end), ..Default::default() })]).boxed()
 }
 
-impl Merged {
-    fn new(router: &Router<'_>, opened: Vec<(ShardWatch, Opening)>) -> Result<Merged, Failure> {
+impl MergedWatch {
+    fn new(router: &Router<'_>, opened: Vec<(ShardWatch, Opening)>) -> Result<MergedWatch, Failure> {
         let (watches, openings): (Vec<_>, Vec<_>) = opened.into_iter().unzip();
         let shards = Vec::from_iter(watches.iter().map(|watch| watch.shard.number));
         let cursor = Cursor { positions: watches.iter().map(ShardWatch::position).collect() };
@@ -181,12 +185,22 @@ impl Merged {
         let unheard = Some(BTreeSet::new());
         let sent = clock::now();
         let keyspace = v1::Keyspace::clone(&router.keyspace);
-        let mut merged =
-            Merged { service, caller, cursor, missing, unheard, keyspace, arrivals, sender, sent, tasks };
+        let mut merged = MergedWatch {
+            service,
+            caller,
+            cursor,
+            missing,
+            unheard,
+            keyspace,
+            arrivals,
+            sender,
+            sent,
+            tasks,
+        };
         for (shard, opening) in shards.into_iter().zip(openings) {
             match opening {
                 Opening::Answered(_) => merged.unheard.get_or_insert_default().extend([shard]),
-                Opening::Failed(failure) => merged.note_failure(shard, failure)?,
+                Opening::Failed(failure) => merged.record_failure(shard, failure)?,
                 Opening::Late => merged.missing.extend([(shard, false)]),
             }
         }
@@ -226,7 +240,9 @@ impl Merged {
                     self.missing.remove(&shard);
                     response
                 }
-                Err(failure) => self.note_failure(shard, failure).map(|()| WatchEventsResponse::default())?,
+                Err(failure) => {
+                    self.record_failure(shard, failure).map(|()| WatchEventsResponse::default())?
+                }
             };
             if let (Some(at), Some(cursor)) = (self.cursor.position(shard), cursor) {
                 *at = Position::new(shard, at.level, cursor);
@@ -264,7 +280,7 @@ impl Merged {
     }
 
     /// Marks a shard as failed. Returns the failure if no shard is left, or if the client should try another node.
-    fn note_failure(&mut self, shard: u32, failure: Failure) -> Result<(), Failure> {
+    fn record_failure(&mut self, shard: u32, failure: Failure) -> Result<(), Failure> {
         self.missing.insert(shard, true);
         let failed = self.missing.values().filter(|has_failed| **has_failed).count();
         let goes_on = is_tolerated(self.caller, &failure)

@@ -144,7 +144,7 @@ impl Service {
                 failures: self.0.metrics.traffic.take_failures(),
                 groups: self.0.metrics.traffic.take_groups(),
             };
-            self.0.processor.note(sample.length_ms, &sample.groups);
+            self.0.processor.record(sample.length_ms, &sample.groups);
             self.0.history.push(end, sample);
             task.succeeded();
         }

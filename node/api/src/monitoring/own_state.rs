@@ -26,15 +26,15 @@ impl Service {
         let store = &self.0.store;
         let access = &self.0.access;
         // If the smallest request is refused, all requests are.
-        let room = self
+        let capacity_check = self
             .check_disk_queue()
             .and_then(|()| self.0.budget.take(NO_GROUP, REQUEST_OVERHEAD_BYTES).map(drop));
         v1::NodeHealth {
             stopping: self.0.stopping.is_cancelled(),
             disk_wait_ms: self.0.engine.disk_busy_for().as_millis() as u64,
             disk_stalled: store.is_disk_stalled(),
-            replicas_gone_back: store.groups().iter().filter(|group| group.has_gone_back()).count() as u32,
-            overload: room.err().map(|failure| failure.message).unwrap_or_default(),
+            replicas_gone_back: store.groups().iter().filter(|group| group.is_rolled_back()).count() as u32,
+            overload: capacity_check.err().map(|failure| failure.message).unwrap_or_default(),
             certificate_problem: access.entrance.tls.problem().unwrap_or_default(),
             rules_problem: access.problem().or_else(|| access.entrance.audit.problem()).unwrap_or_default(),
             rules_warning: access.warning().unwrap_or_default(),

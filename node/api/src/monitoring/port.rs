@@ -79,7 +79,7 @@ impl MonitoringPort {
             self.was_ready.load(Relaxed) || self.started.elapsed() >= LEADERS_FOUND_WITHIN;
         has_found_leaders
             && self.service.is_serving()
-            && !self.service.0.store.groups().iter().any(Group::has_gone_back)
+            && !self.service.0.store.groups().iter().any(Group::is_rolled_back)
     }
 
     fn view(&self) -> Page {
@@ -132,13 +132,13 @@ async fn ready(State(port): Shared, uri: Uri) -> impl IntoResponse {
     let has = |option| uri.query().is_some_and(|query| query.split('&').any(|part| part == option));
     let is_outside = has("joined") && port.service.0.store.cluster_id().is_empty();
     let outside = is_outside.then(|| "it has not joined a cluster".to_owned());
-    let obstacle = port.service.obstacle();
-    port.was_ready.fetch_or(obstacle.is_none(), Relaxed);
-    let obstacle = match obstacle {
+    let unready_reason = port.service.unready_reason();
+    port.was_ready.fetch_or(unready_reason.is_none(), Relaxed);
+    let unready_reason = match unready_reason {
         Some(_) if has("serving") && port.only_awaits_others() => None,
-        obstacle => obstacle,
+        unready_reason => unready_reason,
     };
-    if let Some(why) = obstacle.or(outside) {
+    if let Some(why) = unready_reason.or(outside) {
         return (StatusCode::SERVICE_UNAVAILABLE, format!("not ready: {why}\n"));
     }
     // A node whose disk or memory is nearly full still serves reads and removes, so it stays ready.

@@ -13,11 +13,11 @@ const BUSY_MS_MAX: u64 = 3_600_000;
 
 /// The process's CPU time at the end of the last interval, and the load in that interval.
 #[derive(Default)]
-pub(crate) struct ProcessorWatch(Mutex<(Duration, Option<NodeLoad>)>);
+pub(crate) struct CpuMonitor(Mutex<(Duration, Option<NodeLoad>)>);
 
-impl ProcessorWatch {
+impl CpuMonitor {
     /// Records an interval that has just ended. `groups` has the operations of the busiest groups.
-    pub fn note(&self, length_ms: u64, groups: &BTreeMap<u32, u64>) {
+    pub fn record(&self, length_ms: u64, groups: &BTreeMap<u32, u64>) {
         let Some(used) = processor::used_time() else { return };
         if length_ms == 0 {
             return;

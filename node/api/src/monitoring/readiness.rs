@@ -12,15 +12,15 @@ const NAMED_GROUPS_MAX: usize = 20;
 impl Service {
     /// Whether this node can serve all of its groups.
     pub fn is_ready(&self) -> bool {
-        self.obstacle().is_none()
+        self.unready_reason().is_none()
     }
 
     /// Whether this node serves as well as any other would. A group without a quorum does not count against it, unless
     /// this node is probably the one that is partitioned from that quorum.
     pub(crate) fn is_serving(&self) -> bool {
-        let may_be_apart = self.is_in_minority() || !self.0.store.groups().iter().any(Group::is_ready);
-        self.own_obstacle().is_none()
-            && self.0.store.is_ready_among(|group| may_be_apart || group.is_at_fault())
+        let may_be_partitioned = self.is_in_minority() || !self.0.store.groups().iter().any(Group::is_ready);
+        self.own_unready_reason().is_none()
+            && self.0.store.is_ready_among(|group| may_be_partitioned || group.is_at_fault())
     }
 
     fn is_in_minority(&self) -> bool {
@@ -32,8 +32,8 @@ impl Service {
     }
 
     /// Why this node is not ready.
-    pub(super) fn obstacle(&self) -> Option<String> {
-        self.own_obstacle().or_else(|| self.awaited_groups())
+    pub(super) fn unready_reason(&self) -> Option<String> {
+        self.own_unready_reason().or_else(|| self.awaited_groups())
     }
 
     fn awaited_groups(&self) -> Option<String> {
@@ -47,7 +47,7 @@ impl Service {
     }
 
     /// What keeps this node from serving any group.
-    fn own_obstacle(&self) -> Option<String> {
+    fn own_unready_reason(&self) -> Option<String> {
         let store = &self.0.store;
         if self.0.stopping.is_cancelled() {
             return Some("stopping".to_owned());

@@ -35,7 +35,7 @@ impl<S: AsyncWrite + Unpin> Corked<S> {
     /// Writes and flushes the buffer.
     pub fn poll_send(&self, context: &mut Context<'_>) -> Poll<io::Result<()>> {
         let inner = &mut *self.0.lock();
-        inner.intake.end_turn(context);
+        inner.intake.after_poll(context);
         ready!(inner.poll_drain(context))?;
         Pin::new(&mut inner.stream).poll_flush(context)
     }
@@ -103,7 +103,7 @@ impl<S: AsyncWrite + Unpin> AsyncWrite for Corked<S> {
             slices.iter().for_each(|slice| inner.collected.extend_from_slice(slice));
             Poll::Ready(Ok(bytes))
         };
-        inner.intake.note_write(&written);
+        inner.intake.record_write(&written);
         written
     }
 

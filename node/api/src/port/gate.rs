@@ -2,13 +2,13 @@
 //! requirement in `calls::rights`, and replaces tonic's own errors, so that all statuses come from `errors`. Requests
 //! other than gRPC go to `http`.
 
-use crate::access::{Need, Pass};
+use crate::access::{AuthContext, Need};
 use crate::admission::account::Account;
 use crate::admission::arriving::Arriving;
 use crate::admission::unsent::Unsent;
 use crate::caller::Caller;
 use crate::calls;
-use crate::calls::rights::{self, Row};
+use crate::calls::rights::{self, Requirement};
 use crate::errors::{self, DetailsFormat};
 use crate::grpc::kv::KvCall;
 use crate::grpc::unbuffered;
@@ -83,7 +83,7 @@ impl Gate {
         let is_ours = request.uri().path().starts_with("/dtkv.");
         let supervisor = self.service.0.store.supervisor();
         let admitted =
-            catch_panic_in(|| invalid.map_or_else(|| self.let_in(name, row, request.headers_mut()), Err));
+            catch_panic_in(|| invalid.map_or_else(|| self.authorize(name, row, request.headers_mut()), Err));
         let admitted = admitted.unwrap_or_else(|_| Err(supervisor.fail_request()));
         // Omit the details: with them, Rust clients before 0.8.0 would conclude that this node has no groups.
         if let (Err(failure), "ListNodes" | "ListGroups", DetailsFormat::FailureAlone) =
@@ -94,12 +94,12 @@ impl Gate {
             return (false, ready(bare).boxed().left_future());
         }
         let call = admitted.map_err(|failure| service.status(caller, failure));
-        let call = catch_panic_in(|| call.and_then(|pass| self.begin(name, row, caller, pass, request)));
+        let call = catch_panic_in(|| call.and_then(|auth| self.begin(name, row, caller, auth, request)));
         let call = call.unwrap_or_else(|_| Err(service.status(caller, supervisor.fail_request())));
         let call = call.unwrap_or_else(|status| ready(Err(status)).boxed());
         let account = self.account.clone();
         let response = until(caller.cutoff, catch_panic(call)).map(move |answer| {
-            let answer = answer.ok_or_else(late);
+            let answer = answer.ok_or_else(deadline_exceeded);
             let answer =
                 answer.and_then(|answer| answer.map_err(|_| service.0.store.supervisor().fail_request()));
             let response = answer.map(|answer| answer.unwrap_or_else(Status::into_http));
@@ -114,35 +114,43 @@ impl Gate {
     }
 
     /// Authenticates the caller, and checks the requirement of the call. Returns `None` for a public call.
-    fn let_in(&self, call: &'static str, row: Row, headers: &mut HeaderMap) -> Result<Option<Pass>, Failure> {
+    fn authorize(
+        &self,
+        call: &'static str,
+        row: Requirement,
+        headers: &mut HeaderMap,
+    ) -> Result<Option<AuthContext>, Failure> {
         let need = match row {
-            Row::Public => return Ok(None),
-            Row::AnyRule => Need::AnyRule,
-            Row::Operate => Need::Operate,
+            Requirement::Public => return Ok(None),
+            Requirement::AnyRule => Need::AnyRule,
+            Requirement::Operate => Need::Operate,
         };
-        let pass =
-            self.service.0.access.pass(call, self.account.origin.clone(), headers.remove(AUTHORIZATION))?;
-        pass.require(0, need)?;
+        let auth = self.service.0.access.authenticate(
+            call,
+            self.account.origin.clone(),
+            headers.remove(AUTHORIZATION),
+        )?;
+        auth.require(0, need)?;
         // A fenced clone of a node would lead its clients to the original cluster. Only `Identity` stays allowed, which
         // reports the fence.
         if call != "Identity" {
             self.service.0.transport.check_fence()?;
         }
-        Ok(Some(pass.introduced(headers)))
+        Ok(Some(auth.with_headers(headers)))
     }
 
     /// Passes a call to its service. Unless it is public, its messages count against the memory while they arrive.
     fn begin(
         &self,
         name: &str,
-        row: Row,
+        row: Requirement,
         caller: Caller,
-        pass: Option<Pass>,
+        auth: Option<AuthContext>,
         request: Request<Body>,
     ) -> Result<Answer, Status> {
         let service = self.service.clone();
         let (mut head, mut body) = request.into_parts();
-        if let Some(pass) = pass {
+        if let Some(auth) = auth {
             let requests = Arriving::new(self.account.clone(), body);
             let path = head.uri.path();
             if path.starts_with("/dtkv.v1.Kv/") {
@@ -151,7 +159,7 @@ impl Gate {
                 }
                 service.check_cluster(&head.headers, caller, false)?;
                 let metadata = MetadataMap::from_headers(head.headers);
-                return Ok(KvCall { service, caller, pass, metadata, requests }.answer(name));
+                return Ok(KvCall { service, caller, auth, metadata, requests }.answer(name));
             }
             if path.starts_with("/dtkv.v1.Admin/") {
                 service.check_cluster(&head.headers, caller, true)?;
@@ -161,10 +169,10 @@ impl Gate {
                 Ok::<_, Status>(message.map(|message| (Frame::data(message), (service, requests))))
             });
             body = Body::new(StreamBody::new(whole.fuse()));
-            head.extensions.insert(pass);
+            head.extensions.insert(auth);
         }
         head.extensions.insert(caller);
-        if row == Row::Operate {
+        if row == Requirement::Operate {
             head.extensions.insert(row);
         }
         let call = self.routes.clone().oneshot(Request::from_parts(head, body));
@@ -191,7 +199,7 @@ async fn until<T>(cutoff: Option<Instant>, call: impl Future<Output = T>) -> Opt
     .await
 }
 
-fn late() -> Failure {
+fn deadline_exceeded() -> Failure {
     Failure::new(Reason::Timeout, "the call did not finish before its deadline; allow it more time").unknown()
 }
 

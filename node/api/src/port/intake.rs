@@ -78,7 +78,7 @@ impl Intake {
     }
 
     /// Records the result of a write by h2.
-    pub fn note_write(&mut self, written: &Poll<io::Result<usize>>) {
+    pub fn record_write(&mut self, written: &Poll<io::Result<usize>>) {
         self.is_behind = written.is_pending();
         if let Poll::Ready(Ok(bytes)) = written {
             self.debt = self.debt.saturating_sub(*bytes);
@@ -87,7 +87,7 @@ impl Intake {
 
     /// Clears the debt unless a write is blocked, and resumes reading. Call it after polling h2, which has then written
     /// all that it can.
-    pub fn end_turn(&mut self, context: &Context<'_>) {
+    pub fn after_poll(&mut self, context: &Context<'_>) {
         if !self.is_behind {
             self.debt = 0;
         }

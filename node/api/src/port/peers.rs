@@ -9,7 +9,7 @@ use crate::errors;
 use crate::monitoring::load;
 use crate::monitoring::overview;
 use crate::service::{REQUEST_OVERHEAD_BYTES, Service, TIMEOUT_MAX};
-use crate::watch::plain::{Plain, StateWatch};
+use crate::watch::plain::{PlainWatch, StateWatch};
 use dtkv_contract::v1::WatchEventsRequest;
 use dtkv_node_base::failure::Failure;
 use dtkv_node_base::ids::GroupId;
@@ -59,12 +59,12 @@ impl Service {
         });
         // While answers wait for a slow peer, the budget refuses new calls.
         let bytes = body.encoded_len();
-        let hold = self.0.budget.force(bytes + REQUEST_OVERHEAD_BYTES);
-        let sent = reply.send_when_room(pb::Message { body: Some(body), ..message });
+        let permit = self.0.budget.force(bytes + REQUEST_OVERHEAD_BYTES);
+        let sent = reply.send_with_backpressure(pb::Message { body: Some(body), ..message });
         // Without an answer, the peer reports an unknown outcome.
         let _ = tokio::time::timeout(self.0.transport.options().call_timeout, sent).await;
-        drop(hold);
-        calls::make_way(bytes).await;
+        drop(permit);
+        calls::yield_after_large_answer(bytes).await;
     }
 
     async fn answer_body(&self, group: GroupId, body: Option<Body>) -> Result<Body, Failure> {
@@ -80,9 +80,9 @@ impl Service {
         let request = call.request;
         let timeout = Duration::from_micros(call.timeout_us).min(TIMEOUT_MAX);
         let principal = Principal { identity: call.identity, person: call.person };
-        let pass = || {
-            let pass = self.0.access.vouched_for("", &principal);
-            pass.labelled(&call.owner_label).because(&call.reason).over_http(call.is_http)
+        let auth = || {
+            let auth = self.0.access.trust_principal("", &principal);
+            auth.with_label(&call.owner_label).with_reason(&call.reason).over_http(call.is_http)
         };
         let control = &self.0.control;
         // Boxed, so that small calls do not carry the state of large ones.
@@ -99,8 +99,8 @@ impl Service {
                 ))
                 .await
             }
-            frame::METHOD => Box::pin(self.answer_peers_frame(pass(), request, timeout)).await,
-            LOCATE => Box::pin(self.0.peers.offer_way(group, request)).await,
+            frame::METHOD => Box::pin(self.answer_peers_frame(auth(), request, timeout)).await,
+            LOCATE => Box::pin(self.0.peers.offer_path(group, request)).await,
             catalog::READ => {
                 Box::pin(control.catalog.answer_read(request, self.deadline(Some(timeout)))).await
             }
@@ -117,7 +117,7 @@ impl Service {
                 calls::answer_encoded(
                     self,
                     method,
-                    pass(),
+                    auth(),
                     request,
                     self.deadline(Some(timeout)),
                     (once, call.shard_stamp),

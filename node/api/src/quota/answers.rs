@@ -21,19 +21,19 @@ const LIMIT_BYTES_MIN: u64 = 16 << 20;
 /// The size of a session with one small answer.
 const SESSION_BYTES: f64 = 800.0;
 /// The burst of the rate limiter, as the time for which unused rate accumulates.
-const RATION_SAVED_FOR: Duration = Duration::from_secs(180);
-const RATION_RETRY_AFTER_MS: u32 = 200;
+const BURST_TIME: Duration = Duration::from_secs(180);
+const RETRY_AFTER_MS: u32 = 200;
 
 /// A rate limiter (GCRA) that admits new sessions so slowly that they expire before they fill the limit once more.
 #[derive(Default)]
-pub(super) struct Ration {
+pub(super) struct SessionRateLimiter {
     spent_until: Option<Instant>,
 }
 
-impl Ration {
+impl SessionRateLimiter {
     fn take(&mut self, limit: u64, now: Instant) -> bool {
         let spent_until = self.spent_until.map_or(now, |until| until.max(now));
-        let is_left = spent_until <= now + RATION_SAVED_FOR;
+        let is_left = spent_until <= now + BURST_TIME;
         if is_left {
             let interval = Duration::from_millis(SESSION_IDLE_MS).mul_f64(SESSION_BYTES / limit as f64);
             self.spent_until = Some(spent_until + interval);
@@ -46,16 +46,16 @@ pub(super) fn limit(keyspace: &Keyspace) -> u64 {
     if planted::has(Mistake::AnswersUnbounded) { u64::MAX } else { keyspace.quota_bytes.max(LIMIT_BYTES_MIN) }
 }
 
-/// Max-min fairness: the size to which the largest shards must shrink, so that all fit into `room`. `None` if they fit
+/// Max-min fairness: the size to which the largest shards must shrink, so that all fit into `capacity`. `None` if they fit
 /// already.
-fn shard_bytes_max(mut sizes: Vec<u64>, mut room: u64) -> Option<u64> {
+fn shard_bytes_max(mut sizes: Vec<u64>, mut capacity: u64) -> Option<u64> {
     sizes.sort_unstable();
     for (at, bytes) in sizes.iter().enumerate() {
-        let share = room / (sizes.len() - at) as u64;
+        let share = capacity / (sizes.len() - at) as u64;
         if *bytes > share {
             return Some(share);
         }
-        room -= bytes;
+        capacity -= bytes;
     }
     None
 }
@@ -80,7 +80,7 @@ impl Quotas {
         // Only steps that shrink the data count, so that steps of constant size cannot use up the new sessions.
         let makes_headroom = || {
             let growth =
-                super::only_step(ops).and_then(|step| group.look(|tree| tree.net_growth(&step)).ok()?.0);
+                super::only_step(ops).and_then(|step| group.with_tree(|tree| tree.net_growth(&step)).ok()?.0);
             growth.is_some_and(|growth| growth.shrinks && growth.otherwise == 0)
         };
         if (is_known || is_vital || makes_headroom())
@@ -89,7 +89,7 @@ impl Quotas {
             return if is_known || used / 2 < limit {
                 Ok(())
             } else {
-                self.ration_session(keyspace, group, ops)
+                self.rate_limit_session(keyspace, group, ops)
             };
         }
         let message = format!(
@@ -99,7 +99,7 @@ impl Quotas {
         Err(self.exceeded(keyspace, group, message))
     }
 
-    fn ration_session(&self, keyspace: &Keyspace, group: &Group, ops: &[u8]) -> Result<(), Failure> {
+    fn rate_limit_session(&self, keyspace: &Keyspace, group: &Group, ops: &[u8]) -> Result<(), Failure> {
         let name = &keyspace.name;
         let limit = limit(keyspace);
         let kind = usize::from(admission::grows(ops));
@@ -110,7 +110,7 @@ impl Quotas {
             "keyspace {name} remembers over twice its limit of {limit} bytes of answers for retries, so it takes new \
              idempotency keys and clients only slowly; try again, leave out the key, or raise the quota"
         );
-        Err(group.refuse_write(Failure::overloaded(Limit::NewSessions, message, RATION_RETRY_AFTER_MS)))
+        Err(group.refuse_write(Failure::overloaded(Limit::NewSessions, message, RETRY_AFTER_MS)))
     }
 
     /// The shards of the keyspaces whose deduplication cache is too large, each with the size that it may keep.
@@ -132,7 +132,7 @@ mod tests {
 
     #[test]
     fn rationed_sessions_never_stop_and_fill_about_one_limit_in_their_life() {
-        let mut ration = Ration::default();
+        let mut ration = SessionRateLimiter::default();
         let began = clock::now();
         let in_second = |second| {
             let now = began + Duration::from_secs(second);

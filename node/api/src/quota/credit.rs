@@ -93,7 +93,7 @@ impl Reservations {
     /// Reserves the keys of these writes. On a conflict, refuses them with a short retry delay.
     pub fn reserve(&self, group: &Group, ops: &[u8], used_for: Use) -> Result<Reservation, Failure> {
         let reserved = Reserved::new(group.id(), ops, used_for);
-        let applied = group.look(|_| ())?.1;
+        let applied = group.with_tree(|_| ())?.1;
         self.add(&reserved, applied).map_err(|failure| group.refuse_write(failure))?;
         Ok(Reservation { group: group.clone(), reserved })
     }
@@ -114,7 +114,8 @@ impl Reservations {
         let groups = BTreeSet::from_iter(self.0.lock().iter().map(|reserved| reserved.group));
         for id in groups {
             let led = find(id).filter(Group::is_leader);
-            let applied = led.and_then(|group| group.look(|_| ()).ok()).map_or(u64::MAX, |((), index)| index);
+            let applied =
+                led.and_then(|group| group.with_tree(|_| ()).ok()).map_or(u64::MAX, |((), index)| index);
             remove_ended(&mut self.0.lock(), id, applied);
         }
     }

@@ -4,7 +4,7 @@
 //! the quota. The first writes pass until they add up to a margin, and the rest of the reserve begins at the usage of
 //! that time.
 
-const MARGIN_PART: u64 = 64;
+const MARGIN_DIVISOR: u64 = 64;
 const MARGIN_BYTES_MIN: u64 = 128 << 10;
 
 /// The use of the reserve since this node found the keyspace full.
@@ -28,14 +28,14 @@ impl Reserve {
     /// Whether a write that adds `added` bytes fits. Locks get one more margin, so that registrations cannot prevent a
     /// leader election.
     pub fn admit(&mut self, used: u64, added: u64, has_lock: bool) -> bool {
-        let margin = (self.quota_bytes / MARGIN_PART).max(MARGIN_BYTES_MIN);
+        let margin = (self.quota_bytes / MARGIN_DIVISOR).max(MARGIN_BYTES_MIN);
         self.asked_bytes = self.asked_bytes.saturating_add(added);
         if added == 0 || self.asked_bytes <= margin {
             return true;
         }
         self.base_bytes = self.base_bytes.min(used);
-        let room = if has_lock { 2 * margin } else { margin };
-        used + added <= self.base_bytes + room
+        let headroom = if has_lock { 2 * margin } else { margin };
+        used + added <= self.base_bytes + headroom
     }
 }
 

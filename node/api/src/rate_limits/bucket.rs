@@ -50,13 +50,13 @@ impl Bucket {
 
     /// Takes an amount as debt, without a wait. Small requests can have large answers, so the part that does not fit
     /// into the overdraft is taken from the balance: a flood of them has to delay small calls.
-    pub fn owe(&mut self, amount: f64, is_bulk: bool) {
+    pub fn add_debt(&mut self, amount: f64, is_bulk: bool) {
         if is_bulk || amount <= self.rate {
             return self.take(amount, is_bulk);
         }
         let amount = amount.min(self.debt_max());
-        let room = self.debt_max().max(LARGE_DEBTS * amount) - self.overdraft;
-        let overdrawn = room.clamp(0.0, amount);
+        let headroom = self.debt_max().max(LARGE_DEBTS * amount) - self.overdraft;
+        let overdrawn = headroom.clamp(0.0, amount);
         self.overdraft += overdrawn;
         self.withdraw(amount - overdrawn);
     }
@@ -161,7 +161,7 @@ mod tests {
         fn any_debt_is_repaid_in_bounded_time(debts in vec((0.0..1e6_f64, any::<bool>()), 0..50)) {
             let mut bucket = Bucket::new(RATE as u64);
             for (amount, is_bulk) in debts {
-                bucket.owe(amount, is_bulk);
+                bucket.add_debt(amount, is_bulk);
             }
             bucket.refill((LARGE_DEBTS + 1.0) * DEBT_SECONDS_MAX + 2.0);
             prop_assert_eq!([bucket.delay(RATE, false), bucket.delay(RATE, true)], [0.0, 0.0]);
@@ -173,8 +173,8 @@ mod tests {
         for amount in [2.0 * RATE, 10.0 * RATE, 1e3 * RATE] {
             let mut bucket = Bucket::new(RATE as u64);
             bucket.take(amount, false);
-            bucket.owe(amount, false);
-            bucket.owe(amount, false);
+            bucket.add_debt(amount, false);
+            bucket.add_debt(amount, false);
             assert_eq!(bucket.delay(1.0, false), 0.0, "{amount}");
         }
     }
@@ -186,7 +186,7 @@ mod tests {
         for _ in 0..10_000 {
             bucket.refill(0.1);
             if bucket.delay(1.0, false) <= 0.0 {
-                bucket.owe(5.0 * RATE, false);
+                bucket.add_debt(5.0 * RATE, false);
                 bytes += 5.0 * RATE;
             }
         }

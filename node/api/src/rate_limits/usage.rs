@@ -87,15 +87,15 @@ impl Usage {
 
     /// The bytes that [`Usage::reserve`] takes for the answer. They never make a request larger than the burst.
     pub fn prepayment(&self, cost: Cost) -> usize {
-        let room = (self.bytes.limit as usize).saturating_sub(cost.bytes);
-        if cost.prepays_answer() { room.min(self.answer_bytes as usize) } else { 0 }
+        let headroom = (self.bytes.limit as usize).saturating_sub(cost.bytes);
+        if cost.prepays_answer() { headroom.min(self.answer_bytes as usize) } else { 0 }
     }
 
     /// Charges for the answer to a request of this cost, and refunds the prepayment.
     pub fn charge_answer(&mut self, cost: Cost, prepaid: usize, answer_bytes: usize, now: Instant) {
         self.advance(now);
         self.refund(prepaid);
-        self.add(cost.of_answer(answer_bytes), Bucket::owe);
+        self.add(cost.of_answer(answer_bytes), Bucket::add_debt);
         if cost.prepays_answer() {
             let bytes = self.bytes.limit.min(answer_bytes as u64) as f64;
             let counted = bytes.min(self.peak_answer_bytes);
@@ -125,9 +125,9 @@ impl Usage {
     }
 
     /// Charges a cost as debt, without a wait.
-    pub fn owe(&mut self, cost: Cost, now: Instant) {
+    pub fn add_debt(&mut self, cost: Cost, now: Instant) {
         self.advance(now);
-        self.add(cost, Bucket::owe);
+        self.add(cost, Bucket::add_debt);
     }
 
     /// The rates. The other fields are left empty.

@@ -1,7 +1,7 @@
 //! The `Watch` call of the Rust client: many watches multiplexed on one stream, with window-based flow control. One
 //! task reads the requests of a stream. Deliveries are packed when the connection asks for them.
 
-use crate::access::{Need, Pass};
+use crate::access::{AuthContext, Need};
 use crate::admission;
 use crate::caller::Caller;
 use crate::errors;
@@ -52,7 +52,7 @@ pub struct Deliveries {
     service: Service,
     caller: Caller,
     /// Locked while a watch is authorized and added, so that none escapes a change of the rules.
-    pass: Arc<Mutex<Pass>>,
+    auth: Arc<Mutex<AuthContext>>,
     outbox: Arc<Outbox>,
     progress: Interval,
     stopping: Pin<Box<WaitForCancellationFutureOwned>>,
@@ -72,10 +72,10 @@ impl Stream for Deliveries {
         }
         if self.stopping.as_mut().poll(context).is_ready() {
             self.is_over = true;
-            return Poll::Ready(Some(Ok(self.farewell())));
+            return Poll::Ready(Some(Ok(self.stopping_response())));
         }
-        let judged = self.service.judge_again(&mut self.pass.lock(), &self.outbox);
-        if let Err(failure) = judged {
+        let authorized = self.service.reauthorize(&mut self.auth.lock(), &self.outbox);
+        if let Err(failure) = authorized {
             self.is_over = true;
             return Poll::Ready(Some(Err(self.service.status(self.caller, failure))));
         }
@@ -94,7 +94,7 @@ impl Stream for Deliveries {
 
 impl Deliveries {
     /// The last response, after which the client switches to another node immediately.
-    fn farewell(&self) -> v1::WatchResponse {
+    fn stopping_response(&self) -> v1::WatchResponse {
         let failure = Failure::new(Reason::Stopping, "this node is stopping");
         let ended = v1::WatchEnded { failure: Some(self.service.failure(failure)), ..Default::default() };
         v1::WatchResponse { ended: vec![ended], ..Default::default() }
@@ -113,7 +113,7 @@ impl Service {
     pub(crate) fn open_watches(
         &self,
         caller: Caller,
-        pass: Pass,
+        auth: AuthContext,
         requests: impl Stream<Item = Result<v1::WatchRequest, Status>> + Send + 'static,
     ) -> Deliveries {
         let limits = &self.0.options.watch;
@@ -122,9 +122,9 @@ impl Service {
         progress.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let gone = CancellationToken::new();
         let (report, error) = oneshot::channel();
-        let pass = Arc::new(Mutex::new(pass));
+        let auth = Arc::new(Mutex::new(auth));
         let service = self.clone();
-        let read_as = pass.clone();
+        let read_as = auth.clone();
         let read_into = outbox.clone();
         tokio::spawn(gone.clone().run_until_cancelled_owned(async move {
             let reading = async {
@@ -143,7 +143,7 @@ impl Service {
         Deliveries {
             service: self.clone(),
             caller,
-            pass,
+            auth,
             outbox,
             progress,
             stopping: Box::pin(self.0.stopping.clone().cancelled_owned()),
@@ -164,65 +164,65 @@ impl Service {
     }
 
     /// Ends the watches that the rules no longer allow.
-    fn judge_again(&self, pass: &mut Pass, outbox: &Arc<Outbox>) -> Result<(), Failure> {
-        if pass.renew()? && !planted::has(Mistake::WatchNotJudgedAgain) {
+    fn reauthorize(&self, auth: &mut AuthContext, outbox: &Arc<Outbox>) -> Result<(), Failure> {
+        if auth.renew()? && !planted::has(Mistake::WatchNotJudgedAgain) {
             outbox.forbid(|group, key| {
-                Some(errors::to_v1(pass.require(group.0, Need::Read(key)).err()?, |_| None))
+                Some(errors::to_v1(auth.require(group.0, Need::Read(key)).err()?, |_| None))
             });
         }
         Ok(())
     }
 
     /// Applies changes of the rules even while the stream has nothing to send, or its client does not read.
-    async fn follow_rules(&self, pass: &Mutex<Pass>, outbox: &Arc<Outbox>) -> Result<(), Failure> {
+    async fn follow_rules(&self, auth: &Mutex<AuthContext>, outbox: &Arc<Outbox>) -> Result<(), Failure> {
         loop {
-            let current = pass.lock().clone();
+            let current = auth.lock().clone();
             current.outdated().await;
-            self.judge_again(&mut pass.lock(), outbox)?;
+            self.reauthorize(&mut auth.lock(), outbox)?;
         }
     }
 
     async fn read_watch_requests(
         &self,
-        pass: &Mutex<Pass>,
+        auth: &Mutex<AuthContext>,
         requests: impl Stream<Item = Result<v1::WatchRequest, Status>>,
         outbox: &Arc<Outbox>,
     ) -> Result<(), Failure> {
         let mut requests = std::pin::pin!(requests);
         loop {
-            outbox.room_for_news().await;
+            outbox.wait_for_control_capacity().await;
             let request = requests.try_next().await.map_err(|status| self.unreadable(&status))?;
             let Some(request) = request else { return Ok(()) };
-            self.judge_again(&mut pass.lock(), outbox)?;
+            self.reauthorize(&mut auth.lock(), outbox)?;
             if request.acknowledged_bytes > 0 {
                 outbox.acknowledge(request.acknowledged_bytes);
             }
             request.cancel.iter().for_each(|id| outbox.cancel(*id));
-            self.create_watches(pass, request.create, outbox).await;
+            self.create_watches(auth, request.create, outbox).await;
         }
     }
 
     /// Creates watches, and refuses the forbidden ones before waiting for anything.
     async fn create_watches(
         &self,
-        pass: &Mutex<Pass>,
+        auth: &Mutex<AuthContext>,
         mut creates: Vec<v1::WatchCreate>,
         outbox: &Arc<Outbox>,
     ) {
         let refuse = |create: &v1::WatchCreate, failure: Failure| {
             outbox.refuse(create.watch_id, self.failure(failure))
         };
-        let is_allowed = |pass: &Pass, create: &v1::WatchCreate| {
-            let allowed = pass.require(create.group_id, Need::Read(&create.key));
+        let is_allowed = |auth: &AuthContext, create: &v1::WatchCreate| {
+            let allowed = auth.require(create.group_id, Need::Read(&create.key));
             allowed.map_err(|failure| refuse(create, failure)).is_ok()
         };
-        let before = pass.lock().clone();
+        let before = auth.lock().clone();
         creates.retain(|create| is_allowed(&before, create));
         self.fetch_held_commits(&creates).await;
         for create in &creates {
-            let pass = pass.lock();
+            let auth = auth.lock();
             // Check again only if the rules have changed, or the audit log would have each line twice.
-            if before.is_outdated() && !is_allowed(&pass, create) {
+            if before.is_outdated() && !is_allowed(&auth, create) {
                 continue;
             }
             let group = self.0.store.group(GroupId(create.group_id));
@@ -264,12 +264,12 @@ impl Service {
         outbox: &Arc<Outbox>,
     ) -> Result<(), Failure> {
         let request = checked(create)?;
-        let holds = self.0.watch_budgets.take_watch(group.id(), &create.key)?;
+        let permits = self.0.watch_budgets.take_watch(group.id(), &create.key)?;
         if !self.0.store.memory().has_reserve() {
             let message = "this node has too little memory left for another watch; ask another node";
             return Err(Failure::overloaded(Limit::MemoryFull, message, admission::RETRY_AFTER_MS));
         }
-        group.watch(WatchRequest { hold: Some(Arc::new(holds)), ..request }, outbox)
+        group.watch(WatchRequest { hold: Some(Arc::new(permits)), ..request }, outbox)
     }
 }
 

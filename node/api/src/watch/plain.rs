@@ -5,21 +5,22 @@
 //! in between, and any other replica can take over. The next response is made only when the connection asks for it, so
 //! HTTP/2's flow control gives a slow client backpressure.
 
+mod authorization;
 mod events;
 mod feed;
-mod permit;
 mod state;
 
 pub(crate) use state::StateWatch;
 
-use crate::access::{Pass, Principal};
-use crate::admission::Hold;
+use crate::access::{AuthContext, Principal};
+use crate::admission::BudgetPermit;
 use crate::caller::{Caller, Forwarding};
 use crate::calls::forward::{Hop, Route, Target, may_retry};
 use crate::calls::{self, Needs};
 use crate::rate_limits::cost::Cost;
 use crate::rate_limits::wait_max;
 use crate::service::{REQUEST_OVERHEAD_BYTES, Service};
+use authorization::WatchAuth;
 use bytes::Bytes;
 use dtkv_contract::limits::{WATCH_KEYS_BYTES_MAX, WATCH_KEYS_MAX, check_key_or_root};
 use dtkv_contract::v1::failure::Reason;
@@ -28,7 +29,6 @@ use dtkv_node_base::failure::Failure;
 use dtkv_node_base::ids::{GroupId, NodeId};
 use feed::{Changes, Feed};
 use futures::{StreamExt, stream};
-use permit::Permit;
 use prost::Message;
 use std::pin::pin;
 use std::time::{Duration, Instant};
@@ -37,7 +37,7 @@ use std::time::{Duration, Instant};
 pub(crate) type Responses<R> = stream::BoxStream<'static, Result<R, Failure>>;
 
 /// The request of a plain watch.
-pub(crate) trait Plain: Message + Clone + Default + 'static {
+pub(crate) trait PlainWatch: Message + Clone + Default + 'static {
     /// The name of its call in the contract.
     const METHOD: &str;
     type Response: Message + Default;
@@ -63,7 +63,7 @@ pub(crate) trait Plain: Message + Clone + Default + 'static {
 }
 
 /// The source of a stream's responses: a local replica, or a peer.
-enum Supplier {
+enum Source {
     Here(Feed),
     Peer(NodeId),
 }
@@ -75,30 +75,30 @@ struct Watcher<W> {
     principal: Principal,
     request: W,
     /// For a watch on one partition of a keyspace: its shard, which changes with each split.
-    home: Option<Box<v1::Shard>>,
+    shard: Option<Box<v1::Shard>>,
     /// The source of the last response. `None` before the first.
-    source: Option<Supplier>,
+    source: Option<Source>,
     is_over: bool,
-    _hold: Hold,
+    _permit: BudgetPermit,
 }
 
 impl Service {
     /// Opens a stream. It ends when the client is gone, when the node stops, and when no replica can serve it.
-    pub(crate) async fn plain_watch<W: Plain>(
+    pub(crate) async fn plain_watch<W: PlainWatch>(
         &self,
         caller: Caller,
-        pass: Pass,
+        auth: AuthContext,
         mut request: W,
-        home: Option<v1::Shard>,
+        shard: Option<v1::Shard>,
     ) -> Result<Responses<W::Response>, Failure> {
         request.prepare()?;
-        let mut permit = Permit::new(pass, &request)?;
+        let mut authorization = WatchAuth::new(auth, &request)?;
         if !caller.is_admitted {
             let cost = Cost::of_watch(1, request.encoded_len());
             let is_resumed = request.resumes_at().is_some();
             self.limit_watch(caller, request.group(), cost, is_resumed).await?;
         }
-        let _hold = self.0.watch_budgets.take_stream(request.group(), request.encoded_len())?;
+        let _permit = self.0.watch_budgets.take_stream(request.group(), request.encoded_len())?;
         let service = self.clone();
         let principal = Principal::default();
         let mut watcher = Watcher {
@@ -106,14 +106,18 @@ impl Service {
             caller,
             principal,
             request,
-            home: home.map(Box::new),
+            shard: shard.map(Box::new),
             source: None,
             is_over: false,
-            _hold,
+            _permit,
         };
-        let first = watcher.next(&mut permit).await?;
-        let rest = stream::unfold((watcher, permit), |(mut watcher, mut permit)| async move {
-            if watcher.is_over { None } else { Some((watcher.next(&mut permit).await, (watcher, permit))) }
+        let first = watcher.next(&mut authorization).await?;
+        let rest = stream::unfold((watcher, authorization), |(mut watcher, mut authorization)| async move {
+            if watcher.is_over {
+                None
+            } else {
+                Some((watcher.next(&mut authorization).await, (watcher, authorization)))
+            }
         });
         Ok(stream::iter([Ok(first)]).chain(rest).boxed())
     }
@@ -137,7 +141,7 @@ impl Service {
     }
 
     /// The next response to a request that a peer has forwarded.
-    pub(crate) async fn watch_once<W: Plain>(
+    pub(crate) async fn watch_once<W: PlainWatch>(
         &self,
         principal: &Principal,
         stamp: u64,
@@ -145,16 +149,19 @@ impl Service {
         wait: Duration,
     ) -> Result<Vec<u8>, Failure> {
         let mut request: W = calls::decode(request)?;
-        let _hold = self.0.watch_budgets.take_stream(request.group(), request.encoded_len())?;
+        let _permit = self.0.watch_budgets.take_stream(request.group(), request.encoded_len())?;
         let _in_flight =
             self.0.budget.take(request.group(), request.encoded_len() + REQUEST_OVERHEAD_BYTES)?;
         request.prepare()?;
-        let mut permit = Permit::new(self.0.access.vouched_for(W::METHOD, principal), &request)?;
+        let mut authorization =
+            WatchAuth::new(self.0.access.trust_principal(W::METHOD, principal), &request)?;
         let mut feed = Feed::open(self, &request, stamp).await?;
         let mut response = self.unless_stopping(feed.next(&request, Duration::ZERO)).await?;
         if !wait.is_zero() && W::end(&response).is_none() && request.can_wait(&response) {
-            response =
-                W::join(response, self.unless_stopping(permit.during(feed.next(&request, wait))).await?);
+            response = W::join(
+                response,
+                self.unless_stopping(authorization.during(feed.next(&request, wait))).await?,
+            );
         }
         Ok(response.encode_to_vec())
     }
@@ -164,14 +171,14 @@ impl Service {
     }
 }
 
-impl<W: Plain> Watcher<W> {
-    async fn next(&mut self, permit: &mut Permit) -> Result<W::Response, Failure> {
+impl<W: PlainWatch> Watcher<W> {
+    async fn next(&mut self, authorization: &mut WatchAuth) -> Result<W::Response, Failure> {
         let service = self.service.clone();
-        self.principal = permit.principal();
+        self.principal = authorization.principal();
         let result = {
             // Pin each future here: wrapping one in another by value would store it twice.
             let next = pin!(self.find_next());
-            let permitted = pin!(permit.during(next));
+            let permitted = pin!(authorization.during(next));
             service.unless_stopping(permitted).await
         };
         self.is_over = !result.as_ref().is_ok_and(|response| W::end(response).is_none());
@@ -223,12 +230,12 @@ impl<W: Plain> Watcher<W> {
 
     /// Moves the watch to the half that has its partition. Its position is valid in both.
     fn follow_split(&mut self) -> Option<()> {
-        let home = self.home.as_deref_mut()?;
+        let shard = self.shard.as_deref_mut()?;
         let key = self.request.keys().pop()?;
-        let half = home.halves().into_iter().find(|half| half.is_valid() && !half.excludes(&key))?;
-        self.request.set_group(self.request.group().0 - home.number + half.number);
+        let half = shard.halves().into_iter().find(|half| half.is_valid() && !half.excludes(&key))?;
+        self.request.set_group(self.request.group().0 - shard.number + half.number);
         self.caller.stamp = half.stamp();
-        *home = half;
+        *shard = half;
         Some(())
     }
 
@@ -264,10 +271,8 @@ impl<W: Plain> Watcher<W> {
 
     async fn open(&mut self, target: Target, deadline: Instant) -> Result<W::Response, Failure> {
         let source = match target {
-            Target::Here => {
-                Supplier::Here(Feed::open(&self.service, &self.request, self.caller.stamp).await?)
-            }
-            Target::Peer(peer) => Supplier::Peer(peer),
+            Target::Here => Source::Here(Feed::open(&self.service, &self.request, self.caller.stamp).await?),
+            Target::Peer(peer) => Source::Peer(peer),
         };
         self.read(source, Duration::ZERO, deadline).await
     }
@@ -275,13 +280,13 @@ impl<W: Plain> Watcher<W> {
     /// Reads a response, which is a progress mark if nothing changes within `wait`. Keeps a source that has answered.
     async fn read(
         &mut self,
-        mut source: Supplier,
+        mut source: Source,
         wait: Duration,
         deadline: Instant,
     ) -> Result<W::Response, Failure> {
         let response = match &mut source {
-            Supplier::Here(feed) => feed.next(&self.request, wait).await?,
-            Supplier::Peer(peer) => {
+            Source::Here(feed) => feed.next(&self.request, wait).await?,
+            Source::Peer(peer) => {
                 let hop = Hop {
                     to: *peer,
                     method: W::METHOD,

@@ -41,7 +41,7 @@ const KNOWN: [(&[&str], &str); 7] = [
     ),
 ];
 
-const OTHERWISE: &str = "Check the disk of node.data_dir; see also the kernel's log. If the disk is healthy, restart the \
+const DEFAULT_ADVICE: &str = "Check the disk of node.data_dir; see also the kernel's log. If the disk is healthy, restart the \
                          node on the same directory. If it has lost data, remove the node from its groups, and add a \
                          new one with a new id and an empty directory";
 
@@ -49,7 +49,7 @@ const OTHERWISE: &str = "Check the disk of node.data_dir; see also the kernel's 
 pub fn advice(cause: &str) -> &'static str {
     let cause = cause.to_ascii_lowercase();
     let known = KNOWN.iter().find(|(words, _)| words.iter().any(|words| cause.contains(words)));
-    known.map_or(OTHERWISE, |(_, advice)| advice)
+    known.map_or(DEFAULT_ADVICE, |(_, advice)| advice)
 }
 
 #[cfg(test)]

@@ -7,11 +7,11 @@ use std::io;
 use std::path::Path;
 
 /// Names in an empty volume, which file systems and their snapshots create.
-const OF_VOLUMES: [&str; 4] = ["lost+found", ".snapshot", ".snapshots", ".zfs"];
+const VOLUME_NAMES: [&str; 4] = ["lost+found", ".snapshot", ".snapshots", ".zfs"];
 /// Names that an interrupted first start leaves, and the configuration file as named in `--help`.
-const OF_NODES: [&str; 5] = ["db", "state", "WATERMARK", "FORMAT.new", "dtkv.toml"];
+const NODE_NAMES: [&str; 5] = ["db", "state", "WATERMARK", "FORMAT.new", "dtkv.toml"];
 /// Prefixes and suffixes of the names of RocksDB's files.
-const OF_ROCKSDB: [&str; 9] =
+const ROCKSDB_NAME_PARTS: [&str; 9] =
     ["CURRENT", "IDENTITY", "LOCK", "LOG", "MANIFEST-", "OPTIONS-", ".log", ".sst", ".dbtmp"];
 /// Maximum number of names in an error.
 const SHOWN_MAX: usize = 5;
@@ -23,9 +23,11 @@ pub(crate) fn refuse(path: &Path) -> Result<(), EngineError> {
         Ok(found) => Err(EngineError::Foreign { path: directory.to_owned(), found: found.join(", ") }),
         Err(cause) => Err(EngineError::io(directory, cause)),
     };
-    check(path, |name| OF_NODES.contains(&name))?;
+    check(path, |name| NODE_NAMES.contains(&name))?;
     for database in DATABASES.map(|name| path.join(name)).iter().filter(|path| path.exists()) {
-        check(database, |name| OF_ROCKSDB.iter().any(|part| name.starts_with(part) || name.ends_with(part)))?;
+        check(database, |name| {
+            ROCKSDB_NAME_PARTS.iter().any(|part| name.starts_with(part) || name.ends_with(part))
+        })?;
     }
     Ok(())
 }
@@ -38,7 +40,7 @@ pub fn foreign_files(directory: &Path, is_own: impl Fn(&str) -> bool) -> io::Res
     let mut found = Vec::new();
     for entry in std::fs::read_dir(directory)? {
         let name = entry?.file_name().to_string_lossy().into_owned();
-        if !OF_VOLUMES.contains(&name.as_str()) && !is_own(&name) {
+        if !VOLUME_NAMES.contains(&name.as_str()) && !is_own(&name) {
             found.push(name);
         }
         if found.len() == SHOWN_MAX {

@@ -12,7 +12,11 @@ use std::path::Path;
 
 /// Checks an existing directory. Fails unless both databases have everything that was known to be durable, then marks
 /// damaged databases for a rewrite.
-pub(crate) fn used(options: &EngineOptions, format: u32, known: Watermark) -> Result<(), EngineError> {
+pub(crate) fn check_existing(
+    options: &EngineOptions,
+    format: u32,
+    known: Watermark,
+) -> Result<(), EngineError> {
     if planted::has(Mistake::LossIgnored) {
         return Ok(());
     }
@@ -43,7 +47,7 @@ fn mark_damaged(database: &Path) -> Result<(), EngineError> {
 }
 
 /// Checks that a directory without a FORMAT file has no data. An interrupted first start leaves no data either.
-pub(crate) fn fresh(options: &EngineOptions) -> Result<(), EngineError> {
+pub(crate) fn check_new(options: &EngineOptions) -> Result<(), EngineError> {
     let path = &options.path;
     let has_tables = |name: &&str| {
         let mut files = path.join(name).read_dir().into_iter().flatten().flatten();

@@ -4,7 +4,7 @@
 
 use crate::directory::format::sync_directory;
 use crate::directory::manifest::{DATABASES, ManifestEnd};
-use crate::health::space::SpaceWatch;
+use crate::health::space::DiskMonitor;
 use crate::rocks::Rocks;
 use crate::write::commit::Commit;
 use crate::write::reclaim::Reclaimer;
@@ -157,25 +157,25 @@ fn decode(record: &[u8; RECORD_BYTES]) -> Option<Watermark> {
 }
 
 /// The periodic thread that updates the watermark, measures sizes and free space, and checks RocksDB's background jobs.
-pub(crate) struct WatermarkKeeper {
+pub(crate) struct WatermarkUpdater {
     commit: Arc<Commit>,
     rocks: Arc<Rocks>,
-    space: Arc<SpaceWatch>,
+    space: Arc<DiskMonitor>,
     reclaimer: Arc<Reclaimer>,
     metrics: EngineMetrics,
     stopping: Mutex<bool>,
     wake: Condvar,
 }
 
-impl WatermarkKeeper {
+impl WatermarkUpdater {
     pub(crate) fn new(
         commit: Arc<Commit>,
         rocks: Arc<Rocks>,
-        space: Arc<SpaceWatch>,
+        space: Arc<DiskMonitor>,
         reclaimer: Arc<Reclaimer>,
         metrics: EngineMetrics,
-    ) -> WatermarkKeeper {
-        WatermarkKeeper {
+    ) -> WatermarkUpdater {
+        WatermarkUpdater {
             commit,
             rocks,
             space,
@@ -204,13 +204,13 @@ impl WatermarkKeeper {
             if let Err(cause) = self.rocks.check_background() {
                 return self.commit.fail(&format!("flush of the state: {cause}"), Vec::new());
             }
-            self.space.look();
+            self.space.refresh();
             let is_paused = self.rocks.fit_compactions(self.space.free_bytes(), self.space.logs().bytes);
             if is_paused || self.space.state().is_low {
                 self.reclaimer.disk_is_low();
             }
             if round.is_multiple_of(SIZES_EVERY) {
-                self.look_up_sizes();
+                self.report_sizes();
             }
             task.succeeded();
         }
@@ -225,7 +225,7 @@ impl WatermarkKeeper {
         *stopping
     }
 
-    fn look_up_sizes(&self) {
+    fn report_sizes(&self) {
         // The two state families share a name, so their sizes are added.
         let mut sizes = BTreeMap::new();
         for family in Family::ALL {
@@ -240,9 +240,9 @@ impl WatermarkKeeper {
     }
 }
 
-pub(crate) fn spawn(keeper: &Arc<WatermarkKeeper>, file: WatermarkFile, supervisor: &Supervisor) -> Thread {
-    let keeper = keeper.clone();
-    supervisor.spawn_thread("engine-mark", move |task| keeper.run(file, &task))
+pub(crate) fn spawn(updater: &Arc<WatermarkUpdater>, file: WatermarkFile, supervisor: &Supervisor) -> Thread {
+    let updater = updater.clone();
+    supervisor.spawn_thread("engine-mark", move |task| updater.run(file, &task))
 }
 
 #[cfg(test)]

@@ -30,12 +30,12 @@ const LAST: u8 = 8;
 const RECYCLABLE: [u8; 6] = [FULL, FIRST, MIDDLE, LAST, 11, 131];
 
 /// Invalidates the first foreign record in each WAL file of a database. A file without such a record is not changed.
-pub(crate) fn disarm(database: &Path) -> Result<(), EngineError> {
+pub(crate) fn invalidate_foreign_records(database: &Path) -> Result<(), EngineError> {
     // The inspection reports a folder that is missing or cannot be read.
     for entry in database.read_dir().into_iter().flatten() {
         let path = entry.map_err(|e| EngineError::io(database, e))?.path();
         if let Some(number) = file_number(&path) {
-            disarm_file(&path, number).map_err(|e| EngineError::io(&path, e))?;
+            invalidate_in_file(&path, number).map_err(|e| EngineError::io(&path, e))?;
         }
     }
     Ok(())
@@ -47,7 +47,7 @@ fn file_number(path: &Path) -> Option<u32> {
     Some(number as u32)
 }
 
-fn disarm_file(path: &Path, number: u32) -> io::Result<()> {
+fn invalidate_in_file(path: &Path, number: u32) -> io::Result<()> {
     let Some(offset) = find_foreign_record(File::open(path)?, number)? else {
         return Ok(());
     };

@@ -57,7 +57,7 @@ pub struct DiskSpace {
     pub total_bytes: u64,
     /// Growth is refused when less than this is free.
     pub reserve_bytes: u64,
-    /// The reserve without [`Logs::rewritable_bytes`]. Checkpoints of those bytes can wait until other work has freed
+    /// The reserve without [`LogSizes::rewritable_bytes`]. Checkpoints of those bytes can wait until other work has freed
     /// space.
     pub base_reserve_bytes: u64,
     /// Whether growth is refused now.
@@ -75,7 +75,7 @@ impl DiskSpace {
 
 /// The total sizes of the logs of all groups.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct Logs {
+pub struct LogSizes {
     /// All entries that are not purged.
     pub bytes: u64,
     /// The entries that no checkpoint contains yet, or their changes to the state if these are larger.
@@ -85,30 +85,30 @@ pub struct Logs {
 }
 
 /// Disk space that is reserved for one checkpoint until this guard is dropped.
-pub struct CheckpointRoom {
-    watch: Arc<SpaceWatch>,
+pub struct CheckpointReservation {
+    monitor: Arc<DiskMonitor>,
     bytes: u64,
 }
 
-impl CheckpointRoom {
+impl CheckpointReservation {
     /// Releases the reservation after the checkpoint was written. For a large one, first measures the disk again, so
     /// that its bytes are never uncounted.
     pub fn release(self) {
         if self.bytes > STATE_COPIES * SMALL_REWRITE_BYTES_MAX {
-            self.watch.look();
+            self.monitor.refresh();
         }
     }
 }
 
-impl Drop for CheckpointRoom {
+impl Drop for CheckpointReservation {
     fn drop(&mut self) {
-        self.watch.promised.subtract(self.bytes, Ordering::Relaxed);
+        self.monitor.checkpoint_bytes.subtract(self.bytes, Ordering::Relaxed);
     }
 }
 
 /// The bytes that the engine has yet to write, and the current size of its memtables and tables.
 #[derive(Default)]
-pub(crate) struct Debt {
+pub(crate) struct PendingWrites {
     pub bytes: u64,
     /// The part of `bytes` that is for compactions.
     pub compaction_bytes: u64,
@@ -119,7 +119,7 @@ pub(crate) struct Debt {
 }
 
 /// Computes the pending writes from the total size of the logs.
-pub(crate) type Owed = Box<dyn Fn(u64) -> Debt + Send + Sync>;
+pub(crate) type PendingWritesFn = Box<dyn Fn(u64) -> PendingWrites + Send + Sync>;
 
 /// The steps in which a filling disk stops taking data.
 #[derive(Clone, Copy)]
@@ -133,75 +133,79 @@ pub(crate) enum Limit {
 /// The inputs from which the limits were last computed.
 #[derive(Clone, Copy, Default)]
 struct Measurement {
-    /// The part of `taken` that this measurement already reflects.
+    /// The part of `reserved` that this measurement already reflects.
     seen: u64,
     free: u64,
     total: u64,
-    owed: u64,
+    pending_write_bytes: u64,
     compaction_bytes: u64,
     unsaved_bytes: u64,
-    /// What renewals and removes may add to `owed`.
-    possible: u64,
+    /// What renewals and removes may add to `pending_write_bytes`.
+    possible_rewrite_bytes: u64,
     memtable_bytes: u64,
     table_bytes: u64,
 }
 
 /// Measures the free space periodically, and deducts the writes in between from it.
-pub(crate) struct SpaceWatch {
+pub(crate) struct DiskMonitor {
     directory: PathBuf,
     probe: DiskProbe,
-    owed: Owed,
+    pending_write_bytes: PendingWritesFn,
     metrics: EngineMetrics,
     configured_reserve: Option<u64>,
     write_buffer_bytes: u64,
-    logs: Mutex<Logs>,
+    logs: Mutex<LogSizes>,
     state: Mutex<DiskSpace>,
     measurement: Mutex<Measurement>,
-    /// What `taken` was at the last measurement. Locked during a measurement.
-    taken_at_look: Mutex<u64>,
+    /// What `reserved` was at the last measurement. Locked during a measurement.
+    reserved_at_refresh: Mutex<u64>,
     /// A running total of the disk space that all writes so far may need.
-    taken: AtomicU64,
+    reserved: AtomicU64,
     /// The size of the states that are being copied.
     copied: AtomicU64,
-    /// The total size of all [`CheckpointRoom`]s.
-    promised: AtomicU64,
-    /// For each [`Limit`], the value of `taken` at which it is reached.
+    /// The total size of all [`CheckpointReservation`]s.
+    checkpoint_bytes: AtomicU64,
+    /// For each [`Limit`], the value of `reserved` at which it is reached.
     limits: [AtomicU64; 4],
 }
 
-impl SpaceWatch {
+impl DiskMonitor {
     /// Measures the disk for the first time.
-    pub(crate) fn new(options: &EngineOptions, owed: Owed, metrics: EngineMetrics) -> SpaceWatch {
-        let watch = SpaceWatch {
+    pub(crate) fn new(
+        options: &EngineOptions,
+        pending_write_bytes: PendingWritesFn,
+        metrics: EngineMetrics,
+    ) -> DiskMonitor {
+        let monitor = DiskMonitor {
             directory: options.path.clone(),
             probe: options.disk_probe.clone(),
-            owed,
+            pending_write_bytes,
             metrics,
             configured_reserve: options.disk_reserve_bytes,
             write_buffer_bytes: options.write_buffer_bytes as u64,
             logs: Mutex::default(),
             state: Mutex::default(),
             measurement: Mutex::default(),
-            taken_at_look: Mutex::default(),
-            taken: AtomicU64::new(0),
+            reserved_at_refresh: Mutex::default(),
+            reserved: AtomicU64::new(0),
             copied: AtomicU64::new(0),
-            promised: AtomicU64::new(0),
+            checkpoint_bytes: AtomicU64::new(0),
             limits: [u64::MAX; 4].map(AtomicU64::new),
         };
-        watch.look();
-        watch
+        monitor.refresh();
+        monitor
     }
 
     /// Reserves disk space for writes that no measurement reflects yet.
     pub(crate) fn take(&self, bytes: u64) {
-        self.taken.fetch_add(bytes, Ordering::Relaxed);
+        self.reserved.fetch_add(bytes, Ordering::Relaxed);
     }
 
-    /// See [`crate::Engine::with_room_for_copy`].
-    pub(crate) fn with_room_for_copy<T>(&self, bytes: u64, copy: impl FnOnce() -> T) -> Option<T> {
+    /// See [`crate::Engine::with_space_for_copy`].
+    pub(crate) fn with_space_for_copy<T>(&self, bytes: u64, copy: impl FnOnce() -> T) -> Option<T> {
         let limit = self.limits[Limit::Growth as usize].load(Ordering::Relaxed);
-        let take = |taken: u64| (taken + STATE_COPIES * bytes < limit).then_some(taken + bytes);
-        self.taken.fetch_update(Ordering::Relaxed, Ordering::Relaxed, take).ok()?;
+        let take = |reserved: u64| (reserved + STATE_COPIES * bytes < limit).then_some(reserved + bytes);
+        self.reserved.fetch_update(Ordering::Relaxed, Ordering::Relaxed, take).ok()?;
         self.copied.fetch_add(bytes, Ordering::Relaxed);
         let result = copy();
         self.take(bytes);
@@ -209,37 +213,41 @@ impl SpaceWatch {
         Some(result)
     }
 
-    /// See [`crate::Engine::room_for_checkpoint`]. An urgent checkpoint reserves no space for its compaction.
-    pub(crate) fn room_for_checkpoint(
+    /// See [`crate::Engine::acquire_for_checkpoint`]. An urgent checkpoint reserves no space for its compaction.
+    pub(crate) fn acquire_for_checkpoint(
         self: &Arc<Self>,
         rewritten_bytes: u64,
         is_urgent: bool,
-    ) -> Option<CheckpointRoom> {
+    ) -> Option<CheckpointReservation> {
         let copies = if is_urgent { 1 } else { STATE_COPIES };
         let bytes = copies * rewritten_bytes;
-        let room = self.room(Limit::Checkpoints);
+        let headroom_bytes = self.room(Limit::Checkpoints);
         let is_small = rewritten_bytes <= SMALL_REWRITE_BYTES_MAX;
-        let promise = |promised: u64| (is_small || promised + bytes <= room).then_some(promised + bytes);
-        self.promised.fetch_update(Ordering::Relaxed, Ordering::Relaxed, promise).ok()?;
-        Some(CheckpointRoom { watch: self.clone(), bytes })
+        let promise = |checkpoint_bytes: u64| {
+            (is_small || checkpoint_bytes + bytes <= headroom_bytes).then_some(checkpoint_bytes + bytes)
+        };
+        self.checkpoint_bytes.fetch_update(Ordering::Relaxed, Ordering::Relaxed, promise).ok()?;
+        Some(CheckpointReservation { monitor: self.clone(), bytes })
     }
 
     /// The bytes that are left before a limit is reached.
     pub(crate) fn room(&self, limit: Limit) -> u64 {
-        self.limits[limit as usize].load(Ordering::Relaxed).saturating_sub(self.taken.load(Ordering::Relaxed))
+        self.limits[limit as usize]
+            .load(Ordering::Relaxed)
+            .saturating_sub(self.reserved.load(Ordering::Relaxed))
     }
 
     /// The bytes left for a snapshot that makes the checkpoint of `replaced_bytes` of entries unnecessary.
-    pub(crate) fn room_for_snapshot(&self, replaced_bytes: u64) -> u64 {
+    pub(crate) fn headroom_for_snapshot(&self, replaced_bytes: u64) -> u64 {
         let measurement = *self.measurement.lock();
         self.snapshot_headroom(measurement, replaced_bytes)
     }
 
-    /// Like [`SpaceWatch::room_for_snapshot`], but includes the space reserved for compactions, which can wait.
-    pub(crate) fn room_for_small_snapshot(&self, replaced_bytes: u64) -> u64 {
+    /// Like [`DiskMonitor::headroom_for_snapshot`], but includes the space reserved for compactions, which can wait.
+    pub(crate) fn headroom_for_small_snapshot(&self, replaced_bytes: u64) -> u64 {
         let measurement = *self.measurement.lock();
-        let owed = measurement.owed - measurement.compaction_bytes;
-        self.snapshot_headroom(Measurement { owed, ..measurement }, replaced_bytes)
+        let pending_write_bytes = measurement.pending_write_bytes - measurement.compaction_bytes;
+        self.snapshot_headroom(Measurement { pending_write_bytes, ..measurement }, replaced_bytes)
     }
 
     /// Whether `bytes` fit in the margin of the reserve.
@@ -248,51 +256,53 @@ impl SpaceWatch {
     }
 
     fn snapshot_headroom(&self, measurement: Measurement, replaced_bytes: u64) -> u64 {
-        let Measurement { seen, free, total, owed, unsaved_bytes, .. } = measurement;
-        let owed = owed - STATE_COPIES * replaced_bytes.min(unsaved_bytes);
-        let [.., floor] = self.floors(total, owed, 0);
+        let Measurement { seen, free, total, pending_write_bytes, unsaved_bytes, .. } = measurement;
+        let pending_write_bytes = pending_write_bytes - STATE_COPIES * replaced_bytes.min(unsaved_bytes);
+        let [.., floor] = self.floors(total, pending_write_bytes, 0);
         let limit = seen.saturating_add(free.saturating_sub(floor));
-        limit.saturating_sub(self.taken.load(Ordering::Relaxed)).max(self.room(Limit::Snapshots))
+        limit.saturating_sub(self.reserved.load(Ordering::Relaxed)).max(self.room(Limit::Snapshots))
     }
 
-    pub(crate) fn set_logs(&self, logs: Logs) {
+    pub(crate) fn set_logs(&self, logs: LogSizes) {
         *self.logs.lock() = logs;
     }
 
-    pub(crate) fn logs(&self) -> Logs {
+    pub(crate) fn logs(&self) -> LogSizes {
         *self.logs.lock()
     }
 
     /// Measures the disk again. If that fails, the last result stays valid.
-    pub(crate) fn look(&self) {
-        let mut taken_at_look = self.taken_at_look.lock();
+    pub(crate) fn refresh(&self) {
+        let mut reserved_at_refresh = self.reserved_at_refresh.lock();
         // The writes since the previous measurement count once more: they may be neither in `logs` nor on the disk yet.
-        let seen = std::mem::replace(&mut *taken_at_look, self.taken.load(Ordering::Relaxed));
+        let seen = std::mem::replace(&mut *reserved_at_refresh, self.reserved.load(Ordering::Relaxed));
         let logs = self.logs();
-        let debt = (self.owed)(logs.bytes);
+        let pending = (self.pending_write_bytes)(logs.bytes);
         // The tables may have changed between the two sums.
-        let compaction_bytes = debt.compaction_bytes.min(debt.bytes);
-        let owed = debt.bytes + STATE_COPIES * logs.unsaved_bytes + self.copied.load(Ordering::Relaxed);
+        let compaction_bytes = pending.compaction_bytes.min(pending.bytes);
+        let pending_write_bytes =
+            pending.bytes + STATE_COPIES * logs.unsaved_bytes + self.copied.load(Ordering::Relaxed);
         let DiskSize { free, total } = match (self.probe)(&self.directory) {
             Ok(size) => size,
             Err(error) => return tracing::debug!(%error, "cannot read the free space of the data directory"),
         };
-        let possible = debt.removal_bytes + STATE_COPIES * logs.rewritable_bytes;
+        let possible_rewrite_bytes = pending.removal_bytes + STATE_COPIES * logs.rewritable_bytes;
         *self.measurement.lock() = Measurement {
             seen,
             free,
             total,
-            owed,
+            pending_write_bytes,
             compaction_bytes,
             unsaved_bytes: logs.unsaved_bytes,
-            possible,
-            memtable_bytes: debt.memtable_bytes,
-            table_bytes: debt.table_bytes,
+            possible_rewrite_bytes,
+            memtable_bytes: pending.memtable_bytes,
+            table_bytes: pending.table_bytes,
         };
-        let [reserve, for_entries, for_snapshots] = self.floors(total, owed, possible);
-        let [base_reserve_bytes, ..] = self.floors(total, owed, debt.removal_bytes);
+        let [reserve, for_entries, for_snapshots] =
+            self.floors(total, pending_write_bytes, possible_rewrite_bytes);
+        let [base_reserve_bytes, ..] = self.floors(total, pending_write_bytes, pending.removal_bytes);
         // Checkpoints may use the space for compactions. Those can wait, and the log's may fit only after a checkpoint.
-        let floors = [reserve, for_entries, for_snapshots, debt.bytes - compaction_bytes];
+        let floors = [reserve, for_entries, for_snapshots, pending.bytes - compaction_bytes];
         let was_low = self.state().is_low;
         let low_threshold = if was_low { capacity::with_hysteresis(reserve) } else { reserve };
         let is_low = free < low_threshold;
@@ -307,8 +317,9 @@ impl SpaceWatch {
         };
         let free_for = [if is_low { 0 } else { free }, free, free, free];
         for ((limit, floor), free) in self.limits.iter().zip(floors).zip(free_for) {
-            let room = if self.configured_reserve == Some(0) { u64::MAX } else { free.saturating_sub(floor) };
-            limit.store(seen.saturating_add(room), Ordering::Relaxed);
+            let headroom_bytes =
+                if self.configured_reserve == Some(0) { u64::MAX } else { free.saturating_sub(floor) };
+            limit.store(seen.saturating_add(headroom_bytes), Ordering::Relaxed);
         }
         self.metrics.disk_free_bytes.set(as_gauge(free));
         self.metrics.disk_reserve_bytes.set(as_gauge(reserve));
@@ -322,16 +333,22 @@ impl SpaceWatch {
         }
     }
 
-    /// The free space below which growth, entries and snapshots stop. `owed` bytes are yet to be written, and renewals
-    /// and removes may add `possible` more.
-    fn floors(&self, total: u64, owed: u64, possible: u64) -> [u64; 3] {
+    /// The free space below which growth, entries and snapshots stop. `pending_write_bytes` bytes are yet to be written, and renewals
+    /// and removes may add `possible_rewrite_bytes` more.
+    fn floors(&self, total: u64, pending_write_bytes: u64, possible_rewrite_bytes: u64) -> [u64; 3] {
         let usual = capacity::disk_reserve_min(total);
         let margin = capacity::disk_margin(total);
         match self.configured_reserve.or(planted::has(Mistake::ReserveIgnoresOwed).then_some(usual)) {
-            None => [capacity::disk_reserve(total, owed + possible), owed + margin / 2, owed + margin / 4],
-            Some(reserve) => {
-                [reserve, (owed + margin / 2).min(reserve / 2), (owed + margin / 4).min(reserve / 4)]
-            }
+            None => [
+                capacity::disk_reserve(total, pending_write_bytes + possible_rewrite_bytes),
+                pending_write_bytes + margin / 2,
+                pending_write_bytes + margin / 4,
+            ],
+            Some(reserve) => [
+                reserve,
+                (pending_write_bytes + margin / 2).min(reserve / 2),
+                (pending_write_bytes + margin / 4).min(reserve / 4),
+            ],
         }
     }
 
@@ -341,14 +358,14 @@ impl SpaceWatch {
 
     /// See [`crate::Engine::disk_headroom`].
     pub(crate) fn headroom(&self, data_bytes: u64) -> Option<u64> {
-        let Measurement { free, total, possible, table_bytes, .. } = *self.measurement.lock();
+        let Measurement { free, total, possible_rewrite_bytes, table_bytes, .. } = *self.measurement.lock();
         let usage = DiskUsage {
             total,
             free,
             data_bytes,
             table_bytes,
             write_buffer_bytes: self.write_buffer_bytes,
-            rewrite_bytes: possible,
+            rewrite_bytes: possible_rewrite_bytes,
             configured_reserve: self.configured_reserve,
         };
         if total == 0 {
@@ -382,7 +399,7 @@ mod tests {
 
     /// A monitor for a disk of 100,000 bytes whose free bytes the test sets. The pending writes equal the size of the
     /// logs.
-    fn watch(disk_reserve_bytes: Option<u64>) -> (Arc<AtomicU64>, SpaceWatch) {
+    fn watch(disk_reserve_bytes: Option<u64>) -> (Arc<AtomicU64>, DiskMonitor) {
         let free = Arc::new(AtomicU64::new(50_000));
         let seen = free.clone();
         let disk_probe: DiskProbe =
@@ -390,9 +407,13 @@ mod tests {
         let options = EngineOptions { disk_probe, disk_reserve_bytes, ..EngineOptions::new(".") };
         (
             free,
-            SpaceWatch::new(
+            DiskMonitor::new(
                 &options,
-                Box::new(|bytes| Debt { bytes, compaction_bytes: bytes / 4 * 3, ..Debt::default() }),
+                Box::new(|bytes| PendingWrites {
+                    bytes,
+                    compaction_bytes: bytes / 4 * 3,
+                    ..PendingWrites::default()
+                }),
                 EngineMetrics::register(&Registry::new()),
             ),
         )
@@ -400,29 +421,29 @@ mod tests {
 
     #[test]
     fn a_disk_is_low_below_its_reserve_and_heals_a_little_above() {
-        let (free, watch) = watch(Some(8_000));
+        let (free, monitor) = watch(Some(8_000));
         for (now, is_low) in [(8_000, false), (7_999, true), (8_500, true), (8_999, true), (9_000, false)] {
             free.store(now, Ordering::Relaxed);
-            watch.look();
-            let state = watch.state();
+            monitor.refresh();
+            let state = monitor.state();
             assert_eq!((state.free_bytes, state.reserve_bytes, state.is_low), (now, 8_000, is_low));
             assert_eq!(state.is_low_at_base_reserve(), is_low);
-            assert_eq!(watch.metrics.disk_low.get(), i64::from(is_low));
-            assert_eq!(watch.room(Limit::Growth), if is_low { 0 } else { now - 8_000 });
+            assert_eq!(monitor.metrics.disk_low.get(), i64::from(is_low));
+            assert_eq!(monitor.room(Limit::Growth), if is_low { 0 } else { now - 8_000 });
         }
     }
 
     #[test]
     fn the_reserve_covers_what_is_owed_unless_it_is_set() {
         for (configured, reserve) in [(None, 12_500 + 30_000), (Some(700), 700), (Some(0), 0)] {
-            let (free, watch) = watch(configured);
-            watch.set_logs(Logs { bytes: 20_000, unsaved_bytes: 5_000, ..Logs::default() });
+            let (free, monitor) = watch(configured);
+            monitor.set_logs(LogSizes { bytes: 20_000, unsaved_bytes: 5_000, ..LogSizes::default() });
             free.store(0, Ordering::Relaxed);
-            watch.look();
-            let state = watch.state();
+            monitor.refresh();
+            let state = monitor.state();
             let stops = reserve > 0;
             assert_eq!((state.reserve_bytes, state.is_low, state.is_exhausted), (reserve, stops, stops));
-            assert_eq!(watch.room(Limit::Snapshots) == 0, stops);
+            assert_eq!(monitor.room(Limit::Snapshots) == 0, stops);
         }
         assert_eq!(watch(None).1.floors(1 << 40, 100 << 20, 0)[0], 512 << 20);
         assert_eq!(watch(None).1.floors(80_000, 1_000, 500), [11_500, 6_000, 3_500]);
@@ -430,103 +451,106 @@ mod tests {
 
     #[test]
     fn a_snapshot_may_use_the_room_for_the_checkpoint_that_it_replaces() {
-        let (_, watch) = watch(None);
-        watch.set_logs(Logs { bytes: 20_000, unsaved_bytes: 15_000, ..Logs::default() });
-        watch.look();
-        let rooms = [0, 1_000, 15_000, 99_000].map(|replaced_bytes| watch.room_for_snapshot(replaced_bytes));
+        let (_, monitor) = watch(None);
+        monitor.set_logs(LogSizes { bytes: 20_000, unsaved_bytes: 15_000, ..LogSizes::default() });
+        monitor.refresh();
+        let rooms =
+            [0, 1_000, 15_000, 99_000].map(|replaced_bytes| monitor.headroom_for_snapshot(replaced_bytes));
         assert_eq!(rooms, [0, 0, 26_875, 26_875]);
-        watch.take(875);
-        assert_eq!(watch.room_for_snapshot(15_000), 26_000);
+        monitor.take(875);
+        assert_eq!(monitor.headroom_for_snapshot(15_000), 26_000);
     }
 
     #[test]
     fn a_small_snapshot_may_use_the_space_for_compactions_but_not_that_for_flushes() {
-        let (_, watch) = watch(None);
-        watch.set_logs(Logs { bytes: 60_000, ..Logs::default() });
-        watch.look();
+        let (_, monitor) = watch(None);
+        monitor.set_logs(LogSizes { bytes: 60_000, ..LogSizes::default() });
+        monitor.refresh();
         assert_eq!(
-            (watch.room_for_snapshot(0), watch.room_for_small_snapshot(0)),
+            (monitor.headroom_for_snapshot(0), monitor.headroom_for_small_snapshot(0)),
             (0, 50_000 - 15_000 - 3_125)
         );
-        assert_eq!([12_500, 12_501].map(|bytes| watch.is_within_margin(bytes)), [true, false]);
+        assert_eq!([12_500, 12_501].map(|bytes| monitor.is_within_margin(bytes)), [true, false]);
     }
 
     #[test]
     fn writes_count_until_two_measurements_have_followed() {
-        let (_, watch) = watch(None);
-        let rooms = || [Limit::Growth, Limit::Entries, Limit::Snapshots].map(|limit| watch.room(limit));
+        let (_, monitor) = watch(None);
+        let rooms = || [Limit::Growth, Limit::Entries, Limit::Snapshots].map(|limit| monitor.room(limit));
         assert_eq!(rooms(), [37_500, 43_750, 46_875]);
-        watch.take(40_000);
-        watch.look();
+        monitor.take(40_000);
+        monitor.refresh();
         assert_eq!(rooms(), [0, 3_750, 6_875]);
-        watch.look();
+        monitor.refresh();
         assert_eq!(rooms(), [37_500, 43_750, 46_875]);
     }
 
     #[test]
     fn copies_do_not_share_their_room_however_long_they_take() {
-        let (_, watch) = watch(None);
-        let fits = |bytes| watch.with_room_for_copy(bytes, || ()).is_some();
-        let look_twice = || (0..2).for_each(|_| watch.look());
+        let (_, monitor) = watch(None);
+        let fits = |bytes| monitor.with_space_for_copy(bytes, || ()).is_some();
+        let look_twice = || (0..2).for_each(|_| monitor.refresh());
         assert!(!fits(19_000));
         let copy = || {
             assert!(!fits(15_000));
             look_twice();
             assert!(!fits(15_000));
         };
-        assert!(watch.with_room_for_copy(15_000, copy).is_some());
+        assert!(monitor.with_space_for_copy(15_000, copy).is_some());
         look_twice();
         assert!(fits(15_000));
     }
 
     #[test]
     fn what_renewals_and_removes_may_rewrite_stops_only_growth() {
-        let (_, watch) = watch(None);
-        watch.set_logs(Logs { rewritable_bytes: 20_000, ..Logs::default() });
-        watch.look();
-        let state = watch.state();
+        let (_, monitor) = watch(None);
+        monitor.set_logs(LogSizes { rewritable_bytes: 20_000, ..LogSizes::default() });
+        monitor.refresh();
+        let state = monitor.state();
         assert_eq!((state.reserve_bytes, state.is_low, state.is_exhausted), (12_500 + 40_000, true, false));
         assert_eq!((state.base_reserve_bytes, state.is_low_at_base_reserve()), (12_500, false));
     }
 
     #[test]
     fn checkpoints_do_not_share_their_room_and_small_ones_need_none() {
-        let (free, watch) = watch(None);
-        let watch = Arc::new(watch);
-        let fits = |bytes| watch.room_for_checkpoint(bytes, false).is_some();
+        let (free, monitor) = watch(None);
+        let monitor = Arc::new(monitor);
+        let fits = |bytes| monitor.acquire_for_checkpoint(bytes, false).is_some();
         assert!(fits(SMALL_REWRITE_BYTES_MAX) && !fits(SMALL_REWRITE_BYTES_MAX + 1));
         free.store(3_000_000, Ordering::Relaxed);
-        watch.set_logs(Logs { bytes: 4_000_000, ..Logs::default() });
-        watch.look();
-        assert!(!fits(1_000_001) && watch.room_for_checkpoint(2_000_000, true).is_some());
-        let room = watch.room_for_checkpoint(1_000_000, false).expect("only flushes come first");
+        monitor.set_logs(LogSizes { bytes: 4_000_000, ..LogSizes::default() });
+        monitor.refresh();
+        assert!(!fits(1_000_001) && monitor.acquire_for_checkpoint(2_000_000, true).is_some());
+        let headroom_bytes =
+            monitor.acquire_for_checkpoint(1_000_000, false).expect("only flushes come first");
         assert!(!fits(200_000));
-        room.release();
+        headroom_bytes.release();
         assert!(fits(1_000_000));
     }
 
     /// A disk with only the tables of an engine. The pending writes equal the size of the logs.
-    fn with_tables(total: u64, table_bytes: u64, disk_reserve_bytes: Option<u64>) -> SpaceWatch {
+    fn with_tables(total: u64, table_bytes: u64, disk_reserve_bytes: Option<u64>) -> DiskMonitor {
         let disk_probe: DiskProbe = Arc::new(move |_| Ok(DiskSize { free: total - table_bytes, total }));
         let options =
             EngineOptions { disk_probe, disk_reserve_bytes, ..EngineOptions::new(".") }.fit_to_disk();
-        let owed = Box::new(move |bytes| Debt { bytes, table_bytes, ..Debt::default() });
-        SpaceWatch::new(&options, owed, EngineMetrics::register(&Registry::new()))
+        let pending_write_bytes =
+            Box::new(move |bytes| PendingWrites { bytes, table_bytes, ..PendingWrites::default() });
+        DiskMonitor::new(&options, pending_write_bytes, EngineMetrics::register(&Registry::new()))
     }
 
     #[test]
     fn the_headroom_ignores_logs_and_pending_writes_until_the_disk_is_low() {
         let headroom = |table_mib: u64, logs| {
-            let watch = with_tables(300 * MIB, table_mib * MIB, None);
-            watch.set_logs(logs);
-            watch.look();
-            watch.headroom(100 * MIB).map(|bytes| bytes / MIB)
+            let monitor = with_tables(300 * MIB, table_mib * MIB, None);
+            monitor.set_logs(logs);
+            monitor.refresh();
+            monitor.headroom(100 * MIB).map(|bytes| bytes / MIB)
         };
-        let busy = Logs { bytes: 30 * MIB, unsaved_bytes: 20 * MIB, ..Logs::default() };
-        assert_eq!(headroom(100, Logs::default()), Some(124));
+        let busy = LogSizes { bytes: 30 * MIB, unsaved_bytes: 20 * MIB, ..LogSizes::default() };
+        assert_eq!(headroom(100, LogSizes::default()), Some(124));
         assert_eq!(headroom(160, busy), Some(124));
         assert_eq!(headroom(200, busy), Some(0));
-        assert_eq!(headroom(100, Logs { rewritable_bytes: 4 * MIB, ..Logs::default() }), Some(115));
+        assert_eq!(headroom(100, LogSizes { rewritable_bytes: 4 * MIB, ..LogSizes::default() }), Some(115));
     }
 
     #[test]
@@ -534,7 +558,10 @@ mod tests {
         let disk_probe: DiskProbe = Arc::new(|_| Err(io::Error::other("unknown")));
         let options = EngineOptions { disk_probe, ..EngineOptions::new(".") };
         let metrics = EngineMetrics::register(&Registry::new());
-        assert_eq!(SpaceWatch::new(&options, Box::new(|_| Debt::default()), metrics).headroom(0), None);
+        assert_eq!(
+            DiskMonitor::new(&options, Box::new(|_| PendingWrites::default()), metrics).headroom(0),
+            None
+        );
     }
 
     proptest! {
@@ -547,8 +574,8 @@ mod tests {
             prop_assert!(reserve.is_some() || headroom == capacity::of_empty_node(0, total).disk_bytes);
             let data_bytes = headroom.expect("the disk has a size");
             let full = with_tables(total, data_bytes, reserve);
-            full.set_logs(Logs { bytes: 3 * full.write_buffer_bytes, ..Logs::default() });
-            full.look();
+            full.set_logs(LogSizes { bytes: 3 * full.write_buffer_bytes, ..LogSizes::default() });
+            full.refresh();
             prop_assert!(!full.state().is_low && full.room(Limit::Growth) > 0);
             prop_assert_eq!(full.headroom(data_bytes), Some(0));
         }

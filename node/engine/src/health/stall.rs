@@ -8,20 +8,20 @@ use crate::EngineMetrics;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-pub(crate) struct StallWatch {
+pub(crate) struct StallDetector {
     longest: Option<Duration>,
     metrics: EngineMetrics,
     is_stalled: AtomicBool,
 }
 
-impl StallWatch {
+impl StallDetector {
     /// The disk counts as stalled when one write or sync takes longer than `longest`. `None` turns the detection off.
-    pub(crate) fn new(longest: Option<Duration>, metrics: EngineMetrics) -> StallWatch {
-        StallWatch { longest, metrics, is_stalled: AtomicBool::new(false) }
+    pub(crate) fn new(longest: Option<Duration>, metrics: EngineMetrics) -> StallDetector {
+        StallDetector { longest, metrics, is_stalled: AtomicBool::new(false) }
     }
 
     /// Updates the state from the time for which the disk has been busy.
-    pub(crate) fn look(&self, busy_for: Duration) {
+    pub(crate) fn refresh(&self, busy_for: Duration) {
         let is_stalled = self.longest.is_some_and(|longest| busy_for > longest);
         if self.is_stalled.swap(is_stalled, Ordering::Relaxed) != is_stalled {
             self.metrics.disk_stuck.set(is_stalled.into());
@@ -43,15 +43,15 @@ mod tests {
     use super::*;
     use prometheus::Registry;
 
-    fn watch(longest: Option<Duration>) -> StallWatch {
-        StallWatch::new(longest, EngineMetrics::register(&Registry::new()))
+    fn watch(longest: Option<Duration>) -> StallDetector {
+        StallDetector::new(longest, EngineMetrics::register(&Registry::new()))
     }
 
     #[test]
     fn a_disk_is_stalled_from_its_limit_on_until_it_answers() {
         let watch = watch(Some(Duration::from_secs(10)));
         for (seconds, is_stalled) in [(0, false), (10, false), (11, true), (60, true), (0, false)] {
-            watch.look(Duration::from_secs(seconds));
+            watch.refresh(Duration::from_secs(seconds));
             assert_eq!((watch.is_stalled(), watch.metrics.disk_stuck.get()), (is_stalled, is_stalled.into()));
         }
     }
@@ -59,7 +59,7 @@ mod tests {
     #[test]
     fn without_a_limit_no_disk_is_stalled() {
         let watch = watch(None);
-        watch.look(Duration::MAX);
+        watch.refresh(Duration::MAX);
         assert!(!watch.is_stalled());
     }
 }

@@ -111,8 +111,8 @@ impl Accounts {
 }
 
 impl Rocks {
-    /// See [`crate::databases::Databases::owed_bytes`].
-    pub(super) fn owed(&self, log_bytes: u64) -> u64 {
+    /// See [`crate::databases::Databases::pending_write_bytes`].
+    pub(super) fn pending_flush_and_compaction_bytes(&self, log_bytes: u64) -> u64 {
         let log = self.sizes(Family::Log).0 + self.automatic_compaction_bytes(Family::Log, log_bytes);
         let state = [Family::State1, Family::State].map(|family| {
             // A memtable is written twice: by its flush, and by the compaction that merges the new table.
@@ -133,7 +133,7 @@ impl Rocks {
 
     /// The disk space for a mass removal. A removal writes its key twice. Removals are compacted in pieces, so only
     /// those of one piece need space at a time.
-    pub(super) fn room_to_remove(&self) -> u64 {
+    pub(super) fn space_to_remove(&self) -> u64 {
         let key_bytes = self.tables(Family::State1).key_bytes + self.tables(Family::State).key_bytes;
         (2 * key_bytes).min(REMOVAL_TABLES_MAX * self.usual_table_bytes())
     }
@@ -162,7 +162,7 @@ impl Rocks {
 
     /// The free space that [`Rocks::compact`] needs for a range after a flush, given the size of the logs. The
     /// compaction goes through the levels in steps, each of which frees its input.
-    pub(crate) fn room_to_compact(
+    pub(crate) fn space_to_compact(
         &self,
         family: Family,
         range: &KeyRange,
@@ -181,8 +181,8 @@ impl Rocks {
         step + measured.map_or(0, |measured| self.written_since(family, measured))
     }
 
-    /// Like [`Rocks::room_to_compact`], for all keys, even if no step frees its input.
-    pub(crate) fn room_to_compact_all(&self, family: Family, measured: &Measured, log_bytes: u64) -> u64 {
+    /// Like [`Rocks::space_to_compact`], for all keys, even if no step frees its input.
+    pub(crate) fn space_to_compact_all(&self, family: Family, measured: &Measured, log_bytes: u64) -> u64 {
         match family {
             Family::Log => self.log_output(log_bytes),
             _ => {
@@ -333,8 +333,8 @@ mod tests {
         fill(&engine, 40);
         assert!(rocks.pieces(Family::State).iter().all(|piece| rocks.compact(Family::State, piece)));
         assert!(rocks.pieces(Family::State).len() > 2);
-        let owed = rocks.owed(0);
-        assert!((4 * MIB..8 * MIB).contains(&owed), "{owed}");
+        let pending_write_bytes = rocks.pending_flush_and_compaction_bytes(0);
+        assert!((4 * MIB..8 * MIB).contains(&pending_write_bytes), "{pending_write_bytes}");
     }
 
     #[test]
@@ -342,17 +342,17 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let (engine, _) = open(dir.path());
         engine.write_blocking(vec![WriteOp::put(Family::Log, *b"entry", vec![1; 400_000])]).unwrap();
-        assert!(engine.rocks().owed(400_000) >= 800_000);
+        assert!(engine.rocks().pending_flush_and_compaction_bytes(400_000) >= 800_000);
         let put = |key: u32| WriteOp::put(Family::State, [key.to_be_bytes(); 25].concat(), vec![1; 500]);
         engine.write_state_blocking((0..1_000).map(put)).unwrap();
         engine.rocks().flush_tables();
         let key_bytes = engine.rocks().key_bytes(Family::State);
         assert!((100_000..130_000).contains(&key_bytes), "{key_bytes}");
-        assert_eq!(engine.rocks().room_to_remove(), 2 * key_bytes);
+        assert_eq!(engine.rocks().space_to_remove(), 2 * key_bytes);
         let put = |key: u32| WriteOp::put(Family::State, key.to_be_bytes().repeat(250), vec![1]);
         engine.write_state_blocking((0..10_000).map(put)).unwrap();
         engine.rocks().flush_tables();
-        assert_eq!(engine.rocks().room_to_remove(), super::REMOVAL_TABLES_MAX * MIB);
+        assert_eq!(engine.rocks().space_to_remove(), super::REMOVAL_TABLES_MAX * MIB);
     }
 
     #[test]

@@ -31,7 +31,7 @@ use std::{fs, io};
 
 /// The quarantine folder. It keeps the original of a database whose copy is incomplete, and only an operator removes
 /// it.
-pub(crate) const ORIGINALS: &str = "damaged-tables";
+pub(crate) const QUARANTINE_FOLDER: &str = "damaged-tables";
 /// The file with the last sequence number that a copy contains. A database has one copy at a time.
 const SEQUENCE: &str = "copy.sequence";
 /// The end of a log that no rescue has recorded.
@@ -93,7 +93,7 @@ pub(super) fn run(
         rewrite(state, Family::State, &replicas(log)?)?;
         finish(state.path())?;
     }
-    let originals = options.path.join(ORIGINALS);
+    let originals = options.path.join(QUARANTINE_FOLDER);
     if originals.exists() {
         tracing::warn!(
             folder = %originals.display(),
@@ -115,10 +115,10 @@ fn has_current_copy(database: &DB, family: Family, data: &Path) -> io::Result<bo
     if database.latest_sequence_number() <= sequence.parse().map_err(io::Error::other)? {
         return Ok(true);
     }
-    let outdated = next_original(data)?;
+    let outdated = next_quarantine_path(data)?;
     fs::rename(&copy, &outdated)?;
     tracing::error!(file = %outdated.display(), "the database has changed since a rewrite began; its copy is not used");
-    sync_directory(&data.join(ORIGINALS))?;
+    sync_directory(&data.join(QUARANTINE_FOLDER))?;
     sync_directory(database.path()).map(|()| false)
 }
 
@@ -179,7 +179,7 @@ fn write_copy(
         fs::File::create(&partial)?.sync_all()?;
     }
     if !is_whole {
-        keep_original(database, data)?;
+        quarantine(database, data)?;
     }
     let sequence = database.path().join(SEQUENCE);
     fs::write(&sequence, database.latest_sequence_number().to_string())?;
@@ -201,15 +201,15 @@ fn copy_error(database: &DB, family: Family, error: rocksdb::Error) -> io::Error
 
 /// Quarantines a database, because an unreadable block may hold the last copy of some keys. The tables are hard-linked,
 /// not copied.
-fn keep_original(database: &DB, data: &Path) -> io::Result<()> {
-    let folder = next_original(data)?;
+fn quarantine(database: &DB, data: &Path) -> io::Result<()> {
+    let folder = next_quarantine_path(data)?;
     Checkpoint::new(database).and_then(|original| original.create_checkpoint(folder)).map_err(io_error)?;
-    sync_directory(&data.join(ORIGINALS))
+    sync_directory(&data.join(QUARANTINE_FOLDER))
 }
 
 /// An unused path in the quarantine folder.
-fn next_original(data: &Path) -> io::Result<PathBuf> {
-    let originals = data.join(ORIGINALS);
+fn next_quarantine_path(data: &Path) -> io::Result<PathBuf> {
+    let originals = data.join(QUARANTINE_FOLDER);
     fs::create_dir_all(&originals)?;
     sync_directory(data)?;
     let numbers =

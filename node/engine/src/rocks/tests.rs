@@ -237,7 +237,7 @@ fn a_failed_flush_of_the_state_stops_the_node_and_is_never_reported_as_durable()
     let disk = Disk::new();
     disk.fail_new_tables();
     let mark = disk.engine.write_state_blocking([WriteOp::put(Family::State, key(BIG, 0), "value")]).unwrap();
-    assert!(block_on(disk.engine.settle(mark)).is_err());
+    assert!(block_on(disk.engine.flush_state(mark)).is_err());
     eventually_blocking("the node stops", || !disk.failures.lock().is_empty());
     let cause = disk.failures.lock()[0].clone();
     assert!(cause.starts_with("flush of the state") && cause.contains("No space left"), "{cause}");
@@ -256,7 +256,7 @@ fn an_automatic_compaction_that_meets_damage_in_the_state_reports_it_and_writes_
     assert!(disk.engine.background_error().unwrap().contains("Corruption"));
     let mark =
         disk.engine.write_state_blocking([WriteOp::put(Family::State, key(SMALL, 0), "value")]).unwrap();
-    block_on(disk.engine.settle(mark)).unwrap();
+    block_on(disk.engine.flush_state(mark)).unwrap();
     assert!(disk.failures.lock().is_empty());
 }
 

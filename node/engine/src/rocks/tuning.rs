@@ -11,7 +11,7 @@ const META_BUFFER_BYTES: usize = 4 << 20;
 const BLOCK_BYTES: usize = 16 << 10;
 
 /// The state is flushed when its memtable reaches the size of the log's memtable divided by this.
-pub(crate) const STATE_PART: usize = 4;
+pub(crate) const STATE_BUFFER_DIVISOR: usize = 4;
 
 /// The rate limit for flushes and compactions of the state, so that they do not delay the log's fsyncs. RocksDB's
 /// auto-tuner uses a twentieth of the limit, and more only while that is not enough.
@@ -135,8 +135,8 @@ pub(crate) fn family(family: Family, engine: &EngineOptions, cache: &Cache) -> O
     }
     match family {
         Family::Log => log_options(&mut options, log_buffer_bytes),
-        Family::State1 => options.set_write_buffer_size(log_buffer_bytes / STATE_PART),
-        Family::State => state_options(&mut options, log_buffer_bytes / STATE_PART),
+        Family::State1 => options.set_write_buffer_size(log_buffer_bytes / STATE_BUFFER_DIVISOR),
+        Family::State => state_options(&mut options, log_buffer_bytes / STATE_BUFFER_DIVISOR),
         Family::Meta => options.set_write_buffer_size(META_BUFFER_BYTES),
     }
     options
@@ -170,7 +170,7 @@ fn levels(options: &mut Options, log_buffer_bytes: usize) {
 
 /// The usual size of a table of the state.
 pub(crate) fn table_bytes(log_buffer_bytes: usize) -> u64 {
-    TABLE_BYTES_MIN.max(log_buffer_bytes / STATE_PART) as u64
+    TABLE_BYTES_MIN.max(log_buffer_bytes / STATE_BUFFER_DIVISOR) as u64
 }
 
 /// The limit for the input of a compaction of the state. RocksDB exceeds it for a merge into the first level, by the last

@@ -55,7 +55,7 @@ pub(crate) struct Commit {
     /// Sequence number of the last write with a completion. It is raised before the completion runs.
     pub(crate) acknowledged: Arc<AtomicU64>,
     pub(crate) sync_times: SyncTimes,
-    room: tokio::sync::Notify,
+    space_freed: tokio::sync::Notify,
     pub(crate) faults: faults::Faults,
 }
 
@@ -138,7 +138,7 @@ impl Commit {
             durable: AtomicU64::new(durable),
             acknowledged: Arc::default(),
             sync_times: SyncTimes::default(),
-            room: tokio::sync::Notify::new(),
+            space_freed: tokio::sync::Notify::new(),
             faults: faults::Faults::default(),
         }
     }
@@ -162,7 +162,7 @@ impl Commit {
 
     pub(crate) async fn room(&self) {
         loop {
-            let freed = self.room.notified();
+            let freed = self.space_freed.notified();
             if self.queue_bytes() < self.queue_bytes_max {
                 return;
             }
@@ -201,7 +201,7 @@ impl Commit {
     }
 
     /// Like [`Commit::busy_for`], but without a sync that no write waits for.
-    pub(crate) fn holds_writes_for(&self) -> Duration {
+    pub(crate) fn blocks_writes_for(&self) -> Duration {
         let state = self.state.lock();
         let writes_wait_for_sync = self.durability == Durability::Fsync || !self.may_run_ahead(&state);
         let syncing = if writes_wait_for_sync { state.syncing } else { None };
@@ -437,7 +437,7 @@ impl Commit {
             "the queue must count the {bytes} bytes of a sync, but has {before}"
         );
         self.metrics.queue_bytes.set(before.saturating_sub(bytes) as i64);
-        self.room.notify_waiters();
+        self.space_freed.notify_waiters();
     }
 
     /// Stops the node after a disk error (fail-stop). A failed fsync must not be retried: the pages that it failed to
@@ -458,7 +458,7 @@ impl Commit {
             done(Err(failed(cause)));
         }
         self.queue_bytes.store(0, Ordering::Relaxed);
-        self.room.notify_waiters();
+        self.space_freed.notify_waiters();
     }
 }
 

@@ -5,7 +5,7 @@
 //! Recycled WAL files also keep their size. This thread shrinks them as soon as the node is quiet or its disk is low.
 
 use crate::databases::Databases;
-use crate::health::space::SpaceWatch;
+use crate::health::space::DiskMonitor;
 use crate::rocks::Rocks;
 use crate::rocks::room::{WORTHWHILE_BYTES, everything};
 use crate::rocks::tuning::RECYCLED_FILES;
@@ -25,15 +25,15 @@ const INTERVAL: Duration = Duration::from_secs(2);
 /// find them damaged, it would stop a node that cannot start again.
 const SCRUB_INTERVAL: Duration = Duration::from_secs(10);
 /// After a full compaction, the thread backs off for this multiple of its duration, within the bounds below.
-const REST: u32 = 2;
-const REST_MIN: Duration = Duration::from_millis(500);
-const REST_MAX: Duration = Duration::from_secs(30);
+const BACKOFF_FACTOR: u32 = 2;
+const BACKOFF_MIN: Duration = Duration::from_millis(500);
+const BACKOFF_MAX: Duration = Duration::from_secs(30);
 /// A compaction leaves this much space free for concurrent writes.
 const SLACK_BYTES: u64 = 1 << 20;
 
 pub(crate) struct Reclaimer {
     rocks: Arc<Rocks>,
-    space: Arc<SpaceWatch>,
+    space: Arc<DiskMonitor>,
     state: Mutex<State>,
     wake: Condvar,
 }
@@ -43,14 +43,14 @@ struct State {
     destroyed: BTreeSet<GroupId>,
     is_disk_low: bool,
     is_log_requested: bool,
-    rests_until: Option<Instant>,
+    backoff_until: Option<Instant>,
     /// The bytes that had been written to the WAL when its files last shrank.
     logged_at_shrink: u64,
     stopping: bool,
 }
 
 impl Reclaimer {
-    pub(crate) fn new(rocks: Arc<Rocks>, space: Arc<SpaceWatch>) -> Reclaimer {
+    pub(crate) fn new(rocks: Arc<Rocks>, space: Arc<DiskMonitor>) -> Reclaimer {
         Reclaimer { rocks, space, state: Mutex::default(), wake: Condvar::new() }
     }
 
@@ -63,7 +63,7 @@ impl Reclaimer {
     /// To be called regularly while the disk is low.
     pub(crate) fn disk_is_low(&self) {
         let mut state = self.state.lock();
-        if state.rests_until.is_none_or(|until| clock::now() >= until) {
+        if state.backoff_until.is_none_or(|until| clock::now() >= until) {
             state.is_disk_low = true;
             self.wake.notify_one();
         }
@@ -108,7 +108,7 @@ impl Reclaimer {
                 logged = self.rocks.logged_bytes();
             }
             if scrubbed.elapsed() >= SCRUB_INTERVAL {
-                self.is_sound(Family::Meta);
+                self.scrub(Family::Meta);
                 scrubbed = clock::now();
             }
             task.succeeded();
@@ -149,7 +149,7 @@ impl Reclaimer {
             // The first compaction usually covers the neighbours as well, and they are not worth another one.
             if self.rocks.table_bytes(family, &range) >= WORTHWHILE_BYTES {
                 let needed =
-                    self.flush_bytes() + self.rocks.room_to_compact(family, &range, None, self.log_bytes());
+                    self.flush_bytes() + self.rocks.space_to_compact(family, &range, None, self.log_bytes());
                 is_done &= self.may_compact(family, needed)
                     && self.is_safe(family)
                     && self.rocks.compact(family, &range);
@@ -165,7 +165,7 @@ impl Reclaimer {
         for family in [Family::Meta, Family::State1, Family::State] {
             let Some(range) = self.rocks.small_tables(family) else { continue };
             let needed = self.flush_bytes()
-                + self.rocks.room_to_compact(family, &range, None, self.log_bytes())
+                + self.rocks.space_to_compact(family, &range, None, self.log_bytes())
                 + self.rocks.table_bytes(family, &range);
             if self.may_compact(family, needed) && self.is_safe(family) {
                 self.rocks.rewrite(family, &range);
@@ -178,7 +178,8 @@ impl Reclaimer {
         self.compact_families(&[Family::Log, Family::State1, Family::State]);
         let mut state = self.state.lock();
         state.is_disk_low = false;
-        state.rests_until = Some(clock::now() + (began.elapsed() * REST).clamp(REST_MIN, REST_MAX));
+        state.backoff_until =
+            Some(clock::now() + (began.elapsed() * BACKOFF_FACTOR).clamp(BACKOFF_MIN, BACKOFF_MAX));
     }
 
     fn compact_families(&self, families: &[Family]) {
@@ -200,12 +201,12 @@ impl Reclaimer {
         if !self.fits(self.rocks.flush_bytes(family, self.log_bytes())) || self.rocks.flush(family).is_err() {
             return false;
         }
-        if self.may_compact(family, self.rocks.room_to_compact_all(family, &live, self.log_bytes())) {
+        if self.may_compact(family, self.rocks.space_to_compact_all(family, &live, self.log_bytes())) {
             return self.rocks.compact(family, &everything());
         }
         let mut is_done = true;
         for piece in self.rocks.pieces(family) {
-            let needed = self.rocks.room_to_compact(family, &piece, Some(&live), self.log_bytes());
+            let needed = self.rocks.space_to_compact(family, &piece, Some(&live), self.log_bytes());
             is_done &= self.may_compact(family, needed) && self.rocks.compact(family, &piece);
         }
         is_done
@@ -223,15 +224,15 @@ impl Reclaimer {
     /// Scrubs a family of the log database before its compaction. If a compaction meets a damaged block there, the node
     /// stops. If a read meets the block first, the compaction is skipped and the replicas can save their states.
     fn is_safe(&self, family: Family) -> bool {
-        family == Family::State || self.is_sound(family)
+        family == Family::State || self.scrub(family)
     }
 
-    fn is_sound(&self, family: Family) -> bool {
+    fn scrub(&self, family: Family) -> bool {
         self.rocks.measure(family, || self.is_stopping()).is_some()
     }
 
     fn fits(&self, needed: u64) -> bool {
-        self.space.look();
+        self.space.refresh();
         self.space.free_bytes() > needed + SLACK_BYTES
     }
 

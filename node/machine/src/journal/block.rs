@@ -95,11 +95,13 @@ pub(super) struct Block {
 
 impl Block {
     /// An empty block with slightly more capacity than `earlier` has used, so that it will probably not reallocate.
-    pub fn with_room_of(earlier: Option<&Block>) -> Block {
-        let room = |len: usize| len + len / 32;
+    pub fn with_capacity_of(earlier: Option<&Block>) -> Block {
+        let with_slack = |len: usize| len + len / 32;
         Block {
-            items: Vec::with_capacity(earlier.map_or(0, |earlier| room(earlier.items.len()))),
-            fingerprints: Vec::with_capacity(earlier.map_or(0, |earlier| room(earlier.fingerprints.len()))),
+            items: Vec::with_capacity(earlier.map_or(0, |earlier| with_slack(earlier.items.len()))),
+            fingerprints: Vec::with_capacity(
+                earlier.map_or(0, |earlier| with_slack(earlier.fingerprints.len())),
+            ),
             ..Block::default()
         }
     }

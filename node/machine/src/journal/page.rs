@@ -90,8 +90,8 @@ impl<T: Paged> Page<T> {
     /// Keeps as many items as fit, and at least one.
     #[must_use]
     pub fn cut(mut self, limit: u32) -> Page<T> {
-        let mut room = Room::new(limit);
-        let fitting = self.items.iter().take_while(|item| room.take(item.encoded_len())).count();
+        let mut budget = PageBudget::new(limit);
+        let fitting = self.items.iter().take_while(|item| budget.take(item.encoded_len())).count();
         if fitting < self.items.len() {
             self.items.truncate(fitting);
             self.next = self.items[fitting - 1].position();
@@ -115,15 +115,15 @@ pub(super) fn earlier_end(one: Bytes, other: Bytes) -> Bytes {
 }
 
 /// Counts items and bytes against the limits of a page.
-pub(crate) struct Room {
+pub(crate) struct PageBudget {
     items_max: usize,
     items: usize,
     bytes: usize,
 }
 
-impl Room {
-    pub fn new(limit: u32) -> Room {
-        Room { items_max: items_max(limit), items: 0, bytes: 0 }
+impl PageBudget {
+    pub fn new(limit: u32) -> PageBudget {
+        PageBudget { items_max: items_max(limit), items: 0, bytes: 0 }
     }
 
     /// Counts an item, and returns whether it fits. The first one always does.
@@ -162,14 +162,14 @@ impl PartialOrd for Sorted<'_> {
 /// Takes items in any order, and keeps the first ones that fit into a page.
 pub(super) struct Selection<K, V> {
     items: BTreeMap<K, (V, usize)>,
-    room: Room,
+    budget: PageBudget,
     /// Whether items after the last one were left out.
     is_cut: bool,
 }
 
 impl<K: Ord + Copy, V> Selection<K, V> {
     pub fn new(limit: u32) -> Selection<K, V> {
-        Selection { items: BTreeMap::new(), room: Room::new(limit), is_cut: false }
+        Selection { items: BTreeMap::new(), budget: PageBudget::new(limit), is_cut: false }
     }
 
     /// The last position, if later ones were left out.
@@ -190,12 +190,12 @@ impl<K: Ord + Copy, V> Selection<K, V> {
         if self.end().is_some_and(|end| position > end) || self.items.contains_key(&position) {
             return;
         }
-        self.room.take(bytes);
+        self.budget.take(bytes);
         self.items.insert(position, (item, bytes));
-        while self.room.is_exceeded()
+        while self.budget.is_exceeded()
             && let Some((_, (_, bytes))) = self.items.pop_last()
         {
-            self.room.give_back(bytes);
+            self.budget.give_back(bytes);
             self.is_cut = true;
         }
     }

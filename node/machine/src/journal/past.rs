@@ -141,8 +141,8 @@ impl<'a> Search<'a> {
         let first_key = wanted.first().map(|(key, _)| *key);
         let only_key = first_key.filter(|first| wanted.iter().all(|(key, _)| key == first));
         let mut search = Search { waiting: BTreeMap::new(), is_wanted, only_key, found, open: 0 };
-        for (place, (key, index)) in wanted.iter().enumerate() {
-            search.waiting.entry(key).or_default().push((*index, place));
+        for (position, (key, index)) in wanted.iter().enumerate() {
+            search.waiting.entry(key).or_default().push((*index, position));
             search.is_wanted[usize::from(fingerprint(key))] = true;
             search.open += 1;
         }
@@ -164,17 +164,17 @@ impl<'a> Search<'a> {
         }
         for (change, fingerprint) in block.changes().zip(block.fingerprints()) {
             if self.is_wanted[usize::from(*fingerprint)] {
-                self.settle(Included(change.key), Included(change.key), &change, state_before);
+                self.resolve(Included(change.key), Included(change.key), &change, state_before);
             }
             if matches!(change.before, Before::OversizedDirectory) {
                 let [from, to] = [b'.', b'.' + 1].map(|byte| [change.key, &[byte]].concat());
-                self.settle(Included(&from), Excluded(&to), &change, |_| unknown());
+                self.resolve(Included(&from), Excluded(&to), &change, |_| unknown());
             }
         }
     }
 
     /// For a range of keys, resolves all waiting indexes that are before `change`.
-    fn settle(
+    fn resolve(
         &mut self,
         from: Bound<&[u8]>,
         to: Bound<&[u8]>,
@@ -182,8 +182,8 @@ impl<'a> Search<'a> {
         state: fn(&Change<'_>) -> KeyState,
     ) {
         for (_, indexes) in self.waiting.range_mut::<[u8], _>((from, to)) {
-            while let Some((_, place)) = indexes.pop_if(|(index, _)| *index < change.at.index) {
-                self.found[place] = Some(state(change));
+            while let Some((_, position)) = indexes.pop_if(|(index, _)| *index < change.at.index) {
+                self.found[position] = Some(state(change));
                 self.open -= 1;
             }
         }

@@ -23,21 +23,21 @@ impl Journal {
         };
     }
 
-    /// Returns the head, and the child's part of outgoing blocks until the byte budget `room` is used up.
-    pub(crate) fn copy_out(&mut self, child: &Shard, room: &mut usize) -> Vec<CopiedRecord> {
+    /// Returns the head, and the child's part of outgoing blocks until the byte budget `budget` is used up.
+    pub(crate) fn copy_out(&mut self, child: &Shard, budget: &mut usize) -> Vec<CopiedRecord> {
         let copied = |key: &[u8], record: Vec<u8>| CopiedRecord {
             shared: 0,
             rest: key.to_vec().into(),
             record: record.into(),
         };
         let mut records = Vec::from_iter(self.head_record().map(|head| copied(&JOURNAL_HEAD_KEY, head)));
-        while *room > 0
+        while *budget > 0
             && let Some(number) = self.outgoing.as_mut().and_then(|outgoing| outgoing.pop_first())
         {
             let key = journal_block_key(number);
             let block = self.blocks.get(&number);
             // The whole block counts, which bounds the time for which the machine is locked.
-            *room = room.saturating_sub(key.len() + block.map_or(0, |block| block.bytes() as usize));
+            *budget = budget.saturating_sub(key.len() + block.map_or(0, |block| block.bytes() as usize));
             let half =
                 block.and_then(|block| Block::of(block.changes().filter(|it| !child.excludes(it.key))));
             records.push(copied(&key, half.map(|half| half.encode()).unwrap_or_default()));

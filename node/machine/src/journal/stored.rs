@@ -25,13 +25,13 @@ pub(super) struct Stored {
 
 impl Stored {
     #[inline]
-    pub(super) fn note_change(&mut self, number: u64) {
+    pub(super) fn mark_changed(&mut self, number: u64) {
         self.changed.insert(number);
     }
 
     /// Updates the checksum and the tally for a block that is written or removed. Returns whether the block had a
     /// record before.
-    fn note_record(&mut self, number: u64, record: Option<&[u8]>) -> bool {
+    fn update_checksum(&mut self, number: u64, record: Option<&[u8]>) -> bool {
         let new = record.map(|record| Checksum::of(&journal_block_key(number), record));
         let old = match new {
             Some(checksum) => self.checksums.insert(number, checksum),
@@ -80,17 +80,17 @@ impl Journal {
         }
     }
 
-    /// Drains about `room` bytes of frozen blocks. Returns true if none are left.
-    pub(crate) fn drain_frozen(&mut self, mut room: usize, into: &mut Drained) -> bool {
-        while room > 0
+    /// Drains about `budget` bytes of frozen blocks. Returns true if none are left.
+    pub(crate) fn drain_frozen(&mut self, mut budget: usize, into: &mut Drained) -> bool {
+        while budget > 0
             && let Some((number, block)) = self.stored.frozen.pop_first()
         {
             let key = journal_block_key(number).to_vec();
             let record = block.map(|block| block.encode());
             let record =
                 if record.is_some() && planted::has(Mistake::JournalNotSaved) { None } else { record };
-            room = room.saturating_sub(key.len() + record.as_ref().map_or(0, Vec::len));
-            let was_stored = self.stored.note_record(number, record.as_deref());
+            budget = budget.saturating_sub(key.len() + record.as_ref().map_or(0, Vec::len));
+            let was_stored = self.stored.update_checksum(number, record.as_deref());
             match record {
                 Some(record) => into.changed.push((key, record)),
                 None if was_stored => into.removed.push(key),
@@ -130,7 +130,7 @@ impl Journal {
         }
         self.bytes += block.bytes();
         self.blocks.insert(number, Arc::new(block));
-        self.stored.note_record(number, Some(record));
+        self.stored.update_checksum(number, Some(record));
         Some(())
     }
 }

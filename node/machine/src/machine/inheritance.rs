@@ -43,7 +43,7 @@ impl Inheritance {
 
     /// Converts one record, or returns `None` if it needs no change. A damaged record is left as it is, and fails to
     /// load.
-    pub fn pass_on(&mut self, key: &[u8], record: &[u8]) -> Option<Vec<u8>> {
+    pub fn convert(&mut self, key: &[u8], record: &[u8]) -> Option<Vec<u8>> {
         match disk_format::state_key_of(key)? {
             StateKey::Machine => {
                 let old = MachineRecord::decode(record)?;

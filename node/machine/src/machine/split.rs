@@ -240,17 +240,17 @@ impl Machine {
         self.tree.journal.set_copying(false);
     }
 
-    /// Takes the next piece, still without a number or events, and deducts its size from the byte budget `room`. If
+    /// Takes the next piece, still without a number or events, and deducts its size from the byte budget `budget`. If
     /// some budget is left, the child is complete after this piece. Returns `None` if the copy has ended.
-    pub fn next_piece(&mut self, attempt: u64, room: &mut usize) -> Option<Piece> {
+    pub fn next_piece(&mut self, attempt: u64, budget: &mut usize) -> Option<Piece> {
         let Counters { clock_ms, last_token, last_ticket } = self.tree.counters();
         let child = self.child_of(attempt)?;
         Some(Piece {
             attempt,
             definition: child.encode_to_vec().into(),
-            nodes: self.tree.copy_out(room)?,
-            sessions: self.sessions.copy_out(room),
-            journal: self.tree.journal.copy_out(&child, room),
+            nodes: self.tree.copy_out(budget)?,
+            sessions: self.sessions.copy_out(budget),
+            journal: self.tree.journal.copy_out(&child, budget),
             clock_ms,
             last_token,
             last_ticket,

@@ -33,11 +33,11 @@ impl Changed {
 #[derive(Default)]
 pub(super) struct SessionChanges {
     /// How many times the set was frozen. A client of the current generation is in `dirty`.
-    fixed: u64,
+    freezes: u64,
     dirty: BTreeSet<ClientId>,
     frozen: BTreeSet<ClientId>,
     /// The old states of frozen sessions that have changed since.
-    aside: Changed,
+    old_states: Changed,
     /// The checksums of the records that were last drained or loaded.
     checksums: BTreeMap<ClientId, Checksum>,
     tally: Tally,
@@ -45,11 +45,11 @@ pub(super) struct SessionChanges {
 
 impl SessionChanges {
     pub(super) fn generation(&self) -> u64 {
-        self.fixed + 1
+        self.freezes + 1
     }
 
     /// Updates the checksum and the tally for a client's record that is written or removed.
-    pub(super) fn note_stored(&mut self, id: ClientId, record: Option<&[u8]>) {
+    pub(super) fn update_checksum(&mut self, id: ClientId, record: Option<&[u8]>) {
         let new = record.map(|record| Checksum::of(&session_key(&id), record));
         let old = match new {
             Some(new) => self.checksums.insert(id, new),
@@ -66,9 +66,9 @@ impl Sessions {
         self.debug_assert_totals();
         let changes = &mut self.changes;
         // Sessions with a saved old state have changed since, so they are in `dirty`.
-        changes.aside = Changed::default();
+        changes.old_states = Changed::default();
         changes.frozen.append(&mut changes.dirty);
-        changes.fixed += 1;
+        changes.freezes += 1;
     }
 
     /// The size of the sessions with large answers that the next frozen set will have. Each is written as a whole.
@@ -89,13 +89,13 @@ impl Sessions {
 
     /// Drains at most `limit` frozen sessions, plus all saved old states. Returns true if none are left.
     pub fn drain_frozen(&mut self, limit: usize, into: &mut Changed) -> bool {
-        let mut piece = std::mem::take(&mut self.changes.aside);
+        let mut piece = std::mem::take(&mut self.changes.old_states);
         for _ in 0..limit {
             let Some(id) = self.changes.frozen.pop_first() else { break };
             piece.push(id, self.clients.get(&id).map(record::encode));
         }
-        piece.changed.iter().for_each(|(id, record)| self.changes.note_stored(*id, Some(record)));
-        piece.removed.iter().for_each(|id| self.changes.note_stored(*id, None));
+        piece.changed.iter().for_each(|(id, record)| self.changes.update_checksum(*id, Some(record)));
+        piece.removed.iter().for_each(|id| self.changes.update_checksum(*id, None));
         into.changed.append(&mut piece.changed);
         into.removed.append(&mut piece.removed);
         self.changes.frozen.is_empty()
@@ -114,7 +114,7 @@ impl Sessions {
             return;
         }
         if self.changes.frozen.remove(id) {
-            self.changes.aside.push(*id, client.map(record::encode));
+            self.changes.old_states.push(*id, client.map(record::encode));
         }
         self.changes.dirty.insert(*id);
     }

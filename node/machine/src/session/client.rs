@@ -30,7 +30,7 @@ impl StoredAnswer {
 pub(super) struct Client {
     pub(super) acknowledged_below: u64,
     /// An answer below this sequence was evicted.
-    pub(super) lost_below: u64,
+    pub(super) evicted_below: u64,
     /// A retry below this sequence may have been answered by an earlier, evicted session.
     pub(super) began_at: u64,
     /// Until the group clock reaches this value, an earlier session may have answered any retry.
@@ -49,7 +49,7 @@ impl Client {
     pub(super) fn new(used: Moment, began_at: u64) -> Client {
         Client {
             acknowledged_below: 0,
-            lost_below: 0,
+            evicted_below: 0,
             began_at,
             doubtful_until_ms: 0,
             pinned_until_ms: None,
@@ -108,7 +108,7 @@ impl Client {
             let repeated = answer.results.as_ref().map(|results| Verdict::Repeated(answer.index, results));
             return repeated.unwrap_or(Verdict::Expired);
         }
-        let is_lost = scope.sequence < self.lost_below;
+        let is_lost = scope.sequence < self.evicted_below;
         let is_earlier =
             scope.is_retry && (scope.sequence < self.began_at || self.used.clock_ms < self.doubtful_until_ms);
         let is_doubtful = (is_lost || is_earlier) && !planted::has(Mistake::DoubtfulWriteApplied);
@@ -135,7 +135,7 @@ impl Client {
         );
         let fits = ANSWER_BYTES + results.len() <= bounds.client_bytes;
         self.push(StoredAnswer { sequence, index, results: fits.then(|| Arc::from(results)) });
-        self.lose_while(|client| {
+        self.evict_while(|client| {
             client.answers.len() > bounds.answers || client.answer_bytes > bounds.client_bytes
         });
         if fits { results.len() } else { 0 }
@@ -144,15 +144,15 @@ impl Client {
     /// Drops the lowest sequences until the session has at most this size. Returns their bytes.
     pub(super) fn shrink_to(&mut self, bytes: usize) -> usize {
         let before = self.answer_bytes;
-        self.lose_while(|client| client.bytes() > bytes);
+        self.evict_while(|client| client.bytes() > bytes);
         before - self.answer_bytes
     }
 
-    fn lose_while(&mut self, is_too_large: impl Fn(&Client) -> bool) {
+    fn evict_while(&mut self, is_too_large: impl Fn(&Client) -> bool) {
         while is_too_large(self) {
             let Some(lost) = self.pop() else { return };
             // Earlier releases admitted the highest sequence and wrapped around here, and replicas must stay equal.
-            self.lost_below = self.lost_below.max(lost.wrapping_add(1));
+            self.evicted_below = self.evicted_below.max(lost.wrapping_add(1));
         }
     }
 }

@@ -19,20 +19,20 @@ impl Sessions {
 
     /// Whether a session was last used before this index.
     pub(crate) fn has_unused_since(&self, index: u64) -> bool {
-        self.uses
+        self.lru
             .oldest()
             .and_then(|(id, _)| self.clients.get(&id))
             .is_some_and(|client| client.used.index < index)
     }
 
-    /// Takes outgoing records until the byte budget `room` is used up.
-    pub(crate) fn copy_out(&mut self, room: &mut usize) -> Vec<CopiedRecord> {
+    /// Takes outgoing records until the byte budget `budget` is used up.
+    pub(crate) fn copy_out(&mut self, budget: &mut usize) -> Vec<CopiedRecord> {
         let mut records = Vec::new();
-        while *room > 0
+        while *budget > 0
             && let Some(id) = self.outgoing.as_mut().and_then(|outgoing| outgoing.pop_first())
         {
             let record = self.clients.get(&id).map(record::encode).unwrap_or_default();
-            *room = room.saturating_sub(id.len() + record.len());
+            *budget = budget.saturating_sub(id.len() + record.len());
             records.push(CopiedRecord {
                 shared: 0,
                 rest: Bytes::copy_from_slice(&id),

@@ -37,8 +37,9 @@ pub(super) fn encode(client: &Client) -> Vec<u8> {
     };
     out.push(version);
     let Moment { index, clock_ms } = client.used;
-    for number in
-        [client.acknowledged_below, client.lost_below, client.began_at, index, clock_ms].iter().chain(times)
+    for number in [client.acknowledged_below, client.evicted_below, client.began_at, index, clock_ms]
+        .iter()
+        .chain(times)
     {
         out.extend_from_slice(&number.to_le_bytes());
     }
@@ -60,14 +61,14 @@ pub(super) fn decode(bytes: &[u8]) -> Result<Client, &'static str> {
     }
     let mut number = || take_u64(&mut rest).ok_or(CUT);
     let acknowledged_below = number()?;
-    let lost_below = number()?;
+    let evicted_below = number()?;
     let began_at = number()?;
     let used = Moment { index: number()?, clock_ms: number()? };
     let mut client = Client::new(used, began_at);
     client.doubtful_until_ms = if version == VERSION { 0 } else { number()? };
     client.pinned_until_ms = if version == VERSION_WITH_PIN { Some(number()?) } else { None };
     client.acknowledged_below = acknowledged_below;
-    client.lost_below = lost_below;
+    client.evicted_below = evicted_below;
     while !rest.is_empty() {
         let answer = take_answer(&mut rest).ok_or(CUT)?;
         if client.answers.back().is_some_and(|last| last.sequence >= answer.sequence) {
@@ -106,7 +107,7 @@ mod tests {
     fn sample() -> Client {
         let mut client = Client::new(Moment { index: 4, clock_ms: 5 }, 3);
         client.acknowledged_below = 1;
-        client.lost_below = 2;
+        client.evicted_below = 2;
         client.push(StoredAnswer { sequence: 7, index: 9, results: None });
         client.push(StoredAnswer { sequence: 6, index: 8, results: Some(Arc::from(&b"ab"[..])) });
         client

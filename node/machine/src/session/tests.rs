@@ -302,11 +302,11 @@ impl Model {
         while client.answers.len() > BOUNDS.answers || client.bytes() > BOUNDS.client_bytes {
             client.lose_lowest();
         }
-        self.make_room();
+        self.evict_over_limit();
         EntryResult::Applied
     }
 
-    fn make_room(&mut self) {
+    fn evict_over_limit(&mut self) {
         let bytes = |model: &Model| model.clients.values().map(|c| c.bytes() + 256).sum::<usize>();
         let is_large = |client: &ModelClient| client.bytes() + 256 > BOUNDS.bytes / BOUNDS.clients;
         while bytes(self) > BOUNDS.bytes

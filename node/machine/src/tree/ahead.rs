@@ -8,9 +8,9 @@ use super::node::Body;
 use dtkv_contract::packed::{self, Ops};
 
 /// Number of operations whose nodes are looked up together.
-pub(super) const LOOKED_UP_AT_ONCE: usize = 16;
+pub(super) const PREFETCH_BATCH: usize = 16;
 /// Bytes to read of each value. When a longer value is written, the CPU prefetches the rest by itself.
-const SEEN_BYTES_MAX: usize = 512;
+const PREFETCHED_BYTES_MAX: usize = 512;
 const CACHE_LINE_BYTES: usize = 64;
 
 /// Looks up the nodes of one log entry's operations, a few operations ahead.
@@ -30,14 +30,14 @@ impl<'a> Lookahead<'a> {
     #[inline]
     pub fn step(&mut self, tree: &Tree) {
         if self.left == 0 {
-            self.look_up(tree);
-            self.left = LOOKED_UP_AT_ONCE;
+            self.prefetch(tree);
+            self.left = PREFETCH_BATCH;
         }
         self.left -= 1;
     }
 
-    fn look_up(&mut self, tree: &Tree) {
-        tree.look_up(self.ops.by_ref().take(LOOKED_UP_AT_ONCE).flatten().map(|op| op.key));
+    fn prefetch(&mut self, tree: &Tree) {
+        tree.prefetch(self.ops.by_ref().take(PREFETCH_BATCH).flatten().map(|op| op.key));
     }
 }
 
@@ -45,8 +45,8 @@ impl Tree {
     /// Looks up the nodes of these keys together. Each loop follows one pointer for all keys, and has no branch that
     /// depends on what it loads; otherwise the CPU could not run ahead.
     #[inline]
-    pub(super) fn look_up<'a>(&self, keys: impl Iterator<Item = &'a [u8]>) {
-        let mut hashes = [None; LOOKED_UP_AT_ONCE];
+    pub(super) fn prefetch<'a>(&self, keys: impl Iterator<Item = &'a [u8]>) {
+        let mut hashes = [None; PREFETCH_BATCH];
         hashes.iter_mut().zip(keys).for_each(|(hash, key)| *hash = Some(self.index.hash(key)));
         let nodes = hashes.map(|hash| Some(&self.slab[self.index.guess(hash?)?]));
         let mut seen = nodes
@@ -56,7 +56,7 @@ impl Tree {
         for node in nodes.into_iter().flatten() {
             seen ^= node.key.first().unwrap_or(&0);
             if let Body::Value(value) = &node.body {
-                let lines = value.iter().take(SEEN_BYTES_MAX).step_by(CACHE_LINE_BYTES);
+                let lines = value.iter().take(PREFETCHED_BYTES_MAX).step_by(CACHE_LINE_BYTES);
                 seen ^= lines.fold(0, |all, byte| all ^ byte);
             }
         }

@@ -10,8 +10,8 @@ mod temp;
 mod txn;
 
 use super::ahead::Lookahead;
-use super::allowance::Allowance;
 use super::node::{Body, NewNode, Node};
+use super::work_budget::WorkBudget;
 use super::write_target::WriteTarget;
 use super::{ApplyContext, ClientId, Tree};
 use bytes::Bytes;
@@ -92,7 +92,7 @@ impl Tree {
     pub fn begin_entry(&mut self, at: ApplyContext, ops: &Bytes) -> ApplyContext {
         self.events.begin_entry(ops);
         self.ttls.renewed.clear();
-        self.allowance = Allowance::of_entry(at.format);
+        self.work_budget = WorkBudget::of_entry(at.format);
         if self.journal.exists() {
             self.begin_journal_entry(at);
         }
@@ -129,7 +129,7 @@ impl Tree {
     /// Checks the guard before everything else: a client that has lost the lock learns only that.
     #[inline]
     pub(super) fn check_options(&self, op: &Op<'_>) -> Result<(), Code> {
-        if op.guard.is_some_and(|guard| !self.passes(guard)) {
+        if op.guard.is_some_and(|guard| !self.is_guard_valid(guard)) {
             return Err(Code::Fenced);
         }
         // Refuse a TTL that the operation would ignore.

@@ -15,13 +15,13 @@ const CHILDREN_MAX: usize = 4_096;
 
 impl Tree {
     /// Does one step of about `limit` nodes, and returns true when nothing is left to do before the next checkpoint. It
-    /// may temporarily use up to `room` more bytes. No result or record changes.
-    pub fn compact(&mut self, limit: usize, room: u64) -> bool {
+    /// may temporarily use up to `headroom` more bytes. No result or record changes.
+    pub fn compact(&mut self, limit: usize, headroom: u64) -> bool {
         // A detached node has no parent in which its slot could be updated.
         if self.has_detached() {
             return true;
         }
-        !self.has_frozen() && self.fill_holes(limit) && self.reallocate(limit, room)
+        !self.has_frozen() && self.fill_holes(limit) && self.reallocate(limit, headroom)
     }
 
     fn fill_holes(&mut self, mut limit: usize) -> bool {
@@ -41,21 +41,21 @@ impl Tree {
     fn move_node(&mut self, from: Slot) {
         let key = self.slab[from].key.clone();
         let parent = self.slab[from].parent;
-        self.withdraw(from);
+        self.unindex_ttl(from);
         self.index.remove(&key, from);
         let to = self.slab.move_forward(from);
         self.index.insert(self.index.hash(&key), to);
-        self.enroll(to);
-        self.note_moved(to);
+        self.index_ttl(to);
+        self.keep_dirty_after_move(to);
         if let Body::Dir(siblings) = &mut self.slab[parent].body {
             siblings.insert(&key, to);
         }
         for child in Vec::from_iter(self.slab[to].children().into_iter().flat_map(|children| children.iter()))
         {
             // The queue of a lock is keyed by the slot of its directory.
-            self.withdraw(child);
+            self.unindex_ttl(child);
             self.slab[child].parent = to;
-            self.enroll(child);
+            self.index_ttl(child);
         }
     }
 }

@@ -52,7 +52,7 @@ impl Outgoing {
     }
 
     #[cold]
-    pub(super) fn note_change(&mut self, key: &Arc<[u8]>) {
+    pub(super) fn mark_changed(&mut self, key: &Arc<[u8]>) {
         if self.moves(key) {
             self.changed.insert(key.clone());
         }
@@ -106,14 +106,14 @@ impl Tree {
         self.outgoing.as_ref().map_or(0, |outgoing| outgoing.changed.len())
     }
 
-    /// Takes records until the byte budget `room` is used up. Returns `None` if no copy is running.
-    pub(crate) fn copy_out(&mut self, room: &mut usize) -> Option<Vec<CopiedRecord>> {
+    /// Takes records until the byte budget `budget` is used up. Returns `None` if no copy is running.
+    pub(crate) fn copy_out(&mut self, budget: &mut usize) -> Option<Vec<CopiedRecord>> {
         let mut outgoing = self.outgoing.take()?;
         let mut writer = Writer::default();
-        self.continue_walk(&mut outgoing, &mut writer, *room);
-        self.copy_changes(&mut outgoing, &mut writer, *room);
+        self.continue_walk(&mut outgoing, &mut writer, *budget);
+        self.copy_changes(&mut outgoing, &mut writer, *budget);
         self.outgoing = Some(outgoing);
-        *room = room.saturating_sub(writer.bytes);
+        *budget = budget.saturating_sub(writer.bytes);
         Some(writer.records)
     }
 
@@ -224,13 +224,13 @@ impl Tree {
     }
 
     fn update_dir(&mut self, slot: Slot, record: NodeRecord) {
-        self.withdraw(slot);
+        self.unindex_ttl(slot);
         self.bytes -= self.slab[slot].heap_bytes();
         let node = self.change(slot);
         node.meta = record.meta;
         node.ttl = record.ttl;
         self.bytes += self.slab[slot].heap_bytes();
-        self.enroll(slot);
+        self.index_ttl(slot);
     }
 
     /// Removes a node with everything below it, and returns its directory, which keeps its index.

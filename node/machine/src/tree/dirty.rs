@@ -78,7 +78,7 @@ pub(super) struct NodeChanges {
     /// May include nodes that have changed since the freeze and are now in `dirty`.
     frozen: Vec<Slot>,
     /// The frozen state of nodes that changed before they were drained.
-    aside: Dirty,
+    old_states: Dirty,
     /// Always the sum over the checksums of all nodes. A rollback need not restore the tally or the checksums: a node
     /// whose frozen state was saved is still to be drained, which replaces its checksum.
     tally: Tally,
@@ -89,39 +89,39 @@ pub(super) struct NodeChanges {
 /// Size of the pending changes at a savepoint.
 pub(super) struct ChangesLen {
     dirty: usize,
-    aside_changed: usize,
-    aside_removed: usize,
-    aside_bytes: u64,
+    old_changed: usize,
+    old_removed: usize,
+    old_bytes: u64,
 }
 
 impl NodeChanges {
     pub(super) fn len(&self) -> ChangesLen {
         ChangesLen {
             dirty: self.dirty.len(),
-            aside_changed: self.aside.changed.len(),
-            aside_removed: self.aside.removed.len(),
-            aside_bytes: self.aside.bytes,
+            old_changed: self.old_states.changed.len(),
+            old_removed: self.old_states.removed.len(),
+            old_bytes: self.old_states.bytes,
         }
     }
 
     /// Drops all changes since the savepoint. None may have been drained since then.
     pub(super) fn truncate(&mut self, len: ChangesLen) {
         self.dirty.truncate(len.dirty);
-        self.aside.changed.truncate(len.aside_changed);
-        self.aside.removed.truncate(len.aside_removed);
-        self.aside.bytes = len.aside_bytes;
+        self.old_states.changed.truncate(len.old_changed);
+        self.old_states.removed.truncate(len.old_removed);
+        self.old_states.bytes = len.old_bytes;
     }
 }
 
 impl Default for NodeChanges {
     fn default() -> NodeChanges {
-        let (aside, tally) = Default::default();
+        let (old_states, tally) = Default::default();
         NodeChanges {
             current: Mark(1),
             frozen_sets: 0,
             dirty: Vec::new(),
             frozen: Vec::new(),
-            aside,
+            old_states,
             tally,
             renewed_bytes: 0,
         }
@@ -147,7 +147,7 @@ impl Tree {
         }
         self.debug_assert_totals();
         // Nodes with a saved frozen state have changed since, so they are in `dirty`.
-        self.changes.aside = Dirty::default();
+        self.changes.old_states = Dirty::default();
         self.changes.renewed_bytes = 0;
         // Reset the marks before they wrap around to one that is still in use.
         if self.changes.frozen_sets == u8::MAX - 1 {
@@ -200,7 +200,7 @@ impl Tree {
 
     /// Drains about `limit` frozen nodes. True when none is left.
     pub fn drain_frozen(&mut self, limit: usize, into: &mut Dirty) -> bool {
-        into.append(std::mem::take(&mut self.changes.aside));
+        into.append(std::mem::take(&mut self.changes.old_states));
         let kept = self.changes.frozen.len().saturating_sub(limit);
         let slots = self.changes.frozen.split_off(kept);
         into.changed.reserve(slots.len());
@@ -229,14 +229,14 @@ impl Tree {
         self.changes.tally
     }
 
-    pub(super) fn note_loaded(&mut self, slot: Slot, record: &[u8]) {
+    pub(super) fn add_loaded_checksum(&mut self, slot: Slot, record: &[u8]) {
         let node = &mut self.slab[slot];
         let checksum = Checksum::of(&node.key, record);
         self.changes.tally.replace(node.checksum.replace(checksum), Some(checksum));
     }
 
     /// Keeps a dirty node in the dirty set after it moved to a new slot. The drain skips the old slot, which is clean.
-    pub(super) fn note_moved(&mut self, to: Slot) {
+    pub(super) fn keep_dirty_after_move(&mut self, to: Slot) {
         if self.slab[to].mark != Mark::CLEAN {
             self.changes.dirty.push(to);
         }
@@ -293,7 +293,7 @@ impl Tree {
             self.undo.changed(slot, &self.slab[slot]);
         }
         if let Some(outgoing) = &mut self.outgoing {
-            outgoing.note_change(&self.slab[slot].key);
+            outgoing.mark_changed(&self.slab[slot].key);
         }
         if self.slab[slot].mark != self.changes.current {
             self.mark_dirty(slot);
@@ -303,19 +303,19 @@ impl Tree {
 
     fn mark_dirty(&mut self, slot: Slot) {
         if self.is_frozen(slot) {
-            self.put_aside(slot);
+            self.save_old_state(slot);
         }
         self.slab[slot].mark = self.changes.current;
         self.changes.dirty.push(slot);
     }
 
-    fn put_aside(&mut self, slot: Slot) {
+    fn save_old_state(&mut self, slot: Slot) {
         let node = &mut self.slab[slot];
         if node.live {
-            self.changes.aside.push_changed(node, &mut self.changes.tally);
+            self.changes.old_states.push_changed(node, &mut self.changes.tally);
         } else {
             // The node stays marked as stored: if this set is frozen again, the removal is still to be drained.
-            self.changes.aside.push_removed(node, &mut self.changes.tally);
+            self.changes.old_states.push_removed(node, &mut self.changes.tally);
         }
     }
 }

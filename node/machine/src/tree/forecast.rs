@@ -65,7 +65,7 @@ impl Tree {
 
     fn bytes_with_parents(&self, op: &Op<'_>) -> usize {
         let missing = |path| parent_bytes(path, self.nearest(op.key).key().len() + 1);
-        op.key.len() + op.value.len() + self.made_path(op).map_or(0, missing)
+        op.key.len() + op.value.len() + self.key_needing_parents(op).map_or(0, missing)
     }
 
     fn has_lock_entry(&self, op: &Op<'_>) -> bool {
@@ -76,7 +76,7 @@ impl Tree {
     /// renew the node that it names, and is urgent once a third of the TTL has passed: owners often repeat it at half
     /// the TTL, so the next one may come too late.
     pub fn decides_ttl(&self, ops: &[u8], clock_ms: u64) -> bool {
-        single_ops(ops).any(|op| self.ms_until_decisive(&op, clock_ms) == 0)
+        single_ops(ops).any(|op| self.ms_until_urgent(&op, clock_ms) == 0)
     }
 
     /// How long these operations can wait without a risk for a lock or a temporary node; `u64::MAX` if there is none.
@@ -85,12 +85,12 @@ impl Tree {
         let of_op = |op: Op<'_>| match op.kind {
             Kind::Get if self.get(op.key).is_ok_and(|node| node.is_lock()) => 0,
             Kind::Get => u64::MAX,
-            _ => self.ms_until_decisive(&op, clock_ms),
+            _ => self.ms_until_urgent(&op, clock_ms),
         };
         single_ops(ops).map(of_op).min().unwrap_or(u64::MAX)
     }
 
-    fn ms_until_decisive(&self, op: &Op<'_>, clock_ms: u64) -> u64 {
+    fn ms_until_urgent(&self, op: &Op<'_>, clock_ms: u64) -> u64 {
         match op.kind {
             Kind::UpdateTtl | Kind::UpdateLease | Kind::KeepAlive | Kind::Expire => 0,
             // Only a holder or a waiter renews anything. For another caller, a delayed request may win the lock after
@@ -134,7 +134,7 @@ impl Tree {
 
     /// Memory of the missing parents that these operations create.
     pub fn bytes_of_missing_parents(&self, ops: &[u8]) -> usize {
-        let mut keys: Vec<&[u8]> = single_ops(ops).filter_map(|op| self.made_path(&op)).collect();
+        let mut keys: Vec<&[u8]> = single_ops(ops).filter_map(|op| self.key_needing_parents(&op)).collect();
         // Keys with a common parent become neighbours.
         keys.sort_unstable();
         let missing = |(key, before): (&&[u8], &[u8])| {
@@ -146,7 +146,7 @@ impl Tree {
 
     /// The key whose missing parents an operation creates, if any. Directories above a partition are created even
     /// without `create_parents`.
-    fn made_path<'k>(&self, op: &Op<'k>) -> Option<&'k [u8]> {
+    fn key_needing_parents<'k>(&self, op: &Op<'k>) -> Option<&'k [u8]> {
         if op.create_parents {
             return Some(op.key);
         }

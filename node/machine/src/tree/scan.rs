@@ -113,7 +113,7 @@ impl Tree {
         let dir = if query.key.is_empty() {
             ROOT
         } else {
-            self.find_own(query.key).ok_or_else(|| self.absence(query.key))?
+            self.find_own(query.key).ok_or_else(|| self.not_found_code(query.key))?
         };
         Ok(match self.few_temporary(query) {
             Some(nodes) => query.step(nodes.into_iter()),

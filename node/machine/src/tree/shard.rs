@@ -45,7 +45,7 @@ impl Tree {
     }
 
     /// The code for a valid key that has no node here.
-    pub(super) fn absence(&self, key: &[u8]) -> Code {
+    pub(super) fn not_found_code(&self, key: &[u8]) -> Code {
         match self.partitioned().map(|shard| own_partition(shard, key)) {
             Some(Err(Code::WrongShard)) => Code::WrongShard,
             _ => Code::NotFound,
@@ -72,7 +72,7 @@ impl Tree {
             Some(shard)
                 if op.guard.is_some() || matches!(op.kind, Kind::Txn | Kind::TryLock | Kind::UpdateLease) =>
             {
-                check_together(shard, op)
+                check_same_partition(shard, op)
             }
             _ => Ok(()),
         }
@@ -99,7 +99,7 @@ fn is_plain_mkdir(op: &Op<'_>) -> bool {
 
 /// Checks that all keys of an operation are in one partition of this shard. Invalid keys are left to the operation,
 /// which has a code for them.
-fn check_together(shard: &Shard, op: &Op<'_>) -> Result<(), Code> {
+fn check_same_partition(shard: &Shard, op: &Op<'_>) -> Result<(), Code> {
     let partition_of = |key| partition::of(key, shard.partition_depth);
     let (own, inside, compares) = match op.kind {
         Kind::Batch => (None, [op.value, b""], Vec::new()),

@@ -23,7 +23,7 @@ impl Slot {
 /// Nodes in a chunk. The small trees of tests must free chunks too.
 const CHUNK: usize = if cfg!(test) { 2 } else { 1024 };
 /// A compaction begins when new holes make up this fraction of all slots, and more than a chunk.
-const HOLES_PART: usize = 8;
+const HOLES_DIVISOR: usize = 8;
 
 /// Nodes in fixed-size chunks. A growing slab never moves a full chunk, so it causes no pause and no doubled peak of
 /// memory. A chunk is freed with its last node.
@@ -110,7 +110,7 @@ impl Slab {
             let holes = self.holes();
             let slots = self.slots();
             self.lasting_holes = self.lasting_holes.min(holes);
-            if holes - self.lasting_holes <= CHUNK.max(slots / HOLES_PART) {
+            if holes - self.lasting_holes <= CHUNK.max(slots / HOLES_DIVISOR) {
                 return None;
             }
             self.unvisited = CHUNK * (self.chunks.iter().rposition(|chunk| !chunk.nodes.is_empty())? + 1);

@@ -178,7 +178,7 @@ impl Tree {
     }
 
     /// Adds the TTL of a node to the indexes.
-    pub(super) fn enroll(&mut self, slot: Slot) {
+    pub(super) fn index_ttl(&mut self, slot: Slot) {
         let node = &self.slab[slot];
         let Some(ttl) = &node.ttl else { return };
         self.ttls.deadlines.insert((ttl.deadline_ms(), slot));
@@ -195,7 +195,7 @@ impl Tree {
     }
 
     /// Deletes the TTL of a node from the indexes.
-    pub(super) fn withdraw(&mut self, slot: Slot) {
+    pub(super) fn unindex_ttl(&mut self, slot: Slot) {
         let node = &self.slab[slot];
         let Some(ttl) = &node.ttl else { return };
         self.ttls.deadlines.remove(&(ttl.deadline_ms(), slot));

@@ -13,7 +13,7 @@ use dtkv_node_base::planted::{self, Mistake};
 use std::sync::Arc;
 
 /// The before-image of a node. Changes to the children of a directory are logged separately.
-struct Image {
+struct BeforeImage {
     parent: Slot,
     mark: Mark,
     stored: bool,
@@ -24,9 +24,9 @@ struct Image {
     ttl: Option<Box<Ttl>>,
 }
 
-enum Note {
+enum UndoRecord {
     /// A node is about to change.
-    Changed(Slot, Image),
+    Changed(Slot, BeforeImage),
     /// A new node took a slot.
     Linked(Slot),
     /// A directory gained a child.
@@ -41,7 +41,7 @@ enum Note {
 
 /// The undo records of the open savepoint; `None` if no savepoint is open.
 #[derive(Default)]
-pub(super) struct Undo(Option<Vec<Note>>);
+pub(super) struct Undo(Option<Vec<UndoRecord>>);
 
 /// The totals and lengths at the start of the savepoint, which a rollback restores.
 pub(super) struct Savepoint {
@@ -60,9 +60,9 @@ impl Undo {
         self.0.is_some()
     }
 
-    fn note(&mut self, note: Note) {
-        if let Some(notes) = &mut self.0 {
-            notes.push(note);
+    fn push(&mut self, record: UndoRecord) {
+        if let Some(records) = &mut self.0 {
+            records.push(record);
         }
     }
 
@@ -74,38 +74,41 @@ impl Undo {
         };
         let Node { parent, mark, stored, live, lock, meta, .. } = *node;
         let ttl = node.ttl.clone();
-        self.note(Note::Changed(slot, Image { parent, mark, stored, live, lock, meta, value, ttl }));
+        self.push(UndoRecord::Changed(
+            slot,
+            BeforeImage { parent, mark, stored, live, lock, meta, value, ttl },
+        ));
     }
 
     #[inline]
     pub(super) fn linked(&mut self, slot: Slot) {
         if self.is_open() {
-            self.note(Note::Linked(slot));
+            self.push(UndoRecord::Linked(slot));
         }
     }
 
     #[inline]
     pub(super) fn adopted(&mut self, dir: Slot, key: &Arc<[u8]>) {
         if self.is_open() {
-            self.note(Note::Adopted(dir, Arc::clone(key)));
+            self.push(UndoRecord::Adopted(dir, Arc::clone(key)));
         }
     }
 
     #[inline]
     pub(super) fn disowned(&mut self, dir: Slot, key: &Arc<[u8]>, slot: Slot) {
         if self.is_open() {
-            self.note(Note::Disowned(dir, Arc::clone(key), slot));
+            self.push(UndoRecord::Disowned(dir, Arc::clone(key), slot));
         }
     }
 
     pub(super) fn detached(&mut self, dir: Slot) {
-        self.note(Note::Detached(dir));
+        self.push(UndoRecord::Detached(dir));
     }
 
     #[inline]
     pub(super) fn emptied(&mut self, slot: Slot, body: Body) {
         if self.is_open() {
-            self.note(Note::Emptied(slot, body));
+            self.push(UndoRecord::Emptied(slot, body));
         }
     }
 }
@@ -129,19 +132,19 @@ impl Tree {
     }
 
     /// Keeps all changes since the savepoint and closes it.
-    pub(super) fn keep(&mut self, _savepoint: Savepoint) {
+    pub(super) fn commit(&mut self, _savepoint: Savepoint) {
         self.undo.0 = None;
         self.journal.release(true);
     }
 
     /// Undoes all changes since the savepoint and closes it.
     pub(super) fn roll_back(&mut self, savepoint: Savepoint) {
-        let notes = self.undo.0.take().unwrap_or_default();
+        let records = self.undo.0.take().unwrap_or_default();
         self.journal.release(false);
         if planted::has(Mistake::TxnNotUndone) {
             return;
         }
-        notes.into_iter().rev().for_each(|note| self.take_back(note));
+        records.into_iter().rev().for_each(|record| self.undo_record(record));
         self.counters = savepoint.counters;
         self.nodes = savepoint.nodes;
         self.bytes = savepoint.bytes;
@@ -151,29 +154,29 @@ impl Tree {
         self.changes.truncate(savepoint.changes);
     }
 
-    fn take_back(&mut self, note: Note) {
-        match note {
-            Note::Changed(slot, image) => self.restore(slot, image),
-            Note::Linked(slot) => self.discard(slot),
-            Note::Adopted(dir, key) => {
+    fn undo_record(&mut self, record: UndoRecord) {
+        match record {
+            UndoRecord::Changed(slot, image) => self.restore(slot, image),
+            UndoRecord::Linked(slot) => self.discard(slot),
+            UndoRecord::Adopted(dir, key) => {
                 if let Body::Dir(children) = &mut self.slab[dir].body {
                     children.remove(&key);
                 }
             }
-            Note::Disowned(dir, key, slot) => {
+            UndoRecord::Disowned(dir, key, slot) => {
                 if let Body::Dir(children) = &mut self.slab[dir].body {
                     children.insert(&key, slot);
                 }
             }
-            Note::Emptied(slot, body) => self.slab[slot].body = body,
-            Note::Detached(dir) => {
+            UndoRecord::Emptied(slot, body) => self.slab[slot].body = body,
+            UndoRecord::Detached(dir) => {
                 self.slab[dir].body = Body::Dir(Box::new(self.detached.pop().unwrap_or_default()));
             }
         }
     }
 
-    fn restore(&mut self, slot: Slot, image: Image) {
-        self.withdraw(slot);
+    fn restore(&mut self, slot: Slot, image: BeforeImage) {
+        self.unindex_ttl(slot);
         let node = &mut self.slab[slot];
         node.parent = image.parent;
         node.mark = image.mark;
@@ -185,12 +188,12 @@ impl Tree {
         if let Some(value) = image.value {
             node.body = Body::Value(value);
         }
-        self.enroll(slot);
+        self.index_ttl(slot);
     }
 
     /// Frees the slot of a node that the undone operations created.
     fn discard(&mut self, slot: Slot) {
-        self.withdraw(slot);
+        self.unindex_ttl(slot);
         let node = &mut self.slab[slot];
         node.live = false;
         node.ttl = None;

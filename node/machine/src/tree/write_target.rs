@@ -40,7 +40,7 @@ impl Tree {
     }
 
     /// Checks whether `owner` may write a temporary node at the key.
-    pub(super) fn place_temp(
+    pub(super) fn temp_write_target(
         &self,
         key: &[u8],
         create_parents: bool,

@@ -31,7 +31,7 @@ impl Ahead {
 
     /// Ends the watch unless the group has reached its index. `reached` was committed after the watch
     /// arrived.
-    pub fn judge(&self, reached: u64) {
+    pub fn end_if_unreached(&self, reached: u64) {
         if self.needed > reached
             && let Some(outbox) = self.outbox.upgrade()
         {

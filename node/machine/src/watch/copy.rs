@@ -16,8 +16,8 @@ const ENTRY_BYTES_MAX: usize = BATCH_BYTES_MAX + FRAME_BYTES_TARGET;
 const SAMPLED_EVENTS: usize = 1_024;
 
 impl Hub {
-    /// The child's events after an index, or from the oldest one on, up to about `room` bytes.
-    pub fn copy_out(&self, child: &Shard, after: u64, mut room: usize) -> CopiedHistory {
+    /// The child's events after an index, or from the oldest one on, up to about `budget` bytes.
+    pub fn copy_out(&self, child: &Shard, after: u64, mut budget: usize) -> CopiedHistory {
         let history = self.history.lock();
         let after = after.max(history.oldest() - 1);
         let batches = history.read(after + 1, ENTRIES_AT_ONCE).unwrap_or_default();
@@ -35,8 +35,8 @@ impl Hub {
             } else if !entry.events.is_empty() {
                 copied.entries.push(entry);
             }
-            room = room.saturating_sub(bytes);
-            if room == 0 {
+            budget = budget.saturating_sub(bytes);
+            if budget == 0 {
                 copied.through = batch.index;
                 break;
             }

@@ -21,7 +21,7 @@ use std::time::{Duration, Instant};
 /// fail over from a lost node.
 const UNWATCHED_AGE_MAX: Duration = Duration::from_secs(30);
 /// This fraction of the node's memory for history is the reserve for entries that wait for their dispatch.
-const RESERVE_PART: u64 = 16;
+const RESERVE_DIVISOR: u64 = 16;
 /// However little memory there is, the reserve holds the largest request and the overhead of its events.
 pub(super) const RESERVE_BYTES_MIN: u64 = REQUEST_BYTES_MAX as u64 + (1 << 20);
 /// An entry that is too large for the history loses values above this size first.
@@ -98,7 +98,7 @@ pub struct NodeHistory {
 impl NodeHistory {
     /// Divides `bytes_max` between the shares and the reserve. The gauge counts the bytes in use in both.
     pub fn new(bytes_max: u64, gauge: IntGauge) -> NodeHistory {
-        let reserve = bytes_max / RESERVE_PART;
+        let reserve = bytes_max / RESERVE_DIVISOR;
         NodeHistory {
             kept: AtomicU64::new(0),
             kept_max: bytes_max - reserve,
@@ -131,13 +131,13 @@ impl NodeHistory {
             || planted::has(Mistake::QueuedEventsNotCounted)
     }
 
-    pub(super) fn note_queued(&self, entry: &EntryEvents) {
+    pub(super) fn record_queued(&self, entry: &EntryEvents) {
         if entry.queued.fetch_add(1, Ordering::Relaxed) == 0 {
             self.queued.fetch_add(entry.bytes, Ordering::Relaxed);
         }
     }
 
-    pub(super) fn note_dequeued(&self, entry: &EntryEvents) {
+    pub(super) fn record_dequeued(&self, entry: &EntryEvents) {
         if entry.queued.subtract(1, Ordering::Relaxed) == 1 {
             self.queued.subtract(entry.bytes, Ordering::Relaxed);
         }
@@ -162,11 +162,11 @@ impl NodeHistory {
     /// Takes bytes from the reserve. False if it has too few.
     fn reserve(&self, bytes: u64) -> bool {
         let add = |reserved| Some(reserved + bytes).filter(|sum| *sum <= self.reserved_max);
-        let has_room = self.reserved.fetch_update(Ordering::Relaxed, Ordering::Relaxed, add).is_ok();
-        if has_room {
+        let fits = self.reserved.fetch_update(Ordering::Relaxed, Ordering::Relaxed, add).is_ok();
+        if fits {
             self.gauge.add(bytes as i64);
         }
-        has_room
+        fits
     }
 
     fn release(&self, bytes: u64) {
@@ -215,20 +215,20 @@ impl History {
         }
     }
 
-    /// Adds an entry. If it awaits a dispatch, call [`History::settle`] afterwards.
+    /// Adds an entry. If it awaits a dispatch, call [`History::move_to_share`] afterwards.
     pub(super) fn push(&mut self, batch: EntryEvents, awaits_dispatch: bool) {
-        self.note_applied(batch.index);
+        self.record_applied(batch.index);
         let may_wait = awaits_dispatch && !planted::has(Mistake::DroppedBeforeDispatch);
         if may_wait && self.node.reserve(batch.bytes) {
             self.waiting.push_back(Arc::new(batch));
         } else {
-            self.settle(u64::MAX);
+            self.move_to_share(u64::MAX);
             self.keep(Arc::new(batch));
         }
     }
 
     /// Moves the entries up to this index from the reserve to the group's share.
-    pub(super) fn settle(&mut self, through: u64) {
+    pub(super) fn move_to_share(&mut self, through: u64) {
         while let Some(batch) = self.waiting.pop_front_if(|batch| batch.index <= through) {
             self.node.release(batch.bytes);
             self.keep(batch);
@@ -259,7 +259,7 @@ impl History {
     }
 
     /// Records that an entry was applied. [`History::push`] adds its events.
-    pub(super) fn note_applied(&mut self, index: u64) {
+    pub(super) fn record_applied(&mut self, index: u64) {
         debug_assert!(
             index >= self.applied,
             "the applied index must not go back: {index} after {}",
@@ -282,7 +282,7 @@ impl History {
     }
 
     /// Records that the group has a watch.
-    pub(super) fn note_watched(&mut self, now: Instant) {
+    pub(super) fn record_watched(&mut self, now: Instant) {
         self.watched_at = Some(now);
     }
 
@@ -318,11 +318,11 @@ impl History {
 
     /// Clears the history after the tree was replaced by one at index `applied`.
     pub(super) fn reset(&mut self, applied: u64) {
-        self.settle(u64::MAX);
+        self.move_to_share(u64::MAX);
         while !self.batches.is_empty() {
             self.drop_first();
         }
-        self.note_applied(applied);
+        self.record_applied(applied);
         self.floor = applied;
         self.inherited_through = None;
     }
@@ -334,7 +334,7 @@ impl History {
             self.floor = after;
         }
         // A watch of any replica of the parent may resume here, also one that the parent's leader has not heard of.
-        self.note_watched(clock::now());
+        self.record_watched(clock::now());
         batches.for_each(|batch| self.keep(Arc::new(batch)));
         self.inherited_through = Some(through);
     }
@@ -385,7 +385,7 @@ mod tests {
             let at = batch.at;
             history.push(batch, false);
             if is_watched {
-                history.note_watched(at);
+                history.record_watched(at);
             }
             history.trim(at + Duration::from_secs(seconds));
             assert_eq!(history.read(1, 1).is_ok(), is_kept, "watched: {is_watched}, after {seconds} s");

@@ -119,7 +119,7 @@ impl Hub {
     /// Adds the events of an applied entry. Called in the order of entries; never waits for a watch.
     pub fn publish(&self, index: u64, time_ms: u64, events: Vec<Event>) {
         if events.is_empty() {
-            return self.history.lock().note_applied(index);
+            return self.history.lock().record_applied(index);
         }
         let batch = EntryEvents::new(index, time_ms, events);
         let mut history = self.history.lock();
@@ -143,7 +143,7 @@ impl Hub {
         let mut history = self.history.lock();
         let is_watched_on_follower = self.is_watched_on_follower.swap(false, Ordering::Relaxed);
         if is_watched_on_follower || self.is_running.load(Ordering::SeqCst) {
-            history.note_watched(now);
+            history.record_watched(now);
         }
         self.is_watched.store(history.is_watched(now), Ordering::Relaxed);
         history.trim(now);
@@ -211,7 +211,7 @@ impl Hub {
         }
         let (applied, must_start) = {
             let mut history = self.history.lock();
-            history.note_watched(clock::now());
+            history.record_watched(clock::now());
             self.is_watched.store(true, Ordering::Relaxed);
             (history.applied(), !self.is_running.swap(true, Ordering::SeqCst))
         };
@@ -245,7 +245,7 @@ impl Hub {
     }
 
     /// Records a watch for an index that has not been applied here.
-    pub(super) fn note_ahead(&self, watch: Ahead) {
+    pub(super) fn add_ahead(&self, watch: Ahead) {
         self.ahead.lock().push(watch);
     }
 
@@ -287,7 +287,7 @@ impl Hub {
         if registry.by_key.is_empty() {
             let mut history = self.history.lock();
             self.is_running.store(false, Ordering::SeqCst);
-            history.settle(u64::MAX);
+            history.move_to_share(u64::MAX);
         }
         registry.by_key.is_empty()
     }
@@ -314,7 +314,7 @@ impl Hub {
             self.completed.store(batch.index, Ordering::SeqCst);
         }
         if let Some(last) = batches.last() {
-            self.history.lock().settle(last.index);
+            self.history.lock().move_to_share(last.index);
         }
         batches.len() == DISPATCHED_AT_ONCE
     }

@@ -69,7 +69,7 @@ pub struct WatchRequest {
 }
 
 /// The most control messages (created, ended, refused) that may wait for a client which sends requests without reading.
-const NEWS_WAITING_MAX: usize = 16_384;
+const CONTROL_MESSAGES_WAITING_MAX: usize = 16_384;
 
 /// The deliveries of one stream that wait to be sent.
 pub struct Outbox {
@@ -78,7 +78,7 @@ pub struct Outbox {
     options: OutboxOptions,
     state: Mutex<State>,
     /// Notified when some control messages have been sent.
-    news_sent: Notify,
+    control_sent: Notify,
     /// Wakes the stream.
     waker: AtomicWaker,
 }
@@ -158,10 +158,10 @@ fn kinds_wanted(kinds: &[v1::EventKind]) -> u8 {
 impl Outbox {
     pub fn new(options: OutboxOptions) -> Arc<Outbox> {
         let state = Mutex::default();
-        let news_sent = Notify::new();
+        let control_sent = Notify::new();
         static CREATED: AtomicUsize = AtomicUsize::new(0);
         let id = CREATED.fetch_add(1, Ordering::Relaxed);
-        Arc::new(Outbox { id, options, state, news_sent, waker: AtomicWaker::new() })
+        Arc::new(Outbox { id, options, state, control_sent, waker: AtomicWaker::new() })
     }
 
     /// Keeps the events of different watches in the order of the log. The watches must belong to one group, share no
@@ -207,19 +207,19 @@ impl Outbox {
         let id = request.id;
         let key = request.key.clone();
         let generation = source.generation();
-        let is_of_another = ![0, generation].contains(&request.generation);
-        self.insert(&request, is_of_another, hub, source)?;
+        let is_other_generation = ![0, generation].contains(&request.generation);
+        self.insert(&request, is_other_generation, hub, source)?;
         match hub.register(&key, self, id) {
             Ok((applied, must_run)) => {
                 let created = v1::WatchCreated { watch_id: id, index: applied, generation };
                 if !self.begin(created, request.index) {
                     // The stream was closed before the hub knew the watch.
                     hub.unregister(&key, self, id);
-                } else if is_of_another && request.index.is_some() {
+                } else if is_other_generation && request.index.is_some() {
                     self.end_events(id, hub.oldest());
                 } else if let Some((asked, needed)) = needed(&request).filter(|(_, needed)| *needed > applied)
                 {
-                    hub.note_ahead(Ahead::new(self, id, key, asked, needed));
+                    hub.add_ahead(Ahead::new(self, id, key, asked, needed));
                 }
                 Ok(must_run)
             }
@@ -235,7 +235,7 @@ impl Outbox {
     fn insert(
         &self,
         request: &WatchRequest,
-        is_of_another: bool,
+        is_other_generation: bool,
         hub: &Arc<Hub>,
         source: Arc<dyn Source>,
     ) -> Result<(), Failure> {
@@ -254,7 +254,7 @@ impl Outbox {
         let mode = match request.mode {
             // Marked, but not in the queue of marked watches yet, so nothing is sent before the registration.
             v1::WatchMode::WatchState => {
-                Mode::State { known: if is_of_another { None } else { request.index }, is_marked: true }
+                Mode::State { known: if is_other_generation { None } else { request.index }, is_marked: true }
             }
             v1::WatchMode::WatchEvents => {
                 let kinds = kinds_wanted(&request.kinds);
@@ -335,10 +335,10 @@ impl Outbox {
         self.waker.wake();
     }
 
-    /// Ends the watches for whose group and key `judge` returns a failure.
-    pub fn forbid(self: &Arc<Self>, judge: impl Fn(GroupId, &[u8]) -> Option<v1::Failure>) {
+    /// Ends the watches for whose group and key `check` returns a failure.
+    pub fn forbid(self: &Arc<Self>, check: impl Fn(GroupId, &[u8]) -> Option<v1::Failure>) {
         let mut state = self.state.lock();
-        let verdict = |(id, watch): (&u32, &Watch)| Some((*id, judge(watch.hub.group(), &watch.key)?));
+        let verdict = |(id, watch): (&u32, &Watch)| Some((*id, check(watch.hub.group(), &watch.key)?));
         let forbidden: FxHashMap<u32, v1::Failure> = state.watches.iter().filter_map(verdict).collect();
         // Drop the queued events, or a new watch with the same id would get them.
         state.queue.retain(|id| !forbidden.contains_key(&id));
@@ -384,10 +384,10 @@ impl Outbox {
         self.waker.wake();
     }
 
-    /// Backpressure on the client's requests: waits until at most [`NEWS_WAITING_MAX`] control messages are unsent.
-    pub async fn room_for_news(&self) {
-        while self.state.lock().news() > NEWS_WAITING_MAX {
-            self.news_sent.notified().await;
+    /// Backpressure on the client's requests: waits until at most [`CONTROL_MESSAGES_WAITING_MAX`] control messages are unsent.
+    pub async fn wait_for_control_capacity(&self) {
+        while self.state.lock().control_message_count() > CONTROL_MESSAGES_WAITING_MAX {
+            self.control_sent.notified().await;
         }
     }
 
@@ -414,7 +414,7 @@ impl Outbox {
         let (response, again) = state.build(&self.options);
         let orphans = std::mem::take(&mut state.orphans);
         drop(state);
-        self.news_sent.notify_one();
+        self.control_sent.notify_one();
         for (id, watch) in &orphans {
             self.forget(*id, watch);
         }
@@ -532,7 +532,7 @@ fn ahead(id: u32, group: GroupId, asked: u64, reached: u64) -> v1::WatchEnded {
 }
 
 impl State {
-    fn news(&self) -> usize {
+    fn control_message_count(&self) -> usize {
         self.created.len() + self.ended.len() + self.refused.len()
     }
 
@@ -577,12 +577,12 @@ impl State {
             // Fall back to the history. If the event lacks its value, the scan ends the watch, after the events that
             // are queued.
             Mode::Events { is_live, next, .. }
-                if !self.queue.has_room(batch, options.queue_bytes_max)
+                if !self.queue.has_capacity(batch, options.queue_bytes_max)
                     || !watch.hub.node_history().may_queue(batch)
                     || batch.lacks_value(at) && !watch.keys_only =>
             {
                 *is_live = false;
-                *next = if planted::has(Mistake::EventLost) { here.behind_event() } else { here };
+                *next = if planted::has(Mistake::EventLost) { here.after_event() } else { here };
                 watch.hub.metrics().fallbacks.inc();
                 self.catch_up(id);
                 if self.keeps_order {

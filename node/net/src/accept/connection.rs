@@ -1,6 +1,6 @@
 //! An accepted connection, in TLS or plaintext.
 
-use super::census::Member;
+use super::tracker::Registration;
 use super::{ConnectionPermit, Origin};
 use bytes::Bytes;
 use dtkv_credentials::Socket;
@@ -50,7 +50,7 @@ pub struct Connection {
     pub is_http1: bool,
     /// With TLS and HTTP/2, the node speaks first. The caller must then send this many bytes before the timer fires.
     pub(super) awaited: Option<(usize, Pin<Box<Sleep>>)>,
-    pub(super) member: Member,
+    pub(super) registration: Registration,
     /// Declared after the stream, so that the permit is released only after the stream is closed.
     pub(super) permit: ConnectionPermit,
 }
@@ -69,9 +69,9 @@ impl Connection {
         written: Poll<io::Result<usize>>,
     ) -> Poll<io::Result<usize>> {
         if let Poll::Ready(Ok(bytes)) = written {
-            self.member.origin.note_sent(bytes);
+            self.registration.origin.record_sent(bytes);
         }
-        if written.is_pending() && self.member.origin.is_cut(context) {
+        if written.is_pending() && self.registration.origin.is_cut(context) {
             return Poll::Ready(Err(io::ErrorKind::ConnectionAborted.into()));
         }
         written
@@ -84,7 +84,7 @@ impl Connection {
         let mut ahead = ReadBuf::new(&mut bytes);
         if self.replay.len() < AHEAD_BYTES_MAX && self.poll_stream(context, &mut ahead)?.is_ready() {
             if ahead.filled().is_empty() {
-                return self.member.origin.presence.end_input();
+                return self.registration.origin.presence.end_input();
             }
             self.replay = [&self.replay, ahead.filled()].concat().into();
             context.waker().wake_by_ref();
@@ -110,7 +110,7 @@ impl Connected for Connection {
     type ConnectInfo = Arc<Origin>;
 
     fn connect_info(&self) -> Arc<Origin> {
-        self.member.origin.clone()
+        self.registration.origin.clone()
     }
 }
 
@@ -120,7 +120,7 @@ impl AsyncRead for Connection {
         context: &mut Context<'_>,
         buffer: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
-        if self.member.origin.is_cut(context) {
+        if self.registration.origin.is_cut(context) {
             return Poll::Ready(Err(io::ErrorKind::ConnectionAborted.into()));
         }
         if self.replay.is_empty() {
@@ -157,10 +157,10 @@ impl AsyncWrite for Connection {
 
     fn poll_flush(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
         // While HTTP/1 sends a stream, it may never read.
-        if self.is_http1 && self.member.origin.is_cut(context) {
+        if self.is_http1 && self.registration.origin.is_cut(context) {
             return Poll::Ready(Err(io::ErrorKind::ConnectionAborted.into()));
         }
-        let presence = &self.member.origin.presence;
+        let presence = &self.registration.origin.presence;
         self.stream.tcp().map_or(Ok(()), |socket| presence.adjust(socket, context))?;
         if self.is_http1 {
             self.read_ahead(context)?;

@@ -1,7 +1,7 @@
 //! The handshake on every port. The first bytes distinguish TLS from plaintext, and HTTP/1 from HTTP/2.
 
-use super::census::Census;
 use super::plaintext::ask_for_tls;
+use super::tracker::ConnectionTracker;
 use super::{CallerCertificate, Connection, ConnectionPermit, Origin};
 use crate::audit::{Audit, Line};
 use crate::peer_access::PeerAccess;
@@ -34,7 +34,7 @@ const TLS_HANDSHAKE: u8 = 0x16;
 pub struct Entrance {
     /// The node's certificate.
     pub tls: Tls,
-    pub census: Arc<Census>,
+    pub tracker: Arc<ConnectionTracker>,
     /// Where refusals are recorded.
     pub audit: Audit,
     /// The rules of the other nodes, and the nodes that were removed.
@@ -61,7 +61,7 @@ impl Entrance {
             Opts::new("dtkv_handshakes_refused_total", "Connections that were closed in their handshake.");
         Entrance {
             tls: Tls::new(config, registry),
-            census: Arc::new(Census::new(registry)),
+            tracker: Arc::new(ConnectionTracker::new(registry)),
             audit: Audit::start(&config.audit, config.node.id.unwrap_or_default(), registry, supervisor),
             peers: PeerAccess::default(),
             refusals: registered(registry, IntCounterVec::new(refusals, &["port", "reason"])),
@@ -72,7 +72,7 @@ impl Entrance {
     /// certificate again, which blocks.
     pub fn check_connections(&self, now_seconds: u64) {
         let loaded = self.tls.loaded();
-        self.census.all().iter().for_each(|origin| origin.check(loaded.as_ref(), now_seconds));
+        self.tracker.all().iter().for_each(|origin| origin.check(loaded.as_ref(), now_seconds));
     }
 
     pub(super) fn count_refusal(&self, port: PortKind, reason: &str) {
@@ -86,19 +86,19 @@ impl Entrance {
         port: PortKind,
         from: IpAddr,
         permit: ConnectionPermit,
-        patience: Duration,
+        time_limit: Duration,
     ) -> Result<Connection, &'static str> {
         let mut socket = match accepted {
             Accepted::Tcp(socket) => socket,
             Accepted::Simulated(mut stream) => {
                 let (replay, is_http1) = read_opening(&mut stream, port).await?;
-                let member = self.census.enter(Origin::new(port, from, false, None));
+                let registration = self.tracker.enter(Origin::new(port, from, false, None));
                 return Ok(Connection {
                     stream: Box::new(stream),
                     replay,
                     awaited: None,
                     is_http1,
-                    member,
+                    registration,
                     permit,
                 });
             }
@@ -116,22 +116,29 @@ impl Entrance {
         if first == [TLS_HANDSHAKE] {
             let (mut stream, certificate) = self.accept_tls(socket, port, from).await?;
             let (replay, awaited, is_http1) = if stream.get_ref().1.alpn_protocol() == Some(b"h2") {
-                (Bytes::new(), Some((PREFACE.len(), Box::pin(sleep(patience)))), false)
+                (Bytes::new(), Some((PREFACE.len(), Box::pin(sleep(time_limit)))), false)
             } else {
                 let (replay, is_http1) = read_opening(&mut stream, port).await?;
                 (replay, None, is_http1)
             };
-            let member = self.census.enter(Origin::new(port, from, true, certificate));
-            return Ok(Connection { stream: Box::new(stream), replay, awaited, is_http1, member, permit });
+            let registration = self.tracker.enter(Origin::new(port, from, true, certificate));
+            return Ok(Connection {
+                stream: Box::new(stream),
+                replay,
+                awaited,
+                is_http1,
+                registration,
+                permit,
+            });
         }
         let (replay, is_http1) = read_opening(&mut socket, port).await?;
         if !self.tls.allows_plaintext(port) {
             self.failed_login(None, port, from, "plaintext is not accepted");
-            let _ = ask_for_tls(socket, is_http1, patience / 3).await;
+            let _ = ask_for_tls(socket, is_http1, time_limit / 3).await;
             return Err("plaintext");
         }
-        let member = self.census.enter(Origin::new(port, from, false, None));
-        Ok(Connection { stream: Box::new(socket), replay, awaited: None, is_http1, member, permit })
+        let registration = self.tracker.enter(Origin::new(port, from, false, None));
+        Ok(Connection { stream: Box::new(socket), replay, awaited: None, is_http1, registration, permit })
     }
 
     async fn accept_tls(

@@ -89,7 +89,7 @@ impl Origin {
         self.sent_bytes.load(Ordering::Relaxed)
     }
 
-    pub fn note_sent(&self, bytes: usize) {
+    pub fn record_sent(&self, bytes: usize) {
         self.sent_bytes.fetch_add(bytes as u64, Ordering::Relaxed);
     }
 

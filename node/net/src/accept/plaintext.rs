@@ -10,14 +10,18 @@ use tokio::time::timeout;
 const READ_BYTES_MAX: u64 = 256 << 10;
 
 /// Speaks just enough HTTP for a client to show why it is refused.
-pub(super) async fn ask_for_tls(mut socket: TcpStream, is_http1: bool, patience: Duration) -> io::Result<()> {
+pub(super) async fn ask_for_tls(
+    mut socket: TcpStream,
+    is_http1: bool,
+    time_limit: Duration,
+) -> io::Result<()> {
     if is_http1 {
         socket.write_all(bad_request().as_bytes()).await?
     } else {
-        go_away(&mut socket, patience).await?
+        go_away(&mut socket, time_limit).await?
     }
     // Drain the input: closing with unread bytes would send a TCP reset, and the client would lose the message.
-    timeout(patience, tokio::io::copy(&mut socket.take(READ_BYTES_MAX), &mut tokio::io::sink()))
+    timeout(time_limit, tokio::io::copy(&mut socket.take(READ_BYTES_MAX), &mut tokio::io::sink()))
         .await?
         .map(drop)
 }
@@ -35,7 +39,7 @@ fn bad_request() -> String {
     format!("{head}\r\nContent-Length: {}\r\n\r\n{body}", body.len())
 }
 
-async fn go_away(socket: &mut TcpStream, patience: Duration) -> io::Result<()> {
+async fn go_away(socket: &mut TcpStream, time_limit: Duration) -> io::Result<()> {
     const HEADERS: u8 = 1;
     const SETTINGS: u8 = 4;
     const GOAWAY: u8 = 7;
@@ -56,7 +60,7 @@ async fn go_away(socket: &mut TcpStream, patience: Duration) -> io::Result<()> {
         }
         io::Result::Ok(())
     };
-    let _ = timeout(patience, first_call).await;
+    let _ = timeout(time_limit, first_call).await;
     let payload = [&[0, 0, 0, 0, 0, 0, 0, INADEQUATE_SECURITY], WANTS_TLS.as_bytes()].concat();
     writer.write_all(&frame(GOAWAY, &payload)).await
 }

@@ -207,12 +207,12 @@ impl Session {
 
     /// Ready when another request may be sent. A session that has reached its own limits is woken by an
     /// answer, so poll for answers as well.
-    pub fn poll_room(&self, cx: &Context<'_>) -> Poll<()> {
+    pub fn poll_capacity(&self, cx: &Context<'_>) -> Poll<()> {
         let limits = &self.attached.link.session_limits;
         if self.in_flight.len() >= limits.requests_max || self.in_flight_bytes >= limits.bytes_max {
             return Poll::Pending;
         }
-        self.attached.link.budget.poll_room(self.attached.id, cx)
+        self.attached.link.budget.poll_capacity(self.attached.id, cx)
     }
 
     /// Sends a request.

@@ -30,32 +30,32 @@ pub(super) struct Dialled {
 
 /// Why a peer cannot be reached.
 #[derive(Debug)]
-pub(super) struct Obstacle {
+pub(super) struct DialError {
     pub text: String,
     /// Nothing listens at the address, so the process of the peer has ended.
     pub is_refused: bool,
     /// The network is the cause, not a certificate or a hello, so a tunnel may help.
-    pub is_of_network: bool,
+    pub is_network_error: bool,
 }
 
-impl From<String> for Obstacle {
-    fn from(text: String) -> Obstacle {
-        Obstacle { text, is_refused: false, is_of_network: false }
+impl From<String> for DialError {
+    fn from(text: String) -> DialError {
+        DialError { text, is_refused: false, is_network_error: false }
     }
 }
 
-impl Obstacle {
-    fn of(error: &(dyn std::error::Error + 'static)) -> Obstacle {
+impl DialError {
+    fn of(error: &(dyn std::error::Error + 'static)) -> DialError {
         let causes = std::iter::successors(Some(error), |error| error.source());
         let mut io = causes.filter_map(|error| error.downcast_ref::<std::io::Error>());
         let is_refused = io.any(|error| error.kind() == std::io::ErrorKind::ConnectionRefused);
-        Obstacle { text: chain(error), is_refused, is_of_network: true }
+        DialError { text: chain(error), is_refused, is_network_error: true }
     }
 }
 
 /// Waits until the name in an address is resolved, so that slow DNS does not use up the timeout for connecting.
-pub(super) async fn resolve(address: &str) -> Result<(), Obstacle> {
-    network::resolve_ahead(address, LOOKUP_TIMEOUT).await.map_err(|error| Obstacle::of(&error))
+pub(super) async fn resolve(address: &str) -> Result<(), DialError> {
+    network::resolve_ahead(address, LOOKUP_TIMEOUT).await.map_err(|error| DialError::of(&error))
 }
 
 /// Opens a new connection to a peer.
@@ -63,25 +63,25 @@ pub(super) async fn dial(
     options: &TransportOptions,
     peer: NodeId,
     address: &str,
-    patience: Duration,
-) -> Result<Dialled, Obstacle> {
-    let endpoint = endpoint(options, address)?.connect_timeout(patience);
+    connect_timeout: Duration,
+) -> Result<Dialled, DialError> {
+    let endpoint = endpoint(options, address)?.connect_timeout(connect_timeout);
     resolve(address).await?;
     match dial_tls(options, peer, &endpoint).await? {
         Some(dialled) => Ok(Dialled { is_tls: true, ..dialled }),
-        None => connect(options, &endpoint, network::open).await.map_err(|e| Obstacle::of(&e)),
+        None => connect(options, &endpoint, network::open).await.map_err(|e| DialError::of(&e)),
     }
 }
 
 /// Opens a connection in a tunnel. The outer connection has the encryption.
-pub(super) async fn speak_over(
+pub(super) async fn connect_in_tunnel(
     options: &TransportOptions,
     tunnel: DuplexStream,
-) -> Result<Dialled, Obstacle> {
+) -> Result<Dialled, DialError> {
     let mut tunnel = Some(Box::new(tunnel) as Box<dyn Duplex>);
     let open =
         move |_| std::future::ready(tunnel.take().ok_or_else(|| StdError::from("the tunnel is closed")));
-    connect(options, &endpoint(options, "tunnel")?, open).await.map_err(|e| Obstacle::of(&e))
+    connect(options, &endpoint(options, "tunnel")?, open).await.map_err(|e| DialError::of(&e))
 }
 
 fn endpoint(options: &TransportOptions, address: &str) -> Result<Endpoint, String> {
@@ -124,7 +124,7 @@ async fn dial_tls(
     options: &TransportOptions,
     peer: NodeId,
     endpoint: &Endpoint,
-) -> Result<Option<Dialled>, Obstacle> {
+) -> Result<Option<Dialled>, DialError> {
     let tls = &options.entrance.tls;
     let without =
         |why: &str| if tls.allows_plaintext(PortKind::Peer) { Ok(None) } else { Err(why.to_owned().into()) };
@@ -140,7 +140,7 @@ async fn dial_tls(
         Err(error) => match Refusal::within(&error) {
             Some(Refusal::NoTls) => without("it does not speak TLS; check its tls.mode and its certificate"),
             Some(refusal) => Err(refusal.to_string().into()),
-            None => Err(Obstacle::of(&error)),
+            None => Err(DialError::of(&error)),
         },
     }
 }

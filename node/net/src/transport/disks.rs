@@ -26,8 +26,8 @@ pub struct Disks {
     era: AtomicU64,
     new_era: Notify,
     peers: Mutex<PeerDisks>,
-    has_news_of_peers: AtomicBool,
-    peers_gone_back: Mutex<BTreeSet<NodeId>>,
+    has_peer_changes: AtomicBool,
+    rolled_back_peers: Mutex<BTreeSet<NodeId>>,
     /// The groups whose lost replicas could not be created again.
     not_created: Mutex<BTreeSet<GroupId>>,
 }
@@ -95,17 +95,17 @@ impl Disks {
     }
 
     /// The stamps of all peers, if one has changed since the last call.
-    pub fn take_news(&self) -> Option<PeerDisks> {
-        self.has_news_of_peers.swap(false, Ordering::SeqCst).then(|| self.peers.lock().clone())
+    pub fn take_peer_changes(&self) -> Option<PeerDisks> {
+        self.has_peer_changes.swap(false, Ordering::SeqCst).then(|| self.peers.lock().clone())
     }
 
     /// The peers that have begun a new era since the last call.
-    pub fn take_peers_gone_back(&self) -> BTreeSet<NodeId> {
-        std::mem::take(&mut self.peers_gone_back.lock())
+    pub fn take_rolled_back_peers(&self) -> BTreeSet<NodeId> {
+        std::mem::take(&mut self.rolled_back_peers.lock())
     }
 
     /// Records that a lost replica cannot be created again. Returns true the first time.
-    pub fn note_not_created(&self, group: GroupId) -> bool {
+    pub fn record_not_created(&self, group: GroupId) -> bool {
         self.not_created.lock().insert(group)
     }
 
@@ -126,12 +126,12 @@ impl Disks {
         let mut peers = self.peers.lock();
         let known = peers.stamps.entry(peer.0).or_default();
         if stamp.era > known.era {
-            self.peers_gone_back.lock().insert(peer);
+            self.rolled_back_peers.lock().insert(peer);
         }
         // Within a run, keep the highest stamp: batches of different streams overtake each other.
         if known.run != stamp.run || (known.era, known.sequence) < (stamp.era, stamp.sequence) {
             *known = stamp;
-            self.has_news_of_peers.store(true, Ordering::SeqCst);
+            self.has_peer_changes.store(true, Ordering::SeqCst);
         }
     }
 

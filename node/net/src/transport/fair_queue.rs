@@ -110,8 +110,8 @@ impl FairQueue {
         flow.bytes -= entry.bytes;
         if flow.entries.is_empty() {
             self.flows.remove(&id);
-            let turn = self.round.iter().position(|other| *other == id)?;
-            self.round.remove(turn);
+            let round_index = self.round.iter().position(|other| *other == id)?;
+            self.round.remove(round_index);
         }
         Some(entry)
     }

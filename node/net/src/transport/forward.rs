@@ -58,12 +58,12 @@ pub(super) struct ForwardLane {
 #[derive(Debug, Default)]
 struct LaneHealth {
     /// When the last answered call was sent, and (below) the last answered large call.
-    passed: Option<Instant>,
-    large_passed: Option<Instant>,
+    delivered: Option<Instant>,
+    large_delivered: Option<Instant>,
     /// When the last large call was sent.
     large_sent: Option<Instant>,
     /// Whether a large call may have caused the last stall, and no large call was answered since.
-    doubts_large: bool,
+    suspects_large: bool,
 }
 
 /// One of the connections for forwarded calls.
@@ -114,20 +114,20 @@ impl ForwardLane {
     fn is_busy(&self, within: Duration) -> bool {
         let moved_at = self.link.get().and_then(|link| link.moved_at());
         let health = self.health.lock();
-        health.large_sent > health.large_passed || moved_at.is_some_and(|at| at.elapsed() < within)
+        health.large_sent > health.large_delivered || moved_at.is_some_and(|at| at.elapsed() < within)
     }
 
     /// Whether there are signs that the network drops large packets.
     fn may_drop_large(&self) -> bool {
         let is_silent = self.link.get().is_some_and(|link| link.silent_pings() > 0);
-        is_silent || self.health.lock().doubts_large
+        is_silent || self.health.lock().suspects_large
     }
 
     /// The time up to which nothing is in flight: every message that had left the queue by then has arrived, or was
     /// lost with its connection.
-    fn settled(&self) -> Option<Instant> {
+    fn drained_until(&self) -> Option<Instant> {
         let ended = self.link.get().and_then(|link| link.ended_at());
-        ended.max(self.passed(0))
+        ended.max(self.delivered(0))
     }
 
     fn has_moved_since(&self, since: Instant) -> bool {
@@ -137,22 +137,22 @@ impl ForwardLane {
     /// Whether the lane has stalled, and a new connection has not helped.
     pub fn is_jammed(&self, pings_max: u32) -> bool {
         let Some(link) = self.link.get().filter(|link| link.stalls() > 0) else { return false };
-        link.silent_pings() > pings_max || (link.stalls() > 1 && self.health.lock().doubts_large)
+        link.silent_pings() > pings_max || (link.stalls() > 1 && self.health.lock().suspects_large)
     }
 
-    fn note_passed(&self, bytes: usize, sent: Instant) {
+    fn record_delivered(&self, bytes: usize, sent: Instant) {
         let mut health = self.health.lock();
-        health.passed = health.passed.max(Some(sent));
+        health.delivered = health.delivered.max(Some(sent));
         if bytes >= LARGE_BYTES_MIN {
-            health.large_passed = health.large_passed.max(Some(sent));
-            health.doubts_large = false;
+            health.large_delivered = health.large_delivered.max(Some(sent));
+            health.suspects_large = false;
         }
     }
 
     /// When the last message of this size class (large, or any) that is known to have arrived was sent.
-    fn passed(&self, bytes: usize) -> Option<Instant> {
+    fn delivered(&self, bytes: usize) -> Option<Instant> {
         let health = self.health.lock();
-        if bytes >= LARGE_BYTES_MIN { health.large_passed } else { health.passed }
+        if bytes >= LARGE_BYTES_MIN { health.large_delivered } else { health.delivered }
     }
 
     fn is_offered(&self) -> Option<bool> {
@@ -211,7 +211,7 @@ impl Transport {
     pub fn write_forwarder(&self, to: NodeId, write: ForwardedWrite) -> Forwarder<'_> {
         let usual = self.forwarder(to);
         let Peer { forward: lane, bypass, backlog, .. } = &*usual.peer;
-        backlog.forget_abandoned(lane.settled(), bypass.settled());
+        backlog.forget_abandoned(lane.drained_until(), bypass.drained_until());
         let is_usable = if write.may_renew { bypass.failed_link().is_none() } else { bypass.is_usable() };
         // A large write needs a large probe, which could get stuck and block the renewals on the bypass.
         let may_block = write.bytes >= LARGE_BYTES_MIN && lane.may_drop_large();
@@ -290,15 +290,15 @@ impl Forwarder<'_> {
         let lane = self.lane();
         let options = &self.shared.options;
         let began = clock::now();
-        let works = || lane.passed(bytes).is_some_and(|sent| sent + options.ping_interval >= began);
+        let works = || lane.delivered(bytes).is_some_and(|sent| sent + options.ping_interval >= began);
         if works() || planted::has(Mistake::LaneNotProbed) {
             return Ok(());
         }
-        let patience = options.connect_timeout + options.ping_interval * (options.silent_pings_max + 2);
-        let deadline = deadline.min(began + patience);
+        let time_limit = options.connect_timeout + options.ping_interval * (options.silent_pings_max + 2);
+        let deadline = deadline.min(began + time_limit);
         let had_stalled = lane.has_stalled();
         let check = async {
-            let _turn = lane.probing.lock().await;
+            let _probe_guard = lane.probing.lock().await;
             if !works() && lane.has_stalled() == had_stalled {
                 let padding = if bytes >= LARGE_BYTES_MIN { LARGE_PROBE_BYTES } else { 0 };
                 return self.exchange(probe(padding), deadline).await.map(drop);
@@ -319,16 +319,16 @@ impl Forwarder<'_> {
     /// # Errors
     /// As [`Transport::call_within`]. The failure is definite only if the peer has not acted on the request.
     pub async fn send(&self, message: pb::Message, deadline: Instant) -> Result<pb::Message, Failure> {
-        let set_on_its_way = |is_on_its_way: bool| {
+        let set_in_flight = |is_in_flight: bool| {
             if let Some(reservation) = &self.reservation {
-                reservation.set_on_its_way(is_on_its_way);
+                reservation.set_in_flight(is_in_flight);
             }
         };
         // Set before the await, because the caller may drop this future.
-        set_on_its_way(true);
+        set_in_flight(true);
         let answer = self.exchange(message, deadline).await;
         let is_late = |failure: &Failure| failure.outcome_unknown && failure.reason == Reason::Timeout;
-        set_on_its_way(answer.as_ref().is_err_and(is_late));
+        set_in_flight(answer.as_ref().is_err_and(is_late));
         answer
     }
 
@@ -351,7 +351,7 @@ impl Forwarder<'_> {
         }
         let link = lane.link.get().cloned().unwrap_or(usual);
         let answer = call(link, message, deadline.saturating_duration_since(sent)).await;
-        answer.inspect(|_| lane.note_passed(bytes, sent))
+        answer.inspect(|_| lane.record_delivered(bytes, sent))
     }
 }
 
@@ -360,7 +360,7 @@ impl Forwarder<'_> {
 async fn try_large(transport: Transport, peer: Arc<Peer>, link: Arc<Link>) {
     // The probe may block the connection. So it waits for earlier calls, and later writes check the lane first.
     if link.is_connected() && !link.has_calls() {
-        peer.forward.health.lock().passed = None;
+        peer.forward.health.lock().delivered = None;
         let deadline = clock::now() + transport.options().call_timeout;
         drop(transport.forward(peer.node, probe(LARGE_PROBE_BYTES), deadline).await);
     }
@@ -383,23 +383,23 @@ fn probe(padding: usize) -> pb::Message {
 
 impl Shared {
     /// Checks the forwarding connections to a peer for stalls. To be called at every ping interval.
-    pub(super) fn look_at_forwarding(self: &Arc<Self>, peer: &Arc<Peer>, pings_max: u32) {
+    pub(super) fn check_forwarding(self: &Arc<Self>, peer: &Arc<Peer>, pings_max: u32) {
         for link in [&peer.bypass, &peer.bulk].into_iter().filter_map(|lane| lane.link.get()) {
             // Allow twice as long, because their packets wait in the same network buffers as those of the busy lane.
-            link.look(2 * pings_max);
+            link.check_for_stall(2 * pings_max);
         }
         let Some(link) = peer.forward.link.get() else { return };
         let mut health = peer.forward.health.lock();
-        let is_on_trial = link.stalls() == 1 && health.doubts_large;
+        let is_on_trial = link.stalls() == 1 && health.suspects_large;
         // A lane that is still used after a stall is the only route, so it stays open. The exception is a stall during
         // the large probe of the new connection: small calls must not wait behind that.
         let may_close = link.stalls() == 0 || (is_on_trial && health.large_sent.is_some());
         let closes = may_close && !planted::has(Mistake::StalledLaneKept);
-        if link.look(if closes { pings_max } else { u32::MAX }) {
+        if link.check_for_stall(if closes { pings_max } else { u32::MAX }) {
             tracing::warn!(peer = %peer.node, "the lane for forwarded calls has stalled; calls take other ways");
-            let doubts_large =
-                health.large_sent > health.large_passed && !planted::has(Mistake::StalledLaneNotTried);
-            *health = LaneHealth { doubts_large, ..LaneHealth::default() };
+            let suspects_large =
+                health.large_sent > health.large_delivered && !planted::has(Mistake::StalledLaneNotTried);
+            *health = LaneHealth { suspects_large, ..LaneHealth::default() };
         } else if is_on_trial {
             self.spawn(try_large(Transport(self.clone()), peer.clone(), link.clone()));
         }

@@ -85,7 +85,7 @@ pub(super) fn other_release(theirs: &pb::Hello) -> Option<&str> {
 }
 
 /// Checks a hello. Returns the address book entry if the hello changed it.
-pub(super) fn judge(
+pub(super) fn check_and_store(
     identity: &Identity,
     book: &AddressBook,
     hello: &pb::Hello,
@@ -227,16 +227,16 @@ mod tests {
         ]);
         let mut said = hello(&identity(1), NodeId(2), pb::Lane::Control);
         change(&mut said, &mut me);
-        judge(&me, &book, &said).unwrap_err()
+        check_and_store(&me, &book, &said).unwrap_err()
     }
 
     #[test]
     fn a_good_hello_teaches_the_addresses_once() {
         let book = AddressBook::default();
         let said = hello(&identity(1), NodeId(2), pb::Lane::Append);
-        let learned = judge(&identity(2), &book, &said).unwrap().unwrap();
+        let learned = check_and_store(&identity(2), &book, &said).unwrap().unwrap();
         assert_eq!((learned.peer_address.as_str(), learned.incarnation.as_str()), ("h1:1", "i1"));
-        assert_eq!(judge(&identity(2), &book, &said).unwrap(), None);
+        assert_eq!(check_and_store(&identity(2), &book, &said).unwrap(), None);
     }
 
     #[test]

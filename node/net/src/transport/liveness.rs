@@ -71,7 +71,7 @@ pub(super) async fn run(shared: Arc<Shared>, task: Task) {
             () = shared.stop.cancelled() => return,
             _ = ticks.tick() => {}
         }
-        shared.peers().iter().for_each(|peer| look(&shared, peer));
+        shared.peers().iter().for_each(|peer| check_for_stall(&shared, peer));
         if tick.is_multiple_of(PINGS_PER_ACCESS_REPORT) {
             report_access(&shared);
         }
@@ -109,17 +109,17 @@ fn report_access(shared: &Shared) {
     }
 }
 
-fn look(shared: &Arc<Shared>, peer: &Arc<Peer>) {
+fn check_for_stall(shared: &Arc<Shared>, peer: &Arc<Peer>) {
     let pings_max = shared.options.silent_pings_max;
     if peer.count_silence() > pings_max {
         peer.lose();
         peer.append.forget_stalls();
     }
     // The peer may still be heard on its own connections. Reconnecting shows what is wrong with ours.
-    peer.control.look(2 * pings_max);
+    peer.control.check_for_stall(2 * pings_max);
     // Double the timeout of the append lane after each stall. Earlier releases send no receipts, and a leader whose
     // large packets are lost needs time to resign.
     let is_kept = planted::has(Mistake::SilentAppendLaneKept);
-    peer.append.look(if is_kept { u32::MAX } else { (2 * pings_max) << peer.append.stalls() });
-    shared.look_at_forwarding(peer, pings_max);
+    peer.append.check_for_stall(if is_kept { u32::MAX } else { (2 * pings_max) << peer.append.stalls() });
+    shared.check_forwarding(peer, pings_max);
 }

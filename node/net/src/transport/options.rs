@@ -109,7 +109,7 @@ impl TransportOptions {
     }
 
     /// How long a connection and its hello may take. TLS doubles their round trips, from two to four.
-    pub(super) fn connect_patience(&self) -> Duration {
+    pub(super) fn effective_connect_timeout(&self) -> Duration {
         self.connect_timeout * if self.entrance.tls.loaded().is_some() { 2 } else { 1 }
     }
 

@@ -4,11 +4,11 @@
 pub(super) mod renewal;
 
 use super::call::{Pending, SessionLimits, push_failure, unreachable};
-use super::dial::{Dialled, Obstacle, describe, dial, resolve};
+use super::dial::{DialError, Dialled, describe, dial, resolve};
 use super::hello::{Identity, Refusal, in_batch, other_release};
 use super::metrics::{LaneMetrics, lane_name};
 use super::queue::{AppendBudget, BatchStream, Outbound, QueueLimits};
-use super::tunnel::Doorbell;
+use super::tunnel::TunnelRequester;
 use super::wire::Meter;
 use super::{Shared, clock_offset};
 use crate::tls::Loaded;
@@ -29,7 +29,7 @@ use tokio_util::sync::CancellationToken;
 use tonic::Streaming;
 
 /// A stream that was open for this long is considered stable. The link reconnects immediately when it closes.
-const GOOD_STREAM: Duration = Duration::from_secs(1);
+const STABLE_STREAM_AGE: Duration = Duration::from_secs(1);
 /// How long a link remembers that it has stalled.
 const STALL_REMEMBERED: Duration = Duration::from_secs(30);
 const RECONNECT_DELAY_MIN: Duration = Duration::from_millis(50);
@@ -63,7 +63,7 @@ struct LinkState {
     answered: Instant,
     /// When the connection last made progress, in either direction.
     moved: Option<Instant>,
-    /// Whether there was an answer or progress since the last [`Link::look`].
+    /// Whether there was an answer or progress since the last [`Link::check_for_stall`].
     is_answered: bool,
     /// The checks in a row that have found no answer. They are counted rather than timed, so that a pause of this
     /// process does not count as silence.
@@ -178,7 +178,7 @@ impl Link {
 
     /// Detects a stall. To be called at every ping interval. If the peer has neither answered nor accepted bytes, the
     /// lane gets a ping. After `pings_max` unanswered pings it has *stalled*: this closes it and returns true.
-    pub fn look(&self, pings_max: u32) -> bool {
+    pub fn check_for_stall(&self, pings_max: u32) -> bool {
         let stalls = self.stalls();
         let mut state = self.state.lock();
         if state.meter.has_moved() {
@@ -283,11 +283,11 @@ impl Link {
 
     /// Keeps the stream open until the transport stops.
     pub async fn run(self: Arc<Self>, shared: Arc<Shared>) {
-        let mut delays = Delays::new(shared.options.reconnect_delay_max);
+        let mut backoff = Backoff::new(shared.options.reconnect_delay_max);
         let mut changes = shared.book.changes();
         while !shared.stop.is_cancelled() {
             changes.mark_unchanged();
-            let wait = self.round(&shared, &mut delays).await;
+            let wait = self.round(&shared, &mut backoff).await;
             tokio::select! {
                 () = shared.stop.cancelled() => {}
                 () = tokio::time::sleep(wait) => {}
@@ -299,11 +299,11 @@ impl Link {
     }
 
     /// Connects once and serves until the stream ends. Returns how long to wait before the next attempt.
-    async fn round(self: &Arc<Self>, shared: &Arc<Shared>, delays: &mut Delays) -> Duration {
+    async fn round(self: &Arc<Self>, shared: &Arc<Shared>, backoff: &mut Backoff) -> Duration {
         let basis = self.basis(shared);
-        let mut stream = match shared.stop.run_until_cancelled(self.connect_somehow(shared, &basis)).await {
+        let mut stream = match shared.stop.run_until_cancelled(self.dial_or_tunnel(shared, &basis)).await {
             Some(Some(stream)) => stream,
-            Some(None) => return delays.next(),
+            Some(None) => return backoff.next(),
             None => return Duration::ZERO,
         };
         let cut = self.connected(shared, &stream);
@@ -325,10 +325,10 @@ impl Link {
         shared.metrics.link_down(self.peer, self.name);
         tracing::info!(peer = %self.peer, lane = ?self.lane, "stream ended: {why}");
         self.fail(|_| Phase::Connecting, unreachable(self.peer, why).unknown());
-        if since.elapsed() < GOOD_STREAM {
-            return delays.next();
+        if since.elapsed() < STABLE_STREAM_AGE {
+            return backoff.next();
         }
-        delays.reset();
+        backoff.reset();
         Duration::ZERO
     }
 
@@ -337,12 +337,12 @@ impl Link {
     }
 
     /// Dials the peer, or else asks it for a tunnel. Each failure takes the link down.
-    async fn connect_somehow(&self, shared: &Arc<Shared>, basis: &Basis) -> Option<Opened> {
+    async fn dial_or_tunnel(&self, shared: &Arc<Shared>, basis: &Basis) -> Option<Opened> {
         // Get the doorbell before dialling. A peer that has only just come back needs no tunnel: the next attempt can
         // dial it.
-        let doorbell = shared.doorbell(self.peer);
+        let tunnel_requester = shared.tunnel_requester(self.peer);
         let outbound = || self.state.lock().outbound.clone();
-        let go_down = |obstacle: &Obstacle| {
+        let go_down = |obstacle: &DialError| {
             self.fail(|failure| Phase::Down(failure.clone()), unreachable(self.peer, &obstacle.text))
         };
         let obstacle = match self.connect(shared, basis, outbound(), None).await {
@@ -354,11 +354,11 @@ impl Link {
             tracing::warn!(peer = %self.peer, lane = ?self.lane, "{failure}");
         }
         go_down(&obstacle);
-        if !obstacle.is_of_network {
+        if !obstacle.is_network_error {
             return None;
         }
-        let doorbell = doorbell?;
-        let tunnelled = self.connect(shared, basis, outbound(), Some(&doorbell)).await;
+        let tunnel_requester = tunnel_requester?;
+        let tunnelled = self.connect(shared, basis, outbound(), Some(&tunnel_requester)).await;
         let stream = tunnelled.inspect_err(|_| go_down(&obstacle)).ok()?;
         let mut state = self.state.lock();
         let since = state.undialled.as_ref().map_or(state.answered, |(since, _)| *since);
@@ -372,8 +372,8 @@ impl Link {
         shared: &Arc<Shared>,
         basis: &Basis,
         outbound: Arc<Outbound>,
-        doorbell: Option<&Doorbell>,
-    ) -> Result<Opened, Obstacle> {
+        tunnel_requester: Option<&TunnelRequester>,
+    ) -> Result<Opened, DialError> {
         let Some(address) = &basis.address else {
             let why = if shared.book.is_tombstone(self.peer) {
                 "it was removed from the cluster"
@@ -389,16 +389,18 @@ impl Link {
             return Err("it was downgraded to a release without forwarding".to_owned().into());
         }
         shared.check_may_dial(self.peer).map_err(|Refusal { message, .. }| message)?;
-        if doorbell.is_none() {
+        if tunnel_requester.is_none() {
             resolve(address).await?;
         }
         // A tunnel takes two connections, one after the other.
-        let patience = self.patience(shared) * if doorbell.is_some() { 2 } else { 1 };
-        let opening = self.open(shared, &basis.identity, address, outbound, doorbell);
-        let obstacle = match tokio::time::timeout(patience, opening).await {
+        let time_limit = self.connect_timeout(shared) * if tunnel_requester.is_some() { 2 } else { 1 };
+        let opening = self.open(shared, &basis.identity, address, outbound, tunnel_requester);
+        let obstacle = match tokio::time::timeout(time_limit, opening).await {
             Ok(Ok(stream)) => return Ok(stream),
             Ok(Err(obstacle)) => obstacle,
-            Err(_) => Obstacle { is_of_network: true, ..format!("no answer within {patience:?}").into() },
+            Err(_) => {
+                DialError { is_network_error: true, ..format!("no answer within {time_limit:?}").into() }
+            }
         };
         shared
             .is_removed
@@ -407,17 +409,17 @@ impl Link {
         let has_tunnel =
             || self.is_tunnelled() || shared.peer(self.peer).is_some_and(|peer| peer.control.is_tunnelled());
         if obstacle.is_refused && !has_tunnel() {
-            shared.note_refusal(self.peer);
+            shared.record_refused_connection(self.peer);
         }
-        Err(Obstacle { text: format!("{address}: {}", obstacle.text), ..obstacle })
+        Err(DialError { text: format!("{address}: {}", obstacle.text), ..obstacle })
     }
 
     /// The timeout for an attempt to connect. The lane for forwarded calls gets longer after a failure: it is opened on
     /// demand, so the network may have become slow while the other lanes stay open. No call waits for that attempt.
-    fn patience(&self, shared: &Shared) -> Duration {
+    fn connect_timeout(&self, shared: &Shared) -> Duration {
         let is_there = || shared.peer(self.peer).is_some_and(|peer| !peer.is_lost());
         let may_be_slow = self.lane == pb::Lane::Forward && self.failure().is_some() && is_there();
-        shared.options.connect_patience() * if may_be_slow { 4 } else { 1 }
+        shared.options.effective_connect_timeout() * if may_be_slow { 4 } else { 1 }
     }
 
     async fn open(
@@ -426,12 +428,12 @@ impl Link {
         identity: &Identity,
         address: &str,
         outbound: Arc<Outbound>,
-        doorbell: Option<&Doorbell>,
-    ) -> Result<Opened, Obstacle> {
+        tunnel_requester: Option<&TunnelRequester>,
+    ) -> Result<Opened, DialError> {
         let certificates = shared.options.entrance.tls.changes();
-        let Dialled { mut client, is_tls, meter } = match doorbell.zip(shared.peer(self.peer)) {
-            Some((doorbell, peer)) => shared.dial_through(&peer, doorbell).await?,
-            None => dial(&shared.options, self.peer, address, self.patience(shared)).await?,
+        let Dialled { mut client, is_tls, meter } = match tunnel_requester.zip(shared.peer(self.peer)) {
+            Some((tunnel_requester, peer)) => shared.dial_through(&peer, tunnel_requester).await?,
+            None => dial(&shared.options, self.peer, address, self.connect_timeout(shared)).await?,
         };
         outbound.greet(shared.hello(identity, self.peer, self.lane));
         let batches = BatchStream(outbound.clone(), shared.disks.clone());
@@ -456,7 +458,7 @@ impl Link {
             theirs,
             outbound,
             is_tls,
-            is_tunnel: doorbell.is_some(),
+            is_tunnel: tunnel_requester.is_some(),
             meter,
             certificates,
         })
@@ -498,7 +500,7 @@ impl Link {
                         shared.heard(self.peer);
                         shared.disks.remember(self.peer, batch.disk);
                         if self.lane == pb::Lane::Control {
-                            self.obey_tunnel_requests(shared, &batch.messages);
+                            self.handle_tunnel_requests(shared, &batch.messages);
                         }
                         self.dispatch(batch.messages);
                     }
@@ -516,7 +518,7 @@ impl Link {
         }
     }
 
-    fn obey_tunnel_requests(&self, shared: &Arc<Shared>, messages: &[pb::Message]) {
+    fn handle_tunnel_requests(&self, shared: &Arc<Shared>, messages: &[pb::Message]) {
         for _ in messages.iter().filter(|message| matches!(message.body, Some(Body::TunnelRequest(_)))) {
             let peer = self.peer;
             let stop = shared.stop.clone();
@@ -575,14 +577,14 @@ pub(super) fn ping() -> pb::Message {
 
 /// Exponential backoff with jitter between attempts to connect.
 #[derive(Debug)]
-struct Delays {
+struct Backoff {
     next: Duration,
     max: Duration,
 }
 
-impl Delays {
-    fn new(max: Duration) -> Delays {
-        Delays { next: RECONNECT_DELAY_MIN, max }
+impl Backoff {
+    fn new(max: Duration) -> Backoff {
+        Backoff { next: RECONNECT_DELAY_MIN, max }
     }
 
     fn reset(&mut self) {
@@ -602,13 +604,13 @@ mod tests {
 
     #[test]
     fn delays_double_up_to_the_bound_and_start_again() {
-        let mut delays = Delays::new(Duration::from_millis(200));
-        let mut all = || delays.next().as_millis();
+        let mut backoff = Backoff::new(Duration::from_millis(200));
+        let mut all = || backoff.next().as_millis();
         let seen = [all(), all(), all(), all()];
         for (delay, bound) in seen.into_iter().zip([50, 100, 200, 200]) {
             assert!((bound / 2..=bound).contains(&delay), "{delay} for {bound}");
         }
-        delays.reset();
-        assert!(delays.next() <= RECONNECT_DELAY_MIN);
+        backoff.reset();
+        assert!(backoff.next() <= RECONNECT_DELAY_MIN);
     }
 }

@@ -62,7 +62,9 @@ impl Shared {
         let address = self.book.peer_address(node)?;
         // Slow DNS must not make a running process look absent.
         network::resolve_ahead(&address, LOOKUP_TIMEOUT).await.ok()?;
-        tokio::time::timeout(self.options.connect_patience(), self.ask_at(node, &address)).await.ok()?
+        tokio::time::timeout(self.options.effective_connect_timeout(), self.ask_at(node, &address))
+            .await
+            .ok()?
     }
 
     async fn answers_ping(&self, node: NodeId, is_asked: fn(&Link) -> bool) -> bool {
@@ -81,7 +83,7 @@ impl Shared {
     }
 
     async fn ask_at(&self, node: NodeId, address: &str) -> Option<pb::Hello> {
-        let dialled = dial(&self.options, node, address, self.options.connect_patience()).await;
+        let dialled = dial(&self.options, node, address, self.options.effective_connect_timeout()).await;
         let mut client = dialled.ok()?.client;
         // Use the append lane: on the control lane, an earlier release would send its requests for tunnels to this
         // stream.

@@ -287,21 +287,21 @@ impl AppendBudget {
     }
 
     /// Ready while some budget is left. Otherwise `session` is woken later.
-    pub fn poll_room(&self, session: u64, cx: &Context<'_>) -> Poll<()> {
-        if self.has_room() {
+    pub fn poll_capacity(&self, session: u64, cx: &Context<'_>) -> Poll<()> {
+        if self.has_capacity() {
             return Poll::Ready(());
         }
         let mut waiting = self.waiting.lock();
         waiting.insert(session, cx.waker().clone());
         // Bytes may have been released between the check and the insertion, before there was a waker to call.
-        if self.has_room() {
+        if self.has_capacity() {
             waiting.remove(&session);
             return Poll::Ready(());
         }
         Poll::Pending
     }
 
-    fn has_room(&self) -> bool {
+    fn has_capacity(&self) -> bool {
         self.used.load(Ordering::SeqCst) < self.bytes_max
     }
 
@@ -319,7 +319,7 @@ impl AppendBudget {
 
     /// Removes the waker of a session that no longer waits.
     pub fn forget(&self, session: u64) {
-        if !self.has_room() {
+        if !self.has_capacity() {
             self.waiting.lock().remove(&session);
         }
     }
@@ -439,7 +439,7 @@ mod tests {
         budget.take(150);
         let waiting = budget.clone();
         let waiter = tokio::spawn(async move {
-            std::future::poll_fn(|cx| waiting.poll_room(1, cx)).await;
+            std::future::poll_fn(|cx| waiting.poll_capacity(1, cx)).await;
         });
         tokio::task::yield_now().await;
         budget.give(20);

@@ -2,9 +2,9 @@
 
 use super::admission::{DUPLICATE, UNDECIDED};
 use super::clock_offset::CLOCK_NONCE;
-use super::hello::{self, Refusal, judge};
+use super::hello::{self, Refusal, check_and_store};
 use super::queue::{BatchStream, Outbound, PushError, Replies};
-use super::tunnel::Doorbell;
+use super::tunnel::TunnelRequester;
 use super::wire::Meter;
 use super::{Shared, snapshot_stream};
 use crate::accept::Origin;
@@ -25,7 +25,7 @@ use tokio_util::sync::CancellationToken;
 use tonic::{Request, Response, Status, Streaming};
 
 /// How often an answer retries while the queue is full.
-const ROOM_INTERVAL: Duration = Duration::from_millis(10);
+const FULL_QUEUE_RETRY_INTERVAL: Duration = Duration::from_millis(10);
 
 /// The tonic service of the peer port.
 pub type PeerServer = Generated<PeerService>;
@@ -83,9 +83,9 @@ impl ReplySender {
 
     /// Like [`ReplySender::send`], but waits while the queue is full: a few large answers can fill it although the
     /// peer reads them.
-    pub async fn send_when_room(&self, message: pb::Message) {
+    pub async fn send_with_backpressure(&self, message: pb::Message) {
         while self.0.outbound.push(message.clone()) == Err(PushError::Full) {
-            tokio::time::sleep(ROOM_INTERVAL).await;
+            tokio::time::sleep(FULL_QUEUE_RETRY_INTERVAL).await;
         }
     }
 }
@@ -201,7 +201,7 @@ impl PeerService {
         let peer = shared.watch(from);
         let cut = shared.stop.child_token();
         if lane == pb::Lane::Control && theirs.opens_tunnels {
-            peer.tunnels.set_doorbell(Doorbell { answers: outbound.clone(), closed: cut.clone() });
+            peer.tunnels.set_requester(TunnelRequester { answers: outbound.clone(), closed: cut.clone() });
         }
         Ok(Arc::new(Connection { from, lane, outbound, cut, tap: None }))
     }
@@ -276,7 +276,7 @@ async fn read(
             () = connection.cut.cancelled() => break,
             _ = changes.changed() => {
                 // Check the stream first, so that a replaced process does not put its address back into the book.
-                if shared.check_stream(&theirs).is_err() || judge(&shared.identity(), &shared.book, &theirs).is_err() {
+                if shared.check_stream(&theirs).is_err() || check_and_store(&shared.identity(), &shared.book, &theirs).is_err() {
                     break;
                 }
             }
@@ -309,7 +309,7 @@ fn deliver(shared: &Shared, connection: &Arc<Connection>, batch: pb::Batch) {
                 shared.options.entrance.peers.hear(connection.from, Some(report))
             }
             (Some(Body::SnapshotReceipt(_)), _) => {
-                shared.note_snapshot_receipt(connection.from, GroupId(message.group_id))
+                shared.record_snapshot_receipt(connection.from, GroupId(message.group_id))
             }
             (_, Some(inbound)) => inbound.message(connection.from, message, reply.clone()),
             (_, None) => reply.send(with_body(&message, Body::Refused("the node is starting".into()))),

@@ -81,13 +81,13 @@ fn count_records(mut chunk: &[u8]) -> Option<u64> {
 pub(super) struct RateLimit {
     bytes_per_second: u64,
     /// The time at which all bytes granted so far will have been sent at this rate.
-    paid: Mutex<Instant>,
+    busy_until: Mutex<Instant>,
 }
 
 impl RateLimit {
     /// 0 = no limit.
     pub fn new(bytes_per_second: u64) -> RateLimit {
-        RateLimit { bytes_per_second, paid: Mutex::new(clock::now()) }
+        RateLimit { bytes_per_second, busy_until: Mutex::new(clock::now()) }
     }
 
     /// Waits until `bytes` may be sent.
@@ -97,26 +97,26 @@ impl RateLimit {
         }
         let cost = Duration::from_secs_f64(bytes as f64 / self.bytes_per_second as f64);
         let wait = {
-            let mut paid = self.paid.lock();
+            let mut busy_until = self.busy_until.lock();
             let now = clock::now();
-            let start = (*paid).max(now);
-            *paid = start + cost;
+            let start = (*busy_until).max(now);
+            *busy_until = start + cost;
             start - now
         };
         if !wait.is_zero() {
-            let mut booked = Booked(self, cost);
+            let mut reservation = RateReservation(self, cost);
             tokio::time::sleep(wait).await;
-            booked.1 = Duration::ZERO;
+            reservation.1 = Duration::ZERO;
         }
     }
 }
 
 /// A reservation of sending time. It is refunded if its chunk is not sent, as when the snapshot is refused.
-struct Booked<'a>(&'a RateLimit, Duration);
+struct RateReservation<'a>(&'a RateLimit, Duration);
 
-impl Drop for Booked<'_> {
+impl Drop for RateReservation<'_> {
     fn drop(&mut self) {
-        *self.0.paid.lock() -= self.1;
+        *self.0.busy_until.lock() -= self.1;
     }
 }
 
@@ -126,18 +126,18 @@ pub(super) struct Refused {
     /// When the next periodic attempt is due. The first waiter in the queue holds the lock.
     line: tokio::sync::Mutex<Option<Instant>>,
     /// Notified when a snapshot from this node has been installed.
-    room: Notify,
+    snapshot_finished: Notify,
 }
 
 impl Refused {
     /// Waits until one refused snapshot may retry: when another one from this node has finished, or periodically,
     /// because snapshots from other nodes end unnoticed.
-    pub async fn turn(&self) {
+    pub async fn wait_for_retry(&self) {
         let mut due = self.line.lock().await;
         let now = clock::now();
         let at = due.filter(|at| *at > now).unwrap_or(now + ATTEMPT_INTERVAL);
         *due = Some(at);
-        let _ = tokio::time::timeout_at(at.into(), self.room.notified()).await;
+        let _ = tokio::time::timeout_at(at.into(), self.snapshot_finished.notified()).await;
     }
 }
 
@@ -281,7 +281,7 @@ impl Outgoing {
 }
 
 /// The progress of a group's snapshot that is being sent to one peer.
-pub(super) struct OnItsWay {
+pub(super) struct OutgoingSnapshot {
     /// The number of concurrent attempts, normally one.
     count: usize,
     /// When a part was last sent, or a receipt last arrived.
@@ -297,7 +297,7 @@ pub(super) struct OnItsWay {
 impl Shared {
     /// Records a receipt for a snapshot. Receipts arrive on the control lane, because nothing comes back on the
     /// snapshot's own connection before its end.
-    pub(super) fn note_snapshot_receipt(&self, from: NodeId, group: GroupId) {
+    pub(super) fn record_snapshot_receipt(&self, from: NodeId, group: GroupId) {
         if let Some(snapshot) = self.snapshots_outgoing.lock().get_mut(&(from, group)) {
             snapshot.moved_at = clock::now();
             snapshot.meter.add(1);
@@ -307,17 +307,23 @@ impl Shared {
 }
 
 /// Registers a snapshot as being sent, until it is dropped.
-struct Marked {
+struct SendGuard {
     shared: Arc<Shared>,
     key: (NodeId, GroupId),
 }
 
-impl Marked {
-    fn new(shared: &Arc<Shared>, key: (NodeId, GroupId), meter: Arc<Meter>, accepted: Arc<Notify>) -> Marked {
+impl SendGuard {
+    fn new(
+        shared: &Arc<Shared>,
+        key: (NodeId, GroupId),
+        meter: Arc<Meter>,
+        accepted: Arc<Notify>,
+    ) -> SendGuard {
         let mut outgoing = shared.snapshots_outgoing.lock();
         let count = outgoing.get(&key).map_or(0, |earlier| earlier.count) + 1;
-        outgoing.insert(key, OnItsWay { count, moved_at: clock::now(), sent_bytes: 0, meter, accepted });
-        Marked { shared: shared.clone(), key }
+        outgoing
+            .insert(key, OutgoingSnapshot { count, moved_at: clock::now(), sent_bytes: 0, meter, accepted });
+        SendGuard { shared: shared.clone(), key }
     }
 
     /// Completes when the snapshot has made no progress for `idle_max`. The installation after the last chunk has no
@@ -335,10 +341,10 @@ impl Marked {
     }
 }
 
-impl Drop for Marked {
+impl Drop for SendGuard {
     fn drop(&mut self) {
         let mut outgoing = self.shared.snapshots_outgoing.lock();
-        if let Some(OnItsWay { count, .. }) = outgoing.get_mut(&self.key) {
+        if let Some(OutgoingSnapshot { count, .. }) = outgoing.get_mut(&self.key) {
             *count -= 1;
             if *count == 0 {
                 outgoing.remove(&self.key);
@@ -375,7 +381,7 @@ pub(super) async fn send(
     let dialled = shared.dial_or_tunnel(&peer, &address).await;
     let Dialled { mut client, meter, .. } = dialled.map_err(|why| unreachable(to, why.text))?;
     let accepted = Arc::new(Notify::new());
-    let marked = Marked::new(&shared, (to, group), meter, accepted.clone());
+    let guard = SendGuard::new(&shared, (to, group), meter, accepted.clone());
     let chunks = Chunks::new(shared.clone(), records);
     let progress = Arc::new(Progress::default());
     let idle_max = shared.options.snapshot_idle_timeout;
@@ -394,7 +400,7 @@ pub(super) async fn send(
     let reply = tokio::select! {
         reply = client.snapshot(outgoing.into_stream()) => reply,
         () = stop.cancelled() => return Err(Failure::stopping("this node").unknown()),
-        () = marked.stuck(&progress, idle_max) => {
+        () = guard.stuck(&progress, idle_max) => {
             let text = format!("the snapshot of {group} to {to} made no progress for {idle_max:?}");
             return Err(Failure::new(Reason::Timeout, text).unknown());
         }
@@ -405,7 +411,7 @@ pub(super) async fn send(
     let reply = reply.map_err(|status| failure(to, group, &status))?;
     drop(permit);
     if began.elapsed() < QUICK_MAX {
-        peer.refused_snapshots.room.notify_one();
+        peer.refused_snapshots.snapshot_finished.notify_one();
     }
     Ok(reply.into_inner())
 }
@@ -477,10 +483,10 @@ async fn fill(
     mut sink: Box<dyn SnapshotSink>,
 ) -> Result<pb::SnapshotReply, Status> {
     let mut seen = pb::SnapshotEnd::default();
-    let patience = shared.options.snapshot_idle_timeout;
+    let time_limit = shared.options.snapshot_idle_timeout;
     loop {
-        let chunk = tokio::time::timeout(patience, stream.message()).await.map_err(|_| {
-            Status::deadline_exceeded(format!("no part of the snapshot arrived for {patience:?}"))
+        let chunk = tokio::time::timeout(time_limit, stream.message()).await.map_err(|_| {
+            Status::deadline_exceeded(format!("no part of the snapshot arrived for {time_limit:?}"))
         })??;
         match chunk.and_then(|chunk| chunk.part) {
             Some(Part::Records(bytes)) => {
@@ -526,17 +532,20 @@ mod tests {
     async fn a_chunk_that_is_not_sent_does_not_count_against_the_rate() {
         let limit = RateLimit::new(1);
         limit.take(3_600).await;
-        let paid = *limit.paid.lock();
+        let busy_until = *limit.busy_until.lock();
         assert_eq!(limit.take(100).now_or_never(), None);
-        assert_eq!(*limit.paid.lock(), paid);
+        assert_eq!(*limit.busy_until.lock(), busy_until);
     }
 
     #[tokio::test]
     async fn room_lets_one_refused_snapshot_go_at_once_and_the_next_later() {
         let refused = Refused::default();
-        refused.room.notify_one();
-        assert_eq!([refused.turn().now_or_never(), refused.turn().now_or_never()], [Some(()), None]);
-        refused.turn().await;
+        refused.snapshot_finished.notify_one();
+        assert_eq!(
+            [refused.wait_for_retry().now_or_never(), refused.wait_for_retry().now_or_never()],
+            [Some(()), None]
+        );
+        refused.wait_for_retry().await;
     }
 
     fn packed(records: Vec<(usize, usize)>) -> Vec<Chunk> {

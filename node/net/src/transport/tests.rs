@@ -11,7 +11,7 @@ mod tunnel;
 use super::dial::dial;
 use super::*;
 use dtkv_checker::ports::free_address;
-use dtkv_checker::wait::{PATIENCE, eventually};
+use dtkv_checker::wait::{WAIT_TIMEOUT, eventually};
 use dtkv_contract::v1::failure::Reason;
 use dtkv_node_base::peer_v1::message::Body;
 use dtkv_node_base::peer_v1::snapshot_chunk::Part;
@@ -193,12 +193,12 @@ impl Node {
     }
 
     async fn next_message(&mut self) -> pb::Message {
-        tokio::time::timeout(PATIENCE, self.messages.recv()).await.unwrap().unwrap().1
+        tokio::time::timeout(WAIT_TIMEOUT, self.messages.recv()).await.unwrap().unwrap().1
     }
 
     async fn expect_event(&mut self, event: Event) {
         let seen = async { while self.events.recv().await.unwrap() != event {} };
-        tokio::time::timeout(PATIENCE, seen).await.unwrap_or_else(|_| panic!("no {event:?}"));
+        tokio::time::timeout(WAIT_TIMEOUT, seen).await.unwrap_or_else(|_| panic!("no {event:?}"));
     }
 
     /// Sends requests until one is answered.
@@ -219,7 +219,7 @@ impl Node {
     }
 
     async fn ask(&self, to: NodeId) -> Result<pb::Message, Failure> {
-        self.transport.call_within(PATIENCE, to, pb::Lane::Control, vote(7)).await
+        self.transport.call_within(WAIT_TIMEOUT, to, pb::Lane::Control, vote(7)).await
     }
 }
 
@@ -259,7 +259,7 @@ fn park(group: u32, index: u64) -> pb::Message {
 }
 
 async fn next_reply(session: &mut Session) -> Result<pb::AppendReply, Failure> {
-    tokio::time::timeout(PATIENCE, poll_fn(|cx| session.poll_reply(cx))).await.unwrap()
+    tokio::time::timeout(WAIT_TIMEOUT, poll_fn(|cx| session.poll_reply(cx))).await.unwrap()
 }
 
 type Record = (Box<[u8]>, Box<[u8]>);
@@ -280,7 +280,7 @@ fn header(group: u32) -> pb::SnapshotHeader {
 
 #[tokio::test]
 async fn messages_of_many_groups_keep_their_order_and_share_batches() {
-    let no_pings = |_: &mut Identity, options: &mut TransportOptions| options.ping_interval = PATIENCE;
+    let no_pings = |_: &mut Identity, options: &mut TransportOptions| options.ping_interval = WAIT_TIMEOUT;
     let a = Node::start(1, no_pings).await;
     let mut b = Node::start(2, no_pings).await;
     a.knows(&b);
@@ -314,9 +314,9 @@ async fn calls_are_answered_refused_or_time_out() {
     let stranger = a.transport.call(NodeId(9), pb::Lane::Control, vote(1)).await.unwrap_err();
     assert!(stranger.message.contains("address book") && !stranger.outcome_unknown, "{stranger}");
     assert!(a.transport.is_connected(NodeId(2)) && a.transport.last_contact(NodeId(2)).is_some());
-    a.transport.probe(NodeId(2), PATIENCE).await.unwrap();
+    a.transport.probe(NodeId(2), WAIT_TIMEOUT).await.unwrap();
     b.stop().await;
-    a.transport.probe(NodeId(2), PATIENCE).await.unwrap_err();
+    a.transport.probe(NodeId(2), WAIT_TIMEOUT).await.unwrap_err();
     a.stop().await;
 }
 
@@ -329,10 +329,10 @@ async fn a_session_pipelines_up_to_its_bound_and_answers_in_order() {
     gate.forget_permits(usize::MAX);
     let mut session = a.transport.session(NodeId(2), GroupId(1), 0).unwrap();
     for index in 0..4 {
-        assert!(poll_fn(|cx| Poll::Ready(session.poll_room(cx))).await.is_ready());
+        assert!(poll_fn(|cx| Poll::Ready(session.poll_capacity(cx))).await.is_ready());
         session.send(append(index, 10)).unwrap();
     }
-    assert!(poll_fn(|cx| Poll::Ready(session.poll_room(cx))).await.is_pending());
+    assert!(poll_fn(|cx| Poll::Ready(session.poll_capacity(cx))).await.is_pending());
     gate.add_permits(4);
     for index in 0..4 {
         assert_eq!(next_reply(&mut session).await.unwrap().log_id.unwrap().index, index);
@@ -349,16 +349,16 @@ async fn the_budget_of_a_peer_bounds_all_its_sessions() {
     let mut first = a.transport.session(NodeId(2), GroupId(1), 0).unwrap();
     let mut second = a.transport.session(NodeId(2), GroupId(2), 0).unwrap();
     first.send(append(1, 20_000)).unwrap();
-    assert!(poll_fn(|cx| second.poll_room(cx)).now_or_never().is_none());
+    assert!(poll_fn(|cx| second.poll_capacity(cx)).now_or_never().is_none());
     let waiting = tokio::spawn(async move {
-        poll_fn(|cx| second.poll_room(cx)).await;
+        poll_fn(|cx| second.poll_capacity(cx)).await;
         second.send(append(1, 10)).unwrap();
         next_reply(&mut second).await.unwrap()
     });
     // Only the answer returns the bytes, not their arrival.
     b.next_message().await;
     let third = a.transport.session(NodeId(2), GroupId(3), 0).unwrap();
-    assert!(poll_fn(|cx| third.poll_room(cx)).now_or_never().is_none());
+    assert!(poll_fn(|cx| third.poll_capacity(cx)).now_or_never().is_none());
     b.recorder.gate.add_permits(10);
     next_reply(&mut first).await.unwrap();
     waiting.await.unwrap();
@@ -371,7 +371,7 @@ async fn a_stopped_peer_fails_everything_at_once_and_is_found_again() {
     b.recorder.gate.forget_permits(usize::MAX);
     let mut session = a.transport.session(NodeId(2), GroupId(1), 0).unwrap();
     session.send(append(1, 10)).unwrap();
-    let asking = a.transport.call_within(PATIENCE, NodeId(2), pb::Lane::Control, park(1, 1));
+    let asking = a.transport.call_within(WAIT_TIMEOUT, NodeId(2), pb::Lane::Control, park(1, 1));
     let asking = tokio::spawn(asking);
     while !matches!(b.next_message().await.body, Some(Body::Park(_))) {}
     let address = b.stop().await;
@@ -379,9 +379,9 @@ async fn a_stopped_peer_fails_everything_at_once_and_is_found_again() {
     assert!(asking.await.unwrap().unwrap_err().outcome_unknown);
     a.expect_event(Event::Lost(NodeId(2))).await;
     assert!(!a.transport.can_forward(NodeId(2)));
-    let asking = a.transport.call_within(10 * PATIENCE, NodeId(2), pb::Lane::Control, vote(7));
+    let asking = a.transport.call_within(10 * WAIT_TIMEOUT, NodeId(2), pb::Lane::Control, vote(7));
     let down =
-        tokio::time::timeout(PATIENCE, asking).await.expect("it fails before its timeout").unwrap_err();
+        tokio::time::timeout(WAIT_TIMEOUT, asking).await.expect("it fails before its timeout").unwrap_err();
     assert!(!down.outcome_unknown && down.reason != Reason::Timeout, "{down}");
     let _b = Node::start_at(2, &address, |_, _| {}).await;
     a.reach(NodeId(2)).await;
@@ -467,7 +467,7 @@ async fn a_full_queue_refuses_and_says_so() {
     let deaf = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let a = Node::start(1, |_, options| {
         options.queue_bytes_max = 10_000;
-        options.connect_timeout = PATIENCE;
+        options.connect_timeout = WAIT_TIMEOUT;
     })
     .await;
     let address = deaf.local_addr().unwrap().to_string();
@@ -574,7 +574,7 @@ async fn second_snapshot_is_refused_for_now(
     let count = |node: &Node| node.transport.0.metrics.overloaded.with_label_values(&[limit.name()]).get();
     assert_eq!([count(&a), count(&b)], counts);
     b.recorder.snapshot_gate.add_permits(2);
-    a.transport.snapshot_turn(NodeId(2)).await;
+    a.transport.snapshot_backoff(NodeId(2)).await;
     first.await.unwrap().unwrap();
     a.transport.send_snapshot(NodeId(2), header(2), iterate(records(10))).await.unwrap();
 }
@@ -586,7 +586,7 @@ async fn a_damaged_snapshot_is_never_finished() {
     let good = pb::SnapshotEnd { records: 1, crc32c: crc32c::crc32c(&records) };
     let flipped = pb::SnapshotEnd { crc32c: good.crc32c ^ 1, ..good };
     let missing = pb::SnapshotEnd { records: 2, ..good };
-    let mut client = dial(a.transport.options(), b.id(), &b.address, PATIENCE).await.unwrap().client;
+    let mut client = dial(a.transport.options(), b.id(), &b.address, WAIT_TIMEOUT).await.unwrap().client;
     for end in [Some(flipped), Some(missing), None] {
         let hello = Some(hello::hello(&a.transport.identity(), NodeId(2), pb::Lane::Control));
         let head = pb::SnapshotHeader { hello, ..header(1) };

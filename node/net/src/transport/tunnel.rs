@@ -4,7 +4,7 @@
 //! call carry an ordinary connection in the opposite direction. So lanes and snapshots work unchanged. The outer
 //! connection authenticates both nodes, and the inner one may speak only for the node that the peer has dialled.
 
-use super::dial::{Dialled, Obstacle, describe, dial, speak_over};
+use super::dial::{DialError, Dialled, connect_in_tunnel, describe, dial};
 use super::peer_stream::renewal::AGE_MAX;
 use super::queue::Outbound;
 use super::server::Caller;
@@ -35,53 +35,58 @@ pub(super) type Chunks = BoxStream<'static, pb::TunnelChunk>;
 /// The state for requesting tunnels from one peer.
 #[derive(Debug, Default)]
 pub(super) struct Tunnels {
-    control: Mutex<Option<Doorbell>>,
+    control: Mutex<Option<TunnelRequester>>,
     /// The pending requests, oldest first.
     wanted: Mutex<VecDeque<oneshot::Sender<DuplexStream>>>,
 }
 
 /// The channel on which to request a tunnel: the newest control stream that the peer has opened.
 #[derive(Clone, Debug)]
-pub(super) struct Doorbell {
+pub(super) struct TunnelRequester {
     pub answers: Arc<Outbound>,
     pub closed: CancellationToken,
 }
 
 impl Tunnels {
-    pub fn set_doorbell(&self, doorbell: Doorbell) {
-        *self.control.lock() = Some(doorbell);
+    pub fn set_requester(&self, tunnel_requester: TunnelRequester) {
+        *self.control.lock() = Some(tunnel_requester);
     }
 }
 
 impl Shared {
     /// Opens a connection for a snapshot. A firewall may stop new connections while the lanes keep theirs.
-    pub(super) async fn dial_or_tunnel(&self, peer: &Peer, address: &str) -> Result<Dialled, Obstacle> {
-        let patience = self.options.connect_patience();
-        let direct = || dial(&self.options, peer.node, address, patience);
-        let Some(doorbell) = self.doorbell(peer.node) else { return direct().await };
+    pub(super) async fn dial_or_tunnel(&self, peer: &Peer, address: &str) -> Result<Dialled, DialError> {
+        let time_limit = self.options.effective_connect_timeout();
+        let direct = || dial(&self.options, peer.node, address, time_limit);
+        let Some(tunnel_requester) = self.tunnel_requester(peer.node) else { return direct().await };
         if !peer.control.is_tunnelled() {
             match direct().await {
-                Err(obstacle) if obstacle.is_of_network => {}
+                Err(obstacle) if obstacle.is_network_error => {}
                 dialled => return dialled,
             }
         }
-        let tunnelled = tokio::time::timeout(2 * patience, self.dial_through(peer, &doorbell)).await;
+        let tunnelled =
+            tokio::time::timeout(2 * time_limit, self.dial_through(peer, &tunnel_requester)).await;
         tunnelled.unwrap_or_else(|_| Err("it cannot be dialled, and has opened no tunnel".to_owned().into()))
     }
 
     /// The channel for tunnel requests, if the peer supports tunnels and was heard recently.
-    pub(super) fn doorbell(&self, node: NodeId) -> Option<Doorbell> {
+    pub(super) fn tunnel_requester(&self, node: NodeId) -> Option<TunnelRequester> {
         let peer = self.peer(node)?;
         let silence_max = self.options.ping_interval * self.options.silent_pings_max;
-        let doorbell = peer.tunnels.control.lock().clone()?;
-        if doorbell.closed.is_cancelled() || peer.last_contact()? > silence_max {
+        let tunnel_requester = peer.tunnels.control.lock().clone()?;
+        if tunnel_requester.closed.is_cancelled() || peer.last_contact()? > silence_max {
             return None;
         }
-        Some(doorbell)
+        Some(tunnel_requester)
     }
 
     /// Opens a new connection to the peer, in a tunnel. The caller must limit the time.
-    pub(super) async fn dial_through(&self, peer: &Peer, doorbell: &Doorbell) -> Result<Dialled, Obstacle> {
+    pub(super) async fn dial_through(
+        &self,
+        peer: &Peer,
+        tunnel_requester: &TunnelRequester,
+    ) -> Result<Dialled, DialError> {
         let (sender, tunnel) = oneshot::channel();
         {
             let mut wanted = peer.tunnels.wanted.lock();
@@ -89,10 +94,10 @@ impl Shared {
             wanted.push_back(sender);
         }
         let request = pb::Message { body: Some(Body::TunnelRequest(true)), ..pb::Message::default() };
-        let gone = || Obstacle::from("it has closed its own connection".to_owned());
-        doorbell.answers.push(request).map_err(|_| gone())?;
-        let tunnel = doorbell.closed.run_until_cancelled(tunnel).await;
-        speak_over(&self.options, tunnel.and_then(Result::ok).ok_or_else(gone)?).await
+        let gone = || DialError::from("it has closed its own connection".to_owned());
+        tunnel_requester.answers.push(request).map_err(|_| gone())?;
+        let tunnel = tunnel_requester.closed.run_until_cancelled(tunnel).await;
+        connect_in_tunnel(&self.options, tunnel.and_then(Result::ok).ok_or_else(gone)?).await
     }
 
     /// Takes a tunnel from a peer whose hello was admitted.
@@ -115,11 +120,11 @@ impl Shared {
     }
 
     /// Opens a tunnel that a peer has requested, and serves the connection in it like one of the peer port.
-    pub(super) async fn open_tunnel(self: Arc<Self>, to: NodeId) -> Result<(), Obstacle> {
+    pub(super) async fn open_tunnel(self: Arc<Self>, to: NodeId) -> Result<(), DialError> {
         let address = self.book.peer_address(to).ok_or_else(|| "its address is not known".to_owned())?;
         let mut certificates = self.options.entrance.tls.changes();
-        let patience = self.options.connect_patience();
-        let Dialled { mut client, is_tls, .. } = dial(&self.options, to, &address, patience).await?;
+        let time_limit = self.options.effective_connect_timeout();
+        let Dialled { mut client, is_tls, .. } = dial(&self.options, to, &address, time_limit).await?;
         let (inner, leaving, inlet) = self.new_tunnel();
         let first = pb::TunnelChunk {
             hello: Some(self.introduction(&self.identity(), to, pb::Lane::Control)),

@@ -84,7 +84,7 @@ impl<I> Wire<I> {
 
     /// Counts a write as progress if the previous one was blocked: a full buffer drains only when the other machine has
     /// accepted bytes.
-    fn note_write(
+    fn record_write(
         &mut self,
         context: &mut Context<'_>,
         written: Poll<io::Result<usize>>,
@@ -130,7 +130,7 @@ impl<I: Unpin> AsyncWrite for Wire<I> {
         bytes: &[u8],
     ) -> Poll<io::Result<usize>> {
         let written = Pin::new(&mut self.stream).poll_write(context, bytes);
-        self.note_write(context, written)
+        self.record_write(context, written)
     }
 
     fn poll_write_vectored(
@@ -139,7 +139,7 @@ impl<I: Unpin> AsyncWrite for Wire<I> {
         slices: &[io::IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
         let written = Pin::new(&mut self.stream).poll_write_vectored(context, slices);
-        self.note_write(context, written)
+        self.record_write(context, written)
     }
 
     fn is_write_vectored(&self) -> bool {

@@ -88,7 +88,7 @@ pub enum Work {
     /// The replica is damaged.
     Repair,
     /// The replica has applied the comparison at this index, and has to evaluate it.
-    Judge(u64),
+    Evaluate(u64),
     /// The replica needs a comparison after the one at this index.
     Request(u64),
 }
@@ -122,7 +122,7 @@ impl Integrity {
             };
             replica.mark_damaged(verdict.epoch, remedy, &verdict.detail);
         }
-        replica.note_verdict(verdict.epoch, verdict.finding() == Finding::Disputed);
+        replica.set_disputed(verdict.epoch, verdict.finding() == Finding::Disputed);
         let known = Known {
             latest: (verdict.agreed_index, clock::now()),
             closed_index: verdict.agreed_index,
@@ -175,7 +175,7 @@ impl Group {
     /// Refuses entries while the replica is damaged and its log is full. A damaged replica purges no new entries, and
     /// must not fill the disk that all groups share while it waits for a repair. It falls behind instead, and asks for
     /// a snapshot.
-    pub(super) fn check_log_room(&self, append: &pb::AppendRequest) -> Result<(), Failure> {
+    pub(super) fn check_log_space(&self, append: &pb::AppendRequest) -> Result<(), Failure> {
         let Err(failure) = self.0.replica.check_sound() else { return Ok(()) };
         if !self.is_log_full() {
             return Ok(());
@@ -187,8 +187,9 @@ impl Group {
         let is_needed = is_repeated && append.leader_commit.is_none_or(|id| id.index < next);
         // Removals may use half of the space that is reserved for a checkpoint of this log. The snapshot that replaces
         // the log gets the rest.
-        let fits =
-            || self.0.log.engine().has_room_for_snapshot(offer::bytes(append), self.unsaved_log_bytes() / 2);
+        let fits = || {
+            self.0.log.engine().has_headroom_for_snapshot(offer::bytes(append), self.unsaved_log_bytes() / 2)
+        };
         if is_needed && fits() { Ok(()) } else { Err(failure) }
     }
 
@@ -226,7 +227,7 @@ impl Group {
             match work {
                 Work::HandOver => group.hand_over_then_repair().await,
                 Work::Repair => group.repair().await,
-                Work::Judge(index) => group.judge(index).await,
+                Work::Evaluate(index) => group.evaluate_comparison(index).await,
                 Work::Request(_) => group.request_comparison().await,
             }
             let mut known = group.0.integrity.known.lock();
@@ -290,7 +291,7 @@ impl Group {
             let done = Box::new(move |result| drop(done.send(result)));
             let write = Write { ops: vec![verdict_op(self.id(), &verdict)], done: Some(done) };
             self.0.integrity.engine.submit_in(FlowId::of(self.id().0), write);
-            self.0.replica.note_verdict(verdict.epoch, verdict.finding() == Finding::Disputed);
+            self.0.replica.set_disputed(verdict.epoch, verdict.finding() == Finding::Disputed);
             known.verdict = verdict;
         }
         written.await.map_err(|_| Failure::stopping(self.id()))?.map_err(internal)
@@ -307,7 +308,7 @@ impl Group {
     /// majority.
     pub fn integrity(&self) -> (v1::Integrity, String, u64) {
         // An unloaded replica has no state in memory, but nothing is wrong with its records.
-        let damage = self.0.replica.damage().filter(|damage| damage.remedy != Remedy::Room);
+        let damage = self.0.replica.damage().filter(|damage| damage.remedy != Remedy::Reload);
         let verdict = self.verdict();
         let known = self.0.integrity.known.lock();
         let (integrity, detail) = match (damage, verdict) {
@@ -347,7 +348,7 @@ impl Group {
     /// GROUP_NOT_READY when the replica is damaged, INTERNAL when the disk fails or turns out to be wrong.
     pub async fn digest_of_disk(&self) -> Result<(u64, Walked), Failure> {
         // The caller polls all replicas until they are at the same index, which delayed commit notices would prevent.
-        self.0.leader_view.note_reader();
+        self.0.leader_view.record_reader();
         let replica = self.0.replica.clone();
         replica.checkpoint_now().await.map_err(internal)?;
         replica.check_sound()?;

@@ -45,7 +45,7 @@ impl Group {
     ///
     /// # Errors
     /// While a snapshot is being installed, and while the replica is damaged.
-    pub fn look<T>(&self, read: impl FnOnce(&Tree) -> T) -> Result<(T, u64), Failure> {
+    pub fn with_tree<T>(&self, read: impl FnOnce(&Tree) -> T) -> Result<(T, u64), Failure> {
         let state = self.0.replica.state()?;
         Ok((read(&state.machine.tree), state.applied_index()))
     }

@@ -6,7 +6,7 @@ use crate::group::consensus::offer;
 use dtkv_contract::keyspace::CATALOG_GROUP;
 use dtkv_node_base::failure::{Failure, Limit};
 use dtkv_node_base::ids::NodeId;
-use dtkv_node_base::memory::EntryRoom;
+use dtkv_node_base::memory::EntryReservation;
 use dtkv_node_base::peer_v1::AppendRequest;
 use dtkv_node_machine::tree::Demand;
 use openraft::async_runtime::WatchReceiver;
@@ -53,18 +53,18 @@ impl Group {
         let own = self.unloaded_bytes()?;
         let frees_log = self.is_log_full() && self.unsaved_log_bytes() > self.0.log.log_bytes() / 2;
         let needs_any = frees_log && !self.has_working_quorum(false);
-        (!needs_any).then(|| self.0.options.memory.room_to_load().min(own / 16 * 15))
+        (!needs_any).then(|| self.0.options.memory.load_capacity().min(own / 16 * 15))
     }
 
     /// Reserves memory for entries on their way to the disk. Refuses them if memory is short, or the disk lacks space
     /// for the data that they add. The leader then offers them again.
-    pub(super) fn room_for(&self, append: &AppendRequest) -> Result<Option<EntryRoom>, Failure> {
+    pub(super) fn reserve_for(&self, append: &AppendRequest) -> Result<Option<EntryReservation>, Failure> {
         // Nothing is stored after a gap, and only the answer shows a new leader that a snapshot is due.
         let has_gap = || append.prev_log_id.is_some_and(|id| id.index > self.last_index());
         if append.entries.is_empty() && (append.offer.is_none() || has_gap()) {
             return Ok(None);
         }
-        self.check_log_room(append)?;
+        self.check_log_space(append)?;
         if !self.has_disk_for(append) {
             return Err(self.lacks_disk_for(Limit::FollowerDisk, "entries that grow the data"));
         }
@@ -83,21 +83,21 @@ impl Group {
         if bytes < COUNTED_BYTES_MIN {
             return Ok(None);
         }
-        let reservation = memory.room_for_entries(bytes as u64).ok_or_else(is_busy)?;
+        let reservation = memory.reserve_for_entries(bytes as u64).ok_or_else(is_busy)?;
         Ok(Some(reservation))
     }
 
     fn has_disk_for(&self, append: &AppendRequest) -> bool {
         let engine = self.0.log.engine();
         // The catalog is small, and destroying a keyspace to free space begins with a write to it.
-        if engine.has_room_for_entries() || self.id().0 == CATALOG_GROUP && self.is_of_keyspaces() {
+        if engine.has_headroom_for_entries() || self.id().0 == CATALOG_GROUP && self.is_of_keyspaces() {
             return true;
         }
         let Some(first) = offer::growing_index(append) else { return true };
         // Accept uncommitted entries if possible: the quorum may need this replica, and later removes cannot commit
         // before them. Leaders admit only few such entries.
         let is_uncommitted = append.leader_commit.is_none_or(|id| id.index < first);
-        is_uncommitted && engine.has_room_for_snapshot(offer::bytes(append), 0)
+        is_uncommitted && engine.has_headroom_for_snapshot(offer::bytes(append), 0)
     }
 
     /// The failure for `what` when the disk lacks space for it.
@@ -128,14 +128,14 @@ impl Group {
     /// # Errors
     /// When the engine fails.
     pub async fn stop_if_unloaded(&self) -> io::Result<bool> {
-        let turn = self.0.receiving.try_lock();
-        if turn.is_err() || self.unloaded_bytes().is_none() {
+        let guard = self.0.receiving.try_lock();
+        if guard.is_err() || self.unloaded_bytes().is_none() {
             return Ok(false);
         }
         self.shutdown().await;
         // The next start assumes that the checkpoint it finds is durable, and purges the log up to there.
         self.0.replica.flush_checkpoints().await?;
         // The next start also reads the log from disk, so flush the queued writes.
-        self.0.log.settle().await.map(|()| true)
+        self.0.log.flush().await.map(|()| true)
     }
 }

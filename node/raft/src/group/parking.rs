@@ -7,7 +7,7 @@
 //! again.
 
 use crate::group::Group;
-use crate::group::consensus::raft_handle::Rest;
+use crate::group::consensus::raft_handle::SuspendOutcome;
 use dtkv_contract::v1::failure::Reason;
 use dtkv_node_base::counter::Subtract;
 use dtkv_node_base::failure::Failure;
@@ -63,8 +63,8 @@ impl Group {
 
     /// Whether the replica is parked and has also stopped openraft, as only a follower does.
     #[cfg(test)]
-    pub fn is_resting(&self) -> bool {
-        self.is_parked() && self.0.raft.is_resting()
+    pub fn is_suspended(&self) -> bool {
+        self.is_parked() && self.0.raft.is_suspended()
     }
 
     /// Answers a stale read with the data and the age that the replica has now. Unlike [`Group::read`], this neither
@@ -94,15 +94,15 @@ impl Group {
         if parking.is_parked() && parking.is_parked.swap(false, Ordering::SeqCst) {
             self.0.metrics.woken.inc();
             if self.0.raft.wake() {
-                self.begin_again();
+                self.on_resumed();
             }
         }
     }
 
     /// Starts openraft if the first attempt to wake it failed.
     pub(super) fn retry_to_wake(&self) {
-        if self.0.raft.is_resting() && !self.is_parked() && self.0.raft.wake() {
-            self.begin_again();
+        if self.0.raft.is_suspended() && !self.is_parked() && self.0.raft.wake() {
+            self.on_resumed();
         }
     }
 
@@ -131,7 +131,7 @@ impl Group {
     pub(super) fn park_if_idle(&self) {
         let Some(after) = self.0.options.park_after else { return };
         let parking = &self.0.parking;
-        if parking.is_parked() || parking.idle_for() < after || !self.is_at_rest() {
+        if parking.is_parked() || parking.idle_for() < after || !self.is_quiescent() {
             return;
         }
         parking.is_parked.store(true, Ordering::SeqCst);
@@ -143,43 +143,43 @@ impl Group {
         }
         // While TTLs are pending, the expiry scheduler has to keep running.
         if self.0.replica.until_deadline().is_none() {
-            self.spawn("rest", self.clone().rest());
+            self.spawn("rest", self.clone().suspend());
         }
     }
 
     /// Suspends openraft until the next use, unless it leads. Writes wait until it runs again.
-    async fn rest(self) {
+    async fn suspend(self) {
         self.0.proposals.pause();
         let is_used = || !self.is_parked();
         // Usually there is nothing to wait for, and a slow disk must not keep reads from waking the replica.
-        let settle = async { if self.0.log.is_synced() { Ok(()) } else { self.0.log.settle().await } };
-        match self.0.raft.rest(is_used, settle).await {
-            Rest::Begun => {}
-            Rest::NotBegun => self.0.proposals.resume(),
-            Rest::Over => {
+        let flush = async { if self.0.log.is_synced() { Ok(()) } else { self.0.log.flush().await } };
+        match self.0.raft.suspend(is_used, flush).await {
+            SuspendOutcome::Suspended => {}
+            SuspendOutcome::Skipped => self.0.proposals.resume(),
+            SuspendOutcome::Resumed => {
                 // It may have been parked again in the meantime.
                 self.wake();
-                self.begin_again();
+                self.on_resumed();
             }
         }
     }
 
     /// To be called when openraft has been started again.
-    fn begin_again(&self) {
+    fn on_resumed(&self) {
         self.follow_raft();
         self.0.proposals.resume();
     }
 
     /// Whether the replica has nothing left to write or to send.
-    pub(crate) fn is_at_rest(&self) -> bool {
+    pub(crate) fn is_quiescent(&self) -> bool {
         self.0.replica.unsaved_bytes() == 0
-            && self.0.replica.is_settled()
+            && self.0.replica.is_durable()
             && self.0.log.is_synced()
             && !self.is_purge_due()
             && self.0.proposals.is_idle()
             && self.0.reads.is_idle()
             && self.has_leader()
-            && !self.has_gone_back()
-            && (!self.is_leader() || (self.0.contact.has_told_all() && !self.has_earlier_members()))
+            && !self.is_rolled_back()
+            && (!self.is_leader() || (self.0.contact.all_know_commit() && !self.has_earlier_members()))
     }
 }

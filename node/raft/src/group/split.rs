@@ -27,7 +27,7 @@ const TIME_PER_BYTE: Duration = Duration::from_micros(40);
 /// empty at the switch.
 pub const LAG_MAX: u64 = 4;
 /// How long a piece waits for a lagging voter, and how often it polls.
-const LAG_PATIENCE: Duration = Duration::from_secs(2);
+const LAG_TIMEOUT: Duration = Duration::from_secs(2);
 const LAG_INTERVAL: Duration = Duration::from_millis(10);
 /// A voter that has been silent for this long is down, not behind a narrow link.
 const SILENCE_MAX: Duration = Duration::from_secs(10);
@@ -37,7 +37,7 @@ const DRAIN_INTERVAL: Duration = Duration::from_millis(1);
 
 /// The origin of a split's child. It is encoded in the layout hash, which leaders pass on to new replicas.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Birth {
+pub struct SplitOrigin {
     /// The index at which the parent began to copy.
     pub attempt: u64,
     /// The generation and the first index of its oldest ancestor.
@@ -45,12 +45,12 @@ pub struct Birth {
     first_index: u64,
 }
 
-impl Birth {
+impl SplitOrigin {
     /// Parses a layout hash. Returns None for a group that no split has created.
-    pub fn of(layout_hash: &str) -> Option<Birth> {
+    pub fn of(layout_hash: &str) -> Option<SplitOrigin> {
         let mut parts = layout_hash.strip_prefix(LAYOUT_PREFIX)?.strip_prefix("split/")?.split('/');
         let mut number = || parts.next()?.parse().ok();
-        Some(Birth { attempt: number()?, generation: number()?, first_index: number()? })
+        Some(SplitOrigin { attempt: number()?, generation: number()?, first_index: number()? })
     }
 }
 
@@ -69,20 +69,20 @@ impl Copier {
     ///
     /// # Errors
     /// When the attempt has ended, or the state may be wrong.
-    pub async fn next_piece(&mut self, mut room: usize) -> Result<(Piece, Option<u64>), Failure> {
+    pub async fn next_piece(&mut self, mut budget: usize) -> Result<(Piece, Option<u64>), Failure> {
         let mut nodes = Vec::new();
         let mut sessions = Vec::new();
         let mut journal = Vec::new();
         let (last_slice, index) = loop {
-            let slice_bytes = room.min(SLICE_BYTES);
+            let slice_bytes = budget.min(SLICE_BYTES);
             let mut unused = slice_bytes;
             let (mut slice, index) = self.take(&mut unused)?;
             // A slice ends with the record that exceeds its budget, and that record may be large.
-            room = room.saturating_sub((slice_bytes - unused).max(slice.encoded_len()));
+            budget = budget.saturating_sub((slice_bytes - unused).max(slice.encoded_len()));
             nodes.append(&mut slice.nodes);
             sessions.append(&mut slice.sessions);
             journal.append(&mut slice.journal);
-            if unused > 0 || room == 0 {
+            if unused > 0 || budget == 0 {
                 break (slice, (unused > 0).then_some(index));
             }
             tokio::task::yield_now().await;
@@ -95,7 +95,7 @@ impl Copier {
         let mut piece = Piece { number: self.pieces, nodes, sessions, journal, ..last_slice };
         self.pieces += 1;
         let Some(index) = index else { return Ok((piece, None)) };
-        let history = self.group.0.replica.hub().copy_out(&self.child, self.events_through, room);
+        let history = self.group.0.replica.hub().copy_out(&self.child, self.events_through, budget);
         debug_assert!(
             history.through >= self.events_through,
             "the copy of the events must not go back: {} after {}",
@@ -107,10 +107,10 @@ impl Copier {
     }
 
     /// Takes records out of the machine, and returns them with the index of its state.
-    fn take(&self, room: &mut usize) -> Result<(Piece, u64), Failure> {
+    fn take(&self, budget: &mut usize) -> Result<(Piece, u64), Failure> {
         let replica = &self.group.0.replica;
         let taken =
-            replica.with_copy(|machine, index| Some((machine.next_piece(self.attempt, room)?, index)));
+            replica.with_copy(|machine, index| Some((machine.next_piece(self.attempt, budget)?, index)));
         let Some((mut piece, index)) = taken else { return Err(self.group.cannot_copy()) };
         if replica.is_disputed() {
             return Err(self.group.cannot_copy());
@@ -146,7 +146,7 @@ pub struct Freeze {
 
 impl Drop for Freeze {
     fn drop(&mut self) {
-        self.group.note_backlog(self.since.elapsed());
+        self.group.record_backlog(self.since.elapsed());
         self.group.0.proposals.resume();
     }
 }
@@ -167,22 +167,22 @@ impl Group {
     /// The generation that clients see. A child has that of its parent, because sequences and positions stay valid.
     #[inline]
     pub fn client_generation(&self) -> u64 {
-        self.0.birth.map_or(self.generation(), |birth| birth.generation)
+        self.0.split_origin.map_or(self.generation(), |split_origin| split_origin.generation)
     }
 
     /// No key of this group has had an event up to this index.
     pub(super) fn first_client_index(&self) -> u64 {
-        self.0.birth.map_or(self.0.first_index, |birth| birth.first_index)
+        self.0.split_origin.map_or(self.0.first_index, |split_origin| split_origin.first_index)
     }
 
     /// The layout hash for a child that begins at this index.
     pub fn layout_of_child(&self, attempt: u64, first_index: u64) -> String {
-        let birth = format!(
+        let split_origin = format!(
             "{LAYOUT_PREFIX}split/{attempt}/{}/{}",
             self.client_generation(),
             self.first_client_index()
         );
-        beginning_at(birth, first_index)
+        beginning_at(split_origin, first_index)
     }
 
     /// The split state in the machine, or the default while the machine is not loaded.
@@ -196,7 +196,10 @@ impl Group {
         if !self.is_of_keyspaces() || self.shard().is_some() {
             return None;
         }
-        self.0.birth.map(|birth| birth.attempt).or_else(|| Some(self.split_state().closed?.attempt))
+        self.0
+            .split_origin
+            .map(|split_origin| split_origin.attempt)
+            .or_else(|| Some(self.split_state().closed?.attempt))
     }
 
     /// Whether this group is a shard that has begun to serve. After a restart without a quorum, only the log of a child
@@ -280,7 +283,7 @@ impl Group {
     /// # Errors
     /// NOT_LEADER, or GROUP_NOT_READY with the node that lags.
     pub async fn wait_for_voters(&self) -> Result<(), Failure> {
-        let deadline = clock::now() + LAG_PATIENCE;
+        let deadline = clock::now() + LAG_TIMEOUT;
         while self.is_leader() && self.check_voters_follow().is_err() && clock::now() < deadline {
             tokio::time::sleep(LAG_INTERVAL).await;
         }

@@ -98,7 +98,7 @@ impl Group {
             answers_bytes: self.answers_bytes() + copied_answers_bytes,
             copied_answers_bytes,
             history: self
-                .look(|tree| tree.journal().status(clock::wall_ms()))
+                .with_tree(|tree| tree.journal().status(clock::wall_ms()))
                 .ok()
                 .and_then(|(status, _)| status),
             // A replica that has restarted without a quorum has not applied its log.
@@ -117,7 +117,7 @@ impl Group {
             parked: self.is_parked(),
             last_contact_ms: self.0.contact.silence().map_or(u64::MAX, millis),
             ready: self.is_ready() && !self.is_too_long(self.commit_time()),
-            gone_back: self.has_gone_back(),
+            gone_back: self.is_rolled_back(),
             last_term: last_log.map_or(0, |id| id.committed_leader_id().term),
             failure: broken
                 .or(contradiction)

@@ -1,6 +1,6 @@
 //! Measures TTLs and removes what has expired.
 
 pub(super) mod expiry;
-pub(super) mod expiry_pace;
+pub(super) mod expiry_batch;
 pub mod group_clock;
 pub mod outage;

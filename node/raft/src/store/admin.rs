@@ -213,7 +213,7 @@ impl Store {
             }
         };
         if created && request.epoch == 0 && request.group_id < CATALOG_GROUP {
-            self.note_bootstrapped(request.group_id).await;
+            self.queue_bootstrapped(request.group_id).await;
         }
         let leads = request.preferred_leader == 0 || request.preferred_leader == self.node_id().0;
         if leads {
@@ -657,13 +657,13 @@ impl Store {
     ) -> Result<(), Failure> {
         let id = GroupId(descriptor.group_id);
         let group = self.0.groups.write().remove(&id);
-        self.0.peers.note_role();
+        self.0.peers.record_role_change();
         self.0.failed.write().remove(&id);
         if let Some(group) = &group {
             group.shutdown().await;
         }
         let mut tombstone = self.tombstone_of(id)?;
-        self.note_destroyed_index(&mut tombstone, group.map_or(0, |group| group.last_index()));
+        self.raise_destroyed_index(&mut tombstone, group.map_or(0, |group| group.last_index()));
         if is_gone {
             tombstone.destroyed_generations.push(descriptor.generation);
         } else {

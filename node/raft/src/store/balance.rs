@@ -81,12 +81,12 @@ pub(super) async fn run(store: Weak<Inner>, task: Task) {
 impl Store {
     /// Whether this node accepts more leaderships.
     pub(super) fn takes_leaders(&self) -> bool {
-        let has_gone_back = self.may_have_lost_replicas() && self.groups().iter().any(Group::has_gone_back);
+        let is_rolled_back = self.may_have_lost_replicas() && self.groups().iter().any(Group::is_rolled_back);
         !self.0.is_stopping.load(Ordering::Relaxed)
             && !self.is_evicting_leaders()
             && !self.0.identity.read().draining
             && !self.0.transport.is_receiving_snapshots()
-            && !has_gone_back
+            && !is_rolled_back
             && !self.has_resigned_recently()
     }
 

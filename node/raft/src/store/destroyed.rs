@@ -59,7 +59,7 @@ impl Store {
     }
 
     /// Records a peer's report that a generation has ended. A replica here stays until this node gets the request too.
-    pub(super) async fn note_end(self, end: peer::GroupEnd) {
+    pub(super) async fn on_generation_ended(self, end: peer::GroupEnd) {
         let _changing = self.0.changing.lock().await;
         if let Err(failure) = self.record_end(&end).await {
             tracing::warn!(group = end.group_id, %failure, "cannot record that the group was destroyed");
@@ -69,7 +69,7 @@ impl Store {
     async fn record_end(&self, end: &peer::GroupEnd) -> Result<(), Failure> {
         let known = self.tombstone_of(GroupId(end.group_id))?;
         let mut tombstone = known.clone();
-        self.note_destroyed_index(&mut tombstone, end.last_index);
+        self.raise_destroyed_index(&mut tombstone, end.last_index);
         if !tombstone.ended_generations.contains(&end.generation) {
             tombstone.ended_generations.push(end.generation);
         }
@@ -84,7 +84,8 @@ impl Store {
         let mut fates = peer::Fates::default();
         for (&id, generation) in &query.generations {
             let group = self.group(GroupId(id));
-            if let Some(group) = group.ok().filter(|it| it.generation() == *generation && !it.has_gone_back())
+            if let Some(group) =
+                group.ok().filter(|it| it.generation() == *generation && !it.is_rolled_back())
             {
                 fates.held.push(id);
                 if group.is_leader() && group.is_ready() && !group.voter_nodes().contains(&asker) {
@@ -103,11 +104,11 @@ impl Store {
         if !self.may_have_lost_replicas() {
             return;
         }
-        let gone_back: Vec<Group> = self.groups().into_iter().filter(Group::has_gone_back).collect();
+        let rolled_back: Vec<Group> = self.groups().into_iter().filter(Group::is_rolled_back).collect();
         let Verdicts { ended, left_out } =
-            self.ask_for_fates(gone_back.iter().map(|group| (group.id().0, group.generation()))).await;
-        gone_back.iter().for_each(|group| group.set_left_out(left_out.contains(&group.id().0)));
-        for group in gone_back.iter().filter(|group| ended.contains(&group.id().0)) {
+            self.ask_for_fates(rolled_back.iter().map(|group| (group.id().0, group.generation()))).await;
+        rolled_back.iter().for_each(|group| group.set_left_out(left_out.contains(&group.id().0)));
+        for group in rolled_back.iter().filter(|group| ended.contains(&group.id().0)) {
             if let Err(failure) = self.drop_replica(group).await {
                 tracing::warn!(group = %group.id(), %failure, "cannot drop the replica of a destroyed group");
             }
@@ -118,7 +119,7 @@ impl Store {
         let _changing = self.0.changing.lock().await;
         let descriptor = records::descriptor(&self.0.engine, group.id()).map_err(io_failure)?;
         // The replica may have been replaced, or its loss accepted, since the query.
-        match descriptor.filter(|it| it.generation == group.generation() && group.has_gone_back()) {
+        match descriptor.filter(|it| it.generation == group.generation() && group.is_rolled_back()) {
             Some(descriptor) => {
                 tracing::warn!(group = %group.id(), "dropping a replica: its group was destroyed after this copy of the disk was made");
                 self.end_generation(&descriptor).await

@@ -52,8 +52,8 @@ pub(super) async fn run(store: Weak<Inner>, task: Task) {
             }
             store.groups().iter().for_each(Group::touch);
         }
-        for node in disks.take_peers_gone_back() {
-            store.groups().iter().for_each(|group| group.node_went_back(node));
+        for node in disks.take_rolled_back_peers() {
+            store.groups().iter().for_each(|group| group.on_node_rolled_back(node));
         }
         if !store.is_disk_stalled() {
             store.save_peer_disks();
@@ -84,18 +84,18 @@ impl Store {
     /// Exchanges hellos with every reachable peer, because any of them may know that this disk was rolled back. A
     /// silent peer delays the start no longer than a replica waits with its first vote.
     pub(super) async fn greet_peers(self) {
-        let patience = Duration::from_millis(self.0.options.group.election_timeout_min_ms).min(GREETING_MAX);
+        let timeout = Duration::from_millis(self.0.options.group.election_timeout_min_ms).min(GREETING_MAX);
         let peers = self.0.transport.book().list().into_iter();
         let peers = peers.filter(|peer| !peer.tombstone && peer.node != self.node_id());
         if !self.cluster_id().is_empty() {
-            join_all(peers.map(|peer| self.0.transport.greet(peer.node, patience))).await;
+            join_all(peers.map(|peer| self.0.transport.greet(peer.node, timeout))).await;
         }
     }
 
     /// Persists the stamps of the peers. Nobody waits for this write, so it does not change this node's own stamp, and
     /// idle nodes do not keep each other writing.
     pub(super) fn save_peer_disks(&self) {
-        if let Some(news) = self.0.transport.disks().take_news() {
+        if let Some(news) = self.0.transport.disks().take_peer_changes() {
             let ops = vec![records::peer_disks_op(&news)];
             self.0.engine.submit_in(FlowId::NODE, Write { ops, done: None });
         }
@@ -141,7 +141,7 @@ impl Store {
                 matches!(tombstone, Ok(Some(it)) if it.era < self.0.transport.disks().era());
             let config_index = if may_be_outdated { committed.saturating_sub(1) } else { 0 };
             if let Err(failure) = self.create(&descriptor, config_index, None, true).await
-                && self.0.transport.disks().note_not_created(GroupId(group_id))
+                && self.0.transport.disks().record_not_created(GroupId(group_id))
             {
                 tracing::warn!(
                     group = group_id,

@@ -62,7 +62,7 @@ impl Store {
     }
 
     /// Keeps later groups above this index. The caller writes the tombstone.
-    pub(super) fn note_destroyed_index(&self, tombstone: &mut pb::ReplicaTombstone, last_index: u64) {
+    pub(super) fn raise_destroyed_index(&self, tombstone: &mut pb::ReplicaTombstone, last_index: u64) {
         tombstone.last_index = tombstone.last_index.max(last_index);
         self.0.destroyed_index.fetch_max(last_index, Ordering::SeqCst);
     }

@@ -40,7 +40,7 @@ impl Inbound for StoreInbound {
             return store.answer_roll_call(from, roll, message.call, &reply);
         }
         if let Some(pb::message::Body::MemoryReport(report)) = message.body {
-            return store.0.member_room.update(Some((from, report)));
+            return store.0.member_headroom.update(Some((from, report)));
         }
         if let Some(pb::message::Body::HistoryQuery(_)) = message.body {
             return store.answer_history(&message, &reply);
@@ -49,7 +49,7 @@ impl Inbound for StoreInbound {
             return store.answer_layout(&message, &reply);
         }
         if let Some(pb::message::Body::GroupEnd(end)) = message.body {
-            return drop(tokio::spawn(store.note_end(end)));
+            return drop(tokio::spawn(store.on_generation_ended(end)));
         }
         if let Some(pb::message::Body::FateQuery(query)) = &message.body {
             let body = Some(pb::message::Body::Fates(store.fates(from, query)));
@@ -129,7 +129,7 @@ impl Inbound for StoreInbound {
                 } else if !store.0.engine.disk_space().is_low_at_base_reserve() {
                     // A repair may use the reserve for histories and renewals.
                 } else {
-                    store.check_disk_space().map_err(|failure| group.note_repair_failure(failure))?
+                    store.check_disk_space().map_err(|failure| group.record_repair_failure(failure))?
                 }
             } else if planted::has(Mistake::FullNodeRefusesSnapshot) {
                 store.check_space()?

@@ -69,7 +69,7 @@ pub(super) async fn read_back(store: Weak<Inner>, task: Task) {
             group.read_back().await;
             drop(group);
             // The scrub itself sleeps 90 % of its time, so this pause brings the duty cycle down to 1 %.
-            tokio::time::sleep(began.elapsed() * read_back::REST).await;
+            tokio::time::sleep(began.elapsed() * read_back::THROTTLE_FACTOR).await;
         }
         task.succeeded();
         tokio::time::sleep(interval * READ_BACK_ROUNDS).await;
@@ -108,7 +108,7 @@ impl Store {
                 && !self.groups().iter().any(Group::is_repairing_from_memory);
             if is_saved {
                 let needed = engine.rewrite_bytes();
-                let spare = engine.spare_disk_bytes();
+                let spare = engine.free_bytes_above_reserve();
                 if needed <= spare {
                     break;
                 }
@@ -178,7 +178,7 @@ impl Store {
         request: v1::TreeDigestRequest,
     ) -> Result<v1::TreeDigestResponse, Failure> {
         let group = self.group(GroupId(request.group_id))?;
-        let _turn = self.0.digests.acquire().await;
+        let _permit = self.0.digests.acquire().await;
         let (applied_index, walked) = group.digest_of_disk().await?;
         Ok(v1::TreeDigestResponse { applied_index, digest: walked.digest.to_string(), nodes: walked.nodes })
     }

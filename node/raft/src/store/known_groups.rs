@@ -70,7 +70,7 @@ impl Store {
 
     /// Records a numbered group that was created without an operator. The writes are batched for each interval, because
     /// every write contains all records.
-    pub(super) async fn note_bootstrapped(&self, group_id: u32) {
+    pub(super) async fn queue_bootstrapped(&self, group_id: u32) {
         let is_end = |group: &&pb::KnownGroup| group.group_id == group_id && group.destroyed;
         let end = self.0.identity.read().known_groups.iter().find(is_end).copied();
         let revision = end.map_or(0, |end| end.revision.saturating_add(1));

@@ -37,7 +37,7 @@ impl Store {
                 let review = group.review_progress(now, resumed);
                 has_resigned |= review.has_resigned;
                 backlogs.extend(review.backlog.map(|wait| (group.id(), wait)));
-                no_entries.extend(review.unfed.into_iter().map(|(node, why)| ((node, group.id()), why)));
+                no_entries.extend(review.no_entries.into_iter().map(|(node, why)| ((node, group.id()), why)));
             });
         }
         let mut reviews = self.0.progress.lock();

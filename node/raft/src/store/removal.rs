@@ -60,15 +60,15 @@ impl Store {
 
     /// Like [`Store::list_nodes`], but waits until pending tombstones are durable. For callers that do not send a
     /// tombstone again once they have seen it.
-    pub async fn list_nodes_between_removals(&self) -> v1::ListNodesResponse {
-        let _settled = self.0.removing_node.lock().await;
+    pub async fn list_nodes_after_pending_removals(&self) -> v1::ListNodesResponse {
+        let _no_removals = self.0.removing_node.lock().await;
         self.list_nodes()
     }
 
     /// Reads the marker of an earlier removal. To be called at the start.
     pub(super) fn recall_removal(&self) {
         if self.0.engine.path().join(MARK).exists() {
-            self.0.transport.note_removal();
+            self.0.transport.mark_removed();
         }
     }
 
@@ -87,7 +87,7 @@ impl Store {
         }
         let groups = self.groups();
         self.0.groups.write().clear();
-        self.0.peers.note_role();
+        self.0.peers.record_role_change();
         futures::future::join_all(groups.iter().map(Group::shutdown)).await;
     }
 }

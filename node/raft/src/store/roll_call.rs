@@ -93,13 +93,13 @@ pub(super) async fn run(store: Weak<Inner>, task: Task) {
         let store = Store(inner);
         if before.elapsed() > options.interval * 3 {
             // This process was paused, so the silence of the others says nothing about them.
-            store.0.peers.excuse();
+            store.0.peers.reset_silence_timers();
             resumed = dtkv_node_base::clock::now();
         }
         before = dtkv_node_base::clock::now();
         if forgotten.elapsed() > FORGET_EVERY {
             forgotten = before;
-            store.forget_strangers();
+            store.forget_non_members();
         }
         store.call_roll(options.silence_max);
         for node in store.0.peers.find_lost(options.silence_max) {
@@ -134,7 +134,7 @@ impl Store {
         roles
     }
 
-    fn call_roll(&self, patience: Duration) {
+    fn call_roll(&self, timeout: Duration) {
         let (takes_leaders, candidacy) = self.candidacy();
         let disk_hangs = self.is_disk_late();
         let rolls: Vec<(NodeId, pb::RollCall)> = {
@@ -149,38 +149,38 @@ impl Store {
             self.0.peers.watched().into_iter().map(|node| (node, roll_of(node))).collect()
         };
         for (node, roll) in rolls {
-            tokio::spawn(self.clone().ask(node, roll, patience));
+            tokio::spawn(self.clone().ask(node, roll, timeout));
         }
     }
 
-    async fn ask(self, node: NodeId, roll: pb::RollCall, patience: Duration) {
+    async fn ask(self, node: NodeId, roll: pb::RollCall, timeout: Duration) {
         let message = pb::Message { body: Some(Body::RollCall(roll.clone())), ..pb::Message::default() };
         let sent = dtkv_node_base::clock::now();
-        let answer = self.0.transport.call_within(patience, node, pb::Lane::Control, message).await;
+        let answer = self.0.transport.call_within(timeout, node, pb::Lane::Control, message).await;
         let is_earlier = !self.0.transport.answers_roll_calls(node);
-        if is_earlier && self.0.transport.last_contact(node).is_some_and(|silence| silence < patience / 2) {
+        if is_earlier && self.0.transport.last_contact(node).is_some_and(|silence| silence < timeout / 2) {
             self.hear_answer(node);
         }
         let Ok(pb::Message { body: Some(Body::RollCallReply(reply)), .. }) = answer else { return };
         self.hear_answer(node);
         // A new connection takes two round trips.
         let quick_max = ASK_TIMEOUT.min(self.0.transport.options().connect_timeout / 2);
-        self.0.peers.note_pace(node, sent.elapsed() > quick_max);
+        self.0.peers.record_lateness(node, sent.elapsed() > quick_max);
         let starved = reply.starved.iter().map(|id| (GroupId(*id), NoEntries::Starved));
         let left_out = reply.left_out.iter().map(|id| (GroupId(*id), NoEntries::LeftOut));
         let is_cut_off =
             reply.asker_is_mute || reply.cannot_forward || reply.slow.contains(&self.node_id().0);
         let better = reply.reached.iter().filter(|other| reply.asker_is_mute || !reply.slow.contains(other));
         let view = PeerView {
-            unfed: starved.chain(left_out).collect(),
+            no_entries: starved.chain(left_out).collect(),
             reached: reply.reached.iter().copied().map(NodeId).collect(),
             finds_us_mute: reply.asker_is_mute,
             reaches_instead: is_cut_off.then(|| better.copied().map(NodeId).collect()),
         };
-        self.0.peers.note_view(node, view);
+        self.0.peers.record_view(node, view);
         for backlog in reply.backlogs {
             if let Ok(group) = self.group(GroupId(backlog.group_id)) {
-                group.note_backlog(Duration::from_millis(backlog.wait_ms));
+                group.record_backlog(Duration::from_millis(backlog.wait_ms));
             }
         }
         let not_led: BTreeSet<u32> = reply.not_led.into_iter().collect();
@@ -196,14 +196,14 @@ impl Store {
 
     /// Answers the roll call of another node.
     pub(super) fn answer_roll_call(&self, from: NodeId, roll: &pb::RollCall, call: u64, reply: &ReplySender) {
-        self.0.peers.note_candidacy(from, roll, self.0.options.roll_call.silence_max);
-        self.0.peers.note_disk(from, roll.disk_hangs);
+        self.0.peers.record_candidacy(from, roll, self.0.options.roll_call.silence_max);
+        self.0.peers.record_disk_state(from, roll.disk_hangs);
         let body = Some(Body::RollCallReply(self.reply_to(from, roll)));
         reply.send(pb::Message { call, body, ..pb::Message::default() });
         let not_followed = self.roles().not_followed(from, roll);
         for group in not_followed.into_iter().filter_map(|id| self.group(id).ok()) {
             if !planted::has(Mistake::ReplacedLeaderSleeps) {
-                group.remind(from);
+                group.force_heartbeat(from);
             }
         }
     }
@@ -245,25 +245,25 @@ impl Store {
 
     /// Records that a call of the node has arrived.
     pub(super) fn hear_call(&self, node: NodeId) {
-        if self.0.peers.note_call(node) {
-            self.welcome(node);
+        if self.0.peers.record_call(node) {
+            self.on_node_returned(node);
         }
     }
 
     fn hear_answer(&self, node: NodeId) {
-        if self.0.peers.note_answer(node) {
-            self.welcome(node);
+        if self.0.peers.record_answer(node) {
+            self.on_node_returned(node);
         }
     }
 
-    fn welcome(&self, node: NodeId) {
+    fn on_node_returned(&self, node: NodeId) {
         tracing::info!(%node, "the node is back");
         self.0.groups.read().values().for_each(|group| group.node_returned(node));
     }
 
     /// Handles a node that cannot be reached, or has not answered for too long.
     pub(super) fn lose_node(&self, node: NodeId) {
-        if self.0.peers.note_lost(node) {
+        if self.0.peers.mark_lost(node) {
             tracing::warn!(%node, "the node is lost; the groups that it leads look for new leaders");
             for group in self.0.groups.read().values() {
                 group.contain("leader-loss", || group.lose_leader(node));
@@ -271,7 +271,7 @@ impl Store {
         }
     }
 
-    fn forget_strangers(&self) {
+    fn forget_non_members(&self) {
         let mut members: BTreeSet<NodeId> = self.roles().followed.keys().copied().collect();
         self.0.groups.read().values().for_each(|group| members.extend(group.member_nodes()));
         self.0.peers.retain(|node| members.contains(&node));

@@ -14,10 +14,10 @@
 mod audit;
 mod clients;
 mod cluster;
-mod golden;
 mod nemesis;
 mod network;
 mod planted;
+mod scenarios;
 mod stream;
 
 use clients::Clients;

@@ -6,7 +6,7 @@ use super::{Store, StoreOptions, identity, records};
 use crate::group::metrics::ReplicaMetrics;
 use crate::group::{Group, GroupOptions};
 use dtkv_checker::leftover::fail_unless_gone;
-use dtkv_checker::wait::{PATIENCE, eventually};
+use dtkv_checker::wait::{WAIT_TIMEOUT, eventually};
 use dtkv_contract::v1;
 use dtkv_node_base::ids::NodeId;
 use dtkv_node_base::peer_v1::message::Body;
@@ -36,7 +36,7 @@ pub struct NodeOptions {
     /// Stands in for the size of the real disk.
     pub disk_probe: Option<dtkv_node_engine::DiskProbe>,
     /// How soon a checkpoint is durable.
-    pub settle_interval: Duration,
+    pub state_flush_interval: Duration,
     /// Groups prefer to be led by nodes with a higher priority.
     pub leader_priority: u32,
     /// A lane has stalled after this many pings.
@@ -44,7 +44,7 @@ pub struct NodeOptions {
 }
 
 /// For tests that drop no pings, so that only a busy machine delays them.
-pub const PATIENT_PINGS: u32 = 100;
+pub const LENIENT_PINGS_MAX: u32 = 100;
 
 /// An address for a node. It has a loopback IP of its own, so that no other test takes its port while it is down.
 pub fn new_address(id: u64) -> v1::NodeAddress {
@@ -165,7 +165,7 @@ async fn open_engine(directory: &Path, options: &NodeOptions) -> Result<Engine, 
         let options = EngineOptions {
             disk_stall: options.disk_stall,
             disk_probe: options.disk_probe.clone().unwrap_or_else(|| Arc::new(dtkv_node_engine::disk_size)),
-            settle_interval: options.settle_interval,
+            state_flush_interval: options.state_flush_interval,
             fail_stop: Arc::new(fail_unless_gone(directory)),
             ..EngineOptions::new(directory)
         };
@@ -194,7 +194,7 @@ pub async fn wait_connected(stores: &[Store]) {
         for to in stores.iter().map(Store::node_id).filter(|to| *to != from.node_id()) {
             for lane in [Lane::Control, Lane::Append] {
                 let ping = pb::Message { body: Some(Body::Ping(0)), ..pb::Message::default() };
-                let call = || from.0.transport.call_within(PATIENCE, to, lane, ping.clone());
+                let call = || from.0.transport.call_within(WAIT_TIMEOUT, to, lane, ping.clone());
                 eventually(&format!("{} reaches {to}", from.node_id()), call).await;
             }
         }

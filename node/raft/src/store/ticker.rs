@@ -17,29 +17,29 @@ const EVICTIONS_AT_ONCE: usize = 32;
 const LOG_TAIL_BYTES_MAX: u64 = 4 << 20;
 
 /// Each replica that is awake runs once in this many ticks.
-const TURNS: u32 = 4;
-/// Each parked replica runs once in this many ticks, a multiple of `TURNS`.
-const PARKED_TURNS: u32 = 256;
+const SLOTS: u32 = 4;
+/// Each parked replica runs once in this many ticks, a multiple of `SLOTS`.
+const PARKED_SLOTS: u32 = 256;
 
 /// Ticks all replicas, those that are parked rarely, until the store is dropped.
 pub(super) async fn run(store: Weak<Inner>, task: Task) {
     let Some(interval) = store.upgrade().map(|inner| inner.options.tick_interval) else { return };
     let mut eviction: Option<tokio::task::JoinHandle<()>> = None;
-    let mut turns = (0..PARKED_TURNS).cycle();
-    let mut idle_turns = 0;
+    let mut slots = (0..PARKED_SLOTS).cycle();
+    let mut idle_slots = 0;
     let mut busy = Vec::new();
     loop {
         // Batch the ticks of an idle node, because waking up is most of what it costs.
-        let at_once = if idle_turns >= TURNS { TURNS } else { 1 };
+        let at_once = if idle_slots >= SLOTS { SLOTS } else { 1 };
         tokio::time::sleep(interval * at_once).await;
         let Some(inner) = store.upgrade() else { return };
         let store = Store(inner);
-        store.0.engine.look_for_stall();
-        store.memory().look();
-        let awake_turns =
-            turns.by_ref().take(at_once as usize).filter(|turn| store.tick(*turn, &mut busy)).count();
-        idle_turns =
-            if awake_turns > 0 || store.memory().wants_pages_back() { 0 } else { TURNS.min(idle_turns + 1) };
+        store.0.engine.check_for_stall();
+        store.memory().refresh();
+        let awake_slots =
+            slots.by_ref().take(at_once as usize).filter(|slot| store.tick(*slot, &mut busy)).count();
+        idle_slots =
+            if awake_slots > 0 || store.memory().wants_pages_back() { 0 } else { SLOTS.min(idle_slots + 1) };
         #[cfg(test)]
         {
             *store.0.ticked.lock() += interval * at_once;
@@ -55,21 +55,21 @@ pub(super) async fn run(store: Weak<Inner>, task: Task) {
 impl Store {
     /// Runs the replicas of one slot, and returns whether any of them is awake. The `busy` ones purge their logs in the
     /// other slots as well, because the engine has to write entries that are purged late to table files.
-    fn tick(&self, turn: u32, busy: &mut Vec<GroupId>) -> bool {
+    fn tick(&self, slot: u32, busy: &mut Vec<GroupId>) -> bool {
         let groups = self.0.groups.read();
         let mut is_any_awake = false;
         let share = self.0.options.group.log_tail_bytes / groups.len().max(1) as u64;
         let log_tail_bytes = share.min(LOG_TAIL_BYTES_MAX);
-        busy.retain(|id| id.0 % TURNS != turn % TURNS);
+        busy.retain(|id| id.0 % SLOTS != slot % SLOTS);
         for group in busy.iter().filter_map(|id| groups.get(id)).filter(|group| !group.is_parked()) {
             group.contain("purge", || group.purge_behind_checkpoint(clock::now(), log_tail_bytes));
         }
-        for (id, group) in groups.iter().filter(|(id, _)| id.0 % TURNS == turn % TURNS) {
+        for (id, group) in groups.iter().filter(|(id, _)| id.0 % SLOTS == slot % SLOTS) {
             if !group.is_parked() {
                 is_any_awake = true;
                 group.contain("upkeep", || group.tick(log_tail_bytes));
                 busy.extend(group.is_log_busy().then_some(*id));
-            } else if id.0 % PARKED_TURNS == turn {
+            } else if id.0 % PARKED_SLOTS == slot {
                 group.contain("upkeep", || group.trim_history());
             }
         }

@@ -10,13 +10,13 @@ use std::collections::BTreeMap;
 type Found = (&'static str, String);
 
 pub(super) fn intact(draft: &Draft) -> Condition {
-    let says = |status, reason, message: String| condition("Intact", status, reason, message);
+    let with_status = |status, reason, message: String| condition("Intact", status, reason, message);
     if draft.cluster().identity.bootstrapped && is_silent(draft) {
-        return says(Truth::Unknown, "StoreUnreachable", "no node answers the operator".into());
+        return with_status(Truth::Unknown, "StoreUnreachable", "no node answers the operator".into());
     }
-    match fault(draft).or_else(|| set_aside(draft)) {
-        Some((reason, message)) => says(Truth::False, reason, message),
-        None => says(Truth::True, "NoDamageFound", String::new()),
+    match fault(draft).or_else(|| quarantined(draft)) {
+        Some((reason, message)) => with_status(Truth::False, reason, message),
+        None => with_status(Truth::True, "NoDamageFound", String::new()),
     }
 }
 
@@ -81,10 +81,11 @@ fn has_only_damage(group: &Group) -> bool {
     running.peek().is_some() && running.all(|(_, replica)| damage(replica).is_some())
 }
 
-fn set_aside(draft: &Draft) -> Option<Found> {
+fn quarantined(draft: &Draft) -> Option<Found> {
     let all = &draft.cluster().nodes;
-    let keeps = |id: &NodeId| all[id].store.answer().is_some_and(|store| store.states_set_aside > 0);
-    let keeping: Vec<NodeId> = all.keys().copied().filter(keeps).collect();
+    let has_quarantined_states =
+        |id: &NodeId| all[id].store.answer().is_some_and(|store| store.states_set_aside > 0);
+    let keeping: Vec<NodeId> = all.keys().copied().filter(has_quarantined_states).collect();
     (!keeping.is_empty()).then(|| {
         let message = format!(
             "repairs have set states aside on {}; damage spreads by snapshot, so they may have keys that their groups \

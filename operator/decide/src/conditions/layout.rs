@@ -2,7 +2,7 @@
 
 use super::condition;
 use crate::decision::{Condition, GroupCounts, Operation, OperationKind, ProblemKind, Truth};
-use crate::draft::{Draft, Room, list};
+use crate::draft::{Draft, HeadroomCheck, list};
 use crate::observed::NodeId;
 use crate::ops::shared::new_nodes;
 use crate::ops::shared::pods::pod;
@@ -13,53 +13,58 @@ use std::collections::BTreeSet;
 const ZONES_FOR_SURVIVAL: usize = 3;
 
 pub(super) fn balanced(draft: &Draft, operation: Option<&Operation>) -> Condition {
-    let says = |status, reason, message: String| condition("Balanced", status, reason, message);
+    let with_status = |status, reason, message: String| condition("Balanced", status, reason, message);
     let moving = draft.memory.moves.len();
     let policy = &draft.cluster().policy.rebalance;
     match draft.unbalanced {
-        Some(0) if moving == 0 => says(Truth::True, "WithinTolerance", String::new()),
-        Some(moves) if policy.mode == RebalanceMode::Manual => says(
+        Some(0) if moving == 0 => with_status(Truth::True, "WithinTolerance", String::new()),
+        Some(moves) if policy.mode == RebalanceMode::Manual => with_status(
             Truth::False,
             "Imbalanced",
             format!("{moves} moves would balance the replicas, but spec.rebalance.mode is Manual"),
         ),
         Some(moves) => {
-            says(Truth::False, "Imbalanced", format!("{moves} moves planned, {moving} in progress"))
+            with_status(Truth::False, "Imbalanced", format!("{moves} moves planned, {moving} in progress"))
         }
-        None if moving > 0 => says(Truth::False, "Moving", format!("{moving} moves in progress")),
+        None if moving > 0 => with_status(Truth::False, "Moving", format!("{moving} moves in progress")),
         None if operation.is_some() => {
-            says(Truth::Unknown, "NotLookedAt", "checked after the current operation".into())
+            with_status(Truth::Unknown, "NotLookedAt", "checked after the current operation".into())
         }
         None => {
             let message = format!(
                 "checked once all nodes and groups have been healthy for {} s",
                 draft.cluster().policy.grace(policy.calm)
             );
-            says(Truth::Unknown, "Unhealthy", message)
+            with_status(Truth::Unknown, "Unhealthy", message)
         }
     }
 }
 
 pub(super) fn placement(draft: &Draft, counts: &GroupCounts) -> Condition {
-    let says = |status, reason, message: String| condition("PlacementSatisfied", status, reason, message);
+    let with_status =
+        |status, reason, message: String| condition("PlacementSatisfied", status, reason, message);
     if let Some(why) = draft.problems.get(&ProblemKind::CannotPlaceGroups) {
-        return says(Truth::False, "CannotPlaceGroups", why.clone());
+        return with_status(Truth::False, "CannotPlaceGroups", why.clone());
     }
     if !draft.facts.all_confirmed() {
-        return says(Truth::Unknown, "GroupsNotConfirmed", "not every group has a confirmed leader".into());
+        return with_status(
+            Truth::Unknown,
+            "GroupsNotConfirmed",
+            "not every group has a confirmed leader".into(),
+        );
     }
     if counts.misplaced > 0 {
         let message = format!("{} groups have too many replicas in one zone", counts.misplaced);
-        return says(Truth::False, "Misplaced", message);
+        return with_status(Truth::False, "Misplaced", message);
     }
     match unused_zones(draft) {
         Some(zones) => {
             let message = format!(
                 "the loss of one zone would stop groups, because no node is in {zones}; raise spec.nodes to add one there"
             );
-            says(Truth::False, "TooFewZones", message)
+            with_status(Truth::False, "TooFewZones", message)
         }
-        None => says(Truth::True, "AsConfigured", String::new()),
+        None => with_status(Truth::True, "AsConfigured", String::new()),
     }
 }
 
@@ -73,15 +78,19 @@ fn unused_zones(draft: &Draft) -> Option<String> {
 }
 
 pub(super) fn node_needed(draft: &Draft) -> Condition {
-    let says = |status, reason, message: String| condition("NodeNeeded", status, reason, message);
-    let why = match &draft.room {
-        Room::Short(why) => why,
-        Room::Enough => return says(Truth::False, "NotNeeded", String::new()),
-        Room::Unknown if draft.cluster().is_paused_by_user() => {
-            return says(Truth::Unknown, "Paused", "spec.paused stops the operator".into());
+    let with_status = |status, reason, message: String| condition("NodeNeeded", status, reason, message);
+    let why = match &draft.headroom {
+        HeadroomCheck::Short(why) => why,
+        HeadroomCheck::Enough => return with_status(Truth::False, "NotNeeded", String::new()),
+        HeadroomCheck::Unknown if draft.cluster().is_paused_by_user() => {
+            return with_status(Truth::Unknown, "Paused", "spec.paused stops the operator".into());
         }
-        Room::Unknown => {
-            return says(Truth::Unknown, "NotChecked", "checked while every group has a leader".into());
+        HeadroomCheck::Unknown => {
+            return with_status(
+                Truth::Unknown,
+                "NotChecked",
+                "checked while every group has a leader".into(),
+            );
         }
     };
     let new = draft.facts.new_nodes();
@@ -96,7 +105,7 @@ pub(super) fn node_needed(draft: &Draft) -> Condition {
         }
         Some(_) => ("AddingNode", "the operator adds one once all nodes serve".into()),
     };
-    says(Truth::True, reason, format!("{why}; {advice}"))
+    with_status(Truth::True, reason, format!("{why}; {advice}"))
 }
 
 /// Describes what a new node is waiting for.
@@ -114,14 +123,14 @@ fn arrival(draft: &Draft, id: NodeId) -> String {
 }
 
 pub(super) fn scale_in_blocked(draft: &Draft, operation: Option<&Operation>) -> Condition {
-    let says = |status, reason, message: String| condition("ScaleInBlocked", status, reason, message);
+    let with_status = |status, reason, message: String| condition("ScaleInBlocked", status, reason, message);
     let has_surplus = draft.facts.staying().count() > draft.facts.wanted_nodes();
     let is_frozen = operation.is_some_and(|operation| operation.kind == OperationKind::Frozen);
     match draft.problems.get(&ProblemKind::ScaleInBlocked) {
-        Some(why) => says(Truth::True, "Infeasible", why.clone()),
+        Some(why) => with_status(Truth::True, "Infeasible", why.clone()),
         None if has_surplus && is_frozen => {
-            says(Truth::Unknown, "NotChecked", "the operator changes nothing at present".into())
+            with_status(Truth::Unknown, "NotChecked", "the operator changes nothing at present".into())
         }
-        None => says(Truth::False, "NotBlocked", String::new()),
+        None => with_status(Truth::False, "NotBlocked", String::new()),
     }
 }

@@ -13,19 +13,19 @@ use dtkv_client::keyspace::CATALOG_GROUP;
 type Unfinished = (&'static str, String);
 
 pub(super) fn ready(draft: &Draft, available: &Condition) -> Condition {
-    let says = |status, reason, message: String| condition("Ready", status, reason, message);
+    let with_status = |status, reason, message: String| condition("Ready", status, reason, message);
     if available.status != Truth::True {
-        return says(available.status, available.reason, available.message.clone());
+        return with_status(available.status, available.reason, available.message.clone());
     }
     if refuses_writes(draft) {
-        return says(
+        return with_status(
             Truth::False,
             "WritesRefused",
             "every group refuses writes, because nodes are full".into(),
         );
     }
     let (silent, away): (Vec<NodeId>, Vec<NodeId>) =
-        not_serving(draft).into_iter().partition(|id| draft.cluster().nodes[id].is_unheard());
+        not_serving(draft).into_iter().partition(|id| draft.cluster().nodes[id].is_ready_but_silent());
     let missing =
         (!away.is_empty()).then(|| ("NodesNotReady", format!("waiting for {} to be ready", nodes(away))));
     let unfinished = problem(draft, ProblemKind::VolumesDeleted)
@@ -37,13 +37,13 @@ pub(super) fn ready(draft: &Draft, available: &Condition) -> Condition {
         .or_else(|| volumes(draft));
     match unfinished {
         Some((_, what)) if draft.cluster().policy.paused => {
-            says(Truth::False, "Paused", format!("{what}; spec.paused stops the operator"))
+            with_status(Truth::False, "Paused", format!("{what}; spec.paused stops the operator"))
         }
-        Some((reason, what)) => says(Truth::False, reason, what),
+        Some((reason, what)) => with_status(Truth::False, reason, what),
         None if !silent.is_empty() => {
-            says(Truth::Unknown, "NodesSilent", format!("no answer from {}", nodes(silent)))
+            with_status(Truth::Unknown, "NodesSilent", format!("no answer from {}", nodes(silent)))
         }
-        None => says(Truth::True, "AsSpecified", as_specified(draft)),
+        None => with_status(Truth::True, "AsSpecified", as_specified(draft)),
     }
 }
 
@@ -61,9 +61,10 @@ fn as_specified(draft: &Draft) -> String {
 
 /// Whether every group refuses writes. One full voter is enough to stop the writes of its group.
 fn refuses_writes(draft: &Draft) -> bool {
-    let picture = &draft.facts.picture;
-    let is_full = |node: &NodeId| picture.sites.get(node).is_some_and(|site| site.is_full);
-    let mut groups = picture.groups.iter().filter(|(id, _)| **id != CATALOG_GROUP).peekable();
+    let placement_input = &draft.facts.placement_input;
+    let is_full =
+        |node: &NodeId| placement_input.nodes.get(node).is_some_and(|node_input| node_input.is_full);
+    let mut groups = placement_input.groups.iter().filter(|(id, _)| **id != CATALOG_GROUP).peekable();
     groups.peek().is_some() && groups.all(|(_, group)| group.voters.iter().any(is_full))
 }
 

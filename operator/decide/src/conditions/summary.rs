@@ -56,35 +56,35 @@ impl Summary {
 }
 
 fn available(draft: &Draft, operation: Option<&Operation>, counts: &GroupCounts) -> Condition {
-    let says = |status, reason, message: String| condition("Available", status, reason, message);
+    let with_status = |status, reason, message: String| condition("Available", status, reason, message);
     if let Some(why) = draft.problems.get(&ProblemKind::AllVolumesLost) {
-        return says(Truth::False, "AllVolumesLost", why.clone());
+        return with_status(Truth::False, "AllVolumesLost", why.clone());
     }
     if let Some(Cause { reason, message }) = restore(draft, operation) {
-        return says(Truth::False, reason, message);
+        return with_status(Truth::False, reason, message);
     }
     if !draft.cluster().identity.bootstrapped {
-        return says(Truth::False, "NotBootstrapped", "the groups have not been created yet".into());
+        return with_status(Truth::False, "NotBootstrapped", "the groups have not been created yet".into());
     }
     if is_silent(draft) {
-        return says(Truth::Unknown, "StoreUnreachable", "no node answers the operator".into());
+        return with_status(Truth::Unknown, "StoreUnreachable", "no node answers the operator".into());
     }
     let (lost, unknown): (Vec<_>, Vec<_>) = draft.facts.without_leader().partition(|(id, health)| {
         matches!(health, Health::NoQuorum | Health::Lost) && !draft.facts.may_serve_unheard(*id)
     });
     let [lost, unknown] = [lost, unknown].map(|groups| list(groups.iter().map(|(id, _)| id)));
     if !lost.is_empty() {
-        return says(Truth::False, "GroupsWithoutQuorum", format!("groups {lost} have no quorum"));
+        return with_status(Truth::False, "GroupsWithoutQuorum", format!("groups {lost} have no quorum"));
     }
     if !unknown.is_empty() {
-        return says(
+        return with_status(
             Truth::Unknown,
             "GroupsNotConfirmed",
             format!("groups {unknown} have no confirmed leader"),
         );
     }
     if draft.facts.is_catalog_unknown() {
-        return says(
+        return with_status(
             Truth::Unknown,
             "CatalogUnreadable",
             "the operator cannot read the catalog of keyspaces".into(),
@@ -92,7 +92,7 @@ fn available(draft: &Draft, operation: Option<&Operation>, counts: &GroupCounts)
     }
     let groups = draft.facts.groups.len();
     let message = format!("groups with a leader: {groups} of {groups}; fully replicated: {}", counts.healthy);
-    says(Truth::True, "AllGroupsHaveQuorum", message)
+    with_status(Truth::True, "AllGroupsHaveQuorum", message)
 }
 
 /// Adds the obstacles from Kubernetes to the condition `Ready`. An invalid specification or refused Services make it
@@ -145,7 +145,7 @@ fn down(draft: &Draft) -> Option<Cause> {
     // A node with a tombstone is meant to stop.
     let faulty = draft.facts.down().filter(|id| !draft.facts.has_tombstone(*id) && !is_starting(draft, *id));
     let (silent, down): (Vec<NodeId>, Vec<NodeId>) =
-        faulty.partition(|id| draft.cluster().nodes[id].is_unheard());
+        faulty.partition(|id| draft.cluster().nodes[id].is_ready_but_silent());
     match (down.is_empty(), silent.is_empty()) {
         (false, _) => Some(Cause::new("NodeDown", format!("{} down", nodes(down)))),
         (true, false) => {

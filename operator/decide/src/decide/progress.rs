@@ -7,7 +7,7 @@ use crate::conditions::describe;
 use crate::decision::{Operation, OperationKind, ProblemKind};
 use crate::draft::Draft;
 use crate::facts::Facts;
-use crate::memory::MoveNote;
+use crate::memory::MoveRecord;
 use crate::observed::{Restore, Seconds};
 use crate::step::Step;
 use std::hash::{DefaultHasher, Hash, Hasher};
@@ -60,7 +60,7 @@ pub(crate) fn watch(draft: &mut Draft, operation: Option<&Operation>, unready: O
 /// its own timeouts, and fails without progress.
 fn is_copying(draft: &Draft, deadline: Seconds) -> bool {
     let cluster = draft.cluster();
-    let is_in_time = |note: &MoveNote| {
+    let is_in_time = |note: &MoveRecord| {
         note.since < deadline && cluster.now < note.since + cluster.policy.rebalance.catch_up
     };
     cluster.restore == Some(Restore::Running(None)) || draft.memory.moves.values().any(is_in_time)

@@ -49,7 +49,7 @@ fn count_groups(draft: &Draft) -> GroupCounts {
             .without_leader()
             .filter(|(id, _)| !draft.facts.may_serve_unheard(*id))
             .count() as u32,
-        misplaced: draft.board().misplaced().count() as u32,
+        misplaced: draft.planner().misplaced().count() as u32,
         unhealthy: lacking.map(|(id, _)| *id).take(NAMED).collect(),
     }
 }
@@ -79,7 +79,7 @@ fn state(draft: &Draft, id: NodeId) -> NodeState {
         draft.cluster().nodes[&id].object.as_ref().and_then(|object| object.recorded.incarnation.as_ref());
     match node {
         node if node.lost => NodeState::Lost,
-        node if node.offline && draft.facts.is_named(id) => NodeState::Draining,
+        node if node.offline && draft.facts.is_member(id) => NodeState::Draining,
         node if node.offline => NodeState::Drained,
         node if node.serving => NodeState::Serving,
         _ if recorded.is_none() => NodeState::Joining,

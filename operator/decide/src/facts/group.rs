@@ -48,7 +48,7 @@ impl<'a> GroupFacts<'a> {
     }
 
     /// The members, as far as they are known.
-    pub fn believed(&self) -> Option<&'a Config> {
+    pub fn known_config(&self) -> Option<&'a Config> {
         self.group?.config()
     }
 

@@ -3,7 +3,7 @@
 use super::{Facts, GroupFacts, Health, NodeFacts};
 use crate::memory::Memory;
 use crate::observed::{GroupId, NodeId};
-use crate::placement::{Picture, Placed, Site};
+use crate::placement::{GroupInput, NodeInput, PlacementInput};
 use crate::policy::RebalanceMode;
 use dtkv_client::v1::{Headroom, Keyspace};
 use std::collections::BTreeSet;
@@ -18,45 +18,51 @@ type Moving = (GroupId, Option<NodeId>, NodeId);
 
 impl Facts<'_> {
     /// The planner's input, in which moves in progress count as finished.
-    pub fn after_moves(&self, memory: &Memory) -> Picture {
-        let mut picture = self.picture.clone();
-        memory.failed_learners.exclude_from(&mut picture);
+    pub fn after_moves(&self, memory: &Memory) -> PlacementInput {
+        let mut placement_input = self.placement_input.clone();
+        memory.failed_learners.exclude_from(&mut placement_input);
         for (id, from, to) in self.moving(memory) {
-            picture.apply(id, from, Some(to));
-            picture.groups.entry(id).and_modify(|group| group.movable = false);
+            placement_input.apply(id, from, Some(to));
+            placement_input.groups.entry(id).and_modify(|group| group.movable = false);
         }
-        picture
+        placement_input
     }
 
     /// The planner's input for repairs. Repairs may use up a node's headroom, so sizes are exact, and a replica that is
     /// leaving a node frees nothing yet.
-    pub fn for_repairs(&self, memory: &Memory) -> Picture {
-        let mut picture = self.picture.clone();
-        memory.failed_learners.exclude_from(&mut picture);
-        picture.groups.values_mut().for_each(|group| (group.bytes, group.movable) = (group.memory, false));
+    pub fn for_repairs(&self, memory: &Memory) -> PlacementInput {
+        let mut placement_input = self.placement_input.clone();
+        memory.failed_learners.exclude_from(&mut placement_input);
+        placement_input
+            .groups
+            .values_mut()
+            .for_each(|group| (group.bytes, group.movable) = (group.memory, false));
         for (id, from, to) in self.moving(memory) {
-            picture.apply(id, None, Some(to));
-            picture.groups.entry(id).and_modify(|group| group.voters.retain(|node| Some(*node) != from));
+            placement_input.apply(id, None, Some(to));
+            placement_input
+                .groups
+                .entry(id)
+                .and_modify(|group| group.voters.retain(|node| Some(*node) != from));
         }
-        picture
+        placement_input
     }
 
     /// The moves in progress. A learner whose purpose is unknown counts as an additional voter.
     fn moving(&self, memory: &Memory) -> Vec<Moving> {
         let known = memory.moves.iter().map(|(id, note)| (*id, note.remove, note.add));
-        let others = self.picture.groups.iter().filter(|(id, _)| !memory.moves.contains_key(id));
+        let others = self.placement_input.groups.iter().filter(|(id, _)| !memory.moves.contains_key(id));
         let unknown = others.flat_map(|(id, group)| group.learners.keys().map(|node| (*id, None, *node)));
         known.chain(unknown).collect()
     }
 
-    pub(super) fn draw(&self) -> Picture {
+    pub(super) fn build_placement_input(&self) -> PlacementInput {
         let policy = &self.cluster.policy;
         // A shard that is splitting must not move, because a new leader would begin the copy again.
         let parent = |entry: &Keyspace| Some(entry.group_id(entry.parent_of(entry.split()?.shard)?.number));
         let splitting: BTreeSet<GroupId> = self.cluster.catalog.entries().filter_map(parent).collect();
         let placed = |(&id, group)| (id, self.placed(id, group, splitting.contains(&id)));
-        Picture {
-            sites: self.nodes.iter().map(|(&id, facts)| (id, self.site(id, facts))).collect(),
+        PlacementInput {
+            nodes: self.nodes.iter().map(|(&id, facts)| (id, self.node_input(id, facts))).collect(),
             groups: self.groups.iter().map(placed).collect(),
             rule: policy.zones,
             tolerance_percent: policy.rebalance.tolerance_percent,
@@ -64,12 +70,12 @@ impl Facts<'_> {
         }
     }
 
-    fn placed(&self, id: GroupId, group: &GroupFacts, is_splitting: bool) -> Placed {
+    fn placed(&self, id: GroupId, group: &GroupFacts, is_splitting: bool) -> GroupInput {
         let loaded = |node: &NodeId| group.group?.replicas.get(node).map(|replica| replica.tree_bytes);
         let learners = group.leader.into_iter().flat_map(|leader| &leader.config.learners);
         let members = group.group.into_iter().flat_map(|group| group.members());
-        Placed {
-            voters: group.believed().map(|config| config.voters.clone()).unwrap_or_default(),
+        GroupInput {
+            voters: group.known_config().map(|config| config.voters.clone()).unwrap_or_default(),
             replicas: self.cluster.policy.replicas as usize,
             learners: learners.map(|node| (*node, loaded(node).unwrap_or(0))).collect(),
             unloaded: members.filter(|(_, replica)| replica.is_unloaded).map(|(node, _)| node).collect(),
@@ -82,10 +88,10 @@ impl Facts<'_> {
         }
     }
 
-    fn site(&self, id: NodeId, facts: &NodeFacts) -> Site {
+    fn node_input(&self, id: NodeId, facts: &NodeFacts) -> NodeInput {
         let node = &self.cluster.nodes[&id];
         let store = node.store.answer();
-        let keeps = !facts.offline && !facts.lost;
+        let keeps_replicas = !facts.offline && !facts.lost;
         let takes = store.is_some_and(|store| !store.draining && !store.disk_low && !store.memory_low);
         let evicting = node.object.as_ref().is_some_and(|object| object.evict_leaders);
         let mut leaders = self.groups.values().filter_map(|group| group.leader);
@@ -93,16 +99,21 @@ impl Facts<'_> {
             leaders.any(|leader| leader.peers.get(&id).is_some_and(|peer| peer.gets_snapshot));
         let has_resigned = store.is_some_and(|store| store.resigned);
         let zone = self.zone_of(id).unwrap_or_default();
-        Site {
+        NodeInput {
             is_full: store.is_some_and(|store| store.disk_low || store.memory_low),
             priority: self.cluster.policy.priorities.of(id, &zone),
             zone,
-            is_place_unknown: self.is_place_unknown(id),
+            is_zone_unknown: self.is_zone_unknown(id),
             capacity: node.volume.as_ref().map_or(0, |volume| volume.capacity),
             headroom: self.headroom(id),
-            keeps,
-            open: keeps && takes && facts.serving && !facts.cordoned,
-            leads: keeps && facts.serving && !facts.cordoned && !evicting && !gets_snapshot && !has_resigned,
+            keeps_replicas,
+            open: keeps_replicas && takes && facts.serving && !facts.cordoned,
+            leads: keeps_replicas
+                && facts.serving
+                && !facts.cordoned
+                && !evicting
+                && !gets_snapshot
+                && !has_resigned,
         }
     }
 

@@ -17,7 +17,7 @@ impl Facts<'_> {
         let replaced: BTreeSet<NodeId> =
             self.cluster.nodes.values().filter_map(|node| node.object.as_ref()?.replaces).collect();
         let counts = |(id, node): &(&NodeId, &NodeFacts)| {
-            !node.departing || !node.serving && self.is_named(**id) && !replaced.contains(id)
+            !node.departing || !node.serving && self.is_member(**id) && !replaced.contains(id)
         };
         let counted: Vec<NodeId> = self.nodes.iter().filter(counts).map(|(id, _)| *id).collect();
         let newest = counted.last().and_then(|id| self.addition(*id));
@@ -45,7 +45,7 @@ impl Facts<'_> {
     }
 
     /// The nodes whose pods may be preempted for those of voters: all new nodes, even while they are being removed.
-    pub fn yielding_nodes(&self) -> Vec<NodeId> {
+    pub fn preemptible_nodes(&self) -> Vec<NodeId> {
         self.nodes.iter().filter(|(_, node)| node.new).map(|(id, _)| *id).collect()
     }
 

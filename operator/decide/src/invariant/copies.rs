@@ -6,17 +6,17 @@ use crate::step::Step;
 
 /// I21: nothing removes or hides what may be the last copy of a group.
 pub fn last_copy_stays(cluster: &Cluster, _: &[Step], step: &Step) -> Result<(), Violation> {
-    let says = |holds, why: &str| ensure(holds, Invariant::I21, || format!("{step}: {why}"));
+    let require = |holds, why: &str| ensure(holds, Invariant::I21, || format!("{step}: {why}"));
     match step {
         Step::RecordClusterId { adopt: Some(id), groups } => {
             let volumes = cluster.nodes.values().filter_map(|node| node.volume.as_ref());
             let mut its = volumes.filter(|volume| volume.cluster_id.as_ref() == Some(id));
-            says(its.all(|volume| volume.groups <= *groups), "groups of its volumes would be forgotten")
+            require(its.all(|volume| volume.groups <= *groups), "groups of its volumes would be forgotten")
         }
         Step::RecordLayout(_) if !cluster.identity.bootstrapped => {
-            says(cluster.identity.groups == 0, "its volumes have had groups")?;
+            require(cluster.identity.groups == 0, "its volumes have had groups")?;
             let is_unknown = |(id, node): (&NodeId, &Node)| is_unheard(node) && !has_tombstone(cluster, *id);
-            says(!cluster.nodes.iter().any(is_unknown), "a volume that was found may have groups")
+            require(!cluster.nodes.iter().any(is_unknown), "a volume that was found may have groups")
         }
         Step::DestroyReplica { node, group, .. } => {
             let Some(group) = cluster.groups.get(group) else { return Ok(()) };
@@ -24,7 +24,7 @@ pub fn last_copy_stays(cluster: &Cluster, _: &[Step], step: &Step) -> Result<(),
             let its = generation(*node);
             let leading = group.leader.as_ref().map_or(0, |it| generation(it.node));
             // Nodes before 0.20.0 report generation 0.
-            says(its == leading || its == 0 || leading == 0, "the replica is of another generation")
+            require(its == leading || its == 0 || leading == 0, "the replica is of another generation")
         }
         Step::DeleteVolume { node, .. } => {
             let Some(Node { object: Some(object), volume: Some(volume), store, .. }) =
@@ -33,11 +33,14 @@ pub fn last_copy_stays(cluster: &Cluster, _: &[Step], step: &Step) -> Result<(),
                 return Ok(());
             };
             let was_used = object.adopted || object.recorded.incarnation.is_some();
-            says(!(volume.lost && was_used), "a lost volume may come back with data")?;
-            says(!(was_used && has_tombstone(cluster, *node)), "a node with a tombstone hides its replicas")?;
+            require(!(volume.lost && was_used), "a lost volume may come back with data")?;
+            require(
+                !(was_used && has_tombstone(cluster, *node)),
+                "a node with a tombstone hides its replicas",
+            )?;
             let own =
                 store.answer().filter(|it| object.recorded.incarnation.as_ref() == Some(&it.incarnation));
-            says(
+            require(
                 !was_used || own.is_some_and(|it| it.replicas == 0),
                 "the node does not report that it is empty",
             )

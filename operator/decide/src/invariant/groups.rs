@@ -54,41 +54,41 @@ fn counting(cluster: &Cluster, id: GroupId, nodes: &BTreeSet<NodeId>) -> BTreeSe
 
 /// I1: a group has one membership change at a time, and moves are limited.
 pub fn one_change_at_a_time(cluster: &Cluster, before: &[Step], step: &Step) -> Result<(), Violation> {
-    let says = |holds, why: &str| ensure(holds, Invariant::I1, || format!("{step}: {why}"));
+    let require = |holds, why: &str| ensure(holds, Invariant::I1, || format!("{step}: {why}"));
     let (id, index) = match step {
         Step::AddLearner { group, config_index, .. } | Step::ChangeMembership { group, config_index, .. } => {
             (*group, *config_index)
         }
         _ => return Ok(()),
     };
-    let Some(leader) = leader(cluster, id) else { return says(false, "no leader") };
+    let Some(leader) = leader(cluster, id) else { return require(false, "no leader") };
     let same = |other: &Step| match other {
         Step::AddLearner { group, .. } | Step::ChangeMembership { group, .. } => *group == id,
         _ => false,
     };
-    says(!before.iter().any(same), "a second change of the group")?;
-    says(leader.config.committed && leader.config.index == index, "the configuration is another one")?;
+    require(!before.iter().any(same), "a second change of the group")?;
+    require(leader.config.committed && leader.config.index == index, "the configuration is another one")?;
     match step {
         Step::AddLearner { node, .. } => {
             let at_rest = leader.config.outgoing.is_empty() && leader.config.learners.is_empty();
-            says(at_rest, "the group changes already")?;
+            require(at_rest, "the group changes already")?;
             within_bounds(cluster, before, step, *node)
         }
         Step::ChangeMembership { voters, learners, .. } if !leader.config.outgoing.is_empty() => {
             let same = *voters == leader.config.voters && *learners == leader.config.learners;
-            says(same, "a joint change is to be finished as it is")
+            require(same, "a joint change is to be finished as it is")
         }
         Step::ChangeMembership { voters, .. } => {
             let comes = voters.difference(&leader.config.voters).count();
             let goes = leader.config.voters.difference(voters).count();
             let learned =
                 voters.difference(&leader.config.voters).all(|node| leader.config.learners.contains(node));
-            says(comes <= 1 && goes <= 1, "more than one voter comes or goes")?;
-            says(learned, "the new voter was not a learner before")?;
+            require(comes <= 1 && goes <= 1, "more than one voter comes or goes")?;
+            require(learned, "the new voter was not a learner before")?;
             let has_log = voters.difference(&leader.config.voters).all(|node| follows(leader, *node));
-            says(has_log, "the new voter has not caught up")?;
+            require(has_log, "the new voter has not caught up")?;
             let mut new = voters.difference(&leader.config.voters);
-            says(new.all(|node| is_loaded(cluster, id, leader, *node)), "the new voter is not loaded")
+            require(new.all(|node| is_loaded(cluster, id, leader, *node)), "the new voter is not loaded")
         }
         _ => Ok(()),
     }
@@ -112,13 +112,13 @@ fn within_bounds(cluster: &Cluster, before: &[Step], step: &Step, node: NodeId) 
 
 /// I2: every group keeps a majority of healthy voters.
 pub fn majority_stays(cluster: &Cluster, _: &[Step], step: &Step) -> Result<(), Violation> {
-    let says = |holds, why: String| ensure(holds, Invariant::I2, || format!("{step}: {why}"));
+    let require = |holds, why: String| ensure(holds, Invariant::I2, || format!("{step}: {why}"));
     match step {
         Step::AddLearner { group, .. } => {
             let voters =
                 leader(cluster, *group).map(|leader| leader.config.voters.clone()).unwrap_or_default();
             let fine = counting(cluster, *group, &voters).len() >= majority(voters.len());
-            says(fine, "no majority is healthy".into())
+            require(fine, "no majority is healthy".into())
         }
         Step::ChangeMembership { group, voters, .. } => {
             let Some(leader) = leader(cluster, *group) else { return Ok(()) };
@@ -129,16 +129,16 @@ pub fn majority_stays(cluster: &Cluster, _: &[Step], step: &Step) -> Result<(), 
             };
             let sets = [old, voters];
             let fine = sets.iter().all(|set| counting(cluster, *group, set).len() >= majority(set.len()));
-            says(
+            require(
                 fine && !voters.is_empty(),
                 "no majority of the old or of the new voters is healthy".into(),
             )?;
-            says(voters.contains(&leader.node), "the leader would vote itself out".into())
+            require(voters.contains(&leader.node), "the leader would vote itself out".into())
         }
         Step::TransferLeader { group, to, .. } => {
             let one = BTreeSet::from([*to]);
             let votes = leader(cluster, *group).is_some_and(|leader| leader.config.voters.contains(to));
-            says(votes && healthy(cluster, *group, &one).contains(to), format!("node {to} cannot lead"))
+            require(votes && healthy(cluster, *group, &one).contains(to), format!("node {to} cannot lead"))
         }
         Step::DeletePod { node, why: PodDeletion::Restart, .. } => {
             cluster.maintained().into_iter().try_for_each(|group| without(cluster, group, *node, step))

@@ -79,7 +79,7 @@ fn has_never_joined(cluster: &Cluster, id: NodeId) -> bool {
 
 /// Checks that all groups have a confirmed leader, and that the node is a member of none.
 fn named_nowhere(cluster: &Cluster, node: NodeId, step: &Step) -> Result<(), Violation> {
-    let says = |holds, group: GroupId, why: &str| {
+    let require = |holds, group: GroupId, why: &str| {
         ensure(holds, Invariant::I4, || format!("{step}: group {group} {why}"))
     };
     ensure(cluster.catalog != Catalog::Unreadable, Invariant::I4, || {
@@ -87,15 +87,15 @@ fn named_nowhere(cluster: &Cluster, node: NodeId, step: &Step) -> Result<(), Vio
     })?;
     for group in cluster.maintained() {
         let leader = cluster.groups.get(&group).and_then(|group| group.leader.as_ref());
-        says(leader.is_some(), group, "has no confirmed leader")?;
-        says(!leader.is_some_and(|leader| leader.config.names(node)), group, "names it")?;
+        require(leader.is_some(), group, "has no confirmed leader")?;
+        require(!leader.is_some_and(|leader| leader.config.names(node)), group, "names it")?;
     }
     ensure(cluster.identity.layout.is_none(), Invariant::I4, || format!("{step}: groups are being created"))
 }
 
 /// I4: a node is removed only after it has left all groups and has no replica.
 pub fn removed_only_when_empty(cluster: &Cluster, _: &[Step], step: &Step) -> Result<(), Violation> {
-    let says = |holds, why: &str| ensure(holds, Invariant::I4, || format!("{step}: {why}"));
+    let require = |holds, why: &str| ensure(holds, Invariant::I4, || format!("{step}: {why}"));
     let (id, is_early) = match step {
         Step::Tombstone { dead: node, .. } | Step::DeleteVolume { node, .. } => (*node, true),
         Step::DeletePod { node, why: PodDeletion::Removal, .. }
@@ -103,19 +103,19 @@ pub fn removed_only_when_empty(cluster: &Cluster, _: &[Step], step: &Step) -> Re
         | Step::DeleteNode { node } => (*node, false),
         _ => return Ok(()),
     };
-    let Some(node) = cluster.nodes.get(&id) else { return says(false, "there is no such node") };
+    let Some(node) = cluster.nodes.get(&id) else { return require(false, "there is no such node") };
     let retired = node.volume.as_ref().is_some_and(|volume| volume.retired);
     // Terminating objects remain until their machine is back, so the removal does not wait for them.
     let has_pod = node.pod.as_ref().is_some_and(|pod| !pod.terminating);
     let has_volume = node.volume.as_ref().is_some_and(|volume| !volume.retired && !volume.terminating);
-    says(!has_pod || is_early || matches!(step, Step::DeletePod { .. }), "its pod is still there")?;
+    require(!has_pod || is_early || matches!(step, Step::DeletePod { .. }), "its pod is still there")?;
     if let Step::DeleteNode { .. } = step {
-        says(!has_volume, "its volume is still there")?;
+        require(!has_volume, "its volume is still there")?;
         if retired {
             return Ok(());
         }
     }
-    says(object_is_offline(node), "it is not to be drained")?;
+    require(object_is_offline(node), "it is not to be drained")?;
     named_nowhere(cluster, id, step)?;
     let has_say = |node: &Node| {
         let retired = node.volume.as_ref().is_some_and(|volume| volume.retired);
@@ -126,8 +126,8 @@ pub fn removed_only_when_empty(cluster: &Cluster, _: &[Step], step: &Step) -> Re
         .filter_map(|(_, other)| other.store.answer())
         .filter(|store| store.cluster_id.is_some() && store.cluster_id == cluster.identity.cluster_id);
     let mut forgotten = || joined.all(|store| store.tombstones.contains(&id));
-    says(is_early || forgotten(), "not every node that answers has a tombstone of it")?;
-    says(has_nothing(cluster, id, node), "it may still have replicas")
+    require(is_early || forgotten(), "not every node that answers has a tombstone of it")?;
+    require(has_nothing(cluster, id, node), "it may still have replicas")
 }
 
 /// Whether a node can be treated as empty: it reports no replica, has lost its disk, never had a replica, was down for
@@ -181,33 +181,34 @@ pub fn unknown_is_not_absent(cluster: &Cluster, _: &[Step], step: &Step) -> Resu
 
 /// I9: every step names the object or the configuration that it was decided on.
 pub fn names_its_object(cluster: &Cluster, _: &[Step], step: &Step) -> Result<(), Violation> {
-    let says = |holds| ensure(holds, Invariant::I9, || format!("{step}: it was decided on something else"));
+    let require =
+        |holds| ensure(holds, Invariant::I9, || format!("{step}: it was decided on something else"));
     match step {
         Step::DeletePod { node, uid, why } => {
             let pod = cluster.nodes.get(node).and_then(|node| node.pod.as_ref());
-            says(pod.is_some_and(|pod| pod.uid == *uid && !uid.is_empty()))?;
+            require(pod.is_some_and(|pod| pod.uid == *uid && !uid.is_empty()))?;
             let waits = pod.is_some_and(|pod| pod.unplaced_since.is_some() && pod.process == Process::Absent);
-            says(*why != PodDeletion::Misplaced || waits)
+            require(*why != PodDeletion::Misplaced || waits)
         }
         Step::DeleteVolume { node, uid }
         | Step::RetireVolume { node, uid }
         | Step::RecordVolume { node, uid } => {
             let volume = cluster.nodes.get(node).and_then(|node| node.volume.as_ref());
-            says(volume.is_some_and(|volume| volume.uid == *uid && !uid.is_empty()))
+            require(volume.is_some_and(|volume| volume.uid == *uid && !uid.is_empty()))
         }
         Step::SetZone { node, zone } => {
-            let Some(node) = cluster.nodes.get(node) else { return says(false) };
-            says(is_zone_for(node, zone))
+            let Some(node) = cluster.nodes.get(node) else { return require(false) };
+            require(is_zone_for(node, zone))
         }
         Step::DestroyReplica { node, group, removed_at } => {
-            let Some(group) = cluster.groups.get(group) else { return says(false) };
+            let Some(group) = cluster.groups.get(group) else { return require(false) };
             let fits = |config: &Config| {
                 config.committed
                     && config.outgoing.is_empty()
                     && config.index == *removed_at
                     && !config.names(*node)
             };
-            says(
+            require(
                 group.leader.as_ref().is_some_and(|leader| fits(&leader.config))
                     && group.replicas.contains_key(node),
             )
@@ -233,7 +234,7 @@ fn is_zone_for(node: &Node, zone: &String) -> bool {
 
 /// I11: no node restarts while a replica moves.
 pub fn one_operation_at_a_time(cluster: &Cluster, before: &[Step], step: &Step) -> Result<(), Violation> {
-    let says = |holds, why: &str| ensure(holds, Invariant::I11, || format!("{step}: {why}"));
+    let require = |holds, why: &str| ensure(holds, Invariant::I11, || format!("{step}: {why}"));
     let restarts = |step: &Step| match step {
         Step::DeletePod { node, why: PodDeletion::Restart, .. } => {
             cluster.nodes.get(node).is_some_and(may_serve)
@@ -245,10 +246,10 @@ pub fn one_operation_at_a_time(cluster: &Cluster, before: &[Step], step: &Step) 
         let mut configs = leaders(cluster).map(|leader| &leader.config);
         let at_rest = configs
             .all(|config| config.learners.is_empty() && config.outgoing.is_empty() && config.committed);
-        says(at_rest, "members of a group are being changed")?;
-        return says(!before.iter().any(adds), "a move begins at the same time");
+        require(at_rest, "members of a group are being changed")?;
+        return require(!before.iter().any(adds), "a move begins at the same time");
     }
-    says(!adds(step) || !before.iter().any(restarts), "a node is restarted at the same time")
+    require(!adds(step) || !before.iter().any(restarts), "a node is restarted at the same time")
 }
 
 /// I12: a pod of the current revision is not restarted.

@@ -8,19 +8,19 @@ use std::collections::BTreeSet;
 
 /// I5: node ids are never reused, and a node never returns with an empty disk.
 pub fn ids_and_disks_are_used_once(cluster: &Cluster, before: &[Step], step: &Step) -> Result<(), Violation> {
-    let says = |holds, why: &str| ensure(holds, Invariant::I5, || format!("{step}: {why}"));
+    let require = |holds, why: &str| ensure(holds, Invariant::I5, || format!("{step}: {why}"));
     let id = match step {
         Step::CreateNode { node, .. } => {
             let twice = before
                 .iter()
                 .any(|other| matches!(other, Step::CreateNode { node: other, .. } if other == node));
             let next = cluster.identity.next_node_id;
-            says(next > 0 && *node >= next && !twice, "the id was used before")?;
+            require(next > 0 && *node >= next && !twice, "the id was used before")?;
             *node
         }
         Step::RecordNextNodeId { next } => {
-            says(*next > cluster.identity.next_node_id, "ids would be reused")?;
-            return says(cluster.nodes.keys().all(|id| id < next), "ids in use would be assigned again");
+            require(*next > cluster.identity.next_node_id, "ids would be reused")?;
+            return require(cluster.nodes.keys().all(|id| id < next), "ids in use would be assigned again");
         }
         Step::AdoptNode { node, .. }
         | Step::CreateVolume { node }
@@ -30,7 +30,7 @@ pub fn ids_and_disks_are_used_once(cluster: &Cluster, before: &[Step], step: &St
         | Step::Join { node }
         | Step::SetOffline { node, offline: false } => *node,
         Step::AddNodes { others, .. } => {
-            return says(
+            return require(
                 !others.iter().any(|node| has_tombstone(cluster, *node)),
                 "a removed node would return",
             );
@@ -39,36 +39,36 @@ pub fn ids_and_disks_are_used_once(cluster: &Cluster, before: &[Step], step: &St
     };
     // A removed node may be adopted, because its remains need an object for the removal to finish.
     let adopts = matches!(step, Step::AdoptNode { .. });
-    says(adopts || !has_tombstone(cluster, id), "the node was removed")?;
+    require(adopts || !has_tombstone(cluster, id), "the node was removed")?;
     match cluster.nodes.get(&id) {
         Some(node) => disk(id, node, before, step),
-        None => says(matches!(step, Step::CreateNode { .. }), "there is no such node"),
+        None => require(matches!(step, Step::CreateNode { .. }), "there is no such node"),
     }
 }
 
 /// Checks that a step leaves a node with the disk that it has always had.
 fn disk(id: NodeId, node: &Node, before: &[Step], step: &Step) -> Result<(), Violation> {
-    let says = |holds, why: &str| ensure(holds, Invariant::I5, || format!("{step}: {why}"));
+    let require = |holds, why: &str| ensure(holds, Invariant::I5, || format!("{step}: {why}"));
     let recorded = node.object.as_ref().map(|object| &object.recorded);
     let usable = node.volume.as_ref().filter(|volume| !volume.lost && !volume.terminating && !volume.retired);
     match step {
-        Step::CreateNode { .. } => says(false, "the id is in use"),
+        Step::CreateNode { .. } => require(false, "the id is in use"),
         Step::AdoptNode { .. } => {
-            says(node.object.is_none() && usable.is_some(), "there is nothing to adopt")
+            require(node.object.is_none() && usable.is_some(), "there is nothing to adopt")
         }
         Step::CreateVolume { .. } => {
             let never =
                 recorded.is_some_and(|recorded| recorded.volume.is_none() && recorded.incarnation.is_none());
             let is_found = node.object.as_ref().is_some_and(|object| object.adopted);
-            says(never && !is_found && node.volume.is_none(), "the node had a disk before")
+            require(never && !is_found && node.volume.is_none(), "the node had a disk before")
         }
         Step::RecordVolume { uid, .. } => {
             let known = recorded.and_then(|recorded| recorded.volume.as_ref());
-            says(known.is_none_or(|known| known == uid) && usable.is_some(), "another volume is recorded")
+            require(known.is_none_or(|known| known == uid) && usable.is_some(), "another volume is recorded")
         }
         Step::RecordIncarnation { incarnation, .. } => {
             let known = recorded.and_then(|recorded| recorded.incarnation.as_ref());
-            says(known.is_none_or(|known| known == incarnation), "another disk is recorded")
+            require(known.is_none_or(|known| known == incarnation), "another disk is recorded")
         }
         Step::CreatePod { .. } => {
             let uid = usable.map(|volume| &volume.uid);
@@ -77,18 +77,18 @@ fn disk(id: NodeId, node: &Node, before: &[Step], step: &Step) -> Result<(), Vio
                 Step::RecordVolume { node, uid } if *node == id => Some(uid),
                 _ => None,
             });
-            says(
+            require(
                 uid.is_some() && (known == uid || known.is_none() && now.is_some()),
                 "its volume is not the one it had",
             )?;
-            says(node.pod.is_none(), "it has a pod")
+            require(node.pod.is_none(), "it has a pod")
         }
         Step::Join { .. } => {
             let known = recorded.and_then(|recorded| recorded.incarnation.as_ref());
             let store = node.store.answer();
             let same =
                 store.is_some_and(|store| known == Some(&store.incarnation) && store.cluster_id.is_none());
-            says(same, "the disk is not the recorded one")
+            require(same, "the disk is not the recorded one")
         }
         _ => Ok(()),
     }
@@ -96,7 +96,7 @@ fn disk(id: NodeId, node: &Node, before: &[Step], step: &Step) -> Result<(), Vio
 
 /// I6: a cluster and each of its groups are created at most once.
 pub fn bootstrapped_once(cluster: &Cluster, _: &[Step], step: &Step) -> Result<(), Violation> {
-    let says = |holds, why: &str| ensure(holds, Invariant::I6, || format!("{step}: {why}"));
+    let require = |holds, why: &str| ensure(holds, Invariant::I6, || format!("{step}: {why}"));
     let identity = &cluster.identity;
     match step {
         Step::RecordClusterId { adopt, .. } => {
@@ -106,12 +106,15 @@ pub fn bootstrapped_once(cluster: &Cluster, _: &[Step], step: &Step) -> Result<(
             let stores = cluster.nodes.values().filter_map(|node| node.store.answer());
             let ids: BTreeSet<&String> =
                 ids.chain(stores.filter_map(|store| store.cluster_id.as_ref())).collect();
-            says(identity.cluster_id.is_none(), "the cluster has an id")?;
-            says(ids == adopt.iter().collect(), "not the id that was found")
+            require(identity.cluster_id.is_none(), "the cluster has an id")?;
+            require(ids == adopt.iter().collect(), "not the id that was found")
         }
         Step::RecordLayout(record) => {
-            says(identity.layout.is_none(), "another layout is in progress")?;
-            says(record.first == identity.groups + 1 && record.last >= record.first, "groups exist already")?;
+            require(identity.layout.is_none(), "another layout is in progress")?;
+            require(
+                record.first == identity.groups + 1 && record.last >= record.first,
+                "groups exist already",
+            )?;
             let reported = |group: u32| {
                 cluster
                     .groups
@@ -120,26 +123,26 @@ pub fn bootstrapped_once(cluster: &Cluster, _: &[Step], step: &Step) -> Result<(
             };
             // The first layout may have been interrupted; nodes with a replica then accept only the same members.
             let is_first = !identity.bootstrapped && record.first == 1;
-            says(is_first || !(record.first..=record.last).any(reported), "groups were created before")
+            require(is_first || !(record.first..=record.last).any(reported), "groups were created before")
         }
         Step::RecordGroups { groups } => {
-            says(
+            require(
                 *groups > identity.groups || *groups == identity.groups && !identity.bootstrapped,
                 "groups would be forgotten",
             )?;
             let last = identity.layout.as_ref().map(|layout| layout.last);
-            says(last.is_none_or(|last| last == *groups), "not what is being created")
+            require(last.is_none_or(|last| last == *groups), "not what is being created")
         }
         Step::Bootstrap { node, group, members, preferred_leader, .. } if *group < CATALOG_GROUP => {
-            let Some(layout) = &identity.layout else { return says(false, "no layout was recorded") };
-            says(
+            let Some(layout) = &identity.layout else { return require(false, "no layout was recorded") };
+            require(
                 *group > identity.groups && (layout.first..=layout.last).contains(group),
                 "the group exists",
             )?;
             let fits =
                 members.contains(node) && members.contains(preferred_leader) && in_layout(layout, members);
-            says(fits, "not as recorded")?;
-            says(same_members(cluster, *group, members), "the group was created with other members")
+            require(fits, "not as recorded")?;
+            require(same_members(cluster, *group, members), "the group was created with other members")
         }
         _ => Ok(()),
     }

@@ -1,7 +1,7 @@
 //! Operations that add, drain and remove nodes.
 
 pub mod change_storage_class;
-pub mod check_room;
+pub mod check_headroom;
 pub mod correct_claims;
 pub mod delete_retired_nodes;
 pub mod drain_nodes;

@@ -4,7 +4,7 @@
 use crate::observed::{GroupId, LayoutNode, LayoutRecord, NodeId};
 use crate::policy::ZoneRule;
 use dtkv_client::placement::{GroupPlacement, NodeLoad, digest, spread_leaders};
-use dtkv_planner::{Site, zone_limit};
+use dtkv_planner::{NodeInput, zone_limit};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The reason why there is no layout.
@@ -14,7 +14,7 @@ pub enum InitialError {
     #[error(
         "the placement rule does not allow {replicas} replicas on {nodes} nodes in {zones} zones; add nodes or zones, or specify fewer replicas"
     )]
-    NoRoom {
+    NoHeadroom {
         replicas: u32,
         /// Number of nodes that can take replicas.
         nodes: usize,
@@ -83,7 +83,7 @@ fn place(record: &LayoutRecord) -> Result<Vec<GroupPlacement>, InitialError> {
         let members = choose(&loads, &zone_of, record.replicas as usize, cap, layout.len());
         if members.len() < record.replicas as usize || members.is_empty() {
             let zones: BTreeSet<_> = zone_of.values().collect();
-            return Err(InitialError::NoRoom {
+            return Err(InitialError::NoHeadroom {
                 replicas: record.replicas,
                 nodes: record.nodes.len(),
                 zones: zones.len(),
@@ -99,9 +99,10 @@ fn place(record: &LayoutRecord) -> Result<Vec<GroupPlacement>, InitialError> {
 }
 
 fn zone_cap(zones: &BTreeMap<NodeId, &str>, replicas: usize, rule: ZoneRule) -> usize {
-    let site = |zone: &str| Site { zone: zone.to_owned(), keeps: true, ..Site::default() };
-    let sites = zones.iter().map(|(node, zone)| (*node, site(zone))).collect();
-    zone_limit(&sites, rule, replicas)
+    let node_input =
+        |zone: &str| NodeInput { zone: zone.to_owned(), keeps_replicas: true, ..NodeInput::default() };
+    let nodes = zones.iter().map(|(node, zone)| (*node, node_input(zone))).collect();
+    zone_limit(&nodes, rule, replicas)
 }
 
 /// Chooses the least loaded nodes for one group. Among equals, the first choice rotates, so that the same nodes do not
@@ -111,12 +112,12 @@ fn choose(
     zones: &BTreeMap<NodeId, &str>,
     replicas: usize,
     cap: usize,
-    turn: usize,
+    rotation: usize,
 ) -> Vec<NodeId> {
     if loads.is_empty() {
         return Vec::new();
     }
-    let start = (turn.wrapping_mul(replicas).wrapping_add(turn / loads.len())) % loads.len();
+    let start = (rotation.wrapping_mul(replicas).wrapping_add(rotation / loads.len())) % loads.len();
     let mut order: Vec<(usize, usize, NodeId)> = loads
         .iter()
         .enumerate()

@@ -41,7 +41,7 @@ impl World {
             ("asks for a node beside a new one", has_reason("NodeNeeded", "MaxNodesReached") && has_new_node),
         ];
         for (what, is_broken) in rules {
-            self.history.claim(!is_broken, || format!("{what}: {:?}", decision.conditions));
+            self.history.require(!is_broken, || format!("{what}: {:?}", decision.conditions));
         }
     }
 }

@@ -76,7 +76,7 @@ impl World {
 
     pub fn tombstone_lost(&mut self, node: NodeId, dead: NodeId) -> StepResult {
         let is_lost = self.disk(dead).is_none();
-        self.history.claim(is_lost, || format!("node {dead} has a tombstone and its disk"));
+        self.history.require(is_lost, || format!("node {dead} has a tombstone and its disk"));
         let disk = self.disk_mut(node).ok_or("no disk")?;
         disk.tombstones.insert(dead);
         disk.knows.remove(&dead);
@@ -90,14 +90,14 @@ impl World {
         }
         let is_best = self.volumes.keys().filter_map(end_on).all(|other| other.index <= end.index);
         let is_needed = !self.has_quorum(group);
-        self.history.claim(is_best && is_needed, || format!("group {group} has lost data without need"));
+        self.history.require(is_best && is_needed, || format!("group {group} has lost data without need"));
         self.seed(group, node, end.generation, Origin::Revival(end.generation));
         Ok(())
     }
 
     pub fn destroy_generation(&mut self, node: NodeId, group: GroupId, generation: u64) -> StepResult {
         let is_over = generation <= self.groups[&group].revivals;
-        self.history.claim(is_over, || format!("group {group} lost its replica on node {node}"));
+        self.history.require(is_over, || format!("group {group} lost its replica on node {node}"));
         let disk = self.disk_mut(node).ok_or("no disk")?;
         disk.replicas.retain(|id, replica| (*id, replica.end().generation) != (group, generation));
         Ok(())
@@ -134,7 +134,7 @@ fn status(node_id: NodeId, (&group_id, replica): (&GroupId, &DiskReplica)) -> Gr
 /// A random history with transient faults, and with operators that die between any two steps.
 pub fn turmoil(world: &mut World) -> Vec<super::Event> {
     use super::Event::{KillPod, OperatorDies, StaleOperator, Unreachable, Wait};
-    let event = |_| match (world.dice(10), world.dice(256) as u8) {
+    let event = |_| match (world.random_below(10), world.random_below(256) as u8) {
         (0, choice) => KillPod(choice),
         (1, choice) => Unreachable(choice, 8),
         (2..=3, choice) => OperatorDies(choice),

@@ -57,6 +57,6 @@ impl World {
         let lost: Vec<GroupId> =
             serving.into_iter().filter(|group| !is_few(group) && !self.has_quorum(*group)).collect();
         let holds = lost.is_empty() || !self.budget.is_fresh || self.budget.min_available.is_none();
-        self.history.claim(holds, || format!("evictions of {gone:?} took the quorum of groups {lost:?}"));
+        self.history.require(holds, || format!("evictions of {gone:?} took the quorum of groups {lost:?}"));
     }
 }

@@ -15,7 +15,7 @@ impl World {
             if failed.contains(&step.subject()) || failed.contains(&Subject::Cluster) {
                 continue;
             }
-            if self.judge_copies(step, |world| world.carry_out(step, epoch)).is_err() {
+            if self.check_copies(step, |world| world.carry_out(step, epoch)).is_err() {
                 failed.insert(step.subject());
             }
         }
@@ -128,7 +128,7 @@ impl World {
         }
         self.identity.next_node_id = node + 1;
         self.history.made_node(node);
-        self.note_new_node(node);
+        self.record_new_node(node);
         self.objects.insert(node, object);
         Ok(())
     }
@@ -189,14 +189,14 @@ impl World {
         }
         if why == PodDeletion::Restart && self.runs(node) {
             self.history.restarted(node);
-            self.judge_restart(node);
+            self.check_restart(node);
         }
         if why == PodDeletion::Withdrawn {
             let has_joined = self.disk(node).is_some_and(|disk| disk.cluster_id.is_some());
-            self.history.claim(!has_joined, || format!("node {node} is withdrawn after it has joined"));
+            self.history.require(!has_joined, || format!("node {node} is withdrawn after it has joined"));
         }
         if why == PodDeletion::Removal {
-            self.judge_removal(node, "its pod was deleted");
+            self.check_removal(node, "its pod was deleted");
         }
         if let Some(pod) = self.pods.get_mut(&node) {
             pod.terminating = true;
@@ -206,7 +206,7 @@ impl World {
     }
 
     /// Checks that no group loses its majority by a restart, unless it has only one voter.
-    fn judge_restart(&mut self, node: NodeId) {
+    fn check_restart(&mut self, node: NodeId) {
         for id in self.in_use().map(|(id, _)| *id).collect::<Vec<_>>() {
             let voters = self.groups[&id].config.voters.clone();
             let live = self.live_voters(id);
@@ -215,13 +215,14 @@ impl World {
             let rest = live.iter().filter(stays).count();
             let fine = voters.len() == 1 || !live.contains(&node) || rest > voters.len() / 2;
             self.history
-                .claim(fine, || format!("the restart of node {node} took the majority of group {id}"));
+                .require(fine, || format!("the restart of node {node} took the majority of group {id}"));
         }
     }
 
-    fn judge_removal(&mut self, node: NodeId, what: &str) {
+    fn check_removal(&mut self, node: NodeId, what: &str) {
         let named = self.in_use().find(|(_, truth)| truth.config.names(node)).map(|(id, _)| *id);
-        self.history.claim(named.is_none(), || format!("node {node}: {what}, and it is in group {named:?}"));
+        self.history
+            .require(named.is_none(), || format!("node {node}: {what}, and it is in group {named:?}"));
         self.history.gone(node);
     }
 
@@ -229,7 +230,7 @@ impl World {
         if self.volumes.get(&node).is_none_or(|volume| volume.uid != uid) {
             return Err("another volume".into());
         }
-        self.judge_removal(node, "its volume was given up");
+        self.check_removal(node, "its volume was given up");
         match self.volumes.get_mut(&node) {
             Some(volume) if keep => volume.retired = true,
             Some(volume) => volume.terminating = true,
@@ -239,7 +240,7 @@ impl World {
     }
 
     fn delete_node(&mut self, node: NodeId) -> StepResult {
-        self.judge_removal(node, "its object was deleted");
+        self.check_removal(node, "its object was deleted");
         self.objects.remove(&node);
         self.end_object(node);
         self.end_pod(node);

@@ -123,7 +123,7 @@ pub fn event() -> impl Strategy<Value = Event> {
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Loss {
     /// Kubernetes reports the volume as lost.
-    Told,
+    Reported,
     /// An empty disk replaces it, and Kubernetes does not notice.
     Silent,
     /// A user deletes the claim, which remains as long as its pod.
@@ -185,7 +185,7 @@ impl World {
             }
             Event::Unreadable(time) => self.places.unreadable = until(time),
             Event::Vanish(time) => self.places.vanishing = until(time),
-            Event::LoseVolume(node) => self.lose(node, Loss::Told),
+            Event::LoseVolume(node) => self.lose(node, Loss::Reported),
             Event::WipeDisk(node) => self.lose(node, Loss::Silent),
             Event::DeleteClaim(node) => self.lose(node, Loss::Claim),
             Event::Cordon(node) => {
@@ -253,7 +253,7 @@ impl World {
             return;
         }
         self.disks.remove(&volume.uid);
-        volume.lost = loss == Loss::Told;
+        volume.lost = loss == Loss::Reported;
         self.history.gone(node);
         if let Some(pod) = self.pods.get_mut(&node) {
             pod.ready_since = None;

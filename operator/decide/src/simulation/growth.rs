@@ -44,12 +44,12 @@ impl World {
 }
 
 fn with_carts(max_shards: u32, max_nodes: Option<u32>) -> (World, Operator) {
-    let (mut world, mut operator) = settled(policy(3, 1, 3));
+    let (mut world, mut operator) = converged(policy(3, 1, 3));
     world.memory_limit = Some(1024 * MIB);
     world.policy.max_nodes = max_nodes;
     world.want("carts", 1, 0);
     world.keyspaces.wanted.get_mut("carts").unwrap().max_shards = max_shards;
-    settle(&mut world, &mut operator);
+    converge(&mut world, &mut operator);
     world.groups.values_mut().for_each(|truth| truth.bytes = 0);
     (world, operator)
 }
@@ -62,7 +62,7 @@ fn write(world: &mut World, operator: &mut Operator, mib: u64) {
             world.groups.get_mut(&entry.group_id(shard)).unwrap().bytes += (20 * MIB) >> entry.level(shard);
         }
         assert!(!world.objects.keys().any(|node| world.lacks_memory(*node)));
-        settle(world, operator);
+        converge(world, operator);
     }
 }
 
@@ -75,7 +75,7 @@ fn a_keyspace_gets_the_shards_of_its_object_and_keeps_them() {
     let (mut world, mut operator) = with_carts(0, None);
     for shards in [5, 2] {
         world.want("carts", shards, 0);
-        settle(&mut world, &mut operator);
+        converge(&mut world, &mut operator);
         assert_eq!(world.keyspaces.entries["carts"].shards, 5);
         assert_wanted(&world, &mut operator);
     }
@@ -85,7 +85,7 @@ fn a_keyspace_gets_the_shards_of_its_object_and_keeps_them() {
 fn only_the_shards_that_a_split_depends_on_are_woken_for_their_samples() {
     let (mut world, mut operator) = with_carts(64, None);
     world.keyspaces.wanted.get_mut("carts").unwrap().shards = 8;
-    settle(&mut world, &mut operator);
+    converge(&mut world, &mut operator);
     let entry = world.keyspaces.entries["carts"].clone();
     let woken = |world: &World| shards_to_confirm(&world.observe(operator.epoch, &Memory::default()));
     assert_eq!(woken(&world), [0; 0]);
@@ -123,10 +123,10 @@ fn a_cluster_grows_with_its_data_and_keeps_its_nodes() {
     assert_eq!((world.keyspaces.entries["carts"].shards, world.policy.nodes), (16, 3));
 
     world.groups.values_mut().for_each(|truth| truth.bytes = 0);
-    settle(&mut world, &mut operator);
+    converge(&mut world, &mut operator);
     assert_eq!(world.objects.len(), nodes);
     world.policy.max_nodes = Some(5);
-    settle(&mut world, &mut operator);
+    converge(&mut world, &mut operator);
     assert_eq!(world.objects.len(), 5);
 }
 
@@ -137,7 +137,7 @@ fn a_condition_asks_for_a_node_that_the_operator_may_not_add() {
         write(&mut world, &mut operator, 400);
         // In one step, so that the nodes do not get tight while the cluster is at rest.
         world.groups.values_mut().for_each(|truth| truth.bytes += truth.bytes / 3);
-        settle(&mut world, &mut operator);
+        converge(&mut world, &mut operator);
         assert_eq!(world.objects.len(), 3);
         assert!(message(&operator.decide(&mut world), "NodeNeeded").contains(advice));
     }

@@ -1,6 +1,6 @@
 //! Tests the operator while replicas are damaged or disputed, and while nodes have quarantined states.
 
-use super::{Operator, World, assert_wanted, events, message, policy, settle, settled};
+use super::{Operator, World, assert_wanted, converge, converged, events, message, policy};
 use crate::decision::{Decision, Truth};
 use crate::observed::{Doubt, NodeId};
 
@@ -21,13 +21,13 @@ fn state(decision: &Decision, kind: &str) -> (Truth, &'static str) {
 }
 
 fn ends_as_wanted(world: &mut World, operator: &mut Operator) {
-    settle(world, operator);
+    converge(world, operator);
     assert_wanted(world, operator);
 }
 
 #[test]
 fn a_damaged_replica_is_neither_healthy_nor_lost() {
-    let (mut world, mut operator) = settled(policy(3, 2, 3));
+    let (mut world, mut operator) = converged(policy(3, 2, 3));
     let damaged = Doubt::Damaged("it lacks keys".into());
     doubt(&mut world, &[3], Some(&damaged));
     let before = world.pods.clone();
@@ -55,7 +55,7 @@ fn a_damaged_replica_is_neither_healthy_nor_lost() {
 #[test]
 fn a_disputed_group_keeps_its_replicas_at_every_point_of_a_move() {
     for rounds in 0..8 {
-        let (mut world, mut operator) = settled(policy(4, 1, 3));
+        let (mut world, mut operator) = converged(policy(4, 1, 3));
         let leaving = voters(&world)[0];
         world.objects.get_mut(&leaving).unwrap().remove_first = true;
         world.policy.nodes = 3;
@@ -82,7 +82,7 @@ fn a_disputed_group_keeps_its_replicas_at_every_point_of_a_move() {
 
 #[test]
 fn a_node_stays_while_it_keeps_a_state_set_aside() {
-    let (mut world, mut operator) = settled(policy(4, 4, 3));
+    let (mut world, mut operator) = converged(policy(4, 4, 3));
     world.disk_mut(4).unwrap().states_set_aside = 1;
     world.objects.get_mut(&4).unwrap().remove_first = true;
     world.policy.nodes = 3;

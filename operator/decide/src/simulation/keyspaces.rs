@@ -132,7 +132,7 @@ impl World {
             Some(State::Ready) => shards.clone().all(is_defined),
             Some(State::Destroying) => self.keyspaces.condemned.contains(name),
         };
-        self.history.claim(is_right, || format!("{} of {name} was wrong", change.verb()));
+        self.history.require(is_right, || format!("{} of {name} was wrong", change.verb()));
         self.groups.range_mut(shards).for_each(|(_, truth)| truth.is_spare = state != Some(State::Ready));
         let keyspaces = &mut self.keyspaces;
         keyspaces.last_number = change.new_number().unwrap_or(keyspaces.last_number);
@@ -141,7 +141,7 @@ impl World {
         if change.before.is_none() && !keyspaces.wanted.get(name).is_some_and(|wanted| wanted.destroy) {
             keyspaces.condemned.remove(name);
         }
-        if self.dice(12) == 0 { Err("timed out after the change".into()) } else { Ok(()) }
+        if self.random_below(12) == 0 { Err("timed out after the change".into()) } else { Ok(()) }
     }
 
     pub fn define_shard(&mut self, group: GroupId, leader: NodeId, name: &str) -> StepResult {
@@ -152,7 +152,7 @@ impl World {
 
     pub fn destroy_shard(&mut self, node: NodeId, group: GroupId) -> StepResult {
         self.history
-            .claim(self.groups[&group].is_spare, || format!("group {group} was destroyed with its keys"));
+            .require(self.groups[&group].is_spare, || format!("group {group} was destroyed with its keys"));
         let disk = self.disk_mut(node).ok_or("no disk")?;
         if disk.replicas.remove(&group).is_some() {
             disk.destroyed.insert(group, u64::MAX);

@@ -2,7 +2,7 @@
 
 mod tests;
 
-use super::operator::{Operator, settle, settled};
+use super::operator::{Operator, converge, converged};
 use super::world::World;
 use crate::footprint::Footprint;
 use crate::observed::{CAUGHT_UP_ENTRIES, GroupId, NodeId};
@@ -73,10 +73,10 @@ impl World {
 
 /// A stable cluster with long logs, a catalog and two keyspaces.
 pub fn lived(policy: Policy) -> (World, Operator) {
-    let (mut world, mut operator) = settled(policy);
+    let (mut world, mut operator) = converged(policy);
     world.want("carts", 2, 1 << 30);
     world.want("orders", 1, 1 << 30);
-    settle(&mut world, &mut operator);
+    converge(&mut world, &mut operator);
     world.age();
     (world, operator)
 }

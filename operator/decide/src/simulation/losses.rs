@@ -68,7 +68,7 @@ impl World {
 
     /// Carries out a step, and records a violation if it has cost the last copy of a group, or gives empty groups a
     /// used cluster id.
-    pub fn judge_copies(
+    pub fn check_copies(
         &mut self,
         step: &Step,
         carry_out: impl FnOnce(&mut World) -> StepResult,
@@ -90,12 +90,12 @@ impl World {
             Step::RecordLayout(layout) if layout.first == 1 => {
                 let is_new = !self.history.stores.contains(&cluster_id);
                 self.history
-                    .claim(is_new, || format!("empty groups get the id {cluster_id}, which had data"));
+                    .require(is_new, || format!("empty groups get the id {cluster_id}, which had data"));
             }
             _ if removes => {
                 let after = self.groups_with_a_copy();
                 self.history
-                    .claim(before.is_subset(&after), || format!("{step} took the last copy of a group"));
+                    .require(before.is_subset(&after), || format!("{step} took the last copy of a group"));
             }
             _ => {}
         }

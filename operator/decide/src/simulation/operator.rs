@@ -80,7 +80,7 @@ pub fn live_through(world: &mut World, operator: &mut Operator, events: &[Event]
             Event::Wait(rounds) => {
                 for _ in 0..*rounds {
                     operator.reconcile(world, usize::MAX);
-                    let seconds = 1 + world.dice(6);
+                    let seconds = 1 + world.random_below(6);
                     world.tick(seconds);
                 }
             }
@@ -97,7 +97,7 @@ pub fn live_through(world: &mut World, operator: &mut Operator, events: &[Event]
             }
             _ => world.happen(event),
         }
-        assert_eq!(world.history.wrongs, Vec::<String>::new());
+        assert_eq!(world.history.violations, Vec::<String>::new());
     }
 }
 
@@ -114,12 +114,12 @@ fn is_renewal(step: &Step) -> bool {
 }
 
 /// Reconciles until the cluster is stable. From then on conditions and events do not change, although clients write.
-pub fn settle(world: &mut World, operator: &mut Operator) -> usize {
+pub fn converge(world: &mut World, operator: &mut Operator) -> usize {
     let mut quiet = 0;
     let mut last = None;
     for round in 0..ROUNDS {
         let decision = operator.reconcile(world, usize::MAX);
-        assert_eq!(world.history.wrongs, Vec::<String>::new());
+        assert_eq!(world.history.violations, Vec::<String>::new());
         // A node on a machine without contact is given up only after a while.
         let is_whole = !world.apart.keys().any(|node| world.objects.contains_key(node));
         let idle = is_whole && decision.steps.iter().all(is_renewal) && decision.operation.is_none();
@@ -201,17 +201,17 @@ pub fn run(policy: Policy, zones: usize, seed: u64, events: &[Event]) {
     let mut operator = Operator::new();
     live_through(&mut world, &mut operator, events);
     world.end_faults();
-    settle(&mut world, &mut operator);
+    converge(&mut world, &mut operator);
     assert_wanted(&world, &mut operator);
     let running = world.rebalances.values().filter(|object| object.status.phase == Phase::Running).count();
     assert_eq!(running, 0, "{:?}", world.rebalances);
 }
 
 /// A cluster that is stable.
-pub fn settled(policy: Policy) -> (World, Operator) {
+pub fn converged(policy: Policy) -> (World, Operator) {
     let mut world = World::new(policy, 0, 7);
     let mut operator = Operator::new();
-    settle(&mut world, &mut operator);
+    converge(&mut world, &mut operator);
     (world, operator)
 }
 
@@ -222,7 +222,7 @@ pub fn events(world: &mut World, operator: &mut Operator, rounds: usize) -> Vec<
         reasons.extend(operator.reconcile(world, usize::MAX).events.iter().map(|event| event.reason));
         world.tick(3);
     }
-    assert_eq!(world.history.wrongs, Vec::<String>::new());
+    assert_eq!(world.history.violations, Vec::<String>::new());
     reasons
 }
 
@@ -232,7 +232,7 @@ pub fn found_again(seed: u64) -> (World, Operator) {
     policy.zones = ZoneRule::Required;
     let mut world = World::new(policy, 3, seed);
     let mut operator = Operator::new();
-    settle(&mut world, &mut operator);
+    converge(&mut world, &mut operator);
     live_through(&mut world, &mut operator, &[Event::Recreate]);
     assert!(world.objects.is_empty());
     (world, operator)

@@ -209,7 +209,7 @@ impl World {
         let is_gone = |node: &&NodeId| !self.objects.contains_key(*node);
         let failed = self.places.tried.iter().filter(is_gone).count();
         self.history
-            .claim(failed < FAILED_NODES_MAX, || format!("node {node} is made after {failed} that failed"));
+            .require(failed < FAILED_NODES_MAX, || format!("node {node} is made after {failed} that failed"));
         let staying: Vec<NodeId> =
             self.objects.iter().filter(|(_, object)| !object.offline).map(|(id, _)| *id).collect();
         let is_placed = |node: &NodeId| {
@@ -219,10 +219,10 @@ impl World {
         };
         let is_guess = staying.len() >= self.policy.nodes as usize && !staying.iter().all(is_placed);
         let is_guess = is_guess && !matches!(reason, AddedFor::Headroom | AddedFor::Restore);
-        self.history.claim(!is_guess, || format!("node {node} is made in vain: {staying:?} are enough"));
+        self.history.require(!is_guess, || format!("node {node} is made in vain: {staying:?} are enough"));
     }
 
-    pub fn note_new_node(&mut self, node: NodeId) {
+    pub fn record_new_node(&mut self, node: NodeId) {
         self.places.tried.insert(node);
         self.places.made_for.insert(node, self.places.generation);
     }
@@ -253,7 +253,7 @@ impl World {
     }
 
     /// Once a new node serves, earlier failures do not count.
-    pub fn note_success(&mut self) {
+    pub fn record_success(&mut self) {
         let serves = |node: &NodeId| self.pods.get(node).is_some_and(|pod| pod.ready_since.is_some());
         if self.places.tried.iter().any(serves) {
             self.places.tried.clear();

@@ -15,7 +15,7 @@ const LIMIT: u64 = 1_024 * MIB;
 
 /// A cluster whose groups together take this percentage of the headroom of an empty node.
 fn filled(nodes: u32, groups: u32, percent: u64) -> (World, Operator) {
-    let (mut world, operator) = settled(policy(nodes, groups, 3));
+    let (mut world, operator) = converged(policy(nodes, groups, 3));
     world.memory_limit = Some(LIMIT);
     world.policy.memory_limit = Some(LIMIT);
     world.policy.rebalance.back_off = 100_000;
@@ -54,7 +54,7 @@ fn a_lost_node_is_replaced_by_one_of_the_same_size_that_is_nearly_full_afterward
     for groups in [1, 4] {
         let (mut world, mut operator) = filled(3, groups, 90);
         world.happen(&Event::LoseVolume(1));
-        settle(&mut world, &mut operator);
+        converge(&mut world, &mut operator);
         assert_wanted(&world, &mut operator);
         let data = world.data_bytes(4);
         let headroom = world.headroom(4).memory_bytes.unwrap();
@@ -97,7 +97,7 @@ fn a_node_is_added_for_a_repair_only_if_that_helps() {
 
 #[test]
 fn groups_that_fit_nowhere_hold_up_no_other() {
-    let (mut world, mut operator) = settled(policy(2, 12, 1));
+    let (mut world, mut operator) = converged(policy(2, 12, 1));
     world.memory_limit = Some(64 * LIMIT);
     world.groups.iter_mut().for_each(|(id, group)| group.bytes = if *id < 12 { 200 * MIB } else { MIB });
     world.policy.nodes = 3;
@@ -105,7 +105,7 @@ fn groups_that_fit_nowhere_hold_up_no_other() {
     await_pod(&mut world, &mut operator, 3);
     set_limit(&mut world, 3, LIMIT / 4);
     world.policy.replicas = 3;
-    settle(&mut world, &mut operator);
+    converge(&mut world, &mut operator);
     assert!((1..12).all(|id| voters(&world, id) == [1, 2]) && voters(&world, 12) == [1, 2, 3]);
 }
 
@@ -125,7 +125,7 @@ fn a_learner_that_cannot_load_is_removed_and_tried_again_with_more_headroom() {
     events(&mut world, &mut operator, 20);
     assert!(!world.groups[&1].config.names(4), "its node has no more memory than before");
     set_limit(&mut world, 4, 2 * LIMIT);
-    settle(&mut world, &mut operator);
+    converge(&mut world, &mut operator);
     assert_wanted(&world, &mut operator);
 }
 
@@ -137,12 +137,12 @@ fn finds_a_learner_that_is_promoted_before_it_is_loaded() {
 
 #[test]
 fn a_group_does_not_grow_by_a_learner_that_cannot_load() {
-    let (mut world, mut operator) = settled(policy(3, 1, 1));
+    let (mut world, mut operator) = converged(policy(3, 1, 1));
     world.policy.rebalance.back_off = 100_000;
     let small = voters(&world, 1)[0] % 3 + 1;
     world.unload(small, 1);
     world.policy.replicas = 3;
-    settle(&mut world, &mut operator);
+    converge(&mut world, &mut operator);
     assert!(voters(&world, 1).len() == 2 && !world.groups[&1].config.names(small));
 }
 
@@ -185,7 +185,7 @@ fn a_repair_goes_on_as_soon_as_its_node_is_back() {
     let (mut world, mut operator) = learning();
     world.sick.insert(4, world.now + 120);
     assert!(events(&mut world, &mut operator, 40).contains(&"ReplicaDidNotCatchUp"));
-    settle(&mut world, &mut operator);
+    converge(&mut world, &mut operator);
     assert_wanted(&world, &mut operator);
 }
 
@@ -199,7 +199,7 @@ fn unloaded_voters_move_to_nodes_where_they_fit() {
             set_limit(&mut world, node, LIMIT / 2);
             world.unload(node, 1);
         }
-        settle(&mut world, &mut operator);
+        converge(&mut world, &mut operator);
         assert_wanted(&world, &mut operator);
         assert!(small.iter().all(|node| !world.has_replica(*node, 1)));
     }
@@ -217,7 +217,7 @@ fn an_unloaded_voter_waits_only_for_a_roll_out_that_will_load_it() {
         world.policy.revision = "r2".into();
         world.policy.memory_limit = Some(limit);
         world.policy.upgrade.automatic = is_automatic;
-        settle(&mut world, &mut operator);
+        converge(&mut world, &mut operator);
         assert_eq!(!voters(&world, 1).contains(&small), moves, "{limit} {is_automatic}");
     }
 }
@@ -227,7 +227,7 @@ fn an_unloaded_voter_with_no_other_node_asks_for_one() {
     let (mut world, mut operator) = filled(3, 1, 50);
     set_limit(&mut world, 1, LIMIT / 4);
     world.unload(1, 1);
-    settle(&mut world, &mut operator);
+    converge(&mut world, &mut operator);
     let decision = operator.decide(&mut world);
     assert!(message(&decision, "Degraded").contains("no other node is left"), "{:?}", decision.conditions);
     assert!(
@@ -236,7 +236,7 @@ fn an_unloaded_voter_with_no_other_node_asks_for_one() {
         decision.conditions
     );
     world.policy.max_nodes = Some(9);
-    settle(&mut world, &mut operator);
+    converge(&mut world, &mut operator);
     assert_eq!((voters(&world, 1), world.objects.len()), (vec![2, 3, 4], 4));
 }
 
@@ -248,14 +248,14 @@ fn an_unloaded_voter_that_fits_nowhere_does_not_stop_the_balancing() {
     await_pod(&mut world, &mut operator, 4);
     set_limit(&mut world, 4, LIMIT / 2);
     world.unload(1, 1);
-    settle(&mut world, &mut operator);
+    converge(&mut world, &mut operator);
     assert!(voters(&world, 1) == [1, 2, 3] && world.disk(4).unwrap().replicas.len() >= 3);
 }
 
 #[test]
 fn missing_voters_come_before_a_drain_and_before_balance() {
     for is_drain in [false, true] {
-        let (mut world, mut operator) = settled(policy(6, 12, 3));
+        let (mut world, mut operator) = converged(policy(6, 12, 3));
         world.objects.get_mut(&6).unwrap().drain_requested = is_drain;
         world.policy.nodes = 7;
         world.policy.rebalance.moves = 1;

@@ -47,7 +47,7 @@ fn crowded(nodes: u32, max_nodes: Option<u32>) -> (World, Operator) {
     let mut operator = Operator::new();
     world.memory_limit = Some(1024 * MIB);
     world.policy.max_nodes = max_nodes;
-    settle(&mut world, &mut operator);
+    converge(&mut world, &mut operator);
     world.groups.values_mut().for_each(|group| group.bytes = MIB);
     for pod in world.pods.values() {
         *world.places.machines.entry(pod.zone.clone().unwrap()).or_default() += 1;
@@ -73,12 +73,12 @@ fn redundancy(world: &World) -> BTreeMap<GroupId, (usize, usize)> {
 fn work(world: &mut World, operator: &mut Operator, seconds: u64) -> Decision {
     let end = world.now + seconds;
     while world.now < end {
-        let most = if world.dice(2) == 0 { 1 } else { usize::MAX };
+        let most = if world.random_below(2) == 0 { 1 } else { usize::MAX };
         let decision = operator.reconcile(world, most);
         let is_idle = decision.steps.is_empty() && decision.operation.is_none();
         world.tick(if is_idle { 10 } else { 2 });
     }
-    assert_eq!(world.history.wrongs, Vec::<String>::new());
+    assert_eq!(world.history.violations, Vec::<String>::new());
     operator.decide(world)
 }
 
@@ -235,7 +235,7 @@ fn a_withdrawn_node_returns_only_if_it_is_needed() {
     work(&mut world, &mut operator, 2_000);
     assert!(world.objects.contains_key(&4) && !world.pods.contains_key(&4));
     world.policy.nodes = 4;
-    settle(&mut world, &mut operator);
+    converge(&mut world, &mut operator);
     assert_wanted(&world, &mut operator);
 }
 
@@ -300,6 +300,6 @@ fn a_cluster_stalls_only_after_ten_minutes_and_recovers_with_the_next_edit() {
     world.places.machines.clear();
     let created = operator.reconcile(&mut world, usize::MAX).steps;
     assert!(created.contains(&Step::CreatePod { node: 4 }));
-    settle(&mut world, &mut operator);
+    converge(&mut world, &mut operator);
     assert_wanted(&world, &mut operator);
 }

@@ -75,7 +75,7 @@ impl World {
             return;
         }
         let pool = if willing.is_empty() { able } else { willing };
-        let choice = self.dice(pool.len() as u64) as usize;
+        let choice = self.random_below(pool.len() as u64) as usize;
         self.set_leader(id, pool.get(choice).copied());
     }
 
@@ -105,7 +105,7 @@ impl World {
         if !leads || !self.has_quorum(id) {
             return;
         }
-        let writes = self.dice(30);
+        let writes = self.random_below(30);
         let Some(truth) = self.groups.get_mut(&id) else { return };
         let writes = if truth.is_spare { 0 } else { writes };
         truth.commit += writes;
@@ -219,8 +219,8 @@ impl World {
         disk.replicas.entry(group).or_insert(DiskReplica { matched: 1, ..DiskReplica::default() });
         self.history.bootstrapped(group, members);
         let is_new = self.backup.as_ref().is_none_or(|backup| group > backup.groups);
-        self.history.claim(is_new, || format!("group {group} is empty although the backup has it"));
-        let bytes = self.dice(64) << 20;
+        self.history.require(is_new, || format!("group {group} is empty although the backup has it"));
+        let bytes = self.random_below(64) << 20;
         let truth =
             self.groups.entry(group).or_insert(Truth { is_spare: group > CATALOG_GROUP, ..Truth::default() });
         if truth.config.voters.is_empty() && node == begins {
@@ -268,7 +268,7 @@ impl World {
         if disk.replicas.entry(group).or_insert(new).revivals != revivals {
             return refuse("has another generation");
         }
-        if self.dice(20) == 0 {
+        if self.random_below(20) == 0 {
             return refuse("timed out before the change");
         }
         let Some(truth) = self.groups.get_mut(&group) else { return refuse("no group") };
@@ -306,8 +306,8 @@ impl World {
             return refuse("the leader would leave");
         }
         let unloaded = voters.difference(&old.voters).copied().find(|node| self.is_unloaded(*node, group));
-        self.history.claim(unloaded.is_none(), || format!("group {group} got an unloaded voter"));
-        let breaks_off = old.outgoing.is_empty() && old.voters != *voters && self.dice(12) == 0;
+        self.history.require(unloaded.is_none(), || format!("group {group} got an unloaded voter"));
+        let breaks_off = old.outgoing.is_empty() && old.voters != *voters && self.random_below(12) == 0;
         let Some(truth) = self.groups.get_mut(&group) else { return refuse("no group") };
         let before = truth.commit;
         truth.commit += 1;
@@ -345,7 +345,7 @@ impl World {
         disk.replicas.remove(&group);
         disk.destroyed.insert(group, removed_at);
         disk.garbage += bytes;
-        self.history.claim(!truth.names(node), || format!("group {group} lost its replica on node {node}"));
+        self.history.require(!truth.names(node), || format!("group {group} lost its replica on node {node}"));
         Ok(())
     }
 
@@ -358,7 +358,7 @@ impl World {
         disk.knows.remove(&dead);
         let named = self.in_use().find(|(_, truth)| truth.config.names(dead)).map(|(id, _)| *id);
         self.history
-            .claim(named.is_none(), || format!("node {dead} has a tombstone and is in group {named:?}"));
+            .require(named.is_none(), || format!("node {dead} has a tombstone and is in group {named:?}"));
         Ok(())
     }
 }

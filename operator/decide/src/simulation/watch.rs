@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 #[derive(Clone, Debug, Default)]
 pub struct History {
-    pub wrongs: Vec<String>,
+    pub violations: Vec<String>,
     ids: BTreeSet<NodeId>,
     disks: BTreeSet<NodeId>,
     incarnations: BTreeMap<NodeId, String>,
@@ -17,15 +17,15 @@ pub struct History {
 }
 
 impl History {
-    pub fn claim(&mut self, holds: bool, otherwise: impl FnOnce() -> String) {
+    pub fn require(&mut self, holds: bool, otherwise: impl FnOnce() -> String) {
         if !holds {
-            self.wrongs.push(otherwise());
+            self.violations.push(otherwise());
         }
     }
 
     pub fn made_node(&mut self, node: NodeId) {
         let new = self.ids.insert(node);
-        self.claim(new, || format!("id {node} was used twice"));
+        self.require(new, || format!("id {node} was used twice"));
     }
 
     /// Ids without any trace may be used again.
@@ -35,12 +35,12 @@ impl History {
 
     pub fn made_disk(&mut self, node: NodeId) {
         let new = self.disks.insert(node);
-        self.claim(new, || format!("node {node} got a second disk"));
+        self.require(new, || format!("node {node} got a second disk"));
     }
 
     pub fn joined(&mut self, node: NodeId, incarnation: String) {
         let known = self.incarnations.entry(node).or_insert(incarnation.clone()).clone();
-        self.claim(known == incarnation, || format!("node {node} came back with an empty disk"));
+        self.require(known == incarnation, || format!("node {node} came back with an empty disk"));
     }
 
     /// Whether a node has the disk that it joined with, or has never joined.
@@ -50,13 +50,13 @@ impl History {
 
     pub fn bootstrapped(&mut self, group: GroupId, members: &BTreeSet<NodeId>) {
         let known = self.groups.entry(group).or_insert(members.clone()).clone();
-        self.claim(known == *members, || format!("group {group} was created twice"));
+        self.require(known == *members, || format!("group {group} was created twice"));
     }
 
     pub fn restarted(&mut self, node: NodeId) {
         self.restarting.insert(node);
         let count = self.restarting.len();
-        self.claim(count <= 1, || format!("{count} nodes are down on purpose"));
+        self.require(count <= 1, || format!("{count} nodes are down on purpose"));
     }
 
     pub fn pods_came_back(&mut self, pods: &BTreeMap<NodeId, Pod>) {

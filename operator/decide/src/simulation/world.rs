@@ -150,7 +150,7 @@ impl World {
     }
 
     /// A random number below `sides`, by SplitMix64.
-    pub fn dice(&mut self, sides: u64) -> u64 {
+    pub fn random_below(&mut self, sides: u64) -> u64 {
         self.random = self.random.wrapping_add(0x9e37_79b9_7f4a_7c15);
         let mut mixed = self.random;
         mixed = (mixed ^ (mixed >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
@@ -231,7 +231,7 @@ impl World {
         self.run_groups();
         self.follow_catalog();
         self.carry_out_splits();
-        self.note_success();
+        self.record_success();
         self.history.pods_came_back(&self.pods);
     }
 

@@ -14,13 +14,13 @@ use kube::ResourceExt;
 use serde::Deserialize;
 
 /// How long a backup waits for a rollout or for replica moves before it starts anyway.
-const COURTESY: SignedDuration = SignedDuration::from_hours(1);
+const DEFER_MAX: SignedDuration = SignedDuration::from_hours(1);
 /// A backup that cannot start for this long fails, so that its schedule reports it.
 const PENDING_MAX: SignedDuration = SignedDuration::from_hours(2);
 /// A backup also fails if its pod's process does not start within this time.
 const STARTING_MAX: SignedDuration = SignedDuration::from_mins(15);
 /// Seconds between two attempts.
-const PAUSE: u64 = 30;
+const RETRY_DELAY_SECONDS: u64 = 30;
 
 /// The result of `dtkv backup create`.
 #[derive(Deserialize)]
@@ -36,7 +36,7 @@ struct Created {
 }
 
 /// Why a backup cannot start now. `all` are the backups of its cluster, the oldest first.
-pub fn obstacle(
+pub fn blocking_reason(
     backup: &DtKvBackup,
     cluster: &DtKvCluster,
     all: &[DtKvBackup],
@@ -51,7 +51,7 @@ pub fn obstacle(
         Some("the cluster has no groups yet".to_owned())
     } else if let Some(other) = first.filter(|first| first.metadata.name != backup.metadata.name) {
         Some(format!("the backup {} comes first", other.name_any()))
-    } else if (is_rolling || !status.moves.is_empty()) && now < created(backup) + COURTESY {
+    } else if (is_rolling || !status.moves.is_empty()) && now < created(backup) + DEFER_MAX {
         Some("nodes restart or replicas move; the backup begins afterwards, or after an hour".to_owned())
     } else {
         None
@@ -59,12 +59,14 @@ pub fn obstacle(
 }
 
 /// Whether the retry delay after a failed attempt is over.
-pub fn has_paused(status: &DtKvBackupStatus, grace_limit: Option<u64>, now: Timestamp) -> bool {
-    let pause = std::time::Duration::from_secs(grace_limit.map_or(PAUSE, |limit| limit.min(PAUSE)));
+pub fn is_retry_due(status: &DtKvBackupStatus, grace_limit: Option<u64>, now: Timestamp) -> bool {
+    let pause = std::time::Duration::from_secs(
+        grace_limit.map_or(RETRY_DELAY_SECONDS, |limit| limit.min(RETRY_DELAY_SECONDS)),
+    );
     status.ended_at.as_ref().is_none_or(|ended| now >= ended.0 + pause)
 }
 
-pub fn held_up(status: &mut DtKvBackupStatus, created: Timestamp, why: &str, now: Timestamp) {
+pub fn record_blocked(status: &mut DtKvBackupStatus, created: Timestamp, why: &str, now: Timestamp) {
     if now < status.ended_at.as_ref().map_or(created, |ended| ended.0) + PENDING_MAX {
         set(status, Pending, why)
     } else {
@@ -72,7 +74,7 @@ pub fn held_up(status: &mut DtKvBackupStatus, created: Timestamp, why: &str, now
     }
 }
 
-pub fn begun(status: &mut DtKvBackupStatus, pod: String, at: Timestamp) {
+pub fn record_started(status: &mut DtKvBackupStatus, pod: String, at: Timestamp) {
     *status.attempts.get_or_insert(0) += 1;
     status.pod = Some(pod);
     status.started_at = Some(Time(at));
@@ -159,7 +161,7 @@ mod tests {
     fn after(outcome: Outcome, attempts: u32, second: i64) -> DtKvBackupStatus {
         let mut status = DtKvBackupStatus::default();
         for _ in 0..attempts {
-            begun(&mut status, "pod".to_owned(), at(0));
+            record_started(&mut status, "pod".to_owned(), at(0));
             follow(&mut status, outcome.clone(), at(second));
         }
         status
@@ -169,7 +171,7 @@ mod tests {
     fn a_pod_that_vanishes_is_made_again_three_times_after_a_pause() {
         let status = after(Outcome::of(None, at(0)), 3, 10);
         assert_eq!(status.phase, Some(Pending));
-        assert!(!has_paused(&status, None, at(39)) && has_paused(&status, None, at(40)));
+        assert!(!is_retry_due(&status, None, at(39)) && is_retry_due(&status, None, at(40)));
         assert_eq!(after(Outcome::of(None, at(0)), 4, 10).phase, Some(Failed));
     }
 
@@ -196,7 +198,7 @@ mod tests {
         );
         let mut status = DtKvBackupStatus::default();
         for (second, phase) in [(7_199, Pending), (7_200, Failed)] {
-            held_up(&mut status, at(0), "no cluster", at(second));
+            record_blocked(&mut status, at(0), "no cluster", at(second));
             assert_eq!(status.phase, Some(phase));
         }
     }
@@ -206,7 +208,7 @@ mod tests {
         let mut cluster = DtKvCluster::new("orders", DtKvClusterSpec::new("0.20.0"));
         let mut all = ["a", "b"].map(|name| DtKvBackup::new(name, Default::default()));
         let free = |cluster: &DtKvCluster, all: &[DtKvBackup; 2], second| {
-            all.each_ref().map(|backup| obstacle(backup, cluster, all, at(second)).is_none())
+            all.each_ref().map(|backup| blocking_reason(backup, cluster, all, at(second)).is_none())
         };
         assert_eq!(free(&cluster, &all, 9_000), [false, false]);
         let status = cluster.status.get_or_insert_default();

@@ -98,7 +98,7 @@ pub fn set_conditions(schedule: &DtKvBackupSchedule, status: &mut Status, is_val
 }
 
 /// The message of the latest backup, if that backup failed, is pending, or completed with a warning.
-pub fn trouble(backups: &[DtKvBackup]) -> Option<String> {
+pub fn latest_problem(backups: &[DtKvBackup]) -> Option<String> {
     let latest = backups.last()?;
     let message = latest.status.as_ref()?.message.as_ref()?;
     let is_trouble =

@@ -14,7 +14,7 @@ use serde_json::json;
 use std::collections::BTreeSet;
 
 /// Volumes to read at the same time.
-const AT_ONCE: usize = 16;
+const CONCURRENCY_MAX: usize = 16;
 const SAFE_TO_EVICT: &str = "cluster-autoscaler.kubernetes.io/safe-to-evict";
 
 /// Annotates as safe to evict the pods whose volume can attach to another machine. An existing value stays.
@@ -33,7 +33,7 @@ pub(super) async fn keep(
     };
     let open = objects.pods.iter().filter(|(_, pod)| is_open(pod));
     let asked: Vec<_> = open.filter_map(|(id, _)| Some(ask((*id, volume(id)?)))).collect();
-    let answers: Vec<Option<NodeId>> = stream::iter(asked).buffer_unordered(AT_ONCE).collect().await;
+    let answers: Vec<Option<NodeId>> = stream::iter(asked).buffer_unordered(CONCURRENCY_MAX).collect().await;
     let portable: BTreeSet<NodeId> = answers.into_iter().flatten().collect();
     let annotate = in_place::change(api, &mut objects.pods, |id, pod| {
         let change = || json!({"metadata": {"annotations": {SAFE_TO_EVICT: "true"}}});

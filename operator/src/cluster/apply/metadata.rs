@@ -2,7 +2,7 @@
 //! groups, the cluster's namespace and name, and the specified storage.
 
 use super::super::build::Blueprint;
-use super::super::identity::{self, noted_groups};
+use super::super::identity::{self, recorded_groups};
 use super::super::objects::Objects;
 use super::super::storage::Claim;
 use super::{controller, in_place};
@@ -35,7 +35,7 @@ pub(super) async fn keep(
         let mut change = labels(node, &cluster, id);
         // Do not mark a node without a volume as adopted: the operator would wait forever for its answer.
         let is_empty = claims.get(&id).is_some_and(|claim| claim.is_outdated && claim.is_unused)
-            && objects.volumes.get(&id).is_some_and(|claim| noted_groups(claim) == 0);
+            && objects.volumes.get(&id).is_some_and(|claim| recorded_groups(claim) == 0);
         if is_empty && node.annotations().contains_key(names::ANNOTATION_ADOPTED) {
             change.insert("annotations".to_owned(), json!({names::ANNOTATION_ADOPTED: null}));
         }
@@ -53,23 +53,23 @@ pub(super) async fn keep(
     let volumes = in_place::change(api, &mut objects.volumes, |id, claim| {
         let mut change = labels(claim, &cluster, id);
         // The claim of another store keeps its annotations, and must not be deleted with this cluster.
-        let noted_id = claim.annotations().get(names::ANNOTATION_CLUSTER_ID);
-        let is_ours = noted_id.is_none_or(|id| cluster_id.as_ref() == Some(id))
+        let recorded_id = claim.annotations().get(names::ANNOTATION_CLUSTER_ID);
+        let is_ours = recorded_id.is_none_or(|id| cluster_id.as_ref() == Some(id))
             && identity::copied_from(claim, &home).is_none();
-        let mut notes = Map::new();
-        if noted_groups(claim) < groups {
-            notes.insert(names::ANNOTATION_GROUPS.to_owned(), json!(groups.to_string()));
+        let mut annotations = Map::new();
+        if recorded_groups(claim) < groups {
+            annotations.insert(names::ANNOTATION_GROUPS.to_owned(), json!(groups.to_string()));
         }
-        if noted_id.is_some() && !claim.annotations().contains_key(names::ANNOTATION_HOME) {
-            notes.insert(names::ANNOTATION_HOME.to_owned(), json!(home));
+        if recorded_id.is_some() && !claim.annotations().contains_key(names::ANNOTATION_HOME) {
+            annotations.insert(names::ANNOTATION_HOME.to_owned(), json!(home));
         }
         let record = claims[&id].record.text();
         if !identity::is_retired(claim) && claim.annotations().get(names::ANNOTATION_STORAGE) != Some(&record)
         {
-            notes.insert(names::ANNOTATION_STORAGE.to_owned(), json!(record));
+            annotations.insert(names::ANNOTATION_STORAGE.to_owned(), json!(record));
         }
-        if is_ours && !notes.is_empty() {
-            change.insert("annotations".to_owned(), Value::Object(notes));
+        if is_ours && !annotations.is_empty() {
+            change.insert("annotations".to_owned(), Value::Object(annotations));
         }
         let wanted_owners = if is_ours { blueprint.volume_owners() } else { None };
         if let Some(owners) = owners(claim, &uid, wanted_owners) {

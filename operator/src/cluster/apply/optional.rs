@@ -33,17 +33,18 @@ pub async fn keep(
     });
     let _ = refusals.attempt(ApiRequest::Tolerations, tolerate).await;
     evictable::keep(api, machines, objects, refusals).await;
-    let protect = in_place::change(api, &mut objects.volumes, |_, claim| shield(claim, true));
+    let protect = in_place::change(api, &mut objects.volumes, |_, claim| protect_from_pruning(claim, true));
     if refusals.attempt(ApiRequest::SyncOptions, protect).await.is_err() {
         // A policy may require the label. The annotation alone also protects the claim.
-        let _ = in_place::change(api, &mut objects.volumes, |_, claim| shield(claim, false)).await;
+        let _ =
+            in_place::change(api, &mut objects.volumes, |_, claim| protect_from_pruning(claim, false)).await;
     }
 }
 
 /// A patch that protects a claim from being pruned by Argo CD. Claims of earlier operators have Argo CD's tracking
 /// label but no owner. The patch adds the sync options and removes that label, only once; if another tool adds the
 /// label later, it stays.
-fn shield(claim: &PersistentVolumeClaim, removes_label: bool) -> Option<Value> {
+fn protect_from_pruning(claim: &PersistentVolumeClaim, removes_label: bool) -> Option<Value> {
     let live = claim.annotations().get(names::ANNOTATION_SYNC_OPTIONS);
     let options = names::sync_options(live.map_or("", String::as_str))?;
     let mut change = json!({"metadata": {"annotations": {names::ANNOTATION_SYNC_OPTIONS: options}}});

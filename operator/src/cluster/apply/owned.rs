@@ -7,7 +7,7 @@ use serde_json::Value;
 
 /// Whether the operator owns a field that it no longer wants; `None` if the API server has no record of its fields.
 /// Applying the object removes such a field and keeps those of others.
-pub(super) fn has_more(live: &ObjectMeta, wanted: &Value) -> Option<bool> {
+pub(super) fn has_stale_fields(live: &ObjectMeta, wanted: &Value) -> Option<bool> {
     let mut managers = live.managed_fields.iter().flatten();
     let ours = managers.find(|entry| {
         entry.manager.as_deref() == Some(names::MANAGER) && entry.operation.as_deref() == Some("Apply")
@@ -60,14 +60,14 @@ mod tests {
         };
         let ports = json!([{"name": "client", "port": 9332, "protocol": "TCP"}]);
         let wanted = json!({"metadata": {"labels": {"a": "b"}}, "spec": {"ports": ports}});
-        assert_eq!(has_more(&live(names::MANAGER, &fields(9332)), &wanted), Some(false));
-        assert_eq!(has_more(&live(names::MANAGER, &fields(9333)), &wanted), Some(true));
-        assert_eq!(has_more(&live("kubectl", &fields(9333)), &wanted), None);
+        assert_eq!(has_stale_fields(&live(names::MANAGER, &fields(9332)), &wanted), Some(false));
+        assert_eq!(has_stale_fields(&live(names::MANAGER, &fields(9333)), &wanted), Some(true));
+        assert_eq!(has_stale_fields(&live("kubectl", &fields(9333)), &wanted), None);
         let kept = json!({"f:data": {"f:new": {}}});
         let dropped = json!({"f:data": {"f:new": {}, "f:old": {}}});
         let wanted = json!({"data": {"new": "x"}});
-        assert_eq!(has_more(&live(names::MANAGER, &kept), &wanted), Some(false));
-        assert_eq!(has_more(&live(names::MANAGER, &dropped), &wanted), Some(true));
+        assert_eq!(has_stale_fields(&live(names::MANAGER, &kept), &wanted), Some(false));
+        assert_eq!(has_stale_fields(&live(names::MANAGER, &dropped), &wanted), Some(true));
         assert!(is_wanted(&json!({"v:\"x\"": {}}), &json!(["x"])));
         assert!(!is_wanted(&json!({"v:\"x\"": {}}), &json!(["y"])));
     }

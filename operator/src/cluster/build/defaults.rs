@@ -25,7 +25,7 @@ impl Blueprint<'_> {
     /// The user's resources, or else the operator's default requests.
     pub(super) fn resources(&self) -> Option<ResourceRequirements> {
         let users = &self.cluster.spec.resources;
-        if !self.has_own_requests() {
+        if !self.uses_default_requests() {
             return Some(users.clone()).filter(|users| *users != ResourceRequirements::default());
         }
         let requests = REQUESTS.map(|(name, amount)| (name.to_owned(), Quantity(amount.to_owned())));
@@ -33,7 +33,7 @@ impl Blueprint<'_> {
     }
 
     /// Whether pods get the default requests: the user sets no resources for the container or for the whole pod.
-    fn has_own_requests(&self) -> bool {
+    fn uses_default_requests(&self) -> bool {
         let names_resources = |of: &Value| of.get("resources").is_some();
         let template = self.template();
         let containers = template.and_then(|over| over.get("containers")?.as_array()).into_iter().flatten();
@@ -44,9 +44,9 @@ impl Blueprint<'_> {
 
     /// Removes the default requests from a pod, because a quota or LimitRange of the namespace may forbid them. Returns
     /// `None` if the pod has no default requests.
-    pub fn without_own_requests(&self, mut pod: Value) -> Option<Value> {
+    pub fn without_default_requests(&self, mut pod: Value) -> Option<Value> {
         let containers = pod["spec"]["containers"].as_array_mut()?;
-        if !self.has_own_requests() {
+        if !self.uses_default_requests() {
             return None;
         }
         let node = containers.iter_mut().find(|container| is_node(container))?;
@@ -101,7 +101,7 @@ mod tests {
         let cluster = DtKvCluster::new("orders", serde_json::from_value(all).expect("a specification"));
         let blueprint = Blueprint::new(&cluster, "dtkv/node");
         let pod = blueprint.pod(&blueprint.node(1, zone.map(str::to_owned), None));
-        (pod["spec"].clone(), blueprint.without_own_requests(pod).is_some())
+        (pod["spec"].clone(), blueprint.without_default_requests(pod).is_some())
     }
 
     #[test]

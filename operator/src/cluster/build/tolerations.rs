@@ -5,7 +5,7 @@ use k8s_openapi::api::core::v1::Toleration;
 
 /// Taints that pods tolerate forever. By default, Kubernetes evicts pods from an unreachable or unready machine after
 /// five minutes. But those pods may still serve, and several would be deleted at once.
-const ENDURED: [&str; 2] = ["node.kubernetes.io/unreachable", "node.kubernetes.io/not-ready"];
+const TOLERATED_TAINTS: [&str; 2] = ["node.kubernetes.io/unreachable", "node.kubernetes.io/not-ready"];
 
 /// The user's tolerations and the operator's.
 pub(super) fn all(users: &[Toleration]) -> Vec<Toleration> {
@@ -15,7 +15,7 @@ pub(super) fn all(users: &[Toleration]) -> Vec<Toleration> {
 /// The operator's tolerations, without keys that the user sets.
 fn added(users: &[Toleration]) -> impl Iterator<Item = Toleration> {
     let is_free = |key: &&str| users.iter().all(|toleration| toleration.key.as_deref() != Some(*key));
-    ENDURED.into_iter().filter(is_free).map(|key| Toleration {
+    TOLERATED_TAINTS.into_iter().filter(is_free).map(|key| Toleration {
         key: Some(key.to_owned()),
         operator: Some("Exists".to_owned()),
         effect: Some("NoExecute".to_owned()),
@@ -68,15 +68,15 @@ mod tests {
         cluster.spec.pod_template.spec =
             template.map(|template| [("tolerations".to_owned(), template)].into_iter().collect());
         let live = json!([
-            {"key": ENDURED[0], "operator": "Exists", "effect": "NoExecute"},
-            {"key": ENDURED[1], "operator": "Exists", "effect": "NoExecute", "tolerationSeconds": 300},
+            {"key": TOLERATED_TAINTS[0], "operator": "Exists", "effect": "NoExecute"},
+            {"key": TOLERATED_TAINTS[1], "operator": "Exists", "effect": "NoExecute", "tolerationSeconds": 300},
         ]);
         Blueprint::new(&cluster, "dtkv/node").tolerations_added(&tolerations(live))
     }
 
     #[test]
     fn a_key_that_the_user_names_is_left_to_the_user() {
-        let theirs = json!([{"key": ENDURED[1], "operator": "Exists", "tolerationSeconds": 300}]);
+        let theirs = json!([{"key": TOLERATED_TAINTS[1], "operator": "Exists", "tolerationSeconds": 300}]);
         assert_eq!(added_with(json!([]), None), Some(all(&[])));
         assert_eq!(added_with(theirs.clone(), None), None);
         assert_eq!(added_with(json!([]), Some(theirs)), None);

@@ -63,15 +63,15 @@ async fn refusal_of_both(
     gone: &[&Pod],
 ) -> Result<Option<Failure>, Failure> {
     let Some(refusal) = dry_run(api, &new, gone).await? else { return Ok(None) };
-    match blueprint.without_own_requests(new) {
+    match blueprint.without_default_requests(new) {
         Some(plain) if refusal.is_denial() => Ok(dry_run(api, &plain, gone).await?.and(Some(refusal))),
         _ => Ok(Some(refusal)),
     }
 }
 
 async fn dry_run(api: &Namespaced, new: &Value, gone: &[&Pod]) -> Result<Option<Failure>, Failure> {
-    let Err(failure) = api.rehearse::<Pod>(new).await else { return Ok(None) };
-    match is_lasting(&failure, gone) {
+    let Err(failure) = api.dry_run::<Pod>(new).await else { return Ok(None) };
+    match is_persistent(&failure, gone) {
         Some(true) => Ok(Some(failure)),
         Some(false) if failure.to_string().contains(quota::EXCEEDED) => other_quotas(api, new, gone).await,
         Some(false) => Ok(None),
@@ -99,7 +99,7 @@ async fn list_if_permitted<K: Kind>(api: &Namespaced) -> Result<Vec<K>, Failure>
 
 /// Whether a refusal would persist once the pods in `gone` are deleted; `None` if the API server has not evaluated the
 /// new pod. The API server checks quotas after all other rules, and name conflicts last.
-fn is_lasting(failure: &Failure, gone: &[&Pod]) -> Option<bool> {
+fn is_persistent(failure: &Failure, gone: &[&Pod]) -> Option<bool> {
     let Failure::Api { error, .. } = failure else { return None };
     let kube::Error::Api(status) = &**error else { return None };
     if NOT_READ.contains(&status.code) {

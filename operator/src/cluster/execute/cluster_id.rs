@@ -1,7 +1,7 @@
 //! Records the id of a cluster, and with it whether the cluster has TLS by default.
 
 use super::Executor;
-use crate::cluster::identity::{self, Kept};
+use crate::cluster::identity::{self, PermanentRecord};
 use crate::cluster::security::check::has_tls;
 use crate::cluster::status::undeclared;
 use crate::failure::Failure;
@@ -18,13 +18,13 @@ impl Executor<'_> {
         cluster: &mut DtKvCluster,
     ) -> Result<(), Failure> {
         let id = &adopt.map_or_else(|| uuid::Uuid::new_v4().to_string(), str::to_owned);
-        let had_tls = self.volumes.values().map(ResourceExt::annotations).any(|notes| {
-            notes.get(names::ANNOTATION_CLUSTER_ID) == Some(id)
-                && notes.contains_key(names::ANNOTATION_TLS_DEFAULT)
+        let had_tls = self.volumes.values().map(ResourceExt::annotations).any(|annotations| {
+            annotations.get(names::ANNOTATION_CLUSTER_ID) == Some(id)
+                && annotations.contains_key(names::ANNOTATION_TLS_DEFAULT)
         });
         let default = (had_tls || (adopt.is_none() && has_tls(&cluster.spec))).then_some(TlsMode::Optional);
         let record = |default| {
-            move |kept: &mut Kept| {
+            move |kept: &mut PermanentRecord| {
                 kept.tls_default = default;
                 kept.groups_made = kept.groups_made.max(Some(groups).filter(|groups| *groups > 0));
                 kept.record_cluster_id(id)

@@ -52,7 +52,7 @@ impl Failpoints {
     }
 
     /// Passes the boundary `when-step`, or aborts the process there.
-    pub fn pass(&self, when: &str, step: &str) {
+    pub fn reach(&self, when: &str, step: &str) {
         if self.is_due(&format!("{when}-{step}")) {
             tracing::error!(when, step, "aborting here because of {VARIABLE}");
             dtkv_host::stderr::flush();

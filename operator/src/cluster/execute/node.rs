@@ -14,7 +14,7 @@ impl Executor<'_> {
     pub(super) async fn delete_node(&self, node: NodeId, cluster: &mut DtKvCluster) -> Result<(), Failure> {
         let object = self.node(node)?;
         if let Some(generation) = never_served::failed_for(&object, cluster) {
-            let record = |kept: &mut identity::Kept| {
+            let record = |kept: &mut identity::PermanentRecord| {
                 kept.record_failed(node, generation);
                 Ok(())
             };
@@ -39,14 +39,12 @@ impl Executor<'_> {
 
     /// Sets or changes the zone of a node. Older CRDs forbid one or the other; the node then stays unchanged.
     pub(super) async fn set_zone(&self, node: NodeId, zone: &str) -> Result<(), Failure> {
-        self.set(node, json!({"zone": zone}))
-            .await
-            .map_err(|failure| forbidden_by_definitions(node, zone, failure))
+        self.set(node, json!({"zone": zone})).await.map_err(|failure| forbidden_by_crd(node, zone, failure))
     }
 }
 
 /// Turns a validation error into a harmless failure, because nothing depends on the zone.
-fn forbidden_by_definitions(node: NodeId, zone: &str, failure: Failure) -> Failure {
+fn forbidden_by_crd(node: NodeId, zone: &str, failure: Failure) -> Failure {
     match &failure {
         Failure::Api { error, .. } if matches!(&**error, kube::Error::Api(status) if status.code == 422) => {
             Failure::Waiting(format!(
@@ -66,7 +64,7 @@ mod tests {
     fn a_zone_that_older_definitions_forbid_is_not_reported_as_a_refusal() {
         let answer = |code| {
             let answer = Status::failure("spec.zone cannot be changed", "Invalid").with_code(code);
-            forbidden_by_definitions(4, "a", Failure::api("patch", kube::Error::Api(answer.boxed())))
+            forbidden_by_crd(4, "a", Failure::api("patch", kube::Error::Api(answer.boxed())))
         };
         assert!(answer(422).is_harmless() && !answer(422).is_refusal());
         assert!(answer(403).is_refusal());

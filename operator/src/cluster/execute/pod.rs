@@ -38,7 +38,7 @@ pub(super) async fn for_volume(
     if machines.is_portable(volume).await == Some(true) {
         return pod;
     }
-    blueprint.without_own_requests(pod.clone()).unwrap_or(pod)
+    blueprint.without_default_requests(pod.clone()).unwrap_or(pod)
 }
 
 /// Creates a pod, without the default requests if a quota or limit of the namespace forbids them.
@@ -47,7 +47,7 @@ async fn create(api: &Namespaced, blueprint: &Blueprint<'_>, pod: Value) -> Resu
         Err(failure) if failure.is_denial() => failure,
         answer => return answer,
     };
-    match blueprint.without_own_requests(pod) {
+    match blueprint.without_default_requests(pod) {
         Some(plain) => api.create_from(&plain).await.map_err(|_| refusal),
         None => Err(refusal),
     }

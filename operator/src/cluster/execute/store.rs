@@ -1,7 +1,7 @@
 //! Carries out the steps that change the store.
 
 use super::Executor;
-use crate::cluster::identity::Kept;
+use crate::cluster::identity::PermanentRecord;
 use crate::failure::Failure;
 use dtkv_client::admin::NodeAdmin;
 use dtkv_client::v1::{NodeAddress, ReviveGroupRequest};
@@ -35,7 +35,7 @@ impl Executor<'_> {
         cluster: &DtKvCluster,
     ) -> Result<(), dtkv_client::Error> {
         let stores = &self.context.stores;
-        let id = || Kept::of(cluster).cluster_id.unwrap_or_default();
+        let id = || PermanentRecord::of(cluster).cluster_id.unwrap_or_default();
         let ids = |set: &std::collections::BTreeSet<NodeId>| set.iter().copied().collect::<Vec<_>>();
         match step {
             Step::Join { node: own } => {

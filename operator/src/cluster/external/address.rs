@@ -38,16 +38,17 @@ impl Addresses<'_> {
         for (id, service) in &services.nodes {
             let found = match self.wanted.type_ {
                 ExternalType::LoadBalancer => {
-                    self.balanced(service, &names::node(&self.cluster(), *id), &mut missing)
+                    self.load_balancer_address(service, &names::node(&self.cluster(), *id), &mut missing)
                 }
                 ExternalType::NodePort => self.on_machine(*id, service, &mut missing),
             };
             nodes.extend(found.map(|address| (*id, address)));
         }
         let endpoints = match self.wanted.type_ {
-            ExternalType::LoadBalancer => {
-                self.balanced(&services.first, &self.cluster(), &mut missing).into_iter().collect()
-            }
+            ExternalType::LoadBalancer => self
+                .load_balancer_address(&services.first, &self.cluster(), &mut missing)
+                .into_iter()
+                .collect(),
             ExternalType::NodePort => self.on_machines(&services.first, &nodes),
         };
         missing.extend(self.without_port());
@@ -80,7 +81,12 @@ impl Addresses<'_> {
     }
 
     /// The address of a load balancer, with the host name for `name` if there is a template.
-    fn balanced(&self, service: &Service, name: &str, missing: &mut Vec<String>) -> Option<String> {
+    fn load_balancer_address(
+        &self,
+        service: &Service,
+        name: &str,
+        missing: &mut Vec<String>,
+    ) -> Option<String> {
         let ingress = ingress(service);
         if ingress.is_none() {
             missing.push(format!("the load balancer of Service {} has no address yet", service.name_any()));

@@ -8,7 +8,7 @@ use dtkv_operator_decide::observed::{Cluster, NodeId};
 use futures::{StreamExt, stream};
 
 /// Maximum number of nodes that are called concurrently.
-const AT_ONCE: usize = 64;
+const CONCURRENCY_MAX: usize = 64;
 
 /// Compares each node's list of external addresses with the desired one, and corrects it. A node where that fails is
 /// reported in `missing`, and the next reconcile tries again.
@@ -43,7 +43,7 @@ pub async fn publish(
         })
         .collect();
     let outcomes: Vec<(NodeId, Result<(), String>)> =
-        stream::iter(asked).buffer_unordered(AT_ONCE).collect().await;
+        stream::iter(asked).buffer_unordered(CONCURRENCY_MAX).collect().await;
     let mut behind: Vec<NodeId> = Vec::new();
     for (id, outcome) in outcomes {
         if let Err(why) = outcome {

@@ -1,6 +1,6 @@
 //! The Services for external clients. The Service of a node is owned by the node's object and deleted with it.
 
-use super::super::apply::{controller, is_part_of, json};
+use super::super::apply::{controller, is_subset_of, json};
 use super::super::objects::Objects;
 use crate::api::Namespaced;
 use crate::failure::Failure;
@@ -15,7 +15,7 @@ use std::collections::BTreeMap;
 use xxhash_rust::xxh3::xxh3_64;
 
 /// Maximum number of Services that are applied concurrently.
-const AT_ONCE: usize = 16;
+const CONCURRENCY_MAX: usize = 16;
 
 /// The Services as they are in the API server.
 pub struct Services {
@@ -43,7 +43,7 @@ pub async fn ensure(
         .filter(stays)
         .map(|object| one((object.spec.node_id, node(&objects.cluster, object, wanted))))
         .collect();
-    let ensured: Vec<_> = stream::iter(nodes).buffer_unordered(AT_ONCE).collect().await;
+    let ensured: Vec<_> = stream::iter(nodes).buffer_unordered(CONCURRENCY_MAX).collect().await;
     let mut nodes = BTreeMap::new();
     let mut refused = None;
     for (id, outcome) in ensured {
@@ -71,7 +71,7 @@ async fn ensure_one(api: &Namespaced, wanted: Service) -> Result<Service, Failur
             )));
         }
     }
-    if is_part_of(&json(&wanted), &json(&live)) { Ok(live) } else { api.apply(&wanted).await }
+    if is_subset_of(&json(&wanted), &json(&live)) { Ok(live) } else { api.apply(&wanted).await }
 }
 
 /// Deletes the Services. The bootstrap Service goes last, because its presence shows that others may exist.
@@ -106,7 +106,7 @@ pub(super) fn first(cluster: &DtKvCluster, wanted: &External) -> Service {
         ports: Some(vec![port(wanted, node_port)]),
         ..spec(wanted)
     };
-    marked(Service { metadata, spec: Some(spec), status: None })
+    with_hash(Service { metadata, spec: Some(spec), status: None })
 }
 
 /// The Service of a node. It includes a node that is not ready, because clients need the leader of each group.
@@ -124,7 +124,7 @@ pub(super) fn node(cluster: &DtKvCluster, node: &DtKvNode, wanted: &External) ->
         publish_not_ready_addresses: Some(true),
         ..spec(wanted)
     };
-    marked(Service { metadata, spec: Some(spec), status: None })
+    with_hash(Service { metadata, spec: Some(spec), status: None })
 }
 
 fn metadata(
@@ -164,7 +164,7 @@ fn port(wanted: &External, node_port: Option<u16>) -> ServicePort {
 }
 
 /// Adds a hash of the whole Service, so that a removed field is noticed as a difference too.
-fn marked(mut service: Service) -> Service {
+fn with_hash(mut service: Service) -> Service {
     let hash = format!("{:016x}", xxh3_64(json(&service).to_string().as_bytes()));
     service.annotations_mut().insert(names::ANNOTATION_REVISION.to_owned(), hash);
     service

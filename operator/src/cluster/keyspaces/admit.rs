@@ -46,14 +46,14 @@ pub struct Admitted {
 
 /// The resources that a set of keyspaces uses.
 #[derive(Clone, Copy, Default)]
-struct Taken {
+struct Usage {
     keyspaces: usize,
     shards: u32,
     bytes: u64,
 }
 
-impl Taken {
-    fn add(&mut self, more: Taken) {
+impl Usage {
+    fn add(&mut self, more: Usage) {
         self.keyspaces += more.keyspaces;
         self.shards += more.shards;
         self.bytes = self.bytes.saturating_add(more.bytes);
@@ -71,10 +71,11 @@ pub fn admit(
     if matches!(catalog, Catalog::Unreadable) {
         return admitted;
     }
-    let mut cluster = Taken::default();
-    let mut namespaces = BTreeMap::<&str, Taken>::new();
+    let mut cluster = Usage::default();
+    let mut namespaces = BTreeMap::<&str, Usage>::new();
     for entry in catalog.entries() {
-        let taken = Taken { keyspaces: 1, shards: entry.shards_with_split(), bytes: charge(entry, sizes) };
+        let taken =
+            Usage { keyspaces: 1, shards: entry.shards_with_split(), bytes: charged_bytes(entry, sizes) };
         cluster.add(taken);
         namespaces
             .entry(names::namespace_of_keyspace(&entry.name).unwrap_or_default())
@@ -86,11 +87,11 @@ pub fn admit(
         let Some(allowance) = allowances.iter().find(is_its) else { continue };
         let name = object.keyspace();
         let namespace = namespaces.entry(&allowance.namespace).or_default();
-        let outcome = wish(object).and_then(|wanted| {
+        let outcome = parse_spec(object).and_then(|wanted| {
             check_not_lost(object, catalog)?;
             let more = growth(&wanted, catalog.entry(&name), allowance, sizes)?;
             rate_limits::check(object, allowance)?;
-            check_room(more, *namespace, allowance, cluster)?;
+            check_capacity(more, *namespace, allowance, cluster)?;
             namespace.add(more);
             cluster.add(more);
             Ok(wanted)
@@ -115,11 +116,11 @@ pub fn admit(
 
 /// The bytes that a keyspace counts against the allowance: the larger of quota and usage. Otherwise a tenant could fill
 /// a keyspace, lower its quota, and create the next one.
-fn charge(entry: &Keyspace, sizes: &Sizes) -> u64 {
+fn charged_bytes(entry: &Keyspace, sizes: &Sizes) -> u64 {
     entry.quota_bytes.max(sizes.used(entry))
 }
 
-fn wish(object: &DtKvKeyspace) -> Result<Wanted, Finding> {
+fn parse_spec(object: &DtKvKeyspace) -> Result<Wanted, Finding> {
     let partition_depth = object.spec.partition_depth;
     let shards = object.spec.shards;
     check_name(&object.keyspace()).and(check_shape(partition_depth, shards)).map_err(|why| (INVALID, why))?;
@@ -135,7 +136,7 @@ fn wish(object: &DtKvKeyspace) -> Result<Wanted, Finding> {
         shards,
         quota_bytes,
         max_shards,
-        history: history::wish(object)?,
+        history: history::parse_spec(object)?,
         is_allowance_spent: false,
         destroy: object.asks_to_destroy(),
     })
@@ -160,9 +161,9 @@ fn growth(
     entry: Option<&Keyspace>,
     allowance: &Allowance,
     sizes: &Sizes,
-) -> Result<Taken, Finding> {
+) -> Result<Usage, Finding> {
     match entry {
-        _ if wanted.destroy => Ok(Taken::default()),
+        _ if wanted.destroy => Ok(Usage::default()),
         Some(entry) if entry.state() == State::Destroying => {
             Err(("Destroying", "an earlier keyspace of this name is being destroyed".to_owned()))
         }
@@ -176,16 +177,21 @@ fn growth(
         _ if wanted.quota_bytes == 0 && allowance.quota.is_some() => {
             Err(("QuotaRequired", "the allowance of this namespace has a quota; set spec.quota".to_owned()))
         }
-        Some(entry) => Ok(Taken {
+        Some(entry) => Ok(Usage {
             keyspaces: 0,
             shards: wanted.shards.saturating_sub(entry.shards_with_split()),
-            bytes: wanted.quota_bytes.saturating_sub(charge(entry, sizes)),
+            bytes: wanted.quota_bytes.saturating_sub(charged_bytes(entry, sizes)),
         }),
-        None => Ok(Taken { keyspaces: 1, shards: wanted.shards, bytes: wanted.quota_bytes }),
+        None => Ok(Usage { keyspaces: 1, shards: wanted.shards, bytes: wanted.quota_bytes }),
     }
 }
 
-fn check_room(more: Taken, namespace: Taken, allowance: &Allowance, cluster: Taken) -> Result<(), Finding> {
+fn check_capacity(
+    more: Usage,
+    namespace: Usage,
+    allowance: &Allowance,
+    cluster: Usage,
+) -> Result<(), Finding> {
     let bytes_max = allowance.quota.as_ref().map(|quota| quantity::bytes(&quota.0).unwrap_or_default());
     let exceeded = |need: String, taken: String, limit: String| {
         let message = format!(

@@ -19,7 +19,7 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use std::collections::BTreeMap;
 
 /// The history limits that an object specifies; `None` if the history is to stay as it is.
-pub fn wish(object: &DtKvKeyspace) -> Result<Option<HistoryLimits>, Finding> {
+pub fn parse_spec(object: &DtKvKeyspace) -> Result<Option<HistoryLimits>, Finding> {
     let invalid =
         || (INVALID, "spec.history needs an age like 90d, and its size is from 64Ki to 1Gi".to_owned());
     object.spec.history.as_ref().map(|history| limits(history).ok_or_else(invalid)).transpose()

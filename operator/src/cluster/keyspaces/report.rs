@@ -18,7 +18,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use xxhash_rust::xxh3::xxh3_64;
 
 /// Maximum number of objects that are processed concurrently.
-const AT_ONCE: usize = 16;
+const CONCURRENCY_MAX: usize = 16;
 /// Minimum time between two updates of the usage, because each status write triggers another reconcile.
 const USAGE_INTERVAL: Seconds = 10;
 /// Time after which unchanged ConfigMaps are read again.
@@ -63,7 +63,7 @@ impl Report<'_> {
         });
         let calls: Vec<_> =
             self.objects.keyspaces.objects.iter().map(|it| self.write_one(api, it, updates_usage)).collect();
-        stream::iter(calls).buffer_unordered(AT_ONCE).collect::<()>().await;
+        stream::iter(calls).buffer_unordered(CONCURRENCY_MAX).collect::<()>().await;
     }
 
     fn remember<T>(&self, change: impl FnOnce(&mut Reported) -> T) -> T {

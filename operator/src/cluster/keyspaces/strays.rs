@@ -13,7 +13,7 @@ use std::time::Duration;
 
 const INTERVAL: Duration = Duration::from_secs(10);
 /// How long another operator gets to write an object's first status.
-const UNCLAIMED: SignedDuration = SignedDuration::from_mins(1);
+const CLAIM_TIMEOUT: SignedDuration = SignedDuration::from_mins(1);
 /// The reason of an object that no operator has claimed.
 const NOT_MANAGED: &str = "NotManaged";
 
@@ -66,7 +66,7 @@ async fn finding(
     if !managed.iter().any(|it| it.as_ref().is_none_or(|it| it == namespace)) {
         let ready = object.status.as_ref().and_then(|it| condition::get(&it.conditions, condition::READY));
         let is_claimed = ready.is_some_and(|it| it.reason != NOT_MANAGED);
-        let is_unclaimed = !is_claimed && Timestamp::now() > object.creation_timestamp()?.0 + UNCLAIMED;
+        let is_unclaimed = !is_claimed && Timestamp::now() > object.creation_timestamp()?.0 + CLAIM_TIMEOUT;
         let why = format!(
             "no operator has reported a cluster in the namespace {namespace}; check spec.clusterRef.namespace"
         );

@@ -17,7 +17,7 @@ use futures::{StreamExt, stream};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Maximum number of concurrent requests for one cluster.
-const AT_ONCE: usize = 64;
+const CONCURRENCY_MAX: usize = 64;
 
 /// The answers of the nodes.
 #[derive(Debug, Default)]
@@ -53,7 +53,7 @@ pub async fn ask(
     // Collected first, because a stream over a lazy iterator of borrowing futures is not `Send`.
     let questions: Vec<_> =
         nodes.iter().map(|(node, admin)| async { (*node, ask_node(stores, *node, admin).await) }).collect();
-    let heard: Vec<_> = stream::iter(questions).buffer_unordered(AT_ONCE).collect().await;
+    let heard: Vec<_> = stream::iter(questions).buffer_unordered(CONCURRENCY_MAX).collect().await;
     let mut answers = Answers::default();
     let mut starved: BTreeSet<(GroupId, NodeId)> = BTreeSet::new();
     let mut knows_catalog = None;
@@ -113,7 +113,7 @@ pub async fn add_samples(
     };
     let questions: Vec<_> =
         shards_to_confirm(cluster).into_iter().filter_map(leader_of).map(question).collect();
-    let answers: Vec<_> = stream::iter(questions).buffer_unordered(AT_ONCE).collect().await;
+    let answers: Vec<_> = stream::iter(questions).buffer_unordered(CONCURRENCY_MAX).collect().await;
     for (group, status) in answers {
         let leader = cluster.groups.get_mut(&group).and_then(|group| group.leader.as_mut());
         if let (Some(leader), Some(status)) = (leader, status.filter(|status| status.confirmed)) {
@@ -175,7 +175,11 @@ async fn leaders(
         (status.confirmed && status.role() == Role::Leader).then_some((group, status))
     };
     let questions: Vec<_> = claims.into_iter().map(question).collect();
-    stream::iter(questions).buffer_unordered(AT_ONCE).filter_map(|answer| async { answer }).collect().await
+    stream::iter(questions)
+        .buffer_unordered(CONCURRENCY_MAX)
+        .filter_map(|answer| async { answer })
+        .collect()
+        .await
 }
 
 /// Raises the leaders' `match_index` of each follower to the commit index that the follower reports. A leader of 0.24.0

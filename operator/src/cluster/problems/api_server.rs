@@ -9,7 +9,7 @@ use std::fmt;
 use std::time::{Duration, Instant};
 
 /// Retry interval for optional requests that were denied.
-const SELDOM: Duration = Duration::from_secs(600);
+const OPTIONAL_RETRY_INTERVAL: Duration = Duration::from_secs(600);
 
 /// A request to the API server.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -59,7 +59,7 @@ impl ApiRequest {
     /// Whether a cluster can do without this request. These requests matter only if a machine fails or a tool prunes
     /// objects. They are refused by earlier RBAC roles (changes of pods), earlier Kubernetes versions (lower volume
     /// requests) and earlier CRDs (new fields).
-    fn is_dispensable(&self) -> bool {
+    fn is_optional(&self) -> bool {
         use ApiRequest::{Evictable, LowerRequests, NewFields, Refresh, SyncOptions, Tolerations};
         matches!(self, Tolerations | Evictable | Refresh | SyncOptions | LowerRequests | NewFields)
     }
@@ -79,17 +79,18 @@ pub struct Refusals(BTreeMap<ApiRequest, Refusal>);
 impl Refusals {
     /// Whether there are no refusals, apart from those of optional requests.
     pub fn is_empty(&self) -> bool {
-        self.0.keys().all(ApiRequest::is_dispensable)
+        self.0.keys().all(ApiRequest::is_optional)
     }
 
     /// Records a failure and starts its backoff, if the API server refused the request.
-    pub fn note(&mut self, asked: ApiRequest, failure: &Failure, now: Instant) {
+    pub fn record(&mut self, asked: ApiRequest, failure: &Failure, now: Instant) {
         if !failure.is_refusal() {
             return;
         }
         let failures = self.0.get(&asked).map_or(0, |refusal| refusal.failures).saturating_add(1);
-        let is_seldom = asked.is_dispensable() && (failure.is_denial() || asked == ApiRequest::NewFields);
-        let delay = if is_seldom { SELDOM } else { backoff::delay(failures, rand::random()) };
+        let is_seldom = asked.is_optional() && (failure.is_denial() || asked == ApiRequest::NewFields);
+        let delay =
+            if is_seldom { OPTIONAL_RETRY_INTERVAL } else { backoff::delay(failures, rand::random()) };
         // Each refusal names only one of the fields that the CRD lacks, so accumulate the messages.
         let earlier = if asked == ApiRequest::NewFields { self.held(&asked, now) } else { None };
         let why = format!("{}{failure}", earlier.unwrap_or_default());
@@ -112,7 +113,7 @@ impl Refusals {
             self.0.remove(&asked);
             return Ok(());
         };
-        let is_news = !asked.is_dispensable() || !self.0.contains_key(&asked);
+        let is_news = !asked.is_optional() || !self.0.contains_key(&asked);
         if is_news {
             if failure.is_not_permitted() {
                 tracing::warn!(%asked, %failure, "cannot update; the role in the operator's chart permits it");
@@ -120,7 +121,7 @@ impl Refusals {
                 tracing::warn!(%asked, %failure, "cannot update");
             }
         }
-        self.note(asked, &failure, Instant::now());
+        self.record(asked, &failure, Instant::now());
         Err(failure.to_string())
     }
 
@@ -131,7 +132,7 @@ impl Refusals {
 
     /// Removes the steps that are backing off. Such a step also holds back later steps for the same subject, as if it
     /// had failed. Forgets refusals of steps that are no longer wanted.
-    pub fn pass(&mut self, steps: Vec<Step>, now: Instant) -> Vec<Step> {
+    pub fn without_backed_off(&mut self, steps: Vec<Step>, now: Instant) -> Vec<Step> {
         let wanted: BTreeSet<ApiRequest> = steps.iter().map(ApiRequest::from).collect();
         self.0.retain(|asked, _| !matches!(asked, ApiRequest::Step(_)) || wanted.contains(asked));
         let mut held = BTreeSet::new();
@@ -167,12 +168,12 @@ impl Refusals {
     }
 
     /// The messages of all required requests that were refused more than once.
-    pub fn lasting(&self) -> impl Iterator<Item = String> {
-        self.0.keys().filter(|asked| !asked.is_dispensable()).filter_map(|asked| self.lasting_of(asked))
+    pub fn persistent(&self) -> impl Iterator<Item = String> {
+        self.0.keys().filter(|asked| !asked.is_optional()).filter_map(|asked| self.persistent_of(asked))
     }
 
     /// The refusal of a request as text, if it was refused more than once.
-    pub fn lasting_of(&self, asked: &ApiRequest) -> Option<String> {
+    pub fn persistent_of(&self, asked: &ApiRequest) -> Option<String> {
         let refusal = self.0.get(asked).filter(|refusal| refusal.failures > 1)?;
         Some(format!("{asked}: {}", refusal.why))
     }
@@ -203,10 +204,10 @@ mod tests {
         ];
         let mut refusals = Refusals::default();
         let now = Instant::now();
-        refusals.note(ApiRequest::from(&steps[0]), &refused(), now);
-        assert_eq!(refusals.pass(steps.to_vec(), now), steps[2..]);
-        assert_eq!(refusals.pass(steps.to_vec(), now + LONGEST), steps);
-        assert_eq!(refusals.pass(steps[1..].to_vec(), now), steps[1..]);
+        refusals.record(ApiRequest::from(&steps[0]), &refused(), now);
+        assert_eq!(refusals.without_backed_off(steps.to_vec(), now), steps[2..]);
+        assert_eq!(refusals.without_backed_off(steps.to_vec(), now + LONGEST), steps);
+        assert_eq!(refusals.without_backed_off(steps[1..].to_vec(), now), steps[1..]);
         assert!(refusals.is_empty(), "{refusals:?}");
     }
 
@@ -217,20 +218,20 @@ mod tests {
         let steps = [Step::CreatePod { node: 1 }, make.clone(), Step::DeleteNode { node: 2 }];
         let mut refusals = Refusals::default();
         let now = Instant::now();
-        refusals.note(ApiRequest::from(&make), &refused(), now);
-        assert_eq!(refusals.pass(steps.to_vec(), now), steps[..1]);
+        refusals.record(ApiRequest::from(&make), &refused(), now);
+        assert_eq!(refusals.without_backed_off(steps.to_vec(), now), steps[..1]);
     }
 
     #[test]
     fn repeated_refusals_are_reported_and_retried_every_minute() {
         let mut refusals = Refusals::default();
         let now = Instant::now();
-        refusals.note(ApiRequest::Budget, &refused(), now);
-        assert_eq!(refusals.lasting().count(), 0);
-        (0..20).for_each(|_| refusals.note(ApiRequest::Budget, &refused(), now));
-        assert_eq!(refusals.lasting().collect::<Vec<_>>(), ["disruption budget: x"]);
+        refusals.record(ApiRequest::Budget, &refused(), now);
+        assert_eq!(refusals.persistent().count(), 0);
+        (0..20).for_each(|_| refusals.record(ApiRequest::Budget, &refused(), now));
+        assert_eq!(refusals.persistent().collect::<Vec<_>>(), ["disruption budget: x"]);
         assert!(refusals.next(now).is_some_and(|next| next <= LONGEST) && !refusals.is_empty());
-        refusals.note(ApiRequest::Objects, &Failure::Waiting("x".to_owned()), now);
+        refusals.record(ApiRequest::Objects, &Failure::Waiting("x".to_owned()), now);
         assert_eq!(refusals.0.len(), 1);
     }
 }

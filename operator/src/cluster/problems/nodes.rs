@@ -12,7 +12,7 @@ use k8s_openapi::api::core::v1::Pod as KubePod;
 use std::collections::BTreeMap;
 
 /// A problem counts as persistent after this time. Shorter ones are normal, because nodes start and restart.
-const LASTING: Seconds = 60;
+const PERSISTENT_AFTER: Seconds = 60;
 /// Maximum number of different problems in a status.
 const NAMED_MAX: usize = 3;
 
@@ -23,7 +23,7 @@ pub struct NodeProblems(BTreeMap<NodeId, Found>);
 #[derive(Debug)]
 struct Found {
     problem: Cause,
-    is_lasting: bool,
+    is_persistent: bool,
 }
 
 impl NodeProblems {
@@ -37,11 +37,11 @@ impl NodeProblems {
             let awaits_pod = pod.is_none() && wants_pod(*id, node, &observed.memory);
             let problem = pod
                 .and_then(|pod| pod::of_pod(pod, claim, now))
-                .or_else(|| if is_moved { object.and_then(between_places) } else { None })
+                .or_else(|| if is_moved { object.and_then(while_relocating) } else { None })
                 .or_else(|| if awaits_pod { claim.and_then(pod::of_claim) } else { None })
                 .or_else(|| silent_machine(pod?, node))
                 .or_else(|| full(node))?;
-            let problem = object.map_or(problem.clone(), |object| steady(problem, object, node));
+            let problem = object.map_or(problem.clone(), |object| with_stable_message(problem, object, node));
             let made = claim.and_then(|claim| claim.metadata.creation_timestamp.as_ref());
             let made = made.and_then(|made| Seconds::try_from(made.0.as_second()).ok());
             let since = node.pod.as_ref().map_or(made, |pod| pod.unready_since).unwrap_or_default();
@@ -49,7 +49,8 @@ impl NodeProblems {
                 *id,
                 Found {
                     problem,
-                    is_lasting: is_moved || observed.now >= since + observed.policy.grace(LASTING),
+                    is_persistent: is_moved
+                        || observed.now >= since + observed.policy.grace(PERSISTENT_AFTER),
                 },
             ))
         };
@@ -68,8 +69,8 @@ impl NodeProblems {
     }
 
     /// The persistent problems, each with its nodes.
-    pub fn lasting(&self) -> impl Iterator<Item = Cause> {
-        grouped(self.0.iter().filter(|(_, found)| found.is_lasting))
+    pub fn persistent(&self) -> impl Iterator<Item = Cause> {
+        grouped(self.0.iter().filter(|(_, found)| found.is_persistent))
     }
 }
 
@@ -98,7 +99,7 @@ fn wants_pod(id: NodeId, node: &Node, memory: &Memory) -> bool {
 
 /// The last scheduling problem of a node that is being relocated. An empty node that fits on no machine moves from zone
 /// to zone, and between two pods the problem of the previous one still applies.
-fn between_places(object: &DtKvNode) -> Option<Cause> {
+fn while_relocating(object: &DtKvNode) -> Option<Cause> {
     let known = condition::get(&object.status.as_ref()?.conditions, condition::READY)?;
     let is_same = known.reason == pod::UNSCHEDULABLE;
     is_same.then(|| Cause { reason: pod::UNSCHEDULABLE, message: known.message.clone() })
@@ -142,7 +143,7 @@ fn full(node: &Node) -> Option<Cause> {
 /// Keeps the previous message while the pod and the problem are the same, so that the status does not flap: logs may
 /// contain ports or durations, and not every report of a failed pull has the cause. The scheduler's message is stable
 /// anyway.
-fn steady(new: Cause, object: &DtKvNode, node: &Node) -> Cause {
+fn with_stable_message(new: Cause, object: &DtKvNode, node: &Node) -> Cause {
     if new.reason == pod::UNSCHEDULABLE {
         return new;
     }
@@ -170,8 +171,8 @@ mod tests {
     use dtkv_operator_decide::memory::Withdrawal;
     use dtkv_operator_decide::observed::{NodeObject, Pod, Reach, Store};
 
-    fn found(reason: &'static str, message: &str, is_lasting: bool) -> Found {
-        Found { problem: Cause { reason, message: message.to_owned() }, is_lasting }
+    fn found(reason: &'static str, message: &str, is_persistent: bool) -> Found {
+        Found { problem: Cause { reason, message: message.to_owned() }, is_persistent }
     }
 
     #[test]
@@ -182,10 +183,10 @@ mod tests {
             (3, found("A", "x", true)),
         ]));
         assert_eq!(of_nodes.text().as_deref(), Some("nodes 1, 3: A: x; node 2: B: y"));
-        let lasting: Vec<String> = of_nodes.lasting().map(|problem| problem.message).collect();
+        let lasting: Vec<String> = of_nodes.persistent().map(|problem| problem.message).collect();
         assert_eq!(lasting, ["node 2: B: y", "node 3: A: x"]);
         of_nodes.0.extend((4..100).map(|id| (id, found("C", &id.to_string(), true))));
-        assert_eq!(of_nodes.lasting().count(), NAMED_MAX);
+        assert_eq!(of_nodes.persistent().count(), NAMED_MAX);
         assert_eq!(NodeProblems::default().text(), None);
     }
 
@@ -214,7 +215,11 @@ mod tests {
             ("S", "cannot pull image", "a", "cannot pull image"),
         ] {
             let new = Cause { reason, message: message.to_owned() };
-            assert_eq!(steady(new, &object, &node(uid)).message, expected, "{reason} {message} {uid}");
+            assert_eq!(
+                with_stable_message(new, &object, &node(uid)).message,
+                expected,
+                "{reason} {message} {uid}"
+            );
         }
     }
 

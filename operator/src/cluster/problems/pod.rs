@@ -16,7 +16,7 @@ const QUOTED_MAX: usize = 240;
 /// Volumes, images and network of a pod are usually ready within this time after scheduling.
 const SET_UP_SECONDS: i64 = 60;
 /// The scheduler's message is cut off at any of these phrases, because the rest does not explain the cause.
-const SCHEDULER_ASIDES: [&str; 2] = [" no new claims to deallocate", " preemption:"];
+const SCHEDULER_NOISE: [&str; 2] = [" no new claims to deallocate", " preemption:"];
 
 /// The problem of a pod, if it has one; `claim` is its volume claim.
 pub fn of_pod(pod: &Pod, claim: Option<&PersistentVolumeClaim>, now: Timestamp) -> Option<Cause> {
@@ -62,7 +62,7 @@ fn pending(claim: &PersistentVolumeClaim) -> String {
 /// claim.
 fn unscheduled(scheduled: &PodCondition, claim: Option<&PersistentVolumeClaim>) -> Cause {
     let said = scheduled.message.as_deref().unwrap_or_default();
-    let end = SCHEDULER_ASIDES.iter().filter_map(|aside| said.find(aside)).min().unwrap_or(said.len());
+    let end = SCHEDULER_NOISE.iter().filter_map(|aside| said.find(aside)).min().unwrap_or(said.len());
     let mut message = quoted(said[..end].trim_end_matches([' ', '.', ',']));
     let lower = said.to_lowercase();
     let is_about_volumes = lower.contains("persistentvolume") || lower.contains("storageclass");

@@ -20,7 +20,7 @@ use kube::runtime::controller::Action;
 use kube::{Resource, ResourceExt};
 
 /// After this many consecutive failures to observe a cluster, its status becomes unknown.
-const UNSEEN: u32 = 2;
+const OBSERVE_FAILURES_MAX: u32 = 2;
 
 impl Reconcile<'_> {
     /// Writes status, events and metrics.
@@ -100,18 +100,18 @@ impl Reconcile<'_> {
     }
 
     /// Reports repeated failures to observe a cluster, because its status may be out of date.
-    pub(super) async fn unseen(&self, live: &DtKvCluster, failure: &Failure) {
+    pub(super) async fn report_unobserved(&self, live: &DtKvCluster, failure: &Failure) {
         let uid = live.uid().unwrap_or_default();
         let times = self.context.remember(&uid, |remembered| {
-            remembered.unseen = remembered.unseen.saturating_add(1);
-            if remembered.unseen >= UNSEEN
+            remembered.observe_failures = remembered.observe_failures.saturating_add(1);
+            if remembered.observe_failures >= OBSERVE_FAILURES_MAX
                 && let Some(progress) = remembered.memory.progress.as_mut()
             {
                 progress.grace_until = progress.grace_until.max(observe::seconds_now() + RESUMED_GRACE);
             }
-            remembered.unseen
+            remembered.observe_failures
         });
-        if times < UNSEEN {
+        if times < OBSERVE_FAILURES_MAX {
             return;
         }
         let why = failure.to_string();
@@ -119,7 +119,7 @@ impl Reconcile<'_> {
             self.context.metrics.condition(self.namespace, self.name, kind, "Unknown");
         }
         self.context.events.publish(&live.object_ref(&()), true, "NotObserved", &why).await;
-        let status = status::unseen_status(live, &why, Timestamp::now());
+        let status = status::unobserved_status(live, &why, Timestamp::now());
         if let Err(failure) = status::write_cluster(&self.api, live, &status, &mut Refusals::default()).await
         {
             tracing::debug!(cluster = self.name, %failure, "cannot write the status either");

@@ -215,7 +215,7 @@ async fn what_was_begun_is_remembered_although_the_status_cannot_be_written() {
 async fn the_status_of_what_was_deleted_meanwhile_is_no_failure() {
     let server = Server::default();
     let api = Namespaced::new(server.client(), "shop", Metrics::default());
-    let status = status::unseen_status(&cluster(), "x", Timestamp::now());
+    let status = status::unobserved_status(&cluster(), "x", Timestamp::now());
     status::write_cluster(&api, &cluster(), &status, &mut Refusals::default()).await.expect("nothing to do");
 }
 

@@ -3,8 +3,8 @@
 
 use super::certificates::Certificates;
 use super::grant::Grant;
-use super::keeper::{AT_ONCE, Keeper, file};
 use super::people::{self, Obstacle};
+use super::secret_ctx::{CONCURRENCY_MAX, SecretContext, file};
 use super::tokens::Accepted;
 use super::{bundles, issuer, keyspace_rules, migration, rules};
 use crate::api::Namespaced;
@@ -62,24 +62,28 @@ pub struct Rules {
     pub failure: Option<Failure>,
 }
 
-pub async fn without_tls(keeper: &Keeper<'_>) -> Rules {
+pub async fn without_tls(secret_ctx: &SecretContext<'_>) -> Rules {
     let why = "the cluster has no TLS; set its spec.tls.mode to Optional or Required";
-    let objects = list(keeper.api, &keeper.name).await.unwrap_or_default().into_iter();
+    let objects = list(secret_ctx.api, &secret_ctx.name).await.unwrap_or_default().into_iter();
     Rules { grants: objects.map(|it| Grant::refused(it, "TlsDisabled", why)).collect(), ..Rules::default() }
 }
 
-pub async fn keep(keeper: &Keeper<'_>, certificates: &Certificates) -> Rules {
+pub async fn keep(secret_ctx: &SecretContext<'_>, certificates: &Certificates) -> Rules {
     let mut rules = Rules::default();
-    if let Err(failure) = rules.write(keeper, certificates).await {
+    if let Err(failure) = rules.write(secret_ctx, certificates).await {
         rules.failure = Some(failure);
     }
     rules
 }
 
 impl Rules {
-    async fn write(&mut self, keeper: &Keeper<'_>, certificates: &Certificates) -> Result<(), Failure> {
-        let name = names::access(&keeper.name);
-        let map = keeper.read_map(&name).await?;
+    async fn write(
+        &mut self,
+        secret_ctx: &SecretContext<'_>,
+        certificates: &Certificates,
+    ) -> Result<(), Failure> {
+        let name = names::access(&secret_ctx.name);
+        let map = secret_ctx.read_map(&name).await?;
         let text = file(map.as_ref(), ACCESS_FILE);
         let mut live = AccessFile::parse(text).ok();
         let hash = fingerprint(text.as_bytes());
@@ -89,17 +93,18 @@ impl Rules {
         let of_keyspaces =
             live.as_mut().map(|it| it.allow.split_off(it.allow.len().saturating_sub(record.keyspace_rules)));
         let is_loaded =
-            keeper.nodes.values().all(|node| node.as_ref().is_some_and(|it| it.access_file == hash));
-        let cluster = &keeper.objects.cluster;
-        let provider = people::wanted(cluster, &keeper.nodes, live.as_ref().and_then(|it| it.oidc.first()));
+            secret_ctx.nodes.values().all(|node| node.as_ref().is_some_and(|it| it.access_file == hash));
+        let cluster = &secret_ctx.objects.cluster;
+        let provider =
+            people::wanted(cluster, &secret_ctx.nodes, live.as_ref().and_then(|it| it.oidc.first()));
         self.lacks_provider = people::specified(cluster).and(provider.clone().err());
-        let (mut wanted, namespaces) = match list(keeper.api, &keeper.name).await {
+        let (mut wanted, namespaces) = match list(secret_ctx.api, &secret_ctx.name).await {
             Ok(objects) => {
                 let accepted = Accepted { file: live.as_ref(), is_loaded };
-                let grants = fitting(objects, keeper, provider.as_ref().err()).into_iter();
+                let grants = grants_within_limit(objects, secret_ctx, provider.as_ref().err()).into_iter();
                 let grants: Vec<_> =
-                    grants.map(|it| it.with_secrets(keeper, certificates, accepted)).collect();
-                self.grants = stream::iter(grants).buffered(AT_ONCE).collect().await;
+                    grants.map(|it| it.with_secrets(secret_ctx, certificates, accepted)).collect();
+                self.grants = stream::iter(grants).buffered(CONCURRENCY_MAX).collect().await;
                 (self.combine(), self.grants.iter().flat_map(Grant::namespaces).collect())
             }
             // An empty file would revoke all tokens.
@@ -114,22 +119,22 @@ impl Rules {
             // Rules carried over from the live file may still name users or groups.
             people::remove_from(&mut wanted.allow);
         }
-        record.keyspace_rules = self.add_keyspaces(keeper, &mut wanted, of_keyspaces.unwrap_or_default());
-        wanted.mode = match rules::mode(keeper.objects.cluster.access_mode()) {
-            Mode::Enforce if migration::lacks_rules(keeper.objects) => Mode::Log,
+        record.keyspace_rules = self.add_keyspaces(secret_ctx, &mut wanted, of_keyspaces.unwrap_or_default());
+        wanted.mode = match rules::mode(secret_ctx.objects.cluster.access_mode()) {
+            Mode::Enforce if migration::lacks_rules(secret_ctx.objects) => Mode::Log,
             mode => mode,
         };
         if wanted.mode != Mode::Off {
             wanted.issuer = live.unwrap_or_default().issuer;
-            self.follow_issuer(keeper, &mut wanted, &mut record).await;
+            self.follow_issuer(secret_ctx, &mut wanted, &mut record).await;
         }
-        let mut not_removed = bundles::set(keeper, &(&record.published_in - &namespaces), None).await;
+        let mut not_removed = bundles::set(secret_ctx, &(&record.published_in - &namespaces), None).await;
         not_removed.retain(|_, failure| !failure.is_denial());
         record.published_in = not_removed.into_keys().chain(namespaces.clone()).collect();
         let text = wanted.render();
         // A node that starts must find a file that it accepts.
         AccessFile::parse(&text)?;
-        keeper
+        secret_ctx
             .write_map(&name, map.as_ref(), &[(ACCESS_FILE, &text), (RECORD, &json!(record).to_string())])
             .await?;
         self.file = Some(fingerprint(text.as_bytes()));
@@ -138,34 +143,44 @@ impl Rules {
         self.needs_identity =
             self.is_enforced && wanted.allow.iter().flat_map(|rule| &rule.who).all(|who| who != ANYONE);
         if !certificates.trust.phases.is_empty() {
-            self.unpublished = Some(bundles::set(keeper, &namespaces, Some(&certificates.trust)).await);
+            self.unpublished = Some(bundles::set(secret_ctx, &namespaces, Some(&certificates.trust)).await);
         }
         Ok(())
     }
 
     /// Appends the tenants' keyspace rules within the space that the `DtKvAccess` rules leave. Returns the number of
     /// rules added.
-    fn add_keyspaces(&mut self, keeper: &Keeper<'_>, file: &mut AccessFile, live: Vec<Rule>) -> usize {
-        if !keyspace_rules::are_readable(keeper.objects) {
+    fn add_keyspaces(
+        &mut self,
+        secret_ctx: &SecretContext<'_>,
+        file: &mut AccessFile,
+        live: Vec<Rule>,
+    ) -> usize {
+        if !keyspace_rules::are_readable(secret_ctx.objects) {
             return 0;
         }
         let taken = self.grants.iter().map(Grant::bytes).sum::<usize>().max(file.render().len());
         let (rules, left_out) =
-            keyspace_rules::rules(&keeper.objects.keyspaces, live, RULES_BYTES_MAX.saturating_sub(taken));
+            keyspace_rules::rules(&secret_ctx.objects.keyspaces, live, RULES_BYTES_MAX.saturating_sub(taken));
         self.left_out_of_keyspaces = left_out;
         file.allow.extend_from_slice(&rules);
         rules.len()
     }
 
-    async fn follow_issuer(&mut self, keeper: &Keeper<'_>, file: &mut AccessFile, record: &mut Record) {
-        match issuer::read(keeper).await {
+    async fn follow_issuer(
+        &mut self,
+        secret_ctx: &SecretContext<'_>,
+        file: &mut AccessFile,
+        record: &mut Record,
+    ) {
+        match issuer::read(secret_ctx).await {
             Ok(current) => {
-                let overlap = keeper.context.ca_overlap;
+                let overlap = secret_ctx.context.ca_overlap;
                 issuers::advance(
                     &mut file.issuer,
                     &mut record.replaced_issuers,
                     current,
-                    keeper.now,
+                    secret_ctx.now,
                     overlap,
                 );
             }
@@ -190,16 +205,24 @@ impl Rules {
 }
 
 /// Translates the objects into grants, and refuses those that would exceed the size limit of the file.
-fn fitting(objects: Vec<DtKvAccess>, keeper: &Keeper<'_>, no_people: Option<&Obstacle>) -> Vec<Grant> {
-    let mut room = RULES_BYTES_MAX;
+fn grants_within_limit(
+    objects: Vec<DtKvAccess>,
+    secret_ctx: &SecretContext<'_>,
+    no_people: Option<&Obstacle>,
+) -> Vec<Grant> {
+    let mut free_bytes = RULES_BYTES_MAX;
     let fit = |object: DtKvAccess| {
-        let grant =
-            Grant::of(&object, &keeper.cluster_id, keyspace_rules::are_readable(keeper.objects), no_people);
-        let Some(left) = room.checked_sub(grant.bytes()) else {
+        let grant = Grant::of(
+            &object,
+            &secret_ctx.cluster_id,
+            keyspace_rules::are_readable(secret_ctx.objects),
+            no_people,
+        );
+        let Some(left) = free_bytes.checked_sub(grant.bytes()) else {
             let why = format!("all rules together exceed {} KiB; use fewer", RULES_BYTES_MAX >> 10);
             return Grant::refused(object, "TooLarge", &why);
         };
-        room = left;
+        free_bytes = left;
         grant
     };
     objects.into_iter().map(fit).collect()

@@ -1,8 +1,8 @@
 //! The CA that the operator signs with: its own, or that of `spec.tls.caSecretName`.
 
 use super::holder::needed_hosts;
-use super::keeper::{Keeper, owner, seconds};
-use super::secret::{self, Stored};
+use super::secret::{self, ManagedSecret};
+use super::secret_ctx::{SecretContext, owner, seconds};
 use super::trust::{Trust, valid};
 use crate::failure::Failure;
 use crate::security::DAY;
@@ -28,14 +28,14 @@ pub struct Authorities {
 }
 
 impl Authorities {
-    pub async fn keep(keeper: &Keeper<'_>, trust: &Trust) -> Result<Authorities, Failure> {
-        match &keeper.tls.ca_secret_name {
+    pub async fn keep(secret_ctx: &SecretContext<'_>, trust: &Trust) -> Result<Authorities, Failure> {
+        match &secret_ctx.tls.ca_secret_name {
             Some(name) => Ok(Authorities {
-                current: given(keeper, name, trust).await?,
+                current: given(secret_ctx, name, trust).await?,
                 previous: None,
                 was_lost: false,
             }),
-            None => own(keeper, trust).await,
+            None => own(secret_ctx, trust).await,
         }
     }
 
@@ -49,18 +49,18 @@ impl Authorities {
     }
 }
 
-async fn given(keeper: &Keeper<'_>, name: &str, trust: &Trust) -> Result<Authority, Failure> {
+async fn given(secret_ctx: &SecretContext<'_>, name: &str, trust: &Trust) -> Result<Authority, Failure> {
     let unusable = |why: &str| Failure::Unusable(format!("Secret {name} of spec.tls.caSecretName: {why}"));
-    let found = keeper.api.get(name).await?.ok_or_else(|| unusable("it does not exist; create it"))?;
+    let found = secret_ctx.api.get(name).await?.ok_or_else(|| unusable("it does not exist; create it"))?;
     let pair =
         secret::pair(&found, [CERTIFICATE, KEY]).ok_or_else(|| unusable("it needs tls.crt and tls.key"))?;
     let load = || {
         let parents = secret::text(&found, CA).unwrap_or_default();
         let authority = Authority::load(pair.clone())?;
         let ca = authority.certificate();
-        if trust.signs(ca) && seconds(ca.not_after) > keeper.now {
+        if trust.signs(ca) && seconds(ca.not_after) > secret_ctx.now {
             // Nodes need no CA above this one, so a damaged or expired copy of one must not stop the renewals.
-            let usable = |pem: &str| valid(keeper, pem).iter().map(|ca| ca.pem()).collect::<String>();
+            let usable = |pem: &str| valid(secret_ctx, pem).iter().map(|ca| ca.pem()).collect::<String>();
             let certificate = usable(&pair.certificate);
             let published: String = trust.parents_of(ca).iter().map(|parent| parent.pem()).collect();
             let known = certificate.clone() + &usable(parents) + &usable(&published);
@@ -69,22 +69,22 @@ async fn given(keeper: &Keeper<'_>, name: &str, trust: &Trust) -> Result<Authori
         let authority =
             if parents.trim().is_empty() { authority } else { authority.with_parents(parents)? };
         authority.check_usages()?;
-        try_out(keeper, &authority).map(|()| authority)
+        test_issue(secret_ctx, &authority).map(|()| authority)
     };
     load().map_err(|problem: Problem| unusable(&problem.0))
 }
 
 /// Issues and verifies a certificate of each kind, so that an unsuitable CA fails now and not when it begins to sign.
-fn try_out(keeper: &Keeper<'_>, authority: &Authority) -> Result<(), Problem> {
-    let ids = keeper.objects.nodes.keys().copied().chain([1]);
-    let hosts: BTreeSet<String> = ids.flat_map(|id| needed_hosts(keeper, id)).collect();
+fn test_issue(secret_ctx: &SecretContext<'_>, authority: &Authority) -> Result<(), Problem> {
+    let ids = secret_ctx.objects.nodes.keys().copied().chain([1]);
+    let hosts: BTreeSet<String> = ids.flat_map(|id| needed_hosts(secret_ctx, id)).collect();
     for (role, hosts) in [
         (Role::Node(1), Vec::from_iter(hosts)),
         (Role::Operator, Vec::new()),
         (Role::Client("trial".to_owned()), Vec::new()),
     ] {
         authority.issue(
-            &Name::new(role, &keeper.cluster_id),
+            &Name::new(role, &secret_ctx.cluster_id),
             &hosts,
             SystemTime::now(),
             Duration::from_secs(DAY),
@@ -93,11 +93,12 @@ fn try_out(keeper: &Keeper<'_>, authority: &Authority) -> Result<(), Problem> {
     Ok(())
 }
 
-async fn own(keeper: &Keeper<'_>, trust: &Trust) -> Result<Authorities, Failure> {
-    let cluster = &keeper.objects.cluster;
+async fn own(secret_ctx: &SecretContext<'_>, trust: &Trust) -> Result<Authorities, Failure> {
+    let cluster = &secret_ctx.objects.cluster;
     let mut stored =
-        Stored::read(keeper, &names::ca_secret(&keeper.name), secret::TLS, owner(cluster)).await?;
-    let left = |ca: &Authority| seconds(ca.certificate().not_after).saturating_sub(keeper.now);
+        ManagedSecret::read(secret_ctx, &names::ca_secret(&secret_ctx.name), secret::TLS, owner(cluster))
+            .await?;
+    let left = |ca: &Authority| seconds(ca.certificate().not_after).saturating_sub(secret_ctx.now);
     let load = |keys| Authority::load(stored.pair(keys)?).ok().filter(|ca| left(ca) > 0);
     let request = cluster.annotations().get(ANNOTATION_ROTATE_CA).map(String::as_str);
     let is_requested = request.is_some() && request != stored.annotation(ANNOTATION_ROTATE_CA);
@@ -108,7 +109,7 @@ async fn own(keeper: &Keeper<'_>, trust: &Trust) -> Result<Authorities, Failure>
     let (current, previous) = match current {
         Some(ca) if !is_requested && left(&ca) >= REPLACE_BEFORE => (ca, if signs { None } else { previous }),
         old => (
-            Authority::create(&keeper.cluster_id, SystemTime::now(), LIFETIME)?,
+            Authority::create(&secret_ctx.cluster_id, SystemTime::now(), LIFETIME)?,
             if signs { old } else { previous },
         ),
     };
@@ -120,6 +121,6 @@ async fn own(keeper: &Keeper<'_>, trust: &Trust) -> Result<Authorities, Failure>
         (PREVIOUS[0], old.map(|old| old.certificate.as_str())),
         (PREVIOUS[1], old.map(|old| old.key.as_str())),
     ];
-    stored.write(keeper, &data, &[(ANNOTATION_ROTATE_CA, request)]).await?;
+    stored.write(secret_ctx, &data, &[(ANNOTATION_ROTATE_CA, request)]).await?;
     Ok(Authorities { current, previous, was_lost })
 }

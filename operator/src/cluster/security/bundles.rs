@@ -1,7 +1,7 @@
 //! Publishes the CAs of a cluster in the namespaces of its applications. All clusters share one ConfigMap there, and
 //! each changes only its own keys.
 
-use super::keeper::{AT_ONCE, Keeper, file};
+use super::secret_ctx::{CONCURRENCY_MAX, SecretContext, file};
 use super::trust::{Trust, valid};
 use crate::failure::Failure;
 use dtkv_crds::names::{self, CA_BUNDLES};
@@ -17,22 +17,26 @@ const BYTES_MAX: usize = 32 << 10;
 
 /// Sets the cluster's keys in these namespaces, or removes them if `trust` is `None`. Returns the failures by namespace.
 pub async fn set(
-    keeper: &Keeper<'_>,
+    secret_ctx: &SecretContext<'_>,
     namespaces: &BTreeSet<String>,
     trust: Option<&Trust>,
 ) -> BTreeMap<String, Failure> {
     let calls: Vec<_> = namespaces
         .iter()
-        .map(|it| async move { Some((it.clone(), set_in(keeper, it, trust).await.err()?)) })
+        .map(|it| async move { Some((it.clone(), set_in(secret_ctx, it, trust).await.err()?)) })
         .collect();
-    let failures: Vec<_> = stream::iter(calls).buffered(AT_ONCE).collect().await;
+    let failures: Vec<_> = stream::iter(calls).buffered(CONCURRENCY_MAX).collect().await;
     failures.into_iter().flatten().collect()
 }
 
-async fn set_in(keeper: &Keeper<'_>, namespace: &str, trust: Option<&Trust>) -> Result<(), Failure> {
-    let api = keeper.api.within(namespace);
-    let key = names::audience(&keeper.name, &keeper.namespace);
-    let certificates = |pem: &str| valid(keeper, pem).iter().map(|ca| ca.pem()).collect::<String>();
+async fn set_in(
+    secret_ctx: &SecretContext<'_>,
+    namespace: &str,
+    trust: Option<&Trust>,
+) -> Result<(), Failure> {
+    let api = secret_ctx.api.within(namespace);
+    let key = names::audience(&secret_ctx.name, &secret_ctx.namespace);
+    let certificates = |pem: &str| valid(secret_ctx, pem).iter().map(|ca| ca.pem()).collect::<String>();
     let wanted = BTreeMap::from([
         (format!("{key}.with-roots"), trust.map(|it| certificates(&it.with_roots))),
         (key, trust.map(|it| certificates(&it.pem))),

@@ -3,10 +3,10 @@
 mod progress;
 
 use super::holder::Holder;
-use super::keeper::Keeper;
 use super::offer::REQUESTS;
-use super::secret::{BLANK, Stored};
-use crate::cluster::apply::is_part_of;
+use super::secret::{BLANK, ManagedSecret};
+use super::secret_ctx::SecretContext;
+use crate::cluster::apply::is_subset_of;
 use crate::failure::{Failure, is_not_found};
 use crate::security::leaf::{LIFETIME, RENEW_BEFORE};
 use dtkv_crds::{IssuerRef, names};
@@ -56,24 +56,24 @@ impl k8s_openapi::Metadata for Certificate {
 }
 
 /// The holder's `Certificate`, which has the name of its Secret.
-pub async fn find(keeper: &Keeper<'_>, holder: &Holder) -> Result<Option<Certificate>, Failure> {
-    let live = match keeper.api.get::<Certificate>(&holder.secret).await {
+pub async fn find(secret_ctx: &SecretContext<'_>, holder: &Holder) -> Result<Option<Certificate>, Failure> {
+    let live = match secret_ctx.api.get::<Certificate>(&holder.secret).await {
         // The CRD is not installed.
         Err(Failure::Api { error, .. }) if is_not_found(&error) => None,
         live => live?,
     };
-    live.iter().try_for_each(|live| keeper.check_owner(live, &holder.owner))?;
+    live.iter().try_for_each(|live| secret_ctx.check_owner(live, &holder.owner))?;
     Ok(live)
 }
 
 /// Writes the holder's `Certificate` if it differs.
 pub async fn ensure(
-    keeper: &Keeper<'_>,
+    secret_ctx: &SecretContext<'_>,
     issuer: &IssuerRef,
     holder: &Holder,
     live: Option<Certificate>,
 ) -> Result<Certificate, Failure> {
-    let mut spec = spec(keeper, issuer, holder);
+    let mut spec = spec(secret_ctx, issuer, holder);
     if let Some(live) = live {
         // If a certificate was issued without a common name, do not add one: the issuer's policy may permit nothing
         // else.
@@ -86,30 +86,30 @@ pub async fn ensure(
             fields.remove("commonName");
         }
         let keeps_addresses = spec["ipAddresses"].is_null() && !live.spec["ipAddresses"].is_null();
-        if is_part_of(&spec, &live.spec) && !keeps_addresses {
+        if is_subset_of(&spec, &live.spec) && !keeps_addresses {
             return Ok(live);
         }
     }
     let types = TypeMeta::resource::<Certificate>();
-    let metadata = keeper.metadata(&holder.secret, &holder.owner);
-    match keeper.api.apply(&Certificate { types, metadata, spec, status: Value::Null }).await {
+    let metadata = secret_ctx.metadata(&holder.secret, &holder.owner);
+    match secret_ctx.api.apply(&Certificate { types, metadata, spec, status: Value::Null }).await {
         Err(Failure::Api { error, .. }) if is_not_found(&error) => {
             Err(Failure::Unusable("spec.tls.issuerRef needs cert-manager; install it".to_owned()))
         }
-        applied => applied.inspect(|_| keeper.expect_certificates()),
+        applied => applied.inspect(|_| secret_ctx.expect_certificates()),
     }
 }
 
-fn spec(keeper: &Keeper<'_>, issuer: &IssuerRef, holder: &Holder) -> Value {
+fn spec(secret_ctx: &SecretContext<'_>, issuer: &IssuerRef, holder: &Holder) -> Value {
     let (addresses, hosts): (Vec<_>, Vec<_>) =
         holder.names().partition(|name| name.parse::<IpAddr>().is_ok());
     let hours = |seconds| format!("{}h0m0s", seconds / 3_600);
     let kind = issuer.kind.as_deref().unwrap_or("Issuer");
     let group = issuer.group.as_deref().unwrap_or(GROUP);
-    let (algorithm, size) = keeper.tls.key_type.unwrap_or_default().algorithm_and_size();
+    let (algorithm, size) = secret_ctx.tls.key_type.unwrap_or_default().algorithm_and_size();
     let mut spec = json!({
         "secretName": holder.issued_secret(),
-        "secretTemplate": {"labels": {names::LABEL_CLUSTER: keeper.name}},
+        "secretTemplate": {"labels": {names::LABEL_CLUSTER: secret_ctx.name}},
         "issuerRef": {"name": issuer.name, "kind": kind, "group": group},
         "commonName": common_name(holder.name.to_string()),
         "dnsNames": hosts,
@@ -140,12 +140,16 @@ fn common_name(identity: String) -> String {
 
 /// Stops cert-manager from managing a holder's certificate, even if it has issued nothing yet. Each operator process
 /// checks for leftovers only once.
-pub async fn release(keeper: &Keeper<'_>, holder: &Holder, in_use: &mut Stored) -> Result<(), Failure> {
+pub async fn release(
+    secret_ctx: &SecretContext<'_>,
+    holder: &Holder,
+    in_use: &mut ManagedSecret,
+) -> Result<(), Failure> {
     let is_managed = in_use.annotation(MANAGED).is_some();
-    if !is_managed && keeper.issuance(|known| known.is_released) {
+    if !is_managed && secret_ctx.issuance(|known| known.is_released) {
         return Ok(());
     }
-    let live = match find(keeper, holder).await {
+    let live = match find(secret_ctx, holder).await {
         // Without this permission, the operator cannot have created a `Certificate`.
         Err(failure) if failure.is_denial() && !is_managed => return Ok(()),
         live => live?,
@@ -153,16 +157,16 @@ pub async fn release(keeper: &Keeper<'_>, holder: &Holder, in_use: &mut Stored) 
     if let Some(live) = live {
         // Kubernetes would delete a Secret that only the Certificate owns.
         if is_managed {
-            in_use.adopt(keeper).await?;
+            in_use.adopt(secret_ctx).await?;
         }
-        keeper.api.delete::<Certificate>(&holder.secret, live.metadata.uid.as_deref()).await?;
+        secret_ctx.api.delete::<Certificate>(&holder.secret, live.metadata.uid.as_deref()).await?;
     }
     // The operator may not delete Secrets, so it removes the key.
-    match holder.read_issued(keeper).await {
-        Ok(mut issued) if issued.exists() => issued.write(keeper, BLANK, &[(REQUESTS, None)]).await?,
+    match holder.read_issued(secret_ctx).await {
+        Ok(mut issued) if issued.exists() => issued.write(secret_ctx, BLANK, &[(REQUESTS, None)]).await?,
         Err(failure) if !failure.is_denial() => return Err(failure),
         // A role that names its Secrets need not name this one.
         _ => {}
     }
-    in_use.write(keeper, &[], &[(MANAGED, None)]).await
+    in_use.write(secret_ctx, &[], &[(MANAGED, None)]).await
 }

@@ -2,11 +2,11 @@
 
 use super::authority::Authorities;
 use super::cert_manager::{self, MANAGED};
+use super::fallback_ca::{self, Withdrawn};
 use super::holder::{Holder, needed_hosts, urgent_names};
-use super::keeper::{AT_ONCE, Keeper, owner, seconds};
 use super::offer::Offer;
-use super::reserve::{self, Withdrawn};
-use super::secret::{PAIR, Stored};
+use super::secret::{ManagedSecret, PAIR};
+use super::secret_ctx::{CONCURRENCY_MAX, SecretContext, owner, seconds};
 use super::trust::{Parents, Trust};
 use crate::failure::Failure;
 use crate::security::leaf::{LIFETIME, Leaf, Signer, is_due};
@@ -45,37 +45,37 @@ pub struct Certificates {
 /// A holder with its Secrets.
 struct Files {
     holder: Holder,
-    in_use: Stored,
+    in_use: ManagedSecret,
     offer: Option<Offer>,
 }
 
 /// Maintains the trust bundle and the certificates of nodes and operator. Certificates that cannot be renewed stay in
 /// use.
-pub async fn keep(keeper: &Keeper<'_>) -> Certificates {
+pub async fn keep(secret_ctx: &SecretContext<'_>) -> Certificates {
     let mut all = Certificates::default();
-    let Some(trust) = all.note(Trust::read(keeper).await) else { return all };
+    let Some(trust) = all.record_failure(Trust::read(secret_ctx).await) else { return all };
     all.trust = trust;
-    let nodes = keeper.objects.nodes.values().filter(|node| node.metadata.deletion_timestamp.is_none());
+    let nodes = secret_ctx.objects.nodes.values().filter(|node| node.metadata.deletion_timestamp.is_none());
     let holders: Vec<Holder> = nodes
-        .map(|node| Holder::node(keeper, node.spec.node_id, owner(node)))
-        .chain([Holder::operator(keeper)])
+        .map(|node| Holder::node(secret_ctx, node.spec.node_id, owner(node)))
+        .chain([Holder::operator(secret_ctx)])
         .collect();
-    let reads: Vec<_> = holders.into_iter().map(|holder| Files::read(keeper, holder)).collect();
-    let read: Vec<_> = stream::iter(reads).buffered(AT_ONCE).collect().await;
+    let reads: Vec<_> = holders.into_iter().map(|holder| Files::read(secret_ctx, holder)).collect();
+    let read: Vec<_> = stream::iter(reads).buffered(CONCURRENCY_MAX).collect().await;
     let mut files = Vec::new();
     for (found, outcome) in read {
-        all.note(outcome);
+        all.record_failure(outcome);
         files.extend(found);
     }
-    all.has_unknown_ca = keeper.issuance(|known| std::mem::take(&mut known.has_unknown_ca));
-    let advanced = match keeper.tls.issuer_ref {
-        Some(_) => all.trust_issuer(keeper, &mut files).await,
-        None => all.trust_authority(keeper).await,
+    all.has_unknown_ca = secret_ctx.issuance(|known| std::mem::take(&mut known.has_unknown_ca));
+    let advanced = match secret_ctx.tls.issuer_ref {
+        Some(_) => all.trust_issuer(secret_ctx, &mut files).await,
+        None => all.trust_authority(secret_ctx).await,
     };
-    all.note(advanced);
+    all.record_failure(advanced);
     for Files { holder, in_use: mut stored, offer } in files {
-        let renewed = all.renew(keeper, &holder, &mut stored, offer).await;
-        all.note(renewed);
+        let renewed = all.renew(secret_ctx, &holder, &mut stored, offer).await;
+        all.record_failure(renewed);
         let (leaf, credentials) = match all.usable(&holder, stored.pair(PAIR)) {
             Ok(usable) => usable,
             Err(failure) => {
@@ -87,7 +87,7 @@ pub async fn keep(keeper: &Keeper<'_>) -> Certificates {
         let newest = all.authorities.as_ref().map(|it| &it.current);
         all.unsigned_names
             .extend(holder.hosts.into_iter().filter(|host| newest.is_some_and(|ca| !ca.may_sign(host))));
-        let links = all.links(&credentials).into_iter();
+        let links = all.ca_chain(&credentials).into_iter();
         all.first_to_expire = links.chain(all.first_to_expire).min_by_key(|ca| ca.not_after);
         all.leaves.insert(holder.secret, leaf);
         if holder.name.role == Role::Operator {
@@ -99,14 +99,14 @@ pub async fn keep(keeper: &Keeper<'_>) -> Certificates {
 
 impl Files {
     /// Reads a holder's Secrets. The Secret in use is returned even if the lookup of cert-manager's objects fails.
-    async fn read(keeper: &Keeper<'_>, holder: Holder) -> (Option<Files>, Result<(), Failure>) {
-        let mut files = match holder.read(keeper).await {
+    async fn read(secret_ctx: &SecretContext<'_>, holder: Holder) -> (Option<Files>, Result<(), Failure>) {
+        let mut files = match holder.read(secret_ctx).await {
             Ok(in_use) => Files { holder, in_use, offer: None },
             Err(failure) => return (None, Err(failure)),
         };
-        let Some(issuer) = &keeper.tls.issuer_ref else { return (Some(files), Ok(())) };
+        let Some(issuer) = &secret_ctx.tls.issuer_ref else { return (Some(files), Ok(())) };
         let fetched =
-            Offer::fetch(keeper, issuer, &files.holder).await.map(|offer| files.offer = Some(offer));
+            Offer::fetch(secret_ctx, issuer, &files.holder).await.map(|offer| files.offer = Some(offer));
         (Some(files), fetched)
     }
 }
@@ -119,15 +119,15 @@ impl Certificates {
     /// Maintains the certificate of a client. Returns the certificate if it is usable, and the result of its renewal.
     pub async fn keep_client(
         &self,
-        keeper: &Keeper<'_>,
+        secret_ctx: &SecretContext<'_>,
         holder: Holder,
     ) -> (Option<Leaf>, Result<(), Failure>) {
-        let (files, read) = Files::read(keeper, holder).await;
+        let (files, read) = Files::read(secret_ctx, holder).await;
         let Some(Files { holder, mut in_use, offer }) = files else { return (None, read) };
         if matches!(read, Err(Failure::Foreign(_))) {
             return (None, read);
         }
-        let renewed = read.and(self.renew(keeper, &holder, &mut in_use, offer).await);
+        let renewed = read.and(self.renew(secret_ctx, &holder, &mut in_use, offer).await);
         match self.usable(&holder, in_use.pair(PAIR)) {
             Ok((leaf, _)) => (Some(leaf), renewed),
             Err(failure) => (None, renewed.and(Err(failure))),
@@ -135,14 +135,14 @@ impl Certificates {
     }
 
     /// The chain of CAs above a certificate, up to the root, even beyond the CA that nodes trust.
-    fn links(&self, credentials: &Credentials) -> Vec<Certificate> {
+    fn ca_chain(&self, credentials: &Credentials) -> Vec<Certificate> {
         let mut links: Vec<Certificate> =
             credentials.path().unwrap_or_default().into_iter().skip(1).collect();
         links.extend(links.last().map(|trusted| self.trust.parents_of(trusted)).unwrap_or_default());
         links
     }
 
-    fn note<T>(&mut self, outcome: Result<T, Failure>) -> Option<T> {
+    fn record_failure<T>(&mut self, outcome: Result<T, Failure>) -> Option<T> {
         let keep = |failure: Failure| {
             if self.failure.as_ref().is_none_or(|first| first.is_harmless() && !failure.is_harmless()) {
                 self.failure = Some(failure);
@@ -153,70 +153,77 @@ impl Certificates {
 
     /// Publishes the operator's signing CA in the trust bundle. The CA becomes available for signing only after that
     /// has succeeded.
-    async fn trust_authority(&mut self, keeper: &Keeper<'_>) -> Result<(), Failure> {
-        let authorities = Authorities::keep(keeper, &self.trust).await?;
+    async fn trust_authority(&mut self, secret_ctx: &SecretContext<'_>) -> Result<(), Failure> {
+        let authorities = Authorities::keep(secret_ctx, &self.trust).await?;
         let ca = authorities.current.certificate();
         let parents = authorities.current.path().iter().skip(1).map(Certificate::pem).collect();
         let parents = [(ca.fingerprint.clone(), parents)].into();
-        self.trust.advance(keeper, vec![ca.clone()], parents, keeper.context.ca_overlap).await?;
+        self.trust.advance(secret_ctx, vec![ca.clone()], parents, secret_ctx.context.ca_overlap).await?;
         self.authorities = Some(authorities);
         Ok(())
     }
 
     /// Trusts the CAs with which cert-manager has issued working certificates for nodes.
-    async fn trust_issuer(&mut self, keeper: &Keeper<'_>, files: &mut [Files]) -> Result<(), Failure> {
+    async fn trust_issuer(
+        &mut self,
+        secret_ctx: &SecretContext<'_>,
+        files: &mut [Files],
+    ) -> Result<(), Failure> {
         let offered = files.iter().filter_map(|it| Some(&it.offer.as_ref()?.stored));
-        let secrets: Vec<&Stored> = files.iter().map(|it| &it.in_use).chain(offered).collect();
-        let withdrawn = Withdrawn::keep(keeper, &self.trust, &secrets).await?;
+        let secrets: Vec<&ManagedSecret> = files.iter().map(|it| &it.in_use).chain(offered).collect();
+        let withdrawn = Withdrawn::keep(secret_ctx, &self.trust, &secrets).await?;
         let mut wanted = Vec::new();
         for Files { holder, offer, .. } in files {
             let Some(offer) = offer else { continue };
             let Ok(issued) = &offer.issued else { continue };
             if let Some(Err(failure)) = withdrawn.as_ref().map(|it| it.check(&issued.cas)) {
                 offer.issued = Err(failure);
-            } else if holder.name.role != Role::Operator || keeper.objects.nodes.is_empty() {
+            } else if holder.name.role != Role::Operator || secret_ctx.objects.nodes.is_empty() {
                 wanted.extend_from_slice(&issued.cas);
             }
         }
         if wanted.is_empty() {
-            return if withdrawn.is_some() { self.trust_authority(keeper).await } else { Ok(()) };
+            return if withdrawn.is_some() { self.trust_authority(secret_ctx).await } else { Ok(()) };
         }
         // Of two CAs with the same key, the first counts as the issuer.
         wanted.sort_by_key(|ca| Reverse(ca.not_after));
-        let has_clients = !keeper.issuance(|known| known.admits_nobody);
-        let overlap = if has_clients { keeper.context.ca_overlap } else { 0 };
-        self.trust.advance(keeper, wanted, Parents::new(), overlap).await?;
-        if self.trust.announced().any(|(_, since)| since.saturating_add(overlap).abs_diff(keeper.now) < SOON)
+        let has_clients = !secret_ctx.issuance(|known| known.admits_nobody);
+        let overlap = if has_clients { secret_ctx.context.ca_overlap } else { 0 };
+        self.trust.advance(secret_ctx, wanted, Parents::new(), overlap).await?;
+        if self
+            .trust
+            .announced()
+            .any(|(_, since)| since.saturating_add(overlap).abs_diff(secret_ctx.now) < SOON)
         {
-            keeper.expect_certificates();
+            secret_ctx.expect_certificates();
         }
-        reserve::prepare(keeper, &self.trust).await
+        fallback_ca::prepare(secret_ctx, &self.trust).await
     }
 
     async fn renew(
         &self,
-        keeper: &Keeper<'_>,
+        secret_ctx: &SecretContext<'_>,
         holder: &Holder,
-        stored: &mut Stored,
+        stored: &mut ManagedSecret,
         offer: Option<Offer>,
     ) -> Result<(), Failure> {
         if let Some(authorities) = &self.authorities {
-            if keeper.tls.issuer_ref.is_none() {
-                cert_manager::release(keeper, holder, stored).await?;
+            if secret_ctx.tls.issuer_ref.is_none() {
+                cert_manager::release(secret_ctx, holder, stored).await?;
             }
-            self.sign(keeper, authorities, holder, stored).await?;
+            self.sign(secret_ctx, authorities, holder, stored).await?;
         }
         match offer {
             // While the issuer is not trusted, only nodes request certificates from it. Those show whether it has
             // another CA.
             Some(_) if self.authorities.is_some() && !matches!(holder.name.role, Role::Node(_)) => Ok(()),
-            Some(offer) => offer.take(keeper, self, holder, stored).await,
+            Some(offer) => offer.take(secret_ctx, self, holder, stored).await,
             // A client must follow the CAs of the nodes even if its certificate cannot be renewed.
             None if stored.exists()
                 && !self.trust.phases.is_empty()
                 && stored.annotation(MANAGED).is_none() =>
             {
-                stored.write(keeper, &holder.trusted_files(&self.trust), &[]).await
+                stored.write(secret_ctx, &holder.trusted_files(&self.trust), &[]).await
             }
             None => Ok(()),
         }
@@ -224,10 +231,10 @@ impl Certificates {
 
     async fn sign(
         &self,
-        keeper: &Keeper<'_>,
+        secret_ctx: &SecretContext<'_>,
         authorities: &Authorities,
         holder: &Holder,
-        stored: &mut Stored,
+        stored: &mut ManagedSecret,
     ) -> Result<(), Failure> {
         let (authority, is_established) = authorities.signer(&self.trust);
         let ca = authority.certificate();
@@ -235,26 +242,26 @@ impl Certificates {
             Signer { fingerprint: &ca.fingerprint, expires: seconds(authority.not_after()), is_established };
         let trusted = holder.trusted_files(&self.trust);
         let needed = match holder.name.role {
-            Role::Node(id) => needed_hosts(keeper, id),
+            Role::Node(id) => needed_hosts(secret_ctx, id),
             _ => BTreeSet::new(),
         };
         let hosts: Vec<String> =
             holder.hosts.iter().filter(|host| authority.may_sign(host)).cloned().collect();
-        let urgent = urgent_names(keeper, holder);
+        let urgent = urgent_names(secret_ctx, holder);
         let names = hosts.iter().filter(|host| is_established || urgent.contains(*host));
         let names = names.cloned().chain([holder.name.to_string()]).collect();
         if self
             .usable(holder, stored.pair(PAIR))
-            .is_ok_and(|(leaf, _)| !is_due(&leaf, &names, &signer, keeper.now))
+            .is_ok_and(|(leaf, _)| !is_due(&leaf, &names, &signer, secret_ctx.now))
         {
-            stored.write(keeper, &trusted, &[]).await?;
+            stored.write(secret_ctx, &trusted, &[]).await?;
         } else {
             let pair =
                 authority.issue(&holder.name, &hosts, SystemTime::now(), Duration::from_secs(LIFETIME))?;
             // The old certificate stays unless the new one works.
             self.usable(holder, Some(pair.clone()))?;
             let own = [(CERTIFICATE, Some(pair.certificate.as_str())), (KEY, Some(pair.key.as_str()))];
-            stored.write(keeper, &[trusted, own].concat(), &[]).await?;
+            stored.write(secret_ctx, &[trusted, own].concat(), &[]).await?;
         }
         match needed.iter().find(|host| !hosts.contains(host)) {
             Some(host) => Err(Failure::Unusable(format!(

@@ -3,9 +3,9 @@
 
 use super::certificates::Certificates;
 use super::holder::Holder;
-use super::keeper::Keeper;
 use super::people::{self, Obstacle};
 use super::rules;
+use super::secret_ctx::SecretContext;
 use super::tokens::{self, Accepted};
 use crate::cluster::keyspaces::TOO_OLD;
 use crate::failure::Failure;
@@ -108,13 +108,13 @@ impl Grant {
     /// Maintains the grant's Secrets, and leaves out the clients that cannot get theirs.
     pub async fn with_secrets(
         mut self,
-        keeper: &Keeper<'_>,
+        secret_ctx: &SecretContext<'_>,
         certificates: &Certificates,
         accepted: Accepted<'_>,
     ) -> Grant {
         for (at, identity) in std::mem::take(&mut self.who) {
             let who = self.object.spec.who[at].clone();
-            match self.keep_secret(keeper, certificates, &who, accepted).await {
+            match self.keep_secret(secret_ctx, certificates, &who, accepted).await {
                 Ok(()) => {}
                 Err(Failure::Foreign(why)) => {
                     self.left_out.push(("SecretTaken", format!("spec.who[{at}]: {why}")));
@@ -123,7 +123,7 @@ impl Grant {
                 Err(failure) => {
                     self.obstacle = Some(("SecretNotReady", failure.to_string()));
                     if who.certificate.is_some() {
-                        self.note_unrenewed(failure);
+                        self.record_unrenewed(failure);
                     }
                 }
             }
@@ -138,11 +138,11 @@ impl Grant {
 
     async fn keep_certificate(
         &mut self,
-        keeper: &Keeper<'_>,
+        secret_ctx: &SecretContext<'_>,
         certificates: &Certificates,
         holder: Holder,
     ) -> Result<(), Failure> {
-        let (leaf, renewed) = certificates.keep_client(keeper, holder).await;
+        let (leaf, renewed) = certificates.keep_client(secret_ctx, holder).await;
         let Some(leaf) = leaf else { return renewed };
         // The issuing CA must stay trusted, especially if the certificate cannot be renewed.
         self.authorities.push(leaf.issuer);
@@ -151,27 +151,27 @@ impl Grant {
             self.obstacle =
                 Some(("RenewalFailed", format!("{failure}; the current certificate still works")));
         }
-        self.note_unrenewed(failure);
+        self.record_unrenewed(failure);
         Ok(())
     }
 
-    fn note_unrenewed(&mut self, failure: Failure) {
+    fn record_unrenewed(&mut self, failure: Failure) {
         self.unrenewed = self.unrenewed.take().filter(|first| !first.is_harmless()).or(Some(failure));
     }
 
     async fn keep_secret(
         &mut self,
-        keeper: &Keeper<'_>,
+        secret_ctx: &SecretContext<'_>,
         certificates: &Certificates,
         who: &Who,
         accepted: Accepted<'_>,
     ) -> Result<(), Failure> {
         if let Some(secret) = &who.certificate {
-            let holder = Holder::client(keeper, &self.object, &secret.secret_name);
-            return self.keep_certificate(keeper, certificates, holder).await;
+            let holder = Holder::client(secret_ctx, &self.object, &secret.secret_name);
+            return self.keep_certificate(secret_ctx, certificates, holder).await;
         }
         let Some(name) = who.token.as_ref().map(|secret| &secret.secret_name) else { return Ok(()) };
-        let kept = tokens::keep(keeper, &self.object, name, &certificates.trust, accepted).await;
+        let kept = tokens::keep(secret_ctx, &self.object, name, &certificates.trust, accepted).await;
         let hashes = kept.as_deref().unwrap_or(accepted.hashes(name));
         if !hashes.is_empty() && !matches!(kept, Err(Failure::Foreign(_))) {
             self.part.tokens.insert(name.clone(), Hashes::Several(hashes.to_vec()));

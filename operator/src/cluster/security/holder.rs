@@ -1,8 +1,8 @@
 //! The holders of certificates (nodes, the operator and clients), and the subject alternative names that each one
 //! needs.
 
-use super::keeper::{Keeper, owner};
-use super::secret::{self, Stored};
+use super::secret::{self, ManagedSecret};
+use super::secret_ctx::{SecretContext, owner};
 use super::trust::Trust;
 use crate::failure::Failure;
 use dtkv_crds::{DtKvAccess, names};
@@ -26,28 +26,28 @@ pub struct Holder {
 }
 
 impl Holder {
-    fn new(keeper: &Keeper<'_>, role: Role, secret: String, owner: OwnerReference) -> Holder {
-        Holder { name: Name::new(role, &keeper.cluster_id), hosts: Vec::new(), secret, owner }
+    fn new(secret_ctx: &SecretContext<'_>, role: Role, secret: String, owner: OwnerReference) -> Holder {
+        Holder { name: Name::new(role, &secret_ctx.cluster_id), hosts: Vec::new(), secret, owner }
     }
 
-    pub fn operator(keeper: &Keeper<'_>) -> Holder {
+    pub fn operator(secret_ctx: &SecretContext<'_>) -> Holder {
         Holder::new(
-            keeper,
+            secret_ctx,
             Role::Operator,
-            names::operator_secret(&keeper.name),
-            owner(&keeper.objects.cluster),
+            names::operator_secret(&secret_ctx.name),
+            owner(&secret_ctx.objects.cluster),
         )
     }
 
-    pub fn client(keeper: &Keeper<'_>, access: &DtKvAccess, secret: &str) -> Holder {
-        Holder::new(keeper, Role::Client(secret.to_owned()), secret.to_owned(), owner(access))
+    pub fn client(secret_ctx: &SecretContext<'_>, access: &DtKvAccess, secret: &str) -> Holder {
+        Holder::new(secret_ctx, Role::Client(secret.to_owned()), secret.to_owned(), owner(access))
     }
 
-    pub fn node(keeper: &Keeper<'_>, id: NodeId, owner: OwnerReference) -> Holder {
-        let Keeper { name, namespace, context, .. } = keeper;
+    pub fn node(secret_ctx: &SecretContext<'_>, id: NodeId, owner: OwnerReference) -> Holder {
+        let SecretContext { name, namespace, context, .. } = secret_ctx;
         let peers = names::peers_service(name);
-        let mut hosts = needed_hosts(keeper, id);
-        let has_short_names = keeper.tls.omit_short_names != Some(true);
+        let mut hosts = needed_hosts(secret_ctx, id);
+        let has_short_names = secret_ctx.tls.omit_short_names != Some(true);
         for short in [format!("{}.{peers}", names::node(name, id)), names::client_service(name), peers] {
             let long = format!("{short}.{namespace}.svc");
             hosts.extend([format!("{long}.{}", context.cluster_domain), long.clone()]);
@@ -57,7 +57,7 @@ impl Holder {
                 hosts.extend(["localhost", "127.0.0.1", "::1"].map(str::to_owned));
             }
         }
-        let holder = Holder::new(keeper, Role::Node(id), names::node_secret(name, id), owner);
+        let holder = Holder::new(secret_ctx, Role::Node(id), names::node_secret(name, id), owner);
         Holder { hosts: hosts.into_iter().collect(), ..holder }
     }
 
@@ -66,8 +66,8 @@ impl Holder {
         std::iter::once(self.name.to_string()).chain(self.hosts.clone())
     }
 
-    pub async fn read(&self, keeper: &Keeper<'_>) -> Result<Stored, Failure> {
-        Stored::read(keeper, &self.secret, secret::TLS, self.owner.clone()).await
+    pub async fn read(&self, secret_ctx: &SecretContext<'_>) -> Result<ManagedSecret, Failure> {
+        ManagedSecret::read(secret_ctx, &self.secret, secret::TLS, self.owner.clone()).await
     }
 
     /// The Secret that cert-manager writes.
@@ -77,9 +77,9 @@ impl Holder {
 
     /// Reads the Secret that cert-manager writes. Our owner reference is not a controller, because an object has only
     /// one, and cert-manager can be configured to be it.
-    pub async fn read_issued(&self, keeper: &Keeper<'_>) -> Result<Stored, Failure> {
+    pub async fn read_issued(&self, secret_ctx: &SecretContext<'_>) -> Result<ManagedSecret, Failure> {
         let owner = OwnerReference { controller: None, block_owner_deletion: None, ..self.owner.clone() };
-        Stored::read(keeper, &self.issued_secret(), secret::TLS, owner).await
+        ManagedSecret::read(secret_ctx, &self.issued_secret(), secret::TLS, owner).await
     }
 
     /// The CA files of the holder's Secret. Only a client gets them, because its Secret is its whole credentials
@@ -92,22 +92,22 @@ impl Holder {
 
 /// The names that a certificate must have at once. Only these justify issuing with a CA that is not yet trusted
 /// everywhere.
-pub fn urgent_names(keeper: &Keeper<'_>, holder: &Holder) -> BTreeSet<String> {
+pub fn urgent_names(secret_ctx: &SecretContext<'_>, holder: &Holder) -> BTreeSet<String> {
     let mut names = match holder.name.role {
-        Role::Node(id) => needed_hosts(keeper, id),
+        Role::Node(id) => needed_hosts(secret_ctx, id),
         _ => BTreeSet::new(),
     };
-    names.retain(|name| keeper.tls.extra_names.iter().all(|extra| canonical(extra) != *name));
+    names.retain(|name| secret_ctx.tls.extra_names.iter().all(|extra| canonical(extra) != *name));
     names.insert(holder.name.to_string());
     names
 }
 
 /// The names that a node advertises, or that the user has asked for. Its other names are conveniences.
-pub fn needed_hosts(keeper: &Keeper<'_>, id: NodeId) -> BTreeSet<String> {
-    let Keeper { name, namespace, objects, .. } = keeper;
+pub fn needed_hosts(secret_ctx: &SecretContext<'_>, id: NodeId) -> BTreeSet<String> {
+    let SecretContext { name, namespace, objects, .. } = secret_ctx;
     let external = objects.external.nodes.get(&id).into_iter().chain(&objects.external.endpoints);
     let external = external.filter_map(|address| Some(address.rsplit_once(':')?.0.trim_matches(['[', ']'])));
-    let given = external.chain(keeper.tls.extra_names.iter().map(String::as_str));
+    let given = external.chain(secret_ctx.tls.extra_names.iter().map(String::as_str));
     let own = [names::host(name, namespace, id), format!("{}.{namespace}.svc", names::client_service(name))];
     given.filter(|host| is_free(host)).map(canonical).chain(own).collect()
 }

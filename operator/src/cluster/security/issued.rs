@@ -1,10 +1,10 @@
 //! Validates a certificate that cert-manager has issued, in the same way as its holder will.
 
 use super::holder::{Holder, needed_hosts};
-use super::keeper::{Keeper, seconds};
-use super::secret::{PAIR, Stored};
+use super::secret::{ManagedSecret, PAIR};
+use super::secret_ctx::{SecretContext, seconds};
 use crate::failure::Failure;
-use crate::security::offer::{PATIENCE, Term};
+use crate::security::offer::{ISSUANCE_TIMEOUT, Validity};
 use dtkv_credentials::chain::check_times;
 use dtkv_credentials::inspect::Certificate;
 use dtkv_credentials::issue::Pair;
@@ -18,13 +18,17 @@ pub struct Issued {
     pub pair: Pair,
     /// The CAs in its `ca.crt` that have not expired.
     pub cas: Vec<Certificate>,
-    pub term: Term,
+    pub term: Validity,
     /// The earliest expiry among the CAs in its chain.
     pub ca_ends: Seconds,
 }
 
 impl Issued {
-    pub fn check(keeper: &Keeper<'_>, holder: &Holder, stored: &Stored) -> Result<Issued, Failure> {
+    pub fn check(
+        secret_ctx: &SecretContext<'_>,
+        holder: &Holder,
+        stored: &ManagedSecret,
+    ) -> Result<Issued, Failure> {
         let name = &holder.secret;
         let Some(pair) = stored.pair(PAIR).filter(|pair| !pair.certificate.is_empty()) else {
             return Err(Failure::Waiting(format!("cert-manager has not issued Certificate {name}")));
@@ -34,15 +38,15 @@ impl Issued {
         };
         let own = Certificate::all(CERTIFICATE, &pair.certificate).map_err(unusable)?.remove(0);
         // The issuer's clock may be ahead.
-        if own.not_before > SystemTime::now() && seconds(own.not_before) < keeper.now + PATIENCE {
+        if own.not_before > SystemTime::now() && seconds(own.not_before) < secret_ctx.now + ISSUANCE_TIMEOUT {
             return Err(Failure::Waiting(format!("Certificate {name} is not valid yet")));
         }
-        verify(keeper, holder, &own, pair, stored.text(CA).unwrap_or_default()).map_err(unusable)
+        verify(secret_ctx, holder, &own, pair, stored.text(CA).unwrap_or_default()).map_err(unusable)
     }
 }
 
 fn verify(
-    keeper: &Keeper<'_>,
+    secret_ctx: &SecretContext<'_>,
     holder: &Holder,
     own: &Certificate,
     pair: Pair,
@@ -60,17 +64,17 @@ fn verify(
     let mut needed = vec![holder.name.to_string()];
     if let Role::Node(id) = holder.name.role {
         credentials.server_config(ClientCertificate::Required, "h2")?;
-        needed.extend(needed_hosts(keeper, id));
+        needed.extend(needed_hosts(secret_ctx, id));
     }
     if let Some(name) = needed.iter().find(|name| !own.names.contains(name)) {
         return Err(Problem(format!("it lacks {name}; let the issuer sign this name")));
     }
-    Ok(Issued { pair, cas: super::trust::valid(keeper, ca), term: term(&path), ca_ends: end(&path[1..]) })
+    Ok(Issued { pair, cas: super::trust::valid(secret_ctx, ca), term: term(&path), ca_ends: end(&path[1..]) })
 }
 
 /// The validity period of a chain, leaf first. It ends when the first certificate of the chain expires.
-pub fn term(path: &[Certificate]) -> Term {
-    Term { begins: path.first().map_or(0, |own| seconds(own.not_before)), ends: end(path) }
+pub fn term(path: &[Certificate]) -> Validity {
+    Validity { begins: path.first().map_or(0, |own| seconds(own.not_before)), ends: end(path) }
 }
 
 fn end(links: &[Certificate]) -> Seconds {

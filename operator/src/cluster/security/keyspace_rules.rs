@@ -23,8 +23,8 @@ pub fn are_readable(objects: &Objects) -> bool {
     keyspaces::are_supported(&objects.cluster) && versions.all(|it| is_version_at_least(it, keyspaces::SINCE))
 }
 
-/// The rules that fit into `room` bytes. Namespaces that could not be read keep their rules from `live`.
-pub fn rules(keyspaces: &Keyspaces, live: Vec<Rule>, mut room: usize) -> (Vec<Rule>, LeftOut) {
+/// The rules that fit into `free_bytes` bytes. Namespaces that could not be read keep their rules from `live`.
+pub fn rules(keyspaces: &Keyspaces, live: Vec<Rule>, mut free_bytes: usize) -> (Vec<Rule>, LeftOut) {
     let mut wanted = live;
     let mut left_out = LeftOut::new();
     wanted.retain(|rule| keyspaces.unread.contains_key(namespace(rule)));
@@ -48,7 +48,7 @@ pub fn rules(keyspaces: &Keyspaces, live: Vec<Rule>, mut room: usize) -> (Vec<Ru
     namespaces.sort_by_cached_key(|rules| rules.iter().map(|(bytes, _)| bytes).sum::<usize>());
     let mut fitting = Vec::new();
     for (waiting, rules) in (1..=namespaces.len()).rev().zip(namespaces) {
-        let share = NAMESPACE_BYTES_MAX.min(room / waiting);
+        let share = NAMESPACE_BYTES_MAX.min(free_bytes / waiting);
         let mut taken = 0;
         for (bytes, rule) in rules {
             if taken + bytes <= share {
@@ -64,7 +64,7 @@ pub fn rules(keyspaces: &Keyspaces, live: Vec<Rule>, mut room: usize) -> (Vec<Ru
                 left_out.entry(keyspace(&rule).to_owned()).or_insert_with(why);
             }
         }
-        room -= taken;
+        free_bytes -= taken;
     }
     (fitting, left_out)
 }

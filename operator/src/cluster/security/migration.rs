@@ -2,9 +2,9 @@
 //! so the ordinary rolling update does the rest.
 
 use super::Security;
-use super::keeper::LoadedByNode;
+use super::secret_ctx::LoadedByNode;
 use crate::api::Namespaced;
-use crate::cluster::identity::{self, Kept};
+use crate::cluster::identity::{self, PermanentRecord};
 use crate::cluster::objects::Objects;
 use crate::failure::Failure;
 use crate::security::stage::{self, Member, Wait};
@@ -60,7 +60,7 @@ pub async fn advance(
     members: &[Member],
     security: &Security,
 ) -> Result<bool, Failure> {
-    let kept = Kept::of(cluster);
+    let kept = PermanentRecord::of(cluster);
     let current =
         kept.tls_stage.or(stage::found(members)).or(kept.bootstrapped_at.map(|_| TlsStage::Plaintext));
     let stage = match (current, security.failure()) {
@@ -73,7 +73,7 @@ pub async fn advance(
     };
     // A cluster that never had TLS gets no record, because older CRDs lack the field.
     if stage != cluster.tls_stage() {
-        let record = |kept: &mut Kept| {
+        let record = |kept: &mut PermanentRecord| {
             kept.tls_stage = Some(stage);
             Ok(())
         };

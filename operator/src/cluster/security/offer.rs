@@ -6,12 +6,12 @@ use super::cert_manager;
 use super::certificates::Certificates;
 use super::holder::{Holder, urgent_names};
 use super::issued::{self, Issued};
-use super::keeper::Keeper;
-use super::secret::{BLANK, PAIR, Stored};
+use super::secret::{BLANK, ManagedSecret, PAIR};
+use super::secret_ctx::SecretContext;
 use super::trust::Trust;
 use crate::failure::Failure;
 use crate::security::leaf::{LIFETIME, Leaf, URGENT};
-use crate::security::offer::{PATIENCE, Requests, next_request};
+use crate::security::offer::{ISSUANCE_TIMEOUT, Requests, next_request};
 use crate::security::trust::Phase;
 use dtkv_crds::IssuerRef;
 use dtkv_credentials::issue::Pair;
@@ -30,7 +30,7 @@ const NO_ISSUER: &str = "dtkv.dev/renewal-requested";
 /// The certificate that cert-manager has staged for one holder.
 pub struct Offer {
     /// cert-manager's Secret.
-    pub stored: Stored,
+    pub stored: ManagedSecret,
     pub issued: Result<Issued, Failure>,
     /// Whether cert-manager keeps the certificate up to date.
     progress: Result<(), Failure>,
@@ -39,35 +39,43 @@ pub struct Offer {
 
 impl Offer {
     /// Applies the holder's `Certificate`, and reads the staged result.
-    pub async fn fetch(keeper: &Keeper<'_>, issuer: &IssuerRef, holder: &Holder) -> Result<Offer, Failure> {
-        let live = cert_manager::find(keeper, holder).await?;
-        let mut stored = holder.read_issued(keeper).await?;
+    pub async fn fetch(
+        secret_ctx: &SecretContext<'_>,
+        issuer: &IssuerRef,
+        holder: &Holder,
+    ) -> Result<Offer, Failure> {
+        let live = cert_manager::find(secret_ctx, holder).await?;
+        let mut stored = holder.read_issued(secret_ctx).await?;
         // Create the Secret ourselves, with an owner. cert-manager would leave its own behind, and OpenShift requires
         // the `delete` permission to add an owner later.
         let data = if stored.exists() { &[] } else { BLANK };
-        stored.write(keeper, data, &[]).await?;
-        let live = cert_manager::ensure(keeper, issuer, holder, live).await?;
+        stored.write(secret_ctx, data, &[]).await?;
+        let live = cert_manager::ensure(secret_ctx, issuer, holder, live).await?;
         let requests: Option<Requests> =
             stored.annotation(REQUESTS).and_then(|text| serde_json::from_str(text).ok());
         let asked = requests.map(|it| it.last);
         let is_pending = stored.annotation(ISSUER) == Some(NO_ISSUER);
         let unanswered = if is_pending { asked } else { None };
-        let progress = match live.progress(unanswered, keeper.now) {
+        let progress = match live.progress(unanswered, secret_ctx.now) {
             // A renewal that the operator has just asked for changes no condition.
-            Err(Failure::Waiting(_)) if asked.is_some_and(|at| keeper.now.abs_diff(at) <= PATIENCE) => Ok(()),
+            Err(Failure::Waiting(_))
+                if asked.is_some_and(|at| secret_ctx.now.abs_diff(at) <= ISSUANCE_TIMEOUT) =>
+            {
+                Ok(())
+            }
             progress => progress,
         };
-        Ok(Offer { issued: Issued::check(keeper, holder, &stored), stored, progress, requests })
+        Ok(Offer { issued: Issued::check(secret_ctx, holder, &stored), stored, progress, requests })
     }
 
     /// Copies the staged certificate to the holder's Secret if it is acceptable, and requests reissuance if a better
     /// one may be available.
     pub async fn take(
         mut self,
-        keeper: &Keeper<'_>,
+        secret_ctx: &SecretContext<'_>,
         certificates: &Certificates,
         holder: &Holder,
-        in_use: &mut Stored,
+        in_use: &mut ManagedSecret,
     ) -> Result<(), Failure> {
         let trust = &certificates.trust;
         let mut files = holder.trusted_files(trust).to_vec();
@@ -75,12 +83,13 @@ impl Offer {
         let mut verdict = Ok(());
         if let Ok(issued) = &self.issued {
             let leaf = certificates.usable(holder, Some(issued.pair.clone())).ok().map(|(leaf, _)| leaf);
-            is_outdated = leaf.as_ref().is_none_or(|leaf| may_have_successor(keeper, trust, issued, leaf));
+            is_outdated =
+                leaf.as_ref().is_none_or(|leaf| may_have_successor(secret_ctx, trust, issued, leaf));
             is_outdated |= certificates.has_unknown_ca && matches!(holder.name.role, Role::Node(_));
             let current = in_use.pair(PAIR);
             let replaces = match &leaf {
-                Some(leaf) => self.replaces(keeper, certificates, holder, current, (issued, leaf)),
-                None => Err(self.unknown_ca(keeper, holder)),
+                Some(leaf) => self.replaces(secret_ctx, certificates, holder, current, (issued, leaf)),
+                None => Err(self.unknown_ca(secret_ctx, holder)),
             };
             if matches!(replaces, Ok(true)) {
                 let Pair { certificate, key } = &issued.pair;
@@ -89,18 +98,18 @@ impl Offer {
             verdict = replaces.map(drop);
         }
         if (in_use.exists() && !trust.phases.is_empty()) || files.iter().any(|(key, _)| *key == KEY) {
-            in_use.write(keeper, &files, &[(cert_manager::MANAGED, None)]).await?;
+            in_use.write(secret_ctx, &files, &[(cert_manager::MANAGED, None)]).await?;
         }
         let failures = [self.progress.as_ref().err(), self.issued.as_ref().err(), verdict.as_ref().err()];
         let has_failed = failures.iter().flatten().any(|failure| !failure.is_harmless());
-        self.ask_again(keeper, is_outdated || has_failed).await?;
+        self.request_reissue(secret_ctx, is_outdated || has_failed).await?;
         self.progress.and(self.issued.map(drop)).and(verdict)
     }
 
     /// Whether a staged certificate of a trusted CA should replace the current one now.
     fn replaces(
         &self,
-        keeper: &Keeper<'_>,
+        secret_ctx: &SecretContext<'_>,
         certificates: &Certificates,
         holder: &Holder,
         current: Option<Pair>,
@@ -109,14 +118,14 @@ impl Offer {
         let Ok((old, credentials)) = certificates.usable(holder, current) else { return Ok(true) };
         let term = issued::term(&credentials.path()?);
         let lasts_longer = issued.term.ends > term.ends;
-        if issued.ca_ends < term.ends.min(keeper.now + URGENT) {
+        if issued.ca_ends < term.ends.min(secret_ctx.now + URGENT) {
             let name = &holder.secret;
             return Err(Failure::Unusable(format!(
                 "Certificate {name} was issued, but its CA expires before the certificate in use; renew that CA"
             )));
         }
-        let lacks_names = !old.names.is_superset(&urgent_names(keeper, holder));
-        if lacks_names || (term.is_nearly_over(keeper.now) && lasts_longer) {
+        let lacks_names = !old.names.is_superset(&urgent_names(secret_ctx, holder));
+        if lacks_names || (term.is_nearly_over(secret_ctx.now) && lasts_longer) {
             return Ok(true);
         }
         let is_loaded =
@@ -125,38 +134,42 @@ impl Offer {
         // have loaded the CA.
         let is_trusted = leaf.issuer == old.issuer
             || certificates.trust.phases.get(&leaf.issuer) == Some(&Phase::Signing)
-            || (!matches!(holder.name.role, Role::Node(_)) && keeper.nodes.values().all(is_loaded));
+            || (!matches!(holder.name.role, Role::Node(_)) && secret_ctx.nodes.values().all(is_loaded));
         Ok(is_trusted && (lasts_longer || self.progress.is_ok()))
     }
 
     /// Records that cert-manager has used an untrusted CA. A CA becomes trusted only by signing a valid node
     /// certificate, so this makes the nodes request reissuance.
-    fn unknown_ca(&self, keeper: &Keeper<'_>, holder: &Holder) -> Failure {
-        keeper.issuance(|known| known.has_unknown_ca = true);
+    fn unknown_ca(&self, secret_ctx: &SecretContext<'_>, holder: &Holder) -> Failure {
+        secret_ctx.issuance(|known| known.has_unknown_ca = true);
         let why =
             format!("the CA of Certificate {} has signed no usable certificate for a node", holder.secret);
-        if self.requests.is_some_and(|it| keeper.now.abs_diff(it.first) > PATIENCE) {
+        if self.requests.is_some_and(|it| secret_ctx.now.abs_diff(it.first) > ISSUANCE_TIMEOUT) {
             Failure::Unusable(format!("{why}; see the condition TlsReady of the cluster"))
         } else {
             Failure::Waiting(why)
         }
     }
 
-    async fn ask_again(&mut self, keeper: &Keeper<'_>, is_wanted: bool) -> Result<(), Failure> {
+    async fn request_reissue(
+        &mut self,
+        secret_ctx: &SecretContext<'_>,
+        is_wanted: bool,
+    ) -> Result<(), Failure> {
         if self.stored.annotation(ISSUER) == Some(NO_ISSUER)
             || matches!(self.progress, Err(Failure::Waiting(_)))
         {
             return Ok(());
         }
         let ends = self.issued.as_ref().ok().map(|issued| issued.term.ends);
-        let written = match (is_wanted, next_request(self.requests, ends, keeper.now)) {
-            (false, _) => self.stored.write(keeper, &[], &[(REQUESTS, None)]).await,
+        let written = match (is_wanted, next_request(self.requests, ends, secret_ctx.now)) {
+            (false, _) => self.stored.write(secret_ctx, &[], &[(REQUESTS, None)]).await,
             (true, None) => Ok(()),
             (true, Some(requests)) => {
-                keeper.expect_certificates();
+                secret_ctx.expect_certificates();
                 let requests = json!(requests).to_string();
                 self.stored
-                    .write(keeper, &[], &[(REQUESTS, Some(&requests)), (ISSUER, Some(NO_ISSUER))])
+                    .write(secret_ctx, &[], &[(REQUESTS, Some(&requests)), (ISSUER, Some(NO_ISSUER))])
                     .await
             }
         };
@@ -170,8 +183,8 @@ impl Offer {
 
 /// Whether the issuer has rotated its CA by now, or should have. cert-manager does not reissue certificates for that
 /// reason.
-fn may_have_successor(keeper: &Keeper<'_>, trust: &Trust, issued: &Issued, leaf: &Leaf) -> bool {
+fn may_have_successor(secret_ctx: &SecretContext<'_>, trust: &Trust, issued: &Issued, leaf: &Leaf) -> bool {
     let lacks = |fingerprint: &String| issued.cas.iter().all(|ca| ca.fingerprint != *fingerprint);
     let is_replaced = matches!(trust.phases.get(&leaf.issuer), Some(Phase::Replaced | Phase::Unused(_)));
-    is_replaced || trust.announced().any(|(ca, _)| lacks(ca)) || issued.ca_ends < keeper.now + LIFETIME
+    is_replaced || trust.announced().any(|(ca, _)| lacks(ca)) || issued.ca_ends < secret_ctx.now + LIFETIME
 }

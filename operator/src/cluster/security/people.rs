@@ -3,8 +3,8 @@
 //! Nodes up to 0.25.0 refuse a whole file that names a provider, a user or a group. So these are written only once all
 //! nodes support them.
 
-use super::keeper::LoadedByNode;
 use super::rules;
+use super::secret_ctx::LoadedByNode;
 use dtkv_crds::{DtKvCluster, Oidc};
 use dtkv_credentials::access_file::{AccessFile, Rule};
 use dtkv_credentials::oidc::{self, Provider};

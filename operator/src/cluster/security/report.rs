@@ -1,14 +1,14 @@
 //! The conditions `TlsReady` and `AccessReady`, and the status of `DtKvAccess` objects.
 
 use super::grant::Grant;
-use super::keeper::{LoadedByNode, answers, seconds};
+use super::secret_ctx::{LoadedByNode, answers, seconds};
 use super::{Security, bundles, check, migration, warnings};
 use crate::api::Namespaced;
 use crate::cluster::objects::Objects;
 use crate::cluster::{apply, status};
 use crate::context::Context;
 use crate::failure::Failure;
-use crate::security::stage::{QUIET, Wait};
+use crate::security::stage::{QUIET_PERIOD, Wait};
 use crate::security::trust::Phase;
 use dtkv_crds::condition::{self, ACCESS_READY, READY, TLS_DISABLED, TLS_READY, TRUST_PUBLISHED};
 use dtkv_crds::{AccessMode, DtKvAccess, TlsMode, TlsStage, names};
@@ -61,9 +61,10 @@ impl<'a> Report<'a> {
     pub fn is_loading(&self) -> bool {
         let file = self.security.rules.file.as_ref();
         let lacks_rules = |node: &Loaded| file.is_some_and(|file| node.access_file != *file);
-        let mut willing =
+        let mut without_problems =
             self.answered().filter(|(_, it)| it.tls_problem.is_none() && it.access_problem.is_none());
-        self.is_expecting || willing.any(|(id, node)| lacks_rules(node) || self.lacks_certificates(id, node))
+        self.is_expecting
+            || without_problems.any(|(id, node)| lacks_rules(node) || self.lacks_certificates(id, node))
     }
 
     /// The security state that the reports on keyspaces need.
@@ -301,7 +302,7 @@ impl<'a> Report<'a> {
         } else {
             format!("clients speak {way}: {}; {advice}; ", list(addresses))
         };
-        let minutes = QUIET / 60;
+        let minutes = QUIET_PERIOD / 60;
         let annotation = migration::annotation(cluster);
         let wait = format!(
             "waiting until no node has seen a {way} client for {minutes} minutes, or for the annotation {annotation}=true"

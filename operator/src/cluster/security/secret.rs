@@ -1,6 +1,6 @@
 //! Reads and changes the operator's Secrets.
 
-use super::keeper::Keeper;
+use super::secret_ctx::SecretContext;
 use crate::failure::Failure;
 use dtkv_credentials::issue::Pair;
 use dtkv_credentials::{CERTIFICATE, KEY};
@@ -24,29 +24,29 @@ pub const PAIR: [&str; 2] = [CERTIFICATE, KEY];
 pub const BLANK: Changes<'static> = &[(CERTIFICATE, Some("")), (KEY, Some(""))];
 
 /// A Secret, which may not exist yet. It has no `Debug`, to keep it out of logs.
-pub struct Stored {
+pub struct ManagedSecret {
     secret: Secret,
     owner: OwnerReference,
 }
 
-impl Stored {
+impl ManagedSecret {
     pub async fn read(
-        keeper: &Keeper<'_>,
+        secret_ctx: &SecretContext<'_>,
         name: &str,
         kind: &str,
         owner: OwnerReference,
-    ) -> Result<Stored, Failure> {
+    ) -> Result<ManagedSecret, Failure> {
         let blank = || Secret {
-            metadata: keeper.metadata(name, &owner),
+            metadata: secret_ctx.metadata(name, &owner),
             type_: Some(kind.to_owned()),
             ..Secret::default()
         };
-        let secret = keeper.api.get::<Secret>(name).await?.unwrap_or_else(blank);
-        keeper.check_owner(&secret, &owner)?;
+        let secret = secret_ctx.api.get::<Secret>(name).await?.unwrap_or_else(blank);
+        secret_ctx.check_owner(&secret, &owner)?;
         if secret.type_.as_deref() != Some(kind) {
             return Err(Failure::Foreign(format!("Secret {name} is not of type {kind}; delete it")));
         }
-        Ok(Stored { secret, owner })
+        Ok(ManagedSecret { secret, owner })
     }
 
     pub fn exists(&self) -> bool {
@@ -66,12 +66,13 @@ impl Stored {
     }
 
     /// Gives the Secret its owner if it has none, or takes control of it from a `Certificate`.
-    pub async fn adopt(&mut self, keeper: &Keeper<'_>) -> Result<(), Failure> {
-        let gives_way = |it: &OwnerReference| it.kind == "Certificate" && self.owner.controller == Some(true);
-        if self.secret.owner_references().iter().all(gives_way) {
+    pub async fn adopt(&mut self, secret_ctx: &SecretContext<'_>) -> Result<(), Failure> {
+        let is_replaceable =
+            |it: &OwnerReference| it.kind == "Certificate" && self.owner.controller == Some(true);
+        if self.secret.owner_references().iter().all(is_replaceable) {
             let version = self.secret.resource_version();
             let change = json!({"metadata": {"resourceVersion": version, "ownerReferences": [self.owner]}});
-            self.secret = keeper.api.merge(&self.secret.name_any(), &change).await?;
+            self.secret = secret_ctx.api.merge(&self.secret.name_any(), &change).await?;
         }
         Ok(())
     }
@@ -80,13 +81,13 @@ impl Stored {
     /// operators never create two CAs.
     pub async fn write(
         &mut self,
-        keeper: &Keeper<'_>,
+        secret_ctx: &SecretContext<'_>,
         data: Changes<'_>,
         annotations: Changes<'_>,
     ) -> Result<(), Failure> {
         // Ignore a denial: OpenShift requires the `delete` permission to change owners, and a renewal must not depend
         // on that.
-        if let Err(failure) = self.adopt(keeper).await
+        if let Err(failure) = self.adopt(secret_ctx).await
             && !failure.is_denial()
         {
             return Err(failure);
@@ -104,15 +105,15 @@ impl Stored {
         let name = self.secret.name_any();
         self.secret = if self.exists() {
             change["metadata"]["resourceVersion"] = json!(self.secret.resource_version());
-            keeper.api.merge(&name, &change).await?
+            secret_ctx.api.merge(&name, &change).await?
         } else {
             let mut whole = json!(self.secret);
             whole["data"] = change["data"].take();
             whole["metadata"]["annotations"] = change["metadata"]["annotations"].take();
-            let created = keeper.api.create_from(&whole).await?;
+            let created = secret_ctx.api.create_from(&whole).await?;
             created.ok_or_else(|| Failure::Outdated(format!("Secret {name} already exists")))?
         };
-        tracing::info!(cluster = keeper.name, namespace = keeper.namespace, name, "wrote a Secret");
+        tracing::info!(cluster = secret_ctx.name, namespace = secret_ctx.namespace, name, "wrote a Secret");
         Ok(())
     }
 }

@@ -1,7 +1,7 @@
 //! Creates and rotates the static tokens in clients' Secrets.
 
-use super::keeper::{Keeper, owner};
-use super::secret::{OPAQUE, Stored};
+use super::secret::{ManagedSecret, OPAQUE};
+use super::secret_ctx::{SecretContext, owner};
 use super::trust::Trust;
 use crate::failure::Failure;
 use crate::security::token::Tokens;
@@ -33,13 +33,13 @@ impl<'a> Accepted<'a> {
 
 /// Keeps a token and `ca.crt` in the Secret `name`, and returns the hashes that nodes should accept.
 pub async fn keep(
-    keeper: &Keeper<'_>,
+    secret_ctx: &SecretContext<'_>,
     access: &DtKvAccess,
     name: &str,
     trust: &Trust,
     accepted: Accepted<'_>,
 ) -> Result<Vec<String>, Failure> {
-    let mut stored = Stored::read(keeper, name, OPAQUE, owner(access)).await?;
+    let mut stored = ManagedSecret::read(secret_ctx, name, OPAQUE, owner(access)).await?;
     // A token that was removed from the rules may have leaked, so it is never accepted again.
     let is_withdrawn = accepted.file.is_some() && accepted.hashes(name).is_empty();
     let text = |key| if is_withdrawn { None } else { stored.text(key) };
@@ -56,7 +56,7 @@ pub async fn keep(
     tokens.previous.take_if(|(hash, _)| !accepted.hashes(name).contains(hash));
     let is_loaded =
         |hash: &str| accepted.is_loaded && accepted.hashes(name).iter().any(|known| known == hash);
-    tokens.advance(is_loaded, keeper.now, keeper.context.ca_overlap);
+    tokens.advance(is_loaded, secret_ctx.now, secret_ctx.context.ca_overlap);
     let previous = tokens.previous.as_ref().map(|previous| json!(previous).to_string());
     let mut data = vec![
         (TOKEN, Some(tokens.current.as_str())),
@@ -66,6 +66,6 @@ pub async fn keep(
     if !trust.pem.is_empty() {
         data.extend(trust.files());
     }
-    stored.write(keeper, &data, &[(ANNOTATION_ROTATE_TOKENS, request)]).await?;
+    stored.write(secret_ctx, &data, &[(ANNOTATION_ROTATE_TOKENS, request)]).await?;
     Ok(tokens.hashes())
 }

@@ -1,8 +1,8 @@
 //! The trust bundle: the ConfigMap with the CAs that nodes and clients trust, and the rotation phase of each.
 
-use super::keeper::{Keeper, file, seconds};
+use super::secret_ctx::{SecretContext, file, seconds};
 use crate::failure::Failure;
-use crate::security::trust::{Phase, Phases, Situation, advance};
+use crate::security::trust::{Phase, Phases, RotationInput, advance};
 use dtkv_crds::names::{self, CA_WITH_ROOTS};
 use dtkv_credentials::CA;
 use dtkv_credentials::inspect::Certificate;
@@ -34,12 +34,12 @@ pub struct Trust {
 }
 
 impl Trust {
-    pub async fn read(keeper: &Keeper<'_>) -> Result<Trust, Failure> {
-        let live = keeper.read_map(&names::trust(&keeper.name)).await?;
+    pub async fn read(secret_ctx: &SecretContext<'_>) -> Result<Trust, Failure> {
+        let live = secret_ctx.read_map(&names::trust(&secret_ctx.name)).await?;
         let pem = file(live.as_ref(), CA).to_owned();
         let recorded: Phases = serde_json::from_str(file(live.as_ref(), PHASES)).unwrap_or_default();
         let phase = |ca: &Certificate| recorded.get(&ca.fingerprint).copied().unwrap_or(Phase::Replaced);
-        let phases = valid(keeper, &pem).iter().map(|ca| (ca.fingerprint.clone(), phase(ca))).collect();
+        let phases = valid(secret_ctx, &pem).iter().map(|ca| (ca.fingerprint.clone(), phase(ca))).collect();
         let parents = serde_json::from_str(file(live.as_ref(), PARENTS)).unwrap_or_default();
         Ok(Trust { with_roots: with_parents(&pem, &parents), pem, phases, parents, live })
     }
@@ -47,7 +47,7 @@ impl Trust {
     /// Advances the CA rotation by one step towards trusting only the `wanted` CAs.
     pub async fn advance(
         &mut self,
-        keeper: &Keeper<'_>,
+        secret_ctx: &SecretContext<'_>,
         wanted: Vec<Certificate>,
         their_parents: Parents,
         overlap: Seconds,
@@ -55,16 +55,18 @@ impl Trust {
         if wanted.is_empty() {
             return Ok(());
         }
-        let situation = Situation {
+        let input = RotationInput {
             wanted: &wanted.iter().map(|ca| ca.fingerprint.clone()).collect(),
-            in_secrets: &keeper.context.remember(keeper.objects.uid(), |known| known.authorities.clone()),
-            nodes: &keeper.nodes.values().cloned().collect::<Vec<_>>(),
-            now: keeper.now,
+            in_secrets: &secret_ctx
+                .context
+                .remember(secret_ctx.objects.uid(), |known| known.authorities.clone()),
+            nodes: &secret_ctx.nodes.values().cloned().collect::<Vec<_>>(),
+            now: secret_ctx.now,
             overlap,
         };
-        let phases = advance(&self.phases, &situation);
+        let phases = advance(&self.phases, &input);
         // The wanted ones come first, so that a CA that was renewed with the same key counts as the issuer.
-        let all = wanted.into_iter().chain(valid(keeper, &self.pem));
+        let all = wanted.into_iter().chain(valid(secret_ctx, &self.pem));
         let mut missing: BTreeSet<&String> = phases.keys().collect();
         let pem: String = all.filter(|ca| missing.remove(&ca.fingerprint)).map(|ca| ca.pem()).collect();
         let parents = self.parents.clone().into_iter().chain(their_parents);
@@ -76,7 +78,7 @@ impl Trust {
             (PHASES, &json!(phases).to_string()),
             (PARENTS, &json!(parents).to_string()),
         ];
-        keeper.write_map(&names::trust(&keeper.name), self.live.as_ref(), &files).await?;
+        secret_ctx.write_map(&names::trust(&secret_ctx.name), self.live.as_ref(), &files).await?;
         self.pem = pem;
         self.with_roots = with_roots;
         self.phases = phases;
@@ -119,7 +121,7 @@ fn with_parents(pem: &str, parents: &Parents) -> String {
 }
 
 /// The certificates in a `ca.crt` that have not expired.
-pub fn valid(keeper: &Keeper<'_>, pem: &str) -> Vec<Certificate> {
+pub fn valid(secret_ctx: &SecretContext<'_>, pem: &str) -> Vec<Certificate> {
     let all = Certificate::all(CA, pem).unwrap_or_default();
-    all.into_iter().filter(|ca| seconds(ca.not_after) > keeper.now).collect()
+    all.into_iter().filter(|ca| seconds(ca.not_after) > secret_ctx.now).collect()
 }

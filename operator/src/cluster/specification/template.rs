@@ -32,7 +32,7 @@ pub async fn check(api: &Namespaced, context: &Context, cluster: &DtKvCluster) -
         return answer;
     }
     let pod = blueprint.pod(&blueprint.node(1, None, None));
-    let answer = match api.rehearse::<Pod>(&pod).await {
+    let answer = match api.dry_run::<Pod>(&pod).await {
         Ok(()) => Ok(()),
         Err(failure) => match unknown_fields(&failure) {
             Some(answer) => answer,

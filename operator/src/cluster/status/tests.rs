@@ -38,7 +38,7 @@ fn status_does_not_differ_when_nothing_changed() {
     object.status = Some(DtKvClusterStatus { cluster_id: Some("id".to_owned()), ..first.clone() });
     let second = cluster_status(&object, &observed, &decision, None, at(200));
     assert_eq!(first, second);
-    let live = without(object.status.as_ref().expect("set"), &KEPT_OF_CLUSTER);
+    let live = without(object.status.as_ref().expect("set"), &PERMANENT_CLUSTER_FIELDS);
     assert_eq!(live, without(&second, &[]));
     let flipped = Decision { conditions: vec![decided(Truth::Unknown)], ..Decision::default() };
     let third = cluster_status(&object, &observed, &flipped, None, at(300));
@@ -76,7 +76,7 @@ fn a_cluster_that_cannot_be_looked_at_is_unknown_and_the_rest_stays() {
         ..DtKvClusterStatus::default()
     };
     object.status = Some(kept);
-    let status = unseen_status(&object, "pods cannot be listed", at(1));
+    let status = unobserved_status(&object, "pods cannot be listed", at(1));
     let available = condition::get(&status.conditions, condition::AVAILABLE).expect("set");
     assert_eq!((available.status.as_str(), available.message.as_str()), ("Unknown", "pods cannot be listed"));
     assert_eq!((status.cluster_id, status.nodes), (None, Some(3)));

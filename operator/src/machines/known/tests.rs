@@ -15,17 +15,17 @@ fn node(name: &str, labels: Value) -> Node {
 /// Machines with these names and labels.
 type Machines<'a> = &'a [(&'a str, Value)];
 
-fn list(known: &mut Known, machines: Machines<'_>, now: Instant) {
-    known.heard(Event::Init, now);
+fn list(known: &mut MachineCache, machines: Machines<'_>, now: Instant) {
+    known.apply_event(Event::Init, now);
     for (name, labels) in machines {
-        known.heard(Event::InitApply(node(name, labels.clone())), now);
+        known.apply_event(Event::InitApply(node(name, labels.clone())), now);
     }
-    known.heard(Event::InitDone, now);
+    known.apply_event(Event::InitDone, now);
 }
 
 /// The state after a watch has listed these machines.
-fn known(machines: Machines<'_>) -> (Known, Instant) {
-    let mut known = Known::default();
+fn known(machines: Machines<'_>) -> (MachineCache, Instant) {
+    let mut known = MachineCache::default();
     let now = Instant::now();
     list(&mut known, machines, now);
     (known, now)
@@ -39,7 +39,7 @@ fn bound(key: &str, values: &[&str]) -> NodeSelector {
 }
 
 /// Lets the API server answer for this many seconds that the machines do not exist.
-fn nothing_is_found(known: &mut Known, now: &mut Instant, seconds: u64) {
+fn nothing_is_found(known: &mut MachineCache, now: &mut Instant, seconds: u64) {
     for _ in 0..seconds {
         for sought in known.due(*now) {
             known.answered(&sought, Some(true), *now);
@@ -49,7 +49,7 @@ fn nothing_is_found(known: &mut Known, now: &mut Instant, seconds: u64) {
 }
 
 /// Whether a volume counts as lost after a search for its machines.
-fn is_lost_in_the_end(known: &mut Known, now: &mut Instant, volume: &NodeSelector) -> bool {
+fn is_lost_in_the_end(known: &mut MachineCache, now: &mut Instant, volume: &NodeSelector) -> bool {
     assert!(!known.is_lost(volume, ZONE, *now), "at once");
     nothing_is_found(known, now, 39);
     assert!(!known.is_lost(volume, ZONE, *now), "after 39 s");
@@ -69,27 +69,28 @@ fn a_machine_is_heard_until_kubernetes_does_not_know_whether_it_is_ready() {
 #[test]
 fn a_machine_without_an_object_keeps_its_zone_and_is_gone_after_40_s() {
     let (mut known, mut now) = known(&[("m", json!({ZONE: "a"})), ("n", json!({ZONE: "b"}))]);
-    known.heard(Event::Delete(node("m", json!({}))), now);
+    known.apply_event(Event::Delete(node("m", json!({}))), now);
     let missing = Machine::Missing { cordoned: false, zone: Some("a".to_owned()) };
     assert_eq!(known.machine("m", ZONE, now), missing);
     nothing_is_found(&mut known, &mut now, 39);
     assert_eq!(known.machine("m", ZONE, now), missing);
-    let zones =
-        |known: &Known, now| known.zones(ZONE, &Needs::default(), 1, now).into_iter().collect::<String>();
+    let zones = |known: &MachineCache, now| {
+        known.zones(ZONE, &Needs::default(), 1, now).into_iter().collect::<String>()
+    };
     assert_eq!(zones(&known, now), "ab");
     nothing_is_found(&mut known, &mut now, 5);
     assert_eq!(known.machine("m", ZONE, now), Machine::Gone);
     assert_eq!(zones(&known, now), "b");
 
-    known.heard(Event::Apply(node("m", json!({ZONE: "a"}))), now);
+    known.apply_event(Event::Apply(node("m", json!({ZONE: "a"}))), now);
     assert!(matches!(known.machine("m", ZONE, now), Machine::There { is_heard: true, .. }));
-    known.heard(Event::Delete(node("m", json!({}))), now);
+    known.apply_event(Event::Delete(node("m", json!({}))), now);
     assert_eq!(known.machine("m", ZONE, now), missing, "its 40 s begin anew");
 }
 
 #[test]
 fn what_a_broken_watch_does_not_have_is_not_known() {
-    let mut none = Known::default();
+    let mut none = MachineCache::default();
     let begun = Instant::now();
     assert_eq!(none.machine("m", ZONE, begun), Machine::Unknown, "before the first list");
 
@@ -97,7 +98,7 @@ fn what_a_broken_watch_does_not_have_is_not_known() {
     known.machine("m", ZONE, now);
     nothing_is_found(&mut known, &mut now, 45);
     assert_eq!(known.machine("m", ZONE, now), Machine::Gone);
-    known.lost_touch();
+    known.watch_interrupted();
     nothing_is_found(&mut known, &mut now, 100);
     assert_eq!(known.machine("m", ZONE, now), Machine::Unknown);
     assert!(matches!(known.machine("n", ZONE, now), Machine::There { .. }));
@@ -117,9 +118,9 @@ fn a_local_volume_belongs_to_the_machine_with_its_label_whatever_that_is_called(
     let volume = bound(HOSTNAME, &["m-1"]);
     assert!(!is_lost_in_the_end(&mut known, &mut now, &volume));
     assert_eq!(known.zones_of(&volume, ZONE, now), [Some("a".to_owned())].into());
-    known.heard(Event::Delete(node("node-1", json!({}))), now);
+    known.apply_event(Event::Delete(node("node-1", json!({}))), now);
     assert!(is_lost_in_the_end(&mut known, &mut now, &volume));
-    known.heard(Event::Apply(node("node-9", json!({HOSTNAME: "m-1", ZONE: "a"}))), now);
+    known.apply_event(Event::Apply(node("node-9", json!({HOSTNAME: "m-1", ZONE: "a"}))), now);
     assert!(!is_lost_in_the_end(&mut known, &mut now, &volume), "it came back under another name");
 }
 
@@ -156,7 +157,7 @@ fn a_volume_of_a_zone_is_not_lost_when_the_zone_has_no_machine() {
     let rack = "example.com/rack";
     let labels = |name: &str, zone: &str| json!({ZONE: name, rack: name, driver: zone, "unsure": name});
     let (mut known, mut now) = known(&[("m", labels("m", "a")), ("n", labels("n", "b"))]);
-    known.heard(Event::Apply(node("o", json!({"unsure": "x"}))), now);
+    known.apply_event(Event::Apply(node("o", json!({"unsure": "x"}))), now);
     list(&mut known, &[], now);
     // The values of the first two equal the name of the only machine in each zone.
     assert!(!is_lost_in_the_end(&mut known, &mut now, &bound(ZONE, &["m"])));
@@ -170,9 +171,9 @@ fn a_volume_of_a_zone_is_not_lost_when_the_zone_has_no_machine() {
 fn a_volume_of_two_machines_is_lost_with_both() {
     let (mut known, mut now) = known(&[("m", json!({})), ("n", json!({}))]);
     let volume = bound(HOSTNAME, &["m", "n"]);
-    known.heard(Event::Delete(node("m", json!({}))), now);
+    known.apply_event(Event::Delete(node("m", json!({}))), now);
     assert!(!is_lost_in_the_end(&mut known, &mut now, &volume));
-    known.heard(Event::Delete(node("n", json!({}))), now);
+    known.apply_event(Event::Delete(node("n", json!({}))), now);
     assert!(is_lost_in_the_end(&mut known, &mut now, &volume));
 }
 
@@ -200,7 +201,7 @@ fn a_zone_of_small_machines_counts_only_while_others_are_too_few() {
         let mut machine = node(name, json!({ZONE: zone}));
         let allocatable = serde_json::from_value(json!({"cpu": cpu})).expect("quantities");
         machine.status.get_or_insert_default().allocatable = Some(allocatable);
-        known.heard(Event::Apply(machine), now);
+        known.apply_event(Event::Apply(machine), now);
     }
     let asking = |cpu: &str| {
         let container = json!({"name": "node", "resources": {"requests": {"cpu": cpu}}});
@@ -217,7 +218,7 @@ fn a_machine_is_reached_from_outside_if_it_can_be() {
         let all: Vec<Value> =
             addresses.iter().map(|(kind, address)| json!({"type": kind, "address": address})).collect();
         let node = json!({"metadata": {"name": "m1"}, "status": {"addresses": all}});
-        Seen::of(serde_json::from_value(node).expect("a node")).address
+        MachineInfo::of(serde_json::from_value(node).expect("a node")).address
     };
     let inner = ("InternalIP", "10.0.0.1");
     assert_eq!(

@@ -75,7 +75,7 @@ impl State {
 }
 
 /// Searches for a machine for 80 s and returns whether it counts as gone.
-async fn is_gone_in_the_end(machines: &Machines, sought: &Sought, now: &mut Instant) -> bool {
+async fn is_gone_in_the_end(machines: &Machines, sought: &MachineRef, now: &mut Instant) -> bool {
     for _ in 0..8 {
         machines.0.known.lock().is_gone(sought, *now);
         machines.ask(*now).await;
@@ -90,8 +90,8 @@ async fn a_machine_is_gone_only_when_the_api_server_itself_says_so() {
         Server::new(State { machines: vec![("node-1", "m-1")], is_behind: true, is_forbidden: false });
     let machines = Machines::unwatched(server.client());
     machines.follow_until_it_breaks().await.expect_err("watches are refused");
-    let labelled = |value: &str| Sought::Labelled { key: HOSTNAME.to_owned(), value: value.to_owned() };
-    let all = [Sought::Named("node-1".to_owned()), labelled("node-1"), labelled("m-1")];
+    let labelled = |value: &str| MachineRef::Labelled { key: HOSTNAME.to_owned(), value: value.to_owned() };
+    let all = [MachineRef::Named("node-1".to_owned()), labelled("node-1"), labelled("m-1")];
     let mut now = Instant::now();
     for sought in &all {
         assert!(!is_gone_in_the_end(&machines, sought, &mut now).await, "{sought:?} is there");
@@ -105,7 +105,7 @@ async fn a_machine_is_gone_only_when_the_api_server_itself_says_so() {
     }
     server.0.lock().is_forbidden = true;
     assert!(is_gone_in_the_end(&machines, &all[2], &mut now).await, "nobody has seen it since");
-    let another = Sought::Named("node-2".to_owned());
+    let another = MachineRef::Named("node-2".to_owned());
     assert!(!is_gone_in_the_end(&machines, &another, &mut now).await, "it is not known");
 }
 

@@ -1,13 +1,13 @@
 //! Finds options on the command line that have no effect. Earlier releases accepted them, so they cause a note instead
 //! of an error.
 
-use super::{OnChange, Pace, RenderArgs, RunArgs};
+use super::{Debounce, OnChange, RenderArgs, RunArgs};
 use crate::args::{Freshness, Layout};
 use clap::ArgMatches;
 use clap::parser::ValueSource;
 use std::collections::BTreeSet;
 
-const PACE: &[&str] = &["settle", "max_delay", "splay"];
+const DEBOUNCE_OPTIONS: &[&str] = &["settle", "max_delay", "splay"];
 
 /// Whether the rule applies, the ids of its options, and why they have no effect.
 type Rule = (bool, &'static [&'static str], &'static str);
@@ -28,7 +28,7 @@ pub fn of_run(args: &RunArgs, matches: &ArgMatches) -> Vec<String> {
         (true, &["owner"], "it names the owner of temporary nodes, not the user of the command"),
         (true, &["output"], "the output is that of the command"),
         (args.directories.is_empty(), &["prefix", "keep_case", "allow"], "it applies to --env, not to --key"),
-        (reads_once, PACE, "--on-change ignore follows no changes"),
+        (reads_once, DEBOUNCE_OPTIONS, "--on-change ignore follows no changes"),
         (args.on_change != OnChange::Restart, &["stop_signal"], "no change restarts the command"),
     ];
     let mut notes = notes(&rules, &args.pace, matches);
@@ -39,7 +39,7 @@ pub fn of_run(args: &RunArgs, matches: &ArgMatches) -> Vec<String> {
 pub fn of_render(args: &RenderArgs, matches: &ArgMatches) -> Vec<String> {
     let is_json = matches.get_one::<Layout>("output") == Some(&Layout::Json);
     let rules: [Rule; 3] = [
-        (!args.follow && args.pace.wait.is_zero(), PACE, "it needs --follow"),
+        (!args.follow && args.pace.wait.is_zero(), DEBOUNCE_OPTIONS, "it needs --follow"),
         (args.file.is_none(), &["command_timeout"], "without a file, no command runs"),
         (args.file.is_none() && is_json, &["output"], "without a file, the result is printed as it is"),
     ];
@@ -51,7 +51,7 @@ pub fn of_render(args: &RenderArgs, matches: &ArgMatches) -> Vec<String> {
     notes
 }
 
-fn notes(own: &[Rule], pace: &Pace, matches: &ArgMatches) -> Vec<String> {
+fn notes(own: &[Rule], pace: &Debounce, matches: &ArgMatches) -> Vec<String> {
     let is_stale = matches.get_one::<Freshness>("consistency") == Some(&Freshness::Stale);
     let common: [Rule; 2] = [
         (true, &["reason"], "this command changes no key"),

@@ -1,7 +1,7 @@
 //! Creating a cluster, and adding nodes to it.
 
 use super::report::{Confirmation, InitTable};
-use super::{check_all, cluster_id, external, loss, patient};
+use super::{admin_for_changes, check_all, cluster_id, external, loss};
 use crate::args::ClusterCommand;
 use crate::context::Context;
 use crate::output::nodes;
@@ -39,7 +39,7 @@ async fn init(
     replicas: Option<u32>,
     cluster_id: Option<String>,
 ) -> Result<Exit, CommandError> {
-    let admin = patient(context).with_default_count(replicas.is_none());
+    let admin = admin_for_changes(context).with_default_count(replicas.is_none());
     let replicas = replicas.map_or(context.settings.endpoints.len().min(3), |replicas| replicas as usize);
     let plan = ClusterInit {
         endpoints: context.settings.endpoints.clone(),
@@ -63,7 +63,7 @@ async fn init(
         let unfinished = |error: Error| {
             error.after("the nodes have joined, but the catalog is not ready; repeat the command")
         };
-        report.created |= create_catalog(&patient(context)).await.map_err(unfinished)?;
+        report.created |= create_catalog(&admin_for_changes(context)).await.map_err(unfinished)?;
     }
     context.print(&InitTable(&report))?;
     Ok(Exit::Done)
@@ -94,7 +94,7 @@ fn progress_line(step: &InitProgress) -> String {
 
 /// Adds nodes. The new ones get all addresses first, so that they know every node that may call them.
 async fn add_nodes(context: &Context, addresses: Vec<String>) -> Result<Exit, CommandError> {
-    let admin = patient(context);
+    let admin = admin_for_changes(context);
     let cluster_id = cluster_id(&admin).await?;
     let (removed, old): (Vec<_>, Vec<_>) = admin.nodes().await?.into_iter().partition(|node| node.tombstone);
     let removed: Vec<u64> = removed.iter().map(|node| node.address.node_id).collect();

@@ -2,7 +2,7 @@
 //! applied index, so the command samples the replicas repeatedly until they have an index in common.
 
 use crate::args::DigestArgs;
-use crate::commands::overview::{no_group, note_silence};
+use crate::commands::overview::{no_group, warn_of_silent_nodes};
 use crate::context::Context;
 use crate::output::{Report, table};
 use dtkv_cli::error::CommandError;
@@ -18,7 +18,7 @@ use std::time::Duration;
 use tokio::time::{Instant, sleep};
 
 /// How long to retry until all replicas have answered for the same index.
-const MEETING_TIME: Duration = Duration::from_secs(3);
+const COMMON_INDEX_TIMEOUT: Duration = Duration::from_secs(3);
 const PAUSE_MIN: Duration = Duration::from_millis(50);
 const GROUPS_AT_ONCE: usize = 32;
 
@@ -34,11 +34,11 @@ pub async fn digest(context: &Context, args: DigestArgs) -> Result<Exit, Command
         return Err(no_group(id, &report));
     }
     // All named groups were found, so it does not matter if other nodes did not answer.
-    let listed = if args.groups.is_empty() { note_silence(&report) } else { Exit::Done };
+    let listed = if args.groups.is_empty() { warn_of_silent_nodes(&report) } else { Exit::Done };
     let wanted = |id: u32| args.groups.is_empty() || args.groups.contains(&id);
     let groups = report.groups.into_iter().filter(|group| wanted(group.group_id)).map(GroupView::from);
     let admin = context.admin().with_timeout(context.settings.change_timeout);
-    let until = Instant::now() + MEETING_TIME.min(context.settings.timeout);
+    let until = Instant::now() + COMMON_INDEX_TIMEOUT.min(context.settings.timeout);
     let compared: Vec<_> = groups.map(|group| compare(&admin, group, until)).collect();
     let compared: Vec<Samples> = stream::iter(compared).buffered(GROUPS_AT_ONCE).try_collect().await?;
     let digests = Digests::of(&compared);
@@ -60,7 +60,7 @@ async fn compare(admin: &Admin, group: GroupView, until: Instant) -> Result<Samp
         let answers = asked.map(|node| async move { (node, admin.node(node).tree_digest(group_id).await) });
         for (node, answer) in join_all(answers).await {
             match answer {
-                Ok(digest) => samples.note(node, digest),
+                Ok(digest) => samples.record(node, digest),
                 Err(error) if error.reason() == Reason::Forbidden => return Err(error.into()),
                 Err(error) => drop(samples.silent.insert(node, error.message().to_string())),
             }
@@ -68,7 +68,7 @@ async fn compare(admin: &Admin, group: GroupView, until: Instant) -> Result<Samp
         // A digest reads all records, and replicas before 0.10.0 apply nothing while it runs. So pause for as long as
         // it took.
         let pause = began.elapsed().max(PAUSE_MIN);
-        if samples.have_met() || Instant::now() + pause >= until {
+        if samples.is_conclusive() || Instant::now() + pause >= until {
             return Ok(samples);
         }
         sleep(pause).await;
@@ -86,7 +86,7 @@ struct Samples {
 }
 
 impl Samples {
-    fn note(&mut self, node: u64, digest: TreeDigestResponse) {
+    fn record(&mut self, node: u64, digest: TreeDigestResponse) {
         self.digests.entry(digest.applied_index).or_default().insert(node, digest);
     }
 
@@ -96,30 +96,31 @@ impl Samples {
     }
 
     /// The index to report: one at which digests differ, or else the one for which the most replicas answered.
-    fn meeting(&self) -> Option<(u64, &BTreeMap<u64, TreeDigestResponse>)> {
+    fn best_common_index(&self) -> Option<(u64, &BTreeMap<u64, TreeDigestResponse>)> {
         let weight = |(index, digests): &(&u64, &BTreeMap<u64, TreeDigestResponse>)| {
             (differ(digests), digests.len(), **index)
         };
         self.digests.iter().max_by_key(weight).map(|(index, digests)| (*index, digests))
     }
 
-    fn have_met(&self) -> bool {
-        self.meeting().is_none_or(|(_, digests)| differ(digests) || digests.len() == self.latest().len())
+    fn is_conclusive(&self) -> bool {
+        self.best_common_index()
+            .is_none_or(|(_, digests)| differ(digests) || digests.len() == self.latest().len())
     }
 
     fn replicas(&self) -> Vec<ReplicaDigest> {
         let latest = self.latest();
         let nothing = BTreeMap::new();
-        let (index, met) = self.meeting().unwrap_or((0, &nothing));
+        let (index, comparable) = self.best_common_index().unwrap_or((0, &nothing));
         let is_alone = latest.len() + self.silent.len() == 1;
         let mut replicas: Vec<ReplicaDigest> = latest
             .into_iter()
             .map(|(node, latest)| {
-                let shown = met.get(&node).unwrap_or(latest);
-                let verdict = match met.contains_key(&node) {
-                    true if differ(met) => "different",
-                    true if met.len() > 1 || is_alone => "same",
-                    _ if met.len() <= 1 => "unknown",
+                let shown = comparable.get(&node).unwrap_or(latest);
+                let verdict = match comparable.contains_key(&node) {
+                    true if differ(comparable) => "different",
+                    true if comparable.len() > 1 || is_alone => "same",
+                    _ if comparable.len() <= 1 => "unknown",
                     _ if shown.applied_index < index => "behind",
                     _ => "ahead",
                 };
@@ -243,7 +244,7 @@ mod tests {
     fn samples(group_id: u32, answers: &[(u64, u64, &str)], silent: &[u64]) -> Samples {
         let mut samples = Samples { group_id, ..Samples::default() };
         for &(node, applied_index, digest) in answers {
-            samples.note(node, TreeDigestResponse { applied_index, digest: digest.into(), nodes: 5 });
+            samples.record(node, TreeDigestResponse { applied_index, digest: digest.into(), nodes: 5 });
         }
         samples.silent = silent.iter().map(|node| (*node, "no answer".to_string())).collect();
         samples
@@ -272,10 +273,10 @@ mod tests {
     #[test]
     fn answers_of_different_rounds_are_compared() {
         let mut samples = samples(1, &[(1, 9, "a"), (2, 8, "b")], &[]);
-        assert!(!samples.have_met());
-        samples.note(2, TreeDigestResponse { applied_index: 9, digest: "a".into(), nodes: 5 });
-        samples.note(1, TreeDigestResponse { applied_index: 10, digest: "c".into(), nodes: 5 });
-        assert!(samples.have_met());
+        assert!(!samples.is_conclusive());
+        samples.record(2, TreeDigestResponse { applied_index: 9, digest: "a".into(), nodes: 5 });
+        samples.record(1, TreeDigestResponse { applied_index: 10, digest: "c".into(), nodes: 5 });
+        assert!(samples.is_conclusive());
         assert!(
             samples.replicas().iter().all(|replica| replica.verdict == "same" && replica.applied_index == 9)
         );

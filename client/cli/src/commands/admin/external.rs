@@ -1,7 +1,7 @@
 //! The addresses of nodes for clients outside the nodes' network.
 
 use super::report::Confirmation;
-use super::{check_all, patient};
+use super::{admin_for_changes, check_all};
 use crate::context::Context;
 use crate::output::count;
 use dtkv_cli::error::CommandError;
@@ -30,13 +30,13 @@ pub async fn show(context: &Context) -> Result<Exit, CommandError> {
 
 /// Sets the addresses on every node, because each node returns the addresses of all.
 pub async fn set(context: &Context, addresses: Vec<(u64, String)>) -> Result<Exit, CommandError> {
-    let admin = patient(context);
+    let admin = admin_for_changes(context);
     let nodes = nodes(&admin).await?;
     let known: Vec<u64> = nodes.iter().map(|node| node.address.node_id).collect();
-    if let Some((stranger, _)) = addresses.iter().find(|(id, _)| !known.contains(id)) {
+    if let Some((unknown_id, _)) = addresses.iter().find(|(id, _)| !known.contains(id)) {
         let known = crate::output::nodes(&known);
         return Err(CommandError::usage(format!(
-            "n{stranger} is not a node of this cluster; its nodes are {known}"
+            "n{unknown_id} is not a node of this cluster; its nodes are {known}"
         )));
     }
     let wanted: Vec<ExternalAddress> =

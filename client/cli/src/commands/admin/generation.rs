@@ -1,7 +1,7 @@
 //! `group destroy --generation`: gives up one generation of a group id, and keeps the others.
 
 use super::report::Confirmation;
-use super::{check_confirmation, overruling};
+use super::{admin_with_operator_epoch, check_confirmation};
 use crate::context::Context;
 use crate::output::{count, nodes};
 use dtkv_cli::error::CommandError;
@@ -18,7 +18,7 @@ pub async fn give_up(
     confirm: &str,
 ) -> Result<Exit, CommandError> {
     // The operator leaves this choice to an administrator.
-    let admin = overruling(context).await?;
+    let admin = admin_with_operator_epoch(context).await?;
     check_confirmation(&admin, confirm).await?;
     let outcome = admin.give_up_generation(id, generation).await.map_err(refusal)?;
     let kept = match &outcome.set_aside {

@@ -1,6 +1,6 @@
 //! `group grow`: gives groups, shards and the catalog the voters that they lack.
 
-use super::patient;
+use super::admin_for_changes;
 use super::report::Confirmation;
 use crate::context::Context;
 use crate::output::{count, nodes};
@@ -12,7 +12,7 @@ use serde_json::{Value, json};
 use std::collections::BTreeSet;
 
 pub async fn grow(context: &Context, ids: &[u32], replicas: Option<u8>) -> Result<Exit, CommandError> {
-    let admin = patient(context);
+    let admin = admin_for_changes(context);
     let mut groups =
         admin.grow_groups(ids, replicas.map(usize::from)).await.map_err(|error| match error.reason() {
             _ if !error.is_definite() => {

@@ -5,9 +5,9 @@ mod rate_limits;
 
 use super::confirm::confirm;
 use super::report::Confirmation;
-use super::{lost_option, overruling, patient};
+use super::{admin_for_changes, admin_with_operator_epoch, lost_option};
 use crate::args::{KeyspaceCommand, RateLimitArgs};
-use crate::commands::overview::note_silence;
+use crate::commands::overview::warn_of_silent_nodes;
 use crate::context::Context;
 use crate::output::{count, size};
 use dtkv_cli::error::CommandError;
@@ -90,7 +90,7 @@ pub async fn keyspace(context: &Context, command: KeyspaceCommand) -> Result<Exi
 }
 
 async fn create(context: &Context, new: NewKeyspace, rates: RateLimitArgs) -> Outcome {
-    let admin = patient(context);
+    let admin = admin_for_changes(context);
     let (entry, is_new) = admin.keyspace_create(&new).await.map_err(explained)?;
     warn_of_small_quota(&entry);
     let limits = rate_limits::set(&admin, &entry.name, rates).await;
@@ -131,7 +131,7 @@ async fn confirmed_history(
         return Ok(None);
     }
     check_name(name).map_err(CommandError::usage)?;
-    let entries = patient(context).keyspaces(true).await.map_err(explained)?.keyspaces;
+    let entries = admin_for_changes(context).keyspaces(true).await.map_err(explained)?.keyspaces;
     let before = entries.into_iter().find(|entry| entry.name == name).ok_or_else(|| missing(name))?;
     let limits = history::limits(options, before.history)?;
     let quota_bytes = quota.unwrap_or(before.quota_bytes);
@@ -158,7 +158,7 @@ struct Changes {
 
 async fn set(context: &Context, name: &str, changes: Changes) -> Outcome {
     let Changes { quota, rates, history, replicas, shards, max_shards } = changes;
-    let admin = patient(context);
+    let admin = admin_for_changes(context);
     let mut entry = Keyspace::default();
     // `entry` has a name once a step has succeeded.
     let failed = |error: Error, entry: &Keyspace| {
@@ -256,7 +256,8 @@ async fn destroy(context: &Context, name: &str, yes: bool, despite_operator: boo
         let keys = count(view.keys as usize, "key");
         confirm(false, &format!("This destroys keyspace {name} for good: {keys}, {}.", view.usage()))?;
     }
-    let admin = if despite_operator { overruling(context).await? } else { patient(context) };
+    let admin =
+        if despite_operator { admin_with_operator_epoch(context).await? } else { admin_for_changes(context) };
     if admin.keyspace_destroy(name).await.map_err(explained)? {
         Ok(Confirmation::new(format!("keyspace {name} destroyed"), json!({ "name": name })))
     } else {
@@ -275,7 +276,7 @@ async fn repair(
         // Check that the keyspace exists first, so that a mistyped name removes no node.
         find(context, name).await?;
     }
-    let admin = overruling(context).await?;
+    let admin = admin_with_operator_epoch(context).await?;
     if !lost.is_empty() {
         let replaced = replaced_by_repair(&admin, accept_loss, shards).await?;
         let mut endangered = admin.endangered_by_removal(lost).await?;
@@ -315,7 +316,7 @@ async fn repair(
         json["given_up_shards"] = numbers(false);
         json["recovered_shards"] = numbers(true);
     }
-    note_lost_shards(context).await;
+    warn_of_lost_shards(context).await;
     Ok(Confirmation::new(lines.join("\n"), json))
 }
 
@@ -351,7 +352,7 @@ async fn replaced_by_repair(
 }
 
 /// Warns about shards that are still lost. Errors are ignored, because the repair has already succeeded.
-async fn note_lost_shards(context: &Context) {
+async fn warn_of_lost_shards(context: &Context) {
     let admin = context.admin().with_shards();
     let Ok((report, listed)) = tokio::try_join!(admin.groups(), admin.keyspaces(false)) else { return };
     let is_lost = |id: u32| report.groups.binary_search_by_key(&id, |group| group.group_id).is_err();
@@ -379,7 +380,7 @@ pub(super) fn repaired(entry: &Keyspace) -> String {
 async fn views(context: &Context) -> Result<(Vec<KeyspaceView>, u32), CommandError> {
     let admin = context.admin().with_shards();
     let (nodes, groups, listed) = tokio::try_join!(admin.nodes(), admin.groups(), admin.keyspaces(false))?;
-    note_silence(&groups);
+    warn_of_silent_nodes(&groups);
     let hidden = listed.hidden;
     let reports = Reports::new(&nodes, &groups).with_keyspaces(listed);
     let reports = reports.at(SystemTime::now());

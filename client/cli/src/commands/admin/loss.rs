@@ -3,7 +3,7 @@
 //! and lets just enough of these replicas vote again.
 
 use super::report::Confirmation;
-use super::{cluster_id, patient};
+use super::{admin_for_changes, cluster_id};
 use crate::context::Context;
 use crate::output::{count, nodes};
 use dtkv_cli::error::CommandError;
@@ -20,7 +20,7 @@ pub async fn accept(
     without: &[u64],
     only: &[u32],
 ) -> Result<Exit, CommandError> {
-    let admin = patient(context);
+    let admin = admin_for_changes(context);
     let cluster_id = cluster_id(&admin).await?;
     if let Some(confirm) = confirm.as_ref().filter(|confirm| **confirm != cluster_id) {
         return Err(CommandError::usage(format!(

@@ -7,9 +7,9 @@ mod run;
 
 pub use remove::remove;
 
+use super::admin_for_changes;
 use super::confirm::confirm;
 use super::keyspace::explained;
-use super::patient;
 use crate::args::RebalanceArgs;
 use crate::context::Context;
 use crate::output::count;
@@ -18,7 +18,7 @@ use dtkv_cli::exit::Exit;
 use dtkv_client::admin::rebalance::Cause;
 
 pub async fn rebalance(context: &Context, args: &RebalanceArgs) -> Result<Exit, CommandError> {
-    let admin = patient(context);
+    let admin = admin_for_changes(context);
     if args.follow {
         return follow::follow(context, &admin, args).await;
     }
@@ -31,7 +31,7 @@ pub async fn rebalance(context: &Context, args: &RebalanceArgs) -> Result<Exit, 
     }
     confirm(args.plan.yes || plan.steps.is_empty(), &display::with_remarks(&plan, display::steps(&plan)))?;
 
-    let run = run::carry_out(context, &admin, plan).await?;
+    let run = run::execute(context, &admin, plan).await?;
     // Ignore remaining balance moves: writes can shift the balance while the command runs, so there may always be
     // another one.
     let is_needed = run.rest.steps.iter().any(|step| step.change.cause != Cause::Balance);

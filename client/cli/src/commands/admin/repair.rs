@@ -1,8 +1,8 @@
 //! `dtkv group repair`: gives all replicas of a group the state of the one that the user has chosen.
 
+use super::admin_for_changes;
 use super::confirm::confirm;
 use super::loss::nothing_is_left;
-use super::patient;
 use super::report::Confirmation;
 use crate::args::RepairArgs;
 use crate::commands::overview::{MembersTable, find_group};
@@ -38,7 +38,7 @@ pub async fn repair(context: &Context, args: RepairArgs) -> Result<Exit, Command
     };
     confirm(yes, &format!("{}\n{step}", members.text()))?;
 
-    let admin = patient(context);
+    let admin = admin_for_changes(context);
     // Repair the source first, because a damaged replica does not send its state to the others.
     admin
         .node(from)

@@ -4,7 +4,7 @@
 mod compare;
 
 use super::report::Confirmation;
-use super::{keyspace, overruling, patient};
+use super::{admin_for_changes, admin_with_operator_epoch, keyspace};
 use crate::args::ReviveArgs;
 use crate::commands::backup::open_backup;
 use crate::context::Context;
@@ -29,7 +29,7 @@ const INCOMPLETE: &str = "This list may be incomplete: the lost nodes may have t
                           have no record of.";
 
 pub async fn revive(context: &Context, args: ReviveArgs) -> Result<Exit, CommandError> {
-    let admin = patient(context);
+    let admin = admin_for_changes(context);
     let mut proposal = admin.propose_revival(&args.lost, &args.ids).await?;
     let endangered = admin.endangered_by(&args.lost).await?;
     let compared = match &args.backup {
@@ -83,7 +83,7 @@ pub async fn revive(context: &Context, args: ReviveArgs) -> Result<Exit, Command
             admin.remove_lost(&proposal.lost_nodes).await?;
             let removed = format!("Removed for good: {}.", nodes(&proposal.lost_nodes));
             lines.push(removed.clone());
-            let is_repaired = carry_out(context, &proposal, &mut lines).await.map_err(|error| {
+            let is_repaired = execute(context, &proposal, &mut lines).await.map_err(|error| {
                 let advice = "Repeat the command. Groups that are not revived yet may need a new approval.";
                 CommandError::unfinished(error.message()).then(removed).then(advice)
             })?;
@@ -147,8 +147,8 @@ async fn check_approval(
 }
 
 /// Revives the groups, and adds their voters. Returns false if the catalog still needs a repair.
-async fn carry_out(context: &Context, proposal: &Proposal, lines: &mut Vec<String>) -> Result<bool, Error> {
-    let admin = patient(context);
+async fn execute(context: &Context, proposal: &Proposal, lines: &mut Vec<String>) -> Result<bool, Error> {
+    let admin = admin_for_changes(context);
     let lost = &proposal.lost_nodes;
     admin.revive(proposal).await?;
     let groups = admin.groups().await?.groups;
@@ -244,7 +244,7 @@ fn is_revived_by(proposal: &Proposal, group: &GroupInfo) -> bool {
 /// Repairs a revived catalog. Until that is done, a new keyspace could get the name and group ids of one that the
 /// catalog has forgotten.
 async fn repair_catalog(context: &Context, revived: &[u32]) -> Result<Vec<Keyspace>, Error> {
-    let admin = overruling(context).await?;
+    let admin = admin_with_operator_epoch(context).await?;
     admin.wait_ready(revived, context.settings.change_timeout, |_, _| {}).await?;
     admin.catalog_repair().await
 }

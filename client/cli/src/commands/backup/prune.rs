@@ -3,7 +3,7 @@
 use crate::args::KeepArgs;
 use crate::output::{count, show};
 use dtkv_backup::catalog::{self, Catalog, Keep};
-use dtkv_backup::manifest::some_of;
+use dtkv_backup::manifest::abbreviated_list;
 use dtkv_backup::{Error, Location};
 use dtkv_cli::exit::Exit;
 use dtkv_cli::report::Confirmation;
@@ -37,7 +37,7 @@ pub async fn prune(root: &Location, keep: &KeepArgs, is_dry: bool) -> Result<Pru
         note(&format!(
             "{backup} stays, because it has the last copy of {}; to give that up, run dtkv backup create with \
              --accept-loss {}",
-            some_of(names.iter()),
+            abbreviated_list(names.iter()),
             backup.name()
         ));
     }

@@ -4,7 +4,7 @@ use super::ERROR_CHARS_MAX;
 use super::prune::Pruned;
 use crate::output::{count, pairs, show_short, size, table};
 use dtkv_backup::catalog::{Catalog, Listed};
-use dtkv_backup::manifest::{Group, Keyspace, Manifest, Missing, some_of};
+use dtkv_backup::manifest::{Group, Keyspace, Manifest, Missing, abbreviated_list};
 use dtkv_backup::{Backup, Location};
 use dtkv_cli::report::Confirmation;
 use dtkv_client::admin::HistoryView;
@@ -76,13 +76,13 @@ fn lack(manifest: &Manifest) -> Option<String> {
     let line = |((is_lost, why), names): ((bool, &String), Vec<&String>)| {
         let advice =
             if is_lost { "; restore that, or name it with dtkv backup create --accept-loss" } else { "" };
-        format!("it lacks {}: {why}{advice}", some_of(names.into_iter()))
+        format!("it lacks {}: {why}{advice}", abbreviated_list(names.into_iter()))
     };
     (!by_cause.is_empty()).then(|| Vec::from_iter(by_cause.into_iter().map(line)).join("\n"))
 }
 
 fn destroyed(manifest: &Manifest) -> Option<String> {
-    let names = some_of(manifest.destroyed.iter());
+    let names = abbreviated_list(manifest.destroyed.iter());
     (!names.is_empty()).then(|| format!("left out, because destroyed during the backup: {names}"))
 }
 

@@ -3,10 +3,12 @@
 use super::report::{about, groups_and};
 use super::{Run, interrupted};
 use crate::args::{FinishRestoreArgs, RestoreArgs};
-use crate::commands::admin::patient;
+use crate::commands::admin::admin_for_changes;
 use crate::output::{count, nodes};
 use dtkv_backup::Backup;
-use dtkv_backup::restore::{self, Finish, Growth, NodesNeeded, Options, Outcome, Parts, Standing, Voters};
+use dtkv_backup::restore::{
+    self, Finish, Growth, NodesNeeded, Options, Outcome, Parts, RestoreStatus, Voters,
+};
 use dtkv_cli::error::CommandError;
 use dtkv_cli::report::Confirmation;
 use dtkv_client::keyspace::check_name;
@@ -21,7 +23,7 @@ impl Run<'_> {
     pub(super) async fn restore(&self, args: &RestoreArgs) -> Result<Confirmation, CommandError> {
         let options = options(args)?;
         let context = self.connect().await?;
-        let admin = patient(&context);
+        let admin = admin_for_changes(&context);
         let backup = self.open(&args.url, Some((&admin, &options))).await?;
         args.group_count.map_or(Ok(()), |count| check_group_count(&backup, count))?;
         if let Some(growth) = self.growth()?
@@ -60,7 +62,8 @@ impl Run<'_> {
             given_up: args.give_up.clone(),
             is_copy: args.copy,
         };
-        let finished = restore::finish(&patient(&self.connect().await?), &options, self.progress).await;
+        let finished =
+            restore::finish(&admin_for_changes(&self.connect().await?), &options, self.progress).await;
         let replaced = finished
             .map_err(|error| interrupted(error, "The restore may have ended on some nodes", self.progress))?;
         let mut lines = vec!["no restore is unfinished".to_owned()];
@@ -127,7 +130,7 @@ fn too_few_nodes(needed: NodesNeeded) -> Confirmation {
 }
 
 fn restored_report(backup: &Backup, outcome: &Outcome) -> Confirmation {
-    let Outcome { groups, shards, earlier, voters, nodes: takers, leaves_voters, standing } = outcome;
+    let Outcome { groups, shards, earlier, voters, nodes: eligible_nodes, leaves_voters, standing } = outcome;
     let mut lines =
         vec![format!("{} restored from {}", groups_and(*groups, *shards, "shard"), backup.location)];
     if *earlier > 0 {
@@ -145,13 +148,13 @@ fn restored_report(backup: &Backup, outcome: &Outcome) -> Confirmation {
 } else {
 format!(
                 "there are too few nodes ({}). Add more with dtkv cluster add-nodes, and repeat this with the URL above",
-                nodes(takers)
+                nodes(eligible_nodes)
             )
 });
     }
     let (replaced, lacking) = match standing {
-        Standing::Finished(replaced) => (replaced.as_deref(), None),
-        Standing::Unfinished(lacking) => (None, Some(lacking)),
+        RestoreStatus::Finished(replaced) => (replaced.as_deref(), None),
+        RestoreStatus::Unfinished(lacking) => (None, Some(lacking)),
     };
     if !backup.manifest.missing.is_empty() {
         lines.push(format!(

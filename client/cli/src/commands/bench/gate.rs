@@ -57,7 +57,7 @@ impl Gate {
     }
 
     /// Returns permits.
-    pub fn give(&self, permits: usize) {
+    pub fn release(&self, permits: usize) {
         let free = self.free.fetch_add(permits, SeqCst) + permits;
         if free >= self.wake_at && self.is_waiting.load(SeqCst) && self.is_waiting.swap(false, SeqCst) {
             self.wake();
@@ -102,7 +102,7 @@ mod tests {
             let (send, receive) = std::sync::mpsc::channel::<usize>();
             let answers = {
                 let gate = gate.clone();
-                thread::spawn(move || receive.into_iter().for_each(|permits| gate.give(permits)))
+                thread::spawn(move || receive.into_iter().for_each(|permits| gate.release(permits)))
             };
             let mut taken = 0;
             while taken < 100_000 {
@@ -137,9 +137,9 @@ mod tests {
     async fn gate_is_drained_when_all_permits_are_returned() {
         let gate = Gate::new(2);
         assert_eq!(gate.take(), 2);
-        gate.give(1);
+        gate.release(1);
         assert!(!gate.drained(Duration::from_millis(5)).await);
-        gate.give(1);
+        gate.release(1);
         assert!(gate.drained(Duration::from_millis(5)).await);
     }
 }

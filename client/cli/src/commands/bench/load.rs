@@ -6,7 +6,7 @@ use super::issue::{Connection, Issue, IssueResult, Submitted};
 use super::nodes::Nodes;
 use super::record::{CpuTimes, Recorder};
 use super::report::Run;
-use super::work::{Dice, Drawn, Work};
+use super::work::{Drawn, FastRng, Work};
 use crate::args::BenchArgs;
 use dtkv_cli::error::CommandError;
 use std::sync::Arc;
@@ -36,19 +36,19 @@ impl Lane {
 }
 
 /// The start times of operations with `--rate`.
-struct Pace {
+struct Schedule {
     start: Instant,
     interval_ns: f64,
     issued: u64,
 }
 
-impl Pace {
+impl Schedule {
     /// The share of one of `lanes` connections in `rate` operations per second.
-    fn new(start: Instant, rate: u64, lane: usize, lanes: usize) -> Pace {
+    fn new(start: Instant, rate: u64, lane: usize, lanes: usize) -> Schedule {
         let interval_ns = 1e9 * lanes as f64 / rate as f64;
         // Stagger the connections, so that they do not all send at the same instant.
         let offset = interval_ns * lane as f64 / lanes as f64;
-        Pace { start: start + Duration::from_nanos(offset as u64), interval_ns, issued: 0 }
+        Schedule { start: start + Duration::from_nanos(offset as u64), interval_ns, issued: 0 }
     }
 
     fn next(&mut self) -> Instant {
@@ -71,11 +71,11 @@ fn wait_until(due: Instant, recorder: &Recorder) {
 }
 
 /// The loop of a producer thread. `issue` must not wait.
-fn produce(lane: &Lane, work: &Work, mut pace: Option<Pace>, issue: impl Fn(Drawn, Instant)) {
-    let mut dice = Dice::new();
+fn produce(lane: &Lane, work: &Work, mut schedule: Option<Schedule>, issue: impl Fn(Drawn, Instant)) {
+    let mut rng = FastRng::new();
     let mut permits = 0;
     loop {
-        let due = pace.as_mut().map(Pace::next);
+        let due = schedule.as_mut().map(Schedule::next);
         if let Some(due) = due {
             wait_until(due, &lane.recorder);
         }
@@ -83,44 +83,50 @@ fn produce(lane: &Lane, work: &Work, mut pace: Option<Pace>, issue: impl Fn(Draw
             permits = lane.gate.take();
         }
         if permits == 0 || lane.recorder.is_over() {
-            lane.gate.give(permits);
+            lane.gate.release(permits);
             return;
         }
         permits -= 1;
         // Measure from the scheduled time, to avoid coordinated omission: a stalled store delays the operations that
         // are due.
-        issue(work.draw(&mut dice), due.unwrap_or_else(Instant::now));
+        issue(work.draw(&mut rng), due.unwrap_or_else(Instant::now));
     }
 }
 
-fn produce_submitted(lane: &Arc<Lane>, work: &Work, pace: Option<Pace>, connection: &Submitted) {
-    produce(lane, work, pace, |drawn, since| {
+fn produce_submitted(lane: &Arc<Lane>, work: &Work, schedule: Option<Schedule>, connection: &Submitted) {
+    produce(lane, work, schedule, |drawn, since| {
         let lane = lane.clone();
         connection.issue(drawn, move |outcome| {
             lane.done(drawn.is_read, since, outcome);
-            lane.gate.give(1);
+            lane.gate.release(1);
         });
     });
 }
 
 /// Starts awaited operations on a schedule, with a task for each.
-fn produce_spawned(lane: &Arc<Lane>, work: &Work, pace: Pace, connection: &impl Issue, runtime: &Handle) {
-    produce(lane, work, Some(pace), |drawn, since| {
+fn produce_spawned(
+    lane: &Arc<Lane>,
+    work: &Work,
+    schedule: Schedule,
+    connection: &impl Issue,
+    runtime: &Handle,
+) {
+    produce(lane, work, Some(schedule), |drawn, since| {
         let lane = lane.clone();
         let connection = connection.clone();
         runtime.spawn(async move {
             let outcome = connection.issue(drawn).await;
             lane.done(drawn.is_read, since, outcome);
-            lane.gate.give(1);
+            lane.gate.release(1);
         });
     });
 }
 
 /// Sends awaited operations one after the other. One such task runs for each operation in flight.
 async fn repeat(lane: Arc<Lane>, work: Arc<Work>, connection: impl Issue) {
-    let mut dice = Dice::new();
+    let mut rng = FastRng::new();
     while !lane.recorder.is_over() {
-        let drawn = work.draw(&mut dice);
+        let drawn = work.draw(&mut rng);
         let since = Instant::now();
         let outcome = connection.issue(drawn).await;
         lane.done(drawn.is_read, since, outcome);
@@ -144,10 +150,10 @@ impl Workers {
         &mut self,
         lane: &Arc<Lane>,
         work: &Arc<Work>,
-        pace: Option<Pace>,
+        schedule: Option<Schedule>,
         connection: &impl Issue,
     ) -> Result<(), CommandError> {
-        let Some(pace) = pace else {
+        let Some(schedule) = schedule else {
             for _ in 0..lane.gate.capacity() {
                 self.tasks.spawn(repeat(lane.clone(), work.clone(), connection.clone()));
             }
@@ -157,24 +163,24 @@ impl Workers {
         let work = work.clone();
         let connection = connection.clone();
         let runtime = Handle::current();
-        self.thread(move || produce_spawned(&lane, &work, pace, &connection, &runtime))
+        self.thread(move || produce_spawned(&lane, &work, schedule, &connection, &runtime))
     }
 
     fn start(
         &mut self,
         lane: &Arc<Lane>,
         work: &Arc<Work>,
-        pace: Option<Pace>,
+        schedule: Option<Schedule>,
         connection: &Connection,
     ) -> Result<(), CommandError> {
         match connection {
-            Connection::Awaited(connection) => self.awaited(lane, work, pace, connection),
-            Connection::Unary(connection) => self.awaited(lane, work, pace, connection),
+            Connection::Awaited(connection) => self.awaited(lane, work, schedule, connection),
+            Connection::Unary(connection) => self.awaited(lane, work, schedule, connection),
             Connection::Submitted(connection) => {
                 let lane = lane.clone();
                 let work = work.clone();
                 let connection = connection.clone();
-                self.thread(move || produce_submitted(&lane, &work, pace, &connection))
+                self.thread(move || produce_submitted(&lane, &work, schedule, &connection))
             }
         }
     }
@@ -217,8 +223,8 @@ pub async fn measure(
     // With fewer operations in flight than connections, some connections stay idle.
     let busy = lanes.iter().filter(|lane| lane.gate.capacity() > 0).count();
     for (lane, connection) in lanes.iter().zip(connections).take(busy) {
-        let pace = args.rate.map(|rate| Pace::new(start, rate, lane.number, busy));
-        workers.start(lane, work, pace, connection)?;
+        let schedule = args.rate.map(|rate| Schedule::new(start, rate, lane.number, busy));
+        workers.start(lane, work, schedule, connection)?;
     }
     let show = |line: String| {
         if !args.quiet {
@@ -331,8 +337,8 @@ pub mod tests {
     fn lanes_of_an_open_loop_take_turns() {
         let start = Instant::now();
         let due = |lane: usize| {
-            let mut pace = Pace::new(start, 1000, lane, 2);
-            [pace.next(), pace.next()].map(|due| (due - start).as_micros())
+            let mut schedule = Schedule::new(start, 1000, lane, 2);
+            [schedule.next(), schedule.next()].map(|due| (due - start).as_micros())
         };
         assert_eq!(due(0), [0, 2000]);
         assert_eq!(due(1), [1000, 3000]);
@@ -356,9 +362,9 @@ pub mod tests {
         // Only one operation is in flight and takes 20 ms, but one is due every ms.
         let (recorder, lane) = one_lane(1);
         let work = Arc::new(Work::new(1, 0, &args(&[])));
-        let pace = Pace::new(Instant::now(), 1000, 0, 1);
+        let schedule = Schedule::new(Instant::now(), 1000, 0, 1);
         let mut workers = Workers::default();
-        workers.awaited(&lane, &work, Some(pace), &Slow(Duration::from_millis(20))).unwrap();
+        workers.awaited(&lane, &work, Some(schedule), &Slow(Duration::from_millis(20))).unwrap();
         eventually("ten answers", || async { recorder.latencies().puts.len() >= 10 }).await;
         recorder.end();
         workers.stop(&[lane]).await.unwrap();

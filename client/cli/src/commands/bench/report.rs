@@ -194,7 +194,7 @@ impl Options {
             100 => format!("get ({})", self.consistency),
             reads => format!("{reads} % get ({}), {} % put", self.consistency, 100 - reads),
         };
-        let pace = match self.rate {
+        let load_model = match self.rate {
             Some(rate) => format!("open loop at {rate} ops/s, at most {} in flight", self.max_in_flight),
             None => format!("{} in flight", self.max_in_flight),
         };
@@ -204,7 +204,7 @@ impl Options {
             None => count(self.groups.len(), "group"),
         };
         format!(
-            "{what}, {} B values, {keys} in {groups}, {}, {pace}, {} API\n{} s measured after {} s of warm-up\n\n",
+            "{what}, {} B values, {keys} in {groups}, {}, {load_model}, {} API\n{} s measured after {} s of warm-up\n\n",
             self.value_bytes,
             count(self.connections as usize, "connection"),
             self.api,

@@ -19,7 +19,7 @@ use crate::settings::{Credentials, Settings};
 use cluster::Cluster;
 use dtkv_cli::error::CommandError;
 use dtkv_cli::exit::Exit;
-use loads::{Stage, Turn};
+use loads::{Stage, Step};
 use program::Program;
 use report::{Measured, SuiteReport, name};
 use std::io::IsTerminal;
@@ -95,19 +95,19 @@ async fn measure_all(
     stages: &[Stage],
     measured: &mut Vec<Measured>,
 ) -> Result<(), CommandError> {
-    let turns = loads::turns(args.rounds, stages.len(), programs.len());
-    let progress = Progress { args, stages, turns: &turns };
+    let steps = loads::steps(args.rounds, stages.len(), programs.len());
+    let progress = Progress { args, stages, steps: &steps };
     progress.begin(programs.len());
-    for (number, turn) in turns.iter().enumerate() {
+    for (number, step) in steps.iter().enumerate() {
         progress.starts(number);
         let add = |load, run| {
-            progress.measured(turn, load, &run);
-            measured.push(Measured { load, program: turn.program, run });
+            progress.measured(step, load, &run);
+            measured.push(Measured { load, program: step.program, run });
         };
-        let is_first = turn.round == 1 && turn.stage == 0;
+        let is_first = step.round == 1 && step.stage == 0;
         let done =
-            measure_stage(settings, args, &programs[turn.program], &stages[turn.stage], is_first, add).await;
-        done.map_err(|error| error.at(PROGRAMS[turn.program]))?;
+            measure_stage(settings, args, &programs[step.program], &stages[step.stage], is_first, add).await;
+        done.map_err(|error| error.at(PROGRAMS[step.program]))?;
     }
     Ok(())
 }
@@ -189,7 +189,7 @@ async fn measure_load(
 struct Progress<'a> {
     args: &'a SuiteArgs,
     stages: &'a [Stage],
-    turns: &'a [Turn],
+    steps: &'a [Step],
 }
 
 impl Progress<'_> {
@@ -200,9 +200,9 @@ impl Progress<'_> {
     }
 
     /// Estimates how long this step and the remaining ones take.
-    fn left(&self, turn: usize) -> String {
+    fn left(&self, step: usize) -> String {
         let times =
-            self.turns[turn..].iter().map(|turn| loads::estimate(&self.stages[turn.stage], self.args));
+            self.steps[step..].iter().map(|step| loads::estimate(&self.stages[step.stage], self.args));
         age(times.sum::<Duration>().as_millis() as u64)
     }
 
@@ -218,19 +218,19 @@ impl Progress<'_> {
     }
 
     fn starts(&self, number: usize) {
-        let turn = &self.turns[number];
-        let groups = count(self.stages[turn.stage].groups as usize, "group");
-        let round = turn.round;
-        let program = PROGRAMS[turn.program];
+        let step = &self.steps[number];
+        let groups = count(self.stages[step.stage].groups as usize, "group");
+        let round = step.round;
+        let program = PROGRAMS[step.program];
         let left = self.left(number);
         self.show(&format!("round {round}  {program:7}  starts a cluster with {groups}; about {left} left"));
     }
 
-    fn measured(&self, turn: &Turn, load: Load, run: &Run) {
+    fn measured(&self, step: &Step, load: Load, run: &Run) {
         let p99 = run.latency.as_ref().map_or("-".into(), |latency| micros(latency.p99_us));
         let failed = if run.failed > 0 { format!("  {} failed", run.failed) } else { String::new() };
-        let round = turn.round;
-        let program = PROGRAMS[turn.program];
+        let round = step.round;
+        let program = PROGRAMS[step.program];
         let load = name(load);
         let rate = run.ops_per_second;
         self.show(&format!("round {round}  {program:7}  {load:12}  {rate:>9} ops/s  p99 {p99:>7}{failed}"));

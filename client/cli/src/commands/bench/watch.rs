@@ -182,7 +182,7 @@ impl Received {
         self.missing += other.missing;
     }
 
-    fn note(&mut self, shared: &Shared, value: Option<&Bytes>) {
+    fn record(&mut self, shared: &Shared, value: Option<&Bytes>) {
         if !shared.is_measuring.load(Relaxed) {
             return;
         }
@@ -209,7 +209,7 @@ async fn listen(watches: Vec<Values>, shared: Arc<Shared>, mut is_over: Receiver
     let read = async |mut values: Values| {
         while let Some(value) = values.next().await {
             match value {
-                Ok(value) => received.lock().note(&shared, value.as_ref()),
+                Ok(value) => received.lock().record(&shared, value.as_ref()),
                 Err(_) => received.lock().missing += 1,
             }
         }

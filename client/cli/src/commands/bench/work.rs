@@ -36,13 +36,13 @@ impl Work {
     }
 
     /// Chooses the next operation at random.
-    pub fn draw(&self, dice: &mut Dice) -> Drawn {
-        let key = dice.below(self.keys.len());
-        let group = if self.groups == 1 { 0 } else { dice.below(self.groups) };
+    pub fn draw(&self, rng: &mut FastRng) -> Drawn {
+        let key = rng.below(self.keys.len());
+        let group = if self.groups == 1 { 0 } else { rng.below(self.groups) };
         let is_read = match self.read_percent {
             0 => false,
             100 => true,
-            percent => dice.below(100) < percent as usize,
+            percent => rng.below(100) < percent as usize,
         };
         Drawn { key, group, is_read }
     }
@@ -59,11 +59,11 @@ pub struct Drawn {
 }
 
 /// A xorshift* generator. It takes only a few cycles for a number and is good enough to choose keys.
-pub struct Dice(u64);
+pub struct FastRng(u64);
 
-impl Dice {
-    pub fn new() -> Dice {
-        Dice(rand::rng().random::<u64>() | 1)
+impl FastRng {
+    pub fn new() -> FastRng {
+        FastRng(rand::rng().random::<u64>() | 1)
     }
 
     fn below(&mut self, bound: usize) -> usize {
@@ -91,12 +91,12 @@ mod tests {
     #[test]
     fn every_key_and_group_is_drawn_and_the_mix_holds() {
         let work = Work::new(3, 0, &args(&["--mix", "25", "--keys", "10"]));
-        let mut dice = Dice::new();
+        let mut rng = FastRng::new();
         let mut keys = [0; 10];
         let mut groups = [0; 3];
         let mut reads = 0;
         for _ in 0..10_000 {
-            let drawn = work.draw(&mut dice);
+            let drawn = work.draw(&mut rng);
             keys[drawn.key] += 1;
             groups[drawn.group] += 1;
             reads += usize::from(drawn.is_read);

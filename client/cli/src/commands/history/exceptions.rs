@@ -19,7 +19,7 @@ pub fn read(dir: &str, keys: &[Rooted]) -> Result<Exceptions, CommandError> {
 
 /// Converts an error. If the history lacks some values below `dir`, the message suggests the `--except` options that
 /// skip them.
-pub async fn with_way_out(
+pub async fn with_except_advice(
     error: Error,
     group: &Group,
     dir: &str,

@@ -39,7 +39,9 @@ pub async fn run(context: &Context, args: RollbackArgs) -> Result<Exit, CommandE
     }
     let make_plan = async || match group.plan_rollback_except(key, to.into(), &exceptions).await {
         Ok(plan) => Ok(plan),
-        Err(error) => Err(exceptions::with_way_out(error, &group, key, to, &exceptions).await.at(&title)),
+        Err(error) => {
+            Err(exceptions::with_except_advice(error, &group, key, to, &exceptions).await.at(&title))
+        }
     };
     let plan = make_plan().await?;
     if plan.is_empty() {
@@ -49,11 +51,11 @@ pub async fn run(context: &Context, args: RollbackArgs) -> Result<Exit, CommandE
         hint_at_before(&group, key, to).await?;
     }
     // Prepare the undo command first, so that no failed read after the write can hide its success.
-    let way_back = WayBack::find(&group, key, &plan, args.in_batches).await?;
+    let undo_inputs = Undo::find(&group, key, &plan, args.in_batches).await?;
     let step = Step { context, group: &group, args: &args, title: title.clone(), plan: &plan };
     let outcome = step.run(make_plan()).await?;
     let can_undo = !args.dry_run && outcome.warning.is_none();
-    let undo = if can_undo { way_back.command(&outcome) } else { None };
+    let undo = if can_undo { undo_inputs.command(&outcome) } else { None };
     context.print(&Rollback { key: shown, to, undo, outcome })?;
     Ok(Exit::Done)
 }
@@ -85,7 +87,7 @@ async fn hint_at_before(group: &Group, key: &str, to: When) -> Result<(), Comman
 }
 
 /// The inputs for the command that undoes a rollback.
-struct WayBack<'a> {
+struct Undo<'a> {
     keyspace: String,
     key: &'a [u8],
     /// The key to use with an index, which is valid only within one partition: `key` itself, or the written partition
@@ -96,13 +98,13 @@ struct WayBack<'a> {
     last_change_ms: Option<u64>,
 }
 
-impl<'a> WayBack<'a> {
+impl<'a> Undo<'a> {
     async fn find(
         group: &Group,
         key: &'a str,
         plan: &'a Plan,
         in_batches: bool,
-    ) -> Result<WayBack<'a>, CommandError> {
+    ) -> Result<Undo<'a>, CommandError> {
         let keyspace = group.keyspace().await?.unwrap_or_default();
         let last = if in_batches { last_change(group, key).await? } else { None };
         let key = key.as_bytes();
@@ -111,7 +113,7 @@ impl<'a> WayBack<'a> {
         let spans_partitions = partition::of(key, depth).is_none();
         let key_in_partition = if spans_partitions { written.unwrap_or(key) } else { key };
         let last_change_ms = last.map(|change| change.time_ms);
-        Ok(WayBack { keyspace: keyspace.name, key, key_in_partition, last_change_ms })
+        Ok(Undo { keyspace: keyspace.name, key, key_in_partition, last_change_ms })
     }
 
     fn command(&self, outcome: &Outcome<'_>) -> Option<String> {

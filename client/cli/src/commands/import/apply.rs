@@ -16,8 +16,8 @@ use std::time::{Duration, Instant};
 
 /// How long to retry quota refusals after freeing space. A leader learns of space freed in other shards about a second
 /// later.
-const ROOM_WAIT: Duration = Duration::from_secs(5);
-const ROOM_INTERVAL: Duration = Duration::from_millis(250);
+const QUOTA_RETRY_TIMEOUT: Duration = Duration::from_secs(5);
+const QUOTA_RETRY_INTERVAL: Duration = Duration::from_millis(250);
 
 /// The order of writes and removals.
 #[derive(Clone, Copy, PartialEq)]
@@ -25,7 +25,7 @@ pub enum Order {
     /// Removals come last, so that a failure loses nothing.
     Usual,
     /// Removals come first, because the new keys fit the quota only afterwards.
-    RoomFirst,
+    RemovalsFirst,
 }
 
 struct Run<'a> {
@@ -34,7 +34,7 @@ struct Run<'a> {
     batching: Batching,
     if_absent: bool,
     /// Until this deadline, writes that the quota refuses are retried.
-    patient_until: Instant,
+    quota_retry_deadline: Instant,
 }
 
 /// Applies the plan, and returns the actual counts. They differ from the plan if other clients have written meanwhile.
@@ -45,19 +45,19 @@ pub async fn run(
     if_absent: bool,
     order: Order,
 ) -> Result<Counts, CommandError> {
-    let mut run = Run { group, plan, batching, if_absent, patient_until: Instant::now() };
+    let mut run = Run { group, plan, batching, if_absent, quota_retry_deadline: Instant::now() };
     let mut counts = plan.counts();
     let (stage, state) = match order {
         Order::Usual => (Stage::All, "Some keys may have been written, and none was removed."),
-        Order::RoomFirst => (Stage::Rest, "Some keys may have been written or removed."),
+        Order::RemovalsFirst => (Stage::Rest, "Some keys may have been written or removed."),
     };
     let unwritten = |error| stopped(error, state);
     let unpruned = |error| stopped(error, "All keys were written, but not all others were removed.");
-    if order == Order::RoomFirst {
+    if order == Order::RemovalsFirst {
         run.check_rights().await.map_err(|error| error.then("Nothing was changed."))?;
-        run.write(Stage::MakeRoom, &mut counts).await.map_err(unwritten)?;
-        run.remove(Stage::MakeRoom, &mut counts).await.map_err(unwritten)?;
-        run.patient_until = Instant::now() + ROOM_WAIT;
+        run.write(Stage::FreeSpace, &mut counts).await.map_err(unwritten)?;
+        run.remove(Stage::FreeSpace, &mut counts).await.map_err(unwritten)?;
+        run.quota_retry_deadline = Instant::now() + QUOTA_RETRY_TIMEOUT;
     }
     run.move_aside().await.map_err(unwritten)?;
     run.write(stage, &mut counts).await.map_err(unwritten)?;
@@ -108,7 +108,7 @@ impl Run<'_> {
                 let txn = self.group.txn().then(TxnOp::remove(&key).expect_index(index));
                 txn.then(TxnOp::put(own_value(&key), value.clone()).create_parents()).commit()
             };
-            self.patiently(commit).await.map_err(|error| error.context(show(&key)))?;
+            self.with_quota_retries(commit).await.map_err(|error| error.context(show(&key)))?;
         }
         Ok(())
     }
@@ -139,7 +139,7 @@ impl Run<'_> {
             batch.iter().partition(|change| if_absent || change.value.is_none());
         if !items.is_empty() {
             let pairs = || items.iter().map(|item| (&item.key, item.value.as_deref().unwrap_or_default()));
-            let codes = self.patiently(|| group.batch_put_with(pairs(), options)).await?.codes;
+            let codes = self.with_quota_retries(|| group.batch_put_with(pairs(), options)).await?.codes;
             for (item, code) in items.iter().zip(codes) {
                 if !matches!(code, Code::Success | Code::SuccessOverwrite) {
                     return Err(Error::refused(code).context(show(&item.key)));
@@ -153,7 +153,7 @@ impl Run<'_> {
                     None => group.mkdir_with(key, MkdirOptions { create_parents: true }).await.map(drop),
                 }
             };
-            match self.patiently(call).await {
+            match self.with_quota_retries(call).await {
                 Ok(()) => Ok(0),
                 Err(error) if error.code() == Some(Code::CasMismatch) => Ok(1),
                 Err(error) => Err(error.context(show(key))),
@@ -192,22 +192,23 @@ impl Run<'_> {
                 let txn = self.group.txn().then(TxnOp::remove(own_value(&key))).then(TxnOp::remove(&key));
                 txn.then(TxnOp::put(&key, value.clone().unwrap_or_default())).commit()
             };
-            self.patiently(commit).await.map_err(|error| error.context(show(&key)))?;
+            self.with_quota_retries(commit).await.map_err(|error| error.context(show(&key)))?;
         }
         Ok(())
     }
 
-    async fn patiently<T, F: Future<Output = Result<T, Error>>>(
+    async fn with_quota_retries<T, F: Future<Output = Result<T, Error>>>(
         &self,
         call: impl Fn() -> F,
     ) -> Result<T, Error> {
         loop {
             match call().await {
                 Err(error)
-                    if error.reason() == Reason::QuotaExceeded && Instant::now() < self.patient_until => {}
+                    if error.reason() == Reason::QuotaExceeded
+                        && Instant::now() < self.quota_retry_deadline => {}
                 result => return result,
             }
-            tokio::time::sleep(ROOM_INTERVAL).await;
+            tokio::time::sleep(QUOTA_RETRY_INTERVAL).await;
         }
     }
 }

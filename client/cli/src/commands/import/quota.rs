@@ -16,7 +16,7 @@ use serde::Serialize;
 use std::collections::HashMap;
 
 const UNKNOWN: &str = "not all shards have reported their size, so the import may exceed the quota";
-const ROOM_FIRST: &str = "to stay within the quota, the import removes keys before it writes new ones";
+const REMOVALS_FIRST: &str = "to stay within the quota, the import removes keys before it writes new ones";
 
 #[derive(Serialize)]
 pub struct Quota {
@@ -64,10 +64,10 @@ pub async fn compare(
         Some(Order::Usual)
     } else {
         let fits_later = used_after_bytes <= quota_bytes || (gets_smaller && is_one_request());
-        (fits_later && !is_partial).then_some(Order::RoomFirst)
+        (fits_later && !is_partial).then_some(Order::RemovalsFirst)
     };
-    if order == Some(Order::RoomFirst) && plan.counts().removed > 0 && !args.atomic {
-        notes.push(ROOM_FIRST.to_owned());
+    if order == Some(Order::RemovalsFirst) && plan.counts().removed > 0 && !args.atomic {
+        notes.push(REMOVALS_FIRST.to_owned());
     }
     let name = keyspace.name.clone();
     Some(Quota { quota_bytes, used_bytes, used_after_bytes, name, is_partial, order })

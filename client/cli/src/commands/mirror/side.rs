@@ -79,7 +79,7 @@ impl Side {
                 Ok(result) => return Ok(result),
                 Err(error) => self.named(&error),
             };
-            if !may_pass(&error) || self.retry_limit.is_some_and(|limit| began.elapsed() >= limit) {
+            if !is_retryable(&error) || self.retry_limit.is_some_and(|limit| began.elapsed() >= limit) {
                 return Err(error);
             }
             if self.logged_at.get().is_none_or(|at| at.elapsed() >= LOG_INTERVAL) {
@@ -158,7 +158,7 @@ impl Side {
     }
 }
 
-fn may_pass(error: &Error) -> bool {
+fn is_retryable(error: &Error) -> bool {
     match error.reason() {
         Reason::Forbidden | Reason::KeyspaceNotFound | Reason::ClusterMismatch => false,
         // Keep retrying: somebody may raise the quota, and a restart would not help.

@@ -146,7 +146,7 @@ impl Target {
     }
 
     pub fn record_due_reload(&self) -> Result<(), CommandError> {
-        File::create_new(self.note()).map(drop).map_err(failure("create", &self.note()))
+        File::create_new(self.reload_marker()).map(drop).map_err(failure("create", &self.reload_marker()))
     }
 
     pub fn remove(&self) -> Result<(), CommandError> {
@@ -172,12 +172,12 @@ impl Target {
     }
 
     pub fn needs_reload(&self) -> bool {
-        self.note().symlink_metadata().is_ok()
+        self.reload_marker().symlink_metadata().is_ok()
     }
 
     pub fn reloaded(&self) -> Result<(), CommandError> {
-        match fs::remove_file(self.note()) {
-            Err(e) if e.kind() != ErrorKind::NotFound => Err(failure("remove", &self.note())(e)),
+        match fs::remove_file(self.reload_marker()) {
+            Err(e) if e.kind() != ErrorKind::NotFound => Err(failure("remove", &self.reload_marker())(e)),
             _ => Ok(()),
         }
     }
@@ -193,13 +193,13 @@ impl Target {
         self.path.parent().unwrap_or(Path::new("/"))
     }
 
-    /// The file that a [`Turn`](super::turn::Turn) locks.
+    /// The file that a [`FileLock`](super::turn::Turn) locks.
     pub fn lock_path(&self) -> PathBuf {
         self.directory().join(self.hidden_name("lock"))
     }
 
     /// The marker file that exists while a reload is due.
-    fn note(&self) -> PathBuf {
+    fn reload_marker(&self) -> PathBuf {
         self.directory().join(self.hidden_name("reload"))
     }
 

@@ -3,7 +3,7 @@
 
 use super::access::Access;
 use super::file::{Target, with_real_directory};
-use super::turn::Turn;
+use super::file_lock::FileLock;
 use crate::args::RenderArgs;
 use dtkv_cli::error::CommandError;
 use std::collections::BTreeSet;
@@ -63,7 +63,7 @@ impl Files {
     }
 
     /// Locks in a fixed order, so that two renders with common files cannot deadlock.
-    pub async fn lock(&self, args: &RenderArgs) -> Result<Vec<Turn>, CommandError> {
+    pub async fn lock(&self, args: &RenderArgs) -> Result<Vec<FileLock>, CommandError> {
         let mut targets = Vec::from_iter(self.iter().map(|file| &file.target));
         targets.sort_by_cached_key(|target| with_real_directory(target.path()).ok());
         let mut locks = Vec::new();
@@ -71,7 +71,7 @@ impl Files {
             if args.parents {
                 target.create_directory()?;
             }
-            if let Some(lock) = Turn::take(target.lock_path(), args.command_timeout).await? {
+            if let Some(lock) = FileLock::take(target.lock_path(), args.command_timeout).await? {
                 target.remove_leftovers();
                 locks.push(lock);
             }

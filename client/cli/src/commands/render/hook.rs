@@ -24,7 +24,7 @@ use tokio::time::timeout;
 /// How much of the output of a failed check is shown.
 const OUTPUT_BYTES_MAX: usize = 4096;
 /// How long to wait for the end of that output, which a background process can keep open.
-const OUTPUT_PATIENCE: Duration = Duration::from_millis(200);
+const OUTPUT_TIMEOUT: Duration = Duration::from_millis(200);
 
 /// Runs the check. Its output is shown only after a failure, with any quoted values masked.
 pub async fn check(line: &str, stage: &Stage, limit: Duration, snapshot: &Nodes) -> Result<(), CommandError> {
@@ -35,7 +35,7 @@ pub async fn check(line: &str, stage: &Stage, limit: Duration, snapshot: &Nodes)
         let mut running = std::pin::pin!(run(line, &stage.paths, limit, writer.into_blocking_fd()?));
         tokio::select! {
             result = &mut running => {
-                let _ = timeout(OUTPUT_PATIENCE, reading).await;
+                let _ = timeout(OUTPUT_TIMEOUT, reading).await;
                 result
             }
             _ = &mut reading => running.await,
@@ -95,7 +95,7 @@ async fn run(line: &str, paths: &[PathBuf], limit: Duration, output: OwnedFd) ->
         .process_group(0)
         .spawn()
         .map_err(not_run)?;
-    let mut group = Unfinished(child.id().map(|id| Pid::from_raw(id.cast_signed())));
+    let mut group = KillOnDrop(child.id().map(|id| Pid::from_raw(id.cast_signed())));
     let Ok(status) = timeout(limit, child.wait()).await else {
         drop(group);
         return Err(format!("took longer than --command-timeout ({limit:?}) and was killed"));
@@ -126,9 +126,9 @@ fn with_paths(line: &str, paths: &[PathBuf]) -> String {
 }
 
 /// The process group of a command, which is killed if the command takes too long or `dtkv` ends first.
-struct Unfinished(Option<Pid>);
+struct KillOnDrop(Option<Pid>);
 
-impl Drop for Unfinished {
+impl Drop for KillOnDrop {
     fn drop(&mut self) {
         if let Some(group) = self.0 {
             let _ = killpg(group, Signal::SIGKILL);

@@ -34,7 +34,7 @@ async fn read(path: &Path, is_followed: bool) -> Result<String, CommandError> {
         let (sender, text) = oneshot::channel();
         std::thread::spawn(move || sender.send(input::read_file(&own).map_err(|e| e.to_string())));
         let text = text.await.unwrap_or_else(|e| Err(e.to_string()));
-        if !is_followed || !is_young(path) {
+        if !is_followed || !is_recently_modified(path) {
             return text.map_err(|what| failure(&what));
         }
         sleep(AGE_MIN).await;
@@ -42,7 +42,7 @@ async fn read(path: &Path, is_followed: bool) -> Result<String, CommandError> {
     Err(failure("it is being written all the time; replace it in one step"))
 }
 
-fn is_young(path: &Path) -> bool {
+fn is_recently_modified(path: &Path) -> bool {
     let written = path.metadata().and_then(|metadata| metadata.modified());
     written.is_ok_and(|time| time.elapsed().is_ok_and(|age| age < AGE_MIN))
 }

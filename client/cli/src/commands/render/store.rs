@@ -2,7 +2,7 @@
 
 use crate::args::When;
 use crate::commands::follow::{self, name_of, read_failure};
-use crate::commands::history::{correct_ages, name_moment};
+use crate::commands::history::{correct_ages, log_moment};
 use dtkv_cli::error::CommandError;
 use dtkv_client::history::Moment;
 use dtkv_client::selection::{Nodes, Reach, Selection};
@@ -35,7 +35,7 @@ impl Store {
 
     async fn correct(&self, mut at: When, key: &[u8]) -> Result<Moment, CommandError> {
         correct_ages(&self.group, &String::from_utf8_lossy(key), [&mut at]).await?;
-        name_moment(Some(at));
+        log_moment(Some(at));
         Ok(at.into())
     }
 

@@ -26,7 +26,8 @@ shop       orders   3/3    2/2     0.4.1    -              0  0/0
 fn nodes_of_all_namespaces_show_their_namespace() {
     let none = json!({});
     let rows = node_rows(&objects(&none, &none, Some(&none)), &answers(&[1, 2, 3]), now());
-    let page = NodesPage(rows.into_iter().map(|node| Placed { namespace: "shop".into(), node }).collect());
+    let page =
+        NodesPage(rows.into_iter().map(|node| NamespacedNode { namespace: "shop".into(), node }).collect());
     let text = page.text();
     assert!(text.starts_with("NAMESPACE  NODE") && text.contains("\nshop       orders-1  Serving"), "{text}");
     let json = serde_json::to_value(&page).expect("JSON");

@@ -60,8 +60,8 @@ impl<'a> Ancestor<'a> {
     }
 
     /// Estimates the memory that a descendant takes.
-    pub fn memory_bytes_of(&self, heir: &Shard) -> u64 {
-        self.leader.tree_bytes >> (heir.level - self.shard.level)
+    pub fn memory_bytes_of(&self, descendant: &Shard) -> u64 {
+        self.leader.tree_bytes >> (descendant.level - self.shard.level)
     }
 
     /// Restores a shard on a node from this one's state, instead of the empty state in `header`. The node drops the keys of

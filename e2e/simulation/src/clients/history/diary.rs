@@ -123,7 +123,7 @@ impl Diary {
     }
 
     /// The write that has just begun also writes these keys, even if their values stay the same.
-    pub fn note_rewritten(&mut self, keys: &[String]) {
+    pub fn record_rewritten(&mut self, keys: &[String]) {
         self.unsure.last_mut().expect("it has begun").changed.extend(keys.iter().cloned());
     }
 

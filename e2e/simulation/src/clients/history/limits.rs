@@ -1,7 +1,7 @@
 //! Changes the limits of the history, with the code of `dtkv keyspace set`, and tracks which changes the limits may
 //! have evicted.
 
-use super::{Program, Shared, insist};
+use super::{Program, Shared, retry_until_ok};
 use crate::plan::{Setup, pick};
 use crate::time::{self, Ms};
 use crate::trace;
@@ -71,7 +71,8 @@ pub(super) async fn set(program: &Program, limits: &Shared<Limits>, new: History
     let name = &program.lasting().name;
     let earlier = limits.borrow().all.len();
     limits.borrow_mut().all.push((new, Ms::MAX));
-    insist("the change of the history", async || Ok(admin.keyspace_set_history(name, new).await?)).await;
+    retry_until_ok("the change of the history", async || Ok(admin.keyspace_set_history(name, new).await?))
+        .await;
     limits.borrow_mut().all[earlier - 1].1 = time::now();
     trace::event("all shards have the new limits");
 }

@@ -8,7 +8,7 @@ use super::writes::AUTHOR;
 use super::{DIRECTORY, Program, Shared};
 use crate::machine::WALL_CLOCK_MS;
 use crate::nemesis::WrongClocks;
-use crate::plan::{pick, spread};
+use crate::plan::{log_uniform, pick};
 use crate::time::{self, Ms};
 use crate::trace::{self, conditions, require};
 use bytes::Bytes;
@@ -110,7 +110,7 @@ impl<'a> Reader<'a> {
     /// The position of a write, mostly of a recent one.
     fn any_write(&self) -> usize {
         let writes = self.diary.borrow().writes.len();
-        writes - spread(&mut rand::rng(), 1, writes as u64) as usize
+        writes - log_uniform(&mut rand::rng(), 1, writes as u64) as usize
     }
 
     fn any_key(&self) -> String {

@@ -5,7 +5,7 @@ use super::diary::{Diary, Write};
 use super::limits::{AMPLE, Limits, SLACK};
 use super::reads::{self, moment_at};
 use super::writes::{self, Writer};
-use super::{DIRECTORY, Program, Shared, insist};
+use super::{DIRECTORY, Program, Shared, retry_until_ok};
 use crate::clients::recovery::revival::{self, Loss};
 use crate::time;
 use crate::trace::{self, conditions, require};
@@ -34,7 +34,7 @@ impl Recovered {
     pub async fn create(program: &Program) -> Recovered {
         let admin = program.client.admin().with_shards();
         let new = NewKeyspace::new(NAME).history(AMPLE);
-        insist("the recovered keyspace", async || Ok(admin.keyspace_create(&new).await?)).await;
+        retry_until_ok("the recovered keyspace", async || Ok(admin.keyspace_create(&new).await?)).await;
         let program = writes::program_beside(program);
         let diary = RefCell::new(new_diary(0));
         Recovered { program, admin, diary, diaries: Cell::new(1) }
@@ -48,7 +48,7 @@ impl Recovered {
         let back_up = async || {
             Ok(create::create(&self.admin, &Location::in_memory(), &options, &Progress::default()).await?)
         };
-        let (backup, ()) = tokio::join!(insist("the backup of a history", back_up), self.write());
+        let (backup, ()) = tokio::join!(retry_until_ok("the backup of a history", back_up), self.write());
         let backed_up_at = time::now();
         self.write().await;
         let shard = backup.manifest.groups_and_shards().next().expect("it was asked for");
@@ -58,12 +58,13 @@ impl Recovered {
         let loss = Loss::new(&self.program, &self.admin, shard.id);
         loss.at_times(self.revive(&loss)).await;
         time::sleep(4 * SLACK).await;
-        insist("the destroy of a history", async || Ok(self.admin.keyspace_destroy(NAME).await?)).await;
+        retry_until_ok("the destroy of a history", async || Ok(self.admin.keyspace_destroy(NAME).await?))
+            .await;
         let options = restore::Options { keyspaces: [NAME.to_owned()].into(), ..Default::default() };
         let client = &self.program.client;
         let progress = Progress::default();
         let restore = async || Ok(restore::restore(client, &self.admin, &backup, &options, &progress).await?);
-        insist("the restore of a history", restore).await;
+        retry_until_ok("the restore of a history", restore).await;
 
         diary.borrow_mut().rewind(saved, forgets);
         self.diary.replace(diary);
@@ -115,7 +116,7 @@ impl Recovered {
                 Err(error) if error.reason() == Reason::NoHistory => Ok(None),
                 found => Ok(Some(found?)),
             };
-            let found = insist("the read of a lost moment", read).await;
+            let found = retry_until_ok("the read of a lost moment", read).await;
             require!(found.is_none(), RULE, "{moment:?} has {found:?}");
             trace::count(conditions::LOST_MOMENT_REFUSED);
         }

@@ -2,7 +2,7 @@
 //! write atomically.
 
 use super::{DIRECTORY, Program};
-use crate::plan::{WORK_END, pick, spread};
+use crate::plan::{WORK_END, log_uniform, pick};
 use crate::time::{self, Ms};
 use crate::trace::{self, conditions, require};
 use bytes::Bytes;
@@ -26,7 +26,7 @@ struct Watch {
 pub(super) async fn run(program: Program) {
     let mut watch = Watch::new();
     while time::now() < WORK_END {
-        let lasts = spread(&mut rand::rng(), 1_000, STREAM_TIME_MAX).min(WORK_END - time::now());
+        let lasts = log_uniform(&mut rand::rng(), 1_000, STREAM_TIME_MAX).min(WORK_END - time::now());
         if let Ok(Err(status)) = tokio::time::timeout(time::ms(lasts), watch.follow(&program)).await {
             trace::event(&format!("the watch of the diaries failed: {}", status.message()));
         }

@@ -3,7 +3,7 @@
 use super::diary::{Diary, Forget, KEPT_VALUE_BYTES, State, covers};
 use super::reads::Reader;
 use super::{Program, Shared};
-use crate::plan::{Addition, pick, spread};
+use crate::plan::{Addition, log_uniform, pick};
 use crate::time::{self, Ms};
 use crate::trace::{self, conditions, require};
 use bytes::Bytes;
@@ -111,7 +111,8 @@ impl Writer {
     }
 
     async fn put_large(&self) -> Option<()> {
-        let bytes = spread(&mut rand::rng(), KEPT_VALUE_BYTES as u64 / 2, SIZE_BYTES_MIN * 3 / 4) as usize;
+        let bytes =
+            log_uniform(&mut rand::rng(), KEPT_VALUE_BYTES as u64 / 2, SIZE_BYTES_MIN * 3 / 4) as usize;
         let value = new_value();
         self.put(self.any(&[LARGE]), value.repeat(bytes / value.len()).into()).await
     }
@@ -191,7 +192,7 @@ impl Writer {
             return None;
         }
         let send = async |group: Group| {
-            self.diary.borrow_mut().note_rewritten(rewritten);
+            self.diary.borrow_mut().record_rewritten(rewritten);
             group.apply(plan).await
         };
         self.write(state, send).await

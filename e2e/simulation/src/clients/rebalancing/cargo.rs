@@ -1,7 +1,7 @@
 //! Writes the data that puts the nodes under memory pressure. It goes into the groups of the other workloads, and into
 //! a keyspace that grows during the faults and splits automatically.
 
-use crate::clients::{Program, insist, noted};
+use crate::clients::{Program, retry_until_ok, trace_failure};
 use crate::plan::FAULTS_FREEZE;
 use crate::time::{self, Ms};
 use crate::trace::{self, require};
@@ -32,9 +32,9 @@ pub(super) async fn load(program: &Program) -> Vec<Written> {
     let light_keys = rand::random_range(LIGHT_KEYS) / (program.setup().used().count() - 1);
     let fill = |id: u32| {
         let count = if id == HEAVY_GROUP { rand::random_range(HEAVY_KEYS) } else { light_keys };
-        let place = program.place(id);
-        let keys = (0..count).map(|number| place.key(&format!("cargo.{number}"))).collect();
-        write(program, Group::clone(&place), keys, 0)
+        let group_handle = program.group_handle(id);
+        let keys = (0..count).map(|number| group_handle.key(&format!("cargo.{number}"))).collect();
+        write(program, Group::clone(&group_handle), keys, 0)
     };
     let (mut written, grown) = tokio::join!(join_all(program.setup().used().map(fill)), grow(program));
     written.push(grown);
@@ -59,7 +59,8 @@ async fn write(program: &Program, group: Group, mut keys: Vec<String>, pause: Ms
     let mut count = 0;
     while count < keys.len() && time::now() < FAULTS_FREEZE {
         let is_written = program.records.may_grow.get()
-            && noted("a write of the cargo", group.put_with(&keys[count], &value, options).await).is_ok();
+            && trace_failure("a write of the cargo", group.put_with(&keys[count], &value, options).await)
+                .is_ok();
         count += usize::from(is_written);
         time::sleep(if is_written { pause } else { RETRY_AFTER }).await;
     }
@@ -74,7 +75,7 @@ pub(super) async fn check(written: &[Written]) {
 impl Written {
     async fn check(&self) {
         for key in &self.keys {
-            let node = insist("a read of the cargo", async || Ok(self.group.get(key).await?)).await;
+            let node = retry_until_ok("a read of the cargo", async || Ok(self.group.get(key).await?)).await;
             let bytes = node.and_then(|node| node.value).map(|value| value.len());
             require!(
                 bytes == Some(VALUE_BYTES),

@@ -1,7 +1,7 @@
 //! One process of `dtkv cluster rebalance --follow`, with the same calls. During the faults it is cancelled at random.
 
 use crate::clients::{Program, Records};
-use crate::plan::{FAULTS_END, FAULTS_FREEZE, pick, spread};
+use crate::plan::{FAULTS_END, FAULTS_FREEZE, log_uniform, pick};
 use crate::time::{self, Ms};
 use crate::trace::{self, conditions};
 use dtkv_client::Error;
@@ -85,7 +85,7 @@ impl<'a> Driver<'a> {
         let is_cancelled = !plan.steps.is_empty() && time::now() < FAULTS_END && rand::random_bool(0.25);
         let steps = self.take_steps(&plan);
         let outcome = if is_cancelled {
-            tokio::time::timeout(time::ms(spread(&mut rand::rng(), 50, 3_000)), steps).await.ok()
+            tokio::time::timeout(time::ms(log_uniform(&mut rand::rng(), 50, 3_000)), steps).await.ok()
         } else {
             Some(steps.await)
         };

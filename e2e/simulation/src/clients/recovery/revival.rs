@@ -1,6 +1,6 @@
 //! Takes away the quorum of a group or a shard, and revives it.
 
-use crate::clients::{Program, insist};
+use crate::clients::{Program, retry_until_ok};
 use crate::plan::FAULTS_FREEZE;
 use crate::time::{self, Ms};
 use crate::trace::{self, require};
@@ -61,12 +61,12 @@ impl<'a> Loss<'a> {
     /// `last_writes`, and miss them.
     pub async fn revive(&self, last_writes: impl Future<Output = ()>) -> Revived {
         let leader = async || Ok(self.admin.group_status(self.group, true).await?);
-        let mut voters = insist("the status", leader).await.voters;
+        let mut voters = retry_until_ok("the status", leader).await.voters;
         voters.shuffle(&mut rand::rng());
         let (survivors, lost) = voters.split_at(voters.len() / 2);
         self.lose(&survivors[..rand::random_range(0..2)]);
         last_writes.await;
-        let old = insist("the status", leader).await;
+        let old = retry_until_ok("the status", leader).await;
         self.lose(lost);
         let newest = Cell::new(None);
         let source = Cell::new(0);
@@ -85,9 +85,11 @@ impl<'a> Loss<'a> {
             self.admin.revive(&proposal).await?;
             newest.get().context("nothing is proposed")
         };
-        let Survivor { last_term, last_index, uncommitted, .. } = insist("the revival", revive).await;
-        let mut generations =
-            insist("the survey", async || self.replicas().await).await.into_iter().map(|it| it.generation);
+        let Survivor { last_term, last_index, uncommitted, .. } = retry_until_ok("the revival", revive).await;
+        let mut generations = retry_until_ok("the survey", async || self.replicas().await)
+            .await
+            .into_iter()
+            .map(|it| it.generation);
         let first = generations.next();
         require!(
             first != Some(old.generation) && generations.all(|other| Some(other) == first),

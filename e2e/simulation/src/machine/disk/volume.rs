@@ -16,7 +16,7 @@ pub(crate) const NO_SPACE: &str = "No space left on device";
 const NEW_LOG_TABLES_MAX: u32 = 8;
 const NEW_TABLES_MAX: u32 = 6;
 /// A memtable of state has the size of the log's, divided by this.
-const STATE_PART: u64 = 4;
+const STATE_BUFFER_DIVISOR: u64 = 4;
 /// The state is compacted in pieces of this many write buffers.
 const PIECE_BUFFERS: u64 = 3;
 
@@ -79,7 +79,7 @@ impl Files {
     pub fn is_log_full(&self) -> bool {
         let bytes = |family| self.memtables[family as usize];
         bytes(Family::Log) + bytes(Family::Meta) >= self.buffer_bytes
-            || bytes(Family::State1) >= self.buffer_bytes / STATE_PART
+            || bytes(Family::State1) >= self.buffer_bytes / STATE_BUFFER_DIVISOR
     }
 
     /// Writes the memtables of a database to tables. `live` has the size of its records.
@@ -111,13 +111,13 @@ impl Files {
     }
 
     /// The most space that the next flushes and compactions need, as the engine estimates it for RocksDB.
-    pub fn owed_bytes(&self, log_bytes: u64) -> u64 {
+    pub fn pending_write_bytes(&self, log_bytes: u64) -> u64 {
         let memtable = |family| self.memtables[family as usize];
         let state = memtable(Family::State1) + memtable(Family::State);
         memtable(Family::Log) + 2 * state + self.compaction_bytes(log_bytes)
     }
 
-    /// The part of [`Self::owed_bytes`] that is for compactions.
+    /// The part of [`Self::pending_write_bytes`] that is for compactions.
     pub fn compaction_bytes(&self, log_bytes: u64) -> u64 {
         let log = self.memtables[Family::Log as usize] + self.tables[Family::Log as usize];
         let state = |family| self.tables[family as usize].min(self.piece_bytes());
@@ -179,7 +179,9 @@ mod tests {
             let volume = Volume { total_bytes: 1_000, bytes_per_second: 1 };
             let mut files = Files { buffer_bytes: 10, ..Files::new(volume) };
             let mut bytes = 0;
-            while files.free_bytes() >= files.owed_bytes(if family == Family::Log { bytes } else { 0 }) + 30 {
+            while files.free_bytes()
+                >= files.pending_write_bytes(if family == Family::Log { bytes } else { 0 }) + 30
+            {
                 bytes += 10;
                 files.write(family, 10).unwrap();
                 files.flush(Part::of(family), live(family, bytes)).unwrap();

@@ -5,7 +5,7 @@ use crate::trace::{ADMIN, PROCESSES, ProcessId};
 use std::fmt;
 
 /// The smallest round-robin quantum: one packet on Ethernet.
-const TURN_BYTES_MIN: usize = 1_460;
+const QUANTUM_BYTES_MIN: usize = 1_460;
 /// The rate for which a window grows on a long link that is not narrow.
 const WIDE_BYTES_PER_SECOND: u64 = 12_500_000;
 
@@ -34,8 +34,8 @@ impl Links {
     }
 
     /// The round-robin quantum on a narrow link: the bytes of 2 ms.
-    pub(super) fn turn_bytes(&self) -> Option<usize> {
-        self.bytes_per_second.map(|rate| TURN_BYTES_MIN.max(rate as usize / 500))
+    pub(super) fn quantum_bytes(&self) -> Option<usize> {
+        self.bytes_per_second.map(|rate| QUANTUM_BYTES_MIN.max(rate as usize / 500))
     }
 
     /// The time that a check adds to its timeout for a local network: ten round trips, and the transfer of
@@ -71,7 +71,7 @@ impl Budgets {
         }
     }
 
-    pub fn has_room(&self, from: ProcessId, to: ProcessId) -> bool {
+    pub fn has_budget(&self, from: ProcessId, to: ProcessId) -> bool {
         self.sending[from] > 0 && self.receiving[to] > 0
     }
 
@@ -93,7 +93,7 @@ mod tests {
         for _ in 0..100 {
             budgets.refill(1_000);
             for &(from, to) in connections {
-                while budgets.has_room(from, to) {
+                while budgets.has_budget(from, to) {
                     budgets.spend(from, to, 2_500);
                     bytes += 2_500;
                 }

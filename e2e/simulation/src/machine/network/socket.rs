@@ -63,7 +63,7 @@ impl AsyncWrite for Socket {
                 return Poll::Pending;
             }
             let length =
-                bytes.len().min(PACKET_BYTES_MAX).min(network.links.turn_bytes().unwrap_or(usize::MAX));
+                bytes.len().min(PACKET_BYTES_MAX).min(network.links.quantum_bytes().unwrap_or(usize::MAX));
             if length > 0 {
                 own.unread_bytes += length;
                 network.send(self.id, self.side, Packet::Data(Bytes::copy_from_slice(&bytes[..length])));

@@ -4,7 +4,7 @@ use crate::cluster::backups::command::Shell;
 use crate::cluster::commands::tour::{console, constant, steps};
 use anyhow::{Context, Result, ensure};
 use dtkv_checker::ports::free_address;
-use dtkv_e2e::checker::wait::{PATIENCE, wait_until};
+use dtkv_e2e::checker::wait::{WAIT_TIMEOUT, wait_until};
 use dtkv_e2e::cluster::{Cluster, ClusterOptions, host};
 use rustix::process::{Pid, Signal, kill_process};
 use std::collections::HashMap;
@@ -67,7 +67,7 @@ async fn the_guide_from_git_to_nginx_prints_what_it_says() -> Result<()> {
         } else if let Some(job) = command.strip_suffix('&') {
             jobs.push(shell.start(&format!("{prelude}exec {job}"))?);
         } else if command.starts_with("curl ") {
-            wait_until(&format!("{expected:?} from nginx"), PATIENCE, async || {
+            wait_until(&format!("{expected:?} from nginx"), WAIT_TIMEOUT, async || {
                 let printed = shell.run(&command).await?;
                 Ok(if is_as_shown(&printed) { Ok(()) } else { Err(printed) })
             })

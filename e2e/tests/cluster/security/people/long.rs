@@ -6,7 +6,7 @@ use super::{create_config, put_with};
 use crate::cluster::console;
 use anyhow::{Context, Result, ensure};
 use dtkv_e2e::checker::ports::free_address;
-use dtkv_e2e::checker::wait::{PATIENCE, wait_until};
+use dtkv_e2e::checker::wait::{WAIT_TIMEOUT, wait_until};
 use dtkv_e2e::cluster::{Cluster, ClusterOptions, host};
 use keycloak::{INSTALLER, Keycloak, SECRET};
 use std::net::SocketAddr;
@@ -36,7 +36,7 @@ async fn start_proxy(cluster: &Cluster, keycloak: &Keycloak, address: SocketAddr
     command.env("GODEBUG", "http2client=0");
     command.env("OAUTH2_PROXY_CLIENT_SECRET", SECRET).env("OAUTH2_PROXY_COOKIE_SECRET", "0".repeat(32));
     let process = command.kill_on_drop(true).spawn()?;
-    wait_until("oauth2-proxy", PATIENCE, async || Ok(TcpStream::connect(address).await.is_ok())).await?;
+    wait_until("oauth2-proxy", WAIT_TIMEOUT, async || Ok(TcpStream::connect(address).await.is_ok())).await?;
     Ok(process)
 }
 

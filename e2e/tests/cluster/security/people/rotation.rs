@@ -7,7 +7,7 @@ use crate::cluster::security::callers::{kv, refused};
 use anyhow::{Result, ensure};
 use dtkv_client::v1::WatchEventsRequest;
 use dtkv_client::v1::failure::Reason::Unauthenticated;
-use dtkv_e2e::checker::wait::{PATIENCE, wait_until};
+use dtkv_e2e::checker::wait::{WAIT_TIMEOUT, wait_until};
 use dtkv_e2e::cluster::{Cluster, ClusterOptions};
 use futures::TryStreamExt;
 use serde_json::json;
@@ -18,7 +18,7 @@ fn refreshing_often() -> ClusterOptions {
 }
 
 async fn wait_for_warning(cluster: &Cluster, words: &str) -> Result<()> {
-    wait_until(words, PATIENCE, async || {
+    wait_until(words, WAIT_TIMEOUT, async || {
         let warning = cluster.admin(1).identity().await?.health.unwrap_or_default().rules_warning;
         let is_expected = warning.contains(words) && warning.is_empty() == words.is_empty();
         Ok(if is_expected { Ok(()) } else { Err(warning) })
@@ -28,7 +28,7 @@ async fn wait_for_warning(cluster: &Cluster, words: &str) -> Result<()> {
 
 async fn wait_for_keys(cluster: &Cluster, changes: f64) -> Result<()> {
     let metric = "dtkv_access_key_refreshes_total{outcome=\"changed\"}";
-    wait_until("the keys", PATIENCE, async || Ok(cluster.metric(1, metric).await? == changes)).await
+    wait_until("the keys", WAIT_TIMEOUT, async || Ok(cluster.metric(1, metric).await? == changes)).await
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -69,7 +69,7 @@ async fn cached_keys_outlast_an_outage_and_a_withdrawn_key_ends_its_streams() ->
     let events = kv(&cluster, 1, "person").await?.watch_events(watch).await?.into_inner();
     let next = Key::new();
     corp.publish(&[&next]);
-    let ended = tokio::time::timeout(PATIENCE, events.try_collect::<Vec<_>>()).await?;
+    let ended = tokio::time::timeout(WAIT_TIMEOUT, events.try_collect::<Vec<_>>()).await?;
     refused(ended, Unauthenticated, "not signed by a current key")?;
 
     corp.fail();

@@ -7,7 +7,7 @@ use dtkv_crds::{DtKvKeyspace, condition, names};
 use dtkv_e2e::checker::promise;
 use dtkv_e2e::cluster::host;
 use dtkv_e2e::image::{Kind, Recipe};
-use dtkv_e2e::kubernetes::managed::{LONG, Managed, RELEASE, is_settled, workspace};
+use dtkv_e2e::kubernetes::managed::{LONG, Managed, RELEASE, is_converged, workspace};
 use dtkv_e2e::kubernetes::{Kubernetes, Namespace};
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
@@ -54,7 +54,7 @@ async fn helm_cluster(managed: &Managed, verb: &str, charts: &Path) -> Result<()
 
 async fn wait_version(managed: &Managed, version: &str) -> Result<()> {
     let wait = managed.wait(LONG, |cluster| {
-        is_settled(cluster) && cluster.status.as_ref().and_then(|it| it.version.as_deref()) == Some(version)
+        is_converged(cluster) && cluster.status.as_ref().and_then(|it| it.version.as_deref()) == Some(version)
     });
     wait.await.map(drop)
 }

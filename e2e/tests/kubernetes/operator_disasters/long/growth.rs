@@ -54,7 +54,7 @@ async fn three_small_nodes_grow_and_split_under_a_writer() -> Result<()> {
     namespace
         .apply(&manifest.replace("namespace: dtkv", &format!("namespace: {}", namespace.name())))
         .await?;
-    store.wait_settled().await?;
+    store.wait_converged().await?;
     namespace.kubectl(&["wait", "dtkvk/carts", "--for=condition=Ready", "--timeout=2m"]).await?;
     let command = format!("write --keyspace {keyspace} --value-bytes {VALUE_BYTES} --pause-ms {PAUSE_MS}");
     store.start_sample(WRITER, &Vec::from_iter(command.split(' ')), &[]).await?;

@@ -76,7 +76,7 @@ export class Store {
   }
 
   /** Whether a key is above the partitions. @param {Key} key */
-  isAbove(key) {
+  isAbovePartitions(key) {
     return partitionOf(key, this.depth) === undefined;
   }
 
@@ -96,7 +96,7 @@ export class Store {
     return (
       isCurrent &&
       key !== "" &&
-      !this.isAbove(key) &&
+      !this.isAbovePartitions(key) &&
       this.may("write", key) &&
       Boolean(!owner || actingFor(this.caller, owner))
     );

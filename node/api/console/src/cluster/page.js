@@ -23,7 +23,7 @@ export function clusterPage(caller, signal) {
     { class: "problems", "aria-label": "Health", "aria-live": "polite" },
     empty("Loading…"),
   );
-  const picture = h("div", { class: "stack" });
+  const matrices = h("div", { class: "stack" });
   const charts = new Charts(signal);
   const tables = h("div", { class: "stack" });
   /** @type {Status | undefined} */
@@ -42,7 +42,7 @@ export function clusterPage(caller, signal) {
     patch(heading, h("h1", {}, "Cluster"), totals(status));
     patch(problems, health(status));
     patch(
-      picture,
+      matrices,
       placement("shards", shards, toShardColumns, view),
       keyspaces.length > 0 && keyspaceTable(keyspaces, caller),
       listed.length > 0 && groupTable("Shard", listed, shardName),
@@ -64,7 +64,7 @@ export function clusterPage(caller, signal) {
   poll(load, { everyMs: 2000, signal, report: notice.report });
   addEventListener("resize", show, { signal });
   return {
-    element: h("div", { class: "page stack" }, heading, notice.element, problems, picture, charts.element, tables),
+    element: h("div", { class: "page stack" }, heading, notice.element, problems, matrices, charts.element, tables),
     show,
   };
 }

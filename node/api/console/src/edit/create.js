@@ -38,10 +38,10 @@ export function askToCreate(store, directory, signal) {
   function check() {
     const key = parseKey(name.value.trim());
     const fault = key && faultOf(store, key.replace(/\.$/, ""));
-    const isAbove = store.isAbove(key);
-    confirm.disabled = Boolean(fault) || isAbove || !key || key.endsWith(".");
+    const isAbovePartitions = store.isAbovePartitions(key);
+    confirm.disabled = Boolean(fault) || isAbovePartitions || !key || key.endsWith(".");
     const rule = `${partitionRule(store.depth)} A key needs at least that many.`;
-    patch(advice, fault ? banner("warning", fault) : slashHint(key) || (isAbove && h("p", { class: "tip" }, rule)));
+    patch(advice, fault ? banner("warning", fault) : slashHint(key) || (isAbovePartitions && h("p", { class: "tip" }, rule)));
   }
 
   /** @param {Key} key @returns {Promise<boolean> | boolean} */

@@ -73,7 +73,7 @@ export async function saveDraft(store, draft, { bytes, over, query }, view) {
   } catch (error) {
     draft.isSaving = false;
     draft.failure = error;
-    if (mayHaveHappened(error)) draft.doubtful = { text, bytes };
+    if (mayHaveHappened(error)) draft.unconfirmed = { text, bytes };
   }
   draft.onSaveEnd?.();
 }

@@ -73,15 +73,15 @@ export class Editor {
   }
 
   /** Warns early of a conflict. @param {Entry | null} entry The current state of the key. */
-  noteChange(entry) {
+  recordChange(entry) {
     const draft = this.#draft;
     if (draft.isSaving) return;
     const hasChanged = (entry?.update_index ?? 0) !== this.#seen.index;
     if (
       entry &&
       hasChanged &&
-      draft.doubtful?.text === draft.text &&
-      isSame(versionOf(entry).bytes, draft.doubtful.bytes)
+      draft.unconfirmed?.text === draft.text &&
+      isSame(versionOf(entry).bytes, draft.unconfirmed.bytes)
     ) {
       // The save with the unknown outcome has happened after all.
       draft.isSaving = true;
@@ -178,7 +178,7 @@ export class Editor {
       ? await this.#store.read(key, { limit: 1 }, this.#signal).catch(() => undefined)
       : undefined;
     // The conflict may be with an earlier try of this very save.
-    if (theirs) this.noteChange(theirs);
+    if (theirs) this.recordChange(theirs);
     if (this.#draft.isSaving) return;
     if (theirs !== undefined && (theirs?.update_index ?? 0) !== this.#seen.index) this.#showConflict(theirs);
     else this.#notice.failWrite(failure);
@@ -202,7 +202,7 @@ export class Editor {
   }
 
   async #discard() {
-    const mayBeStored = Boolean(this.#draft.doubtful);
+    const mayBeStored = Boolean(this.#draft.unconfirmed);
     const isHarmless = !isChanged(this.#draft) && !mayBeStored;
     if (isHarmless || (await askToDiscard(this.#signal, mayBeStored))) this.#onClose(false);
   }

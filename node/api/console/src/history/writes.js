@@ -69,7 +69,7 @@ export function writeList(store, key, { isWhole, search, restore }, signal) {
   function add(change) {
     const { folded } = change;
     // A folded write can span partitions, which cannot be restored together.
-    const scope = store.isAbove(key) ? partitionOf(keyOf(folded ?? change), store.depth) : key;
+    const scope = store.isAbovePartitions(key) ? partitionOf(keyOf(folded ?? change), store.depth) : key;
     const write = JSON.stringify([idOf(change), scope]);
     if (write !== lastWrite) list.addWide("group", heading(change, scope));
     lastWrite = write;

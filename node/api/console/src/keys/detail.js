@@ -184,7 +184,7 @@ export class Detail {
     const past = this.#tabs.update(entry, Boolean(this.#editor));
     if (entry?.kind === "value") this.#value.setEntry(entry);
     if (this.#editor) {
-      if (this.#hasRead) this.#editor.noteChange(entry);
+      if (this.#hasRead) this.#editor.recordChange(entry);
       return this.#editor.element;
     }
     if (past) return past;

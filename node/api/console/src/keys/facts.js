@@ -68,7 +68,7 @@ export function aboveNote(store, key) {
     ? "This directory is above the partitions, and exists while something is below it. It has no index or count. " +
       "To remove it, remove each partition, or use `dtkv rm -r`."
     : "Values and locks need a key of at least that length.";
-  return store.isAbove(key) && h("p", { class: "tip" }, partitionRule(store.depth), " ", prose(rest));
+  return store.isAbovePartitions(key) && h("p", { class: "tip" }, partitionRule(store.depth), " ", prose(rest));
 }
 
 /** @param {string} name @param {Content} value */

@@ -23,7 +23,7 @@ export function follow(store, key, onRead, { signal, report }) {
   async function read() {
     entry = await readAgain(store, key, entry, signal);
     onRead(entry);
-    if (isWatching || entry?.kind === "dir" || store.isAbove(key)) return;
+    if (isWatching || entry?.kind === "dir" || store.isAbovePartitions(key)) return;
     isWatching = true;
     store.watch(key, readSoon, signal);
   }

@@ -129,7 +129,7 @@ export class SearchView {
     const inValues = search instanceof ValueSearch;
     const state = !isDone && (this.#isRunning ? "Searching: " : "Stopped: ");
     // Directories above the partitions do not know how many children they have.
-    const showsShare = !isDone && !this.#store.isAbove(below);
+    const showsShare = !isDone && !this.#store.isAbovePartitions(below);
     const keys = !showsShare ? plural(scanned, "key") : `${number(scanned)} of ${number(known)}+ keys`;
     patch(
       this.#status,

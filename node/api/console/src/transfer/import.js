@@ -35,7 +35,7 @@ export function askToImport(store, key, signal) {
   let shown;
   let isPartial = false;
   /** Until the user chooses, an import is atomic if it can be. */
-  let isStepChosen = false;
+  let isAtomicChosen = false;
   let comparing = new AbortController();
 
   /** Drops the preview and makes a new one. */
@@ -44,7 +44,7 @@ export function askToImport(store, key, signal) {
     comparing = new AbortController();
     confirm.disabled = true;
     fill(changes);
-    if (!isStepChosen) atomic.checked = true;
+    if (!isAtomicChosen) atomic.checked = true;
     const { file, query } = read();
     patch(status, file && "Comparing…");
     if (!file) return;
@@ -67,7 +67,7 @@ export function askToImport(store, key, signal) {
     try {
       return { result: await run(query) };
     } catch (error) {
-      if (isStepChosen || !(error instanceof ApiError) || error.isTransient) throw error;
+      if (isAtomicChosen || !(error instanceof ApiError) || error.isTransient) throw error;
       return { result: await run({ ...query, atomic: false }), obstacle: error };
     }
   }
@@ -133,7 +133,7 @@ export function askToImport(store, key, signal) {
   }
 
   fields.addEventListener("input", ({ target }) => {
-    isStepChosen ||= target === atomic;
+    isAtomicChosen ||= target === atomic;
     notice.clear();
     refresh();
   });

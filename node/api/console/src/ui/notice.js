@@ -9,7 +9,7 @@ import { icon } from "./icons.js";
 
 export const UNKNOWN_OUTCOME = "The outcome is unknown: check the key before you try again.";
 /** The codes of a write that has lost a race. The node's messages for them are meant for programs. */
-const LATE = ["CAS_MISMATCH", "FENCED", "NOT_FOUND", "PARENT_DIR_NOT_EXISTS"];
+const RACE_CODES = ["CAS_MISMATCH", "FENCED", "NOT_FOUND", "PARENT_DIR_NOT_EXISTS"];
 /** The node's advice to retry, which is removed because a poll retries by itself. */
 const RETRY_ADVICE = /[;,:.] (try again|retry)\b[^;]*$/i;
 
@@ -64,7 +64,7 @@ export const mayHaveHappened = (error) => error instanceof ApiError && error.may
 
 /** Why a write has failed, and whether it has happened. @param {unknown} error */
 export function writeFailure(error) {
-  if (LATE.some((code) => hasCode(error, code))) {
+  if (RACE_CODES.some((code) => hasCode(error, code))) {
     return "Another client has changed or removed this key meanwhile. Nothing was changed.";
   }
   return `${sentence(error)} ${mayHaveHappened(error) ? UNKNOWN_OUTCOME : "Nothing was changed."}`;

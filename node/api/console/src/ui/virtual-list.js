@@ -6,7 +6,7 @@ import { h } from "./dom.js";
 
 /** Browsers limit the height of an element. In longer lists, one pixel of scrolling stands for several. */
 const HEIGHT_MAX = 6_000_000;
-const SPARE_ROWS = 6;
+const OVERSCAN_ROWS = 6;
 
 export class VirtualList {
   #rows = h("div", { role: "none" });
@@ -41,7 +41,7 @@ export class VirtualList {
   /** The indexes of the rows that exist. */
   get visible() {
     const first = Math.floor(this.#offset / this.#rowHeight);
-    return range(Math.max(0, first - SPARE_ROWS), Math.min(this.#count, first + this.rowsPerPage + SPARE_ROWS));
+    return range(Math.max(0, first - OVERSCAN_ROWS), Math.min(this.#count, first + this.rowsPerPage + OVERSCAN_ROWS));
   }
 
   /** Sets the number of rows, and redraws them. @param {number} count */

@@ -4,7 +4,7 @@
 import assert from "node:assert/strict";
 import { test as nodeTest } from "node:test";
 import { browser, tool } from "../chromium.js";
-import { group, origin, PATIENCE_MS } from "./cluster.js";
+import { group, origin, WAIT_TIMEOUT_MS } from "./cluster.js";
 
 let unfinished = 0;
 
@@ -18,7 +18,7 @@ export function uncheckedTest(name, run) {
   nodeTest(name, async () => {
     // The certificates come from the test's own CA.
     const page = await browser.newPage({ ignoreHTTPSErrors: true, reducedMotion: "reduce" });
-    page.setDefaultTimeout(PATIENCE_MS);
+    page.setDefaultTimeout(WAIT_TIMEOUT_MS);
     try {
       await run(page);
     } catch (error) {

@@ -6,7 +6,7 @@ import { once } from "node:events";
 import { sleep } from "../../src/lib/tasks.js";
 
 /** The limit for each wait, on a busy machine. */
-export const PATIENCE_MS = 60_000;
+export const WAIT_TIMEOUT_MS = 60_000;
 
 /** @param {string} name */
 export const setting = (name) => process.env[name] ?? assert.fail(`${name} is not set; run: e2e/test console`);
@@ -22,7 +22,7 @@ const space = process.env.DTKV_TEST_KEYSPACE ? `keyspaces/${process.env.DTKV_TES
  * @param {() => Promise<T>} check
  */
 export async function eventually(check) {
-  const deadline = performance.now() + PATIENCE_MS;
+  const deadline = performance.now() + WAIT_TIMEOUT_MS;
   for (;;) {
     try {
       return await check();

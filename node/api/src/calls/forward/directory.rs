@@ -1,6 +1,6 @@
 //! Locates groups. No node knows all of them, so this node asks its peers and caches the result until a call fails.
 
-use super::{PeerClient, ask_peer, garbled};
+use super::{PeerClient, ask_peer, unreadable_answer};
 use dtkv_contract::v1::failure::Reason;
 use dtkv_node_base::clock;
 use dtkv_node_base::failure::Failure;
@@ -26,13 +26,13 @@ pub struct GroupLocation {
     /// A replica that has answered; a ready one if there is any.
     pub replica: NodeId,
     /// The path on which the leader has answered: the relays, if any, and then the leader.
-    pub way: Option<Vec<NodeId>>,
+    pub path: Option<Vec<NodeId>>,
 }
 
 impl GroupLocation {
-    fn along(way: Vec<NodeId>) -> Option<GroupLocation> {
-        let leader = *way.last()?;
-        Some(GroupLocation { leader: Some(leader), replica: leader, way: Some(way) })
+    fn along(path: Vec<NodeId>) -> Option<GroupLocation> {
+        let leader = *path.last()?;
+        Some(GroupLocation { leader: Some(leader), replica: leader, path: Some(path) })
     }
 }
 
@@ -71,9 +71,9 @@ impl Directory {
     }
 
     /// Keeps the relays to the leader, or forgets them if the lookup has found none.
-    fn note_relays(&self, location: &GroupLocation) {
+    fn record_relays(&self, location: &GroupLocation) {
         let Some(leader) = location.leader else { return };
-        let relays = location.way.iter().flatten().copied().filter(|node| *node != leader);
+        let relays = location.path.iter().flatten().copied().filter(|node| *node != leader);
         self.relays.lock().insert(leader, relays.collect());
     }
 }
@@ -89,7 +89,7 @@ impl PeerClient {
         let entry = self.directory.entry(group);
         let asked = clock::now();
         // A group that was not found may have been created since, and a link may have broken.
-        let is_usable = |found: &GroupLocation| self.has_way_to(found.leader.unwrap_or(found.replica));
+        let is_usable = |found: &GroupLocation| self.has_path_to(found.leader.unwrap_or(found.replica));
         let counts = |last: &&Lookup| {
             last.began >= since.unwrap_or(asked)
                 || since.is_none() && last.location.as_ref().is_ok_and(is_usable)
@@ -101,7 +101,7 @@ impl PeerClient {
             }
             let began = clock::now();
             let location = self.look_up(group, &[]).await;
-            location.iter().for_each(|location| self.directory.note_relays(location));
+            location.iter().for_each(|location| self.directory.record_relays(location));
             last.insert(Lookup { began, location }).location.clone()
         };
         tokio::time::timeout_at(deadline.into(), locate).await.unwrap_or_else(|_| {
@@ -121,7 +121,7 @@ impl PeerClient {
         while let Some((node, answer)) = answers.next().await {
             match answer {
                 Ok(state) if state.ready && state.leader_id == node.0 => {
-                    let found = GroupLocation { leader: Some(node), replica: node, way: Some(vec![node]) };
+                    let found = GroupLocation { leader: Some(node), replica: node, path: Some(vec![node]) };
                     if self.transport.can_forward(node) {
                         return Ok(found);
                     }
@@ -140,15 +140,15 @@ impl PeerClient {
             others.retain(|node| *node != me);
             others.truncate(OTHERS_ASKED_MAX);
             let candidates = if with_replica.is_empty() && askers.is_empty() { others } else { with_replica };
-            let way = self.ask_for_way(group, candidates, askers).await;
-            if let Some(found) = way.and_then(GroupLocation::along).or(last_resort) {
+            let path = self.ask_for_path(group, candidates, askers).await;
+            if let Some(found) = path.and_then(GroupLocation::along).or(last_resort) {
                 return Ok(found);
             }
         }
         match (replicas.into_iter().max_by_key(|(_, state)| (state.ready, state.leader_id != 0)), obstacle) {
             (Some((replica, state)), _) => {
                 let leader = (state.leader_id != 0).then_some(NodeId(state.leader_id));
-                Ok(GroupLocation { leader, replica, way: None })
+                Ok(GroupLocation { leader, replica, path: None })
             }
             (None, Some(obstacle)) => {
                 let message = format!("no node that responds has a replica of {group}, and {obstacle}");
@@ -196,7 +196,7 @@ impl PeerClient {
         let forwarder = self.transport.urgent_forwarder(node);
         match ask_peer(forwarder, group, Body::ReplicaQuery(true), deadline).await? {
             Body::ReplicaState(state) => Ok(state),
-            _ => Err(garbled(node)),
+            _ => Err(unreadable_answer(node)),
         }
     }
 

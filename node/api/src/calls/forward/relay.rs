@@ -8,7 +8,7 @@
 //! sends the call on once. So a call cannot loop or multiply, and a relay's failure is as definite as that of a direct
 //! call.
 
-use super::{Hop, PeerClient, pass_on, renewal};
+use super::{Hop, PeerClient, renewal, send_to_next};
 use crate::caller::margin;
 use crate::calls::decode;
 use crate::service::{REQUEST_OVERHEAD_BYTES, TIMEOUT_MAX};
@@ -51,13 +51,13 @@ impl PeerClient {
     }
 
     /// Whether `node` is reachable directly or through known relays.
-    pub(super) fn has_way_to(&self, node: NodeId) -> bool {
+    pub(super) fn has_path_to(&self, node: NodeId) -> bool {
         self.transport.can_forward(node) || !self.directory.relays(node).is_empty()
     }
 
     /// Asks the `candidates` for a path to the leader. Returns the first answer: its relays, and then the leader.
     /// `askers` are the nodes whose search has led here.
-    pub(super) async fn ask_for_way(
+    pub(super) async fn ask_for_path(
         &self,
         group: GroupId,
         mut candidates: Vec<NodeId>,
@@ -78,21 +78,21 @@ impl PeerClient {
     }
 
     /// Answers [`LOCATE`] with this node's path to the leader.
-    pub(crate) async fn offer_way(&self, group: GroupId, question: Bytes) -> Result<Vec<u8>, Failure> {
-        let _hold = self.budget.take(group, question.len() + REQUEST_OVERHEAD_BYTES)?;
+    pub(crate) async fn offer_path(&self, group: GroupId, question: Bytes) -> Result<Vec<u8>, Failure> {
+        let _permit = self.budget.take(group, question.len() + REQUEST_OVERHEAD_BYTES)?;
         let askers: Vec<NodeId> = decode::<Nodes>(question)?.ids.into_iter().map(NodeId).collect();
-        let mut way = self.way_from_here(group, &askers).await.ok_or_else(|| {
+        let mut path = self.path_from_here(group, &askers).await.ok_or_else(|| {
             Failure::new(Reason::GroupNotReady, format!("this node reaches no leader of {group}"))
         })?;
-        way.retain(|node| *node != self.store.node_id());
-        Ok(Nodes::of(&way).encode_to_vec())
+        path.retain(|node| *node != self.store.node_id());
+        Ok(Nodes::of(&path).encode_to_vec())
     }
 
     /// Finds a path to the leader. A local replica knows whom to ask, which avoids asking all nodes. This bypasses the
     /// shared lookups of the node's own calls, because two nodes that ask each other would deadlock.
-    async fn way_from_here(&self, group: GroupId, askers: &[NodeId]) -> Option<Vec<NodeId>> {
+    async fn path_from_here(&self, group: GroupId, askers: &[NodeId]) -> Option<Vec<NodeId>> {
         let Some(replica) = self.store.group(group).ok().filter(|replica| !replica.is_orphaned()) else {
-            return self.look_up(group, askers).await.ok()?.way;
+            return self.look_up(group, askers).await.ok()?.path;
         };
         let mut direct = None;
         if let Some(leader) = replica.leader().filter(|leader| !askers.contains(leader))
@@ -106,19 +106,19 @@ impl PeerClient {
                 return direct;
             }
         }
-        self.ask_for_way(group, replica.voter_nodes(), askers).await.or(direct)
+        self.ask_for_path(group, replica.voter_nodes(), askers).await.or(direct)
     }
 
     /// Sends a peer's call to the next node on its path. The node where it entered checks, audits and retries it.
     pub(crate) async fn relay(&self, group: GroupId, call: pb::ForwardedCall) -> Result<Body, Failure> {
-        let _hold = self.budget.take(group, call.request.len() + REQUEST_OVERHEAD_BYTES)?;
+        let _permit = self.budget.take(group, call.request.len() + REQUEST_OVERHEAD_BYTES)?;
         let (next, mut call) = next_step(call)?;
-        let deadline = clock::now() + share_time(&mut call, self.request_timeout);
+        let deadline = clock::now() + propagate_timeout(&mut call, self.request_timeout);
         // A call does not say whether it writes, and the large answers of reads must stay off the bypass lane.
         let write = renewal::describe(group, &call);
         let write = ForwardedWrite { may_read: write.may_read || !write.may_renew, ..write };
         let forwarder = self.forwarder_for(next, &call, (!is_watch(&call)).then_some(write));
-        pass_on(forwarder, group, call, true, deadline).await
+        send_to_next(forwarder, group, call, true, deadline).await
     }
 }
 
@@ -128,7 +128,7 @@ fn is_watch(call: &pb::ForwardedCall) -> bool {
 
 /// Deadline propagation: returns how long a relay waits for a call, and gives the next node less, so that its answer is
 /// in time.
-fn share_time(call: &mut pb::ForwardedCall, request_timeout: Duration) -> Duration {
+fn propagate_timeout(call: &mut pb::ForwardedCall, request_timeout: Duration) -> Duration {
     let timeout = Duration::from_micros(call.timeout_us).min(TIMEOUT_MAX);
     if is_watch(call) {
         // The timeout of a watch only says how long it polls for changes.
@@ -183,8 +183,8 @@ mod tests {
         let second = Duration::from_secs(1);
         let mut put = pb::ForwardedCall { timeout_us: 1_000_000, ..call(&[]) };
         let mut watch = pb::ForwardedCall { method: "WatchState".into(), ..put.clone() };
-        assert_eq!(share_time(&mut put, second), second);
-        assert_eq!(share_time(&mut watch, second), 2 * second);
+        assert_eq!(propagate_timeout(&mut put, second), second);
+        assert_eq!(propagate_timeout(&mut watch, second), 2 * second);
         assert!(put.timeout_us < 1_000_000 && watch.timeout_us == 1_000_000);
     }
 

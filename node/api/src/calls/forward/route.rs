@@ -11,8 +11,8 @@ use dtkv_node_base::ids::{GroupId, NodeId};
 use std::time::{Duration, Instant};
 
 /// Exponential backoff: the first retry follows at once, and later delays double within these bounds.
-const PAUSE_MIN: Duration = Duration::from_millis(5);
-const PAUSE_MAX: Duration = Duration::from_millis(100);
+const BACKOFF_MIN: Duration = Duration::from_millis(5);
+const BACKOFF_MAX: Duration = Duration::from_millis(100);
 /// No retry begins with less time than this: it would only turn a definite failure into an unknown outcome.
 const ATTEMPT_TIME_MIN: Duration = Duration::from_millis(20);
 
@@ -32,7 +32,7 @@ pub(crate) struct Route<'a> {
     deadline: Instant,
     /// Size of the request, which counts against the node's budget while it waits.
     bytes: usize,
-    pause: Duration,
+    backoff: Duration,
 }
 
 /// Whether another attempt is both safe and promising. Overload is left to the client, which must slow down.
@@ -54,7 +54,7 @@ impl<'a> Route<'a> {
         deadline: Instant,
         bytes: usize,
     ) -> Route<'a> {
-        Route { peers, caller, group, needs, deadline, bytes, pause: Duration::ZERO }
+        Route { peers, caller, group, needs, deadline, bytes, backoff: Duration::ZERO }
     }
 
     /// Retries once, but does not wait for a leader: for callers that would rather try another node.
@@ -71,7 +71,7 @@ impl<'a> Route<'a> {
             Needs::AnyReplica => (!replica.is_orphaned() && !replica.is_damaged()).then(|| replica.node_id()),
             Needs::Write | Needs::FreshRead => replica.leader(),
         });
-        match known.filter(|node| self.peers.has_way_to(*node)) {
+        match known.filter(|node| self.peers.has_path_to(*node)) {
             Some(node) => Ok(self.peers.target(node)),
             // Boxed, so that calls that need no search do not carry its state.
             None => Box::pin(self.search(None)).await,
@@ -102,7 +102,7 @@ impl<'a> Route<'a> {
 
     /// Looks for a target until it finds one. Lookups from before a failure are not trusted.
     async fn search(&mut self, mut failed: Option<Failure>) -> Result<Target, Failure> {
-        let _hold = self.peers.budget.take(self.group, self.bytes + REQUEST_OVERHEAD_BYTES)?;
+        let _permit = self.peers.budget.take(self.group, self.bytes + REQUEST_OVERHEAD_BYTES)?;
         loop {
             let since = failed.is_some().then(clock::now);
             if let Some(failure) = failed {
@@ -125,13 +125,13 @@ impl<'a> Route<'a> {
         if self.peers.stop.is_cancelled() {
             return Err(Failure::stopping("this node"));
         }
-        let is_late = clock::now() + self.pause + ATTEMPT_TIME_MIN >= self.deadline;
+        let is_late = clock::now() + self.backoff + ATTEMPT_TIME_MIN >= self.deadline;
         let has_waited = self.caller.waits_until.is_some_and(|until| clock::now() >= until);
-        if is_late || has_waited && !self.pause.is_zero() {
+        if is_late || has_waited && !self.backoff.is_zero() {
             return Err(for_caller(failure));
         }
-        tokio::time::sleep(self.pause).await;
-        self.pause = (self.pause * 2).clamp(PAUSE_MIN, PAUSE_MAX);
+        tokio::time::sleep(self.backoff).await;
+        self.backoff = (self.backoff * 2).clamp(BACKOFF_MIN, BACKOFF_MAX);
         Ok(())
     }
 }

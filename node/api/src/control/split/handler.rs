@@ -35,7 +35,7 @@ impl Handler {
             Call::ChangeEntry(change) => self.change_entry(id, &change).await?,
             Call::Announce(shards) => {
                 if let Some((number, _)) = numbers_of(id.0) {
-                    self.store.note_shards(number, shards);
+                    self.store.record_shard_count(number, shards);
                 }
             }
         }

@@ -1,7 +1,7 @@
 //! The steps that the leader of a parent takes, by its own state and the catalog.
 
 use super::{SplitDriver, attempt, calls, halves};
-use crate::metrics::Gauged;
+use crate::metrics::GaugeGuard;
 use crate::metrics::splits::Outcome;
 use dtkv_contract::v1::{Keyspace, Shard, Split};
 use dtkv_node_base::clock;
@@ -13,7 +13,7 @@ use futures::future::{join, join3};
 use std::sync::Arc;
 
 /// The next step for the leader of a shard.
-pub(super) enum Duty {
+pub(super) enum Action {
     /// The catalog asks this shard to split.
     Split,
     /// The split that has created the shard with this number has switched, but is not complete.
@@ -26,16 +26,16 @@ pub(super) enum Duty {
     Abort,
 }
 
-impl Duty {
-    pub fn of(group: &Group, shard: &Shard, entry: &Keyspace) -> Option<Duty> {
+impl Action {
+    pub fn of(group: &Group, shard: &Shard, entry: &Keyspace) -> Option<Action> {
         let state = group.split_state();
         match entry.split().filter(|split| is_parent(shard, entry, split.shard)) {
-            _ if shard.implied_shards() > entry.shards => Some(Duty::Finish(shard.implied_shards() - 1)),
-            Some(split) if split.shard < entry.shards => Some(Duty::Finish(split.shard)),
-            _ if shard.level < entry.level(shard.number) => Some(Duty::Narrow),
-            _ if state.shedding.is_some() => Some(Duty::Shed),
-            Some(_) => Some(Duty::Split),
-            None => state.is_copying.then_some(Duty::Abort),
+            _ if shard.implied_shards() > entry.shards => Some(Action::Finish(shard.implied_shards() - 1)),
+            Some(split) if split.shard < entry.shards => Some(Action::Finish(split.shard)),
+            _ if shard.level < entry.level(shard.number) => Some(Action::Narrow),
+            _ if state.shedding.is_some() => Some(Action::Shed),
+            Some(_) => Some(Action::Split),
+            None => state.is_copying.then_some(Action::Abort),
         }
     }
 }
@@ -57,13 +57,13 @@ impl Leader {
         GroupId(self.entry.group_id(shard))
     }
 
-    pub async fn carry_out(&self, duty: Duty) -> Result<(), Failure> {
-        match duty {
-            Duty::Split => self.split().await,
-            Duty::Finish(child) => self.finish(child).await,
-            Duty::Narrow => self.narrow().await,
-            Duty::Shed => self.shed().await,
-            Duty::Abort => self.group.commit_step(Step::Abort(true)).await.map(drop),
+    pub async fn execute(&self, action: Action) -> Result<(), Failure> {
+        match action {
+            Action::Split => self.split().await,
+            Action::Finish(child) => self.finish(child).await,
+            Action::Narrow => self.narrow().await,
+            Action::Shed => self.shed().await,
+            Action::Abort => self.group.commit_step(Step::Abort(true)).await.map(drop),
         }
     }
 
@@ -92,7 +92,7 @@ impl Leader {
     async fn measured_attempt(&self, split: &Split) -> (Outcome, Result<(), Failure>) {
         let term = self.group.leads();
         let began = clock::now();
-        let _in_progress = Gauged::new(&self.driver.metrics.in_progress);
+        let _in_progress = GaugeGuard::new(&self.driver.metrics.in_progress);
         let result = attempt::run(self, split).await;
         let outcome = match result {
             Ok(()) => Outcome::Switched,
@@ -133,10 +133,10 @@ impl Leader {
     }
 
     /// Takes a split out of the catalog.
-    async fn end(&self, is_it: impl Fn(&Split) -> bool, failure: &str) -> Result<(), Failure> {
+    async fn end(&self, is_target: impl Fn(&Split) -> bool, failure: &str) -> Result<(), Failure> {
         let change = |entry: &mut Keyspace| {
             if let Some(growth) = &mut entry.growth
-                && growth.split.take_if(|split| is_it(split)).is_some()
+                && growth.split.take_if(|split| is_target(split)).is_some()
             {
                 failure.clone_into(&mut growth.failure);
                 growth.ended_at_ms = clock::wall_ms();

@@ -5,7 +5,7 @@
 
 use super::calls::child_step;
 use super::leader::Leader;
-use super::retry::{RETRY_PAUSE, StallTimer, with_retries};
+use super::retry::{RETRY_DELAY, StallTimer, with_retries};
 use super::throttle::memory_margin;
 use super::window::Window;
 use dtkv_node_base::clock;
@@ -31,7 +31,7 @@ pub(super) struct Pipeline<'a> {
     child: GroupId,
     attempt: u64,
     /// The oldest first.
-    in_flight: VecDeque<Flight>,
+    in_flight: VecDeque<InFlightPiece>,
     window: Window,
     piece_time: Duration,
     child_bytes: u64,
@@ -41,7 +41,7 @@ pub(super) struct Pipeline<'a> {
     throttled_at: Instant,
 }
 
-struct Flight {
+struct InFlightPiece {
     step: ChildStep,
     bytes: usize,
     /// The size of this piece plus the earlier ones that were in flight when it was sent.
@@ -55,7 +55,7 @@ struct Answer {
     at: Instant,
 }
 
-impl Drop for Flight {
+impl Drop for InFlightPiece {
     fn drop(&mut self) {
         self.answer.abort();
     }
@@ -117,7 +117,7 @@ impl<'a> Pipeline<'a> {
         let step = ChildStep { stored_bytes, is_urgent, ..child_step(self.attempt, Step::Copy(piece)) };
         let answer = tokio::spawn(self.ask(step.clone()));
         let queued_bytes = self.in_flight_bytes() + bytes;
-        self.in_flight.push_back(Flight { step, bytes, queued_bytes, sent_at, answer });
+        self.in_flight.push_back(InFlightPiece { step, bytes, queued_bytes, sent_at, answer });
         // Lets the piece leave before the next one.
         tokio::task::yield_now().await;
         while self.in_flight.len() >= PIECES_IN_FLIGHT || self.in_flight_bytes() >= self.window.bytes() {
@@ -162,20 +162,20 @@ impl<'a> Pipeline<'a> {
         if let Some(answer) = &first {
             self.record_throttling(answer);
         }
-        let (answer, is_repeated) = match first.filter(|answer| answer.progress.deferral.is_none()) {
+        let (answer, was_retransmitted) = match first.filter(|answer| answer.progress.deferral.is_none()) {
             Some(answer) => (answer, false),
-            None => (self.repeat(ChildStep { is_urgent: false, ..flight.step.clone() }).await?, true),
+            None => (self.retransmit(ChildStep { is_urgent: false, ..flight.step.clone() }).await?, true),
         };
         self.child_bytes = answer.progress.tree_bytes;
         self.copied_bytes += flight.bytes as u64;
         self.leader.driver.metrics.copied_bytes.inc_by(flight.bytes as u64);
         self.piece_time = answer.at - flight.sent_at;
-        self.window.note(flight.queued_bytes, self.piece_time);
-        Ok(is_repeated)
+        self.window.record_sample(flight.queued_bytes, self.piece_time);
+        Ok(was_retransmitted)
     }
 
     /// Sends a piece until the child has applied it, or has stalled.
-    async fn repeat(&mut self, step: ChildStep) -> Result<Answer, Failure> {
+    async fn retransmit(&mut self, step: ChildStep) -> Result<Answer, Failure> {
         let mut timer = StallTimer::new(clock::now());
         loop {
             self.check_backlog()?;
@@ -183,7 +183,7 @@ impl<'a> Pipeline<'a> {
             self.record_throttling(&answer);
             let Some(deferral) = &answer.progress.deferral else { return Ok(answer) };
             timer.check(deferral, answer.at)?;
-            tokio::time::sleep(RETRY_PAUSE).await;
+            tokio::time::sleep(RETRY_DELAY).await;
         }
     }
 

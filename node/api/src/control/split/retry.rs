@@ -17,8 +17,8 @@ const STALL_TIMEOUT: Duration = Duration::from_secs(15);
 const SHORTAGE_TIMEOUT: Duration = Duration::from_secs(30);
 /// A shortage must shrink by more than its size divided by this to count as progress. Smaller changes are noise.
 const PROGRESS_DIVISOR: u64 = 8;
-pub(super) const RETRY_PAUSE: Duration = Duration::from_millis(50);
-const RETRY_PAUSE_MAX: Duration = Duration::from_secs(1);
+pub(super) const RETRY_DELAY: Duration = Duration::from_millis(50);
+const RETRY_DELAY_MAX: Duration = Duration::from_secs(1);
 
 /// Repeats a call after transient failures, as long as this replica leads the parent.
 pub(super) async fn with_retries<T, F: Future<Output = Result<T, Failure>>>(
@@ -30,7 +30,7 @@ pub(super) async fn with_retries<T, F: Future<Output = Result<T, Failure>>>(
         match call().await {
             Err(failure) if is_transient(&failure) && clock::now() < deadline => {
                 let asked = Duration::from_millis(failure.retry_after_ms.unwrap_or(0).into());
-                sleep(asked.clamp(RETRY_PAUSE, RETRY_PAUSE_MAX)).await;
+                sleep(asked.clamp(RETRY_DELAY, RETRY_DELAY_MAX)).await;
             }
             outcome => return outcome,
         }

@@ -42,7 +42,7 @@ pub(super) struct Throttle {
     engine: Engine,
     queue_bytes_max: usize,
     /// Locked while a piece waits, so that pieces keep their order.
-    turn: tokio::sync::Mutex<()>,
+    queue: tokio::sync::Mutex<()>,
     recent: Mutex<SlidingWindow>,
 }
 
@@ -52,7 +52,7 @@ impl Throttle {
             store,
             engine,
             queue_bytes_max,
-            turn: tokio::sync::Mutex::default(),
+            queue: tokio::sync::Mutex::default(),
             recent: Mutex::default(),
         }
     }
@@ -61,7 +61,7 @@ impl Throttle {
     pub async fn admit(&self, child: &Group, bytes: u64, is_urgent: bool) -> ChildProgress {
         let arrived = clock::now();
         // An urgent piece skips the queue: a piece of another split may hold the lock for longer than a freeze lasts.
-        let _turn = if is_urgent { None } else { Some(self.turn.lock().await) };
+        let _guard = if is_urgent { None } else { Some(self.queue.lock().await) };
         let mut throttled_us = 0;
         loop {
             let now = clock::now();
@@ -147,7 +147,7 @@ impl Load {
 
     fn memory_shortage(self, node: NodeId, child: GroupId, report: &MemoryReport) -> Option<Deferral> {
         let MemoryReport { used_bytes, limit_bytes, .. } = report;
-        let margin = self.part_of(memory_margin(*limit_bytes));
+        let margin = self.required_margin(memory_margin(*limit_bytes));
         let headroom = if report.unloaded_groups.contains(&child.0) { 0 } else { report.room_bytes };
         deferral(COPIES * self.bytes + margin, headroom, |missing| {
             format!(
@@ -166,7 +166,7 @@ impl Load {
         disk: DiskReport,
     ) -> Option<Deferral> {
         let DiskReport { free_bytes, reserve_bytes, .. } = disk;
-        let margin = self.part_of(disk_margin(reserve_bytes));
+        let margin = self.required_margin(disk_margin(reserve_bytes));
         let headroom = if report.oversized_groups.contains(&child.0) { 0 } else { disk.room_bytes };
         let in_reserve = if disk.is_low { reserve_bytes.saturating_sub(free_bytes) } else { 0 };
         deferral(in_reserve.saturating_add(DISK_COPIES * self.bytes + margin), headroom, |missing| {
@@ -183,7 +183,7 @@ impl Load {
     }
 
     /// How much of a margin must stay free.
-    fn part_of(self, margin: u64) -> u64 {
+    fn required_margin(self, margin: u64) -> u64 {
         if self.is_urgent { margin / URGENT_MARGIN_DIVISOR } else { margin }
     }
 }

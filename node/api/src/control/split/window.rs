@@ -33,7 +33,7 @@ impl Window {
     }
 
     /// Adjusts the window to a sample: `carried_bytes` have arrived in the time `took`.
-    pub fn note(&mut self, carried_bytes: usize, took: Duration) {
+    pub fn record_sample(&mut self, carried_bytes: usize, took: Duration) {
         let bytes = if took < PIECE_TIME { 2 * self.bytes } else { self.bytes / 2 };
         let by_rate = (carried_bytes as f64 * PIECE_TIME.div_duration_f64(took)) as usize;
         self.bytes = bytes.clamp(BYTES_MIN, by_rate.max(UNTRIED_BYTES_MAX).min(self.bytes_max));
@@ -45,18 +45,18 @@ mod tests {
     use super::*;
 
     /// The size at which the window converges on a link with `rate` bytes a second.
-    fn settled_bytes(disk_queue_bytes: usize, rate: f64) -> usize {
+    fn converged_bytes(disk_queue_bytes: usize, rate: f64) -> usize {
         let mut window = Window::new(disk_queue_bytes);
         for _ in 0..30 {
-            window.note(window.bytes(), Duration::from_secs_f64(window.bytes() as f64 / rate));
+            window.record_sample(window.bytes(), Duration::from_secs_f64(window.bytes() as f64 / rate));
         }
         window.bytes()
     }
 
     #[test]
     fn the_window_fits_the_link_and_leaves_most_of_the_disk_queue_to_clients() {
-        assert_eq!(settled_bytes(64 << 20, 1e9), BYTES_MAX);
-        assert_eq!(settled_bytes(256 << 10, 1e9), 64 << 10);
-        assert!((100_000..=200_000).contains(&settled_bytes(64 << 20, 200_000.0)));
+        assert_eq!(converged_bytes(64 << 20, 1e9), BYTES_MAX);
+        assert_eq!(converged_bytes(256 << 10, 1e9), 64 << 10);
+        assert!((100_000..=200_000).contains(&converged_bytes(64 << 20, 200_000.0)));
     }
 }

@@ -4,8 +4,8 @@
 //! Each has a task, so that the stream goes on. Tasks can overtake each other, so a frame of writes waits for the previous one
 //! of its group.
 
-use super::Taken;
-use crate::access::Pass;
+use super::ReceivedFrame;
+use crate::access::AuthContext;
 use crate::admission::Access;
 use crate::caller::Caller;
 use crate::calls::frame::check_at_entry;
@@ -43,7 +43,7 @@ impl Deferred {
 
 impl LastWrites {
     /// Whether this frame has to wait for an earlier one.
-    pub fn hold_up(&self, frame: &Frame) -> bool {
+    pub fn must_wait(&self, frame: &Frame) -> bool {
         !frame.read && self.0.get(&frame.group_id).is_some_and(|last| !last.task.is_finished())
     }
 }
@@ -52,26 +52,26 @@ impl Service {
     pub(super) fn defer_frame(
         &self,
         caller: Caller,
-        mut pass: Pass,
-        taken: Taken,
+        mut auth: AuthContext,
+        received: ReceivedFrame,
         reservation: Option<Reservation>,
         LastWrites(last_writes): &mut LastWrites,
     ) {
         let service = self.clone();
-        let group = taken.frame.group_id;
-        let is_read = taken.frame.read;
+        let group = received.frame.group_id;
+        let is_read = received.frame.read;
         // A forbidden frame must not wait, take memory, or hurry earlier writes. It changes nothing, so it may overtake them.
-        if !pass.allows_any(&taken.frame)
-            && let Err(failure) = check_at_entry(&pass, &taken.frame)
+        if !auth.allows_any(&received.frame)
+            && let Err(failure) = check_at_entry(&auth, &received.frame)
         {
-            return self.submit_frame(taken, Err(failure));
+            return self.submit_frame(received, Err(failure));
         }
-        let has_room = taken.replies.account.check_call();
+        let admitted = received.replies.account.check_call();
         // A reservation of tokens includes the memory for waiting.
-        let take_hold = || self.hold_waiting(GroupId(group), taken.frame.ops.len());
-        let hold = match has_room.and_then(|()| reservation.is_none().then(take_hold).transpose()) {
-            Ok(hold) => hold,
-            Err(failure) => return self.submit_frame(taken, Err(failure)),
+        let reserve_memory = || self.reserve_while_waiting(GroupId(group), received.frame.ops.len());
+        let memory = match admitted.and_then(|()| reservation.is_none().then(reserve_memory).transpose()) {
+            Ok(memory) => memory,
+            Err(failure) => return self.submit_frame(received, Err(failure)),
         };
         last_writes.retain(|_, last| !last.task.is_finished());
         let mut previous = if is_read { None } else { last_writes.remove(&group) };
@@ -82,14 +82,14 @@ impl Service {
                 service.await_reservation(reservation, hurried).await;
             }
             let waited = match &mut previous {
-                Some(previous) => previous.finish_by(taken.deadline).await,
+                Some(previous) => previous.finish_by(received.deadline).await,
                 None => Ok(()),
             };
-            drop((hold, reservation));
+            drop((memory, reservation));
             // The rules may have changed meanwhile.
-            match waited.and_then(|()| pass.renew()) {
-                Ok(_) if caller.forwards_frames => service.forward_taken(caller, &pass, taken).await,
-                renewed => service.submit_frame(taken, renewed.map(|_| &pass)),
+            match waited.and_then(|()| auth.renew()) {
+                Ok(_) if caller.forwards_frames => service.forward_received(caller, &auth, received).await,
+                renewed => service.submit_frame(received, renewed.map(|_| &auth)),
             }
             // The next frame must not overtake the previous one, even if this one has failed early.
             if let Some(previous) = previous.filter(|previous| !previous.task.is_finished()) {
@@ -103,19 +103,19 @@ impl Service {
         }
     }
 
-    async fn forward_taken(&self, caller: Caller, pass: &Pass, taken: Taken) {
-        let Taken { frame, arrived, deadline, ticket, place, replies, .. } = taken;
+    async fn forward_received(&self, caller: Caller, auth: &AuthContext, received: ReceivedFrame) {
+        let ReceivedFrame { frame, arrived, deadline, ticket, permit, replies, .. } = received;
         let id = frame.id;
         let group = frame.group_id;
         let count = frame.count;
         let access = Access::of(frame.read);
-        let result = self.forward_frame(caller, pass, frame, deadline).await;
+        let result = self.forward_frame(caller, auth, frame, deadline).await;
         if let (Some(ticket), Ok(reply)) = (ticket, &result) {
             ticket.end(reply.results.len());
         }
         let result = result
             .and_then(|reply| replies.account.check_answer(reply.results.len(), access).map(|()| reply));
         self.0.metrics.frame(group, access, count, arrived, result.as_ref().err());
-        replies.send(result.unwrap_or_else(|failure| self.failed_frame(id, failure)), place);
+        replies.send(result.unwrap_or_else(|failure| self.failed_frame(id, failure)), permit);
     }
 }

@@ -74,9 +74,9 @@ impl Exchange {
 
     /// Adds `Link` if another page follows. If the token does not fit, the link leads to an error: without one, callers
     /// would take this page for the last.
-    pub fn point_to(&self, next: Option<&str>, page: Response) -> Response {
+    pub fn with_next_link(&self, next: Option<&str>, page: Response) -> Response {
         let to_error = || "<?after=.see.body>; rel=\"next\"".to_owned();
         let cursor_bytes = page.headers().get("dtkv-cursor").map_or(0, |cursor| cursor.len());
-        page.with_any("link", next.map(|next| self.link(next, cursor_bytes).unwrap_or_else(to_error)))
+        page.with_optional("link", next.map(|next| self.link(next, cursor_bytes).unwrap_or_else(to_error)))
     }
 }

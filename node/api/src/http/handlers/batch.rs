@@ -64,7 +64,9 @@ pub async fn get(exchange: Exchange) -> HttpResult {
     let v1::BatchGetResponse { index, items, lag_ms, .. } =
         exchange.call::<calls::BatchGet>(&request).await?;
     let results = items.iter().map(|item| ItemResult::new(item.code(), item.node.as_ref())).collect();
-    Ok(reply::json(&BatchResult { index, results }).with("dtkv-index", index).with_any("dtkv-lag-ms", lag_ms))
+    Ok(reply::json(&BatchResult { index, results })
+        .with("dtkv-index", index)
+        .with_optional("dtkv-lag-ms", lag_ms))
 }
 
 pub async fn put(exchange: Exchange) -> HttpResult {

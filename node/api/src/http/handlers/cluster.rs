@@ -50,19 +50,19 @@ pub async fn status(exchange: Exchange) -> HttpResult {
 }
 
 pub async fn history(exchange: Exchange) -> HttpResult {
-    let _hold = exchange.service.hold_page(NO_GROUP)?;
+    let _permit = exchange.service.reserve_page(NO_GROUP)?;
     let load = exchange.service.load(exchange.query.number(NODE).map(NodeId)).await;
     Ok(reply::json(&load.map_err(|failure| Failure { outcome_unknown: false, ..failure })?))
 }
 
 pub async fn who_am_i(exchange: Exchange) -> HttpResult {
     let v1::WhoAmIResponse { identity, mode, may_operate, not_after, owner_prefix, .. } =
-        exchange.pass.describe();
+        exchange.auth.describe();
     let expires_ms = (not_after > 0).then_some(not_after.saturating_mul(1_000));
     let owner_prefix = crate::http::tree_node::hex(&owner_prefix);
-    let rights = exchange.pass.rights();
+    let rights = exchange.auth.rights();
     Ok(reply::json(&Identity {
-        may_act_for_owners: exchange.pass.may_act_for_owners(),
+        may_act_for_owners: exchange.auth.may_act_for_owners(),
         identity,
         mode,
         may_operate,

@@ -96,9 +96,9 @@ impl Source {
 
 /// Makes an `EventSource` reconnect after a transient problem. It gives up at any status but 200, so it gets the
 /// problem as a stream of one event.
-pub fn keep_trying(source: Option<Source>, problem: ProblemDetails) -> HttpResult {
+pub fn make_reconnect(source: Option<Source>, problem: ProblemDetails) -> HttpResult {
     let Some(Source(id)) = source else { return Err(problem) };
-    if !problem.may_pass() {
+    if !problem.is_transient() {
         return Err(problem);
     }
     let same_id = id.map(|id| block(&id, None)).unwrap_or_default();
@@ -143,7 +143,7 @@ pub async fn watch(exchange: &Exchange) -> HttpResult {
 }
 
 async fn watch_shards(exchange: &Exchange, address: &Address, last: Option<String>) -> HttpResult {
-    let Exchange { service, pass, key, query, .. } = exchange;
+    let Exchange { service, auth, key, query, .. } = exchange;
     if query.number(FROM).is_some() {
         return Err(ProblemDetails::invalid(
             "this directory spans partitions, which have no common index; instead of from, send the cursor of its listing",
@@ -159,7 +159,7 @@ async fn watch_shards(exchange: &Exchange, address: &Address, last: Option<Strin
     };
     let caller = Caller { allows_missing: query.flag(ALLOW_MISSING), ..exchange.caller() };
     let responses =
-        service.watch_keyspace_events(address, caller, pass.for_call(WATCH_METHOD), request).await?;
+        service.watch_keyspace_events(address, caller, auth.for_call(WATCH_METHOD), request).await?;
     let mut last = Bytes::new();
     let mut missing = None;
     // Each id has a position for every shard, so the text of all events of a response could be very large.

@@ -141,8 +141,9 @@ pub async fn list(exchange: Exchange) -> HttpResult {
         },
         removal_too_large: request.check_removal.then_some(found.is_removal_too_large),
     };
-    let response = reply::json(&page).with("dtkv-index", found.index).with_any("dtkv-lag-ms", found.lag_ms);
-    Ok(exchange.point_to(page.next.as_deref(), response))
+    let response =
+        reply::json(&page).with("dtkv-index", found.index).with_optional("dtkv-lag-ms", found.lag_ms);
+    Ok(exchange.with_next_link(page.next.as_deref(), response))
 }
 
 /// The position after which a page of changes begins.
@@ -175,8 +176,9 @@ pub async fn diff(exchange: Exchange) -> HttpResult {
         changes: found.edits.iter().map(|edit| KeyEdit::new(edit, values(&exchange))).collect(),
         next: past.next_token(&found.continuation),
     };
-    let response = reply::json(&page).with("dtkv-index", found.index).with_any("dtkv-lag-ms", found.lag_ms);
-    Ok(exchange.point_to(page.next.as_deref(), response))
+    let response =
+        reply::json(&page).with("dtkv-index", found.index).with_optional("dtkv-lag-ms", found.lag_ms);
+    Ok(exchange.with_next_link(page.next.as_deref(), response))
 }
 
 pub async fn forget(exchange: Exchange) -> HttpResult {

@@ -54,7 +54,7 @@ impl From<&v1::Keyspace> for Keyspace {
 }
 
 pub async fn list(exchange: Exchange) -> HttpResult {
-    let visible = exchange.service.visible_keyspaces(&exchange.pass).keyspaces;
+    let visible = exchange.service.visible_keyspaces(&exchange.auth).keyspaces;
     Ok(reply::json(&Keyspaces { keyspaces: visible.iter().map(Keyspace::from).collect() }))
 }
 

@@ -26,7 +26,7 @@ use std::time::{Duration, Instant};
 const HOLD_MS: u64 = 30_000;
 /// The TTL of a queue entry, and of a grant until its request confirms it. It is short, so that a caller that
 /// disconnects, or whose node fails, blocks the others only briefly.
-const PLACE: Duration = Duration::from_secs(6);
+const QUEUE_ENTRY_TTL: Duration = Duration::from_secs(6);
 
 /// A lock that the caller holds.
 #[derive(Serialize, JsonSchema)]
@@ -75,7 +75,7 @@ pub async fn acquire(exchange: Exchange) -> HttpResult {
     if answer.code() == Code::LockByOther && !wait.is_zero() {
         // Probe the connection. Otherwise a caller whose machine has vanished would get the lock for its whole
         // duration.
-        let _probing = exchange.pass.origin().map(|origin| origin.presence.probe());
+        let _probing = exchange.auth.origin().map(|origin| origin.presence.probe());
         wait_in_queue(&exchange, owner, &take, until).await?;
         answer = exchange.call::<calls::TryLock>(&take).await?;
         if answer.code() == Code::LockBySelf {
@@ -105,8 +105,8 @@ async fn wait_in_queue(
 ) -> Result<(), Failure> {
     loop {
         let left = until.saturating_duration_since(clock::now());
-        let hold_ms = PLACE.as_millis() as u64;
-        let wait_ms = left.min(PLACE).as_millis() as u64;
+        let hold_ms = QUEUE_ENTRY_TTL.as_millis() as u64;
+        let wait_ms = left.min(QUEUE_ENTRY_TTL).as_millis() as u64;
         if wait_ms == 0 {
             return Ok(());
         }
@@ -119,7 +119,8 @@ async fn wait_in_queue(
             }
             _ => {}
         }
-        if let Ok(granted) = tokio::time::timeout(left.min(PLACE / 3), grant(exchange, owner)).await {
+        if let Ok(granted) = tokio::time::timeout(left.min(QUEUE_ENTRY_TTL / 3), grant(exchange, owner)).await
+        {
             // The loop asks the leader, because the replica of the watch may still show an earlier grant.
             granted?;
         }
@@ -224,5 +225,5 @@ fn granted(exchange: &Exchange, owner: Owner, answer: v1::LockResponse) -> HttpR
     Ok(reply::json(&grant)
         .with("dtkv-index", index)
         .with("dtkv-owner", grant.owner)
-        .with_any("dtkv-guard", fits_header(&grant.guard).then_some(grant.guard)))
+        .with_optional("dtkv-guard", fits_header(&grant.guard).then_some(grant.guard)))
 }

@@ -52,7 +52,7 @@ pub async fn list(exchange: Exchange) -> HttpResult {
         .map_err(|_| ProblemDetails::invalid("after must be `next` of the previous page"))?;
     let next = exchange.next_token(&page.continuation);
     let owned = Owned { index: page.index, nodes: page.nodes.iter().map(Node::from).collect(), next };
-    Ok(exchange.point_to(owned.next.as_deref(), reply::json(&owned).with("dtkv-index", page.index)))
+    Ok(exchange.with_next_link(owned.next.as_deref(), reply::json(&owned).with("dtkv-index", page.index)))
 }
 
 pub async fn renew(exchange: Exchange) -> HttpResult {

@@ -91,7 +91,7 @@ pub async fn get(exchange: Exchange) -> HttpResult {
     } else {
         value(&exchange, &mut node, index, lag_ms)?
     };
-    Ok(described(response, &node, index, lag_ms))
+    Ok(with_node_headers(response, &node, index, lag_ms))
 }
 
 fn value(exchange: &Exchange, node: &mut v1::Node, index: u64, lag_ms: Option<u64>) -> HttpResult {
@@ -126,15 +126,15 @@ fn page_as_text(
     reply::typed(reply::TEXT, tree_node::lines(nodes) + &last_line)
 }
 
-fn described(response: Response, node: &v1::Node, index: u64, lag_ms: Option<u64>) -> Response {
+fn with_node_headers(response: Response, node: &v1::Node, index: u64, lag_ms: Option<u64>) -> Response {
     response
         .with("etag", format_args!("\"{}\"", node.update_index))
         .with("vary", "accept")
         .with("dtkv-index", index)
         .with("dtkv-kind", tree_node::kind(node.lock, node.dir))
-        .with_any("dtkv-ttl-ms", node.ttl_remaining_ms)
-        .with_any("dtkv-owner", node.owner.as_deref().map(tree_node::hex))
-        .with_any("dtkv-lag-ms", lag_ms)
+        .with_optional("dtkv-ttl-ms", node.ttl_remaining_ms)
+        .with_optional("dtkv-owner", node.owner.as_deref().map(tree_node::hex))
+        .with_optional("dtkv-lag-ms", lag_ms)
 }
 
 async fn list(exchange: &Exchange) -> HttpResult {
@@ -171,11 +171,12 @@ async fn list(exchange: &Exchange) -> HttpResult {
     } else {
         page_as_text(exchange, &nodes, next.as_deref(), cursor.as_ref().map_or(0, String::len))
     };
-    let mut response = described(response, &directory, index, lag_ms).with_any("dtkv-cursor", cursor);
+    let mut response =
+        with_node_headers(response, &directory, index, lag_ms).with_optional("dtkv-cursor", cursor);
     if is_merged {
         response.headers_mut().remove("etag");
     }
-    Ok(exchange.point_to(next.as_deref(), response))
+    Ok(exchange.with_next_link(next.as_deref(), response))
 }
 
 pub fn limit(exchange: &Exchange) -> u32 {

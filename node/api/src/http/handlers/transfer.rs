@@ -52,7 +52,7 @@ const SHOWN_MAX: usize = 100;
 /// A call that holds the node's only permit for transfers.
 struct Transfer<'a> {
     exchange: &'a Exchange,
-    turn: Arc<TakenSlot>,
+    permit: Arc<TakenSlot>,
     /// The nodes that have been read, in order.
     nodes: Vec<Node>,
     bytes: usize,
@@ -63,10 +63,10 @@ impl<'a> Transfer<'a> {
     /// checks them again.
     async fn begin(exchange: &'a Exchange, is_write: bool) -> Result<Transfer<'a>, ProblemDetails> {
         check_rights(exchange, &exchange.key, is_write)?;
-        Transfer::wait_for_turn(exchange, is_write).await
+        Transfer::acquire_permit(exchange, is_write).await
     }
 
-    async fn wait_for_turn(exchange: &'a Exchange, is_write: bool) -> Result<Transfer<'a>, ProblemDetails> {
+    async fn acquire_permit(exchange: &'a Exchange, is_write: bool) -> Result<Transfer<'a>, ProblemDetails> {
         let service = &exchange.service;
         let deadline = service.deadline_of(exchange.caller());
         let keyspace = exchange.find_keyspace().await?;
@@ -78,12 +78,12 @@ impl<'a> Transfer<'a> {
                 None => Ok(()),
             }
         };
-        let turn = service.0.transfers.take(numbers_of(group).map(|(keyspace, _)| keyspace), admission);
-        let Ok(turn) = tokio::time::timeout_at(deadline.into(), turn).await else {
+        let permit = service.0.transfers.take(numbers_of(group).map(|(keyspace, _)| keyspace), admission);
+        let Ok(permit) = tokio::time::timeout_at(deadline.into(), permit).await else {
             let message = "this node is busy with another import, export, rollback, copy or move; try again";
             return Err(Failure::overloaded(Limit::Transfers, message, RETRY_AFTER_MS).into());
         };
-        Ok(Transfer { exchange, turn: Arc::new(turn?), nodes: Vec::new(), bytes: 0 })
+        Ok(Transfer { exchange, permit: Arc::new(permit?), nodes: Vec::new(), bytes: 0 })
     }
 
     /// Runs work on a blocking thread, which keeps the permit until it ends, even if the caller disconnects.
@@ -91,8 +91,8 @@ impl<'a> Transfer<'a> {
         &self,
         work: impl FnOnce() -> Result<T, ProblemDetails> + Send + 'static,
     ) -> Result<T, ProblemDetails> {
-        let turn = self.turn.clone();
-        let done = dtkv_host::thread::spawn_blocking(move || (work(), turn)).await;
+        let permit = self.permit.clone();
+        let done = dtkv_host::thread::spawn_blocking(move || (work(), permit)).await;
         done.map_err(|_| Failure::internal("processing the keys failed; please report this"))?.0
     }
 
@@ -184,8 +184,8 @@ fn check_rights(exchange: &Exchange, key: &[u8], is_write: bool) -> Result<(), P
     check_key_or_root(key).or_else(|code| accepted(code, key))?;
     for need in [Need::Read(key)].into_iter().chain(is_write.then_some(Need::Write(key))) {
         match &exchange.keyspace {
-            Some(keyspace) => exchange.pass.check_keyspace(&keyspace.name, |report| report(need))?,
-            None => exchange.pass.require(exchange.group_id, need)?,
+            Some(keyspace) => exchange.auth.check_keyspace(&keyspace.name, |report| report(need))?,
+            None => exchange.auth.require(exchange.group_id, need)?,
         }
     }
     Ok(())

@@ -39,7 +39,7 @@ pub fn written(done: v1::WriteResponse, owner: Option<Owner>) -> Response {
 fn hinted(done: v1::WriteResponse, owner: Option<Owner>, hint: Option<&'static str>) -> Response {
     let body =
         Written { code: done.code().as_str_name(), index: done.index, owner: owner.map(Owner::text), hint };
-    reply::json(&body).with("dtkv-index", body.index).with_any("dtkv-owner", body.owner)
+    reply::json(&body).with("dtkv-index", body.index).with_optional("dtkv-owner", body.owner)
 }
 
 pub async fn put(exchange: Exchange) -> HttpResult {

@@ -104,12 +104,12 @@ fn group(info: &GroupInfo, health: &GroupHealth, temporary: &Temporary) -> Optio
     let leader = health.leader;
     let replicas: Vec<_> =
         health.members.iter().map(|(node, own)| replica(info, leader, *node, own)).collect();
-    let is_well = |replica: &ReplicaStatus| {
+    let is_healthy = |replica: &ReplicaStatus| {
         replica.state == ReplicaState::Ok && replica.integrity != Integrity::Disputed
             || replica.role == Role::Learner
     };
     let state = if health.can_commit {
-        if replicas.iter().all(is_well) { GroupState::Ok } else { GroupState::Degraded }
+        if replicas.iter().all(is_healthy) { GroupState::Ok } else { GroupState::Degraded }
     } else {
         GroupState::Unavailable
     };

@@ -1,13 +1,13 @@
 //! The messages of `WatchEvents`.
 
-use super::{Changes, Plain, check_keys};
+use super::{Changes, PlainWatch, check_keys};
 use crate::watch::packed::check_kinds;
 use bytes::Bytes;
 use dtkv_contract::v1::{self, WatchCursor, WatchEventsRequest, WatchEventsResponse};
 use dtkv_node_base::failure::Failure;
 use dtkv_node_base::ids::GroupId;
 
-impl Plain for WatchEventsRequest {
+impl PlainWatch for WatchEventsRequest {
     const METHOD: &str = "WatchEvents";
     type Response = WatchEventsResponse;
 

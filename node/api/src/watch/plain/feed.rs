@@ -1,11 +1,11 @@
 //! Serves a plain watch from this node's replica, by reading packed watches as a client would.
 
-use super::Plain;
+use super::PlainWatch;
 use crate::errors;
-use crate::metrics::Gauged;
+use crate::metrics::GaugeGuard;
 use crate::service::Service;
 use crate::watch::packed::check_ready;
-use crate::watch::turns::Waiter;
+use crate::watch::scheduler::Waiter;
 use bytes::Bytes;
 use dtkv_contract::packed::delivery::{Delivery, deliveries};
 use dtkv_contract::v1::{self, Code};
@@ -48,16 +48,20 @@ pub(super) struct Feed {
     start: v1::WatchCursor,
     /// For a watch from before a split: the index of the switch, after which it continues on the halves.
     until: Option<u64>,
-    _open: Gauged,
+    _open: GaugeGuard,
 }
 
 impl Feed {
-    pub async fn open(service: &Service, request: &impl Plain, shard_stamp: u64) -> Result<Feed, Failure> {
+    pub async fn open(
+        service: &Service,
+        request: &impl PlainWatch,
+        shard_stamp: u64,
+    ) -> Result<Feed, Failure> {
         let group = service.0.store.group(request.group())?;
         group.fetch_held_commit().await;
-        let waiter = service.0.watch_turns.waiter(group.id());
+        let waiter = service.0.watch_scheduler.waiter(group.id());
         let start = request.resumes_at().unwrap_or_default();
-        let _open = Gauged::new(&service.0.options.watch_metrics.streams);
+        let _open = GaugeGuard::new(&service.0.options.watch_metrics.streams);
         let until = group.switch_index(shard_stamp);
         let until = if request.resumes_at().is_some() { until } else { None };
         let mut feed = Feed { group, outbox: service.new_outbox(), waiter, start, until, _open };
@@ -77,7 +81,7 @@ impl Feed {
         Ok(feed)
     }
 
-    fn check_level(&self, request: &impl Plain) -> Result<(), Failure> {
+    fn check_level(&self, request: &impl PlainWatch) -> Result<(), Failure> {
         match self.until.zip(request.resumes_at()) {
             Some((until, cursor)) if cursor.index > until => Err(self.group.wrong_shard("has split")),
             _ => Ok(()),
@@ -85,9 +89,9 @@ impl Feed {
     }
 
     /// The next changes, or a progress mark if there are none within `wait`.
-    pub async fn next<W: Plain>(&mut self, request: &W, wait: Duration) -> Result<W::Response, Failure> {
+    pub async fn next<W: PlainWatch>(&mut self, request: &W, wait: Duration) -> Result<W::Response, Failure> {
         self.check_level(request)?;
-        self.waiter.take_turn().await;
+        self.waiter.wait_until_scheduled().await;
         let due = Instant::now() + if self.until.is_some() { Duration::ZERO } else { wait };
         loop {
             let is_due = Instant::now() >= due;

@@ -1,6 +1,6 @@
 //! The messages of `WatchState`.
 
-use super::{Changes, Plain, check_keys};
+use super::{Changes, PlainWatch, check_keys};
 use dtkv_contract::packed::delivery::DeliveryKind;
 use dtkv_contract::v1::{self, WatchStateRequest, WatchStateResponse};
 use dtkv_node_base::failure::Failure;
@@ -26,7 +26,7 @@ impl StateWatch {
     }
 }
 
-impl Plain for StateWatch {
+impl PlainWatch for StateWatch {
     const METHOD: &str = "WatchState";
     type Response = WatchStateResponse;
 

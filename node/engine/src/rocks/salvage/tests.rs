@@ -70,7 +70,7 @@ fn a_start_loses_only_the_damaged_blocks_and_keeps_the_originals() {
         assert!(matches!(state[1], (80..RECORDS, 0)), "{state:?}");
         assert!(matches!(log[1], (whole @ 80..RECORDS, empty) if whole + empty == RECORDS), "{log:?}");
         assert!(engine.sequence() >= sequence);
-        assert_eq!(path.join(ORIGINALS).read_dir().unwrap().count(), 2);
+        assert_eq!(path.join(QUARANTINE_FOLDER).read_dir().unwrap().count(), 2);
     }
 }
 
@@ -228,7 +228,7 @@ fn a_compaction_that_finds_damage_among_deleted_records_fails_only_once() {
         let engine = open(directory.path()).unwrap();
         delete_and_compact(&engine).unwrap();
         assert_eq!(counts(&engine, family), [(RECORDS, 0), (0, 0), (RECORDS, 0)]);
-        assert!(!directory.path().join(ORIGINALS).exists());
+        assert!(!directory.path().join(QUARANTINE_FOLDER).exists());
     }
 }
 
@@ -257,7 +257,7 @@ fn states_are_saved_after_an_automatic_compaction_has_made_the_log_refuse_writes
     };
     let mark = save(GROUPS[1], RECORDS - 1).unwrap();
     assert!(save(GROUPS[1], RECORDS).is_err(), "a state must not get ahead of its log");
-    block_on(engine.settle(mark)).unwrap();
+    block_on(engine.flush_state(mark)).unwrap();
     assert!(result.is_empty());
     drop(end_rescue);
     assert!(result.recv().unwrap().is_err());
@@ -309,7 +309,7 @@ fn a_copy_does_not_undo_the_writes_that_came_after_it() {
     engine.rocks().flush_tables();
     drop(engine);
     assert_eq!(open(path).unwrap().get(Family::State, &key).unwrap(), Some(b"later".to_vec()));
-    assert!(path.join(ORIGINALS).join("1").is_file());
+    assert!(path.join(QUARANTINE_FOLDER).join("1").is_file());
 }
 
 #[test]

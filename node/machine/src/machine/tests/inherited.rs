@@ -30,7 +30,7 @@ fn restored(format: u32) -> Fixture {
     old.tree = f.tree;
     let mut inheritance = Inheritance::new(format, 0);
     for (key, record) in std::collections::BTreeMap::from_iter(old.records()) {
-        new.load(&key, &inheritance.pass_on(&key, &record).unwrap_or(record)).unwrap();
+        new.load(&key, &inheritance.convert(&key, &record).unwrap_or(record)).unwrap();
     }
     Fixture { tree: new.tree, index: 1_000, clock_ms: f.clock_ms, format }
 }
@@ -56,7 +56,7 @@ fn expiry_delays_are_not_inherited() {
     assert_eq!(old.expiry_delays().len(), 1);
     let mut inheritance = Inheritance::new(FORMAT_VERSION, 0);
     for (key, record) in old.records() {
-        new.load(&key, &inheritance.pass_on(&key, &record).unwrap_or(record)).unwrap();
+        new.load(&key, &inheritance.convert(&key, &record).unwrap_or(record)).unwrap();
     }
     assert_eq!(new.expiry_delays(), []);
 }

@@ -259,7 +259,7 @@ fn the_next_generation_refuses_the_moments_that_it_has_lost() {
     put(&mut old, 10, "a", b"1");
     let mut inheritance = Inheritance::new(disk_format::FORMAT_VERSION, 0).complete_at(50);
     let mut pass_on = |(key, record): (Vec<u8>, Vec<u8>)| {
-        let record = inheritance.pass_on(&key, &record).unwrap_or(record);
+        let record = inheritance.convert(&key, &record).unwrap_or(record);
         (key, Bytes::from(record))
     };
     let mut machine = Disk(old.records().map(&mut pass_on).collect()).restore(Bounds::default());

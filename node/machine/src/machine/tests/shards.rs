@@ -16,7 +16,7 @@ pub(super) fn map(partition_depth: u32, shards: u32) -> Keyspace {
 pub(super) fn shard(map: &Keyspace, number: u32) -> Machine {
     let mut machine = Machine::default();
     let definition = map.shard(number).encode_to_vec().into();
-    machine.note_shard(Some(&ShardNote { level: map.level(number), definition, ..ShardNote::default() }));
+    machine.set_shard_note(Some(&ShardNote { level: map.level(number), definition, ..ShardNote::default() }));
     machine
 }
 
@@ -153,7 +153,7 @@ fn a_frame_of_another_level_gets_only_a_remembered_answer() {
     let mut machine = shard(&map(2, 2), 0);
     let put = |sequence, value| frame(Some(scope(sequence, 1)), &[Op::new(Kind::Put, b"cart.bob", value)]);
     assert_eq!(apply(&mut machine, 1, &put(1, b"1")).results, [OK]);
-    machine.note_shard(Some(&ShardNote {
+    machine.set_shard_note(Some(&ShardNote {
         level: 0,
         definition: map(2, 1).shard(0).encode_to_vec().into(),
         ..ShardNote::default()

@@ -38,8 +38,8 @@ impl Copying {
     }
 
     /// Sends a piece twice, and returns whether the child has everything.
-    fn send(&mut self, parent: &mut Machine, index: u64, mut room: usize) -> bool {
-        let mut piece = parent.next_piece(self.attempt, &mut room).unwrap();
+    fn send(&mut self, parent: &mut Machine, index: u64, mut budget: usize) -> bool {
+        let mut piece = parent.next_piece(self.attempt, &mut budget).unwrap();
         piece.number = self.pieces;
         self.pieces += 1;
         for _ in 0..2 {
@@ -47,7 +47,7 @@ impl Copying {
         }
         assert_eq!(self.child.tree.take_events(), []);
         restarted(&self.child);
-        room > 0
+        budget > 0
     }
 
     fn switch_after(&self, copied_through: u64) -> SplitStep {
@@ -128,7 +128,7 @@ fn behave_like_one_shard((steps, dice, depth): (Vec<Step>, Vec<u8>, u32)) -> Res
                 Action::KeepAlive | Action::DropOwner | Action::Expire | Action::ExpireOne { .. }
             )
         });
-        growing.shards.iter_mut().for_each(|shard| shard.note_shard(None));
+        growing.shards.iter_mut().for_each(|shard| shard.set_shard_note(None));
         if matches!(step.action, Action::KeepAlive | Action::DropOwner) {
             prop_assert_eq!(
                 renewed(&mut growing.shards, index, &step),
@@ -173,7 +173,7 @@ fn a_removal_that_is_not_copied_is_found() {
 
 /// Bob stays in the first split, and Alice moves.
 fn put(machine: &mut Machine, index: u64, level: u32, sequence: u64, key: &str) -> EntryResult {
-    machine.note_shard(Some(&ShardNote { level, ..ShardNote::default() }));
+    machine.set_shard_note(Some(&ShardNote { level, ..ShardNote::default() }));
     apply(machine, index, &frame(Some(scope(sequence, 1)), &[Op::new(Kind::Put, key.as_bytes(), b"v")]))
 }
 

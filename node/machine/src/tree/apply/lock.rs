@@ -27,7 +27,7 @@ impl Tree {
     }
 
     /// Whether the guard of a write matches the current holder of the lock.
-    pub(in crate::tree) fn passes(&self, (token, lock): (u64, &[u8])) -> bool {
+    pub(in crate::tree) fn is_guard_valid(&self, (token, lock): (u64, &[u8])) -> bool {
         token != 0 && self.lock_token(lock) == token || planted::has(Mistake::FencingIgnored)
     }
 
@@ -46,7 +46,7 @@ impl Tree {
         let held = ttl::labelled(ttl::begin(at, caller, hold_ms)?, at, op);
         check_lock_times(hold_ms, wait_ms)?;
         let name = entry_key(op.key, &held.owner);
-        let lock = match self.lock_place(at, op.key)? {
+        let lock = match self.find_lock_or_parent(at, op.key)? {
             Ok(lock) => lock,
             Err(above) => self.create(at, above, op, NewNode::lock(None, None)),
         };
@@ -104,7 +104,7 @@ impl Tree {
     }
 
     /// Returns the lock, or as `Err` the directory in which to create it.
-    fn lock_place(&self, at: ApplyContext, key: &[u8]) -> Result<Result<Slot, Slot>, Code> {
+    fn find_lock_or_parent(&self, at: ApplyContext, key: &[u8]) -> Result<Result<Slot, Slot>, Code> {
         check_lock_key(key)?;
         let found = self.find(key);
         let parent = match found {

@@ -41,7 +41,7 @@ impl Tree {
             self.check_removable(nodes, caller, guard).and_then(|()| self.check_expected(op, Some(slot)));
         // A transaction can still fail later, so it is charged when it ends.
         if !self.undo.is_open() {
-            self.allowance.settle(checked.is_err());
+            self.work_budget.end_operation(checked.is_err());
         }
         checked?;
         self.record_removal(slot);
@@ -52,15 +52,15 @@ impl Tree {
     /// Whether the entry's budget allows a visit of this directory. All replicas must agree, so this counts the nodes
     /// itself: the nodes that [`Tree::below`] visits depend on the size of this replica's event history.
     fn may_visit(&mut self, dir: Slot) -> bool {
-        let mut allowance = std::mem::take(&mut self.allowance);
-        let may_visit = allowance.visit(|limit| {
+        let mut work_budget = std::mem::take(&mut self.work_budget);
+        let may_visit = work_budget.visit(|limit| {
             if self.slab[dir].child_count() >= limit {
                 limit
             } else {
                 Walk::new(self, dir, true).take(limit).count()
             }
         });
-        self.allowance = allowance;
+        self.work_budget = work_budget;
         may_visit
     }
 

@@ -1,7 +1,7 @@
 //! Temporary nodes: create, renew and expire them.
 
 use super::check_value;
-use crate::tree::ahead::LOOKED_UP_AT_ONCE;
+use crate::tree::ahead::PREFETCH_BATCH;
 use crate::tree::node::NewNode;
 use crate::tree::slab::Slot;
 use crate::tree::ttl::{self, inherited};
@@ -28,7 +28,7 @@ impl Tree {
     ) -> Result<Code, Code> {
         let ttl = ttl::labelled(ttl::begin(at, caller, ttl_ms)?, at, op);
         check_value(at, op, op.value)?;
-        match self.place_temp(op.key, op.create_parents, ttl.owner)? {
+        match self.temp_write_target(op.key, op.create_parents, ttl.owner)? {
             WriteTarget::Taken(slot) if self.slab[slot].is_dir() => Err(Code::DirExists),
             WriteTarget::Taken(slot) => {
                 self.check_expected(op, Some(slot))?;
@@ -52,7 +52,7 @@ impl Tree {
         caller: Option<ClientId>,
     ) -> Result<Code, Code> {
         let ttl = ttl::labelled(ttl::begin(at, caller, ttl_ms)?, at, op);
-        match self.place_temp(op.key, op.create_parents, ttl.owner)? {
+        match self.temp_write_target(op.key, op.create_parents, ttl.owner)? {
             WriteTarget::Taken(slot) if self.slab[slot].is_dir() => {
                 self.set_ttl(slot, ttl);
                 Ok(Code::DirExists)
@@ -93,8 +93,8 @@ impl Tree {
         let named = expired(op.value).map_err(|_| Code::ClientReqError)?;
         let mut removed = 0;
         self.removal = EventKind::Expire;
-        for named in named.chunks(LOOKED_UP_AT_ONCE) {
-            self.look_up(named.iter().map(|named| named.key));
+        for named in named.chunks(PREFETCH_BATCH) {
+            self.prefetch(named.iter().map(|named| named.key));
             for named in named {
                 let Some(slot) = self.find(named.key) else { continue };
                 let Some(ttl) = &self.slab[slot].ttl else { continue };
@@ -139,11 +139,11 @@ impl Tree {
             ttl_index: at.index,
             label: None,
         };
-        self.withdraw(slot);
+        self.unindex_ttl(slot);
         if let Some(current) = &mut self.change(slot).ttl {
             **current = Ttl { label: current.label.take(), ..ttl };
         }
-        self.enroll(slot);
+        self.index_ttl(slot);
     }
 
     /// Delays an expiry by [`POSTPONED_MS`]. Only the start moves, so the TTL keeps its length for the next renewal.

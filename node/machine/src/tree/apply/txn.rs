@@ -28,7 +28,7 @@ impl Tree {
         let ops = txn.branch(succeeded).map(|inner| Ok(annotation::inherit(inner?, op)));
         let result = match self.apply_branch(at, ops, caller, op.guard, &mut branch) {
             Ok(()) => {
-                self.keep(savepoint);
+                self.commit(savepoint);
                 TxnResult { code: Code::Success, succeeded, failed_op: None, results: &branch }
             }
             Err((failed_op, code)) => {
@@ -36,7 +36,7 @@ impl Tree {
                 TxnResult { code, succeeded, failed_op: Some(failed_op), results: &[] }
             }
         };
-        self.allowance.settle(result.failed_op.is_some());
+        self.work_budget.end_operation(result.failed_op.is_some());
         result.pack(results);
     }
 
@@ -74,7 +74,7 @@ impl Tree {
                 Err(code) => return Err(code),
             };
             // A transaction that reads too much fails, because its results would not fit into a message.
-            if results.len() + bytes > BATCH_BYTES_MAX || !self.allowance.read(bytes) {
+            if results.len() + bytes > BATCH_BYTES_MAX || !self.work_budget.read(bytes) {
                 return Err(Code::ValueTooLong);
             }
             self.pack_get(op.key, at.clock_ms, results);

@@ -22,21 +22,21 @@ pub(in crate::tree) struct Reallocation {
 
 impl Reallocation {
     #[inline]
-    pub(in crate::tree) fn note_size(&mut self, bytes: u64) {
+    pub(in crate::tree) fn record_size(&mut self, bytes: u64) {
         self.peak_bytes = self.peak_bytes.max(bytes);
     }
 }
 
 impl Tree {
     /// Copies about `limit` nodes; true when nothing is left to do.
-    pub(super) fn reallocate(&mut self, limit: usize, room: u64) -> bool {
+    pub(super) fn reallocate(&mut self, limit: usize, headroom: u64) -> bool {
         // The old pages may all stay in use until the end, so the whole tree has to fit a second time.
         let freed = self.reallocation.peak_bytes.saturating_sub(self.bytes);
         let is_due = freed >= FREED_BYTES_MIN.max(self.bytes / 2) && !self.has_foreign;
-        if is_due && self.reallocation.after.is_none() && room / 2 >= self.bytes {
+        if is_due && self.reallocation.after.is_none() && headroom / 2 >= self.bytes {
             self.reallocation = Reallocation { peak_bytes: self.bytes, after: Some(Arc::default()) };
         }
-        if room < self.bytes / 2 {
+        if headroom < self.bytes / 2 {
             return true;
         }
         let Some(after) = self.reallocation.after.take() else { return true };
@@ -68,7 +68,7 @@ impl Tree {
     /// Copies a node's data to new memory, and puts the node back into its directory.
     fn reallocate_node(&mut self, slot: Slot) {
         // The indexes of TTLs share the key.
-        self.withdraw(slot);
+        self.unindex_ttl(slot);
         let node = &mut self.slab[slot];
         node.key = Arc::from(&node.key[..]);
         node.ttl = node.ttl.clone();

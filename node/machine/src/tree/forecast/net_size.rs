@@ -138,7 +138,7 @@ impl<'a> Overlay<'a> {
 
     fn write(&mut self, op: &Op<'a>, bytes: u64) {
         self.written.insert(op.key, bytes);
-        for dir in self.tree.made_path(op).into_iter().flat_map(ancestors) {
+        for dir in self.tree.key_needing_parents(op).into_iter().flat_map(ancestors) {
             if self.is_untouched(dir) {
                 break;
             }

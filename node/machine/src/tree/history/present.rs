@@ -1,7 +1,7 @@
 //! The present state that a search of the [`Past`] needs. Take the `Past` and this state under the same lock of the
 //! machine.
 
-use crate::journal::{Page, Past, Query, Room};
+use crate::journal::{Page, PageBudget, Past, Query};
 use crate::tree::node::{Body, Node};
 use crate::tree::{ROOT, Tree};
 use bytes::Bytes;
@@ -39,13 +39,13 @@ impl Tree {
         let path_start = query.key.len() + usize::from(!query.key.is_empty());
         let path = after.get(path_start..).filter(|path| !path.is_empty());
         let mut page = Page::default();
-        let mut room = Room::new(query.limit);
+        let mut budget = PageBudget::new(query.limit);
         let mut last = &b""[..];
         for node in dir.into_iter().flat_map(|dir| self.walk_from(dir, path, query.recursive)) {
             let is_listed = self.is_permanent(node) && !self.is_above_partitions(&node.key);
             let value = if is_listed && !query.keys_only { shared_value(node) } else { None };
             // Nodes that are not listed count too, which bounds the time for which the tree is locked.
-            if !room.take(node.key.len() + value.as_ref().map_or(0, Bytes::len)) {
+            if !budget.take(node.key.len() + value.as_ref().map_or(0, Bytes::len)) {
                 page.next = Query::position_of(last);
                 break;
             }

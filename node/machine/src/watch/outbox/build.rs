@@ -14,7 +14,7 @@ use std::sync::Arc;
 /// Deliveries are added to a response until it has this size.
 const RESPONSE_BYTES: u64 = 128 << 10;
 /// Maximum registrations and ends in one response.
-const NEWS_MAX: usize = 4096;
+const CONTROL_MESSAGES_MAX: usize = 4096;
 
 /// Deliveries under construction.
 pub(super) struct Packed {
@@ -22,7 +22,7 @@ pub(super) struct Packed {
     deliveries: u64,
     bytes_max: u64,
     /// Whether to track `last`, which only a stream that keeps the order needs.
-    notes_last: bool,
+    tracks_last: bool,
     /// The last packed event: its entry, and its offset there.
     last: Option<(Arc<EntryEvents>, u32)>,
 }
@@ -37,15 +37,15 @@ impl Packed {
         for (keys_only, ids) in [false, true].into_iter().zip(ids).filter(|(_, ids)| !ids.is_empty()) {
             pack_event(batch, &batch.events[at as usize], keys_only, ids, &mut self.bytes);
             self.deliveries += 1;
-            if self.notes_last {
-                self.note_last(batch, at);
+            if self.tracks_last {
+                self.record_last(batch, at);
             }
         }
     }
 
     /// Records the last packed event. The `Arc` is cloned only once for each entry, because many streams contend on its
     /// reference count.
-    fn note_last(&mut self, batch: &Arc<EntryEvents>, at: u32) {
+    fn record_last(&mut self, batch: &Arc<EntryEvents>, at: u32) {
         match &mut self.last {
             Some((known, last)) if Arc::ptr_eq(known, batch) => *last = at,
             last => *last = Some((batch.clone(), at)),
@@ -79,11 +79,11 @@ impl State {
             self.acknowledged_bytes,
             self.sent_bytes
         );
-        let room = (self.acknowledged_bytes + options.window_bytes).saturating_sub(self.sent_bytes);
-        if room > 0 {
-            let bytes_max = room.min(RESPONSE_BYTES);
-            let notes_last = self.keeps_order;
-            let mut packed = Packed { bytes: Vec::new(), deliveries: 0, bytes_max, notes_last, last: None };
+        let window_left = (self.acknowledged_bytes + options.window_bytes).saturating_sub(self.sent_bytes);
+        if window_left > 0 {
+            let bytes_max = window_left.min(RESPONSE_BYTES);
+            let tracks_last = self.keeps_order;
+            let mut packed = Packed { bytes: Vec::new(), deliveries: 0, bytes_max, tracks_last, last: None };
             self.pack_states(&mut packed);
             if planted::has(Mistake::EventOutOfOrder) {
                 self.pack_history(&mut packed);
@@ -193,6 +193,6 @@ impl State {
     }
 }
 
-fn take_some<T>(news: &mut VecDeque<T>) -> Vec<T> {
-    news.drain(..news.len().min(NEWS_MAX)).collect()
+fn take_some<T>(messages: &mut VecDeque<T>) -> Vec<T> {
+    messages.drain(..messages.len().min(CONTROL_MESSAGES_MAX)).collect()
 }

@@ -27,7 +27,7 @@ impl Position {
         Position { index, at: 0 }
     }
 
-    pub fn behind_event(self) -> Position {
+    pub fn after_event(self) -> Position {
         Position { at: self.at + 1, ..self }
     }
 }
@@ -70,7 +70,7 @@ impl State {
         let group = hub.group();
         let mut catch_up = self.catching_up.remove(&group).unwrap_or_else(|| CatchUp::new(hub, next));
         if next < catch_up.cursor {
-            self.note_read(&catch_up);
+            self.record_scanned(&catch_up);
             catch_up.began = next;
             catch_up.cursor = next;
         }
@@ -158,7 +158,7 @@ impl State {
                 let Some(watch) = self.watches.get_mut(id) else { continue };
                 let Mode::Events { next, kinds, .. } = &mut watch.mode else { continue };
                 if here >= *next && *kinds & bit(event.kind as i32) != 0 {
-                    *next = here.behind_event();
+                    *next = here.after_event();
                     ids[usize::from(watch.keys_only)].push(*id);
                 }
             }
@@ -167,7 +167,7 @@ impl State {
                 ids[0].drain(..).for_each(|id| self.end_scanning(catch_up, id, batch.index + 1));
             }
             packed.event(batch, here.at, &ids);
-            here = here.behind_event();
+            here = here.after_event();
             catch_up.cursor = here;
         }
         catch_up.cursor = Position::of_entry(batch.index + 1);
@@ -192,7 +192,7 @@ impl State {
     }
 
     fn go_live(&mut self, catch_up: &CatchUp) {
-        self.note_read(catch_up);
+        self.record_scanned(catch_up);
         for id in catch_up.by_key.values().flatten() {
             if let Some(Mode::Events { is_live, .. }) = self.watches.get_mut(id).map(|watch| &mut watch.mode)
             {
@@ -202,7 +202,7 @@ impl State {
     }
 
     /// Records in the watches how far the scan has read, so that they never get these events again.
-    fn note_read(&mut self, catch_up: &CatchUp) {
+    fn record_scanned(&mut self, catch_up: &CatchUp) {
         if catch_up.began == catch_up.cursor {
             return;
         }

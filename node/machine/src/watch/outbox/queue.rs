@@ -21,13 +21,13 @@ pub(super) struct Queue {
     node: Option<Arc<NodeHistory>>,
 }
 
-const PLACE_BYTES: u64 = size_of::<Queued>() as u64;
+const SLOT_BYTES: u64 = size_of::<Queued>() as u64;
 
 impl Queue {
     /// Whether another event may be queued if all together may use `bytes_max` of memory. The events of one
     /// entry stay together, unless so many watches wait for them that the queue itself takes more memory than
     /// the entry.
-    pub fn has_room(&self, batch: &Arc<EntryEvents>, bytes_max: u64) -> bool {
+    pub fn has_capacity(&self, batch: &Arc<EntryEvents>, bytes_max: u64) -> bool {
         let own = if is_of(self.events.back(), batch) { 2 * batch.bytes() } else { 0 };
         self.bytes <= bytes_max + own
     }
@@ -66,20 +66,20 @@ impl Queue {
             event.batch.index,
             event.at
         );
-        self.bytes += PLACE_BYTES;
+        self.bytes += SLOT_BYTES;
         if !is_of(self.events.back(), &event.batch) {
             self.bytes += event.batch.bytes();
-            self.node.get_or_insert_with(|| node.clone()).note_queued(&event.batch);
+            self.node.get_or_insert_with(|| node.clone()).record_queued(&event.batch);
         }
         self.events.push_back(event);
     }
 
     pub fn pop(&mut self) -> Option<Queued> {
         let event = self.events.pop_front()?;
-        self.bytes -= PLACE_BYTES;
+        self.bytes -= SLOT_BYTES;
         if !is_of(self.events.front(), &event.batch) {
             self.bytes -= event.batch.bytes();
-            self.node.iter().for_each(|node| node.note_dequeued(&event.batch));
+            self.node.iter().for_each(|node| node.record_dequeued(&event.batch));
         }
         debug_assert!(
             !self.is_empty() || self.bytes == 0,

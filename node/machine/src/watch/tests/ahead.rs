@@ -17,8 +17,8 @@ fn at_5() -> (Fixture, Stream) {
     (fixture, Stream::new())
 }
 
-fn judge(ahead: &[Ahead], reached: u64) {
-    ahead.iter().for_each(|watch| watch.judge(reached));
+fn end_if_unreached(ahead: &[Ahead], reached: u64) {
+    ahead.iter().for_each(|watch| watch.end_if_unreached(reached));
 }
 
 #[test]
@@ -30,7 +30,7 @@ fn only_those_that_the_group_has_not_reached_either_end() {
     for asked in [state(3, 6), events(4, 7), state(5, 7), events(6, 8)] {
         fixture.watch(&stream, asked).unwrap();
     }
-    judge(&fixture.hub.take_ahead(), 6);
+    end_if_unreached(&fixture.hub.take_ahead(), 6);
     for _ in 0..2 {
         fixture.apply(&[put("a")]);
         fixture.dispatch();
@@ -55,7 +55,7 @@ fn what_is_reached_meanwhile_is_not_judged() {
     let ahead = fixture.hub.take_ahead();
     stream.outbox.cancel(2);
     fixture.watch(&stream, events(2, 7)).unwrap();
-    judge(&ahead, 6);
+    end_if_unreached(&ahead, 6);
     fixture.apply(&[put("a")]);
     fixture.dispatch();
     assert_eq!(stream.take(2), [delivery(DeliveryKind::Put, "a", 7)], "it only has the same id");

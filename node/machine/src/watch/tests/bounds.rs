@@ -120,11 +120,11 @@ fn a_stream_that_ends_while_it_takes_a_watch_leaves_nothing_behind() {
 #[test]
 fn requests_wait_while_their_client_does_not_read_the_answers() {
     let mut stream = Stream::new();
-    assert!(stream.outbox.room_for_news().now_or_never().is_some());
+    assert!(stream.outbox.wait_for_control_capacity().now_or_never().is_some());
     (0..50_000).for_each(|id| stream.outbox.refuse(id, v1::Failure::default()));
-    assert!(stream.outbox.room_for_news().now_or_never().is_none());
+    assert!(stream.outbox.wait_for_control_capacity().now_or_never().is_none());
     stream.drain();
-    assert!(stream.outbox.room_for_news().now_or_never().is_some());
+    assert!(stream.outbox.wait_for_control_capacity().now_or_never().is_some());
     assert_eq!(stream.ended.len(), 50_000);
 }
 

@@ -57,7 +57,7 @@ impl ForwardedWrite {
 
     /// The key of the byte budget on the bypass. Small renewals have their own, so that other writes of the keyspace
     /// cannot crowd them out.
-    fn allowance(&self) -> (FlowId, bool) {
+    fn budget_key(&self) -> (FlowId, bool) {
         (FlowId::of(self.group.0), self.is_small_renewal())
     }
 }
@@ -103,7 +103,7 @@ pub(super) struct Reservation {
     backlog: Arc<Backlog>,
     write: ForwardedWrite,
     path: Path,
-    is_on_its_way: AtomicBool,
+    is_in_flight: AtomicBool,
 }
 
 impl Backlog {
@@ -111,7 +111,7 @@ impl Backlog {
         let mut unanswered = self.0.lock();
         let path = unanswered.choose(write, bypass);
         unanswered.update(write, path, |bytes| bytes + write.bytes);
-        Reservation { backlog: self.clone(), write, path, is_on_its_way: AtomicBool::new(false) }
+        Reservation { backlog: self.clone(), write, path, is_in_flight: AtomicBool::new(false) }
     }
 
     /// Forgets the writes that were abandoned on each connection up to these times.
@@ -125,7 +125,7 @@ impl Backlog {
 
 impl Unanswered {
     fn choose(&self, write: ForwardedWrite, bypass: Bypass) -> Path {
-        let on_bypass = self.on_bypass.get(&write.allowance()).copied().unwrap_or(0);
+        let on_bypass = self.on_bypass.get(&write.budget_key()).copied().unwrap_or(0);
         if write.bytes > SMALL_BYTES_MAX || on_bypass + write.bytes > BACKLOG_BYTES {
             return if self.on_lane + write.bytes > BACKLOG_BYTES { Path::Backlog } else { Path::Lane };
         }
@@ -161,7 +161,7 @@ impl Unanswered {
         match path {
             Path::Lane => {}
             Path::Backlog => update_count(&mut self.in_backlog, write.group, change),
-            Path::Bypass => update_count(&mut self.on_bypass, write.allowance(), change),
+            Path::Bypass => update_count(&mut self.on_bypass, write.budget_key(), change),
         }
     }
 }
@@ -180,8 +180,8 @@ impl Reservation {
     }
 
     /// Sets whether the write is in flight. If it is when the reservation is dropped, it counts as abandoned.
-    pub fn set_on_its_way(&self, is_on_its_way: bool) {
-        self.is_on_its_way.store(is_on_its_way, Ordering::Relaxed);
+    pub fn set_in_flight(&self, is_in_flight: bool) {
+        self.is_in_flight.store(is_in_flight, Ordering::Relaxed);
     }
 }
 
@@ -190,7 +190,7 @@ impl Drop for Reservation {
         let write = self.write;
         let mut unanswered = self.backlog.0.lock();
         unanswered.update(write, self.path, |count| count - write.bytes);
-        if self.is_on_its_way.load(Ordering::Relaxed) {
+        if self.is_in_flight.load(Ordering::Relaxed) {
             let abandoned = match self.path {
                 Path::Lane | Path::Backlog => &mut unanswered.abandoned_on_lane,
                 Path::Bypass => &mut unanswered.abandoned_on_bypass,
@@ -225,7 +225,7 @@ mod tests {
     #[test]
     fn only_its_own_group_follows_a_write_that_was_abandoned_on_the_lane() {
         let backlog = Arc::new(Backlog::default());
-        backlog.reserve(write(1, 100), Bypass::Usable).set_on_its_way(true);
+        backlog.reserve(write(1, 100), Bypass::Usable).set_in_flight(true);
         backlog.forget_abandoned(None, Some(clock::now()));
         assert!(!backlog.reserve(write(1, 100), Bypass::Preferred).takes_bypass());
         assert!(backlog.reserve(write(2, 100), Bypass::Usable).takes_bypass());
@@ -237,7 +237,7 @@ mod tests {
     fn small_renewals_overtake_an_abandoned_put_unless_they_are_in_a_frame() {
         let backlog = Arc::new(Backlog::default());
         let takes_bypass = |write| backlog.reserve(write, Bypass::Usable).takes_bypass();
-        backlog.reserve(write(1, 20_000), Bypass::Usable).set_on_its_way(true);
+        backlog.reserve(write(1, 20_000), Bypass::Usable).set_in_flight(true);
         assert!(takes_bypass(renewal(1)));
         assert!(takes_bypass(ForwardedWrite { kind: WriteKind::TryLock, ..renewal(1) }));
         assert!(!takes_bypass(ForwardedWrite { kind: WriteKind::Frame, ..renewal(1) }));
@@ -250,7 +250,7 @@ mod tests {
         let takes_bypass = |write| backlog.reserve(write, Bypass::Preferred).takes_bypass();
         let release = ForwardedWrite { kind: WriteKind::Release, ..write(1, 100) };
         let try_lock = ForwardedWrite { kind: WriteKind::TryLock, ..renewal(1) };
-        backlog.reserve(release, Bypass::Usable).set_on_its_way(true);
+        backlog.reserve(release, Bypass::Usable).set_in_flight(true);
         assert!(!takes_bypass(try_lock) && takes_bypass(renewal(1)));
         backlog.forget_abandoned(Some(clock::now()), None);
         assert!(takes_bypass(try_lock));
@@ -260,7 +260,7 @@ mod tests {
     fn small_writes_follow_one_that_was_abandoned_on_the_bypass() {
         let backlog = Arc::new(Backlog::default());
         let takes_bypass = |write| backlog.reserve(write, Bypass::Usable).takes_bypass();
-        backlog.reserve(renewal(1), Bypass::Preferred).set_on_its_way(true);
+        backlog.reserve(renewal(1), Bypass::Preferred).set_in_flight(true);
         assert!(takes_bypass(write(1, 100)));
         assert!(!takes_bypass(write(1, 500_000)) && !takes_bypass(write(2, 100)));
         backlog.forget_abandoned(None, Some(clock::now()));

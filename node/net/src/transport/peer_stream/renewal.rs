@@ -72,14 +72,14 @@ impl Link {
             state.undialled = None;
             state.next_call
         };
-        self.give_up(|id, pending| id < first_new && matches!(pending, Pending::Session(_)));
+        self.fail_calls(|id, pending| id < first_new && matches!(pending, Pending::Session(_)));
         let link = self.clone();
         let stop = shared.stop.clone();
         let mut old = old;
         shared.spawn(async move {
             stop.run_until_cancelled(link.drain(&mut old, first_new)).await;
             old.outbound.close();
-            link.give_up(|id, _| id < first_new);
+            link.fail_calls(|id, _| id < first_new);
         });
     }
 
@@ -95,7 +95,7 @@ impl Link {
         }
     }
 
-    fn give_up(&self, is_old: impl Fn(u64, &Pending) -> bool) {
+    fn fail_calls(&self, is_old: impl Fn(u64, &Pending) -> bool) {
         let old: Vec<_> = self.state.lock().pending.extract_if(|id, pending| is_old(*id, pending)).collect();
         let failure = unreachable(self.peer, "the connection was replaced").unknown();
         old.into_iter().for_each(|(_, waiting)| waiting.fail(failure.clone()));

@@ -114,7 +114,7 @@ async fn the_clones_of_a_whole_cluster_are_refused_and_reported_and_learn_nothin
         }
         assert!(clone.transport.is_fenced() && clone.events.is_empty() && clone.messages.is_empty());
         assert_eq!(clone.transport.disks().era(), 0);
-        assert_eq!(clone.transport.disks().take_news(), None);
+        assert_eq!(clone.transport.disks().take_peer_changes(), None);
     }
 }
 
@@ -130,7 +130,7 @@ async fn a_clone_that_advertises_the_address_of_the_original_is_refused() {
 
 #[tokio::test]
 async fn a_starting_original_beats_an_earlier_clone_that_advertises_its_address() {
-    let [a, b] = cluster(|options| options.move_delay = 2 * PATIENCE).await;
+    let [a, b] = cluster(|options| options.move_delay = 2 * WAIT_TIMEOUT).await;
     let directory = Directory::of(&b);
     let identity = b.transport.identity();
     let address = b.stop().await;
@@ -144,11 +144,11 @@ async fn a_starting_original_beats_an_earlier_clone_that_advertises_its_address(
     begin_run(&mut history, directory.written);
     original.disks().open(history, directory.stamps, Arc::new(directory.written.into()));
     let port = original.answer_probes(bind(&address).await);
-    eventually("an answer", || original.probe(a.id(), PATIENCE)).await;
+    eventually("an answer", || original.probe(a.id(), WAIT_TIMEOUT)).await;
     refuses_again(&a).await;
     assert!(!a.transport.is_connected(NodeId(2)), "streams wait until the node serves");
     tokio::spawn(port.serve());
-    eventually("a stream", || a.transport.probe(NodeId(2), PATIENCE)).await;
+    eventually("a stream", || a.transport.probe(NodeId(2), WAIT_TIMEOUT)).await;
     assert_eq!(original.disks().era(), 0);
 }
 
@@ -182,7 +182,7 @@ async fn a_clone_of_an_earlier_release_stays_refused_while_the_original_restarts
     let hello = Some(hello::hello(&identity, a.id(), pb::Lane::Control));
     let first =
         pb::Batch { hello, disk: Some(pb::DiskStamp { era: 0, run: 7, sequence: 9 }), messages: vec![] };
-    let client = dial(a.transport.options(), a.id(), &a.address, PATIENCE).await.unwrap().client;
+    let client = dial(a.transport.options(), a.id(), &a.address, WAIT_TIMEOUT).await.unwrap().client;
     let is_refused = || async {
         let answer = client.clone().exchange(futures::stream::iter([first.clone()])).await;
         answer.unwrap_err().code() == tonic::Code::AlreadyExists
@@ -213,7 +213,7 @@ async fn an_original_of_an_earlier_release_answers_the_probe_of_a_new_connection
 async fn a_node_rejoins_although_the_connections_of_its_vanished_machine_are_open() {
     let quick = |options: &mut TransportOptions| {
         options.connect_timeout = Duration::from_millis(300);
-        options.keep_alive_interval = 2 * PATIENCE;
+        options.keep_alive_interval = 2 * WAIT_TIMEOUT;
     };
     let a = Directory::default().start_with(1, &anywhere(), |_, options| quick(options)).await;
     let address = anywhere();
@@ -230,7 +230,7 @@ async fn a_node_rejoins_although_the_connections_of_its_vanished_machine_are_ope
     b.transport.shutdown().await;
     b.serving.abort();
     let b = directory.start_with(2, &address, behind_name).await;
-    b.transport.greet(a.id(), PATIENCE).await;
+    b.transport.greet(a.id(), WAIT_TIMEOUT).await;
     assert_eq!(b.transport.disks().era(), 1);
     a.reach(b.id()).await;
     assert_eq!(a.transport.0.metrics.refused_hello_count("duplicate"), 0);
@@ -250,7 +250,7 @@ async fn a_node_moves_and_then_its_old_machine_is_the_duplicate() {
 
 #[tokio::test]
 async fn an_original_that_starts_just_after_its_clone_is_accepted() {
-    let [a, b] = cluster(|options| options.move_delay = 2 * PATIENCE).await;
+    let [a, b] = cluster(|options| options.move_delay = 2 * WAIT_TIMEOUT).await;
     let directory = Directory::of(&b);
     let address = b.stop().await;
     let clone = directory.start(2, &anywhere()).await;

@@ -71,7 +71,7 @@ impl Peer for Earlier {
 #[tokio::test]
 async fn is_answered_when_it_asks() {
     let b = Node::start(2, |_, _| {}).await;
-    let mut client = dial(b.transport.options(), b.id(), &b.address, PATIENCE).await.unwrap().client;
+    let mut client = dial(b.transport.options(), b.id(), &b.address, WAIT_TIMEOUT).await.unwrap().client;
     let question = pb::Batch { messages: vec![vote(7)], ..pb::Batch::default() };
     let said = futures::stream::iter([hello(1, 2), question]).chain(futures::stream::pending());
     let mut answers = client.exchange(said).await.unwrap().into_inner();
@@ -99,7 +99,7 @@ async fn is_understood_when_it_answers() {
     let serving = earlier_peer_of(&a).await;
     assert_eq!(a.transport.links()[0].clock_offset_ms, None);
     // It would answer this as well, if it got it.
-    let failure = a.transport.forward(NodeId(2), vote(7), clock::now() + PATIENCE).await.unwrap_err();
+    let failure = a.transport.forward(NodeId(2), vote(7), clock::now() + WAIT_TIMEOUT).await.unwrap_err();
     assert!(!failure.outcome_unknown && a.transport.predates_forwarding(NodeId(2)), "{failure}");
     serving.abort();
 }

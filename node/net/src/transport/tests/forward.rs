@@ -11,7 +11,7 @@ async fn forwarding() -> (Node, Node, Received) {
     let options = |_: &mut Identity, options: &mut TransportOptions| {
         options.queue_bytes_max = 64 << 10;
         options.silent_pings_max = 10_000;
-        options.connect_timeout = PATIENCE;
+        options.connect_timeout = WAIT_TIMEOUT;
     };
     let a = Node::start(1, options).await;
     let b = Node::start(2, options).await;
@@ -29,8 +29,8 @@ fn answer_all(calls: Vec<pb::Message>, reply: ReplySender) {
 }
 
 /// Lets a ping interval pass for the lane, which stalls after three pings.
-fn look(from: &Node) {
-    from.transport.0.look_at_forwarding(&from.transport.0.watch(NodeId(2)), 3);
+fn check_for_stall(from: &Node) {
+    from.transport.0.check_forwarding(&from.transport.0.watch(NodeId(2)), 3);
 }
 
 fn link(from: &Node) -> Arc<Link> {
@@ -42,7 +42,7 @@ fn is_jammed(from: &Node) -> bool {
 }
 
 async fn forward(from: &Node) -> Result<pb::Message, Failure> {
-    from.transport.forward(NodeId(2), pb::Message::default(), clock::now() + PATIENCE).await
+    from.transport.forward(NodeId(2), pb::Message::default(), clock::now() + WAIT_TIMEOUT).await
 }
 
 #[tokio::test]
@@ -57,7 +57,7 @@ async fn forwarded_answers_beyond_the_queue_wait_and_stay_off_the_other_lanes() 
             calls.extend(received.recv().await.filter(|(message, _)| message.call != 0));
         }
         for (call, reply) in calls {
-            reply.send_when_room(pb::Message { body: body.clone(), ..call }).await;
+            reply.send_with_backpressure(pb::Message { body: body.clone(), ..call }).await;
         }
     };
     let (answers, ()) = tokio::join!(futures::future::join_all((0..CALLS).map(|_| forward(&a))), answer_all);
@@ -94,12 +94,12 @@ async fn notices_black_hole() -> bool {
         }
         // Far more intervals than the lane may be silent for.
         for _ in 0..20 {
-            look(&a);
+            check_for_stall(&a);
             tokio::time::sleep(INTERVAL).await;
         }
     };
     let write = async {
-        let check = |bytes| a.transport.check_lane(NodeId(2), bytes, clock::now() + PATIENCE);
+        let check = |bytes| a.transport.check_lane(NodeId(2), bytes, clock::now() + WAIT_TIMEOUT);
         check(100).await.unwrap();
         assert!(a.transport.can_forward(NodeId(2)));
         check(2_000).await
@@ -129,9 +129,9 @@ async fn bulk_data_that_is_lost_asks_for_another_way_and_leaves_the_lane_open() 
     let stall = async {
         received.recv().await.unwrap();
         // Far more intervals than any of the connections may be silent for.
-        (0..20).for_each(|_| look(&a));
+        (0..20).for_each(|_| check_for_stall(&a));
     };
-    let (sent, ()) = tokio::join!(bulk.send(pb::Message::default(), clock::now() + PATIENCE), stall);
+    let (sent, ()) = tokio::join!(bulk.send(pb::Message::default(), clock::now() + WAIT_TIMEOUT), stall);
     assert_eq!(sent.unwrap_err().reason, Reason::GroupNotReady);
     assert!(!a.transport.can_forward(NodeId(2)));
     assert_eq!(link(&a).stalls(), 0);
@@ -144,11 +144,11 @@ async fn stalled() -> (Node, Node, Received) {
         received.recv().await.unwrap();
         // The transport's own task also checks the lane, so the number of checks varies.
         while a.transport.can_forward(NodeId(2)) {
-            look(&a);
+            check_for_stall(&a);
         }
     };
     let (checked, ()) =
-        tokio::join!(a.transport.check_lane(NodeId(2), 2_000, clock::now() + PATIENCE), stall);
+        tokio::join!(a.transport.check_lane(NodeId(2), 2_000, clock::now() + WAIT_TIMEOUT), stall);
     assert!(checked.is_err() && !a.transport.is_forwarding_jammed(NodeId(2)));
     (a, b, received)
 }
@@ -156,7 +156,7 @@ async fn stalled() -> (Node, Node, Received) {
 /// Skips the small probes, which have no call id.
 async fn next_call(received: &mut Received) -> (pb::Message, ReplySender) {
     loop {
-        let next = tokio::time::timeout(PATIENCE, received.recv()).await.unwrap().unwrap();
+        let next = tokio::time::timeout(WAIT_TIMEOUT, received.recv()).await.unwrap().unwrap();
         if next.0.call != 0 || is_large(&next.0) {
             return next;
         }
@@ -169,7 +169,7 @@ fn is_large(message: &pb::Message) -> bool {
 
 /// Checks the lane once. Returns whether that has sent the large probe.
 async fn sends_large_probe(from: &Node, received: &mut Received) -> bool {
-    from.transport.0.look_at_forwarding(&from.transport.0.watch(NodeId(2)), 10_000);
+    from.transport.0.check_forwarding(&from.transport.0.watch(NodeId(2)), 10_000);
     // The probe has a task of its own.
     tokio::task::yield_now().await;
     link(from).send(pb::Message { call: u64::MAX, ..pb::Message::default() }).unwrap();
@@ -199,11 +199,11 @@ async fn a_large_call_ahead_of_the_probe_does_not_keep_the_lane_blocked() {
     let large = pb::Message { body: Some(Body::Refused("x".repeat(2_000))), ..pb::Message::default() };
     let stay_silent = async {
         next_call(&mut received).await;
-        (0..5).for_each(|_| look(&a));
+        (0..5).for_each(|_| check_for_stall(&a));
         assert!(a.transport.is_forwarding_jammed(NodeId(2)));
     };
     let (answer, ()) =
-        tokio::join!(a.transport.forward(NodeId(2), large, clock::now() + PATIENCE), stay_silent);
+        tokio::join!(a.transport.forward(NodeId(2), large, clock::now() + WAIT_TIMEOUT), stay_silent);
     assert_eq!(answer.unwrap_err().reason, Reason::GroupNotReady);
 }
 
@@ -217,7 +217,7 @@ async fn only_its_own_answer_shows_that_the_large_probe_has_passed() {
         reply
             .send(pb::Message { call: if is_own { probe.call } else { u64::MAX }, ..pb::Message::default() });
         eventually("the answer arrives", || ready(arrived.elapsed() > link.silence())).await;
-        (0..5).for_each(|_| look(&a));
+        (0..5).for_each(|_| check_for_stall(&a));
         assert_eq!(a.transport.is_forwarding_jammed(NodeId(2)), !is_own);
     }
 }
@@ -227,11 +227,11 @@ async fn is_jammed_after_one_stall() -> bool {
     let (a, b, mut received) = stalled().await;
     eventually("a new connection", || ready(link(&a).is_connected())).await;
     sends_large_probe(&a, &mut received).await;
-    (0..5).for_each(|_| look(&a));
+    (0..5).for_each(|_| check_for_stall(&a));
     // Small calls pass again, which does not end the jam.
     b.transport.set_forward_handler(Arc::new(answer_all));
     eventually("a small call passes", || forward(&a)).await;
-    look(&a);
+    check_for_stall(&a);
     a.transport.is_forwarding_jammed(NodeId(2))
 }
 
@@ -273,7 +273,7 @@ async fn the_lane_is_opened_on_a_link_that_has_become_slower_than_the_timeout_fo
         }
     };
     let calls = async {
-        eventually("the peer answers", || a.transport.probe(NodeId(2), PATIENCE)).await;
+        eventually("the peer answers", || a.transport.probe(NodeId(2), WAIT_TIMEOUT)).await;
         delay.set(TIMEOUT * 3 / 2);
         assert!(forward(&a).await.is_err() && a.transport.is_forwarding_jammed(NodeId(2)));
         eventually("a forwarded call arrives", || forward(&a)).await;
@@ -289,7 +289,7 @@ async fn the_lane_is_opened_on_a_link_that_has_become_slower_than_the_timeout_fo
 async fn a_jam_ends_with_the_answer_to_a_probe() {
     let (a, _b, mut received) = forwarding().await;
     let looks_jammed = || {
-        look(&a);
+        check_for_stall(&a);
         is_jammed(&a)
     };
     let calls = async {
@@ -325,8 +325,8 @@ async fn a_lane_on_which_a_call_waits_for_long_is_kept_while_it_answers_probes()
     let answer_late = async {
         let (call, reply) = received.recv().await.unwrap();
         for _ in 0..10 {
-            look(&a);
-            look(&a);
+            check_for_stall(&a);
+            check_for_stall(&a);
             let (probe, _) = received.recv().await.unwrap();
             reply.send(pb::Message { body: None, ..probe });
             // Its answer follows that to the probe.

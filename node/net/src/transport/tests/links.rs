@@ -54,9 +54,9 @@ pub(super) async fn proxy(target: String) -> (String, CancellationToken) {
 
 /// Whether entries pass again within this time after the connections have gone silent. The control lane is replaced at
 /// once, so the peer is heard all the time.
-async fn recovers_within(patience: Duration) -> bool {
+async fn recovers_within(time_limit: Duration) -> bool {
     let no_keep_alive = |_: &mut Identity, options: &mut TransportOptions| {
-        options.keep_alive_interval = 2 * PATIENCE;
+        options.keep_alive_interval = 2 * WAIT_TIMEOUT;
         options.silent_pings_max = 20;
     };
     let a = Node::start(1, no_keep_alive).await;
@@ -71,12 +71,12 @@ async fn recovers_within(patience: Duration) -> bool {
     peer.control.cut();
     let ping =
         || a.transport.call_within(Duration::from_millis(200), b.id(), pb::Lane::Append, peer_stream::ping());
-    tokio::time::timeout(patience, eventually("a pong", ping)).await.is_ok()
+    tokio::time::timeout(time_limit, eventually("a pong", ping)).await.is_ok()
 }
 
 #[tokio::test]
 async fn a_silent_connection_for_entries_is_replaced() {
-    assert!(recovers_within(PATIENCE).await);
+    assert!(recovers_within(WAIT_TIMEOUT).await);
     let _planted = Mistake::SilentAppendLaneKept.plant();
     assert!(!recovers_within(Duration::from_secs(4)).await);
 }
@@ -97,7 +97,7 @@ async fn a_silent_peer_gets_no_calls_but_is_not_reported_as_ended() {
 
 #[tokio::test]
 async fn a_lane_gets_a_ping_only_after_an_interval_without_an_answer() {
-    let no_looks = |_: &mut Identity, options: &mut TransportOptions| options.ping_interval = PATIENCE;
+    let no_looks = |_: &mut Identity, options: &mut TransportOptions| options.ping_interval = WAIT_TIMEOUT;
     let a = Node::start(1, no_looks).await;
     let b = Node::start(2, no_looks).await;
     a.knows(&b);
@@ -109,9 +109,9 @@ async fn a_lane_gets_a_ping_only_after_an_interval_without_an_answer() {
     for (quiet_looks, messages) in [(0, 1), (0, 1), (2, 3)] {
         a.reach(b.id()).await;
         let before = sent();
-        (0..=quiet_looks).for_each(|_| assert!(!control.look(2)));
+        (0..=quiet_looks).for_each(|_| assert!(!control.check_for_stall(2)));
         a.reach(b.id()).await;
         assert_eq!(sent() - before, messages);
     }
-    assert_eq!([(); 4].map(|()| control.look(2)), [false, false, false, true]);
+    assert_eq!([(); 4].map(|()| control.check_for_stall(2)), [false, false, false, true]);
 }

@@ -60,10 +60,10 @@ async fn no_connection_is_cut_while_it_moves() {
         let mut session = a.open_session(b.id()).await;
         session.send(append(1, LARGE_BYTES)).unwrap();
         next_reply(&mut session).await.unwrap();
-        assert!(session.moved_at().is_some() && !a.transport.is_append_jammed(b.id(), PATIENCE));
+        assert!(session.moved_at().is_some() && !a.transport.is_append_stalled(b.id(), WAIT_TIMEOUT));
     };
     let question = pb::Message { group_id: 1, ..pb::Message::default() };
-    let answer = a.transport.forward(b.id(), question, clock::now() + PATIENCE);
+    let answer = a.transport.forward(b.id(), question, clock::now() + WAIT_TIMEOUT);
     let snapshot = a.transport.send_snapshot(b.id(), header(1), iterate(records(LARGE_BYTES / 100)));
     let ((), answer, snapshot) = tokio::join!(entry, answer, snapshot);
     answer.unwrap();
@@ -89,7 +89,7 @@ async fn a_renewal_overtakes_an_upload() {
     b.transport.set_forward_handler(Arc::new(|calls, reply| {
         calls.into_iter().for_each(|call| reply.send(pb::Message { body: None, ..call }));
     }));
-    let deadline = clock::now() + PATIENCE;
+    let deadline = clock::now() + WAIT_TIMEOUT;
     a.transport.check_lane(b.id(), 0, deadline).await.unwrap();
     let body = Some(Body::ForwardedResponse(vec![7; 3 * LARGE_BYTES].into()));
     let upload = a.transport.forward(b.id(), pb::Message { body, ..pb::Message::default() }, deadline);
@@ -107,7 +107,7 @@ async fn a_small_write_overtakes_the_uploads_of_another_group_and_a_late_upload_
     b.transport.set_forward_handler(Arc::new(|calls, reply| {
         calls.into_iter().for_each(|call| reply.send(pb::Message { body: None, ..call }));
     }));
-    a.transport.check_lane(b.id(), 0, clock::now() + PATIENCE).await.unwrap();
+    a.transport.check_lane(b.id(), 0, clock::now() + WAIT_TIMEOUT).await.unwrap();
     let write = |group_id: u32, bytes: usize, timeout: Duration| {
         let kind = crate::transport::WriteKind::Other;
         let forwarded =
@@ -119,9 +119,9 @@ async fn a_small_write_overtakes_the_uploads_of_another_group_and_a_late_upload_
     };
     // More than the buffers of HTTP/2 and TCP can take.
     let uploads =
-        futures::future::select_all([1; 8].map(|id| Box::pin(write(id, 3 * LARGE_BYTES, PATIENCE))));
+        futures::future::select_all([1; 8].map(|id| Box::pin(write(id, 3 * LARGE_BYTES, WAIT_TIMEOUT))));
     let others = async {
-        write(2, 100, PATIENCE).await.unwrap();
+        write(2, 100, WAIT_TIMEOUT).await.unwrap();
         write(1, 100, Duration::from_millis(50)).await.unwrap_err()
     };
     tokio::select! {
@@ -146,6 +146,6 @@ async fn a_connection_on_which_nothing_moves_ends_although_writes_succeed() {
             }
         }
     };
-    let error = tokio::time::timeout(PATIENCE, read).await.unwrap().unwrap_err();
+    let error = tokio::time::timeout(WAIT_TIMEOUT, read).await.unwrap().unwrap_err();
     assert_eq!(error.kind(), std::io::ErrorKind::TimedOut);
 }

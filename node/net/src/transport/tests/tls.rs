@@ -20,7 +20,7 @@ impl Certified {
     async fn start(id: u64, mode: TlsMode, ca: &Authority, name: (u64, &str)) -> Certified {
         let patient = |_: &mut Identity, options: &mut TransportOptions| {
             options.silent_pings_max = 10_000;
-            options.connect_timeout = PATIENCE;
+            options.connect_timeout = WAIT_TIMEOUT;
         };
         Certified::start_with(id, mode, ca, name, patient).await
     }
@@ -119,7 +119,7 @@ async fn pair(ca: &Authority) -> (Certified, Certified, mpsc::UnboundedReceiver<
 }
 
 async fn call(from: &Certified) -> Result<pb::Message, Failure> {
-    from.0.transport.forward(NodeId(2), pb::Message::default(), clock::now() + PATIENCE).await
+    from.0.transport.forward(NodeId(2), pb::Message::default(), clock::now() + WAIT_TIMEOUT).await
 }
 
 #[tokio::test]

@@ -49,7 +49,7 @@ async fn reach_through_tunnels(ca: Option<&Authority>) {
         b.transport.set_forward_handler(Arc::new(|calls, reply| {
             calls.into_iter().for_each(|call| reply.send(call))
         }));
-        let forward = || a.transport.forward(b.id(), pb::Message::default(), clock::now() + PATIENCE);
+        let forward = || a.transport.forward(b.id(), pb::Message::default(), clock::now() + WAIT_TIMEOUT);
         eventually("a forwarded call", forward).await;
         a.transport.send_snapshot(b.id(), header(1), iterate(records(5_000))).await.unwrap();
         assert_eq!(b.recorder.received.lock().len(), 5_000);
@@ -66,8 +66,8 @@ async fn reach_through_tunnels(ca: Option<&Authority>) {
 async fn a_tunnel_speaks_only_for_the_node_that_was_dialled() {
     let (a, b) = one_way_pair(free_address().to_string(), None).await;
     let peer = a.transport.0.watch(b.id());
-    let doorbell = a.transport.0.doorbell(b.id()).unwrap();
-    let mut client = a.transport.0.dial_through(&peer, &doorbell).await.unwrap().client;
+    let tunnel_requester = a.transport.0.tunnel_requester(b.id()).unwrap();
+    let mut client = a.transport.0.dial_through(&peer, &tunnel_requester).await.unwrap().client;
     let other = Identity { node: NodeId(3), ..a.transport.identity() };
     let hello = Some(hello::hello(&other, b.id(), pb::Lane::Control));
     let said = futures::stream::iter([pb::Batch { hello, ..pb::Batch::default() }]);

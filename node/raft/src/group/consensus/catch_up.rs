@@ -20,7 +20,7 @@ impl Group {
         let metrics = self.0.raft.metrics();
         let metrics = metrics.borrow_watched();
         let matched = metrics.replication.as_ref().and_then(|all| *all.get(&node)?);
-        matched.map_or(0, |id| id.index()).max(self.0.quorum.told(node, metrics.current_term))
+        matched.map_or(0, |id| id.index()).max(self.0.quorum.known_commit(node, metrics.current_term))
     }
 
     pub(super) fn entries_behind(&self, node: NodeId) -> u64 {

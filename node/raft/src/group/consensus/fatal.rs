@@ -142,7 +142,7 @@ impl Group {
         if self.0.fatal_error.set(FatalError { cause, ran }).is_ok() {
             self.0.options.supervisor.count(Scope::Replica);
         }
-        self.0.peers.note_role();
+        self.0.peers.record_role_change();
     }
 
     /// Why the replica stopped by itself; None while it runs and after a regular shutdown.
@@ -157,7 +157,7 @@ impl Group {
         let woken = clock::now();
         self.0.raft.tasks.group.get_or_init(|| group.clone());
         self.0.raft.tasks.stop_if_panicked();
-        let (raft, is_dismissed) = self.0.raft.get_with_dismissal();
+        let (raft, is_stop_requested) = self.0.raft.get_with_stop_flag();
         let mut changes = raft.server_metrics();
         let last = raft.metrics();
         drop(raft);
@@ -172,22 +172,22 @@ impl Group {
                     continue;
                 }
                 let Some(inner) = group.upgrade() else { return };
-                inner.raft.note_report();
-                Group(inner).note_roles();
+                inner.raft.drop_frozen_metrics();
+                Group(inner).on_roles_changed();
                 led_term.send_replace(roles.state.is_leader().then_some(roles.vote.leader_id.term));
                 known = Some(roles);
             }
             if let Some(inner) = group.upgrade() {
-                let is_dismissed = is_dismissed.load(Ordering::SeqCst);
-                Group(inner).note_end(woken, is_dismissed, &last.borrow_watched().running_state);
+                let is_stop_requested = is_stop_requested.load(Ordering::SeqCst);
+                Group(inner).on_core_exit(woken, is_stop_requested, &last.borrow_watched().running_state);
             }
         });
         led_terms
     }
 
-    fn note_end(&self, woken: Instant, is_dismissed: bool, state: &Result<(), Fatal<TypeConfig>>) {
+    fn on_core_exit(&self, woken: Instant, is_stop_requested: bool, state: &Result<(), Fatal<TypeConfig>>) {
         let cause = match state {
-            Err(Fatal::Stopped) if is_dismissed => return,
+            Err(Fatal::Stopped) if is_stop_requested => return,
             // openraft reports the end of the task that applies entries like a regular shutdown.
             Err(Fatal::Stopped) => "its state machine has failed".to_owned(),
             Err(error) => error.to_string(),

@@ -200,7 +200,7 @@ impl Group {
     ) -> Result<LogId, Failure> {
         if let Change::AddNodes(nodes) = &change {
             // Progress that an earlier replica on such a node has reported no longer holds.
-            nodes.keys().for_each(|node| self.0.contact.forget_told(*node));
+            nodes.keys().for_each(|node| self.0.contact.forget_known_commit(*node));
         }
         // Naming the voters also ends a joint configuration that an earlier leader has left.
         let change = Change::Batch(vec![change, Change::AddVoterIds(BTreeSet::new())]);

@@ -119,17 +119,17 @@ pub struct NetworkClient {
 }
 
 impl NetworkClient {
-    async fn ask(&self, action: RPCTypes, body: Body, patience: Duration) -> Result<Body, RpcError> {
+    async fn ask(&self, action: RPCTypes, body: Body, timeout: Duration) -> Result<Body, RpcError> {
         let GroupNetwork { transport, group, generation, .. } = &self.network;
         let message = pb::Message { group_id: group.0, generation: *generation, call: 0, body: Some(body) };
-        let answer = transport.call_within(patience, self.target, pb::Lane::Control, message).await;
-        let answer = answer.map_err(|failure| self.error(action, patience, &failure))?;
+        let answer = transport.call_within(timeout, self.target, pb::Lane::Control, message).await;
+        let answer = answer.map_err(|failure| self.error(action, timeout, &failure))?;
         answer.body.ok_or_else(|| protocol_error("a request"))
     }
 
-    fn error(&self, action: RPCTypes, patience: Duration, failure: &Failure) -> RpcError {
+    fn error(&self, action: RPCTypes, timeout: Duration, failure: &Failure) -> RpcError {
         if failure.reason == Reason::Timeout {
-            return self.timeout(action, patience);
+            return self.timeout(action, timeout);
         }
         RPCError::Unreachable(Unreachable::from_string(failure))
     }
@@ -179,14 +179,19 @@ impl NetworkClient {
         reply: &pb::AppendReply,
     ) -> Result<AppendResult<TypeConfig>, RpcError> {
         let result = append_result(sent, reply)?;
-        self.known_log.note(reply.committed_index);
+        self.known_log.record(reply.committed_index);
         if reply.is_watched && self.network.is_of_keyspaces {
             self.network.hub.record_watch_on_follower();
         }
         if reply.gone_back {
-            self.network.quorum.note_gone_back(self.target);
+            self.network.quorum.record_rollback(self.target);
         } else if result.is_ok() {
-            self.network.quorum.note(self.target, sent.term, sent.at, sent.told.max(reply.committed_index));
+            self.network.quorum.record(
+                self.target,
+                sent.term,
+                sent.at,
+                sent.known_commit.max(reply.committed_index),
+            );
         }
         Ok(result)
     }
@@ -274,7 +279,7 @@ impl RaftNetworkV2<TypeConfig> for NetworkClient {
             drop(kept_log);
             match reply {
                 Err(failure) if failure.reason == Reason::Overloaded => {
-                    transport.snapshot_turn(target).await;
+                    transport.snapshot_backoff(target).await;
                     // Report a timeout: after any other error, openraft would back off for seconds although the peer
                     // now has capacity.
                     let action = RPCTypes::InstallSnapshot;
@@ -283,7 +288,7 @@ impl RaftNetworkV2<TypeConfig> for NetworkClient {
                     Err(StreamingError::Timeout(Timeout { action, id, target, timeout }))
                 }
                 Err(failure) => {
-                    self.network.catch_up.note_failure(target, began);
+                    self.network.catch_up.record_failure(target, began);
                     Err(StreamingError::Unreachable(Unreachable::from_string(failure)))
                 }
                 Ok(reply) => Ok(reply),
@@ -302,7 +307,7 @@ impl RaftNetworkV2<TypeConfig> for NetworkClient {
         option: RPCOption,
     ) -> Result<TransferLeaderResponse<TypeConfig>, RpcError> {
         // Give up the lease here, because every leadership transfer passes this point before a node can act on it.
-        self.network.quorum.note_offer(req.from_leader().leader_id.term);
+        self.network.quorum.record_offer(req.from_leader().leader_id.term);
         let body = Body::Transfer(pb::TransferRequest {
             from_leader: Some(vote_to_pb(req.from_leader())),
             to_node_id: req.to_node_id().0,

@@ -5,7 +5,7 @@
 //! leader's instance keeps running, because a new one could only lead again after an election.
 
 use crate::group::consensus::fatal::ReplicaTasks;
-use crate::group::consensus::state_machine::LetGo;
+use crate::group::consensus::state_machine::MachineDropped;
 use crate::group::consensus::types::TypeConfig;
 use crate::group::storage::snapshot::SnapshotHandle;
 use dtkv_node_base::ids::NodeId;
@@ -29,7 +29,7 @@ type Receiver<T> = WatchReceiverOf<TypeConfig, T>;
 type VoteResult = Result<VoteResponse<TypeConfig>, RaftError<TypeConfig>>;
 
 /// An openraft instance, and a future that completes when it has dropped its state machine.
-pub type Started<SM> = (Raft<TypeConfig, SM>, LetGo);
+pub type Started<SM> = (Raft<TypeConfig, SM>, MachineDropped);
 
 /// Starts openraft on the current log and state machine.
 pub type Starter<SM> = Box<dyn Fn() -> BoxFuture<'static, io::Result<Started<SM>>> + Send + Sync>;
@@ -51,12 +51,12 @@ where
     SM: RaftStateMachine<TypeConfig, SnapshotData = SnapshotHandle>,
 {
     raft: Raft<TypeConfig, SM>,
-    let_go: LetGo,
+    machine_dropped: MachineDropped,
     /// Set before this instance is stopped on purpose.
-    is_dismissed: Arc<AtomicBool>,
+    is_stop_requested: Arc<AtomicBool>,
     phase: Phase,
     /// The metrics of the suspended instance, which are served until its successor has reported its own.
-    seen: Option<Seen>,
+    frozen_metrics: Option<FrozenMetrics>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -66,22 +66,22 @@ enum Phase {
         /// Whether openraft is to be restarted as soon as it has stopped.
         is_wanted: bool,
     },
-    Resting,
+    Suspended,
     Ended,
 }
 
-/// The result of [`RaftHandle::rest`].
+/// The result of [`RaftHandle::suspend`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Rest {
+pub enum SuspendOutcome {
     /// openraft is suspended until it is woken.
-    Begun,
+    Suspended,
     /// openraft was not stopped.
-    NotBegun,
+    Skipped,
     /// openraft was needed while it stopped, and has been restarted.
-    Over,
+    Resumed,
 }
 
-struct Seen {
+struct FrozenMetrics {
     term: u64,
     all: Receiver<RaftMetrics<TypeConfig>>,
     data: Receiver<RaftDataMetrics<TypeConfig>>,
@@ -98,13 +98,13 @@ where
     SM: RaftStateMachine<TypeConfig, SnapshotData = SnapshotHandle>,
 {
     /// The frozen metrics, as long as openraft's own are not valid.
-    fn seen(&self) -> Option<&Seen> {
+    fn frozen_metrics(&self) -> Option<&FrozenMetrics> {
         // A new core begins with empty metrics. It reports all of them at once, these last.
-        let is_up = |seen: &&Seen| {
+        let is_up = |frozen_metrics: &&FrozenMetrics| {
             self.phase == Phase::Awake
-                && self.raft.metrics().borrow_watched().vote.leader_id.term >= seen.term
+                && self.raft.metrics().borrow_watched().vote.leader_id.term >= frozen_metrics.term
         };
-        self.seen.as_ref().filter(|seen| !is_up(seen))
+        self.frozen_metrics.as_ref().filter(|frozen_metrics| !is_up(frozen_metrics))
     }
 }
 
@@ -114,12 +114,18 @@ where
 {
     /// Wraps a running instance. `start` restarts it; without `start`, it is never suspended.
     pub(in crate::group) fn new(
-        (raft, let_go): Started<SM>,
+        (raft, machine_dropped): Started<SM>,
         start: Option<Starter<SM>>,
         tasks: Arc<ReplicaTasks>,
     ) -> RaftHandle<SM> {
         let node_id = *raft.node_id();
-        let state = State { raft, let_go, is_dismissed: Arc::default(), phase: Phase::Awake, seen: None };
+        let state = State {
+            raft,
+            machine_dropped,
+            is_stop_requested: Arc::default(),
+            phase: Phase::Awake,
+            frozen_metrics: None,
+        };
         RaftHandle { node_id, start, state: RwLock::new(state), tasks }
     }
 
@@ -133,9 +139,9 @@ where
     }
 
     /// The instance, and a flag that is set before it is stopped on purpose.
-    pub fn get_with_dismissal(&self) -> (Raft<TypeConfig, SM>, Arc<AtomicBool>) {
+    pub fn get_with_stop_flag(&self) -> (Raft<TypeConfig, SM>, Arc<AtomicBool>) {
         let state = self.state.read();
-        (state.raft.clone(), state.is_dismissed.clone())
+        (state.raft.clone(), state.is_stop_requested.clone())
     }
 
     /// Asks for this replica's vote; the first poll passes the request to openraft.
@@ -169,51 +175,63 @@ where
 
     pub fn metrics(&self) -> Receiver<RaftMetrics<TypeConfig>> {
         let state = self.state.read();
-        state.seen().map_or_else(|| state.raft.metrics(), |seen| seen.all.clone())
+        state
+            .frozen_metrics()
+            .map_or_else(|| state.raft.metrics(), |frozen_metrics| frozen_metrics.all.clone())
     }
 
     pub fn data_metrics(&self) -> Receiver<RaftDataMetrics<TypeConfig>> {
         let state = self.state.read();
-        state.seen().map_or_else(|| state.raft.data_metrics(), |seen| seen.data.clone())
+        state
+            .frozen_metrics()
+            .map_or_else(|| state.raft.data_metrics(), |frozen_metrics| frozen_metrics.data.clone())
     }
 
     pub fn server_metrics(&self) -> Receiver<RaftServerMetrics<TypeConfig>> {
         let state = self.state.read();
-        state.seen().map_or_else(|| state.raft.server_metrics(), |seen| seen.server.clone())
+        state
+            .frozen_metrics()
+            .map_or_else(|| state.raft.server_metrics(), |frozen_metrics| frozen_metrics.server.clone())
     }
 
     /// To be called when openraft has reported something. Drops the metrics of the previous instance.
-    pub fn note_report(&self) {
+    pub fn drop_frozen_metrics(&self) {
         let mut state = self.state.write();
-        if state.seen.is_some() && state.seen().is_none() {
-            state.seen = None;
+        if state.frozen_metrics.is_some() && state.frozen_metrics().is_none() {
+            state.frozen_metrics = None;
         }
     }
 
-    /// Suspends openraft until it is woken, unless it leads or `is_used` by now. `settle` must complete once all its
+    /// Suspends openraft until it is woken, unless it leads or `is_used` by now. `flush` must complete once all its
     /// writes are durable.
-    pub async fn rest(
+    pub async fn suspend(
         &self,
         is_used: impl Fn() -> bool,
-        settle: impl Future<Output = io::Result<()>>,
-    ) -> Rest {
-        let Some((raft, let_go)) = self.begin_rest(is_used) else { return Rest::NotBegun };
+        flush: impl Future<Output = io::Result<()>>,
+    ) -> SuspendOutcome {
+        let Some((raft, machine_dropped)) = self.begin_suspend(is_used) else {
+            return SuspendOutcome::Skipped;
+        };
         let _ = raft.shutdown().await;
         if !planted::has(Mistake::StartedTooEarly) {
-            let _ = let_go.await;
+            let _ = machine_dropped.await;
         }
         // When openraft starts, it assumes that the whole log is durable, and would acknowledge it.
-        let is_settled = settle.await.is_ok();
+        let is_durable = flush.await.is_ok();
         let mut state = self.state.write();
-        let Phase::Stopping { is_wanted } = state.phase else { return Rest::Begun };
+        let Phase::Stopping { is_wanted } = state.phase else { return SuspendOutcome::Suspended };
         // After a failure of the disk, the node ends.
-        state.phase = if is_settled { Phase::Resting } else { Phase::Ended };
-        if is_settled && is_wanted && self.start(&mut state) { Rest::Over } else { Rest::Begun }
+        state.phase = if is_durable { Phase::Suspended } else { Phase::Ended };
+        if is_durable && is_wanted && self.start(&mut state) {
+            SuspendOutcome::Resumed
+        } else {
+            SuspendOutcome::Suspended
+        }
     }
 
-    fn begin_rest(&self, is_used: impl Fn() -> bool) -> Option<Started<SM>> {
+    fn begin_suspend(&self, is_used: impl Fn() -> bool) -> Option<Started<SM>> {
         let mut state = self.state.write();
-        if state.phase != Phase::Awake || state.seen().is_some() || self.start.is_none() {
+        if state.phase != Phase::Awake || state.frozen_metrics().is_some() || self.start.is_none() {
             return None;
         }
         let vote = state.raft.server_metrics().borrow_watched().vote;
@@ -226,18 +244,19 @@ where
             state.phase = Phase::Awake;
             return None;
         }
-        state.is_dismissed.store(true, Ordering::SeqCst);
+        state.is_stop_requested.store(true, Ordering::SeqCst);
         let term = vote.leader_id.term;
         let all = state.raft.metrics();
         let data = state.raft.data_metrics();
         let server = state.raft.server_metrics();
-        state.seen = Some(Seen { term, all: frozen(&all), data: frozen(&data), server: frozen(&server) });
-        Some((state.raft.clone(), state.let_go.clone()))
+        state.frozen_metrics =
+            Some(FrozenMetrics { term, all: frozen(&all), data: frozen(&data), server: frozen(&server) });
+        Some((state.raft.clone(), state.machine_dropped.clone()))
     }
 
     /// Whether openraft is stopped and can be woken.
-    pub fn is_resting(&self) -> bool {
-        matches!(self.state.read().phase, Phase::Stopping { .. } | Phase::Resting)
+    pub fn is_suspended(&self) -> bool {
+        matches!(self.state.read().phase, Phase::Stopping { .. } | Phase::Suspended)
     }
 
     /// Starts openraft if it is suspended. Returns whether it did.
@@ -249,7 +268,7 @@ where
                 state.phase = Phase::Stopping { is_wanted: true };
                 false
             }
-            Phase::Resting => self.start(&mut state),
+            Phase::Suspended => self.start(&mut state),
         }
     }
 
@@ -257,11 +276,11 @@ where
         let Some(start) = &self.start else { return false };
         // Nothing here waits: the log and the state are in memory.
         match tokio::task::unconstrained(start()).now_or_never() {
-            Some(Ok((raft, let_go))) => {
+            Some(Ok((raft, machine_dropped))) => {
                 state.raft = raft;
-                state.let_go = let_go;
+                state.machine_dropped = machine_dropped;
                 state.phase = Phase::Awake;
-                state.is_dismissed = Arc::default();
+                state.is_stop_requested = Arc::default();
                 true
             }
             Some(Err(error)) => {
@@ -280,14 +299,14 @@ where
     /// # Errors
     /// When it panicked.
     pub async fn shutdown(&self) -> Result<(), JoinErrorOf<TypeConfig>> {
-        let (raft, let_go) = {
+        let (raft, machine_dropped) = {
             let mut state = self.state.write();
             state.phase = Phase::Ended;
-            state.is_dismissed.store(true, Ordering::SeqCst);
-            (state.raft.clone(), state.let_go.clone())
+            state.is_stop_requested.store(true, Ordering::SeqCst);
+            (state.raft.clone(), state.machine_dropped.clone())
         };
         let stopped = raft.shutdown().await;
-        let _ = let_go.await;
+        let _ = machine_dropped.await;
         stopped
     }
 }

@@ -16,7 +16,7 @@ use std::sync::Arc;
 use tokio::sync::oneshot;
 
 /// Completes when openraft has dropped the state machine. Until then it may apply entries, even after its shutdown.
-pub type LetGo = Shared<oneshot::Receiver<Infallible>>;
+pub type MachineDropped = Shared<oneshot::Receiver<Infallible>>;
 
 /// Connects openraft to the shared [`Replica`], which holds all state.
 pub struct StateMachine {
@@ -27,9 +27,9 @@ pub struct StateMachine {
 
 impl StateMachine {
     /// Returns the state machine, and a future that completes when it is dropped.
-    pub fn new(replica: Arc<Replica>, log: LogStore) -> (StateMachine, LetGo) {
-        let (in_use, let_go) = oneshot::channel();
-        (StateMachine { replica, log, _in_use: in_use }, let_go.shared())
+    pub fn new(replica: Arc<Replica>, log: LogStore) -> (StateMachine, MachineDropped) {
+        let (in_use, machine_dropped) = oneshot::channel();
+        (StateMachine { replica, log, _in_use: in_use }, machine_dropped.shared())
     }
 }
 

@@ -223,8 +223,8 @@ impl Group {
         self.raft().trigger().transfer_leader(target).await.map_err(|_| Failure::stopping(self.id()))?;
         // From now on, this replica no longer leads, whatever becomes of the offer. Record that here too: if it has
         // become the only member meanwhile, openraft sends no offer, so the network layer does not record it.
-        self.0.quorum.note_offer(term);
-        self.0.peers.note_role();
+        self.0.quorum.record_offer(term);
+        self.0.peers.record_role_change();
         self.wait_for_successor(target, deadline).await
     }
 

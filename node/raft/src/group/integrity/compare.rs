@@ -36,17 +36,17 @@ impl Group {
         let (latest, since) = known.latest;
         let is_regular =
             written > latest && interval.is_some_and(|interval| now.duration_since(since) >= interval);
-        let is_judged =
+        let has_verdict =
             (known.verdict.epoch, &*known.verdict.release) == (epoch, RELEASE) && !known.is_inconclusive;
         let is_open = latest > known.closed_index;
         drop(known);
         // Earlier releases would apply the entry differently, and could not answer. Without a checkpoint, there is no tally.
-        let can_request = || replica.entry_format() > 0 && self.has_leader() && !replica.lacks_room();
-        if (is_regular || !is_open && !is_judged) && can_request() {
+        let can_request = || replica.entry_format() > 0 && self.has_leader() && !replica.lacks_disk_space();
+        if (is_regular || !is_open && !has_verdict) && can_request() {
             return Some(Work::Request(latest));
         }
         // A comparison can be evaluated only after its checkpoint has yielded the tally.
-        (is_open && replica.compared().1 >= latest).then_some(Work::Judge(latest))
+        (is_open && replica.compared().1 >= latest).then_some(Work::Evaluate(latest))
     }
 
     /// Makes the replica ask for comparisons until one has a result.
@@ -122,7 +122,7 @@ impl Group {
     }
 
     /// Asks the voters for their tallies at the index of a comparison, and checks this replica against them.
-    pub(super) async fn judge(&self, index: u64) {
+    pub(super) async fn evaluate_comparison(&self, index: u64) {
         let Some(own) = self.0.replica.compared().0.into_iter().find(|compared| compared.index == index)
         else {
             return self.close_comparison(index, false);

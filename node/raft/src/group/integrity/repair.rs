@@ -59,7 +59,7 @@ impl Group {
         let begun = async {
             if damage.remedy == Remedy::Memory {
                 let replica = self.0.replica.clone();
-                self.run_repair_step(move || replica.check_room_to_store(replica.loaded_bytes())).await?;
+                self.run_repair_step(move || replica.check_space_to_store(replica.loaded_bytes())).await?;
             }
             // Quarantine the old state first. If that fails, a copy would have been sent in vain.
             if !damage.is_only_unreadable() {
@@ -69,7 +69,7 @@ impl Group {
                 Remedy::Memory => self.repair_from(Replica::store_machine).await,
                 Remedy::Chosen(node) => self.request_copy([node], true).await,
                 // Refusals are normal until the group has shrunk.
-                Remedy::Room => self.request_copy(self.member_nodes(), false).await.or(Ok(())),
+                Remedy::Reload => self.request_copy(self.member_nodes(), false).await.or(Ok(())),
                 Remedy::Peers(first) => {
                     let others = self.member_nodes().into_iter().filter(|node| !first.contains(node));
                     self.request_copy(first.iter().copied().chain(others), false).await
@@ -77,7 +77,7 @@ impl Group {
             }
         };
         if let Err(failure) = begun.await {
-            self.note_repair_failure(failure);
+            self.record_repair_failure(failure);
         }
     }
 
@@ -96,14 +96,14 @@ impl Group {
     /// # Errors
     /// When the engine fails.
     pub async fn store_applied(&self) -> io::Result<()> {
-        while !self.0.replica.checkpoint_if_room().await? {
+        while !self.0.replica.checkpoint_if_space().await? {
             tokio::time::sleep(self.0.options.checkpoint_interval).await;
         }
         self.0.replica.flush_checkpoints().await
     }
 
     /// Shows in the status why the replica is still damaged.
-    pub fn note_repair_failure(&self, failure: Failure) -> Failure {
+    pub fn record_repair_failure(&self, failure: Failure) -> Failure {
         let mut why = failure.message.clone();
         if let Some(folder) = self.0.integrity.engine.damaged_tables() {
             why += &format!(" ({} takes room; move it to another disk if that is short)", folder.display());
@@ -165,8 +165,8 @@ impl Group {
                 known
                     .repair_failure
                     .get_or_insert_with(|| format!("the copy from {last} has not arrived; see its log"));
-                let turn = sources.iter().position(|node| *node == last).map_or(0, |at| at + 1);
-                sources.rotate_left(turn);
+                let offset = sources.iter().position(|node| *node == last).map_or(0, |at| at + 1);
+                sources.rotate_left(offset);
             }
         }
         let epoch = self.0.replica.epoch();
@@ -256,7 +256,7 @@ impl Group {
     ) -> Result<(), Failure> {
         let repaired = self.0.replica.repair(meta, received, self.0.log.clone()).await;
         repaired.map_err(|error| {
-            self.note_repair_failure(Failure::precondition(format!("{}: {error}", self.id())))
+            self.record_repair_failure(Failure::precondition(format!("{}: {error}", self.id())))
         })?;
         self.0.metrics.repairs.inc();
         tracing::warn!(group = %self.id(), tally = %received.tally, "the state of the replica has been replaced");
@@ -268,7 +268,7 @@ impl Group {
         &self,
         store: fn(&Replica) -> io::Result<(SnapshotMeta, Received)>,
     ) -> Result<(), Failure> {
-        let _turn = self.0.receiving.lock().await;
+        let _guard = self.0.receiving.lock().await;
         let _use = self.keep_awake();
         if !self.is_damaged() {
             return Ok(());
@@ -303,7 +303,7 @@ impl Group {
     /// # Errors
     /// PRECONDITION when the node is not a member, or the replica's own records cannot be loaded.
     pub async fn keep_state_of(&self, source: NodeId) -> Result<(), Failure> {
-        if source == self.node_id() && self.has_gone_back() {
+        if source == self.node_id() && self.is_rolled_back() {
             // A rolled-back replica would refuse to send its state, after the others have given theirs up.
             return Err(Failure::precondition(if self.is_contradicted() {
                 self.contradiction()
@@ -314,7 +314,7 @@ impl Group {
         if source == self.node_id() {
             return match self.0.replica.damage() {
                 None => self.end_dispute().await,
-                Some(damage) if damage.remedy == Remedy::Room => Err(Failure::precondition(damage.detail)),
+                Some(damage) if damage.remedy == Remedy::Reload => Err(Failure::precondition(damage.detail)),
                 Some(damage) if damage.remedy == Remedy::Memory => {
                     self.repair_from(Replica::store_machine).await
                 }
@@ -327,11 +327,12 @@ impl Group {
         }
         // Checkpoint first, so that the quarantine file has everything.
         self.0.replica.checkpoint_now().await.map_err(internal)?;
-        self.condemn(format!("an administrator has chosen the state of {source}"), Some(source)).await
+        self.mark_damaged_durably(format!("an administrator has chosen the state of {source}"), Some(source))
+            .await
     }
 
     /// Marks the replica as damaged, durably.
-    pub(in crate::group) async fn condemn(
+    pub(in crate::group) async fn mark_damaged_durably(
         &self,
         detail: String,
         chosen: Option<NodeId>,

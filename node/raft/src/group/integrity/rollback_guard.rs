@@ -115,7 +115,7 @@ impl RollbackGuard {
     }
 
     /// Whether the disk was rolled back, or the log has lost entries, since the replica last caught up.
-    pub fn has_gone_back(&self) -> bool {
+    pub fn is_rolled_back(&self) -> bool {
         let is_of_earlier_era = self.counted_in.load(Ordering::SeqCst) < self.disks.era();
         (is_of_earlier_era || self.has_lost_entries.load(Ordering::SeqCst))
             && !planted::has(Mistake::GoneBackCounts)
@@ -133,8 +133,8 @@ impl RollbackGuard {
 
 impl Group {
     /// Whether the disk was rolled back, and the replica has not caught up since.
-    pub fn has_gone_back(&self) -> bool {
-        self.0.rollback_guard.has_gone_back()
+    pub fn is_rolled_back(&self) -> bool {
+        self.0.rollback_guard.is_rolled_back()
     }
 
     /// Whether a damaged table has cost the replica entries, and it knows no leader that has them.
@@ -148,7 +148,7 @@ impl Group {
 
     /// Whether the replica is rolled back, and may be a voter as far as it knows.
     pub(in crate::group) fn may_replace_voter(&self) -> bool {
-        self.has_gone_back() && !self.0.rollback_guard.is_left_out.load(Ordering::SeqCst)
+        self.is_rolled_back() && !self.0.rollback_guard.is_left_out.load(Ordering::SeqCst)
     }
 
     /// Whether the replica has committed different entries than its group, because its disk was rolled back or a loss
@@ -181,7 +181,7 @@ impl Group {
     /// Whether the replica may try to lead. Before the awaited entry, its configuration may be so old that it would
     /// need no vote from the replicas that have more of the log.
     pub(in crate::group) fn may_campaign(&self) -> bool {
-        !self.has_gone_back() && self.awaited_entry().is_none()
+        !self.is_rolled_back() && self.awaited_entry().is_none()
     }
 
     /// Why the replica refuses a message of a candidate that lacks the awaited entry.
@@ -203,8 +203,8 @@ impl Group {
 
     /// Handles a rollback of the disk of `node`. A leader sends heartbeats until the replica there counts again. They
     /// also recreate that replica if it is missing.
-    pub fn node_went_back(&self, node: NodeId) {
-        self.0.contact.forget_told(node);
+    pub fn on_node_rolled_back(&self, node: NodeId) {
+        self.0.contact.forget_known_commit(node);
         self.node_returned(node);
     }
 
@@ -213,7 +213,7 @@ impl Group {
         let rollback_guard = &self.0.rollback_guard;
         let is_source =
             || rollback_guard.source(rollback_guard.disks.era()).is_some_and(|s| Some(&s.vote) == leader);
-        if self.has_gone_back() && !is_source() {
+        if self.is_rolled_back() && !is_source() {
             let id = self.id();
             return Some(format!(
                 "its disk went back in time, and {id} needs a leader that is confirmed without it"
@@ -229,7 +229,7 @@ impl Group {
     /// When the engine fails, or the replica stops or must be replaced.
     pub async fn accept_loss(&self, newest: pb::LogId) -> io::Result<bool> {
         let era = self.0.rollback_guard.disks.era();
-        if !self.has_gone_back() {
+        if !self.is_rolled_back() {
             // The log that an earlier decision waited for may have been given up since.
             let awaited = self.0.rollback_guard.leads_from.lock().as_ref().map(log_id_from_pb);
             if awaited > Some(log_id_from_pb(&newest)) {
@@ -248,7 +248,7 @@ impl Group {
 
     /// Begins the next attempt to catch up if it is due.
     pub(in crate::group) fn recover_if_needed(&self, now: Instant) {
-        if !self.has_gone_back() || self.is_contradicted() {
+        if !self.is_rolled_back() || self.is_contradicted() {
             return;
         }
         let era = self.0.rollback_guard.disks.era();
@@ -302,11 +302,11 @@ impl Group {
         let confirmed = self.ask_index(leader, Body::CommittedQuery(false)).await.ok()?.index;
         if !self.fits_log_of(leader, own).await? {
             // Checkpoint first, so that the quarantine file includes the replica's own last writes.
-            self.0.replica.checkpoint_if_room().await.ok()?;
+            self.0.replica.checkpoint_if_space().await.ok()?;
             rollback_guard.is_contradicted.store(true, Ordering::SeqCst);
             rollback_guard.in_era(era, |recovery| recovery.source = None);
             // Marking it as damaged also stops its stale reads and watches, even after a restart.
-            self.condemn(self.contradiction(), None).await.ok()?;
+            self.mark_damaged_durably(self.contradiction(), None).await.ok()?;
             return None;
         }
         // Not only what is committed: the leader may still count what this replica acknowledged and lost.

@@ -222,7 +222,7 @@ fn line(key: &[u8], record: &[u8]) -> Value {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use dtkv_node_engine::{DiskSize, EngineMetrics, EngineOptions, Logs};
+    use dtkv_node_engine::{DiskSize, EngineMetrics, EngineOptions, LogSizes};
     use dtkv_node_machine::tree::Meta;
 
     fn record(value: &[u8]) -> Bytes {
@@ -240,8 +240,8 @@ mod tests {
             let options = EngineOptions { disk_probe, ..EngineOptions::new(dir.path()) };
             let metrics = EngineMetrics::register(&prometheus::Registry::new());
             let engine = Engine::open(options, metrics).unwrap();
-            engine.note_logs(Logs { rewritable_bytes: 300 << 20, ..Logs::default() });
-            engine.look_at_space();
+            engine.set_log_sizes(LogSizes { rewritable_bytes: 300 << 20, ..LogSizes::default() });
+            engine.refresh_disk_space();
             assert!(engine.is_disk_low());
             let viewed = Viewed { epoch: 2, index: 1, tally: Default::default() };
             let records = std::iter::once(Ok((Bytes::from("a"), record(b"1"))));

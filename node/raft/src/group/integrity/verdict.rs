@@ -60,7 +60,7 @@ mod tests {
     }
 
     /// Node 9 is a learner. A tally of 0 stands for a replica that has missed the comparison.
-    fn judge(configs: &[&[u64]], tallies: &[(u64, u64)]) -> (Ruling, bool) {
+    fn evaluate(configs: &[&[u64]], tallies: &[(u64, u64)]) -> (Ruling, bool) {
         let configs = configs.iter().map(|voters| voters.iter().copied().map(NodeId).collect()).collect();
         let members = Membership::new_with_defaults(configs, [NodeId(9)]);
         let report = |&(node, records): &(u64, u64)| {
@@ -75,16 +75,16 @@ mod tests {
     fn only_a_majority_of_the_voters_decides() {
         let three: &[&[u64]] = &[&[1, 2, 3]];
         let majority = |records| Ruling::Majority(tally(records).into());
-        assert_eq!(judge(three, &[(1, 5), (2, 7), (3, 7)]), (majority(7), false));
-        assert_eq!(judge(three, &[(1, 5), (2, 5)]), (majority(5), true));
-        assert_eq!(judge(three, &[(1, 5), (2, 6), (3, 7)]), (Ruling::Dispute, false));
-        assert_eq!(judge(three, &[(1, 5), (2, 6), (9, 6)]), (Ruling::Dispute, true));
-        assert_eq!(judge(three, &[(1, 5), (9, 6)]), (Ruling::TooFew, true));
-        assert_eq!(judge(three, &[(1, 5), (2, 0), (3, 0)]), (Ruling::TooFew, false));
-        assert_eq!(judge(&[&[1, 2]], &[(1, 5), (2, 6)]), (Ruling::Dispute, false));
-        assert_eq!(judge(&[&[1]], &[(1, 5), (9, 6)]), (majority(5), false));
+        assert_eq!(evaluate(three, &[(1, 5), (2, 7), (3, 7)]), (majority(7), false));
+        assert_eq!(evaluate(three, &[(1, 5), (2, 5)]), (majority(5), true));
+        assert_eq!(evaluate(three, &[(1, 5), (2, 6), (3, 7)]), (Ruling::Dispute, false));
+        assert_eq!(evaluate(three, &[(1, 5), (2, 6), (9, 6)]), (Ruling::Dispute, true));
+        assert_eq!(evaluate(three, &[(1, 5), (9, 6)]), (Ruling::TooFew, true));
+        assert_eq!(evaluate(three, &[(1, 5), (2, 0), (3, 0)]), (Ruling::TooFew, false));
+        assert_eq!(evaluate(&[&[1, 2]], &[(1, 5), (2, 6)]), (Ruling::Dispute, false));
+        assert_eq!(evaluate(&[&[1]], &[(1, 5), (9, 6)]), (majority(5), false));
         let joint: &[&[u64]] = &[&[1, 2, 3], &[3, 4, 5]];
-        assert_eq!(judge(joint, &[(1, 5), (2, 5), (3, 6), (4, 6), (5, 6)]), (Ruling::Dispute, false));
+        assert_eq!(evaluate(joint, &[(1, 5), (2, 5), (3, 6), (4, 6), (5, 6)]), (Ruling::Dispute, false));
     }
 
     #[test]

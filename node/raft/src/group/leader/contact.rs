@@ -157,23 +157,23 @@ impl Contact {
 
     /// Whether no leader was heard within the timeout although a majority is reachable. Most likely the group has
     /// removed this replica, or was destroyed, while this node was away.
-    pub fn is_orphaned(&self, patience: Duration) -> bool {
-        if self.began.elapsed() < patience || self.silence().is_some_and(|silence| silence < patience) {
+    pub fn is_orphaned(&self, timeout: Duration) -> bool {
+        if self.began.elapsed() < timeout || self.silence().is_some_and(|silence| silence < timeout) {
             return false;
         }
         let metrics = self.raft.server_metrics();
         let nodes = self.silence_of_majorities(metrics.borrow_watched().membership_config.membership());
-        nodes.is_some_and(|silence| silence < patience)
+        nodes.is_some_and(|silence| silence < timeout)
     }
 
     /// Forgets the commit index that the replica on `node` has acknowledged, because it may have lost data.
-    pub fn forget_told(&self, node: NodeId) {
-        self.quorum.forget_told(node);
+    pub fn forget_known_commit(&self, node: NodeId) {
+        self.quorum.forget_known_commit(node);
     }
 
     /// On a leader: whether every other member that can be reached knows what is committed.
-    pub fn has_told_all(&self) -> bool {
-        self.has_told_all_of(self.committed_index())
+    pub fn all_know_commit(&self) -> bool {
+        self.all_know_commit_up_to(self.committed_index())
     }
 
     /// The commit index, as far as this replica knows.
@@ -181,15 +181,15 @@ impl Contact {
         self.raft.metrics().borrow_watched().local_committed.map_or(0, |id| id.index())
     }
 
-    /// Like [`Contact::has_told_all`], up to this index.
-    pub fn has_told_all_of(&self, committed: u64) -> bool {
+    /// Like [`Contact::all_know_commit`], up to this index.
+    pub fn all_know_commit_up_to(&self, committed: u64) -> bool {
         let metrics = self.raft.metrics();
         let metrics = metrics.borrow_watched();
         let mut others = metrics.membership_config.membership().nodes().map(|(node, _)| *node);
         others.all(|node| {
             node == self.node_id
                 || self.peers.is_lost(node)
-                || self.quorum.told(node, metrics.current_term) >= committed
+                || self.quorum.known_commit(node, metrics.current_term) >= committed
         })
     }
 

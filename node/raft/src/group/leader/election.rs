@@ -30,11 +30,11 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 /// The time slot in which one voter may campaign before the next one does.
-const TURN: Duration = Duration::from_millis(200);
+const ELECTION_SLOT: Duration = Duration::from_millis(200);
 /// Extra delay before a parked group campaigns, which leaves the CPU to active groups.
-const TURN_OF_PARKED: Duration = Duration::from_millis(500);
+const PARKED_DELAY: Duration = Duration::from_millis(500);
 /// How long the members of a new group leave the first election to its preferred leader.
-const TURN_OF_PREFERRED: Duration = Duration::from_secs(10);
+const PREFERRED_HEAD_START: Duration = Duration::from_secs(10);
 /// The timeout of a pre-vote, unless the voter's node is known to be slow.
 pub const ASK_TIMEOUT: Duration = Duration::from_millis(500);
 /// A peer's sync may take this many times as long as a local one, because its write may queue behind a running sync.
@@ -58,7 +58,7 @@ pub struct Search {
 impl Search {
     /// Records a term that another voter has reached. openraft ignores the term of a candidate whose log is too short,
     /// so the next campaign would otherwise be for a term in which that candidate has already voted for itself.
-    pub fn note_term(&self, term: u64) {
+    pub fn observe_term(&self, term: u64) {
         self.highest_term.fetch_max(term, Ordering::Relaxed);
     }
 }
@@ -132,7 +132,7 @@ impl Group {
     }
 
     /// Call this whenever the vote, the leader or the members have changed.
-    pub(in crate::group) fn note_roles(&self) {
+    pub(in crate::group) fn on_roles_changed(&self) {
         let vote = {
             let metrics = self.0.raft.server_metrics();
             let metrics = metrics.borrow_watched();
@@ -142,7 +142,7 @@ impl Group {
             }
             metrics.vote
         };
-        self.0.peers.note_role();
+        self.0.peers.record_role_change();
         let mut last = self.0.search.last_vote.lock();
         if last.is_none_or(|(known, _)| known != vote) {
             *last = Some((vote, clock::now()));
@@ -303,9 +303,9 @@ impl Group {
         let answer = self.0.transport.call_within(timeout, node, pb::Lane::Control, question).await;
         let Body::VoteReply(reply) = answer.ok()?.body? else { return None };
         if reply.candidate_removed {
-            self.0.leader_view.note_removal(last_log_id);
+            self.0.leader_view.record_removal(last_log_id);
         }
-        self.0.search.note_term(reply.vote.map_or(0, |vote| vote.term));
+        self.0.search.observe_term(reply.vote.map_or(0, |vote| vote.term));
         Some(reply)
     }
 
@@ -334,25 +334,25 @@ impl Group {
 
     /// The delay before attempt number `attempt`, counted from 0: this voter's slot first, then exponential backoff
     /// with jitter.
-    fn turn(&self, attempt: u32) -> Duration {
+    fn campaign_delay(&self, attempt: u32) -> Duration {
         if attempt > 0 {
             let longest = Duration::from_millis(self.0.options.election_timeout_max_ms);
-            return (TURN * (2 << attempt.min(4))).min(longest).mul_f64(rand::random());
+            return (ELECTION_SLOT * (2 << attempt.min(4))).min(longest).mul_f64(rand::random());
         }
         let own = precedence(self.id(), self.node_id());
         let members = self.members();
         let voters: BTreeSet<NodeId> = members.voter_ids().collect();
         // Groups in use come first: there may be thousands to wake.
-        let later = if self.is_parked() { TURN_OF_PARKED } else { Duration::ZERO };
+        let later = if self.is_parked() { PARKED_DELAY } else { Duration::ZERO };
         let is_ahead = |node: &&NodeId| !self.0.peers.is_lost(**node) && precedence(self.id(), **node) < own;
-        later + TURN * voters.iter().filter(is_ahead).count() as u32
+        later + ELECTION_SLOT * voters.iter().filter(is_ahead).count() as u32
     }
 
     /// When this replica may try to lead.
     fn next_attempt(&self, attempt: u32) -> Instant {
         let stored_at = self.0.search.last_vote.lock().map(|(_, at)| at);
         let voted_at = if self.is_electing() { Some(clock::now()) } else { stored_at };
-        let voted = voted_at.map(|at| at + TURN);
+        let voted = voted_at.map(|at| at + ELECTION_SLOT);
         // A damaged replica is the last resort: it alone may have the newest entries, which it then passes on.
         let later =
             Duration::from_millis(if self.is_damaged() { self.0.options.election_timeout_max_ms } else { 0 });
@@ -366,7 +366,7 @@ impl Group {
         if has_given_up && let Some(offered_at) = offered_at {
             earliest = earliest.max(offered_at + self.0.options.silence_max());
         }
-        earliest + self.turn(attempt) + later
+        earliest + self.campaign_delay(attempt) + later
     }
 
     fn last_vote(&self) -> Option<Vote> {
@@ -397,9 +397,9 @@ fn is_quorum(members: &Membership, nodes: &BTreeSet<NodeId>) -> bool {
 /// Campaigns until the group has a leader. The reference is weak, so that the sleeping task does not keep the replica
 /// alive.
 async fn search(group: Weak<Inner>) {
-    let deferred_until = clock::now() + TURN_OF_PREFERRED;
+    let deferred_until = clock::now() + PREFERRED_HEAD_START;
     while clock::now() < deferred_until && group.upgrade().is_some_and(|it| Group(it).defers_to_preferred()) {
-        tokio::time::sleep(TURN).await;
+        tokio::time::sleep(ELECTION_SLOT).await;
     }
     let mut attempt = 0;
     loop {

@@ -35,7 +35,7 @@ impl Group {
         state.checked_at = Some(now);
         let contact = &self.0.contact;
         let mut commits = state.unsent_commit.into_iter().chain([(contact.committed_index(), now)]);
-        state.unsent_commit = commits.find(|(index, _)| !contact.has_told_all_of(*index));
+        state.unsent_commit = commits.find(|(index, _)| !contact.all_know_commit_up_to(*index));
         let is_overdue = state.unsent_commit.is_some_and(|(_, since)| now >= since + COMMIT_SENT_WITHIN);
         if self.has_earlier_members() || is_overdue {
             let raft = self.raft();
@@ -47,8 +47,8 @@ impl Group {
 
     /// Sends heartbeats until the replica on this node has accepted one. If it has another leader, its answer ends this
     /// replica's term.
-    pub fn remind(&self, node: NodeId) {
-        self.0.contact.forget_told(node);
+    pub fn force_heartbeat(&self, node: NodeId) {
+        self.0.contact.forget_known_commit(node);
         self.wake();
     }
 

@@ -78,7 +78,7 @@ impl LeaderView {
             state.leader = Some((leader, term));
             // A replica that is new or behind may not know the leader as a member.
             self.peers.watch(leader);
-            self.peers.note_role();
+            self.peers.record_role_change();
         }
     }
 
@@ -86,7 +86,7 @@ impl LeaderView {
     pub fn forget_leader(&self, leader: NodeId) -> bool {
         let followed = self.state.lock().leader.take_if(|(followed, _)| *followed == leader).is_some();
         if followed {
-            self.peers.note_role();
+            self.peers.record_role_change();
         }
         followed
     }
@@ -98,7 +98,7 @@ impl LeaderView {
     }
 
     /// Records another replica's report that the group has removed this one, whose log ends at `last_log_id`.
-    pub fn note_removal(&self, last_log_id: Option<LogId>) {
+    pub fn record_removal(&self, last_log_id: Option<LogId>) {
         self.state.lock().removed_with = last_log_id;
     }
 
@@ -115,7 +115,7 @@ impl LeaderView {
     }
 
     /// Records that a watch or a read waits for entries. Returns whether readers were already expected.
-    pub fn note_reader(&self) -> bool {
+    pub fn record_reader(&self) -> bool {
         is_recent(self.state.lock().last_reader.replace(clock::now()))
     }
 
@@ -169,11 +169,11 @@ mod tests {
         peers.watch(leader);
         view.record_leader(leader, 1);
         assert_eq!(view.leader(), Some((leader, 1)));
-        peers.note_lost(leader);
+        peers.mark_lost(leader);
         assert!(view.forget_leader(leader));
         view.record_leader(leader, 1);
         assert_eq!(view.leader(), None);
-        peers.note_call(leader);
+        peers.record_call(leader);
         view.record_leader(leader, 1);
         assert_eq!(view.leader(), Some((leader, 1)));
     }

@@ -38,7 +38,7 @@ pub use NoEntries as Unfed;
 #[derive(Debug, Default)]
 pub struct PeerView {
     /// The groups that the peer leads, and in which the replica on this node gets no entries.
-    pub unfed: FxHashMap<GroupId, NoEntries>,
+    pub no_entries: FxHashMap<GroupId, NoEntries>,
     /// The nodes that the peer reaches.
     pub reached: Vec<NodeId>,
     /// Whether the peer considers this node mute.
@@ -99,7 +99,7 @@ impl Peer {
     }
 
     /// Updates and returns whether the peer is mute. A peer that has stopped calling starts afresh when it returns.
-    fn judge_calls(&self, silence_max: Duration) -> bool {
+    fn update_mute(&self, silence_max: Duration) -> bool {
         if self.since(&self.called_ms).is_none_or(|silence| silence > silence_max) {
             self.unanswered_ms.store(0, Ordering::Relaxed);
             // Only its calls report on its disk.
@@ -134,7 +134,7 @@ impl PeerLiveness {
     }
 
     /// Records that a replica of this node has gained or lost leadership, or follows another leader.
-    pub fn note_role(&self) {
+    pub fn record_role_change(&self) {
         self.roles.fetch_add(1, Ordering::AcqRel);
     }
 
@@ -159,7 +159,7 @@ impl PeerLiveness {
     }
 
     /// Records a call from the node. Returns whether the node was lost and is now back.
-    pub fn note_call(&self, node: NodeId) -> bool {
+    pub fn record_call(&self, node: NodeId) -> bool {
         let Some(peer) = self.all.read().get(&node).cloned() else { return false };
         let now_ms = peer.now_ms();
         peer.called_ms.store(now_ms, Ordering::Relaxed);
@@ -168,7 +168,7 @@ impl PeerLiveness {
     }
 
     /// Records that the node has answered a call. Returns whether it was lost until now.
-    pub fn note_answer(&self, node: NodeId) -> bool {
+    pub fn record_answer(&self, node: NodeId) -> bool {
         let Some(peer) = self.all.read().get(&node).cloned() else { return false };
         peer.unanswered_ms.store(0, Ordering::Relaxed);
         peer.is_mute.store(false, Ordering::Relaxed);
@@ -177,7 +177,7 @@ impl PeerLiveness {
     }
 
     /// Records whether an answer to a roll call was late.
-    pub fn note_pace(&self, node: NodeId, is_late: bool) {
+    pub fn record_lateness(&self, node: NodeId, is_late: bool) {
         let late_answers = &self.watch(node).late_answers;
         late_answers
             .store(if is_late { late_answers.load(Ordering::Relaxed) + 1 } else { 0 }, Ordering::Relaxed);
@@ -199,7 +199,7 @@ impl PeerLiveness {
     }
 
     /// Marks a node that is unreachable or has been silent for too long as lost. Returns whether this is new.
-    pub fn note_lost(&self, node: NodeId) -> bool {
+    pub fn mark_lost(&self, node: NodeId) -> bool {
         let Some(peer) = self.all.read().get(&node).cloned() else { return false };
         let is_new = !peer.is_lost.swap(true, Ordering::AcqRel);
         if is_new {
@@ -209,14 +209,14 @@ impl PeerLiveness {
     }
 
     /// Records the candidacy in the node's roll call. It expires after `valid`.
-    pub fn note_candidacy(&self, node: NodeId, roll: &RollCall, valid: Duration) {
+    pub fn record_candidacy(&self, node: NodeId, roll: &RollCall, valid: Duration) {
         let peer = self.watch(node);
         let mut known = peer.candidacy.lock();
         *known = Some(Candidacy::after(known.as_ref(), roll, clock::now(), valid));
     }
 
     /// Records whether the disk of the node hangs.
-    pub fn note_disk(&self, node: NodeId, hangs: bool) {
+    pub fn record_disk_state(&self, node: NodeId, hangs: bool) {
         self.watch(node).disk_hangs.store(hangs, Ordering::Relaxed);
     }
 
@@ -234,13 +234,13 @@ impl PeerLiveness {
     }
 
     /// Records the answer of a node to a roll call.
-    pub fn note_view(&self, node: NodeId, view: PeerView) {
+    pub fn record_view(&self, node: NodeId, view: PeerView) {
         *self.watch(node).view.lock() = view;
     }
 
     /// Why the replica on this node gets no entries from that leader; None if it does.
-    pub fn unfed(&self, leader: NodeId, group: GroupId) -> Option<NoEntries> {
-        self.all.read().get(&leader)?.view.lock().unfed.get(&group).copied()
+    pub fn no_entries(&self, leader: NodeId, group: GroupId) -> Option<NoEntries> {
+        self.all.read().get(&leader)?.view.lock().no_entries.get(&group).copied()
     }
 
     /// The nodes that this node reaches but whose calls do not reach it, each with the nodes that it reaches better.
@@ -281,7 +281,7 @@ impl PeerLiveness {
     }
 
     /// Restarts the silence timers of all nodes, because this process itself was paused.
-    pub fn excuse(&self) {
+    pub fn reset_silence_timers(&self) {
         let is_there = |peer: &&Arc<Peer>| peer.silence().is_some() && !peer.is_mute.load(Ordering::Relaxed);
         for peer in self.all.read().values().filter(is_there) {
             peer.heard_ms.store(peer.now_ms(), Ordering::Relaxed);
@@ -294,7 +294,7 @@ impl PeerLiveness {
     pub fn find_lost(&self, silence_max: Duration) -> Vec<NodeId> {
         let is_new = |peer: &Peer| {
             let silence = peer.silence().unwrap_or_else(|| peer.began.elapsed());
-            (peer.judge_calls(silence_max) || silence > silence_max) && !peer.is_lost.load(Ordering::Relaxed)
+            (peer.update_mute(silence_max) || silence > silence_max) && !peer.is_lost.load(Ordering::Relaxed)
         };
         self.all.read().iter().filter(|(_, peer)| is_new(peer)).map(|(node, _)| *node).collect()
     }
@@ -336,13 +336,13 @@ mod tests {
     #[test]
     fn a_node_is_lost_once_and_back_once() {
         let peers = PeerLiveness::default();
-        assert!(!peers.note_call(N2) && peers.silence(N2).is_none(), "nobody watches it");
+        assert!(!peers.record_call(N2) && peers.silence(N2).is_none(), "nobody watches it");
         peers.watch(N2);
         assert_eq!(peers.silence(N2), None, "it was never heard");
-        assert!(!peers.note_call(N2) && peers.silence(N2).is_some());
-        assert!(peers.note_lost(N2) && !peers.note_lost(N2));
+        assert!(!peers.record_call(N2) && peers.silence(N2).is_some());
+        assert!(peers.mark_lost(N2) && !peers.mark_lost(N2));
         assert!(peers.is_lost(N2) && peers.is_any_lost());
-        assert!(peers.note_call(N2) && !peers.note_call(N2));
+        assert!(peers.record_call(N2) && !peers.record_call(N2));
         assert!(!peers.is_lost(N2) && !peers.is_any_lost());
     }
 
@@ -353,11 +353,11 @@ mod tests {
         let long_ago = clock::now() - Duration::from_secs(100);
         let peer = Peer { began: long_ago, unanswered_ms: AtomicU64::new(1), ..Peer::new() };
         peers.all.write().insert(N2, Arc::new(peer));
-        peers.note_call(N2);
+        peers.record_call(N2);
         assert_eq!(peers.find_lost(silence_max), [N2]);
-        assert!(peers.note_lost(N2) && peers.is_mute(N2));
-        assert!(!peers.note_call(N2) && peers.is_lost(N2), "calls do not bring it back");
-        assert!(peers.note_answer(N2) && !peers.is_mute(N2));
+        assert!(peers.mark_lost(N2) && peers.is_mute(N2));
+        assert!(!peers.record_call(N2) && peers.is_lost(N2), "calls do not bring it back");
+        assert!(peers.record_answer(N2) && !peers.is_mute(N2));
         assert_eq!(peers.find_lost(silence_max), []);
     }
 
@@ -365,7 +365,7 @@ mod tests {
     fn a_lost_node_that_leaves_does_not_count_any_more() {
         let peers = PeerLiveness::default();
         peers.watch(N2);
-        peers.note_lost(N2);
+        peers.mark_lost(N2);
         peers.retain(|_| false);
         assert!(!peers.is_any_lost() && peers.watched().is_empty());
     }
@@ -376,13 +376,13 @@ mod tests {
         peers.watch(N2);
         dtkv_host::thread::sleep(Duration::from_millis(5));
         assert_eq!(peers.find_lost(Duration::from_millis(2)), [N2]);
-        peers.note_call(N2);
+        peers.record_call(N2);
         dtkv_host::thread::sleep(Duration::from_millis(5));
         let before = clock::now();
-        peers.excuse();
+        peers.reset_silence_timers();
         let silence = peers.silence(N2).expect("it was heard");
         assert!(silence <= before.elapsed() + Duration::from_millis(1));
-        peers.note_lost(N2);
+        peers.mark_lost(N2);
         assert!(peers.find_lost(Duration::ZERO).is_empty(), "it is lost already");
     }
 }

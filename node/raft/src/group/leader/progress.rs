@@ -20,7 +20,7 @@ use dtkv_node_base::failure::Failure;
 use dtkv_node_base::ids::NodeId;
 use dtkv_node_base::planted::{self, Mistake};
 use futures::FutureExt;
-use memory::Memory;
+use memory::CheckState;
 use observation::{Member, Observation, Snapshot};
 use openraft::async_runtime::WatchReceiver;
 use parking_lot::Mutex;
@@ -34,7 +34,7 @@ pub use rules::COOLDOWN_STALLS as STALLS_OF_DISTRUST;
 
 /// What a leader remembers between its checks.
 #[derive(Debug, Default)]
-pub struct Progress(Mutex<Option<Memory>>);
+pub struct Progress(Mutex<Option<CheckState>>);
 
 /// The result of a check.
 #[derive(Debug, Default)]
@@ -42,7 +42,7 @@ pub struct Review {
     /// Whether the leader has resigned.
     pub has_resigned: bool,
     /// The followers that get no entries.
-    pub unfed: Vec<(NodeId, NoEntries)>,
+    pub no_entries: Vec<(NodeId, NoEntries)>,
     /// How long writes wait for their commit, if that is long.
     pub backlog: Option<Duration>,
 }
@@ -52,9 +52,9 @@ impl Group {
     /// time before `resumed` counts, because the process was paused then.
     pub fn review_progress(&self, now: Instant, resumed: Instant) -> Review {
         let Some(term) = self.leads() else { return Review::default() };
-        let seen = self.observe(term, now, resumed);
+        let observed = self.observe(term, now, resumed);
         let mut remembered = self.0.progress.0.lock();
-        let (decision, memory) = rules::decide(&seen, remembered.take());
+        let (decision, memory) = rules::decide(&observed, remembered.take());
         *remembered = Some(memory);
         drop(remembered);
         self.carry_out(decision, term)
@@ -76,12 +76,12 @@ impl Group {
             is_lost: peers.is_lost(node),
             is_mute: peers.is_mute(node),
             can_work: peers.can_work(node),
-            gone_back_at: self.0.quorum.gone_back_at(node),
+            rolled_back_at: self.0.quorum.rolled_back_at(node),
             silence: transport.last_contact(node),
             finds_us_mute: peers.finds_us_mute(node),
             reaches_instead: callers.get(&node).cloned(),
-            carried_at: self.0.quorum.carried_at(node),
-            is_append_jammed: transport.is_append_jammed(node, stall_max),
+            lane_progress_at: self.0.quorum.lane_progress_at(node),
+            is_append_stalled: transport.is_append_stalled(node, stall_max),
             snapshot: transport.is_sending_snapshot(node, self.id()).then(|| Snapshot {
                 idle_for: transport.snapshot_idle(node),
                 follows_failure: self.0.catch_up.has_broken_off(node, stall_max),
@@ -125,13 +125,13 @@ impl Group {
                     term,
                     "it has lost its quorum, and the time without one must not count against TTLs",
                 );
-                self.0.quorum.claim_next_turn();
+                self.0.quorum.clear_campaign_delay();
                 self.find_leader();
                 return Review::default();
             }
         }
-        let backlog = self.backlog().inspect(|wait| self.note_backlog(*wait));
-        Review { has_resigned: false, unfed: decision.no_entries, backlog }
+        let backlog = self.backlog().inspect(|wait| self.record_backlog(*wait));
+        Review { has_resigned: false, no_entries: decision.no_entries, backlog }
     }
 
     /// How long writes wait for their commit, if they are backlogged. An outage does not count. Followers learn this
@@ -174,7 +174,7 @@ impl Group {
         wait > limit && self.at_last_check(|memory| memory.unexplained(wait)) > limit
     }
 
-    fn at_last_check(&self, time: impl FnOnce(&Memory) -> Duration) -> Duration {
+    fn at_last_check(&self, time: impl FnOnce(&CheckState) -> Duration) -> Duration {
         let last = self.0.progress.0.lock().as_ref().map(|memory| (memory.term, time(memory)));
         match last {
             Some((term, wait)) if !self.is_parked() && self.leads() == Some(term) => wait,
@@ -205,7 +205,7 @@ impl Group {
 
     /// Why this replica gets no entries from the leader that it follows; None if it does.
     pub(in crate::group) fn no_entries(&self) -> Option<NoEntries> {
-        let why = self.0.peers.unfed(self.follows()?.0, self.id());
+        let why = self.0.peers.no_entries(self.follows()?.0, self.id());
         if planted::has(Mistake::StarvationIgnored) {
             return None;
         }
@@ -219,7 +219,7 @@ impl Group {
         self.spawn("ask-for-term", async move {
             let vote = group.ask_for_vote(node, term).await.and_then(|reply| reply.vote);
             if vote.is_some_and(|vote| vote.term > term) {
-                group.remind(node);
+                group.force_heartbeat(node);
             }
         });
     }
@@ -235,8 +235,8 @@ impl Group {
     /// Gives up the leadership of this term without naming a successor.
     pub(in crate::group) fn resign(&self, term: u64, why: &str) {
         tracing::warn!(group = %self.id(), term, "the leader resigns: {why}");
-        self.0.quorum.note_resignation(term);
-        self.0.peers.note_role();
+        self.0.quorum.record_resignation(term);
+        self.0.peers.record_role_change();
         self.0.metrics.resignations.inc();
         let message = format!("{} has resigned as leader of {}: {why}", self.node_id(), self.id());
         self.0.proposals.give_up(&Failure::new(Reason::NotLeader, message));

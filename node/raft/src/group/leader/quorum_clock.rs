@@ -24,9 +24,9 @@ pub struct QuorumClock {
     me: NodeId,
     accepted: Mutex<BTreeMap<NodeId, Accepted>>,
     /// For each replica: when its lane last made progress while requests of this group were queued on it.
-    carried: Mutex<BTreeMap<NodeId, Instant>>,
+    lane_progress: Mutex<BTreeMap<NodeId, Instant>>,
     /// For each replica: when it last reported that it is rolled back.
-    gone_back: Mutex<BTreeMap<NodeId, Instant>>,
+    rolled_back: Mutex<BTreeMap<NodeId, Instant>>,
     /// The replicas whose answer to a heartbeat is awaited, once for each heartbeat.
     asked: Mutex<Vec<NodeId>>,
     /// Each unanswered request for a vote holds a clone.
@@ -47,7 +47,7 @@ struct Accepted {
     term: u64,
     sent: Instant,
     /// The highest commit index in the requests that it accepted in this term.
-    told: u64,
+    known_commit: u64,
 }
 
 /// A heartbeat whose answer is awaited.
@@ -68,8 +68,8 @@ impl QuorumClock {
         QuorumClock {
             me,
             accepted: Mutex::default(),
-            carried: Mutex::default(),
-            gone_back: Mutex::default(),
+            lane_progress: Mutex::default(),
+            rolled_back: Mutex::default(),
             asked: Mutex::default(),
             vote_requests: Arc::default(),
             offered_term: AtomicU64::new(0),
@@ -81,7 +81,7 @@ impl QuorumClock {
     }
 
     /// Call this before the replica, as leader of `term`, offers its leadership to another node.
-    pub fn note_offer(&self, term: u64) {
+    pub fn record_offer(&self, term: u64) {
         *self.offered_at.lock() = Some(clock::now());
         self.offered_term.fetch_max(term, Ordering::SeqCst);
     }
@@ -92,14 +92,14 @@ impl QuorumClock {
     }
 
     /// The leader of `term` gives up its leadership without naming a successor.
-    pub fn note_resignation(&self, term: u64) {
-        self.note_offer(term);
+    pub fn record_resignation(&self, term: u64) {
+        self.record_offer(term);
         self.resigned_term.fetch_max(term, Ordering::SeqCst);
         self.resignation.notify_waiters();
     }
 
     /// Lets a leader that has resigned campaign as early as any other replica.
-    pub fn claim_next_turn(&self) {
+    pub fn clear_campaign_delay(&self) {
         *self.offered_at.lock() = None;
     }
 
@@ -131,17 +131,17 @@ impl QuorumClock {
     }
 
     /// Records that the replica on `node` accepted a request, which this replica sent at `sent` as the leader of
-    /// `term`, and which carried the commit index `told`.
-    pub fn note(&self, node: NodeId, term: u64, sent: Instant, told: u64) {
+    /// `term`, and which carried the commit index `known_commit`.
+    pub fn record(&self, node: NodeId, term: u64, sent: Instant, known_commit: u64) {
         let sent = if planted::has(Mistake::LaterRequestsConfirmed) { clock::now() } else { sent };
-        let new = Accepted { term, sent, told };
+        let new = Accepted { term, sent, known_commit };
         let mut accepted = self.accepted.lock();
         let last = accepted.entry(node).or_insert(new);
-        let told = if last.term == term { told.max(last.told) } else { told };
+        let known_commit = if last.term == term { known_commit.max(last.known_commit) } else { known_commit };
         if (term, sent) >= (last.term, last.sent) {
-            *last = Accepted { told, ..new };
+            *last = Accepted { known_commit, ..new };
         } else if last.term == term {
-            last.told = told;
+            last.known_commit = known_commit;
         }
     }
 
@@ -170,34 +170,34 @@ impl QuorumClock {
 
     /// Records when the lane to `node` last made progress while requests were queued on it. That does not confirm
     /// leadership.
-    pub fn note_carried(&self, node: NodeId, at: Instant) {
-        self.carried.lock().insert(node, at);
+    pub fn record_lane_progress(&self, node: NodeId, at: Instant) {
+        self.lane_progress.lock().insert(node, at);
     }
 
     /// When the lane to `node` last made progress while requests were queued on it.
-    pub fn carried_at(&self, node: NodeId) -> Option<Instant> {
-        self.carried.lock().get(&node).copied()
+    pub fn lane_progress_at(&self, node: NodeId) -> Option<Instant> {
+        self.lane_progress.lock().get(&node).copied()
     }
 
     /// Records that the replica on `node` is rolled back, so that it gives no votes.
-    pub fn note_gone_back(&self, node: NodeId) {
-        self.gone_back.lock().insert(node, clock::now());
+    pub fn record_rollback(&self, node: NodeId) {
+        self.rolled_back.lock().insert(node, clock::now());
     }
 
     /// When the replica on `node` last reported a rollback; None if it has confirmed this leader since.
-    pub fn gone_back_at(&self, node: NodeId) -> Option<Instant> {
-        let reported = self.gone_back.lock().get(&node).copied()?;
+    pub fn rolled_back_at(&self, node: NodeId) -> Option<Instant> {
+        let reported = self.rolled_back.lock().get(&node).copied()?;
         self.accepted.lock().get(&node).is_none_or(|last| last.sent < reported).then_some(reported)
     }
 
     /// Forgets the commit index that the replica on `node` has acknowledged, because it may have lost data.
-    pub fn forget_told(&self, node: NodeId) {
-        self.accepted.lock().entry(node).and_modify(|last| last.told = 0);
+    pub fn forget_known_commit(&self, node: NodeId) {
+        self.accepted.lock().entry(node).and_modify(|last| last.known_commit = 0);
     }
 
     /// The commit index that the replica on `node` knows from the leader of `term`.
-    pub fn told(&self, node: NodeId, term: u64) -> u64 {
-        self.accepted.lock().get(&node).filter(|last| last.term == term).map_or(0, |last| last.told)
+    pub fn known_commit(&self, node: NodeId, term: u64) -> u64 {
+        self.accepted.lock().get(&node).filter(|last| last.term == term).map_or(0, |last| last.known_commit)
     }
 
     /// The latest time at which a quorum confirmed that this replica leads. None if it does not lead or no
@@ -284,15 +284,15 @@ mod tests {
         let clock = QuorumClock::new(NodeId(1));
         let start = clock::now() - Duration::from_secs(1);
         let at = |ms| start + Duration::from_millis(ms);
-        clock.note(NodeId(2), 7, at(20), 0);
+        clock.record(NodeId(2), 7, at(20), 0);
         assert_eq!(clock.confirmed_at(&metrics(1, 7)), None, "two of five");
-        clock.note(NodeId(3), 7, at(10), 0);
+        clock.record(NodeId(3), 7, at(10), 0);
         assert_eq!(clock.confirmed_at(&metrics(1, 7)), Some(at(10)));
         // A late answer does not move the time backwards.
-        clock.note(NodeId(2), 7, at(5), 0);
-        clock.note(NodeId(4), 6, at(30), 0);
+        clock.record(NodeId(2), 7, at(5), 0);
+        clock.record(NodeId(4), 6, at(30), 0);
         assert_eq!(clock.confirmed_at(&metrics(1, 7)), Some(at(10)));
-        clock.note(NodeId(4), 7, at(15), 0);
+        clock.record(NodeId(4), 7, at(15), 0);
         assert_eq!(clock.confirmed_at(&metrics(1, 7)), Some(at(15)));
         assert_eq!(clock.confirmed_at(&metrics(2, 7)), None, "another node leads");
         assert_eq!(clock.confirmed_at(&metrics(1, 8)), None, "that was another term");
@@ -301,14 +301,16 @@ mod tests {
     #[test]
     fn what_a_replica_was_told_in_this_term_stays_in_any_order_of_answers() {
         let (clock, start) = (QuorumClock::new(NodeId(1)), clock::now());
-        let note = |term, ms, told| clock.note(NodeId(2), term, start + Duration::from_millis(ms), told);
-        assert_eq!(clock.told(NodeId(2), 7), 0);
-        note(7, 10, 5);
-        note(7, 5, 6);
-        note(7, 20, 3);
-        assert_eq!((clock.told(NodeId(2), 7), clock.told(NodeId(2), 8)), (6, 0));
-        note(8, 30, 1);
-        note(7, 40, 9);
-        assert_eq!((clock.told(NodeId(2), 8), clock.told(NodeId(2), 7)), (1, 0));
+        let record = |term, ms, known_commit| {
+            clock.record(NodeId(2), term, start + Duration::from_millis(ms), known_commit)
+        };
+        assert_eq!(clock.known_commit(NodeId(2), 7), 0);
+        record(7, 10, 5);
+        record(7, 5, 6);
+        record(7, 20, 3);
+        assert_eq!((clock.known_commit(NodeId(2), 7), clock.known_commit(NodeId(2), 8)), (6, 0));
+        record(8, 30, 1);
+        record(7, 40, 9);
+        assert_eq!((clock.known_commit(NodeId(2), 8), clock.known_commit(NodeId(2), 7)), (1, 0));
     }
 }

@@ -6,7 +6,7 @@ use dtkv_contract::cost::Cost;
 use dtkv_contract::limits::CREATED_BYTES_MAX;
 use dtkv_node_base::disk_format::FORMAT_RULES_IN_ENTRY;
 use dtkv_node_base::failure::Failure;
-use dtkv_node_base::memory::{MemoryState, MemoryWatch};
+use dtkv_node_base::memory::{MemoryMonitor, MemoryState};
 use openraft::EntryPayload;
 use std::io;
 use std::time::Duration;
@@ -42,7 +42,7 @@ impl Group {
 pub(in crate::group) fn check_memory(
     entry: &Entry,
     bytes_of_missing_parents: impl FnOnce(&[u8]) -> usize,
-    memory: &MemoryWatch,
+    memory: &MemoryMonitor,
 ) -> io::Result<()> {
     let EntryPayload::Normal(commands) = &entry.payload else { return Ok(()) };
     if commands.format >= FORMAT_RULES_IN_ENTRY
@@ -51,11 +51,11 @@ pub(in crate::group) fn check_memory(
         return Ok(());
     }
     let bytes = bytes_of_missing_parents(&commands.ops);
-    memory.look();
-    check_room(entry.log_id.index(), bytes, memory.state())
+    memory.refresh();
+    check_headroom(entry.log_id.index(), bytes, memory.state())
 }
 
-fn check_room(index: u64, bytes: usize, memory: MemoryState) -> io::Result<()> {
+fn check_headroom(index: u64, bytes: usize, memory: MemoryState) -> io::Result<()> {
     let limit = memory.limit_bytes;
     let needed = memory.needed_to_create(bytes);
     if bytes <= CREATED_BYTES_MAX || limit == 0 || needed <= limit {
@@ -78,7 +78,7 @@ mod tests {
     fn only_an_entry_beyond_the_limit_and_the_memory_stops_a_replica() {
         let check = |mib: usize, limit_mib: u64| {
             let memory = MemoryState { used_bytes: 100 << 20, limit_bytes: limit_mib << 20, is_low: false };
-            check_room(7, mib << 20, memory)
+            check_headroom(7, mib << 20, memory)
         };
         assert!(check(20, 100).is_ok() && check(1000, 0).is_ok() && check(1000, 3100).is_ok());
         let message = check(1000, 3099).unwrap_err().to_string();

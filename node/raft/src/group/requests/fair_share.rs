@@ -11,7 +11,7 @@ use parking_lot::Mutex;
 use std::time::{Duration, Instant};
 
 /// How long a group counts as active after its last write.
-const REMEMBERED: Duration = Duration::from_secs(10);
+const ACTIVE_FOR: Duration = Duration::from_secs(10);
 
 /// A group with less in flight is never throttled.
 const WINDOW_BYTES_MIN: usize = 16 << 10;
@@ -22,7 +22,7 @@ const COMMIT_TIME_MAX: Duration = Duration::from_millis(2_500);
 /// its share. It is no lower, so that very short timeouts do not close the window of a link with a long RTT.
 const LATE_COMMIT_TIME_MAX: Duration = Duration::from_secs(1);
 /// Additive increase: each proposal that was not delayed grows the window by its size divided by this.
-const GROWTH_PART: usize = 8;
+const GROWTH_DIVISOR: usize = 8;
 
 /// How much of the shared queues a group may take.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -52,7 +52,7 @@ impl FairShare {
         if let Some(before) = latest.replace((group, now)).filter(|(id, _)| *id != group) {
             *other = Some(before);
         }
-        let has_other = other.is_some_and(|(_, at)| now.saturating_duration_since(at) < REMEMBERED);
+        let has_other = other.is_some_and(|(_, at)| now.saturating_duration_since(at) < ACTIVE_FOR);
         if has_other { Share::AmongOthers } else { Share::Alone }
     }
 }
@@ -134,7 +134,7 @@ impl Window {
         let is_bystander = took > time_max && in_flight_bytes < WINDOW_BYTES_MIN;
         if took <= time_max {
             let is_held_back = in_flight_bytes >= self.bytes;
-            self.bytes += if is_held_back { fast_growth(bytes, took) } else { bytes / GROWTH_PART };
+            self.bytes += if is_held_back { fast_growth(bytes, took) } else { bytes / GROWTH_DIVISOR };
         } else if !is_bystander && self.may_narrow(took, now) {
             // Only the used part of the window has caused the delay.
             let part = time_max.div_duration_f64(took).min(0.5);
@@ -149,8 +149,8 @@ impl Window {
 /// The increase of a full window. As in slow start, it up to doubles in a round trip, but only as far as commits would
 /// stay within `LATE_COMMIT_TIME_MAX`.
 fn fast_growth(bytes: usize, took: Duration) -> usize {
-    let spare_part = LATE_COMMIT_TIME_MAX.div_duration_f64(took) - 1.0;
-    ((bytes as f64 * spare_part) as usize).clamp(bytes / GROWTH_PART, bytes)
+    let slack_fraction = LATE_COMMIT_TIME_MAX.div_duration_f64(took) - 1.0;
+    ((bytes as f64 * slack_fraction) as usize).clamp(bytes / GROWTH_DIVISOR, bytes)
 }
 
 #[cfg(test)]

@@ -7,7 +7,7 @@
 use std::time::{Duration, Instant};
 
 /// How long the fastest commit serves as the estimate of the RTT.
-const REMEMBERED: Duration = Duration::from_secs(10);
+const RTT_WINDOW: Duration = Duration::from_secs(10);
 /// A commit counts as CPU-bound if it took twice as long as the fastest one, plus this margin.
 const JITTER: Duration = Duration::from_millis(1);
 /// Commits slower than this are probably bound by the network or the disk, not the CPU. Keep pipelining then, so that
@@ -29,8 +29,8 @@ impl Pipelining {
     }
 
     /// Records a proposal that was committed now.
-    pub fn note(&mut self, took: Duration, now: Instant) {
-        self.fastest.take_if(|(fastest, at)| took <= *fastest || now >= *at + REMEMBERED);
+    pub fn record(&mut self, took: Duration, now: Instant) {
+        self.fastest.take_if(|(fastest, at)| took <= *fastest || now >= *at + RTT_WINDOW);
         let (fastest, _) = *self.fastest.get_or_insert((took, now));
         self.is_busy = took > 2 * fastest + JITTER && took <= COMMIT_TIME_MAX;
     }
@@ -46,7 +46,7 @@ mod tests {
         let mut pipelining = Pipelining::default();
         let began = clock::now();
         for (second, took) in (0..).zip(commits) {
-            pipelining.note(Duration::from_millis(*took), began + Duration::from_secs(second));
+            pipelining.record(Duration::from_millis(*took), began + Duration::from_secs(second));
         }
         pipelining.depth()
     }

@@ -63,7 +63,7 @@ enum Awaits {
 
 /// The lease and the timeouts of reads.
 #[derive(Clone, Copy, Debug)]
-pub struct Patience {
+pub struct ReadTimeouts {
     /// How long a leader may answer alone after a quorum last confirmed it. Shorter than the vote hold of its voters.
     pub lease: Duration,
     /// After this time without an answer, the leader sends heartbeats again, unless enough are still in flight.
@@ -80,7 +80,7 @@ pub struct Reads {
     contact: Arc<Contact>,
     quorum: Arc<QuorumClock>,
     queue: Mutex<Queue>,
-    patience: Patience,
+    timeouts: ReadTimeouts,
     /// The last term in which a round succeeded here. From then on this leader has applied everything that
     /// earlier leaders committed, so its lease is enough.
     confirmed_term: AtomicU64,
@@ -96,11 +96,11 @@ impl Reads {
         replica: Arc<Replica>,
         contact: Arc<Contact>,
         quorum: Arc<QuorumClock>,
-        patience: Patience,
+        timeouts: ReadTimeouts,
         metrics: ReplicaMetrics,
     ) -> Reads {
         let (queue, confirmed_term, shared_term) = Default::default();
-        Reads { group, raft, replica, contact, quorum, queue, patience, confirmed_term, shared_term, metrics }
+        Reads { group, raft, replica, contact, quorum, queue, timeouts, confirmed_term, shared_term, metrics }
     }
 
     /// Starts a read without waiting. The reply is called exactly once.
@@ -196,7 +196,7 @@ impl Reads {
     /// before the lease runs out.
     fn holds_lease(&self) -> bool {
         let term = self.confirmed_term.load(Ordering::Acquire);
-        self.led_at(term).is_some_and(|at| at.elapsed() < self.patience.lease)
+        self.led_at(term).is_some_and(|at| at.elapsed() < self.timeouts.lease)
             && self.quorum.allows_lease(term)
     }
 
@@ -245,13 +245,13 @@ impl Reads {
                 std::mem::take(&mut queue.waiting)
             };
             let deadline = waiting.iter().map(|(deadline, _)| *deadline).max();
-            let deadline = deadline.unwrap_or(now + self.patience.rounds);
+            let deadline = deadline.unwrap_or(now + self.timeouts.rounds);
             let granted = self.round_unless_resigned(deadline, Awaits::Apply).await;
             for (_, grant) in waiting {
                 grant(granted.clone());
             }
             // A round that fails at once has another cause, and a leader without a quorum is not ready anyway.
-            let has_waited = now.elapsed() >= self.patience.round;
+            let has_waited = now.elapsed() >= self.timeouts.round;
             is_retry_due = granted.is_err_and(|failure| has_waited || failure.reason == Reason::Timeout)
                 && matches!(self.contact.role(), Role::Leads(..))
                 && self.contact.reaches_quorum();
@@ -279,7 +279,7 @@ impl Reads {
         }
         let began = clock::now();
         loop {
-            let time_left = self.patience.rounds.saturating_sub(began.elapsed()).max(self.patience.round);
+            let time_left = self.timeouts.rounds.saturating_sub(began.elapsed()).max(self.timeouts.round);
             let question = LinearizerOption::new(Some(Duration::ZERO), true).with_wait_timeout(time_left);
             let raft = self.raft.get();
             let asking = async {
@@ -295,7 +295,7 @@ impl Reads {
             };
             let read_log_id = match round.map_err(|_| self.unconfirmed())? {
                 Ok(read_log_id) => read_log_id,
-                Err(RaftError::Fatal(Fatal::Stopped)) if self.raft.is_resting() => {
+                Err(RaftError::Fatal(Fatal::Stopped)) if self.raft.is_suspended() => {
                     let message = format!("{} is being woken", self.group);
                     let failure = Failure::new(Reason::GroupNotReady, message);
                     return Err(Failure { retry_after_ms: Some(10), ..failure });
@@ -318,7 +318,7 @@ impl Reads {
     /// duplicate would only delay the next round.
     async fn repeat_heartbeats(&self, raft: &Raft<TypeConfig, StateMachine>) -> Infallible {
         loop {
-            tokio::time::sleep(self.patience.round).await;
+            tokio::time::sleep(self.timeouts.round).await;
             let members = raft.server_metrics().borrow_watched().membership_config.clone();
             if !self.quorum.is_asking_quorum(members.membership()) {
                 // If openraft has stopped, the round fails too.

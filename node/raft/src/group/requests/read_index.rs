@@ -22,11 +22,11 @@ use tokio::sync::oneshot;
 /// How long the leader may take to answer.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(2);
 /// How long reads wait for a read index to arrive and be applied. Beyond that, the replica counts as lagging.
-const PATIENCE: Duration = Duration::from_millis(100);
+const READ_INDEX_TIMEOUT: Duration = Duration::from_millis(100);
 /// After a timeout or any other failure, the replica leaves linearizable reads to the leader for at least this long.
-const PAUSE: Duration = Duration::from_secs(1);
+const COOLDOWN: Duration = Duration::from_secs(1);
 /// A read may wait for two ReadIndex requests, and must still have time to be forwarded.
-const TIME_LEFT_MIN: Duration = PATIENCE.saturating_mul(4);
+const TIME_LEFT_MIN: Duration = READ_INDEX_TIMEOUT.saturating_mul(4);
 /// How far the remaining TTLs in an answer may be from those of the leader.
 const CLOCK_ERROR_MS_MAX: u64 = 100;
 
@@ -63,7 +63,7 @@ impl Group {
         let (starts, has_failed) = {
             let mut queue = self.0.follower_reads.linearizable.lock();
             if time_left < TIME_LEFT_MIN
-                || queue.failed_at.is_some_and(|at| queue.is_asking || at.elapsed() < PAUSE)
+                || queue.failed_at.is_some_and(|at| queue.is_asking || at.elapsed() < COOLDOWN)
             {
                 return None;
             }
@@ -102,7 +102,8 @@ impl Group {
                 }
                 std::mem::take(&mut queue.waiting)
             };
-            let Ok(Some(caught_up)) = tokio::time::timeout(PATIENCE, self.reach_read_index()).await else {
+            let Ok(Some(caught_up)) = tokio::time::timeout(READ_INDEX_TIMEOUT, self.reach_read_index()).await
+            else {
                 *queue.lock() = Queue { failed_at: Some(clock::now()), ..Queue::default() };
                 return;
             };
@@ -160,8 +161,8 @@ impl Group {
     /// readers, and the watch would then begin before writes that were acknowledged already. The heartbeats with which
     /// the leader confirms its answer carry that commit.
     pub async fn fetch_held_commit(&self) {
-        let _turn = self.0.follower_reads.fetching.lock().await;
-        let was_expected = self.0.leader_view.note_reader();
+        let _guard = self.0.follower_reads.fetching.lock().await;
+        let was_expected = self.0.leader_view.record_reader();
         if !was_expected && !self.is_leader() && self.applied_index() < self.last_index() {
             self.reach_committed_index().await;
         }
@@ -176,7 +177,7 @@ impl Group {
             let index = group.committed_index().await.ok()?;
             group.wait_for_mark(CommitMark { index, at }).await
         });
-        let _ = tokio::time::timeout(PATIENCE, asking).await;
+        let _ = tokio::time::timeout(READ_INDEX_TIMEOUT, asking).await;
     }
 
     /// Waits until the replica has applied the mark. Returns None on a timeout; the mark then still counts for the age
@@ -184,7 +185,7 @@ impl Group {
     async fn wait_for_mark(&self, mark: CommitMark) -> Option<()> {
         self.0.leader_view.expect(mark);
         if self.applied_index() < mark.index {
-            let wait = self.raft().wait(Some(PATIENCE));
+            let wait = self.raft().wait(Some(READ_INDEX_TIMEOUT));
             wait.applied_index_at_least(Some(mark.index), "a read index").await.ok()?;
         }
         if self.applied_index() < mark.index {
@@ -210,7 +211,7 @@ impl Group {
         question: Body,
     ) -> Result<pb::ReadIndex, Failure> {
         let question = self.message_of(question);
-        self.0.leader_view.note_reader();
+        self.0.leader_view.record_reader();
         match self.0.transport.call_within(ANSWER_TIMEOUT, leader, pb::Lane::Control, question).await?.body {
             Some(Body::ReadIndex(answer)) => Ok(answer),
             Some(Body::Committed(index)) => Ok(pb::ReadIndex { index, ..Default::default() }),
@@ -230,7 +231,7 @@ impl Group {
     /// waits for no commit, because that replica may be the only one that can take entries.
     async fn confirm_log(&self, asker: NodeId) -> Result<u64, Failure> {
         self.touch();
-        self.0.quorum.note_gone_back(asker);
+        self.0.quorum.record_rollback(asker);
         self.check_quorum()?;
         let last_index = self.0.log.last_index();
         self.0.reads.confirm_leader(clock::now() + ANSWER_TIMEOUT).await?;

@@ -14,7 +14,7 @@ impl Group {
     /// refuse it.
     pub fn is_given_up(&self, scope: &Scope) -> bool {
         let replica = &self.0.replica;
-        replica.may_displace_owners() && replica.state().is_ok_and(|state| state.machine.is_given_up(scope))
+        replica.may_evict_owners() && replica.state().is_ok_and(|state| state.machine.is_given_up(scope))
     }
 
     /// Whether the frame is in the deduplication cache, so that a retry only gets the first answer.

@@ -42,7 +42,7 @@ impl Group {
 
     /// Ends watches for an index that the group has not reached. This replica may just be behind, so the
     /// leader decides.
-    pub(in crate::group) fn judge_watches(&self) {
+    pub(in crate::group) fn check_watches_ahead(&self) {
         let hub = self.0.replica.hub();
         let ahead = hub.take_ahead();
         if ahead.is_empty() {
@@ -59,7 +59,7 @@ impl Group {
             // The pause below must not keep a stopped replica alive.
             drop(group);
             match committed {
-                Ok(index) => ahead.iter().for_each(|watch| watch.judge(index)),
+                Ok(index) => ahead.iter().for_each(|watch| watch.end_if_unreached(index)),
                 Err(failure) => {
                     tracing::debug!(group = %hub.group(), %failure, "cannot find out the index of the group");
                     tokio::time::sleep(ASKED_AGAIN_AFTER).await;

@@ -14,7 +14,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 /// Nothing is kept for a follower that has made no progress for this long.
-const PATIENCE: Duration = Duration::from_secs(30);
+const STALL_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The progress of followers that catch up from a snapshot.
 #[derive(Debug, Default)]
@@ -55,7 +55,7 @@ impl CatchUp {
     }
 
     /// Records the failure of a snapshot that began at this time.
-    pub fn note_failure(&self, to: NodeId, began: Instant) {
+    pub fn record_failure(&self, to: NodeId, began: Instant) {
         self.followers.lock().entry(to).and_modify(|follower| follower.failed = Some((began, clock::now())));
     }
 
@@ -76,7 +76,7 @@ impl CatchUp {
                 follower.index = matched;
                 follower.progress_at = now;
             }
-            follower.snapshots > 0 || now.saturating_duration_since(follower.progress_at) < PATIENCE
+            follower.snapshots > 0 || now.saturating_duration_since(follower.progress_at) < STALL_TIMEOUT
         });
         followers.values().map(|follower| follower.index).min()
     }

@@ -37,12 +37,12 @@ impl Group {
             tokio::time::sleep(LAG_CHECK_INTERVAL).await;
         }
         let is_skipped = planted::has(Mistake::BackupOfOldCheckpoint);
-        if !is_skipped && !replica.checkpoint_if_room().await.map_err(internal)? {
+        if !is_skipped && !replica.checkpoint_if_space().await.map_err(internal)? {
             return Err(not_ready("has no room for a checkpoint yet; if that lasts, enlarge its disk"));
         }
         let snapshot = replica.current_snapshot().await.map_err(internal)?;
         replica.check_sound()?;
-        if replica.is_disputed() || self.has_gone_back() || self.is_contradicted() {
+        if replica.is_disputed() || self.is_rolled_back() || self.is_contradicted() {
             return Err(not_ready("may differ from the others; see dtkv status"));
         }
         match snapshot.map(|(meta, handle)| (meta.last_log_id, handle)) {
@@ -88,14 +88,14 @@ impl Group {
         let replica = self.0.replica.clone();
         let log = self.0.log.clone();
         // Flush both, because a restart assumes that everything it finds is durable.
-        replica.flush_checkpoints().await.and(log.settle().await).map_err(internal)?;
+        replica.flush_checkpoints().await.and(log.flush().await).map_err(internal)?;
         self.check_log_end(end)?;
         let stored = dtkv_host::thread::spawn_blocking(move || {
             let mut machine = replica.final_machine(&log)?;
             machine.yield_to(open_shards);
             let mut inheritance = Inheritance::new(log.engine().format(), machine.tree.counters().clock_ms);
             let records = machine.records().map(|(key, record)| {
-                let record = inheritance.pass_on(&key, &record).unwrap_or(record);
+                let record = inheritance.convert(&key, &record).unwrap_or(record);
                 Ok((key, record))
             });
             stored_state::store(log.engine(), (replica.id(), Database::State, epoch), records)

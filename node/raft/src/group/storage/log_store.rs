@@ -191,7 +191,7 @@ impl LogStore {
     ///
     /// # Errors
     /// When the disk failed or the engine was shut down.
-    pub async fn settle(&self) -> io::Result<()> {
+    pub async fn flush(&self) -> io::Result<()> {
         self.0.engine.write(Vec::new()).await
     }
 

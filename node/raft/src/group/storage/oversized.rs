@@ -6,7 +6,7 @@
 use std::time::{Duration, Instant};
 
 /// A change by the size of the state divided by this is worth another attempt.
-const CHANGE_PART: u64 = 16;
+const CHANGE_DIVISOR: u64 = 16;
 /// A snapshot never takes this many times its size on disk. If more than that was free, something else has used it up.
 const COPIES_MAX: u64 = 6;
 /// Something else may have caused any failure, so another attempt follows after this many times the duration of the
@@ -20,7 +20,7 @@ pub struct Attempt {
     /// The size that its sender has named; 0 if none.
     pub state_bytes: u64,
     /// How much of the disk it may take.
-    pub room_bytes: u64,
+    pub headroom_bytes: u64,
     /// Whether it follows an attempt that ran out of space.
     pub is_retry: bool,
     pub at: Instant,
@@ -32,7 +32,7 @@ pub struct Oversized {
     /// The last entry in its state.
     pub index: u64,
     state_bytes: u64,
-    room_bytes: u64,
+    headroom_bytes: u64,
     retry_at: Instant,
 }
 
@@ -45,17 +45,20 @@ impl Attempt {
         let used_max = received_bytes.saturating_mul(COPIES_MAX);
         // Cap the space only for the first attempt. Otherwise snapshots that compete for space would retry without a
         // pause.
-        let room_bytes = if self.is_retry { self.room_bytes } else { self.room_bytes.min(used_max) };
-        Oversized { index, state_bytes, room_bytes, retry_at: now + pause }
+        let headroom_bytes =
+            if self.is_retry { self.headroom_bytes } else { self.headroom_bytes.min(used_max) };
+        Oversized { index, state_bytes, headroom_bytes, retry_at: now + pause }
     }
 }
 
 impl Oversized {
     /// Whether the next attempt has a chance to succeed.
     pub fn allows(&self, next: Attempt) -> bool {
-        let change = self.state_bytes / CHANGE_PART;
+        let change = self.state_bytes / CHANGE_DIVISOR;
         let has_shrunk = next.state_bytes > 0 && next.state_bytes + change < self.state_bytes;
-        has_shrunk || next.room_bytes > self.room_bytes.saturating_add(change) || next.at >= self.retry_at
+        has_shrunk
+            || next.headroom_bytes > self.headroom_bytes.saturating_add(change)
+            || next.at >= self.retry_at
     }
 }
 
@@ -67,9 +70,9 @@ mod tests {
     fn the_next_attempt_needs_a_smaller_state_or_more_room_or_a_long_pause() {
         let start = dtkv_node_base::clock::now();
         let after = |seconds| start + Duration::from_secs(seconds);
-        let attempt = |state_bytes, room_bytes, seconds| Attempt {
+        let attempt = |state_bytes, headroom_bytes, seconds| Attempt {
             state_bytes,
-            room_bytes,
+            headroom_bytes,
             is_retry: false,
             at: after(seconds),
         };

@@ -38,7 +38,7 @@ pub struct SnapshotReceiver {
     /// Keeps the replica from being parked, which would stop openraft in the middle of the installation.
     _use: InUse,
     /// Allows one receiver for each replica, until the installation has ended. So epochs become valid in order.
-    _turn: Option<OwnedMutexGuard<()>>,
+    _guard: Option<OwnedMutexGuard<()>>,
     /// Whether openraft may install the records, now or even after it has stopped. The next start or snapshot deletes
     /// them if it does not.
     is_offered: bool,
@@ -86,8 +86,8 @@ impl Group {
         engine: Engine,
         header: pb::SnapshotHeader,
     ) -> Result<Box<dyn SnapshotSink>, Failure> {
-        let turn = self.0.receiving.clone().try_lock_owned().ok();
-        if turn.is_none() && !planted::has(Mistake::SecondSnapshotDeleted) {
+        let guard = self.0.receiving.clone().try_lock_owned().ok();
+        if guard.is_none() && !planted::has(Mistake::SecondSnapshotDeleted) {
             let message = format!("this node is still busy with an earlier snapshot of {}", self.id());
             return Err(Failure::overloaded(Limit::SnapshotInProgress, message, BUSY_RETRY_AFTER_MS));
         }
@@ -100,9 +100,9 @@ impl Group {
                 self.id()
             )));
         }
-        let room_bytes = engine.room_for_snapshot(self.bytes_replaced_by(&header));
+        let headroom_bytes = engine.headroom_for_snapshot(self.bytes_replaced_by(&header));
         let is_retry = self.is_oversized();
-        let attempt = Attempt { state_bytes: header.state_bytes, room_bytes, is_retry, at: clock::now() };
+        let attempt = Attempt { state_bytes: header.state_bytes, headroom_bytes, is_retry, at: clock::now() };
         if self.0.oversized.lock().is_some_and(|last| !last.allows(attempt)) {
             // Not OVERLOADED, after which the sender would not back off.
             return Err(Failure::precondition(self.lacks_disk_for_snapshot().message));
@@ -113,7 +113,7 @@ impl Group {
         let mut receiver = Box::new(SnapshotReceiver {
             group: self.clone(),
             _use: self.keep_awake(),
-            _turn: turn,
+            _guard: guard,
             is_offered: false,
             engine,
             header,
@@ -159,12 +159,12 @@ impl SnapshotReceiver {
         }
     }
 
-    fn check_disk_has_room(&self, bytes: usize) -> Result<(), Failure> {
+    fn check_disk_headroom(&self, bytes: usize) -> Result<(), Failure> {
         let replaced_bytes = self.group.bytes_replaced_by(&self.header);
         // The sender's checkpoint may predate a removal, and be larger than it has said.
         let total_bytes = self.header.state_bytes.max(self.received_bytes);
-        if self.engine.has_room_for_small_snapshot(total_bytes, bytes, replaced_bytes)
-            || self.engine.has_room_for_snapshot(bytes, replaced_bytes)
+        if self.engine.has_headroom_for_small_snapshot(total_bytes, bytes, replaced_bytes)
+            || self.engine.has_headroom_for_snapshot(bytes, replaced_bytes)
         {
             return Ok(());
         }
@@ -175,7 +175,7 @@ impl SnapshotReceiver {
 
     /// Makes the records durable, and then reads them from the disk.
     async fn read_back(&self) -> io::Result<(StreamSum, Tally)> {
-        self.engine.settle(self.mark).await?;
+        self.engine.flush_state(self.mark).await?;
         let engine = self.engine.clone();
         let database = self.database;
         let id = self.group.id();
@@ -202,7 +202,7 @@ impl SnapshotReceiver {
         read_back::check(&self.group.0.metrics, found, StreamSum(end))
             .map_err(|error| Failure::internal(format!("{error}; the replica keeps its old state")))?;
         if let Err(failure) = self.group.set_aside_if_doubted().await {
-            return Err(self.group.note_repair_failure(failure));
+            return Err(self.group.record_repair_failure(failure));
         }
         self.install(tally).await
     }
@@ -254,7 +254,7 @@ impl SnapshotSink for SnapshotReceiver {
             self.loaded_bytes += records.iter().map(|(key, record)| loaded_bytes(key, record)).sum::<u64>();
             self.received_bytes += bytes as u64;
             self.check_copy_fits()?;
-            self.check_disk_has_room(bytes)?;
+            self.check_disk_headroom(bytes)?;
             let family = self.database.family();
             let id = self.group.id();
             let epoch = self.epoch;

@@ -25,7 +25,7 @@ use crate::group::consensus::types::{
 use crate::group::metrics::ReplicaMetrics;
 use crate::group::storage::snapshot::{Records, SnapshotHandle};
 use crate::group::storage::stored_state::{Database, Loaded, StoredState, WrongRecords};
-use crate::group::ttl::expiry_pace::ExpiryPace;
+use crate::group::ttl::expiry_batch::ExpiryBatchSize;
 use crate::group::ttl::group_clock::GroupClock;
 use crate::group::ttl::outage::{Outages, Quorum};
 use checkpoint::Frozen;
@@ -34,7 +34,7 @@ use dtkv_node_base::clock;
 use dtkv_node_base::disk_format;
 use dtkv_node_base::failure::Failure;
 use dtkv_node_base::ids::GroupId;
-use dtkv_node_base::memory::{DataAccount, MemoryWatch};
+use dtkv_node_base::memory::{DataAccount, MemoryMonitor};
 use dtkv_node_base::peer_v1::{ExpiryDelay, JournalStep};
 use dtkv_node_base::planted::{self, Mistake};
 use dtkv_node_base::storage_v1 as pb;
@@ -74,7 +74,7 @@ pub struct State {
     checkpointed: Checkpointed,
     frozen: Option<Frozen>,
     /// Whether the last attempt to freeze a checkpoint lacked disk space.
-    lacks_room: bool,
+    lacks_disk_space: bool,
     /// Whether a compaction is running, or waits for the node's compaction lock.
     is_compacting: bool,
     /// The last comparisons of this epoch.
@@ -108,7 +108,7 @@ struct Checkpointed {
 
 /// How much of the stored state is durable.
 #[derive(Default)]
-struct Settling {
+struct CheckpointDurability {
     /// Index of the last durable checkpoint.
     index: u64,
     /// Indexes of later ones, and when they are durable.
@@ -123,7 +123,7 @@ pub struct Replica {
     /// Held while the stored state changes, so that a checkpoint, the installation of a snapshot and the
     /// start of an outgoing snapshot do not overlap. Protects the epoch that is current on disk.
     disk: tokio::sync::Mutex<()>,
-    settling: Mutex<Settling>,
+    durability: Mutex<CheckpointDurability>,
     next_epoch: AtomicU64,
     applied_index: Arc<AtomicU64>,
     applied_term: AtomicU64,
@@ -138,7 +138,7 @@ pub struct Replica {
     unloaded_bytes: AtomicU64,
     /// The memory that the machine takes.
     account: Arc<DataAccount>,
-    compaction_turn: Arc<tokio::sync::Mutex<()>>,
+    compaction_lock: Arc<tokio::sync::Mutex<()>>,
     /// The size of the tree when it was last seen.
     used_bytes: AtomicU64,
     answers_bytes: AtomicU64,
@@ -153,8 +153,8 @@ pub struct Replica {
     clock: GroupClock,
     outages: Outages,
     /// Cached from the machine, so that writes need not lock the state.
-    may_displace_owners: AtomicBool,
-    expiry_pace: ExpiryPace,
+    may_evict_owners: AtomicBool,
+    expiry_batch: ExpiryBatchSize,
     /// Notified when the next deadline has moved closer.
     earlier_deadline: Arc<Notify>,
     known_shard: shard::KnownShard,
@@ -175,7 +175,7 @@ impl State {
             database,
             checkpointed,
             frozen: None,
-            lacks_room: false,
+            lacks_disk_space: false,
             is_compacting: false,
             compared: Vec::new(),
             damage: None,
@@ -203,8 +203,8 @@ impl Replica {
         id: GroupId,
         first_epoch: u64,
         watch: &WatchOptions,
-        memory: Arc<MemoryWatch>,
-        compaction_turn: Arc<tokio::sync::Mutex<()>>,
+        memory: Arc<MemoryMonitor>,
+        compaction_lock: Arc<tokio::sync::Mutex<()>>,
         metrics: ReplicaMetrics,
     ) -> io::Result<Replica> {
         let stored = StoredState::find(&engine, id, first_epoch)?;
@@ -238,9 +238,9 @@ impl Replica {
             applied_term: AtomicU64::new(term_of(applied)),
             state: RwLock::new(state),
             disk: tokio::sync::Mutex::new(()),
-            settling: Mutex::new(Settling {
+            durability: Mutex::new(CheckpointDurability {
                 index: applied.map_or(0, |id| id.index()),
-                ..Settling::default()
+                ..CheckpointDurability::default()
             }),
             next_epoch: AtomicU64::new(epoch + 1),
             unsaved_bytes: AtomicU64::new(0),
@@ -249,7 +249,7 @@ impl Replica {
             is_damaged: AtomicBool::new(false),
             unloaded_bytes: AtomicU64::new(0),
             account,
-            compaction_turn,
+            compaction_lock,
             used_bytes: AtomicU64::new(0),
             answers_bytes: AtomicU64::new(0),
             disputed_epoch: AtomicU64::new(0),
@@ -260,8 +260,8 @@ impl Replica {
             is_loaded: AtomicBool::new(false),
             clock,
             outages: Outages::default(),
-            may_displace_owners: AtomicBool::new(false),
-            expiry_pace: ExpiryPace::default(),
+            may_evict_owners: AtomicBool::new(false),
+            expiry_batch: ExpiryBatchSize::default(),
             earlier_deadline: Arc::default(),
             known_shard: shard::KnownShard::default(),
             tasks: Arc::default(),
@@ -335,21 +335,21 @@ impl Replica {
     }
 
     /// Index up to which the log can be purged: even after a crash, the stored state contains everything up to there.
-    pub fn settled_index(&self) -> u64 {
-        let mut settling = self.settling.lock();
-        let settled = self.engine.settled();
-        while let Some((mark, index)) = settling.waiting.front().copied()
-            && (mark <= settled || planted::has(Mistake::LogPurgedEarly))
+    pub fn durable_index(&self) -> u64 {
+        let mut durability = self.durability.lock();
+        let durable = self.engine.durable_mark();
+        while let Some((mark, index)) = durability.waiting.front().copied()
+            && (mark <= durable || planted::has(Mistake::LogPurgedEarly))
         {
             debug_assert!(
-                index >= settling.index,
+                index >= durability.index,
                 "the durable checkpoint must not go back: {index} after {}",
-                settling.index
+                durability.index
             );
-            settling.index = index;
-            settling.waiting.pop_front();
+            durability.index = index;
+            durability.waiting.pop_front();
         }
-        settling.index
+        durability.index
     }
 
     /// Makes every checkpoint durable.
@@ -357,15 +357,16 @@ impl Replica {
     /// # Errors
     /// When the engine fails.
     pub async fn flush_checkpoints(&self) -> io::Result<()> {
-        let last = self.settling.lock().waiting.iter().map(|(mark, _)| *mark).max();
-        self.engine.settle(last.unwrap_or_default()).await
+        let last = self.durability.lock().waiting.iter().map(|(mark, _)| *mark).max();
+        self.engine.flush_state(last.unwrap_or_default()).await
     }
 
     /// Whether every checkpoint that has begun is durable.
-    pub fn is_settled(&self) -> bool {
+    pub fn is_durable(&self) -> bool {
         let is_writing = self.state.read().frozen.is_some() || self.disk.try_lock().is_err();
-        self.settled_index();
-        self.settling.lock().waiting.is_empty() && (!is_writing || planted::has(Mistake::ParkedInCheckpoint))
+        self.durable_index();
+        self.durability.lock().waiting.is_empty()
+            && (!is_writing || planted::has(Mistake::ParkedInCheckpoint))
     }
 
     /// The size of the tree, without waiting for an entry that is being applied.
@@ -407,9 +408,9 @@ impl Replica {
         self.clock_ms().saturating_sub(self.outages.delay(clock::now()).as_millis() as u64)
     }
 
-    /// See [`Outages::note`].
-    pub fn note_quorum(&self, quorum: Option<Quorum>) {
-        self.outages.note(quorum, &self.clock, clock::now());
+    /// See [`Outages::record`].
+    pub fn record_quorum(&self, quorum: Option<Quorum>) {
+        self.outages.record(quorum, &self.clock, clock::now());
     }
 
     /// See [`Outages::delays_for_entry`].
@@ -431,9 +432,9 @@ impl Replica {
         }
     }
 
-    /// See [`Machine::may_displace_owners`].
-    pub fn may_displace_owners(&self) -> bool {
-        self.may_displace_owners.load(Ordering::Relaxed)
+    /// See [`Machine::may_evict_owners`].
+    pub fn may_evict_owners(&self) -> bool {
+        self.may_evict_owners.load(Ordering::Relaxed)
     }
 
     /// The outages that this replica has seen.
@@ -453,7 +454,8 @@ impl Replica {
 
     /// As many nodes as fit into one log entry that have expired by `clock_ms`, continuing from `after`.
     pub fn due(&self, clock_ms: u64, after: Option<&Due>) -> Vec<Due> {
-        let due = self.state().map(|state| state.machine.tree.due(clock_ms, after, self.expiry_pace.nodes()));
+        let due =
+            self.state().map(|state| state.machine.tree.due(clock_ms, after, self.expiry_batch.nodes()));
         due.unwrap_or_default()
     }
 
@@ -465,7 +467,9 @@ impl Replica {
 
     /// As many nodes as fit into one log entry whose TTL has not started.
     pub fn not_started(&self) -> Vec<Due> {
-        self.state().map(|state| state.machine.tree.not_started(self.expiry_pace.nodes())).unwrap_or_default()
+        self.state()
+            .map(|state| state.machine.tree.not_started(self.expiry_batch.nodes()))
+            .unwrap_or_default()
     }
 
     /// Whether any node has a TTL that has not started.
@@ -527,7 +531,7 @@ impl Replica {
         } else if let Some(commands) = commands {
             let age = self.clock.age_of(commands.clock_ms, began);
             if commands.format < disk_format::FORMAT_DELAY_IN_ENTRY {
-                self.outages.note_jump(self.clock.until(commands.clock_ms, began));
+                self.outages.record_clock_jump(self.clock.until(commands.clock_ms, began));
             }
             self.clock.observe(term_of(Some(entry.log_id)), commands.clock_ms, began);
             self.written_index.store(index, Ordering::Relaxed);
@@ -535,11 +539,11 @@ impl Replica {
                 outcome.results.reserve(commands.count as usize);
                 apply_commands(self.id, &mut state.machine, entry.log_id, commands, &mut outcome);
             }
-            self.may_displace_owners.store(state.machine.may_displace_owners(), Ordering::Relaxed);
+            self.may_evict_owners.store(state.machine.may_evict_owners(), Ordering::Relaxed);
             // Track outages only while there are TTLs. Without them no check runs, which would look like an endless
             // outage.
             if state.machine.next_deadline().is_some() {
-                self.outages.note_ttl(age, clock::now());
+                self.outages.start_tracking(age, clock::now());
                 for delay in &commands.expiry_delays {
                     self.outages.adopt(*delay, commands.clock_ms, &self.clock, clock::now());
                 }
@@ -552,7 +556,7 @@ impl Replica {
             return None;
         }
         self.add_unsaved(commands.map_or(0, |commands| commands.ops.len()), &mut state.machine);
-        self.note_deadline(deadline, state.machine.next_deadline());
+        self.notify_if_earlier_deadline(deadline, state.machine.next_deadline());
         if compares {
             self.compared_index.store(index, Ordering::Relaxed);
             self.freeze(&mut state, true);
@@ -582,7 +586,7 @@ impl Replica {
         }
         self.hand_watches_over();
         let ended = clock::now();
-        self.expiry_pace.note(expired, ended - began);
+        self.expiry_batch.record(expired, ended - began);
         self.metrics.apply_seconds.observe((ended - called).as_secs_f64());
         Some(Applied { index, outcome })
     }
@@ -615,7 +619,7 @@ impl Replica {
         }
     }
 
-    fn note_deadline(&self, before: Option<u64>, now: Option<u64>) {
+    fn notify_if_earlier_deadline(&self, before: Option<u64>, now: Option<u64>) {
         if now.is_some_and(|now| before.is_none_or(|before| now < before)) {
             self.earlier_deadline.notify_one();
         }
@@ -632,12 +636,12 @@ impl Replica {
     }
 
     /// To be called before openraft loads the replica. While it loads, openraft needs only the log id of the snapshot.
-    pub fn note_loading(&self) {
+    pub fn mark_loading(&self) {
         self.is_loaded.store(false, Ordering::Release);
     }
 
     /// To be called when openraft has loaded the replica. From then on, snapshots contain their records.
-    pub fn note_loaded(&self) {
+    pub fn mark_loaded(&self) {
         self.is_loaded.store(true, Ordering::Release);
     }
 
@@ -728,7 +732,7 @@ fn apply_commands(
         let applied = shard::apply_step(machine, at, &commands.ops);
         return outcome.results.push(applied.is_some().into());
     }
-    machine.note_shard(commands.shard.as_ref());
+    machine.set_shard_note(commands.shard.as_ref());
     if !compares {
         machine.record_expiry_delays(at, &commands.expiry_delays);
     }

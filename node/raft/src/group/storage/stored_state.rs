@@ -210,7 +210,7 @@ impl Database {
             if !account.node().has_reserve() && !planted::has(Mistake::ReplicaNeverUnloaded) {
                 drop(machine);
                 account.set(0);
-                account.node().look();
+                account.node().refresh();
                 let rest =
                     records.map(|item| item.map(|(key, record)| loaded_bytes(&key[from.len()..], &record)));
                 return Ok(Loaded::TooLarge(bytes + rest.sum::<io::Result<u64>>()?));

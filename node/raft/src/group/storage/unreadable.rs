@@ -46,7 +46,7 @@ pub fn drop_state(engine: &Engine, files: &SetAside, id: GroupId, empty_seed: Op
     }
     // Last, so that the next start does all this again after a crash.
     let mark = engine.write_state_blocking([delete_state_op(id)])?;
-    dtkv_host::thread::block_on(engine.settle(mark))
+    dtkv_host::thread::block_on(engine.flush_state(mark))
 }
 
 fn give_up_state(engine: &Engine, files: &SetAside, id: GroupId, empty_seed: Option<u64>) -> io::Result<()> {

@@ -56,7 +56,7 @@ impl Group {
     /// Checks whether other groups are written to, begins a checkpoint if one is due, and purges log entries that the
     /// last one covers.
     pub(in crate::group) fn upkeep(&self, now: Instant, log_tail_bytes: u64) {
-        self.note_writes(now);
+        self.update_write_rate(now);
         self.begin_checkpoint_if_due(now);
         self.purge_behind_checkpoint(now, log_tail_bytes);
     }
@@ -66,7 +66,7 @@ impl Group {
         self.0.upkeep.written.lock().rate >= BUSY_RATE_MIN
     }
 
-    fn note_writes(&self, now: Instant) {
+    fn update_write_rate(&self, now: Instant) {
         let applied = self.0.replica.applied_index();
         let mut last = self.0.upkeep.written.lock();
         let bytes = if applied == last.applied { 0 } else { self.0.log.bytes_after(last.applied) };
@@ -108,7 +108,7 @@ impl Group {
 
     /// Whether the next checkpoint waits for disk space.
     pub(crate) fn is_checkpoint_waiting(&self) -> bool {
-        self.0.replica.lacks_room()
+        self.0.replica.lacks_disk_space()
     }
 
     /// Whether a snapshot would replace a stored state.
@@ -119,7 +119,7 @@ impl Group {
     /// Whether everything that was applied is in a durable checkpoint.
     #[cfg(test)]
     pub fn is_checkpointed(&self) -> bool {
-        self.0.replica.settled_index() >= self.0.replica.applied_index()
+        self.0.replica.durable_index() >= self.0.replica.applied_index()
     }
 
     fn begin_checkpoint_if_due(&self, now: Instant) {
@@ -153,15 +153,15 @@ impl Group {
     /// Followers keep a tail of the log as well. If one of them becomes the leader, it can serve a member
     /// that lags a little from its log.
     pub(crate) fn purge_behind_checkpoint(&self, now: Instant, log_tail_bytes: u64) {
-        let settled = if self.keeps_whole_log() { 0 } else { self.0.replica.settled_index() };
+        let durable = if self.keeps_whole_log() { 0 } else { self.0.replica.durable_index() };
         let serves_followers = self.0.options.log_budget.serves_followers();
         let needed = if serves_followers { self.needed_by_followers(now) } else { u64::MAX };
         let keeps_tail = serves_followers && !self.0.log.engine().is_disk_low();
         let bytes_max = if keeps_tail { self.0.options.log_bytes_max } else { 0 };
         let purgeable = |upto: u64, keep: u64| self.0.log.purgeable(upto.min(needed), keep.min(bytes_max));
-        let upto = purgeable(settled.saturating_sub(ENTRIES_KEPT), log_tail_bytes)
-            .max(purgeable(settled, log_tail_bytes.max(ENTRIES_KEPT_BYTES_MAX)))
-            .max(settled.min(self.unwanted_index()));
+        let upto = purgeable(durable.saturating_sub(ENTRIES_KEPT), log_tail_bytes)
+            .max(purgeable(durable, log_tail_bytes.max(ENTRIES_KEPT_BYTES_MAX)))
+            .max(durable.min(self.unwanted_index()));
         let is_due = upto > self.0.raft.metrics().borrow_watched().purged.map_or(0, |id| id.index());
         self.0.upkeep.is_purge_due.store(is_due, Ordering::Relaxed);
         self.0.catch_up.give_up(if is_due { upto } else { 0 });

@@ -12,7 +12,7 @@
 //! to time whether the group has a quorum; see `outage`.
 //!
 //! If many nodes expire at once, each entry removes as many as replicas apply in about a millisecond (see
-//! `expiry_pace`), and the entries are pipelined. The writes of clients are interleaved with them, so a renewal still
+//! `expiry_batch`), and the entries are pipelined. The writes of clients are interleaved with them, so a renewal still
 //! saves a node that no entry names yet.
 //!
 //! The same entries start the TTLs that a restored or revived group has inherited, once their owners can renew them.
@@ -37,7 +37,7 @@ use std::time::{Duration, Instant};
 use tokio::sync::{Notify, watch};
 
 /// Maximum expiry entries in flight.
-const ON_THEIR_WAY_MAX: usize = 2;
+const IN_FLIGHT_MAX: usize = 2;
 /// Pause before a failed proposal is repeated.
 const RETRY: Duration = Duration::from_secs(1);
 /// Timeout of a proposal.
@@ -63,7 +63,7 @@ const NEVER: Duration = Duration::from_secs(3600);
 type Roles = watch::Receiver<Option<u64>>;
 
 /// The last term that a replica has led, and when it began if there were TTLs then.
-type Reign = (u64, Option<Instant>);
+type Tenure = (u64, Option<Instant>);
 
 /// The scheduler of a replica; dropping it ends its task.
 pub(in crate::group) struct Scheduler(tokio::task::JoinHandle<()>);
@@ -83,11 +83,11 @@ impl Scheduler {
 }
 
 async fn run(group: Weak<Inner>, earlier: Arc<Notify>, mut roles: Roles) {
-    let mut reign = (0, None);
+    let mut tenure = (0, None);
     loop {
         let Some(inner) = group.upgrade() else { return };
         let led_term = *roles.borrow_and_update();
-        let wait = Group(inner).take_turn(led_term, &mut reign).await;
+        let wait = Group(inner).run_expiry_step(led_term, &mut tenure).await;
         tokio::select! {
             () = tokio::time::sleep(wait) => {}
             () = earlier.notified() => {}
@@ -102,29 +102,29 @@ async fn run(group: Weak<Inner>, earlier: Arc<Notify>, mut roles: Roles) {
 
 impl Group {
     /// Runs one step of the scheduler. Returns the time until the next one.
-    async fn take_turn(&self, led_term: Option<u64>, reign: &mut Reign) -> Duration {
-        let next_check = self.note_quorum();
+    async fn run_expiry_step(&self, led_term: Option<u64>, tenure: &mut Tenure) -> Duration {
+        let next_check = self.record_quorum();
         let Some(term) = led_term else {
             return if planted::has(Mistake::ExpiryNotTakenOver) { NEVER } else { next_check };
         };
         let keep_checking = async {
             loop {
                 tokio::time::sleep(CHECK_INTERVAL_MIN).await;
-                self.note_quorum();
+                self.record_quorum();
             }
         };
         tokio::select! {
             biased;
-            wait = self.lead(term, reign) => wait.min(self.note_quorum()),
+            wait = self.lead(term, tenure) => wait.min(self.record_quorum()),
             never = keep_checking => never,
         }
     }
 
     /// Records whether the group has a working quorum. Returns the time until the next check. An outage that ends in
     /// between is too short to matter for the next deadline.
-    fn note_quorum(&self) -> Duration {
+    fn record_quorum(&self) -> Duration {
         let Some(left) = self.0.replica.until_deadline() else {
-            self.0.replica.note_quorum(None);
+            self.0.replica.record_quorum(None);
             return NEVER;
         };
         let contact = &self.0.contact;
@@ -134,11 +134,11 @@ impl Group {
             Some(silence) if is_led => (Quorum::Heard(silence.max(self.commit_wait())), left / 4),
             _ => (Quorum::Electing, Duration::ZERO),
         };
-        self.0.replica.note_quorum(Some(quorum));
+        self.0.replica.record_quorum(Some(quorum));
         let outages = self.0.replica.outages();
         let is_calm = matches!(quorum, Quorum::Heard(_)) && outages.delay(clock::now()).is_zero();
         if is_calm && self.is_parked() && next >= CHECK_INTERVAL_IDLE {
-            outages.rest(CHECK_INTERVAL_IDLE - CHECK_INTERVAL_MAX);
+            outages.postpone_check(CHECK_INTERVAL_IDLE - CHECK_INTERVAL_MAX);
             return CHECK_INTERVAL_IDLE;
         }
         next.clamp(CHECK_INTERVAL_MIN, CHECK_INTERVAL_MAX)
@@ -146,8 +146,8 @@ impl Group {
 
     /// Records that writes, including renewals, have waited this long on the leader. Every replica delays expiries by
     /// as much.
-    pub(crate) fn note_backlog(&self, wait: Duration) {
-        self.0.replica.outages().note_slow_commit(wait, clock::now());
+    pub(crate) fn record_backlog(&self, wait: Duration) {
+        self.0.replica.outages().record_slow_commit(wait, clock::now());
     }
 
     /// By how much expiries are delayed now.
@@ -158,8 +158,8 @@ impl Group {
     /// Makes the replica believe that the group has not worked for this long, until its next check.
     #[cfg(test)]
     pub fn begin_outage(&self, age: Duration) {
-        self.0.replica.note_quorum(Some(Quorum::Heard(age)));
-        self.0.replica.note_quorum(Some(Quorum::Lost));
+        self.0.replica.record_quorum(Some(Quorum::Heard(age)));
+        self.0.replica.record_quorum(Some(Quorum::Lost));
     }
 
     /// Whether owners cannot renew their TTLs although the nodes answer.
@@ -169,7 +169,7 @@ impl Group {
     }
 
     /// Expires nodes as the leader. Returns the time until the next step.
-    async fn lead(&self, term: u64, reign: &mut Reign) -> Duration {
+    async fn lead(&self, term: u64, tenure: &mut Tenure) -> Duration {
         if self.0.replica.applied_term() < term {
             self.0.proposals.pause();
             // This waits for the first entry of the term. If it fails, the frames are refused with their own
@@ -177,10 +177,10 @@ impl Group {
             let _ = self.0.reads.permit(Consistency::Linearizable, clock::now() + PROPOSAL_TIMEOUT).await;
             self.0.proposals.resume();
         }
-        if reign.0 != term {
-            *reign = (term, self.0.replica.until_deadline().map(|_| clock::now()));
+        if tenure.0 != term {
+            *tenure = (term, self.0.replica.until_deadline().map(|_| clock::now()));
         }
-        let tick_after = reign.1.map_or(TICK_AFTER, |began| began.elapsed() / 2);
+        let tick_after = tenure.1.map_or(TICK_AFTER, |began| began.elapsed() / 2);
         self.expire(tick_after.clamp(FIRST_TICK_AFTER, TICK_AFTER)).await
     }
 
@@ -227,7 +227,7 @@ impl Group {
         if self.0.contact.data_age().is_none_or(|age| age > CHECK_INTERVAL_MIN) {
             self.touch();
             self.0.reads.permit(Consistency::Linearizable, clock::now() + PROPOSAL_TIMEOUT).await?;
-            self.note_quorum();
+            self.record_quorum();
         }
         Ok(())
     }
@@ -258,19 +258,19 @@ impl Group {
     async fn remove_expired(&self) -> Result<(), Failure> {
         self.await_quorum().await?;
         let clock_ms = self.0.replica.expired_ms();
-        let mut on_their_way = VecDeque::new();
+        let mut in_flight = VecDeque::new();
         let mut last = None;
         loop {
-            while on_their_way.len() < ON_THEIR_WAY_MAX {
+            while in_flight.len() < IN_FLIGHT_MAX {
                 let due = self.0.replica.due(clock_ms, last.as_ref());
                 if due.is_empty() {
                     break;
                 }
                 last = due.last().cloned();
                 planted::pause(Spot::Expiry);
-                on_their_way.push_back(self.propose_expiry(due));
+                in_flight.push_back(self.propose_expiry(due));
             }
-            match on_their_way.pop_front() {
+            match in_flight.pop_front() {
                 Some(proposed) => self.confirm(proposed).await?,
                 None => return Ok(()),
             }

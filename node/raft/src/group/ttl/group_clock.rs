@@ -244,11 +244,11 @@ mod tests {
                 (Step::Outage(who, ms), _) => {
                     let clock = &all.replicas[who].0;
                     let silence = Duration::from_millis(ms.min(waited_ms));
-                    outages[who].note(Some(Quorum::Heard(silence)), clock, all.now);
-                    outages[who].note(Some(Quorum::Lost), clock, all.now);
+                    outages[who].record(Some(Quorum::Heard(silence)), clock, all.now);
+                    outages[who].record(Some(Quorum::Lost), clock, all.now);
                     // Half of them end within the term.
                     if ms % 2 == 0 {
-                        outages[who].note(Some(Quorum::Heard(Duration::ZERO)), clock, all.now);
+                        outages[who].record(Some(Quorum::Heard(Duration::ZERO)), clock, all.now);
                     }
                 }
                 (Step::CatchUp(who), _) => all.catch_up(who),

@@ -18,7 +18,7 @@ use parking_lot::Mutex;
 use std::cmp::Reverse;
 use std::time::{Duration, Instant};
 
-/// A replica checks its quorum at least this often, unless it calls [`Outages::rest`].
+/// A replica checks its quorum at least this often, unless it calls [`Outages::postpone_check`].
 pub const CHECK_INTERVAL_MAX: Duration = Duration::from_secs(1);
 /// A longer gap between two checks means that the process, and perhaps the whole cluster, was paused.
 const PAUSE_MIN: Duration = Duration::from_secs(2);
@@ -60,7 +60,7 @@ struct Record {
     grace: (Duration, Instant),
     /// How far the clock was set back for recent outages.
     taken_back: Duration,
-    /// Until when `taken_back` turns into a delay if an entry moves the clock forward again; see `note_jump`.
+    /// Until when `taken_back` turns into a delay if an entry moves the clock forward again; see `record_clock_jump`.
     returns_until: Instant,
 }
 
@@ -104,7 +104,7 @@ impl Record {
         self.sum_of_delays(now - outage + work) + if work < DELAYED_FOR { outage } else { Duration::ZERO }
     }
 
-    fn note_work(&mut self, worked_at: Instant, now: Instant) {
+    fn record_working(&mut self, worked_at: Instant, now: Instant) {
         self.checked_at = now;
         self.worked_at = worked_at;
         self.electing_since = None;
@@ -152,7 +152,7 @@ impl Record {
 
 impl Outages {
     /// Records the result of a quorum check. `quorum` is None if the group has no TTLs, which ends the tracking.
-    pub fn note(&self, quorum: Option<Quorum>, clock: &GroupClock, now: Instant) {
+    pub fn record(&self, quorum: Option<Quorum>, clock: &GroupClock, now: Instant) {
         let mut record = self.0.lock();
         let Some(quorum) = quorum else {
             *record = None;
@@ -174,14 +174,14 @@ impl Outages {
                 }
                 // An outage that was accounted for must not count again.
                 let silence = if record.is_out { Duration::ZERO } else { silence };
-                record.note_work(now.checked_sub(silence).unwrap_or(now), now);
+                record.record_working(now.checked_sub(silence).unwrap_or(now), now);
             }
         }
     }
 
     /// Records that a write has waited this long for a busy link or disk, with renewals queued behind it. Unlike
     /// outages, such waits do not add up, or no TTL would expire while the link is busy.
-    pub fn note_slow_commit(&self, wait: Duration, now: Instant) {
+    pub fn record_slow_commit(&self, wait: Duration, now: Instant) {
         if let Some(record) = &mut *self.0.lock() {
             record.grace = (wait.max(record.grace_at(now)), now + DELAYED_FOR);
         }
@@ -189,7 +189,7 @@ impl Outages {
 
     /// Announces that the next check comes this much later than usual, so that the gap is not mistaken for a process
     /// pause.
-    pub fn rest(&self, longer: Duration) {
+    pub fn postpone_check(&self, longer: Duration) {
         self.0.lock().iter_mut().for_each(|record| record.checked_at += longer);
     }
 
@@ -220,13 +220,13 @@ impl Outages {
             let grace = (outage / 2).min(GRACE_MAX).max(record.grace_at(record.worked_at));
             record.grace = (grace, now + DELAYED_FOR);
         }
-        record.note_work(now, now);
+        record.record_working(now, now);
     }
 
     /// Turns a setback into a delay when an entry of an old format, which carries no delays, moves the clock ahead by
     /// `by`. The term may have begun before the outage, and then its leader's clock includes the time that this replica
     /// has set back.
-    pub fn note_jump(&self, by: Duration) {
+    pub fn record_clock_jump(&self, by: Duration) {
         let mut record = self.0.lock();
         let Some(record) = record.as_mut().filter(|record| record.worked_at < record.returns_until) else {
             return;
@@ -260,7 +260,7 @@ impl Outages {
 
     /// Starts the tracking, backdated by `age`, because no check has run since the first TTL was proposed. To be called
     /// for each entry or snapshot after which the group has TTLs.
-    pub fn note_ttl(&self, age: Duration, now: Instant) {
+    pub fn start_tracking(&self, age: Duration, now: Instant) {
         let since = match now.checked_sub(age) {
             Some(since) if !planted::has(Mistake::LateTtlTrusted) => since,
             _ => now,
@@ -339,7 +339,7 @@ mod tests {
         fn pass(&mut self, ms: u64, quorum: Quorum) {
             for _ in 0..ms / 100 {
                 self.now += STEP;
-                self.outages.note(Some(quorum), &self.clock, self.now);
+                self.outages.record(Some(quorum), &self.clock, self.now);
             }
         }
 
@@ -421,7 +421,7 @@ mod tests {
         replica.elect(0);
         for (leaders_ms, expired_ms) in [(6_000, 4_000), (21_000, 5_000), (30_000, 14_000)] {
             let jump = Duration::from_millis(leaders_ms - replica.clock.at(replica.now));
-            replica.outages.note_jump(jump);
+            replica.outages.record_clock_jump(jump);
             replica.clock.observe(1, leaders_ms, replica.now);
             assert_eq!(replica.expired_ms(), expired_ms);
         }
@@ -434,7 +434,7 @@ mod tests {
         replica.pass(60_000, Quorum::Lost);
         replica.elect(0);
         replica.pass(11_000, Quorum::Lost);
-        replica.outages.note_jump(Duration::from_secs(49));
+        replica.outages.record_clock_jump(Duration::from_secs(49));
         replica.clock.observe(1, 65_000, replica.now);
         replica.elect(65_000);
         assert_eq!(replica.expired_ms(), 5_000);
@@ -449,7 +449,7 @@ mod tests {
         replica.pass(11_000, Quorum::Lost);
         replica.pass(1_000, WORKS);
         let before = replica.expired_ms();
-        replica.outages.note_jump(Duration::from_secs(60));
+        replica.outages.record_clock_jump(Duration::from_secs(60));
         replica.clock.observe(1, replica.clock.at(replica.now) + 60_000, replica.now);
         assert_eq!(replica.expired_ms(), before);
     }
@@ -462,7 +462,7 @@ mod tests {
             replica.pass(outage_ms, Quorum::Lost);
             replica.elect(0);
         }
-        replica.outages.note_jump(Duration::from_secs(71));
+        replica.outages.record_clock_jump(Duration::from_secs(71));
         replica.clock.observe(1, 76_000, replica.now);
         assert_eq!(replica.expired_ms(), 5_000);
     }
@@ -517,7 +517,7 @@ mod tests {
             let mut paused = Replica::new();
             paused.now += Duration::from_secs(630);
             for clock_ms in [600_000, 630_000] {
-                paused.outages.note_ttl(paused.clock.age_of(clock_ms, paused.now), paused.now);
+                paused.outages.start_tracking(paused.clock.age_of(clock_ms, paused.now), paused.now);
                 paused.clock.observe(1, clock_ms, paused.now);
             }
             paused.elect(630_000);
@@ -549,7 +549,7 @@ mod tests {
         let commit = |replica: &mut Replica, took_ms: u32| {
             for wait in (1..=took_ms / 100).map(|steps| steps * STEP) {
                 replica.pass(100, Quorum::Heard(wait));
-                replica.outages.note_slow_commit(wait, replica.now);
+                replica.outages.record_slow_commit(wait, replica.now);
             }
         };
         leader.pass(5_000, WORKS);
@@ -569,7 +569,7 @@ mod tests {
     fn a_backlog_still_delays_expiries_after_a_long_election() {
         let mut replica = Replica::new();
         replica.pass(30_000, WORKS);
-        replica.outages.note_slow_commit(Duration::from_secs(20), replica.now);
+        replica.outages.record_slow_commit(Duration::from_secs(20), replica.now);
         replica.pass(15_000, Quorum::Electing);
         replica.elect(0);
         assert_eq!(replica.expired_ms(), 10_000);
@@ -640,7 +640,7 @@ mod tests {
         for (away_s, expected_ms) in [(15, 20_000), (60, 5_000)] {
             let mut replica = Replica::new();
             replica.pass(5_000, WORKS);
-            replica.outages.rest(Duration::from_secs(14));
+            replica.outages.postpone_check(Duration::from_secs(14));
             replica.now += Duration::from_secs(away_s);
             replica.elect(0);
             assert_eq!(replica.clock.at(replica.now), expected_ms);

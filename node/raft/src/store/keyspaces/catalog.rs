@@ -137,7 +137,7 @@ impl Store {
     }
 
     /// Records that the keyspace with this number has at least so many shards.
-    pub fn note_shards(&self, number: u32, shards: u32) {
+    pub fn record_shard_count(&self, number: u32, shards: u32) {
         let catalog = self.catalog();
         let mut announced = self.0.announced_shards.write();
         announced.retain(|number, _| *number > catalog.last_number || catalog.by_number.contains_key(number));

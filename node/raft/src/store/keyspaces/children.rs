@@ -1,7 +1,7 @@
 //! Creates the replicas of a split's child, and destroys those of attempts that can never switch.
 
 use crate::group::Group;
-use crate::group::split::Birth;
+use crate::group::split::SplitOrigin;
 use crate::store::admin::io_failure;
 use crate::store::recovery::origin;
 use crate::store::{Store, records};
@@ -33,9 +33,9 @@ impl Store {
     /// # Errors
     /// As [`Store::bootstrap`].
     pub async fn create_child(&self, id: GroupId, request: CreateChild) -> Result<(), Failure> {
-        let birth = Birth::of(&request.layout_hash)
+        let split_origin = SplitOrigin::of(&request.layout_hash)
             .ok_or_else(|| Failure::invalid("the layout is not that of a child"))?;
-        self.discard_child(id, |attempt| attempt < birth.attempt).await?;
+        self.discard_child(id, |attempt| attempt < split_origin.attempt).await?;
         let epoch = self.0.identity.read().operator_epoch;
         let request = v1::BootstrapRequest {
             epoch,

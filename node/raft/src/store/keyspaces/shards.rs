@@ -41,7 +41,7 @@ pub(in crate::store) fn empty_records(
     let mut machine = Machine::default();
     let mut hasher = Hasher::default();
     let mut chunks = Vec::new();
-    machine.note_shard(Some(&ShardNote {
+    machine.set_shard_note(Some(&ShardNote {
         level: shard.level,
         definition: shard.encode_to_vec().into(),
         ..ShardNote::default()

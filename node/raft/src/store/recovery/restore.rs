@@ -116,7 +116,7 @@ impl Store {
             )));
         }
         self.check_new_replica(id)?;
-        if memory_bytes > self.memory().room_to_load() {
+        if memory_bytes > self.memory().load_capacity() {
             return Err(self.lacks_memory(id, memory_bytes));
         }
         self.check_disk_for(id, disk_bytes)?;
@@ -148,7 +148,7 @@ impl Store {
             bytes += chunk.len() as u64;
             // The backup may be that of an ancestor, which also has the records of other shards.
             for (key, record) in records.into_iter().filter(|(key, _)| !is_foreign_record(shard, key)) {
-                let record = inheritance.pass_on(&key, &record).map_or(record, Bytes::from);
+                let record = inheritance.convert(&key, &record).map_or(record, Bytes::from);
                 tally.add(&key, &record);
                 ops.push(WriteOp::put(Family::State, disk_format::state_key(id, epoch, &key), record));
             }

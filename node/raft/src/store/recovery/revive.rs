@@ -1,7 +1,7 @@
 //! Revival, an unsafe recovery: recreates a group that has lost its quorum from one surviving replica, and destroys
 //! what is left of the old generation.
 
-use crate::group::split::Birth;
+use crate::group::split::SplitOrigin;
 use crate::store::admin::io_failure;
 use crate::store::keyspaces::shards;
 use crate::store::{Store, records};
@@ -57,7 +57,7 @@ impl Store {
             self.abandon_seed(id, epoch).await;
             self.replace_group(&old).await.map_err(io_failure)?;
         }
-        if matches!(seed, Ok((_, None))) && Birth::of(&old.layout_hash).is_some() {
+        if matches!(seed, Ok((_, None))) && SplitOrigin::of(&old.layout_hash).is_some() {
             // A child that has got nothing yet would stay empty, and keep its id from a later split or a restore.
             self.abandon_seed(id, epoch).await;
             self.destroy(&old, 0, true).await?;

@@ -55,7 +55,7 @@ impl Store {
         let account = DataAccount::new(self.memory().clone());
         if !planted::has(Mistake::SeedNotSettled) {
             let mark = engine.write_state(Vec::new()).await.map_err(io_failure)?;
-            engine.settle(mark).await.map_err(io_failure)?;
+            engine.flush_state(mark).await.map_err(io_failure)?;
         }
         let store = self.clone();
         let load = dtkv_host::thread::spawn_blocking(move || {
@@ -80,10 +80,10 @@ impl Store {
     pub(super) fn check_disk_for(&self, id: GroupId, bytes: u64) -> Result<(), Failure> {
         let me = self.node_id();
         let disk = self.0.engine.disk_space();
-        let room = disk.free_bytes.saturating_sub(disk.reserve_bytes);
-        if disk.free_bytes > 0 && bytes > room {
+        let headroom = disk.free_bytes.saturating_sub(disk.reserve_bytes);
+        if disk.free_bytes > 0 && bytes > headroom {
             let message =
-                format!("{id} needs {bytes} bytes, but the disk of {me} has room for {room}; enlarge it");
+                format!("{id} needs {bytes} bytes, but the disk of {me} has room for {headroom}; enlarge it");
             return Err(Failure::overloaded(Limit::GroupDisk, message, SPACE_RETRY_AFTER_MS));
         }
         Ok(())
@@ -94,7 +94,7 @@ impl Store {
             "{id} needs about {bytes} bytes of memory, but {} has room for {}; raise the limit of its container or \
              node.memory_bytes",
             self.node_id(),
-            self.memory().room_to_load()
+            self.memory().load_capacity()
         );
         Failure::overloaded(Limit::GroupMemory, message, SPACE_RETRY_AFTER_MS)
     }
@@ -156,7 +156,7 @@ impl Store {
             // An empty seed need not be flushed: many new groups are created at once, and the next start would write it
             // again.
             if first_index::of(descriptor) == 0 {
-                engine.settle(mark).await?;
+                engine.flush_state(mark).await?;
             }
         }
         Ok(())

@@ -18,7 +18,7 @@ use std::time::Duration;
 use tokio::time::{Instant, sleep};
 
 const KEYS: Key = 4;
-const PATIENCE: Duration = Duration::from_millis(400);
+const TIMEOUT: Duration = Duration::from_millis(400);
 const PAUSE: Duration = Duration::from_millis(4);
 /// All clients alternate between this much work and `SILENCE`, at the same time, so that replicas are parked and woken.
 const WORK: Duration = Duration::from_millis(500);
@@ -158,7 +158,7 @@ impl Clients {
         // A client runs one operation at a time and never repeats one that it has given up.
         let scope =
             Scope { client_id, sequence, acknowledged_below: sequence, operations: 1, is_retry: false };
-        let mut reply = self.cluster.write_scoped(node, Some(scope), op, PATIENCE).await;
+        let mut reply = self.cluster.write_scoped(node, Some(scope), op, TIMEOUT).await;
         for at in (1..=RETRIES as u64).map(|further| (node + further) % self.cluster.ids().len() as u64 + 1) {
             let Err(failure) = &reply else { break };
             if !failure.outcome_unknown {
@@ -167,7 +167,7 @@ impl Clients {
             let at = failure.leader.map_or(at, |leader| leader.0);
             let again = Scope { is_retry: true, ..scope };
             // Even if this attempt definitely failed, the first one may have happened.
-            let answer = self.cluster.write_scoped(at, Some(again), op, PATIENCE).await;
+            let answer = self.cluster.write_scoped(at, Some(again), op, TIMEOUT).await;
             reply = answer.map_err(Failure::unknown);
         }
         reply
@@ -179,7 +179,7 @@ impl Clients {
         name: &str,
         consistency: Consistency,
     ) -> Result<(FrameResult, Outcome), Failure> {
-        let (reply, value) = self.cluster.read(node, name, consistency, PATIENCE).await?;
+        let (reply, value) = self.cluster.read(node, name, consistency, TIMEOUT).await?;
         let update_index = match packed::results(&reply.results).next(Kind::Get) {
             Ok(PackedResult::Node(node)) => Some(node.update_index),
             _ => None,

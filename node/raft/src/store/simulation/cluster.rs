@@ -1,15 +1,15 @@
 //! The nodes of a simulation: real stores on real engines, each in a directory of its own.
 
-use super::network::{Door, Network};
+use super::network::{Endpoint, Network};
 use crate::group::requests::propose::WriteFrame;
 use crate::group::requests::read::ReadFrame;
 use crate::group::requests::reply::{FrameResult, Reply};
 use crate::group::{Group, GroupOptions};
 use crate::store::Store;
 use crate::store::inbound::StoreInbound;
-use crate::store::test_node::{self, NodeOptions, PATIENT_PINGS, TestNode};
+use crate::store::test_node::{self, LENIENT_PINGS_MAX, NodeOptions, TestNode};
 use bytes::Bytes;
-use dtkv_checker::wait::{PATIENCE, eventually};
+use dtkv_checker::wait::{WAIT_TIMEOUT, eventually};
 use dtkv_contract::packed::scope::Scope;
 use dtkv_contract::packed::{self, Kind, Op, PackedResult};
 use dtkv_contract::v1::{self, Code, Consistency};
@@ -52,7 +52,7 @@ pub struct Setup {
     /// When a disk counts as stalled.
     pub disk_stall: Option<Duration>,
     /// How soon a checkpoint is durable.
-    pub settle_interval: Duration,
+    pub state_flush_interval: Duration,
     /// Whether the nodes stay on the first data format until [`Cluster::switch_format`].
     pub holds_format: bool,
     /// A lane has stalled after this many pings.
@@ -84,7 +84,7 @@ impl Setup {
             log_bytes_max: 16 << 10,
             log_budget: Arc::default(),
             fair_share: Arc::default(),
-            compaction_turn: Arc::default(),
+            compaction_lock: Arc::default(),
             log_tail_bytes: 4 << 10,
             park_after: Some(Duration::from_millis(20)),
             compare_interval: Some(Duration::from_millis(300)),
@@ -99,9 +99,9 @@ impl Setup {
             group,
             reads_wake: true,
             disk_stall: None,
-            settle_interval: Duration::from_millis(50),
+            state_flush_interval: Duration::from_millis(50),
             holds_format: false,
-            silent_pings_max: PATIENT_PINGS,
+            silent_pings_max: LENIENT_PINGS_MAX,
         }
     }
 }
@@ -258,14 +258,14 @@ impl Cluster {
     /// When the node refuses to start.
     pub async fn restart(&self, id: u64) -> Result<(), String> {
         let directory = self.directory(id);
-        let Setup { group, disk_stall, settle_interval, silent_pings_max, .. } = self.setup.clone();
+        let Setup { group, disk_stall, state_flush_interval, silent_pings_max, .. } = self.setup.clone();
         let silence_max = Duration::from_millis(group.election_timeout_min_ms);
         let options = NodeOptions {
             disk_probe: None,
             group,
             silence_max,
             disk_stall,
-            settle_interval,
+            state_flush_interval,
             leader_priority: 1,
             silent_pings_max,
         };
@@ -274,8 +274,8 @@ impl Cluster {
             if let Some((group, error)) = store.failed_groups().first() {
                 return Err(format!("{group} cannot be opened: {error}"));
             }
-            let door = Door::new(id, StoreInbound::new(store), self.network.clone(), alive.clone());
-            store.0.transport.set_inbound(door);
+            let endpoint = Endpoint::new(id, StoreInbound::new(store), self.network.clone(), alive.clone());
+            store.0.transport.set_inbound(endpoint);
             Ok(())
         };
         self.network.set_dead(id, false);
@@ -358,7 +358,12 @@ impl Cluster {
         ops.iter().for_each(|op| op.pack(&mut packed));
         let (ops, count) = (Bytes::from(packed), ops.len() as u32);
         let propose = |group: &Group, reply| {
-            group.propose(WriteFrame { ops: ops.clone(), count, deadline: clock::now() + PATIENCE, reply });
+            group.propose(WriteFrame {
+                ops: ops.clone(),
+                count,
+                deadline: clock::now() + WAIT_TIMEOUT,
+                reply,
+            });
         };
         while self.ask(self.leader().await, propose).await.is_err() {}
     }
@@ -481,15 +486,15 @@ impl Cluster {
         }
         self.wait_checkpointed(nodes).await;
         eventually("the replicas are idle", || async {
-            nodes.iter().all(|id| self.group(*id).is_some_and(|group| group.is_at_rest()))
+            nodes.iter().all(|id| self.group(*id).is_some_and(|group| group.is_quiescent()))
         })
         .await;
     }
 
     /// Makes all state durable that a node has written.
-    pub async fn settle(&self, id: u64) {
+    pub async fn flush_state(&self, id: u64) {
         let engine = self.store(id).expect("it runs").0.engine.clone();
-        engine.settle(engine.write_state(Vec::new()).await.expect("a mark")).await.expect("a flush");
+        engine.flush_state(engine.write_state(Vec::new()).await.expect("a mark")).await.expect("a flush");
     }
 
     /// Lets a node move on to the newest data format.
@@ -504,7 +509,7 @@ impl Cluster {
     pub async fn damage(&self, id: u64, ops: Vec<WriteOp>) {
         self.is_damaged.store(true, Ordering::SeqCst);
         let engine = self.store(id).expect("it runs").0.engine.clone();
-        engine.settle(engine.write_state(ops).await.expect("a write")).await.expect("a flush");
+        engine.flush_state(engine.write_state(ops).await.expect("a write")).await.expect("a flush");
     }
 
     /// Checks that no scrub or comparison has found a difference, unless a script has changed records.
@@ -534,7 +539,7 @@ impl Cluster {
     async fn check_age(&self, id: u64, group: &Group) {
         let asked = clock::now();
         let read = |group: &Group, reply| {
-            let frame = get_frame("key", Consistency::Stale, PATIENCE, reply);
+            let frame = get_frame("key", Consistency::Stale, WAIT_TIMEOUT, reply);
             if self.setup.reads_wake { group.read(frame) } else { group.read_without_waking(frame) }
         };
         if let Ok(answer) = self.ask(id, read).await

@@ -99,7 +99,7 @@ pub struct Network {
     /// The filter for messages to catch, and the messages that it has caught.
     catch: Mutex<Option<Filter>>,
     caught: Mutex<Vec<Caught>>,
-    doors: Mutex<BTreeMap<u64, Weak<Door>>>,
+    endpoints: Mutex<BTreeMap<u64, Weak<Endpoint>>>,
     trace: Mutex<Vec<String>>,
     counts: Mutex<BTreeMap<&'static str, u64>>,
     /// Number of pre-votes by sender and receiver.
@@ -121,7 +121,7 @@ impl Network {
             given_up: Notify::new(),
             catch: Mutex::default(),
             caught: Mutex::default(),
-            doors: Mutex::default(),
+            endpoints: Mutex::default(),
             trace: Mutex::default(),
             counts: Mutex::default(),
             pre_votes: Mutex::default(),
@@ -185,8 +185,8 @@ impl Network {
 
     /// Installs a filter that decides the fate of every message before any other fault, by sender, receiver and
     /// content.
-    pub fn catch(&self, judge: impl Fn(u64, u64, &pb::Message) -> Fate + Send + Sync + 'static) {
-        *self.catch.lock() = Some(Box::new(judge));
+    pub fn catch(&self, filter: impl Fn(u64, u64, &pb::Message) -> Fate + Send + Sync + 'static) {
+        *self.catch.lock() = Some(Box::new(filter));
     }
 
     /// Stops catching and returns the caught messages.
@@ -202,8 +202,8 @@ impl Network {
 
     /// Delivers a caught message now and waits for the answer.
     pub async fn deliver(&self, caught: Caught) {
-        let Some(door) = self.doors.lock().get(&caught.to).and_then(Weak::upgrade) else { return };
-        let network = door.network.clone();
+        let Some(endpoint) = self.endpoints.lock().get(&caught.to).and_then(Weak::upgrade) else { return };
+        let network = endpoint.network.clone();
         let question = Question::of(&caught.message);
         let me = caught.to;
         let from = caught.from;
@@ -212,11 +212,11 @@ impl Network {
             network.audit.answer(me, from, &question, &answer);
             let _ = done.send(());
         });
-        door.store.message(NodeId(from), caught.message, reply);
+        endpoint.store.message(NodeId(from), caught.message, reply);
         let _ = tokio::time::timeout(Duration::from_secs(5), finished.recv()).await;
     }
 
-    pub fn note(&self, event: String) {
+    pub fn add_to_trace(&self, event: String) {
         self.trace.lock().push(event);
     }
 
@@ -271,7 +271,7 @@ impl Network {
     }
 
     fn catches(&self, from: u64, to: u64, message: &pb::Message, reply: &ReplySender) -> bool {
-        let fate = self.catch.lock().as_ref().map_or(Fate::Pass, |judge| judge(from, to, message));
+        let fate = self.catch.lock().as_ref().map_or(Fate::Pass, |filter| filter(from, to, message));
         if fate == Fate::Keep {
             self.caught.lock().push(Caught { from, to, message: message.clone(), reply: reply.clone() });
         }
@@ -280,17 +280,17 @@ impl Network {
 }
 
 /// A message in flight.
-struct Parcel {
+struct Envelope {
     due: Instant,
     message: pb::Message,
     reply: ReplySender,
 }
 
 /// Keeps the order of the messages on one stream.
-type Lane = mpsc::UnboundedSender<Parcel>;
+type Lane = mpsc::UnboundedSender<Envelope>;
 
 /// The receiving end of all streams to one node, from one start of it until its crash.
-pub struct Door {
+pub struct Endpoint {
     me: u64,
     store: Arc<StoreInbound>,
     network: Arc<Network>,
@@ -300,13 +300,13 @@ pub struct Door {
     answers: Arc<Mutex<HashMap<u64, Lane>>>,
 }
 
-impl Door {
-    pub fn new(me: u64, store: StoreInbound, network: Arc<Network>, alive: Arc<AtomicBool>) -> Arc<Door> {
+impl Endpoint {
+    pub fn new(me: u64, store: StoreInbound, network: Arc<Network>, alive: Arc<AtomicBool>) -> Arc<Endpoint> {
         let questions = Mutex::default();
         let answers = Arc::default();
-        let door = Arc::new(Door { me, store: Arc::new(store), network, alive, questions, answers });
-        door.network.doors.lock().insert(me, Arc::downgrade(&door));
-        door
+        let endpoint = Arc::new(Endpoint { me, store: Arc::new(store), network, alive, questions, answers });
+        endpoint.network.endpoints.lock().insert(me, Arc::downgrade(&endpoint));
+        endpoint
     }
 
     /// Sends the answer back over the simulated network, too.
@@ -323,26 +323,26 @@ impl Door {
             }
             network.audit.answer(me, from, &question, &answer);
             let lane = stream.lane();
-            let parcel =
-                Parcel { due: Instant::now() + network.delay(), message: answer, reply: stream.clone() };
+            let envelope =
+                Envelope { due: Instant::now() + network.delay(), message: answer, reply: stream.clone() };
             if lane == pb::Lane::Append {
                 let mut answers = answers.lock();
-                let queue = answers
-                    .entry(from)
-                    .or_insert_with(|| network.lane(me, from, |parcel| parcel.reply.send(parcel.message)));
-                let _ = queue.send(parcel);
+                let queue = answers.entry(from).or_insert_with(|| {
+                    network.lane(me, from, |envelope| envelope.reply.send(envelope.message))
+                });
+                let _ = queue.send(envelope);
             } else {
-                network.send_alone(me, from, parcel, |parcel| parcel.reply.send(parcel.message));
+                network.send_alone(me, from, envelope, |envelope| envelope.reply.send(envelope.message));
             }
         })
     }
 
-    fn deliver(&self, from: u64) -> impl Fn(Parcel) + Send + Sync + 'static {
+    fn deliver(&self, from: u64) -> impl Fn(Envelope) + Send + Sync + 'static {
         let store = self.store.clone();
         let alive = self.alive.clone();
-        move |parcel| {
+        move |envelope| {
             if alive.load(Ordering::SeqCst) {
-                store.message(NodeId(from), parcel.message, parcel.reply);
+                store.message(NodeId(from), envelope.message, envelope.reply);
             }
         }
     }
@@ -360,23 +360,28 @@ impl Door {
             }
         });
         let late = Duration::from_millis(self.network.rng.lock().random_range(0..400));
-        let parcel = Parcel { due: Instant::now() + late, message: message.clone(), reply: nowhere };
-        self.network.send_alone(from, self.me, parcel, self.deliver(from));
+        let envelope = Envelope { due: Instant::now() + late, message: message.clone(), reply: nowhere };
+        self.network.send_alone(from, self.me, envelope, self.deliver(from));
     }
 }
 
 impl Network {
     /// A lane on which messages keep their order.
-    fn lane(self: &Arc<Self>, from: u64, to: u64, deliver: impl Fn(Parcel) + Send + Sync + 'static) -> Lane {
-        let (sender, mut parcels) = mpsc::unbounded_channel::<Parcel>();
+    fn lane(
+        self: &Arc<Self>,
+        from: u64,
+        to: u64,
+        deliver: impl Fn(Envelope) + Send + Sync + 'static,
+    ) -> Lane {
+        let (sender, mut envelopes) = mpsc::unbounded_channel::<Envelope>();
         let network = self.clone();
         self.runtime.spawn(async move {
-            while let Some(parcel) = parcels.recv().await {
-                sleep_until(parcel.due).await;
+            while let Some(envelope) = envelopes.recv().await {
+                sleep_until(envelope.due).await;
                 if network.passes(from, to).await {
-                    deliver(parcel);
+                    deliver(envelope);
                 } else {
-                    parcel.reply.cut();
+                    envelope.reply.cut();
                 }
             }
         });
@@ -387,20 +392,20 @@ impl Network {
         self: &Arc<Self>,
         from: u64,
         to: u64,
-        parcel: Parcel,
-        deliver: impl Fn(Parcel) + Send + Sync + 'static,
+        envelope: Envelope,
+        deliver: impl Fn(Envelope) + Send + Sync + 'static,
     ) {
         let network = self.clone();
         self.runtime.spawn(async move {
-            sleep_until(parcel.due).await;
+            sleep_until(envelope.due).await;
             if network.passes(from, to).await {
-                deliver(parcel);
+                deliver(envelope);
             }
         });
     }
 }
 
-impl Inbound for Door {
+impl Inbound for Endpoint {
     fn message(&self, from: NodeId, message: pb::Message, reply: ReplySender) {
         let from = from.0;
         let network = &self.network;
@@ -431,14 +436,14 @@ impl Inbound for Door {
             self.double(from, &message, &reply);
         }
         let tapped = self.tap(from, &message, &reply);
-        let parcel = Parcel { due: Instant::now() + network.delay(), message, reply: tapped };
+        let envelope = Envelope { due: Instant::now() + network.delay(), message, reply: tapped };
         if lane == pb::Lane::Append {
             let mut questions = self.questions.lock();
             let queue =
                 questions.entry(from).or_insert_with(|| network.lane(from, self.me, self.deliver(from)));
-            let _ = queue.send(parcel);
+            let _ = queue.send(envelope);
         } else {
-            network.send_alone(from, self.me, parcel, self.deliver(from));
+            network.send_alone(from, self.me, envelope, self.deliver(from));
         }
     }
 
@@ -460,7 +465,7 @@ impl Inbound for Door {
             }
             let inner = inner.await?;
             network.count("snapshots begun");
-            network.note(format!("snapshot from n{from} to n{me}"));
+            network.add_to_trace(format!("snapshot from n{from} to n{me}"));
             let break_after = network.break_snapshot_after.lock().take();
             Ok(Box::new(Sink { inner: Some(inner), network, from, me, chunks: 0, break_after }) as Box<_>)
         }
@@ -501,7 +506,7 @@ impl Sink {
             self.network.holds_snapshots.store(true, Ordering::SeqCst);
         }
         self.network.count("snapshots broken");
-        self.network.note(format!("broken off after {} chunks", self.chunks));
+        self.network.add_to_trace(format!("broken off after {} chunks", self.chunks));
         Err(Failure::stopping("the way of the snapshot"))
     }
 }
@@ -531,7 +536,7 @@ impl SnapshotSink for Sink {
                 reply = inner.finish(end) => reply?,
             };
             self.network.count("snapshots installed");
-            self.network.note(format!("installed at n{}", self.me));
+            self.network.add_to_trace(format!("installed at n{}", self.me));
             Ok(reply)
         }
         .boxed()

@@ -31,7 +31,7 @@ use tokio::time::sleep;
 
 /// A slow machine at the wrong moment can hide a mistake, so each script has several tries.
 const TRIES: usize = 20;
-const PATIENCE: Duration = Duration::from_secs(2);
+const WAIT_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// A cluster, and the mistake to plant in it, if any.
 struct Play {
@@ -81,8 +81,8 @@ impl Play {
 
     /// The timeout for something that the mistake prevents forever. Only a run without the mistake needs a generous
     /// one.
-    fn patience(&self) -> Duration {
-        if self.mistake.is_some() { Duration::from_secs(10) } else { dtkv_checker::wait::PATIENCE }
+    fn wait_timeout(&self) -> Duration {
+        if self.mistake.is_some() { Duration::from_secs(10) } else { dtkv_checker::wait::WAIT_TIMEOUT }
     }
 
     /// Lets another node lead and write while n1 is cut off.
@@ -389,7 +389,7 @@ fn a_checkpoint_without_its_index_is_found() {
             let mut op = Op::new(Kind::CompareAndSet, b"key", new.as_bytes());
             op.expect = Some(expect.as_bytes());
             op.has_new_value = true;
-            let _ = cluster.write(cluster.leader().await, op, PATIENCE).await;
+            let _ = cluster.write(cluster.leader().await, op, WAIT_TIMEOUT).await;
         }
         cluster.wait_checkpointed(&[1, 2, 3]).await;
         cluster.crash(3).await;
@@ -431,7 +431,7 @@ fn a_checkpoint_that_reaches_the_disk_in_pieces_is_found() {
         let cluster = &play.cluster;
         let pause = pause_between_pieces(&play, &[1, 2, 3]).await;
         for id in [1, 2, 3] {
-            cluster.settle(id).await;
+            cluster.flush_state(id).await;
             cluster.crash(id).await;
         }
         pause.release();
@@ -464,7 +464,7 @@ fn a_snapshot_of_half_a_checkpoint_is_found() {
 #[test]
 fn a_log_purged_before_the_checkpoint_is_durable_is_found() {
     let mut setup = Setup::script();
-    setup.settle_interval = Duration::from_secs(2);
+    setup.state_flush_interval = Duration::from_secs(2);
     finds_with(&setup, Mistake::LogPurgedEarly, async |play: Play| {
         play.plant();
         play.cluster.outgrow_log(&[1, 2, 3]).await;
@@ -533,14 +533,14 @@ fn a_replica_that_starts_again_too_early_is_found() {
         let first = tokio::spawn(async move { writing.put(1, "key", "1").await });
         // The next write must arrive during the slow apply, which takes real time. Ticks could take longer.
         sleep(Duration::from_millis(500)).await;
-        let _ = cluster.write(1, Op::new(Kind::Remove, b"key", b""), PATIENCE).await;
+        let _ = cluster.write(1, Op::new(Kind::Remove, b"key", b""), WAIT_TIMEOUT).await;
         let _ = first.await;
         cluster.tick_for(Duration::from_secs(1)).await;
         let goes_on = async {
             cluster.put_somewhere("another key", b"1").await;
             cluster.wait_equal(&[1, 2, 3]).await;
         };
-        if tokio::time::timeout(play.patience(), goes_on).await.is_err() {
+        if tokio::time::timeout(play.wait_timeout(), goes_on).await.is_err() {
             play.violation("a replica has stopped applying entries");
         }
     });

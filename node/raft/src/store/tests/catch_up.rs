@@ -1,7 +1,7 @@
 //! What a leader knows about the logs of its members, and which of them may vote.
 
 use super::harness::{Cluster, Options};
-use dtkv_checker::wait::{PATIENCE, eventually};
+use dtkv_checker::wait::{WAIT_TIMEOUT, eventually};
 use dtkv_contract::v1::{self, failure::Reason};
 use dtkv_node_base::clock;
 use dtkv_node_base::ids::{GroupId, NodeId};
@@ -19,7 +19,7 @@ async fn followers_have_the_whole_log_after_a_wake() {
         cluster.wait_parked(1, &[1, 2, 3]).await;
         for follower in (1..=3).filter(|node| *node != leader) {
             let follower = cluster.store(follower).group(GroupId(1)).unwrap();
-            eventually("the follower stops openraft", || async { follower.is_resting() }).await;
+            eventually("the follower stops openraft", || async { follower.is_suspended() }).await;
         }
         let status = group.status(true).await.unwrap();
         let stored: Vec<u64> = status.peers.iter().map(|peer| peer.match_index).collect();
@@ -42,13 +42,14 @@ async fn a_learner_that_lacks_a_few_entries_for_good_replaces_no_voter() {
     cluster.kill(4).await;
     cluster.put(1, 1, "a", "1").await.unwrap();
     // n5 has no replica at all.
-    group.add_learner(NodeId(5), None, false, PATIENCE).await.unwrap();
+    group.add_learner(NodeId(5), None, false, WAIT_TIMEOUT).await.unwrap();
     let config_index = group.status_now().config_index;
     let is_refused = async |node: u64, lack: &str| {
         let late = group.add_learner(NodeId(node), None, true, Duration::from_millis(100)).await.unwrap_err();
         assert!(late.reason == Reason::Timeout && late.message.contains(lack), "{late}");
         let voters = [1, 2, node].map(NodeId).into();
-        let refused = group.change_membership(config_index, voters, [].into(), PATIENCE).await.unwrap_err();
+        let refused =
+            group.change_membership(config_index, voters, [].into(), WAIT_TIMEOUT).await.unwrap_err();
         assert!(refused.reason == Reason::Precondition && refused.message.contains(lack), "{refused}");
     };
     tokio::join!(is_refused(4, "n4 is not up to date"), is_refused(5, "n5 has not stored any entry"));

@@ -4,8 +4,8 @@ use super::harness::{Cluster, Options, pack};
 use crate::group::GroupOptions;
 use crate::group::integrity::Work;
 use crate::group::propose::WriteFrame;
-use crate::store::test_node::{self, NodeOptions, PATIENT_PINGS, TestNode};
-use dtkv_checker::wait::{PATIENCE, eventually};
+use crate::store::test_node::{self, LENIENT_PINGS_MAX, NodeOptions, TestNode};
+use dtkv_checker::wait::{WAIT_TIMEOUT, eventually};
 use dtkv_contract::packed::{Kind, Op};
 use dtkv_node_base::clock;
 use dtkv_node_base::ids::GroupId;
@@ -27,12 +27,12 @@ async fn with_fenced_clone() -> (Cluster, TestNode, TempDir) {
 
     let options = NodeOptions {
         group: GroupOptions::default(),
-        silence_max: PATIENCE,
+        silence_max: WAIT_TIMEOUT,
         disk_stall: None,
         disk_probe: None,
-        settle_interval: PATIENCE,
+        state_flush_interval: WAIT_TIMEOUT,
         leader_priority: 1,
-        silent_pings_max: PATIENT_PINGS,
+        silent_pings_max: LENIENT_PINGS_MAX,
     };
     let clone = TestNode::start(&test_node::new_address(1), copy.path(), &options, |_| Ok(())).await.unwrap();
     eventually("the fence", || async { clone.store.0.transport.is_fenced() }).await;
@@ -44,7 +44,7 @@ async fn the_clone_of_an_only_voter_commits_nothing() {
     let (cluster, clone, _copy) = with_fenced_clone().await;
     let (sender, answer) = tokio::sync::oneshot::channel();
     let ops = pack(Op::new(Kind::Put, b"k", b"lost"));
-    let deadline = clock::now() + PATIENCE;
+    let deadline = clock::now() + WAIT_TIMEOUT;
     let reply = Box::new(move |result| drop(sender.send(result)));
     clone.store.group(GroupId(1)).unwrap().propose(WriteFrame { ops, count: 1, deadline, reply });
     let failure = answer.await.unwrap().unwrap_err();

@@ -2,7 +2,7 @@
 
 use super::harness::{Cluster, Options};
 use crate::group::Group;
-use dtkv_checker::wait::{PATIENCE, eventually};
+use dtkv_checker::wait::{WAIT_TIMEOUT, eventually};
 use dtkv_contract::first_index::beginning_at;
 use dtkv_contract::keyspace::catalog::LAYOUT_PREFIX;
 use dtkv_contract::v1::{self, Consistency};
@@ -29,7 +29,7 @@ fn replica(cluster: &Cluster, node: u64, group: u32) -> Group {
 
 /// The last node has every key of these groups in its log, and no checkpoint.
 async fn filled(nodes: &[u64], groups: &[u32]) -> Cluster {
-    filled_with(nodes, groups, Options::no_checkpoints().and_no_settling()).await
+    filled_with(nodes, groups, Options::no_checkpoints().and_no_state_flushes()).await
 }
 
 async fn filled_with(nodes: &[u64], groups: &[u32], options: Options) -> Cluster {
@@ -81,7 +81,7 @@ async fn assert_has_all_keys(cluster: &Cluster, node: u64, group: u32) {
 }
 
 async fn assert_votes_again(cluster: &Cluster, node: u64, group: u32) {
-    eventually("the replica votes", || async { !replica(cluster, node, group).has_gone_back() }).await;
+    eventually("the replica votes", || async { !replica(cluster, node, group).is_rolled_back() }).await;
     assert_has_all_keys(cluster, node, group).await;
 }
 
@@ -128,7 +128,7 @@ async fn a_damaged_shard_without_its_definition_says_that_it_is_damaged() {
     let free = Arc::new(AtomicU64::new(1 << 30));
     let seen = free.clone();
     let probe = move |_: &_| Ok(DiskSize { free: seen.load(Ordering::Relaxed), total: 1 << 30 });
-    let options = Options::no_checkpoints().and_no_settling().with_disk(1, Arc::new(probe));
+    let options = Options::no_checkpoints().and_no_state_flushes().with_disk(1, Arc::new(probe));
     let cluster = filled_with(&[1], &[1], options).await;
     // The closed child of a split lacks a shard definition, as does a shard that could not load its state.
     let id = v1::Keyspace { number: 1, ..Default::default() }.group_id(1);
@@ -152,7 +152,7 @@ async fn a_repair_from_memory_waits_for_room_and_keeps_the_machine() {
     let free = Arc::new(AtomicU64::new(1 << 30));
     let seen = free.clone();
     let probe = move |_: &_| Ok(DiskSize { free: seen.load(Ordering::Relaxed), total: 1 << 30 });
-    let options = Options::no_checkpoints().and_no_settling().with_disk(1, Arc::new(probe));
+    let options = Options::no_checkpoints().and_no_state_flushes().with_disk(1, Arc::new(probe));
     let cluster = filled_with(&[1], &[1], options).await;
     store_applied(&cluster, 1).await;
     cluster.flip_bit(1, "state", "<g1:12>");
@@ -235,7 +235,7 @@ async fn the_last_log_that_can_complete_a_sound_state_is_kept_and_used() {
     let refused_index = cluster.status(1, 1).last_index;
     let body = Some(Body::CopyRequest(CopyRequest { refused_index, ..Default::default() }));
     let message = Message { group_id: 1, generation: replica(&cluster, 1, 1).generation(), call: 0, body };
-    let _ = cluster.transport(2).call_within(PATIENCE, NodeId(1), Lane::Control, message).await;
+    let _ = cluster.transport(2).call_within(WAIT_TIMEOUT, NodeId(1), Lane::Control, message).await;
     eventually("n1 purges", || async { cluster.status(1, 1).purged_index >= refused_index }).await;
     for node in [1, 2] {
         cluster.kill(node).await;
@@ -263,11 +263,11 @@ async fn a_replica_without_progress_and_with_a_purged_log_begins_again() {
     kill_and_flip(&mut cluster, 3, "db", "<g1:10>").await;
     cluster.revive(3).await;
     // The stored state has the damaged entries.
-    assert!(!replica(&cluster, 3, 1).has_gone_back() && cluster.status(3, 1).purged_index > 0);
+    assert!(!replica(&cluster, 3, 1).is_rolled_back() && cluster.status(3, 1).purged_index > 0);
     cluster.kill(3).await;
     cluster.flip_bit(3, "state", "<g1:0>");
     cluster.revive(3).await;
-    assert!(replica(&cluster, 3, 1).has_gone_back());
+    assert!(replica(&cluster, 3, 1).is_rolled_back());
     assert_votes_again(&cluster, 3, 1).await;
     cluster.stop().await;
 }
@@ -286,7 +286,7 @@ async fn a_replica_without_progress_applies_a_log_again_that_begins_at_its_first
     cluster.flip_bit(1, "state", "<g1:0>");
     cluster.revive(1).await;
     assert!(cluster.store(1).list_set_aside().await.unwrap().states[0].reason.contains("progress record"));
-    assert!(!replica(&cluster, 1, 1).has_gone_back());
+    assert!(!replica(&cluster, 1, 1).is_rolled_back());
     assert_has_all_keys(&cluster, 1, 1).await;
     cluster.stop().await;
 }
@@ -303,7 +303,7 @@ async fn a_replica_that_has_lost_entries_does_not_vote_until_it_has_them_again()
     cluster.restart(3).await;
     cluster.revive(2).await;
     // With its vote, n2 would lead without the last write.
-    assert!(replica(&cluster, 3, 1).has_gone_back() && replica(&cluster, 3, 1).refusal(None).is_some());
+    assert!(replica(&cluster, 3, 1).is_rolled_back() && replica(&cluster, 3, 1).refusal(None).is_some());
     cluster.revive(1).await;
     assert_votes_again(&cluster, 3, 1).await;
     assert!(cluster.get(3, 1, "late", Consistency::Stale).await.unwrap().is_some());

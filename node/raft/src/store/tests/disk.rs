@@ -3,7 +3,7 @@
 use super::harness::{Cluster, Options};
 use crate::group::integrity::Work;
 use crate::store::inbound::StoreInbound;
-use dtkv_checker::wait::{PATIENCE, eventually};
+use dtkv_checker::wait::{WAIT_TIMEOUT, eventually};
 use dtkv_contract::packed::scope::Scope;
 use dtkv_contract::packed::txn::Txn;
 use dtkv_contract::packed::{Kind, Op};
@@ -113,7 +113,7 @@ async fn a_checkpoint_of_remembered_answers_waits_until_it_fits() {
         .await;
     let set_free = |bytes| {
         free.store(bytes, Ordering::Relaxed);
-        cluster.store(3).0.engine.look_at_space();
+        cluster.store(3).0.engine.refresh_disk_space();
     };
 
     set_free(1_500_000);
@@ -145,9 +145,9 @@ async fn apply_to_session(cluster: &Cluster, kind: Kind) {
 }
 
 /// Renews the temporary values while n3 lacks the space to write them again.
-async fn renew_without_room(cluster: &Cluster, free: &AtomicU64) {
+async fn renew_without_space(cluster: &Cluster, free: &AtomicU64) {
     free.store(1_500_000, Ordering::Relaxed);
-    cluster.store(3).0.engine.look_at_space();
+    cluster.store(3).0.engine.refresh_disk_space();
     apply_to_session(cluster, Kind::KeepAlive).await;
 }
 
@@ -157,7 +157,7 @@ async fn renewed_values_count_for_the_reserve_and_their_checkpoint_waits_for_roo
     let replica = cluster.store(3).group(GroupId(1)).unwrap();
     assert_eq!(cluster.store(3).logs().rewritable_bytes / 500_000, 2);
 
-    renew_without_room(&cluster, &free).await;
+    renew_without_space(&cluster, &free).await;
     let refusal = replica.digest_of_disk().await.map(drop).unwrap_err().message;
     assert!(refusal.contains("no room yet for a checkpoint"), "{refusal}");
     let problem = cluster.store(3).checkpoint_problem().unwrap();
@@ -172,7 +172,7 @@ async fn renewed_values_count_for_the_reserve_and_their_checkpoint_waits_for_roo
 async fn a_replica_asks_for_no_comparison_while_its_checkpoint_has_no_room() {
     let (cluster, free) = with_temporary_values().await;
     let replica = cluster.store(3).group(GroupId(1)).unwrap();
-    renew_without_room(&cluster, &free).await;
+    renew_without_space(&cluster, &free).await;
     replica.digest_of_disk().await.map(drop).unwrap_err();
     assert!(replica.is_checkpoint_waiting());
     // By then a regular comparison is due.
@@ -180,7 +180,7 @@ async fn a_replica_asks_for_no_comparison_while_its_checkpoint_has_no_room() {
     assert_eq!(replica.integrity_work(later), None);
 
     free.store(TOTAL_BYTES, Ordering::Relaxed);
-    cluster.store(3).0.engine.look_at_space();
+    cluster.store(3).0.engine.refresh_disk_space();
     replica.digest_of_disk().await.unwrap();
     eventually("a request", || async { matches!(replica.integrity_work(later), Some(Work::Request(_))) })
         .await;
@@ -190,7 +190,7 @@ async fn a_replica_asks_for_no_comparison_while_its_checkpoint_has_no_room() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_backup_is_refused_as_not_ready_while_its_checkpoint_has_no_room() {
     let (cluster, free) = with_temporary_values().await;
-    renew_without_room(&cluster, &free).await;
+    renew_without_space(&cluster, &free).await;
     let min_index = cluster.store(3).group(GroupId(1)).unwrap().applied_index();
     let request = || v1::BackupGroupRequest { group_id: 1, min_index, ..Default::default() };
     let refusal = cluster.store(3).backup_group(request()).await.map(drop).unwrap_err();
@@ -198,7 +198,7 @@ async fn a_backup_is_refused_as_not_ready_while_its_checkpoint_has_no_room() {
     assert!(refusal.message.contains("on n3 has no room for a checkpoint"), "{refusal}");
 
     free.store(TOTAL_BYTES, Ordering::Relaxed);
-    cluster.store(3).0.engine.look_at_space();
+    cluster.store(3).0.engine.refresh_disk_space();
     let (header, _) = cluster.store(3).backup_group(request()).await.unwrap();
     assert!(header.index >= min_index);
     cluster.stop().await;
@@ -230,7 +230,7 @@ async fn an_exhausted_follower_takes_removes_and_gets_a_snapshot_instead_of_entr
     cluster.wait_equal(1, &[1, 2, 3]).await;
     // Without any free space, the node refuses the entries even before they are committed.
     free.store(0, Ordering::Relaxed);
-    cluster.store(3).0.engine.look_at_space();
+    cluster.store(3).0.engine.refresh_disk_space();
     for key in ["new", "newer", "newest"] {
         cluster.put(1, 1, key, "v").await.unwrap();
     }
@@ -296,7 +296,7 @@ async fn a_refused_entry_is_sent_again_only_when_there_is_room() {
     let counter = Arc::new(Counter { store, entries: 0.into(), offers: 0.into() });
     cluster.transport(3).set_inbound(counter.clone());
     free.store(0, Ordering::Relaxed);
-    cluster.store(3).0.engine.look_at_space();
+    cluster.store(3).0.engine.refresh_disk_space();
     cluster.put(1, 1, "new", "v").await.unwrap();
     eventually("several offers", || async { counter.offers.load(Ordering::Relaxed) >= 4 }).await;
     assert_eq!(counter.entries.load(Ordering::Relaxed), 1);
@@ -315,11 +315,11 @@ async fn a_full_learner_that_lacks_the_data_stops_no_write() {
     let store = cluster.store(1);
     let group = cluster.store(1).group(GroupId(1)).unwrap();
     // n3 has no replica, so it never gets the data.
-    group.add_learner(NodeId(3), None, false, PATIENCE).await.unwrap();
+    group.add_learner(NodeId(3), None, false, WAIT_TIMEOUT).await.unwrap();
     eventually("n3 is a learner", || async { group.member_nodes().contains(&NodeId(3)) }).await;
     let admits_when_full = |node| {
         let disk = Some(pb::DiskReport { is_low: true, is_exhausted: true, ..Default::default() });
-        store.0.member_room.update(Some((NodeId(node), pb::MemoryReport { disk, ..Default::default() })));
+        store.0.member_headroom.update(Some((NodeId(node), pb::MemoryReport { disk, ..Default::default() })));
         [admit(&cluster, Kind::Put, "new").is_ok(), store.check_disks_for_answer(&group).is_ok()]
     };
     assert_eq!(admits_when_full(3), [true, true]);
@@ -338,7 +338,7 @@ async fn a_group_does_not_grow_while_its_snapshot_does_not_fit_on_a_member() {
     let header = pb::SnapshotHeader { last_log_id, ..pb::SnapshotHeader::default() };
     let mut snapshot = replica.receive_snapshot(engine.clone(), header).await.unwrap();
     free.store(0, Ordering::Relaxed);
-    engine.look_at_space();
+    engine.refresh_disk_space();
     snapshot.records(Default::default()).await.unwrap_err();
     // The disk is not low once the received part is deleted.
     drop(snapshot);
@@ -366,11 +366,11 @@ async fn a_small_snapshot_is_accepted_although_the_next_compaction_has_no_space(
     let engine = cluster.store(3).0.engine.clone();
     // The state of another group, which a compaction would copy.
     let record = WriteOp::put(Family::State, state_key(GroupId(9), 1, b"key"), vec![1; 12 << 20]);
-    engine.settle(engine.write_state(vec![record]).await.unwrap()).await.unwrap();
+    engine.flush_state(engine.write_state(vec![record]).await.unwrap()).await.unwrap();
     free.store(EXHAUSTED_BYTES, Ordering::Relaxed);
     let last_log_id = Some(pb::LogId { term: replica.term(), index: replica.applied_index() + 3 });
     for (state_bytes, is_accepted) in [(1 << 20, true), (100 << 20, false)] {
-        (0..2).for_each(|_| engine.look_at_space());
+        (0..2).for_each(|_| engine.refresh_disk_space());
         let header = pb::SnapshotHeader { last_log_id, state_bytes, ..pb::SnapshotHeader::default() };
         let mut snapshot = replica.receive_snapshot(engine.clone(), header).await.unwrap();
         assert_eq!(snapshot.records(Default::default()).await.is_ok(), is_accepted);

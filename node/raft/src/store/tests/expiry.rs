@@ -3,7 +3,7 @@
 
 use super::harness::{Cluster, Options, run};
 use crate::group::reply::FrameResult;
-use dtkv_checker::wait::{PATIENCE, eventually};
+use dtkv_checker::wait::{WAIT_TIMEOUT, eventually};
 use dtkv_contract::packed::expiry::Expired;
 use dtkv_contract::packed::lock::{LockEntry, entry_key};
 use dtkv_contract::packed::{self, Kind, Op, PackedResult};
@@ -31,7 +31,7 @@ async fn write(cluster: &Cluster, node: u64, kind: Kind, key: &str, ttl: Duratio
 /// Remaining TTL of a node; None if it does not exist.
 async fn left(cluster: &Cluster, node: u64, key: &str) -> Option<Duration> {
     let left = |node: packed::PackedNode<'_>| Duration::from_millis(node.lease.expect("a TTL").0);
-    cluster.look((node, 1, key), Consistency::Stale, left).await.unwrap()
+    cluster.read_node((node, 1, key), Consistency::Stale, left).await.unwrap()
 }
 
 async fn is_gone(cluster: &Cluster, node: u64, key: &str) {
@@ -121,7 +121,7 @@ const LONG_DELAY: Duration = Duration::from_secs(1_000);
 /// Makes node 1 write one entry that names [`LONG_DELAY`], and a checkpoint after it.
 async fn checkpoint_long_delay(cluster: &Cluster) {
     let group = cluster.store(1).group(1.into()).unwrap();
-    group.note_backlog(LONG_DELAY);
+    group.record_backlog(LONG_DELAY);
     cluster.put(1, 1, "k", "v").await.unwrap();
     group.digest_of_disk().await.unwrap();
 }
@@ -340,7 +340,7 @@ async fn a_ttl_expires_while_restarted_nodes_take_turns_as_leaders() {
         if left(&cluster, leader, "t").await.is_none() {
             break;
         }
-        assert!(before.elapsed() < PATIENCE, "it never expires");
+        assert!(before.elapsed() < WAIT_TIMEOUT, "it never expires");
         for node in 1..=3 {
             cluster.kill(node).await;
         }
@@ -368,7 +368,7 @@ async fn a_lock_whose_holder_is_silent_goes_to_the_next() {
     let entry = String::from_utf8(entry_key(b"l", &OTHER)).unwrap();
     eventually("the lock is handed over", || async {
         let read = |node: packed::PackedNode<'_>| LockEntry::read(node.value).unwrap().token;
-        let token = cluster.look((leader, 1, &entry), Consistency::Linearizable, read).await;
+        let token = cluster.read_node((leader, 1, &entry), Consistency::Linearizable, read).await;
         token.unwrap().unwrap() > held.index
     })
     .await;

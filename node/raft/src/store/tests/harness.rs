@@ -4,10 +4,10 @@ use crate::group::propose::WriteFrame;
 use crate::group::read::ReadFrame;
 use crate::group::reply::{FrameResult, Reply};
 use crate::group::{Group, GroupOptions};
-use crate::store::test_node::{self, NodeOptions, PATIENT_PINGS, Server, TestNode};
+use crate::store::test_node::{self, LENIENT_PINGS_MAX, NodeOptions, Server, TestNode};
 use crate::store::{Store, identity};
 use bytes::Bytes;
-use dtkv_checker::wait::{PATIENCE, eventually};
+use dtkv_checker::wait::{WAIT_TIMEOUT, eventually};
 use dtkv_contract::packed::delivery::{DeliveryKind, deliveries};
 use dtkv_contract::packed::{self, Kind, Op, PackedNode, PackedResult};
 use dtkv_contract::v1::failure::Reason;
@@ -15,7 +15,7 @@ use dtkv_contract::v1::{self, Code, Consistency};
 use dtkv_node_base::clock;
 use dtkv_node_base::failure::Failure;
 use dtkv_node_base::ids::{GroupId, NodeId};
-use dtkv_node_base::memory::MemoryWatch;
+use dtkv_node_base::memory::MemoryMonitor;
 use dtkv_node_base::planted::Plot;
 use dtkv_node_engine::DiskProbe;
 use dtkv_node_machine::watch::{Outbox, OutboxOptions, WatchRequest};
@@ -39,7 +39,7 @@ pub fn run(test: impl Future<Output = ()>) {
 pub struct Options {
     group: GroupOptions,
     priorities: BTreeMap<u64, u32>,
-    settle_interval: Duration,
+    state_flush_interval: Duration,
     disks: BTreeMap<u64, DiskProbe>,
 }
 
@@ -63,7 +63,7 @@ impl Options {
             group,
             priorities: BTreeMap::new(),
             disks: BTreeMap::new(),
-            settle_interval: Duration::from_millis(100),
+            state_flush_interval: Duration::from_millis(100),
         }
     }
 
@@ -84,11 +84,11 @@ impl Options {
             leader_priority: self.priorities.get(&id).copied().unwrap_or(1),
             group: self.group.clone(),
             // A killed node refuses connections, so it is lost at once. Silence only means that the machine is busy.
-            silence_max: PATIENCE,
+            silence_max: WAIT_TIMEOUT,
             disk_stall: None,
             disk_probe: self.disks.get(&id).cloned(),
-            settle_interval: self.settle_interval,
-            silent_pings_max: PATIENT_PINGS,
+            state_flush_interval: self.state_flush_interval,
+            silent_pings_max: LENIENT_PINGS_MAX,
         }
     }
 
@@ -120,12 +120,12 @@ impl Options {
     }
 
     /// Checkpoints become durable only when something waits for that.
-    pub fn no_settling() -> Options {
-        Options::default().and_no_settling()
+    pub fn no_state_flushes() -> Options {
+        Options::default().and_no_state_flushes()
     }
 
-    pub fn and_no_settling(self) -> Options {
-        Options { settle_interval: Duration::from_secs(3_600), ..self }
+    pub fn and_no_state_flushes(self) -> Options {
+        Options { state_flush_interval: Duration::from_secs(3_600), ..self }
     }
 
     /// Elections only on request.
@@ -252,7 +252,7 @@ impl Cluster {
 
     /// Sets the memory of the replicas that start from now on; 0: no limit.
     pub fn set_memory_limit(&mut self, bytes: u64) {
-        self.options.group.memory = Arc::new(MemoryWatch::of_data_alone(bytes));
+        self.options.group.memory = Arc::new(MemoryMonitor::of_data_alone(bytes));
     }
 
     /// Starts a killed node again, and waits until all running nodes reach each other.
@@ -371,7 +371,7 @@ impl Cluster {
         let ops = Bytes::from(ops);
         when_ready(|| {
             let ops = ops.clone();
-            let deadline = clock::now() + PATIENCE;
+            let deadline = clock::now() + WAIT_TIMEOUT;
             self.ask(node, group, move |replica, reply| {
                 replica.propose(WriteFrame { ops, count, deadline, reply })
             })
@@ -396,7 +396,7 @@ impl Cluster {
         consistency: Consistency,
     ) -> Result<FrameResult, Failure> {
         let ops = pack(Op::new(Kind::Get, key.as_bytes(), b""));
-        let deadline = clock::now() + PATIENCE;
+        let deadline = clock::now() + WAIT_TIMEOUT;
         let read =
             |replica: &Group, reply| replica.read(ReadFrame { ops, count: 1, consistency, deadline, reply });
         self.ask(node, group, read).await
@@ -434,16 +434,16 @@ impl Cluster {
         }
     }
 
-    /// Reads one tree node and passes its value to `look`; None if it does not exist.
-    pub async fn look<T>(
+    /// Reads one tree node and passes its value to `read_node`; None if it does not exist.
+    pub async fn read_node<T>(
         &self,
         (node, group, key): (u64, u32, &str),
         consistency: Consistency,
-        look: impl FnOnce(PackedNode<'_>) -> T,
+        read_node: impl FnOnce(PackedNode<'_>) -> T,
     ) -> Result<Option<T>, Failure> {
         let answer = when_ready(|| self.try_get(node, group, key, consistency)).await?;
         match packed::results(&answer.results).next(Kind::Get) {
-            Ok(PackedResult::Node(node)) => Ok(Some(look(node))),
+            Ok(PackedResult::Node(node)) => Ok(Some(read_node(node))),
             Ok(PackedResult::Code(Code::NotFound)) => Ok(None),
             other => panic!("{other:?}"),
         }
@@ -456,8 +456,10 @@ impl Cluster {
         key: &str,
         consistency: Consistency,
     ) -> Result<Option<String>, Failure> {
-        self.look((node, group, key), consistency, |node| String::from_utf8(node.value.to_vec()).unwrap())
-            .await
+        self.read_node((node, group, key), consistency, |node| {
+            String::from_utf8(node.value.to_vec()).unwrap()
+        })
+        .await
     }
 
     /// Waits until the trees of these replicas are equal at one index.

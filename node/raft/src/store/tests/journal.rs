@@ -2,7 +2,7 @@
 
 use super::harness::{Cluster, Options};
 use crate::group::Group;
-use dtkv_checker::wait::{PATIENCE, eventually};
+use dtkv_checker::wait::{WAIT_TIMEOUT, eventually};
 use dtkv_contract::keyspace::catalog::LAYOUT_PREFIX;
 use dtkv_contract::v1::{Code, Keyspace};
 use dtkv_node_base::clock;
@@ -23,19 +23,19 @@ async fn new_shard(cluster: &Cluster, members: &[u64]) -> Group {
     }
     let shard = cluster.store(cluster.leader(id).await).group(GroupId(id)).unwrap();
     eventually("the newest format", || async { shard.entry_clocks().format == FORMAT_VERSION }).await;
-    shard.define_shard(&keyspace.shard(0), clock::now() + PATIENCE).await.unwrap();
+    shard.define_shard(&keyspace.shard(0), clock::now() + WAIT_TIMEOUT).await.unwrap();
     shard
 }
 
 async fn turn_on_journal(shard: &Group) {
     let limits = NewLimits { age_ms: 86_400_000, size_bytes: 1 << 20, replaces: 0 };
-    shard.commit_journal_step(Some(Step::Limits(limits)), clock::now() + PATIENCE).await.unwrap();
+    shard.commit_journal_step(Some(Step::Limits(limits)), clock::now() + WAIT_TIMEOUT).await.unwrap();
 }
 
 /// A repair applies the log in a way of its own, and must reach the same state as every other replica.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_replay_gives_a_shard_with_a_history_the_same_records() {
-    let cluster = Cluster::start(1, Options::no_checkpoints().and_no_settling()).await;
+    let cluster = Cluster::start(1, Options::no_checkpoints().and_no_state_flushes()).await;
     let shard = new_shard(&cluster, &[1]).await;
     let id = shard.id().0;
     turn_on_journal(&shard).await;
@@ -51,7 +51,7 @@ async fn a_replay_gives_a_shard_with_a_history_the_same_records() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn only_a_leader_that_has_applied_its_log_knows_that_writes_need_no_authors() {
-    let mut cluster = Cluster::start(2, Options::no_checkpoints().and_no_settling()).await;
+    let mut cluster = Cluster::start(2, Options::no_checkpoints().and_no_state_flushes()).await;
     let shard = new_shard(&cluster, &[1, 2]).await;
     let id = shard.id();
     eventually("the leader needs no authors", || async { !shard.needs_authors() }).await;

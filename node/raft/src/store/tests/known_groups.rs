@@ -54,15 +54,15 @@ async fn a_replica_does_not_look_gone_before_its_tombstone_is_durable() {
     let store = cluster.store(cluster.leader(1).await);
     store.record_destroyed(1).await.unwrap();
     store.0.engine.hold_syncs(true);
-    let count = || store.between_destructions(|store| store.groups().len());
-    let look = async {
+    let count = || store.after_pending_deletes(|store| store.groups().len());
+    let poll = async {
         eventually("the replica stops", || async { store.groups().is_empty() }).await;
         let reported = count().now_or_never();
         store.0.engine.hold_syncs(false);
         reported
     };
     let destroy = v1::DestroyGroupRequest { epoch: 0, group_id: 1, cluster_id: "c".into() };
-    let (answer, reported) = tokio::join!(store.destroy_group(destroy), look);
+    let (answer, reported) = tokio::join!(store.destroy_group(destroy), poll);
     assert!(answer.unwrap().destroyed);
     assert_eq!((reported, count().await), (None, 0));
     cluster.stop().await;

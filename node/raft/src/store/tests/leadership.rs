@@ -4,7 +4,7 @@ mod late_answers;
 mod slow_disks;
 
 use super::harness::{Cluster, Options};
-use dtkv_checker::wait::{PATIENCE, eventually};
+use dtkv_checker::wait::{WAIT_TIMEOUT, eventually};
 use dtkv_contract::v1::failure::Reason;
 use dtkv_contract::v1::{self, Consistency};
 use dtkv_node_base::ids::{GroupId, NodeId};
@@ -39,7 +39,7 @@ async fn a_node_that_stops_hands_its_leaderships_to_all_others() {
         assert_eq!(cluster.leader(group).await, 1);
         cluster.put(1, group, "a", "1").await.unwrap();
     }
-    cluster.store(1).shutdown(PATIENCE).await;
+    cluster.store(1).shutdown(WAIT_TIMEOUT).await;
     let mut leads = [0_u32; 4];
     for group in groups {
         leads[cluster.leader(group).await as usize] += 1;
@@ -64,7 +64,7 @@ async fn a_node_that_stops_hands_over_groups_that_sleep() {
     }
     let before: Vec<u64> = groups.clone().map(|group| cluster.status(2, group).leader_id).collect();
     let stops = before[0];
-    cluster.store(stops).shutdown(PATIENCE).await;
+    cluster.store(stops).shutdown(WAIT_TIMEOUT).await;
     for (group, before) in groups.zip(before) {
         let leader = cluster.leader(group).await;
         assert_ne!(leader, stops, "g{group}");
@@ -88,7 +88,8 @@ async fn a_voter_campaigns_above_the_term_of_a_candidate_that_it_has_refused() {
         let vote = Some(Vote { term: TERM, node_id: 1, committed: false });
         let body = Some(Body::Vote(VoteRequest { vote, last_log_id: None, leader_transfer: false }));
         let request = Message { group_id: 1, generation, call: 0, body };
-        let answer = cluster.transport(1).call_within(PATIENCE, NodeId(voter), Lane::Control, request).await;
+        let answer =
+            cluster.transport(1).call_within(WAIT_TIMEOUT, NodeId(voter), Lane::Control, request).await;
         assert!(matches!(answer.unwrap().body, Some(Body::VoteReply(reply)) if !reply.granted));
     }
     cluster.kill(1).await;
@@ -108,7 +109,7 @@ async fn leadership_is_handed_to_a_voter_that_is_connected() {
     cluster.kill(first).await;
     eventually("the loss is noticed", || async { !cluster.transport(leader).is_connected(NodeId(first)) })
         .await;
-    cluster.store(leader).group(GroupId(1)).unwrap().hand_over(PATIENCE).await;
+    cluster.store(leader).group(GroupId(1)).unwrap().hand_over(WAIT_TIMEOUT).await;
     assert_eq!(cluster.leader(1).await, stays);
     cluster.stop().await;
 }

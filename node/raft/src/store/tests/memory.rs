@@ -124,14 +124,14 @@ fn a_follower_that_is_overrun_unloads_its_replica_until_the_group_has_shrunk() {
         let _planted = Mistake::ReplicaNeverUnloaded.plant();
         fill(&cluster, 1, TOO_MANY).await;
         wait_applied(&cluster, 3).await;
-        cluster.store(3).memory().look();
+        cluster.store(3).memory().refresh();
         assert!(cluster.store(3).memory().state().used_bytes > LIMIT_BYTES);
         cluster.stop().await;
     });
 }
 
 fn memory_headroom(cluster: &Cluster, node: u64) -> Option<u64> {
-    cluster.store(node).memory().look();
+    cluster.store(node).memory().refresh();
     cluster.store(node).identity().headroom.expect("every node reports one").memory_bytes
 }
 
@@ -152,7 +152,7 @@ fn a_learner_stops_growth_only_while_it_holds_the_data() {
         wait_refused(&cluster, "the memory of n3 is nearly full").await;
 
         fill(&cluster, 1, TOO_MANY).await;
-        let has_report = || async { cluster.store(1).0.member_room.is_unloaded(NodeId(3), GroupId(1)) };
+        let has_report = || async { cluster.store(1).0.member_headroom.is_unloaded(NodeId(3), GroupId(1)) };
         eventually("n1 knows that n3 is unloaded", has_report).await;
         assert_eq!(admit(&cluster, "new"), Ok(()));
         assert_eq!(memory_headroom(&cluster, 3), Some(0));
@@ -185,7 +185,7 @@ async fn with_unloaded_follower(options: Options, free_bytes: u64) -> Cluster {
     .await;
     assert!(is_unloaded(&cluster, 3, 1));
     free.store(free_bytes, Ordering::Relaxed);
-    cluster.store(3).0.engine.look_at_space();
+    cluster.store(3).0.engine.refresh_disk_space();
     cluster
 }
 
@@ -354,7 +354,7 @@ fn a_repair_stays_within_memory_while_it_applies_the_log_after_its_copy() {
         let _planted = Mistake::RepairIgnoresMemory.plant();
         repair_during(&cluster, TOO_MANY).await;
         let is_overrun = || async {
-            memory.look();
+            memory.refresh();
             memory.state().used_bytes > LIMIT_BYTES
         };
         eventually("n3 exceeds its limit", is_overrun).await;
@@ -434,14 +434,14 @@ fn a_full_node_takes_any_snapshot_and_loads_the_one_that_fits() {
 #[test]
 fn the_checkpoints_of_an_unloaded_replica_are_durable_before_it_starts_again() {
     run(async {
-        let cluster = with_small_follower(Options::no_settling()).await;
+        let cluster = with_small_follower(Options::no_state_flushes()).await;
         fill(&cluster, 1, TOO_MANY).await;
         wait_applied(&cluster, 3).await;
         let engine = cluster.store(3).0.engine.clone();
         let written = engine.write_state(Vec::new()).await.unwrap();
-        assert!(engine.settled() < written);
+        assert!(engine.durable_mark() < written);
         assert!(cluster.store(3).group(GroupId(1)).unwrap().stop_if_unloaded().await.unwrap());
-        assert!(engine.settled() >= written);
+        assert!(engine.durable_mark() >= written);
         cluster.stop().await;
     });
 }

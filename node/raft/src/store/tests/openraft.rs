@@ -1,7 +1,7 @@
 //! Where openraft, left to itself, would behave differently from the node.
 
 use super::harness::{Cluster, Options};
-use dtkv_checker::wait::{PATIENCE, eventually};
+use dtkv_checker::wait::{WAIT_TIMEOUT, eventually};
 use dtkv_contract::v1::Consistency;
 use dtkv_node_base::ids::{GroupId, NodeId};
 use dtkv_node_base::peer_v1::{self as pb, message::Body};
@@ -21,14 +21,15 @@ async fn cluster(options: Options) -> Cluster {
 async fn change_voters(cluster: &Cluster, voters: &[u64], learners: &[u64]) -> u64 {
     let group = cluster.store(1).group(GroupId(1)).unwrap();
     let [voters, learners] = [voters, learners].map(|nodes| nodes.iter().copied().map(NodeId).collect());
-    group.change_membership(group.status_now().config_index, voters, learners, PATIENCE).await.unwrap()
+    group.change_membership(group.status_now().config_index, voters, learners, WAIT_TIMEOUT).await.unwrap()
 }
 
 /// Sends a message to a replica in the name of n1.
 async fn ask(cluster: &Cluster, node: u64, body: Body) -> Body {
     let generation = cluster.store(1).group(GroupId(1)).unwrap().generation();
     let message = pb::Message { group_id: 1, generation, call: 0, body: Some(body) };
-    let answer = cluster.transport(1).call_within(PATIENCE, NodeId(node), pb::Lane::Control, message).await;
+    let answer =
+        cluster.transport(1).call_within(WAIT_TIMEOUT, NodeId(node), pb::Lane::Control, message).await;
     answer.unwrap().body.unwrap()
 }
 

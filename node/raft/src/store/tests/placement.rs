@@ -1,7 +1,7 @@
 //! Where leaders belong: priorities and pins.
 
 use super::harness::{Cluster, Options};
-use dtkv_checker::wait::{PATIENCE, eventually};
+use dtkv_checker::wait::{WAIT_TIMEOUT, eventually};
 use dtkv_contract::v1;
 use dtkv_node_base::ids::{GroupId, NodeId};
 use std::time::Duration;
@@ -33,7 +33,7 @@ async fn the_voter_with_the_highest_priority_leads_and_any_other_when_it_must() 
     // A node that stops hands over even to the lowest priority.
     let group = cluster.store(2).group(GroupId(1)).unwrap();
     cluster.disable_balancing().await;
-    group.hand_over(PATIENCE).await;
+    group.hand_over(WAIT_TIMEOUT).await;
     assert_eq!(cluster.leader(1).await, 1);
     cluster.put(1, 1, "a", "1").await.unwrap();
     cluster.stop().await;
@@ -76,7 +76,7 @@ async fn a_pinned_leader_stays_until_its_pin_ends() {
     pin(&cluster, 1, 2, Duration::ZERO).await;
     wait_led_by(&cluster, 1, 1).await;
     // A pin does not keep a group on a node that stops, and ends with the term.
-    cluster.store(2).group(GroupId(2)).unwrap().hand_over(PATIENCE).await;
+    cluster.store(2).group(GroupId(2)).unwrap().hand_over(WAIT_TIMEOUT).await;
     wait_led_by(&cluster, 2, 1).await;
     assert_eq!([1, 2].map(|node| cluster.status(node, 2).pinned_ms), [0, 0]);
     cluster.stop().await;

@@ -1,7 +1,7 @@
 //! What can go wrong when voters are removed and added.
 
 use super::harness::{Cluster, Options};
-use dtkv_checker::wait::{PATIENCE, eventually};
+use dtkv_checker::wait::{WAIT_TIMEOUT, eventually};
 use dtkv_contract::v1;
 use dtkv_node_base::failure::Failure;
 use dtkv_node_base::ids::{GroupId, NodeId};
@@ -13,7 +13,10 @@ use futures::FutureExt;
 async fn helps(cluster: &Cluster, generation: u64, body: Body) -> bool {
     let message = pb::Message { group_id: 1, generation, call: 0, body: Some(body) };
     let ask = || async {
-        match cluster.transport(3).call_within(PATIENCE, NodeId(2), pb::Lane::Control, message.clone()).await
+        match cluster
+            .transport(3)
+            .call_within(WAIT_TIMEOUT, NodeId(2), pb::Lane::Control, message.clone())
+            .await
         {
             Err(failure) if failure.message.contains("the sender lacks entry") => Ok(None),
             answer => answer.map(|answer| answer.body),
@@ -39,7 +42,7 @@ async fn a_replica_that_is_created_again_helps_no_member_of_an_earlier_configura
         cluster.lead(1).await;
         let group = cluster.store(1).group(GroupId(1))?;
         group
-            .change_membership(group.status_now().config_index, [NodeId(1)].into(), [].into(), PATIENCE)
+            .change_membership(group.status_now().config_index, [NodeId(1)].into(), [].into(), WAIT_TIMEOUT)
             .await
     })
     .await;
@@ -81,7 +84,7 @@ async fn the_only_voter_leads_again_after_an_offer_to_one_that_has_just_been_dem
         cluster.lead(1).await;
         let voters = [NodeId(1)].into();
         let learners = [NodeId(2)].into();
-        group.change_membership(group.status_now().config_index, voters, learners, PATIENCE).await
+        group.change_membership(group.status_now().config_index, voters, learners, WAIT_TIMEOUT).await
     })
     .await;
     let term = group.term();
@@ -98,7 +101,7 @@ async fn the_only_voter_leads_again_after_an_offer_to_one_that_has_just_been_dem
 async fn change(cluster: &Cluster, voters: &[u64], learners: &[u64]) -> Result<u64, Failure> {
     let group = cluster.store(cluster.leader(1).await).group(GroupId(1))?;
     let [voters, learners] = [voters, learners].map(|nodes| nodes.iter().copied().map(NodeId).collect());
-    group.change_membership(group.status_now().config_index, voters, learners, PATIENCE).await
+    group.change_membership(group.status_now().config_index, voters, learners, WAIT_TIMEOUT).await
 }
 
 async fn create_replica(cluster: &Cluster, leader: u64, node: u64) {
@@ -175,14 +178,14 @@ async fn a_tombstone_is_not_listed_before_it_is_durable() {
     let cluster = Cluster::start(2, Options::default()).await;
     let store = cluster.store(1);
     store.0.engine.hold_syncs(true);
-    let look = async {
+    let poll = async {
         eventually("it is in force", || async { store.list_nodes().nodes[1].tombstone }).await;
-        let listed = store.list_nodes_between_removals().now_or_never();
+        let listed = store.list_nodes_after_pending_removals().now_or_never();
         store.0.engine.hold_syncs(false);
         listed
     };
-    let (answer, listed) = tokio::join!(store.tombstone(v1::TombstoneRequest { epoch: 0, node_id: 2 }), look);
+    let (answer, listed) = tokio::join!(store.tombstone(v1::TombstoneRequest { epoch: 0, node_id: 2 }), poll);
     assert!(answer.is_ok() && listed.is_none(), "{answer:?} {listed:?}");
-    assert!(store.list_nodes_between_removals().await.nodes[1].tombstone);
+    assert!(store.list_nodes_after_pending_removals().await.nodes[1].tombstone);
     cluster.stop().await;
 }

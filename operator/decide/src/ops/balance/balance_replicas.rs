@@ -5,7 +5,7 @@ use crate::draft::Draft;
 use crate::memory::MoveReason;
 use crate::ops::OperationState;
 use crate::ops::shared::moves::{self, Budget};
-use crate::placement::{Between, Move, Picture, Plan, plan_replicas};
+use crate::placement::{Move, MoveScope, PlacementInput, Plan, plan_replicas};
 use crate::planted::{Mistake, has};
 use crate::policy::RebalanceMode;
 use std::collections::BTreeSet;
@@ -15,15 +15,16 @@ const LOOK_AHEAD: usize = 256;
 
 pub fn run(draft: &mut Draft) -> OperationState {
     if !draft.is_calm() {
-        note_delay(draft);
+        record_delay(draft);
         return OperationState::Idle;
     }
-    let mut picture = draft.facts.after_moves(&draft.memory);
-    picture.by_bytes = draft.cluster().policy.rebalance.mode == RebalanceMode::Automatic;
-    let mut plan = around_failed_learners(picture, |it| plan_replicas(it, &Between::default(), LOOK_AHEAD));
+    let mut placement_input = draft.facts.after_moves(&draft.memory);
+    placement_input.by_bytes = draft.cluster().policy.rebalance.mode == RebalanceMode::Automatic;
+    let mut plan =
+        around_failed_learners(placement_input, |it| plan_replicas(it, &MoveScope::default(), LOOK_AHEAD));
     if has(Mistake::BalancedForEver) {
         let needless =
-            draft.board().least_wanted(1, |_| true).zip(draft.board().best_target(1, None, |_| false));
+            draft.planner().least_wanted(1, |_| true).zip(draft.planner().best_target(1, None, |_| false));
         plan.moves.extend(needless.map(|(from, to)| Move { group: 1, from, to, bytes: 0 }));
     }
     draft.unbalanced = Some(plan.moves.len() as u32);
@@ -35,15 +36,15 @@ pub fn run(draft: &mut Draft) -> OperationState {
 
 /// Records balancing as postponed work. Otherwise a cluster that is never healthy for long enough would stay unbalanced
 /// without any report.
-fn note_delay(draft: &mut Draft) {
+fn record_delay(draft: &mut Draft) {
     let facts = draft.facts;
     let policy = &draft.cluster().policy;
     if policy.rebalance.mode == RebalanceMode::Manual {
         return;
     }
-    let mut picture = facts.after_moves(&draft.memory);
-    picture.groups.values_mut().for_each(|group| group.movable = true);
-    if !plan_replicas(&picture, &Between::default(), 1).moves.is_empty() {
+    let mut placement_input = facts.after_moves(&draft.memory);
+    placement_input.groups.values_mut().for_each(|group| group.movable = true);
+    if !plan_replicas(&placement_input, &MoveScope::default(), 1).moves.is_empty() {
         let calm = policy.grace(policy.rebalance.calm);
         draft.postpone("balance replicas", &format!("all nodes and groups to stay healthy for {calm} s"));
     }
@@ -51,13 +52,16 @@ fn note_delay(draft: &mut Draft) {
 
 /// A plan that avoids the nodes on which learners have failed. If that leaves no move, returns the plan that includes
 /// those nodes, so that the cluster does not count as balanced.
-pub fn around_failed_learners(mut picture: Picture, plan: impl Fn(&Picture) -> Plan) -> Plan {
-    let possible = plan(&picture);
-    if !possible.moves.is_empty() || picture.groups.values().all(|group| group.excluded.is_empty()) {
+pub fn around_failed_learners(
+    mut placement_input: PlacementInput,
+    plan: impl Fn(&PlacementInput) -> Plan,
+) -> Plan {
+    let possible = plan(&placement_input);
+    if !possible.moves.is_empty() || placement_input.groups.values().all(|group| group.excluded.is_empty()) {
         return possible;
     }
-    picture.groups.values_mut().for_each(|group| group.excluded.clear());
-    plan(&picture)
+    placement_input.groups.values_mut().for_each(|group| group.excluded.clear());
+    plan(&placement_input)
 }
 
 /// Begins the first moves of a plan, at most this many at a time.

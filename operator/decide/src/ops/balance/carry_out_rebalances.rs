@@ -10,7 +10,7 @@ use crate::facts::Health;
 use crate::observed::NodeId;
 use crate::ops::OperationState;
 use crate::ops::zones::repair_zones;
-use crate::placement::{Between, Board, Move, Picture, Plan, Transfer, plan_replicas, plan_zones};
+use crate::placement::{Move, MoveScope, PlacementInput, Plan, Planner, Transfer, plan_replicas, plan_zones};
 use crate::policy::RebalanceMode;
 use crate::rebalance::{Phase, Planned, Proposal, Rebalance, RebalanceStatus, Scope};
 use dtkv_client::placement::digest;
@@ -26,12 +26,12 @@ const CARRY_OUT: &str = "carry out the approved rebalance";
 const MORE_URGENT: &str = "waits for more urgent operations";
 
 /// The moves and transfers that a rebalance object needs now.
-struct Aim {
+struct PendingMoves {
     plan: Plan,
     transfers: Vec<Transfer>,
 }
 
-impl Aim {
+impl PendingMoves {
     /// Replicas before leaderships, in the order of execution.
     fn in_order(&self) -> impl Iterator<Item = Planned> {
         let replica =
@@ -134,55 +134,58 @@ fn impossible(draft: &Draft, object: &Rebalance) -> Option<String> {
     })
 }
 
-fn aim(draft: &Draft, object: &Rebalance) -> Aim {
-    let mut picture = draft.facts.after_moves(&draft.memory);
-    picture.by_bytes = true;
+fn aim(draft: &Draft, object: &Rebalance) -> PendingMoves {
+    let mut placement_input = draft.facts.after_moves(&draft.memory);
+    placement_input.by_bytes = true;
     let nodes: BTreeSet<NodeId> = object.nodes.iter().copied().collect();
     let some = (!nodes.is_empty()).then(|| nodes.clone());
-    let plan = balance_replicas::around_failed_learners(picture, |picture| match object.mode {
-        Scope::Full => full(picture.clone()),
-        Scope::AddNodes => plan_replicas(picture, &Between { from: None, to: some.clone() }, MOST),
-        Scope::RemoveNodes => away(picture, &nodes),
-        Scope::ZoneRepair => plan_zones(picture, MOST),
-        Scope::LeadersOnly => Plan::default(),
-    });
+    let plan =
+        balance_replicas::around_failed_learners(placement_input, |placement_input| match object.mode {
+            Scope::Full => full(placement_input.clone()),
+            Scope::AddNodes => {
+                plan_replicas(placement_input, &MoveScope { from: None, to: some.clone() }, MOST)
+            }
+            Scope::RemoveNodes => away(placement_input, &nodes),
+            Scope::ZoneRepair => plan_zones(placement_input, MOST),
+            Scope::LeadersOnly => Plan::default(),
+        });
     let with_leaders = matches!(object.mode, Scope::Full | Scope::LeadersOnly);
     let transfers = if with_leaders { balance_leaders::plan(draft, MOST) } else { Vec::new() };
-    Aim { plan, transfers }
+    PendingMoves { plan, transfers }
 }
 
 /// Repairs zones first, and then balances replicas.
-fn full(mut picture: Picture) -> Plan {
-    let mut plan = plan_zones(&picture, MOST);
+fn full(mut placement_input: PlacementInput) -> Plan {
+    let mut plan = plan_zones(&placement_input, MOST);
     for one in &plan.moves {
-        picture.apply(one.group, Some(one.from), Some(one.to));
-        picture.groups.entry(one.group).and_modify(|group| group.movable = false);
+        placement_input.apply(one.group, Some(one.from), Some(one.to));
+        placement_input.groups.entry(one.group).and_modify(|group| group.movable = false);
     }
-    let rest = plan_replicas(&picture, &Between::default(), MOST);
+    let rest = plan_replicas(&placement_input, &MoveScope::default(), MOST);
     plan.moves.extend(rest.moves);
     plan.after = rest.after;
     plan
 }
 
-fn away(picture: &Picture, nodes: &BTreeSet<NodeId>) -> Plan {
-    let mut board = Board::new(picture);
-    let mut plan = Plan { before: board.cost(), ..Plan::default() };
-    for (&group, placed) in &picture.groups {
+fn away(placement_input: &PlacementInput, nodes: &BTreeSet<NodeId>) -> Plan {
+    let mut planner = Planner::new(placement_input);
+    let mut plan = Plan { before: planner.cost(), ..Plan::default() };
+    for (&group, placed) in &placement_input.groups {
         if !placed.movable {
             continue;
         }
         for &from in placed.voters.intersection(nodes) {
-            if let Some(to) = board.best_target(group, Some(from), |to| nodes.contains(&to)) {
-                board.apply(group, Some(from), Some(to));
+            if let Some(to) = planner.best_target(group, Some(from), |to| nodes.contains(&to)) {
+                planner.apply(group, Some(from), Some(to));
                 plan.moves.push(Move { group, from, to, bytes: placed.bytes });
             }
         }
     }
-    plan.after = board.cost();
+    plan.after = planner.cost();
     plan
 }
 
-fn proposal(aim: &Aim) -> Proposal {
+fn proposal(aim: &PendingMoves) -> Proposal {
     Proposal {
         hash: aim.hash(),
         moves: aim.plan.moves.len() as u32,
@@ -196,7 +199,7 @@ fn proposal(aim: &Aim) -> Proposal {
 
 /// Computes the status of a rebalance that is not running yet. It begins when the current hash of its proposal is
 /// approved.
-fn propose(object: &Rebalance, aim: &Aim, may_move: bool) -> RebalanceStatus {
+fn propose(object: &Rebalance, aim: &PendingMoves, may_move: bool) -> RebalanceStatus {
     let proposal = proposal(aim);
     // Keeps the figures while the moves are the same, so that writes to the store do not change the status.
     let is_same = |known: &Proposal| {
@@ -222,7 +225,7 @@ fn propose(object: &Rebalance, aim: &Aim, may_move: bool) -> RebalanceStatus {
     RebalanceStatus { phase, message, total, proposal: Some(proposal), ..RebalanceStatus::default() }
 }
 
-fn resume(draft: &Draft, object: &Rebalance, aim: &Aim, may_move: bool) -> RebalanceStatus {
+fn resume(draft: &Draft, object: &Rebalance, aim: &PendingMoves, may_move: bool) -> RebalanceStatus {
     let status = object.status.clone();
     let left = aim.len();
     if left == 0 && draft.memory.moves.is_empty() {
@@ -235,7 +238,7 @@ fn resume(draft: &Draft, object: &Rebalance, aim: &Aim, may_move: bool) -> Rebal
     RebalanceStatus { done, message, ..status }
 }
 
-fn begin(draft: &mut Draft, object: &Rebalance, aim: &Aim) -> OperationState {
+fn begin(draft: &mut Draft, object: &Rebalance, aim: &PendingMoves) -> OperationState {
     let moves = object.moves.unwrap_or(draft.cluster().policy.rebalance.moves);
     let begun = if object.mode == Scope::ZoneRepair {
         repair_zones::repair(draft, moves)
@@ -251,7 +254,7 @@ fn begin(draft: &mut Draft, object: &Rebalance, aim: &Aim) -> OperationState {
 mod tests {
     use crate::policy::RebalanceMode;
     use crate::rebalance::{Phase, Proposal, Rebalance};
-    use crate::simulation::{Event, Operator, World, assert_wanted, live_through, policy, settle};
+    use crate::simulation::{Event, Operator, World, assert_wanted, converge, live_through, policy};
 
     /// A cluster with an empty fourth node, and the rebalance `spread`, which waits for approval.
     fn proposed() -> (World, Operator, Proposal) {
@@ -260,10 +263,10 @@ mod tests {
         let mut operator = Operator::new();
         live_through(&mut world, &mut operator, &[Event::Wait(30)]);
         world.policy.nodes = 4;
-        settle(&mut world, &mut operator);
+        converge(&mut world, &mut operator);
         assert_eq!(world.disk(4).unwrap().replicas.len(), 0);
         world.rebalances.insert("spread".into(), Rebalance::default());
-        settle(&mut world, &mut operator);
+        converge(&mut world, &mut operator);
         let status = world.rebalances["spread"].status.clone();
         assert_eq!(status.phase, Phase::ProposalReady);
         (world, operator, status.proposal.unwrap())
@@ -274,7 +277,7 @@ mod tests {
     }
 
     fn assert_carried_out(world: &mut World, operator: &mut Operator) {
-        settle(world, operator);
+        converge(world, operator);
         let status = &world.rebalances["spread"].status;
         assert_eq!(status.phase, Phase::Completed, "{status:?}");
         assert!(world.disk(4).unwrap().replicas.len() >= 4, "{status:?}");
@@ -291,7 +294,7 @@ mod tests {
         assert!(moves.count() >= 4, "{proposal:?}");
 
         approve(&mut world, "another");
-        settle(&mut world, &mut operator);
+        converge(&mut world, &mut operator);
         let status = &world.rebalances["spread"].status;
         assert_eq!(status.phase, Phase::ProposalReady);
         assert!(status.message.contains("not the current one"), "{status:?}");
@@ -307,7 +310,7 @@ mod tests {
         for one in proposal.first.iter().filter(|one| !one.leader_only) {
             world.groups.get_mut(&one.group).unwrap().leader = Some(one.from);
         }
-        settle(&mut world, &mut operator);
+        converge(&mut world, &mut operator);
         let shown = world.rebalances["spread"].status.proposal.as_ref().unwrap();
         assert_ne!(shown.first, proposal.first, "the status shows the moves that would be made now");
         approve(&mut world, &proposal.hash);
@@ -318,9 +321,9 @@ mod tests {
     fn an_approval_does_not_cover_a_node_that_was_added_since() {
         let (mut world, mut operator, proposal) = proposed();
         world.policy.nodes = 5;
-        settle(&mut world, &mut operator);
+        converge(&mut world, &mut operator);
         approve(&mut world, &proposal.hash);
-        settle(&mut world, &mut operator);
+        converge(&mut world, &mut operator);
         let status = &world.rebalances["spread"].status;
         assert!(
             status.phase == Phase::ProposalReady && status.message.contains(&proposal.hash),
@@ -355,7 +358,7 @@ mod tests {
         let status = &world.rebalances["spread"].status;
         assert!(status.proposal.is_none() && status.message.contains("down: 1"), "{status:?}");
         world.end_faults();
-        settle(&mut world, &mut operator);
+        converge(&mut world, &mut operator);
         assert_eq!(world.rebalances["spread"].status.proposal.as_ref().unwrap().moves, whole.moves);
     }
 

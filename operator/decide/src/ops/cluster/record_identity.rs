@@ -40,7 +40,7 @@ pub fn run(draft: &mut Draft) -> OperationState {
         if adopt.is_none() && !unnamed(cluster).is_empty() {
             return report_unnamed(draft);
         }
-        let groups = adopt.as_deref().map_or(0, |id| found::noted_groups(cluster, id));
+        let groups = adopt.as_deref().map_or(0, |id| found::recorded_groups(cluster, id));
         return draft.begin(Bootstrap, "record the cluster id", Step::RecordClusterId { adopt, groups });
     }
     let next = first_free(cluster);

@@ -8,7 +8,7 @@ mod find;
 use crate::decision::OperationKind;
 use crate::draft::Draft;
 use crate::facts::GroupFacts;
-use crate::memory::{MoveNote, MoveReason};
+use crate::memory::{MoveReason, MoveRecord};
 use crate::observed::{GroupId, Leader, NodeId, Seconds};
 use crate::ops::OperationState;
 use crate::ops::shared::members;
@@ -32,7 +32,7 @@ pub fn run(draft: &mut Draft) -> OperationState {
     }
     draft.memory.moves.retain(|group, _| facts.groups.contains_key(group));
     for (&id, group) in &facts.groups {
-        find::note_learner(draft, id, group);
+        find::record_unknown_learner(draft, id, group);
         advance(draft, id, group);
     }
     if let Some((group, note)) = draft.memory.moves.iter().next() {
@@ -111,7 +111,7 @@ fn destroy_leftovers(draft: &mut Draft, id: GroupId, group: &GroupFacts, leader:
 }
 
 /// Ends a move. Balancing must not bring a replica straight back to the node that could not load it.
-fn complete(draft: &mut Draft, id: GroupId, note: &MoveNote) {
+fn complete(draft: &mut Draft, id: GroupId, note: &MoveRecord) {
     draft.memory.moves.remove(&id);
     if let Some(node) = note.remove
         && note.reason == MoveReason::Unloaded
@@ -121,14 +121,14 @@ fn complete(draft: &mut Draft, id: GroupId, note: &MoveNote) {
     }
 }
 
-fn remove_found(draft: &mut Draft, id: GroupId, group: &GroupFacts, note: &MoveNote) {
+fn remove_found(draft: &mut Draft, id: GroupId, group: &GroupFacts, note: &MoveRecord) {
     if draft.cluster().now >= note.since + draft.cluster().policy.grace(FOUND_GRACE) {
         give_up(draft, id, group, note.add);
     }
 }
 
 /// Whether the reason of the move still holds.
-fn is_wanted(draft: &Draft, leader: &Leader, note: &MoveNote) -> bool {
+fn is_wanted(draft: &Draft, leader: &Leader, note: &MoveRecord) -> bool {
     let fit = draft.facts.nodes.get(&note.add).is_some_and(|node| !node.lost && !node.offline);
     // A full node may never catch up, and the move would hold up the restart that gives it more memory.
     let is_stuck = draft.cluster().nodes.get(&note.add).is_some_and(|node| {
@@ -161,7 +161,7 @@ fn give_up(draft: &mut Draft, id: GroupId, group: &GroupFacts, node: NodeId) -> 
 }
 
 /// Gives up a learner that cannot load or does not catch up, and backs off from its node.
-fn fail(draft: &mut Draft, id: GroupId, group: &GroupFacts, note: &MoveNote, learner: Learner) {
+fn fail(draft: &mut Draft, id: GroupId, group: &GroupFacts, note: &MoveRecord, learner: Learner) {
     if !give_up(draft, id, group, note.add) {
         return;
     }
@@ -179,7 +179,7 @@ fn fail(draft: &mut Draft, id: GroupId, group: &GroupFacts, note: &MoveNote, lea
 
 /// Whether the learner's node is down for a reason other than its memory. There is no back-off then, so a repair
 /// continues once the node is back.
-fn is_outage(draft: &Draft, note: &MoveNote) -> bool {
+fn is_outage(draft: &Draft, note: &MoveRecord) -> bool {
     let pod = draft.cluster().nodes.get(&note.add).and_then(|node| node.pod.as_ref());
     let was_killed = pod.and_then(|pod| pod.oom_killed_at).is_some_and(|at| at >= note.since);
     !serves(draft, note.add) && !was_killed
@@ -209,11 +209,11 @@ fn add_again(draft: &mut Draft, id: GroupId, group: &GroupFacts, node: NodeId, n
 #[cfg(test)]
 mod tests {
     use super::FOUND_GRACE;
-    use crate::simulation::{Operator, policy, settled};
+    use crate::simulation::{Operator, converged, policy};
 
     /// Seconds until a new operator promotes the learner that its predecessor added.
     fn time_to_resume(grace_limit: Option<u64>) -> u64 {
-        let (mut world, mut operator) = settled(policy(3, 3, 3));
+        let (mut world, mut operator) = converged(policy(3, 3, 3));
         world.policy.nodes = 4;
         world.policy.grace_limit = grace_limit;
         let mut time_until = |operator: &mut Operator, has_learner: bool| {

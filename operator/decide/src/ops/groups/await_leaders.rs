@@ -33,7 +33,7 @@ mod tests {
     use crate::decide::decide;
     use crate::decision::Truth;
     use crate::observed::{Cluster, Reach};
-    use crate::simulation::{policy, settled};
+    use crate::simulation::{converged, policy};
 
     /// Whether the event, the count and the condition report a lost quorum.
     fn alarms(cluster: &Cluster) -> [bool; 3] {
@@ -47,7 +47,7 @@ mod tests {
 
     #[test]
     fn ready_nodes_that_the_operator_cannot_ask_are_no_lost_quorum() {
-        let (world, operator) = settled(policy(3, 1, 3));
+        let (world, operator) = converged(policy(3, 1, 3));
         for a_follower_answers in [false, true] {
             let mut cluster = world.observe(operator.epoch, &Default::default());
             let group = cluster.groups.get_mut(&1).unwrap();

@@ -22,12 +22,12 @@ mod tests {
     use crate::decide::decide;
     use crate::memory::Memory;
     use crate::observed::{NodeId, Origin};
-    use crate::simulation::{policy, settled};
+    use crate::simulation::{converged, policy};
     use crate::step::Step;
 
     #[test]
     fn a_generation_stays_unless_the_one_that_serves_has_replaced_it() {
-        let (world, operator) = settled(policy(3, 1, 3));
+        let (world, operator) = converged(policy(3, 1, 3));
         // The generations of the leader and of a follower, each with the one that it has replaced. The third has 1.
         let destroys = |generations: [(u64, u64); 2]| {
             let mut cluster = world.observe(operator.epoch, &Memory::default());

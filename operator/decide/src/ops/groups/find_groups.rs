@@ -7,14 +7,14 @@ use crate::observed::GroupId;
 use crate::ops::OperationState;
 use crate::ops::shared::found;
 use crate::ops::shared::groups::{
-    await_restore, is_layout_interrupted, last_noted, last_reported, silent_nodes,
+    await_restore, is_layout_interrupted, last_recorded, last_reported, silent_nodes,
 };
 use crate::step::Step;
 use std::collections::BTreeSet;
 
 pub fn run(draft: &mut Draft) -> OperationState {
     let silent = silent_nodes(draft.facts);
-    let last = last_reported(draft.cluster()).max(last_noted(draft.facts));
+    let last = last_reported(draft.cluster()).max(last_recorded(draft.facts));
     if !silent.is_empty() && !is_last(draft, last, silent.len()) {
         let waiting_for = format!("an answer from {}", nodes(silent));
         return OperationState::waiting(Bootstrap, "find out which groups exist", waiting_for);
@@ -50,7 +50,7 @@ fn may_have_lost_groups(draft: &Draft) -> bool {
     let stores = cluster.nodes.values().filter_map(|node| node.store.answer());
     let known: BTreeSet<_> = stores.flat_map(|store| store.knows.union(&store.tombstones)).copied().collect();
     let mut gone = known.into_iter().filter(|id| facts.nodes.get(id).is_none_or(|node| node.lost));
-    match last_noted(facts) {
+    match last_recorded(facts) {
         0 => gone.next().is_some(),
         _ => gone.filter(|id| !facts.has_tombstone(*id)).count() >= cluster.policy.replicas as usize,
     }
@@ -65,7 +65,7 @@ fn is_last(draft: &Draft, last: GroupId, silent: usize) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use crate::simulation::{Event, assert_wanted, events, live_through, policy, settle, settled};
+    use crate::simulation::{Event, assert_wanted, converge, converged, events, live_through, policy};
 
     #[test]
     fn the_last_group_is_recorded_although_all_its_volumes_are_gone() {
@@ -78,7 +78,7 @@ mod tests {
             (6, 1, 6, false, true),
             (1, 1, 1, true, true),
         ] {
-            let (mut world, mut operator) = settled(policy(5, groups, voters));
+            let (mut world, mut operator) = converged(policy(5, groups, voters));
             let (holders, others): (Vec<_>, Vec<_>) =
                 (1..=5).partition(|node| world.has_replica(*node, groups));
             for node in &holders {
@@ -102,25 +102,25 @@ mod tests {
 
     #[test]
     fn a_cluster_that_has_shrunk_can_be_created_again_with_more_groups() {
-        let (mut world, mut operator) = settled(policy(4, 2, 3));
+        let (mut world, mut operator) = converged(policy(4, 2, 3));
         world.policy.nodes = 3;
-        settle(&mut world, &mut operator);
+        converge(&mut world, &mut operator);
         world.policy.groups = 4;
         live_through(&mut world, &mut operator, &[Event::Recreate]);
-        settle(&mut world, &mut operator);
+        converge(&mut world, &mut operator);
         assert_wanted(&world, &mut operator);
     }
 
     #[test]
     fn one_silent_node_hides_no_groups() {
-        let (mut world, mut operator) = settled(policy(4, 6, 3));
+        let (mut world, mut operator) = converged(policy(4, 6, 3));
         world.part(2, world.now + 1_000, false);
         world.tick(3);
         live_through(&mut world, &mut operator, &[Event::Recreate]);
         events(&mut world, &mut operator, 20);
         assert_eq!((world.identity.groups, world.identity.bootstrapped), (6, true));
         world.end_faults();
-        settle(&mut world, &mut operator);
+        converge(&mut world, &mut operator);
         assert_wanted(&world, &mut operator);
     }
 }

@@ -87,20 +87,20 @@ fn missing(draft: &Draft, ready: &[NodeId]) -> Option<String> {
 
 fn lay_out(draft: &Draft, ready: &[NodeId]) -> Result<LayoutRecord, String> {
     let cluster = draft.cluster();
-    let board = draft.board();
+    let planner = draft.planner();
     let leads = |node: NodeId| {
         let leaders = draft.facts.groups.values().filter_map(|group| group.leader);
         leaders.filter(|leader| leader.node == node).count()
     };
-    let sites = ready.iter().map(|&node| LayoutNode {
+    let layout_nodes = ready.iter().map(|&node| LayoutNode {
         node,
         zone: draft.facts.zone_of(node),
-        replicas: board.load(node) as u32,
+        replicas: planner.load(node) as u32,
         leaders: leads(node) as u32,
     });
     let there = if has(Mistake::GroupsLaidOutAnew) { 0 } else { cluster.identity.groups };
     let groups = (there + 1, cluster.policy.groups.max(last_reported(cluster)));
-    let record = layout_record(groups, cluster.policy.replicas, sites.collect(), cluster.policy.zones)
+    let record = layout_record(groups, cluster.policy.replicas, layout_nodes.collect(), cluster.policy.zones)
         .map_err(|error| zones::unreadable(cluster).map_or_else(|| error.to_string(), str::to_owned))?;
     if is_as_reported(draft, &record) {
         return Ok(record);
@@ -127,7 +127,7 @@ fn is_as_reported(draft: &Draft, record: &LayoutRecord) -> bool {
 mod tests {
     use crate::policy::ZoneRule;
     use crate::simulation::{
-        Disks, Event, Operator, World, assert_wanted, live_through, message, policy, settle, with_zones,
+        Disks, Event, Operator, World, assert_wanted, converge, live_through, message, policy, with_zones,
     };
     use crate::step::Step;
 
@@ -144,7 +144,7 @@ mod tests {
             operator.reconcile(&mut world, most);
             live_through(&mut world, &mut operator, &[Event::Recreate]);
             assert_eq!(world.identity.cluster_id, None);
-            settle(&mut world, &mut operator);
+            converge(&mut world, &mut operator);
             assert_wanted(&world, &mut operator);
         }
     }
@@ -161,7 +161,7 @@ mod tests {
         assert!(said.contains("not permitted to read Kubernetes nodes"), "{said}");
         assert!(said.contains("rbac.clusterReader=true"), "{said}");
         world.places.unreadable = 0;
-        settle(&mut world, &mut operator);
+        converge(&mut world, &mut operator);
         assert_wanted(&world, &mut operator);
     }
 }

@@ -9,7 +9,7 @@ use crate::ops::OperationState;
 use crate::ops::shared::capacity::explain;
 use crate::ops::shared::moves::{self, Budget};
 use crate::ops::shared::repairs::{self, Repair};
-use crate::placement::{Board, Margin, Shortfall};
+use crate::placement::{Margin, Planner, Shortfall};
 use std::collections::BTreeSet;
 
 pub fn run(draft: &mut Draft) -> OperationState {
@@ -17,7 +17,7 @@ pub fn run(draft: &mut Draft) -> OperationState {
     if due.is_empty() {
         return OperationState::Idle;
     }
-    let mut board = repairs::board(draft);
+    let mut planner = repairs::planner(draft);
     let mut budget = Budget::of(draft, draft.cluster().policy.rebalance.moves);
     let mut working = OperationState::Idle;
     let mut blocked = OperationState::Idle;
@@ -26,13 +26,13 @@ pub fn run(draft: &mut Draft) -> OperationState {
         let (kind, text) = describe(draft, repair);
         if let Some(why) = repair.obstacle(draft) {
             blocked = blocked.or(OperationState::blocked(kind, text, format!("the group, because {why}")));
-        } else if board.repair_target(repair.group, repair.from, |_| false).is_some() {
+        } else if planner.repair_target(repair.group, repair.from, |_| false).is_some() {
             // The repair counts as working even while it waits for other moves, so that no less urgent operation begins
             // more.
             working = working.or(OperationState::waiting(kind, text, "its new replica"));
-            begin(draft, &mut budget, &mut board, repair);
+            begin(draft, &mut budget, &mut planner, repair);
         } else {
-            let shortfall = board.shortfall(repair.group, repair.from, Margin::Use);
+            let shortfall = planner.shortfall(repair.group, repair.from, Margin::Use);
             if needs_user(draft, repair, shortfall) {
                 unplaced.push((repair, shortfall));
             } else {
@@ -48,16 +48,16 @@ pub fn run(draft: &mut Draft) -> OperationState {
     working.or(blocked)
 }
 
-fn begin(draft: &mut Draft, budget: &mut Budget, board: &mut Board, repair: Repair) {
+fn begin(draft: &mut Draft, budget: &mut Budget, planner: &mut Planner, repair: Repair) {
     let Repair { group, from, reason } = repair;
     let is_another_growing = draft.memory.moves.values().any(|note| note.reason == MoveReason::Resize);
     if budget.is_spent() || reason == MoveReason::Resize && is_another_growing && !was_seeded(draft, group) {
         return;
     }
-    if let Some(add) = board.repair_target(group, from, |node| budget.is_full(node))
+    if let Some(add) = planner.repair_target(group, from, |node| budget.is_full(node))
         && moves::begin(draft, budget, group, add, from, reason)
     {
-        board.apply(group, from, Some(add));
+        planner.apply(group, from, Some(add));
     }
 }
 

@@ -46,7 +46,7 @@ fn propose(facts: &Facts, recovery: &Recovery) -> RecoveryStatus {
         return pending(why);
     }
     let proposal = recovery.current.clone();
-    let rest = beyond_help(facts);
+    let rest = unrecoverable_groups(facts);
     let (phase, text) = match &recovery.approved {
         _ if proposal.revivals.is_empty() => return pending(format!("there is no group to revive{rest}")),
         Some(hash) if *hash == proposal.hash || has(Mistake::AnyHashApproves) => (Phase::Running, "approved"),
@@ -70,7 +70,7 @@ fn obstacle(facts: &Facts, lost: &[NodeId]) -> Option<String> {
     };
     let with_volume =
         cluster.nodes.iter().filter(|(_, node)| node.volume.as_ref().is_some_and(|it| !it.retired));
-    let mut all = facts.nodes.keys().chain(&facts.ghosts).chain(with_volume.map(|(id, _)| id));
+    let mut all = facts.nodes.keys().chain(&facts.former_members).chain(with_volume.map(|(id, _)| id));
     if let Some(id) = all.find(may_have_data) {
         return Some(format!(
             "node {id} does not answer with its data; bring it back, or add it to spec.lostNodes"
@@ -108,7 +108,7 @@ fn why_not_lost(cluster: &Cluster, id: NodeId) -> Option<String> {
 }
 
 /// The end of the status message, which names the groups that no recovery can revive.
-fn beyond_help(facts: &Facts) -> String {
+fn unrecoverable_groups(facts: &Facts) -> String {
     let is_gone = |id: &GroupId| {
         !facts.groups[id].group.is_some_and(|it| it.replicas.values().any(|it| it.is_usable()))
     };
@@ -148,7 +148,7 @@ fn revive(draft: &mut Draft, recovery: &Recovery, left: Vec<Source>) -> String {
     }
     let (same, changed): (Vec<Source>, Vec<Source>) =
         left.into_iter().partition(|source| recovery.current.has(source) || has(Mistake::ShorterLogTaken));
-    if !same.is_empty() && !shut_out(draft, &recovery.lost) {
+    if !same.is_empty() && !fence_lost_nodes(draft, &recovery.lost) {
         return "; the lost nodes get tombstones".to_owned();
     }
     for source in same.into_iter().take(AT_ONCE) {
@@ -167,7 +167,7 @@ fn revive(draft: &mut Draft, recovery: &Recovery, left: Vec<Source>) -> String {
 
 /// Fences the lost nodes, which could otherwise come back together and serve the old data: gives all other nodes
 /// tombstones of them. Returns whether all tombstones were already there.
-fn shut_out(draft: &mut Draft, lost: &[NodeId]) -> bool {
+fn fence_lost_nodes(draft: &mut Draft, lost: &[NodeId]) -> bool {
     let mut is_done = true;
     for (&node, _) in draft.facts.nodes.iter().filter(|(_, node)| node.joined) {
         let store = draft.cluster().nodes[&node].store.answer();
@@ -183,7 +183,7 @@ fn shut_out(draft: &mut Draft, lost: &[NodeId]) -> bool {
 fn finish(facts: &Facts, recovery: &Recovery) -> (Phase, String) {
     if !facts.all_confirmed() {
         let rest = if recovery.current.revivals.is_empty() {
-            beyond_help(facts)
+            unrecoverable_groups(facts)
         } else {
             "; more groups have no quorum: create another recovery".to_owned()
         };

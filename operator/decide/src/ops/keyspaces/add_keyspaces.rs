@@ -4,9 +4,11 @@
 use crate::decision::OperationKind::Keyspaces;
 use crate::draft::{Draft, nodes};
 use crate::ops::OperationState;
-use crate::ops::shared::catalog::{CHANGES_AT_ONCE, change, is_complete, keeps, missing, unheard};
+use crate::ops::shared::catalog::{
+    CHANGES_AT_ONCE, change, is_complete, keeps_replicas, missing, silent_with_data,
+};
 use crate::ops::shared::groups::lacking_majority;
-use crate::placement::{Picture, place_shards};
+use crate::placement::{PlacementInput, place_shards};
 use dtkv_client::keyspace::{CLUSTER_SHARDS_MAX, KEYSPACES_MAX, NUMBER_MAX, check_name, check_shape};
 use dtkv_client::placement::first_index;
 use dtkv_client::v1::{Keyspace, keyspace::State};
@@ -28,7 +30,7 @@ pub fn run(draft: &mut Draft) -> OperationState {
     }
     // A revived catalog may have forgotten numbers.
     let last = cluster.shards().filter_map(|(id, _)| cluster.keyspace_number(id)).fold(last, u32::max);
-    let mut picture = picture(draft);
+    let mut placement_input = placement_input(draft);
     let mut added = Vec::new();
     let mut tries = 0;
     let lacking = lacking_majority(draft.facts);
@@ -50,7 +52,7 @@ pub fn run(draft: &mut Draft) -> OperationState {
         if tries > CHANGES_AT_ONCE {
             continue;
         }
-        let Ok(first_members) = place_shards(&picture, &entry, replicas) else {
+        let Ok(first_members) = place_shards(&placement_input, &entry, replicas) else {
             let nodes =
                 format!("{replicas} nodes that can take replicas, in the zones that spec.placement demands");
             draft.keyspace_waits(&entry.name, &nodes);
@@ -60,7 +62,7 @@ pub fn run(draft: &mut Draft) -> OperationState {
         let stores = cluster.nodes.values().filter_map(|node| node.store.answer());
         entry.first_index = first_index::choose(stores.map(|store| store.next_first_index));
         if change(draft, cluster.catalog.entry(&entry.name), Some(entry.clone())) {
-            picture.expect(&entry, replicas);
+            placement_input.expect(&entry, replicas);
             added.push(entry);
         }
     }
@@ -75,22 +77,29 @@ fn is_stranded(draft: &Draft, entry: &Keyspace) -> bool {
     let cluster = draft.cluster();
     let mut members = entry.first_members.iter().flat_map(|members| &members.nodes);
     entry.backup.is_empty()
-        && !cluster.is_condemned(&entry.name)
-        && members.any(|node| !keeps(draft.facts, *node))
+        && !cluster.is_marked_for_destroy(&entry.name)
+        && members.any(|node| !keeps_replicas(draft.facts, *node))
         && !entry
             .group_ids()
             .zip(&entry.first_members)
             .all(|(id, first)| is_complete(draft.facts, id, &first.nodes))
         && cluster.shards_of(entry).all(|(_, group)| group.keyspace().is_none())
-        && !unheard(draft.facts).into_iter().any(|node| keeps(draft.facts, node))
+        && !silent_with_data(draft.facts).into_iter().any(|node| keeps_replicas(draft.facts, node))
 }
 
-fn picture(draft: &Draft) -> Picture {
-    let mut picture = draft.facts.after_moves(&draft.memory);
-    picture.sites.iter_mut().for_each(|(id, site)| site.open &= keeps(draft.facts, *id));
+fn placement_input(draft: &Draft) -> PlacementInput {
+    let mut placement_input = draft.facts.after_moves(&draft.memory);
+    placement_input
+        .nodes
+        .iter_mut()
+        .for_each(|(id, node_input)| node_input.open &= keeps_replicas(draft.facts, *id));
     let replicas = draft.cluster().policy.replicas as usize;
-    draft.cluster().catalog.in_state(State::Creating).for_each(|entry| picture.expect(entry, replicas));
-    picture
+    draft
+        .cluster()
+        .catalog
+        .in_state(State::Creating)
+        .for_each(|entry| placement_input.expect(entry, replicas));
+    placement_input
 }
 
 /// Whether an entry may be written beside those that were `added` in this reconcile.

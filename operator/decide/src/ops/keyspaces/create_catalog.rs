@@ -6,7 +6,7 @@ use crate::draft::{Draft, nodes};
 use crate::keyspace::Catalog;
 use crate::observed::{Group, LayoutNode, NodeId};
 use crate::ops::OperationState;
-use crate::ops::shared::catalog::{bootstrap, keeps, lacking, missing, unheard};
+use crate::ops::shared::catalog::{bootstrap, keeps_replicas, lacking, missing, silent_with_data};
 use crate::ops::shared::groups::{await_restore, know_each_other};
 use crate::placement::{initial_layout, layout_record};
 use crate::step::Step;
@@ -46,7 +46,7 @@ fn begin(draft: &mut Draft) -> Result<(), String> {
             "a person to destroy group {id}, because keyspaces need the ids from {CATALOG_GROUP}"
         ));
     }
-    let silent = unheard(facts);
+    let silent = silent_with_data(facts);
     if !silent.is_empty() {
         return Err(format!("an answer from {}, which may have a catalog of keyspaces", nodes(silent)));
     }
@@ -61,11 +61,11 @@ fn begin(draft: &mut Draft) -> Result<(), String> {
     }
     // No node is repaired or removed until the catalog has a leader, so all its members must accept it.
     let members = first_members(draft)?;
-    let is_settled = facts.all_confirmed()
+    let is_stable = facts.all_confirmed()
         && know_each_other(cluster, &members.iter().copied().collect::<Vec<_>>())
         && !draft.steps.iter().any(|step| matches!(step, Step::SetOffline { .. } | Step::DeletePod { .. }));
     let first = match members.first() {
-        Some(&first) if is_settled => first,
+        Some(&first) if is_stable => first,
         _ => return Err("all nodes and groups to be healthy".into()),
     };
     members.iter().for_each(|node| bootstrap(draft, *node, CATALOG_GROUP, &members, first));
@@ -77,16 +77,20 @@ fn begin(draft: &mut Draft) -> Result<(), String> {
 fn first_members(draft: &Draft) -> Result<BTreeSet<NodeId>, String> {
     let facts = draft.facts;
     let cluster = draft.cluster();
-    let has_room = |id: &NodeId| {
+    let has_capacity = |id: &NodeId| {
         cluster.nodes[id].store.answer().is_some_and(|store| !store.disk_low && !store.memory_low)
     };
-    let takes = |id: &NodeId| facts.nodes[id].joined && keeps(facts, *id) && has_room(id);
-    let site = |node| LayoutNode { node, zone: facts.zone_of(node), replicas: 0, leaders: 0 };
-    let sites = facts.nodes.keys().copied().filter(takes).map(site).collect();
-    let layout =
-        layout_record((CATALOG_GROUP, CATALOG_GROUP), cluster.policy.replicas, sites, cluster.policy.zones)
-            .and_then(|record| initial_layout(&record))
-            .map_err(|error| format!("nodes with room for the catalog of keyspaces: {error}"))?;
+    let takes = |id: &NodeId| facts.nodes[id].joined && keeps_replicas(facts, *id) && has_capacity(id);
+    let layout_node = |node| LayoutNode { node, zone: facts.zone_of(node), replicas: 0, leaders: 0 };
+    let layout_nodes = facts.nodes.keys().copied().filter(takes).map(layout_node).collect();
+    let layout = layout_record(
+        (CATALOG_GROUP, CATALOG_GROUP),
+        cluster.policy.replicas,
+        layout_nodes,
+        cluster.policy.zones,
+    )
+    .and_then(|record| initial_layout(&record))
+    .map_err(|error| format!("nodes with room for the catalog of keyspaces: {error}"))?;
     Ok(layout.into_iter().flat_map(|group| group.members).collect())
 }
 
@@ -97,7 +101,7 @@ fn complete(draft: &mut Draft, group: &Group) {
     let has_begun = known.is_some();
     let guessed = || {
         let members = first_members(draft).ok()?;
-        unheard(draft.facts).is_empty().then_some(members)
+        silent_with_data(draft.facts).is_empty().then_some(members)
     };
     let Some(members) = known.or_else(guessed) else { return };
     let is_joined = |node: &NodeId| draft.facts.nodes.get(node).is_some_and(|node| node.joined);

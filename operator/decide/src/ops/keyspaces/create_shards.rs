@@ -4,7 +4,7 @@ use crate::decision::OperationKind::Keyspaces;
 use crate::draft::Draft;
 use crate::observed::{Group, GroupId, NodeId};
 use crate::ops::OperationState;
-use crate::ops::shared::catalog::{STEPS_AT_ONCE, bootstrap, change, is_complete, keeps, lacking};
+use crate::ops::shared::catalog::{STEPS_AT_ONCE, bootstrap, change, is_complete, keeps_replicas, lacking};
 use crate::step::Step;
 use dtkv_client::v1::{Keyspace, keyspace::State};
 use std::collections::BTreeSet;
@@ -20,7 +20,7 @@ pub fn run(draft: &mut Draft) -> OperationState {
                 &format!("its restore from the backup {}; if that has stopped, run it again", entry.backup),
             );
         // If the keyspace has a message already, `add_keyspaces` is choosing other members.
-        } else if !cluster.is_condemned(&entry.name) && !draft.keyspaces.contains_key(&entry.name) {
+        } else if !cluster.is_marked_for_destroy(&entry.name) && !draft.keyspaces.contains_key(&entry.name) {
             let waiting_for = if draft.steps.len() < most {
                 advance(draft, entry)
             } else {
@@ -69,7 +69,7 @@ fn create(draft: &mut Draft, id: GroupId, nodes: &[NodeId]) {
     let members: BTreeSet<NodeId> = nodes.iter().copied().collect();
     let lacking = lacking(facts, id, &members);
     let has_begun = group.and_then(Group::config).is_some_and(|config| !config.voters.is_empty());
-    let is_there = |node: &NodeId| keeps(facts, *node) && facts.nodes[node].joined;
+    let is_there = |node: &NodeId| keeps_replicas(facts, *node) && facts.nodes[node].joined;
     if let Some(first) = nodes.iter().copied().find(is_there) {
         let last = (!has_begun || lacking.contains(&first)).then_some(first);
         for node in lacking.iter().copied().filter(|node| *node != first).chain(last) {

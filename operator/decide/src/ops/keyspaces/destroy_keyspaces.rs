@@ -6,7 +6,7 @@ use crate::draft::{Draft, list, nodes};
 use crate::facts::Facts;
 use crate::observed::{Group, GroupId, Node, NodeId, Replica};
 use crate::ops::OperationState;
-use crate::ops::shared::catalog::{STEPS_AT_ONCE, change, keeps, unheard};
+use crate::ops::shared::catalog::{STEPS_AT_ONCE, change, keeps_replicas, silent_with_data};
 use crate::planted::{Mistake, has};
 use crate::step::Step;
 use dtkv_client::v1::{Keyspace, keyspace::State};
@@ -17,7 +17,7 @@ pub fn run(draft: &mut Draft) -> OperationState {
     let Some(last_number) = cluster.catalog.last_number() else { return OperationState::Idle };
     let is_due = |entry: &&Keyspace| {
         entry.state() == State::Destroying
-            || cluster.is_condemned(&entry.name)
+            || cluster.is_marked_for_destroy(&entry.name)
             || has(Mistake::DestroyedWithItsObject) && !cluster.keyspaces.contains_key(&entry.name)
     };
     let mut state = OperationState::Idle;
@@ -56,14 +56,17 @@ fn advance(draft: &mut Draft, entry: &Keyspace) -> String {
 
 /// Silent nodes that may bring replicas back. A lost volume can return with its machine until the node has a tombstone.
 fn may_return(facts: &Facts) -> Vec<NodeId> {
-    let unheard = unheard(facts);
+    let silent_with_data = silent_with_data(facts);
     let is_away = |id: NodeId, node: &Node| {
         node.store.answer().is_none()
             && !facts.has_tombstone(id)
             && node.volume.as_ref().is_some_and(|volume| volume.lost && !volume.retired)
     };
     let nodes = facts.cluster.nodes.iter();
-    nodes.filter(|(id, node)| unheard.contains(id) || is_away(**id, node)).map(|(id, _)| *id).collect()
+    nodes
+        .filter(|(id, node)| silent_with_data.contains(id) || is_away(**id, node))
+        .map(|(id, _)| *id)
+        .collect()
 }
 
 fn destroy(draft: &mut Draft, id: GroupId, group: &Group) {
@@ -79,12 +82,12 @@ fn destroy_strays(draft: &mut Draft, last_number: u32) {
     let facts = draft.facts;
     let cluster = draft.cluster();
     // A node that is starting may not have loaded the definition yet.
-    let all_report = !facts.down().any(|node| keeps(facts, node));
+    let all_report = !facts.down().any(|node| keeps_replicas(facts, node));
     let mut kept = Vec::new();
     for (id, group) in cluster.strays() {
         let is_old = cluster.keyspace_number(id).is_some_and(|number| number <= last_number);
         match group.keyspace() {
-            Some(name) if cluster.is_condemned(name) => destroy(draft, id, group),
+            Some(name) if cluster.is_marked_for_destroy(name) => destroy(draft, id, group),
             Some(name) => kept.push(format!("{id} of {name}")),
             None if is_old && all_report && group.replicas.values().all(Replica::is_unused) => {
                 destroy(draft, id, group)

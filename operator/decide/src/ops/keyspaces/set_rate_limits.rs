@@ -13,7 +13,8 @@ pub fn run(draft: &mut Draft) -> OperationState {
         return OperationState::Idle;
     }
     let Some(node) = catalog_leader(cluster) else { return OperationState::Idle };
-    let kept = cluster.catalog.in_state(State::Ready).filter(|entry| !cluster.is_condemned(&entry.name));
+    let kept =
+        cluster.catalog.in_state(State::Ready).filter(|entry| !cluster.is_marked_for_destroy(&entry.name));
     let wanted = kept.filter_map(|entry| Some((entry, *cluster.rate_limits.get(&entry.name)?)));
     let outdated = wanted.filter(|(entry, rates)| cluster.catalog.rate_limits(entry) != *rates);
     for (entry, rates) in outdated.take(CHANGES_AT_ONCE) {

@@ -5,7 +5,7 @@ use crate::decision::OperationKind::Keyspaces;
 use crate::draft::Draft;
 use crate::ops::OperationState;
 use crate::ops::shared::catalog::{CHANGES_AT_ONCE, change, with_limits};
-use crate::ops::shared::growth::{candidates, judge, situation};
+use crate::ops::shared::growth::{candidates, evaluate, growth_input};
 use dtkv_client::v1::Keyspace;
 use dtkv_planner::growth::Verdict;
 
@@ -18,14 +18,14 @@ pub fn run(draft: &mut Draft) -> OperationState {
         if with_limits(draft.facts, entry, wanted) != *entry {
             continue;
         }
-        let situation = known.get_or_insert_with(|| situation(draft));
-        if let Some(why) = situation.outdated_node() {
+        let growth_input = known.get_or_insert_with(|| growth_input(draft));
+        if let Some(why) = growth_input.outdated_node() {
             draft.keyspaces.insert(entry.name.clone(), why);
             continue;
         }
         // Leaders look for large partitions only once the entry has a maximum.
         let verdict = if entry.max_shards == wanted.max_shards {
-            judge(situation, entry, wanted)
+            evaluate(growth_input, entry, wanted)
         } else {
             Verdict::Stay
         };
@@ -44,10 +44,10 @@ pub fn run(draft: &mut Draft) -> OperationState {
             Verdict::Wait(_) if after.growth.as_ref().is_none_or(|growth| growth.failure.is_empty()) => {}
             _ => draft.warn("ShardNotSplit", note),
         }
-        situation.entries.retain(|other| other.number != after.number);
-        situation.entries.push(after);
+        growth_input.entries.retain(|other| other.number != after.number);
+        growth_input.entries.push(after);
     }
-    let entries = known.map(|situation| situation.entries).unwrap_or_default();
+    let entries = known.map(|growth_input| growth_input.entries).unwrap_or_default();
     match entries.iter().find(|entry| entry.split().is_some()) {
         Some(entry) => OperationState::working(
             Keyspaces,

@@ -43,7 +43,7 @@ fn objects(draft: &mut Draft, id: NodeId, node: &Node, object: &NodeObject, fact
         }
         _ => {}
     }
-    let waits = draft.memory.withdrawn.contains_key(&id) || volumes::decides(draft, id);
+    let waits = draft.memory.withdrawn.contains_key(&id) || volumes::is_awaiting_zone(draft, id);
     match (&node.pod, &node.volume) {
         (Some(pod), _) if (pod.finished || pod.machine_gone) && !pod.terminating => {
             let uid = pod.uid.clone();
@@ -110,7 +110,7 @@ fn process(
     if !facts.joined {
         return;
     }
-    let others = strangers(draft, id, store);
+    let others = unknown_peers(draft, id, store);
     if !others.is_empty() {
         draft.take(Step::AddNodes { node: id, others });
     }
@@ -121,7 +121,7 @@ fn process(
 }
 
 /// Nodes that have joined, have no tombstone, and are not known to this one.
-fn strangers(draft: &Draft, id: NodeId, store: &Store) -> BTreeSet<NodeId> {
+fn unknown_peers(draft: &Draft, id: NodeId, store: &Store) -> BTreeSet<NodeId> {
     let wanted = |other: &NodeId| {
         *other != id
             && !store.knows.contains(other)

@@ -12,7 +12,7 @@ use crate::ops::shared::repairs;
 use crate::step::Step;
 
 pub fn run(draft: &mut Draft) -> OperationState {
-    note_absences(draft);
+    record_absences(draft);
     let candidates = candidates(draft);
     // A replacement that waits for another node must not prevent that node from being replaced too.
     let free = candidates.iter().find(|id| obstacle(draft, **id).is_none());
@@ -27,7 +27,7 @@ pub fn run(draft: &mut Draft) -> OperationState {
 
 /// Records when each node went down. A blank node does not count as down, but is recorded if its machine is out of
 /// contact, because it would never get a replica there.
-fn note_absences(draft: &mut Draft) {
+fn record_absences(draft: &mut Draft) {
     let now = draft.cluster().now;
     for (&id, node) in &draft.facts.nodes {
         let pod = draft.cluster().nodes[&id].pod.as_ref();
@@ -41,7 +41,7 @@ fn note_absences(draft: &mut Draft) {
             continue;
         }
         // The pod of a new node is not ready from its creation on, also while it waits for a machine or an image.
-        let may_be_new = !draft.facts.is_named(id) && !node.offline && !node.lost;
+        let may_be_new = !draft.facts.is_member(id) && !node.offline && !node.lost;
         let unready_since = if may_be_new { None } else { pod.and_then(|pod| pod.unready_since) };
         let reported = unready_since.unwrap_or(now);
         let since = draft.memory.down_since.entry(id).or_insert(reported.min(now));
@@ -55,27 +55,27 @@ fn note_absences(draft: &mut Draft) {
 fn candidates(draft: &Draft) -> Vec<NodeId> {
     let facts = draft.facts;
     let replaced = facts.nodes.values().filter(|node| node.offline && node.lost).count();
-    let has_room =
+    let has_capacity =
         replaced < draft.cluster().policy.recovery.replacements.max(1) as usize || lacks_targets(draft);
     // A node without replicas costs nothing, and the removal of its predecessor may wait for a successor.
     let is_free = |id: &NodeId| {
         let object = draft.cluster().nodes[id].object.as_ref();
         let predecessor = object.and_then(|object| object.replaces);
-        !facts.is_named(*id) || predecessor.is_some_and(|node| facts.nodes.contains_key(&node))
+        !facts.is_member(*id) || predecessor.is_some_and(|node| facts.nodes.contains_key(&node))
     };
     let is_candidate =
-        |id: &NodeId| is_gone(draft, *id) && !facts.nodes[id].offline && (has_room || is_free(id));
+        |id: &NodeId| is_gone(draft, *id) && !facts.nodes[id].offline && (has_capacity || is_free(id));
     let mut candidates: Vec<NodeId> = facts.nodes.keys().copied().filter(is_candidate).collect();
-    candidates.sort_by_key(|id| (facts.is_named(*id), !facts.nodes[id].lost, *id));
+    candidates.sort_by_key(|id| (facts.is_member(*id), !facts.nodes[id].lost, *id));
     candidates
 }
 
 /// Whether the replicas of the nodes that are being replaced have nowhere to go, so that another node is needed.
 fn lacks_targets(draft: &Draft) -> bool {
-    let board = repairs::board(draft);
+    let planner = repairs::planner(draft);
     let nowhere = |(id, _): (&NodeId, &NodeFacts)| {
         let mut hosted = draft.facts.hosted.get(id).into_iter().flatten();
-        hosted.all(|group| board.repair_target(*group, Some(*id), |_| false).is_none())
+        hosted.all(|group| planner.repair_target(*group, Some(*id), |_| false).is_none())
     };
     let mut replaced = draft.facts.nodes.iter().filter(|(_, node)| node.offline && node.lost);
     draft.memory.moves.is_empty() && replaced.all(nowhere)
@@ -106,7 +106,7 @@ mod tests {
     use crate::observed::{Process, Reach};
     use crate::policy::{ReplaceRule, ZoneRule};
     use crate::simulation::{
-        Disks, Event, assert_wanted, events, live_through, policy, settle, settled, with_zones,
+        Disks, Event, assert_wanted, converge, converged, events, live_through, policy, with_zones,
     };
     use crate::step::Step;
 
@@ -114,7 +114,7 @@ mod tests {
     fn the_time_that_a_new_node_has_waited_for_a_machine_is_no_down_time() {
         let mut policy = policy(3, 4, 3);
         policy.recovery.replace = ReplaceRule::WhenDown;
-        let (mut world, mut operator) = settled(policy);
+        let (mut world, mut operator) = converged(policy);
         world.policy.nodes = 4;
         while world.objects.get(&4).is_none_or(|object| object.recorded.incarnation.is_none()) {
             operator.reconcile(&mut world, usize::MAX);
@@ -145,14 +145,14 @@ mod tests {
     #[test]
     fn an_adopted_node_that_never_ran_is_removed() {
         let (mut world, mut operator) = with_zones(3, ZoneRule::Preferred, Disks::WithPods);
-        settle(&mut world, &mut operator);
+        converge(&mut world, &mut operator);
         world.places.full = u64::MAX;
         world.policy.nodes = 4;
         events(&mut world, &mut operator, 5);
         assert!(world.observe_volume(&world.volumes[&4]).is_unused);
         world.policy.nodes = 3;
         live_through(&mut world, &mut operator, &[Event::Recreate]);
-        settle(&mut world, &mut operator);
+        converge(&mut world, &mut operator);
         assert_wanted(&world, &mut operator);
         assert!(!world.objects.contains_key(&4));
     }
@@ -161,14 +161,14 @@ mod tests {
     fn a_new_node_on_a_dead_machine_is_replaced() {
         let mut policy = policy(3, 4, 3);
         policy.recovery.replace = ReplaceRule::WhenDown;
-        let (mut world, mut operator) = settled(policy);
+        let (mut world, mut operator) = converged(policy);
         world.policy.nodes = 4;
         while !world.pods.contains_key(&4) {
             operator.reconcile(&mut world, usize::MAX);
             world.tick(1);
         }
         world.part(4, u64::MAX, false);
-        settle(&mut world, &mut operator);
+        converge(&mut world, &mut operator);
         assert_wanted(&world, &mut operator);
         assert!(!world.objects.contains_key(&4));
     }

@@ -42,11 +42,11 @@ pub fn run(draft: &mut Draft) -> OperationState {
 
 #[cfg(test)]
 mod tests {
-    use crate::simulation::{Event, events, policy, run, settled};
+    use crate::simulation::{Event, converged, events, policy, run};
 
     #[test]
     fn a_new_node_that_runs_without_answering_gets_the_corrected_template() {
-        let (mut world, mut operator) = settled(policy(3, 4, 3));
+        let (mut world, mut operator) = converged(policy(3, 4, 3));
         world.policy.nodes = 4;
         world.unreachable.insert(4, u64::MAX);
         events(&mut world, &mut operator, 20);

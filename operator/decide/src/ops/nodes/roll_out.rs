@@ -8,7 +8,7 @@ use crate::facts::majority;
 use crate::observed::{GroupId, NodeId, Pod, Process, Seconds};
 use crate::ops::OperationState;
 use crate::ops::shared::members::successor;
-use crate::ops::shared::new_nodes::make_way_for;
+use crate::ops::shared::new_nodes::preempt_new_nodes_for;
 use crate::ops::shared::pods::{awaiting_restart, is_outdated, outdated, pod, restart};
 use crate::planted::{Mistake, has};
 use crate::step::Step;
@@ -25,7 +25,7 @@ pub fn run(draft: &mut Draft) -> OperationState {
     }
     let outdated = awaiting_restart(draft);
     let Some(node) = next(draft, &outdated) else { return OperationState::Idle };
-    if let Some(why) = unfit(draft, node) {
+    if let Some(why) = restart_blocker(draft, node) {
         report_deadlock(draft, &outdated);
         return OperationState::waiting(RollOut, format!("prepare node {node} for its restart"), why);
     }
@@ -69,7 +69,7 @@ fn next(draft: &Draft, outdated: &[NodeId]) -> Option<NodeId> {
             !is_full(draft, id),
         );
         // A starved node may have to wait for another one.
-        let waits = is_starved(draft, id) && unfit(draft, id).is_some();
+        let waits = is_starved(draft, id) && restart_blocker(draft, id).is_some();
         (is_well, waits, draft.facts.zone_of(id), led(draft, id).len(), id)
     };
     outdated.iter().copied().min_by_key(rank)
@@ -102,7 +102,9 @@ fn was_killed(draft: &Draft, node: NodeId) -> bool {
 fn behind(draft: &Draft, node: NodeId) -> Vec<GroupId> {
     let is_behind = |id: &GroupId| {
         let group = &draft.facts.groups[id];
-        group.believed().is_none_or(|config| config.voters.contains(&node) && !group.healthy.contains(&node))
+        group
+            .known_config()
+            .is_none_or(|config| config.voters.contains(&node) && !group.healthy.contains(&node))
     };
     draft.facts.groups.keys().copied().filter(is_behind).collect()
 }
@@ -127,7 +129,7 @@ fn led(draft: &Draft, node: NodeId) -> Vec<GroupId> {
 }
 
 /// The reason why a node may not restart now, if there is one: something else is unhealthy, or its own state is unknown.
-fn unfit(draft: &Draft, node: NodeId) -> Option<String> {
+fn restart_blocker(draft: &Draft, node: NodeId) -> Option<String> {
     let facts = draft.facts;
     if has(Mistake::RestartedRegardless) {
         return None;
@@ -195,13 +197,13 @@ fn take_down(draft: &mut Draft, node: NodeId) -> OperationState {
         is_starved(draft, id) || was_killed(draft, id) || may_repair
     };
     // Let another node go first if it needs the new revision to recover. Waiting for it would never end.
-    let gives_way = unfit(draft, node).is_some()
+    let yields_to_other = restart_blocker(draft, node).is_some()
         && next(draft, &outdated(draft)).is_some_and(|first| first != node && is_short(first));
     let is_due = draft.cluster().policy.upgrade.automatic && outdated(draft).contains(&node);
-    if !is_due || gives_way || refusal(draft, node).is_some() {
+    if !is_due || yields_to_other || refusal(draft, node).is_some() {
         return cancel(draft, node);
     }
-    if let Some(why) = unfit(draft, node) {
+    if let Some(why) = restart_blocker(draft, node) {
         report_deadlock(draft, &outdated(draft));
         return OperationState::waiting(RollOut, format!("restart node {node}"), why);
     }
@@ -223,7 +225,7 @@ fn take_down(draft: &mut Draft, node: NodeId) -> OperationState {
             waiting_for,
         );
     }
-    if !make_way_for(draft, node) {
+    if !preempt_new_nodes_for(draft, node) {
         return OperationState::waiting(
             RollOut,
             format!("restart node {node}"),
@@ -257,7 +259,14 @@ fn hand_over(draft: &mut Draft, node: NodeId, led: &[GroupId]) {
         let group = &draft.facts.groups[&id];
         let Some(leader) = group.leader else { continue };
         let Some(best) = successor(draft, group, leader, node) else { continue };
-        let rank = |id: &NodeId| draft.facts.picture.sites.get(id).map(|site| (site.leads, site.priority));
+        let rank = |id: &NodeId| {
+            draft
+                .facts
+                .placement_input
+                .nodes
+                .get(id)
+                .map(|node_input| (node_input.leads, node_input.priority))
+        };
         let is_updated_equal = |to: &NodeId| {
             rank(to).is_some_and(|own| own.0 && Some(own) == rank(&best))
                 && group.healthy.contains(to)
@@ -291,11 +300,11 @@ fn bring_back(draft: &mut Draft, node: NodeId, pod: &Pod) -> OperationState {
 
 #[cfg(test)]
 mod tests {
-    use crate::simulation::{Operator, World, events, policy, settle, settled};
+    use crate::simulation::{Operator, World, converge, converged, events, policy};
 
     /// Three full nodes, whose memory limit has just been raised.
     fn full() -> (World, Operator) {
-        let (mut world, operator) = settled(policy(3, 6, 3));
+        let (mut world, operator) = converged(policy(3, 6, 3));
         world.full = world.pods.values().map(|pod| pod.uid.clone()).collect();
         world.policy.revision = "more memory".into();
         (world, operator)
@@ -316,7 +325,7 @@ mod tests {
             let (mut world, mut operator) = full();
             events(&mut world, &mut operator, rounds);
             world.fall_behind(3, 1);
-            settle(&mut world, &mut operator);
+            converge(&mut world, &mut operator);
             assert_eq!(updated(&world), [1, 2, 3]);
         }
     }
@@ -336,7 +345,7 @@ mod tests {
         for unloaded in cases {
             let (mut world, mut operator) = full();
             unloaded.iter().for_each(|(node, group)| world.unload(*node, *group));
-            settle(&mut world, &mut operator);
+            converge(&mut world, &mut operator);
             assert_eq!(updated(&world), [1, 2, 3], "{unloaded:?}");
         }
     }
@@ -352,14 +361,14 @@ mod tests {
             }
             events(&mut world, &mut operator, if is_updated { 15 } else { 7 });
             assert_eq!(updated(&world), [3]);
-            settle(&mut world, &mut operator);
+            converge(&mut world, &mut operator);
             assert_eq!(updated(&world), [1, 2, 3]);
         }
     }
 
     /// A fourth node is behind as a learner of the returned group.
     fn moving() -> (World, Operator, u32) {
-        let (mut world, mut operator) = settled(policy(3, 6, 3));
+        let (mut world, mut operator) = converged(policy(3, 6, 3));
         world.policy.nodes = 4;
         world.policy.rebalance.catch_up = 100_000;
         let learning = |world: &World| {
@@ -383,21 +392,21 @@ mod tests {
             (1..=other).for_each(|node| world.unload(node, group % 6 + 1));
             world.full = world.pods.values().map(|pod| pod.uid.clone()).collect();
             world.policy.revision = "more memory".into();
-            settle(&mut world, &mut operator);
+            converge(&mut world, &mut operator);
             assert_eq!(updated(&world), [1, 2, 3, 4], "{own} {other}");
         }
     }
 
     #[test]
     fn a_learner_that_does_not_fit_replaces_no_voter() {
-        let (mut world, mut operator) = settled(policy(3, 6, 3));
+        let (mut world, mut operator) = converged(policy(3, 6, 3));
         world.policy.nodes = 4;
         world.policy.rebalance.back_off = 100_000;
         while !world.pods.contains_key(&4) {
             events(&mut world, &mut operator, 1);
         }
         (1..=6).for_each(|group| world.unload(4, group));
-        settle(&mut world, &mut operator);
+        converge(&mut world, &mut operator);
         assert!(world.groups.values().all(|group| !group.config.names(4)), "{:?}", world.groups);
     }
 
@@ -409,7 +418,7 @@ mod tests {
     fn a_healthy_pod_stays_while_its_successor_would_be_refused() {
         // The refusal comes before the restart has begun, or while the leaderships move.
         for rounds in [0, 1] {
-            let (mut world, mut operator) = settled(policy(3, 6, 3));
+            let (mut world, mut operator) = converged(policy(3, 6, 3));
             world.policy.revision = "too large".into();
             events(&mut world, &mut operator, rounds);
             refuse_successors(&mut world, Some("maximum memory usage per Container is 1Gi"));
@@ -417,14 +426,14 @@ mod tests {
             assert!(updated(&world).is_empty());
             assert!(world.objects.values().all(|object| !object.evict_leaders));
             refuse_successors(&mut world, None);
-            settle(&mut world, &mut operator);
+            converge(&mut world, &mut operator);
             assert_eq!(updated(&world), [1, 2, 3]);
         }
     }
 
     #[test]
     fn a_broken_pod_is_replaced_although_its_successor_would_be_refused() {
-        let (mut world, mut operator) = settled(policy(3, 6, 3));
+        let (mut world, mut operator) = converged(policy(3, 6, 3));
         world.pods.get_mut(&2).unwrap().revision = "bad".into();
         world.tick(3);
         refuse_successors(&mut world, Some("exceeded quota"));
@@ -434,11 +443,11 @@ mod tests {
 
     #[test]
     fn a_drained_node_gets_the_new_revision_as_well() {
-        let (mut world, mut operator) = settled(policy(4, 6, 3));
+        let (mut world, mut operator) = converged(policy(4, 6, 3));
         world.objects.get_mut(&4).unwrap().drain_requested = true;
-        settle(&mut world, &mut operator);
+        converge(&mut world, &mut operator);
         world.policy.revision = "r2".into();
-        settle(&mut world, &mut operator);
+        converge(&mut world, &mut operator);
         assert!(world.pods.values().all(|pod| pod.revision == "r2"), "{:?}", world.pods);
     }
 }

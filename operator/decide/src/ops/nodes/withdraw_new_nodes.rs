@@ -7,15 +7,15 @@ use crate::facts::NodeFacts;
 use crate::memory::Withdrawal;
 use crate::observed::{NodeId, Process};
 use crate::ops::OperationState;
+use crate::ops::shared::headroom;
 use crate::ops::shared::new_nodes::{HAND_OFF, withdraw};
 use crate::ops::shared::pods::pod;
-use crate::ops::shared::room;
 use crate::policy::ReplaceRule;
 
 pub fn run(draft: &mut Draft) -> OperationState {
     let now = draft.cluster().now;
     let wait = draft.cluster().policy.machine_wait;
-    let new = draft.facts.yielding_nodes();
+    let new = draft.facts.preemptible_nodes();
     let optional = draft.facts.optional_nodes();
     draft.memory.withdrawn.retain(|id, _| new.contains(id));
     for id in new {
@@ -43,7 +43,7 @@ fn awaits_successor(draft: &Draft) -> Option<NodeId> {
     let awaits = |(id, node): &(&NodeId, &NodeFacts)| {
         node.lost
             && !node.offline
-            && draft.facts.is_named(**id)
+            && draft.facts.is_member(**id)
             && pod(draft, **id).is_none_or(|pod| pod.terminating)
     };
     let (id, _) = draft.facts.nodes.iter().find(awaits)?;
@@ -55,7 +55,7 @@ fn is_successor(draft: &Draft, id: NodeId) -> bool {
     draft
         .facts
         .predecessor(id)
-        .is_some_and(|old| draft.facts.nodes[&old].offline && draft.facts.is_named(old))
+        .is_some_and(|old| draft.facts.nodes[&old].offline && draft.facts.is_member(old))
 }
 
 /// Whether the pod of a new node could take the machine or the quota that a voter's pod needs. False for a voter that
@@ -64,7 +64,7 @@ fn competes(draft: &Draft, new: NodeId, voter: NodeId) -> bool {
     let facts = draft.facts;
     let node = &facts.nodes[&voter];
     // After a loss of the status, the members of the groups are unknown until their nodes run.
-    let may_vote = facts.is_named(voter) || !node.new && !facts.cluster.identity.bootstrapped;
+    let may_vote = facts.is_member(voter) || !node.new && !facts.cluster.identity.bootstrapped;
     let comes_first = node.new && is_successor(draft, voter) && !is_successor(draft, new);
     if !(may_vote || comes_first) || node.lost || node.offline {
         return false;
@@ -86,7 +86,7 @@ fn may_return(draft: &Draft, id: NodeId, is_optional: bool) -> bool {
     match draft.memory.withdrawn.get(&id) {
         Some(Withdrawal::ForVoter { until, .. }) => now >= *until,
         Some(Withdrawal::NoMachine { until }) if is_optional => {
-            now >= *until && room::lack(draft, &[id]).is_some()
+            now >= *until && headroom::node_demand(draft, &[id]).is_some()
         }
         Some(Withdrawal::NoMachine { .. }) | None => true,
     }

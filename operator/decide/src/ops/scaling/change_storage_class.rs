@@ -37,7 +37,7 @@ fn drained_in_vain(draft: &Draft) -> Option<NodeId> {
     let facts = draft.facts;
     let can_stay = |id: &NodeId| {
         let node = &facts.nodes[id];
-        let is_intact = node.serving && facts.is_named(*id) && !facts.has_tombstone(*id);
+        let is_intact = node.serving && facts.is_member(*id) && !facts.has_tombstone(*id);
         node.departing && is_intact && !facts.has_outdated_volume(*id)
     };
     facts.of_earlier_class().filter_map(|new| facts.predecessor(new)).find(can_stay)
@@ -69,7 +69,7 @@ fn hand_over(draft: &mut Draft, old: NodeId, new: NodeId) -> OperationState {
 
 fn remove(draft: &mut Draft, node: NodeId, why: &str) -> OperationState {
     let rest: BTreeSet<NodeId> = remaining(draft).filter(|id| *id != node).collect();
-    if draft.facts.is_named(node)
+    if draft.facts.is_member(node)
         && let Some(why) = shortage(draft, &rest)
     {
         if draft.facts.nodes.values().any(|other| other.lost) {

@@ -23,7 +23,7 @@ pub fn run(draft: &mut Draft) -> OperationState {
 #[cfg(test)]
 mod tests {
     use crate::policy::ZoneRule;
-    use crate::simulation::{Disks, assert_wanted, events, settle, with_zones};
+    use crate::simulation::{Disks, assert_wanted, converge, events, with_zones};
 
     #[test]
     fn claims_that_never_had_a_volume_follow_a_corrected_class() {
@@ -33,7 +33,7 @@ mod tests {
         world.change_class("corrected");
         assert!(events(&mut world, &mut operator, 30).contains(&"StorageCorrected"));
         world.places.full = 0;
-        settle(&mut world, &mut operator);
+        converge(&mut world, &mut operator);
         assert_wanted(&world, &mut operator);
         assert_eq!(world.volumes.keys().copied().collect::<Vec<_>>(), [4, 5, 6]);
     }

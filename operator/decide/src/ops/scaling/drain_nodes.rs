@@ -11,13 +11,13 @@ use crate::ops::groups::resize_groups;
 use crate::ops::shared::capacity::{self, remaining, too_little_headroom};
 use crate::ops::shared::moves::{self, Budget, must_go};
 use crate::ops::shared::repairs;
-use crate::placement::{Board, Margin};
+use crate::placement::{Margin, Planner};
 use crate::step::Step;
 
 pub fn run(draft: &mut Draft) -> OperationState {
     let leaving: Vec<NodeId> = leaving(draft);
     let mut budget = Budget::of(draft, draft.cluster().policy.rebalance.moves);
-    let mut board = draft.board();
+    let mut planner = draft.planner();
     let mut left = 0;
     let mut stalled = Vec::new();
     for &node in &leaving {
@@ -28,7 +28,7 @@ pub fn run(draft: &mut Draft) -> OperationState {
             stalled.push(node);
         }
         for group in hosted {
-            empty(draft, &mut budget, &mut board, group, node);
+            empty(draft, &mut budget, &mut planner, group, node);
         }
     }
     draft.memory.drains.retain(|node, _| leaving.contains(node));
@@ -38,7 +38,7 @@ pub fn run(draft: &mut Draft) -> OperationState {
     if !stalled.is_empty() {
         draft.raise(ProblemKind::DrainStalled, explain(draft, &stalled));
     }
-    let first = leaving.iter().find(|node| draft.facts.is_named(**node)).copied().unwrap_or_default();
+    let first = leaving.iter().find(|node| draft.facts.is_member(**node)).copied().unwrap_or_default();
     let kind = match moves::reason_to_leave(draft, first) {
         MoveReason::Repair => OperationKind::Replace,
         _ => OperationKind::Drain,
@@ -93,7 +93,7 @@ fn leaving(draft: &Draft) -> Vec<NodeId> {
 }
 
 /// Begins to move one group's voter off a node.
-fn empty(draft: &mut Draft, budget: &mut Budget, board: &mut Board, group: GroupId, node: NodeId) {
+fn empty(draft: &mut Draft, budget: &mut Budget, planner: &mut Planner, group: GroupId, node: NodeId) {
     let Some(leader) = draft.facts.groups[&group].leader else { return };
     let is_voter = leader.config.voters.contains(&node);
     if budget.is_spent() || !is_voter || draft.memory.moves.contains_key(&group) {
@@ -103,15 +103,15 @@ fn empty(draft: &mut Draft, budget: &mut Budget, board: &mut Board, group: Group
     if leader.config.voters.len() > draft.cluster().policy.replicas as usize {
         let changes = draft.steps.iter().any(|step| matches!(step, Step::ChangeMembership { .. }));
         if !changes && draft.facts.groups[&group].is_at_rest() {
-            resize_groups::shrink(draft, board, group);
+            resize_groups::shrink(draft, planner, group);
         }
         return;
     }
     if moves::reason_to_leave(draft, node) == MoveReason::Drain
-        && let Some(add) = board.best_target(group, Some(node), |to| budget.is_full(to))
+        && let Some(add) = planner.best_target(group, Some(node), |to| budget.is_full(to))
         && moves::begin(draft, budget, group, add, Some(node), MoveReason::Drain)
     {
-        board.apply(group, Some(node), Some(add));
+        planner.apply(group, Some(node), Some(add));
     }
 }
 
@@ -144,16 +144,16 @@ fn why(draft: &Draft, id: GroupId, node: NodeId) -> String {
     if let Some(obstacle) = moves::obstacle(draft, id, &draft.facts.groups[&id], Some(node), reason) {
         return obstacle.to_owned();
     }
-    let (board, margin) = match reason {
-        MoveReason::Repair => (repairs::board(draft), Margin::Use),
-        _ => (draft.board(), Margin::Keep),
+    let (planner, margin) = match reason {
+        MoveReason::Repair => (repairs::planner(draft), Margin::Use),
+        _ => (draft.planner(), Margin::Keep),
     };
     let target = match margin {
-        Margin::Use => board.repair_target(id, Some(node), |_| false),
-        Margin::Keep => board.best_target(id, Some(node), |_| false),
+        Margin::Use => planner.repair_target(id, Some(node), |_| false),
+        Margin::Keep => planner.best_target(id, Some(node), |_| false),
     };
     match target {
         Some(_) => "other moves come first".to_owned(),
-        None => capacity::explain(board.shortfall(id, Some(node), margin)),
+        None => capacity::explain(planner.shortfall(id, Some(node), margin)),
     }
 }

@@ -8,7 +8,7 @@ use crate::decision::{OperationKind, ProblemKind};
 use crate::draft::{Draft, list, nodes};
 use crate::observed::{AddedFor, GroupId, Node, NodeId, Store, Volume};
 use crate::ops::OperationState;
-use crate::ops::shared::catalog::unheard;
+use crate::ops::shared::catalog::silent_with_data;
 use crate::ops::shared::groups;
 use crate::ops::shared::nodes::away;
 use crate::planted::{Mistake, has};
@@ -18,7 +18,7 @@ pub fn run(draft: &mut Draft) -> OperationState {
     // A removal may have been cancelled in this very decision.
     let stays = |id: &NodeId| draft.steps.contains(&Step::SetOffline { node: *id, offline: false });
     let ready = |id: &NodeId| {
-        let is_needed = || keeps_states(draft, *id) || !last_copies(draft, *id).is_empty();
+        let is_needed = || has_quarantined_states(draft, *id) || !last_copies(draft, *id).is_empty();
         draft.facts.nodes[id].departing && !stays(id) && is_empty(draft, *id) && !is_needed()
     };
     let Some(node) = draft.facts.nodes.keys().copied().find(ready) else { return wait(draft) };
@@ -47,9 +47,9 @@ pub fn run(draft: &mut Draft) -> OperationState {
 
 /// Reports what the removal of a node that is in no group still waits for, such as its confirmation that it is empty.
 fn wait(draft: &Draft) -> OperationState {
-    let leaves = |id: &NodeId| draft.facts.nodes[id].departing && !draft.facts.is_named(*id);
+    let leaves = |id: &NodeId| draft.facts.nodes[id].departing && !draft.facts.is_member(*id);
     let Some(node) = draft.facts.nodes.keys().copied().find(leaves) else { return OperationState::Idle };
-    if keeps_states(draft, node) {
+    if has_quarantined_states(draft, node) {
         let text = format!(
             "node {node} is not removed while it keeps states set aside; check and remove them with dtkv set-aside"
         );
@@ -70,7 +70,7 @@ fn wait(draft: &Draft) -> OperationState {
 }
 
 /// Whether a node has quarantined states, which may be the last copy of some keys.
-fn keeps_states(draft: &Draft, id: NodeId) -> bool {
+fn has_quarantined_states(draft: &Draft, id: NodeId) -> bool {
     let store = draft.cluster().nodes[&id].store.answer();
     store.is_some_and(|store| store.states_set_aside > 0) && !draft.facts.has_tombstone(id)
 }
@@ -93,7 +93,7 @@ fn is_empty(draft: &Draft, id: NodeId) -> bool {
     if has(Mistake::RemovedWithoutProof) {
         return true;
     }
-    if !facts.all_confirmed() || facts.is_named(id) || draft.cluster().identity.layout.is_some() {
+    if !facts.all_confirmed() || facts.is_member(id) || draft.cluster().identity.layout.is_some() {
         return false;
     }
     if draft.memory.moves.values().any(|note| note.add == id) {
@@ -131,7 +131,7 @@ fn disposable_volume<'a>(draft: &Draft<'a>, id: NodeId) -> Option<&'a Volume> {
     let cluster = draft.cluster();
     let node = &draft.facts.nodes[&id];
     let stays_away = |other: &NodeId| away(draft, *other) >= cluster.policy.recovery.node_down;
-    let may_hide = draft.facts.has_tombstone(id) || unheard(draft.facts).iter().any(stays_away);
+    let may_hide = draft.facts.has_tombstone(id) || silent_with_data(draft.facts).iter().any(stays_away);
     let is_ours = |store: &&Store| node.joined || !node.lost && store.cluster_id.is_none();
     let store = if may_hide { None } else { cluster.nodes[&id].store.answer().filter(is_ours) };
     let has_nothing = store.is_some_and(|store| store.replicas == 0 && store.states_set_aside == 0);
@@ -152,7 +152,7 @@ fn was_lost(draft: &Draft, id: NodeId) -> bool {
 /// What the deletion of a disposable volume waits for. The tombstones wait too, because after the first one the volume
 /// could only be retired.
 fn lacking_proof(draft: &Draft, id: NodeId) -> Option<String> {
-    let silent = unheard(draft.facts);
+    let silent = silent_with_data(draft.facts);
     if draft.facts.nodes[&id].blank {
         None
     } else if draft.cluster().nodes[&id].store.answer().is_some_and(|store| !store.draining) {

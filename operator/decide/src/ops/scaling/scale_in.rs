@@ -68,7 +68,7 @@ fn shrink(draft: &mut Draft, staying: &[NodeId], surplus: usize) -> OperationSta
 /// 8. with the least data
 /// 9. with the highest id
 fn choose(draft: &Draft, staying: &[NodeId], surplus: usize) -> Vec<NodeId> {
-    let board = draft.board();
+    let planner = draft.planner();
     let policy = &draft.cluster().policy;
     let needed = policy.replicas as usize;
     let mut left: BTreeSet<NodeId> = staying.iter().copied().collect();
@@ -98,7 +98,7 @@ fn choose(draft: &Draft, staying: &[NodeId], surplus: usize) -> Vec<NodeId> {
                 Reverse(!node.serving),
                 Reverse(node.cordoned),
                 Reverse(zones[&draft.facts.zone_of(*id)]),
-                board.bytes(*id),
+                planner.bytes(*id),
                 Reverse(*id),
             )
         };
@@ -114,16 +114,17 @@ mod tests {
     use crate::decision::Truth;
     use crate::policy::ZoneRule;
     use crate::simulation::{
-        Disks, Operator, World, assert_wanted, events, message, policy, settle, settled, with_zones, zones,
+        Disks, Operator, World, assert_wanted, converge, converged, events, message, policy, with_zones,
+        zones,
     };
 
     /// Six groups of 50 MiB on five nodes that have room for them on three, and for little else.
     fn crowded(node_bytes: u64) -> (World, Operator) {
         let mut policy = policy(5, 6, 3);
         policy.volume_bytes = node_bytes;
-        let (mut world, mut operator) = settled(policy);
+        let (mut world, mut operator) = converged(policy);
         world.groups.values_mut().for_each(|group| group.bytes = 50 << 20);
-        settle(&mut world, &mut operator);
+        converge(&mut world, &mut operator);
         world.policy.nodes = 3;
         (world, operator)
     }
@@ -133,14 +134,14 @@ mod tests {
         let (mut world, mut operator) = crowded(430 << 20);
         let reasons = events(&mut world, &mut operator, 100);
         assert!(reasons.contains(&"Draining") && !reasons.contains(&"DrainCancelled"), "{reasons:?}");
-        settle(&mut world, &mut operator);
+        converge(&mut world, &mut operator);
         assert_wanted(&world, &mut operator);
     }
 
     #[test]
     fn the_reason_against_a_scale_in_does_not_change_with_writes() {
         let (mut world, mut operator) = crowded(330 << 20);
-        settle(&mut world, &mut operator);
+        converge(&mut world, &mut operator);
         let decision = operator.decide(&mut world);
         let blocked =
             decision.conditions.iter().find(|condition| condition.kind == "ScaleInBlocked").unwrap();
@@ -154,14 +155,14 @@ mod tests {
             operator.reconcile(&mut world, usize::MAX);
             world.tick(3);
         }
-        assert_eq!(world.history.wrongs, Vec::<String>::new());
+        assert_eq!(world.history.violations, Vec::<String>::new());
         assert_eq!(world.identity.next_node_id, 7, "three nodes and three more tries");
         let said = message(&operator.decide(&mut world), "Degraded");
         assert!(said.contains("creates no more nodes"), "{said}");
         // The driver is repaired, and the specification changes.
         world.places.disks = Disks::ByNumber;
         world.change_specification();
-        settle(&mut world, &mut operator);
+        converge(&mut world, &mut operator);
         assert_wanted(&world, &mut operator);
         assert_eq!(zones(&world).len(), 3);
     }
@@ -173,14 +174,14 @@ mod tests {
             operator.reconcile(&mut world, usize::MAX);
             world.tick(3);
         }
-        assert_eq!(world.history.wrongs, Vec::<String>::new());
+        assert_eq!(world.history.violations, Vec::<String>::new());
         assert!(world.identity.next_node_id <= 7, "node {} would be next", world.identity.next_node_id);
     }
 
     #[test]
     fn nodes_without_volumes_can_be_removed() {
         let (mut world, mut operator) = with_zones(3, ZoneRule::Preferred, Disks::ByNumber);
-        settle(&mut world, &mut operator);
+        converge(&mut world, &mut operator);
         world.policy.nodes = 5;
         world.places.exhausted = u64::MAX;
         for _ in 0..20 {
@@ -189,7 +190,7 @@ mod tests {
         }
         assert_eq!(world.objects.len(), 5);
         world.policy.nodes = 3;
-        settle(&mut world, &mut operator);
+        converge(&mut world, &mut operator);
         assert_eq!(world.objects.len(), 3);
     }
 }

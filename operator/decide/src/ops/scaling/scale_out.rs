@@ -3,12 +3,12 @@
 
 use crate::decision::OperationKind::{Replace, ScaleOut};
 use crate::decision::ProblemKind;
-use crate::draft::{Draft, Room};
+use crate::draft::{Draft, HeadroomCheck};
 use crate::facts::NodeFacts;
 use crate::observed::{AddedFor, NodeId};
 use crate::ops::OperationState;
 use crate::ops::shared::nodes::{can_stay, is_gone, object};
-use crate::ops::shared::{failures, new_nodes, room, volumes, zones};
+use crate::ops::shared::{failures, headroom, new_nodes, volumes, zones};
 use crate::planted::{Mistake, has};
 use crate::step::Step;
 use std::cmp::Reverse;
@@ -35,29 +35,31 @@ pub fn run(draft: &mut Draft) -> OperationState {
     if zones::lacks_one(draft, &staying) && !can_swap {
         make(draft, &staying, 1, AddedFor::Zone, None)
     } else {
-        add_for_room(draft, &staying)
+        add_for_headroom(draft, &staying)
     }
 }
 
 /// Autoscaling. Adds one node at a time, while all staying nodes serve and none is drained for a scale-in. A node that
 /// finds no machine blocks only further nodes that it would make unnecessary.
-fn add_for_room(draft: &mut Draft, staying: &[NodeId]) -> OperationState {
+fn add_for_headroom(draft: &mut Draft, staying: &[NodeId]) -> OperationState {
     let is_at_rest = |(id, node): (&NodeId, &NodeFacts)| {
         node.serving != node.departing || new_nodes::lacks_machine(draft, *id)
     };
     let may_add = draft.cluster().policy.max_nodes.is_some_and(|most| staying.len() < most as usize)
         && staying.len() == draft.facts.wanted_nodes()
         && draft.facts.class_swap().is_none()
-        && matches!(draft.room, Room::Short(_))
+        && matches!(draft.headroom, HeadroomCheck::Short(_))
         && draft.facts.nodes.iter().all(is_at_rest);
     if !may_add {
         return OperationState::Idle;
     }
-    let Some(lack) = room::lack(draft, &[]) else { return OperationState::Idle };
-    let state = make(draft, staying, 1, AddedFor::Headroom, lack.zone);
+    let Some(node_demand) = headroom::node_demand(draft, &[]) else { return OperationState::Idle };
+    let state = make(draft, staying, 1, AddedFor::Headroom, node_demand.zone);
     if matches!(state, OperationState::Working(_)) {
-        draft
-            .announce("NodeAdded", format!("the cluster grows to {} nodes: {}", staying.len() + 1, lack.why));
+        draft.announce(
+            "NodeAdded",
+            format!("the cluster grows to {} nodes: {}", staying.len() + 1, node_demand.why),
+        );
     }
     state
 }
@@ -96,15 +98,15 @@ fn make(
         return OperationState::NeedsUser(ProblemKind::NodesNeverServed, why);
     }
     let mut loads = zones::loads(draft, staying);
-    let is_unsure = staying.iter().any(|id| draft.facts.is_place_unknown(*id));
+    let is_unsure = staying.iter().any(|id| draft.facts.is_zone_unknown(*id));
     // If volumes are bound immediately, the storage driver chooses the zone, and the node follows its volume.
     let chooses = !draft.cluster().scheduling.do_volumes_choose || has(Mistake::VolumesIgnored);
     let replaced = unreplaced(draft);
     let first = if has(Mistake::IdsReused) { 1 } else { draft.cluster().identity.next_node_id };
     let mut state = OperationState::Idle;
-    for turn in 0..count {
-        let node = first + turn as NodeId;
-        let replaces = replaced.get(turn).copied();
+    for offset in 0..count {
+        let node = first + offset as NodeId;
+        let replaces = replaced.get(offset).copied();
         let lost = replaces.and_then(|node| draft.facts.zone_of(node));
         let emptiest = || zones::emptiest(&loads, lost.as_ref(), is_unsure);
         let zone = if chooses { needed_zone.clone().or_else(emptiest) } else { None };
@@ -137,20 +139,20 @@ mod tests {
     use crate::decision::Truth;
     use crate::policy::{ReplaceRule, ZoneRule};
     use crate::simulation::{
-        Event, Operator, World, assert_wanted, events, found_again, live_through, policy, settle, settled,
+        Event, Operator, World, assert_wanted, converge, converged, events, found_again, live_through, policy,
     };
 
     #[test]
     fn a_silent_node_stays_when_its_drain_is_cancelled() {
-        let (mut world, mut operator) = settled(policy(4, 6, 3));
+        let (mut world, mut operator) = converged(policy(4, 6, 3));
         let drain = |world: &mut World, on| world.objects.get_mut(&4).unwrap().drain_requested = on;
         drain(&mut world, true);
-        settle(&mut world, &mut operator);
+        converge(&mut world, &mut operator);
         world.part(4, world.now + 60, false);
         world.tick(3);
         drain(&mut world, false);
         events(&mut world, &mut operator, 10);
-        settle(&mut world, &mut operator);
+        converge(&mut world, &mut operator);
         assert_wanted(&world, &mut operator);
         assert_eq!(world.objects.keys().copied().collect::<Vec<_>>(), [1, 2, 3, 4]);
     }
@@ -161,10 +163,10 @@ mod tests {
         let mut operator = Operator::new();
         live_through(&mut world, &mut operator, &[Event::Wait(30)]);
         world.objects.get_mut(&4).unwrap().drain_requested = true;
-        settle(&mut world, &mut operator);
+        converge(&mut world, &mut operator);
         assert_eq!(world.disk(4).unwrap().replicas.len(), 0);
         world.objects.get_mut(&4).unwrap().drain_requested = false;
-        settle(&mut world, &mut operator);
+        converge(&mut world, &mut operator);
         assert_wanted(&world, &mut operator);
         assert_eq!(world.objects.keys().copied().collect::<Vec<_>>(), [1, 2, 3, 4]);
     }
@@ -178,13 +180,13 @@ mod tests {
         let mut world = World::new(policy, 3, 7);
         let mut operator = Operator::new();
         live_through(&mut world, &mut operator, &[Event::Wait(30)]);
-        settle(&mut world, &mut operator);
+        converge(&mut world, &mut operator);
         let zone = |id: u64| world.objects[&id].zone.clone();
         let alone = (1..=5).find(|id| (1..=5).filter(|other| zone(*other) == zone(*id)).count() == 1);
         let position = world.volumes.keys().position(|id| Some(*id) == alone).unwrap() as u8;
         let events = [Event::LoseVolume(position), Event::Nodes(3), Event::Wait(30)];
         live_through(&mut world, &mut operator, &events);
-        settle(&mut world, &mut operator);
+        converge(&mut world, &mut operator);
         assert_wanted(&world, &mut operator);
     }
 
@@ -192,7 +194,7 @@ mod tests {
     fn a_successor_gets_another_zone_than_the_lost_node() {
         let mut world = World::new(policy(3, 4, 3), 4, 8);
         let mut operator = Operator::new();
-        settle(&mut world, &mut operator);
+        converge(&mut world, &mut operator);
         let zone = world.objects[&3].zone.clone();
         // Its machine is out of contact and takes no pods, but it still exists.
         world.policy.recovery.replace = ReplaceRule::WhenDown;
@@ -213,14 +215,14 @@ mod tests {
         let zones: Vec<bool> = world.objects.values().map(|object| object.zone.is_some()).collect();
         assert_eq!(zones, [false, true, true]);
         world.places.full = 0;
-        settle(&mut world, &mut operator);
+        converge(&mut world, &mut operator);
         assert_wanted(&world, &mut operator);
         assert_eq!(world.volumes.keys().copied().collect::<Vec<_>>(), [1, 2, 3]);
     }
 
     #[test]
     fn no_more_nodes_are_created_after_three_that_never_served() {
-        let (mut world, mut operator) = settled(policy(3, 4, 3));
+        let (mut world, mut operator) = converged(policy(3, 4, 3));
         world.places.vanishing = u64::MAX;
         world.policy.nodes = 4;
         let events_seen = events(&mut world, &mut operator, 200);
@@ -241,7 +243,7 @@ mod tests {
         events(&mut world, &mut operator, 50);
         assert_eq!(world.identity.next_node_id, 7);
         world.change_specification();
-        settle(&mut world, &mut operator);
+        converge(&mut world, &mut operator);
         assert_wanted(&world, &mut operator);
         assert_eq!(world.identity.failed.len(), 0);
     }

@@ -3,7 +3,7 @@
 use super::zones;
 use crate::draft::Draft;
 use crate::observed::{GroupId, NodeId};
-use crate::placement::{Board, Margin, Shortfall};
+use crate::placement::{Margin, Planner, Shortfall};
 use std::collections::BTreeSet;
 
 /// Nodes that have replicas and keep them.
@@ -23,23 +23,22 @@ pub fn shortage(draft: &Draft, rest: &BTreeSet<NodeId>) -> Option<String> {
 /// Why the data does not fit on these nodes. Simulates the moves in the planner, because comparing sums would miss that
 /// replicas cannot be split and must keep to their zones. The text has no figure that changes with every write.
 pub fn too_little_headroom(draft: &Draft, rest: &BTreeSet<NodeId>) -> Option<String> {
-    let mut picture = draft.facts.after_moves(&draft.memory);
+    let mut placement_input = draft.facts.after_moves(&draft.memory);
     // Ignore cordons, restarts and failed learners, which say nothing about headroom.
-    picture
-        .sites
-        .iter_mut()
-        .for_each(|(id, site)| (site.keeps, site.open) = (rest.contains(id), rest.contains(id)));
-    picture.groups.values_mut().for_each(|group| group.excluded.clear());
-    let mut board = Board::new(&picture);
-    let misplaced: BTreeSet<GroupId> = board.misplaced().collect();
-    for (&id, group) in &picture.groups {
+    placement_input.nodes.iter_mut().for_each(|(id, node_input)| {
+        (node_input.keeps_replicas, node_input.open) = (rest.contains(id), rest.contains(id))
+    });
+    placement_input.groups.values_mut().for_each(|group| group.excluded.clear());
+    let mut planner = Planner::new(&placement_input);
+    let misplaced: BTreeSet<GroupId> = planner.misplaced().collect();
+    for (&id, group) in &placement_input.groups {
         let surplus = group.voters.len().saturating_sub(group.replicas);
         for &from in group.voters.difference(rest).skip(surplus) {
-            if let Some(to) = board.best_target(id, Some(from), |_| false) {
-                board.apply(id, Some(from), Some(to));
+            if let Some(to) = planner.best_target(id, Some(from), |_| false) {
+                planner.apply(id, Some(from), Some(to));
                 continue;
             }
-            let (what, advice) = match board.shortfall(id, Some(from), Margin::Keep) {
+            let (what, advice) = match planner.shortfall(id, Some(from), Margin::Keep) {
                 Shortfall::Memory { .. } => ("into the memory", "spec.resources.limits.memory"),
                 Shortfall::Disk { .. } => ("on the disks", "spec.storage.size"),
                 _ => continue,
@@ -50,7 +49,7 @@ pub fn too_little_headroom(draft: &Draft, rest: &BTreeSet<NodeId>) -> Option<Str
         }
     }
     // A replica that fits nowhere in its zone goes to another one.
-    board.misplaced().any(|group| !misplaced.contains(&group)).then(|| {
+    planner.misplaced().any(|group| !misplaced.contains(&group)).then(|| {
         "the data would fit only with too many replicas of a group in one zone; raise spec.resources.limits.memory or \
          spec.storage.size, or remove keys"
             .to_owned()

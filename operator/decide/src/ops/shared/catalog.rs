@@ -23,7 +23,7 @@ pub fn missing(cluster: &Cluster) -> impl Iterator<Item = (&String, &Wanted)> {
 }
 
 /// Nodes that do not answer and may have replicas.
-pub fn unheard(facts: &Facts) -> Vec<NodeId> {
+pub fn silent_with_data(facts: &Facts) -> Vec<NodeId> {
     let may_have_data = |id: &NodeId, node: &Node| match facts.nodes.get(id) {
         Some(known) => !known.lost && !known.blank,
         None => {
@@ -60,8 +60,9 @@ pub fn with_limits(facts: &Facts, entry: &Keyspace, wanted: &Wanted) -> Keyspace
 }
 
 /// Whether a node should hold replicas in the long run.
-pub fn keeps(facts: &Facts, node: NodeId) -> bool {
-    facts.picture.sites.get(&node).is_some_and(|site| site.keeps) && !facts.has_tombstone(node)
+pub fn keeps_replicas(facts: &Facts, node: NodeId) -> bool {
+    facts.placement_input.nodes.get(&node).is_some_and(|node_input| node_input.keeps_replicas)
+        && !facts.has_tombstone(node)
 }
 
 /// The index at which the catalog or a new shard begins.
@@ -79,7 +80,7 @@ pub fn lacking(facts: &Facts, id: GroupId, members: &BTreeSet<NodeId>) -> Vec<No
         return Vec::new();
     }
     let lacks = |node: &NodeId| !group.is_some_and(|group| group.replicas.contains_key(node));
-    members.iter().copied().filter(|node| lacks(node) && keeps(facts, *node)).collect()
+    members.iter().copied().filter(|node| lacks(node) && keeps_replicas(facts, *node)).collect()
 }
 
 /// Whether a new shard has a leader, and all replicas that it can get.

@@ -9,7 +9,7 @@ pub const HOW_TO_GIVE_UP: &str = "delete the DtKvCluster, delete all its volume 
                                   dtkv.dev/retired=true, and apply it again";
 
 /// The highest number of groups that any volume claim of this store records, even one that is lost or being deleted.
-pub fn noted_groups(cluster: &Cluster, cluster_id: &str) -> GroupId {
+pub fn recorded_groups(cluster: &Cluster, cluster_id: &str) -> GroupId {
     let volumes = cluster.nodes.values().filter_map(|node| node.volume.as_ref());
     let its = volumes.filter(|volume| volume.cluster_id.as_deref() == Some(cluster_id));
     let counting = its.filter(|volume| !volume.lost || !has(Mistake::LostVolumesForgotten));
@@ -45,7 +45,7 @@ pub fn is_of_earlier_store(facts: &Facts, id: NodeId) -> bool {
     let stores = facts.cluster.nodes.values().filter_map(|node| node.store.answer());
     let known = stores.flat_map(|store| store.knows.iter().chain(&store.tombstones).chain([&store.node_id]));
     let is_oldest = known.min().is_some_and(|oldest| id < *oldest);
-    let mut configs = facts.groups.values().map(|group| group.believed());
+    let mut configs = facts.groups.values().map(|group| group.known_config());
     facts.cluster.identity.bootstrapped
         && is_oldest
         && configs.all(|config| config.is_some_and(|config| !config.voters.is_empty() && !config.names(id)))

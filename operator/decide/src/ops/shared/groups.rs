@@ -1,6 +1,6 @@
 //! Which groups exist, if the cluster's status has no record of them: it was lost, or they were made by hand.
 
-use super::catalog::unheard;
+use super::catalog::silent_with_data;
 use super::found;
 use crate::decision::OperationKind;
 use crate::draft::nodes;
@@ -20,7 +20,7 @@ pub fn are_unrecorded(facts: &Facts) -> bool {
     let exists = |group: &Group| group.leader.is_some() || !group.replicas.is_empty();
     let identity = &facts.cluster.identity;
     let is_recorded = identity.bootstrapped || identity.layout.is_some();
-    let are_noted = last_noted(facts) > 0 && !await_restore(facts.cluster);
+    let are_noted = last_recorded(facts) > 0 && !await_restore(facts.cluster);
     let are_unknown = !silent_nodes(facts).is_empty() || !found::lost(facts).is_empty();
     !is_recorded && (are_noted || are_unknown || facts.cluster.groups.values().any(exists))
 }
@@ -48,7 +48,7 @@ pub fn last_reported(cluster: &Cluster) -> GroupId {
 }
 
 /// The highest number of groups in the status or on the volume claims of joined nodes; 0 if none records one.
-pub fn last_noted(facts: &Facts) -> GroupId {
+pub fn last_recorded(facts: &Facts) -> GroupId {
     let joined = facts.nodes.iter().filter(|(_, node)| node.joined);
     let noted = joined.filter_map(|(id, _)| Some(facts.cluster.nodes[id].volume.as_ref()?.groups));
     noted.fold(facts.cluster.identity.groups, GroupId::max)
@@ -65,7 +65,7 @@ pub fn is_layout_interrupted(facts: &Facts) -> bool {
     let joined = |id: &NodeId| facts.nodes.get(id).is_some_and(|node| node.joined);
     let stores: Vec<&Store> = cluster.nodes.values().filter_map(|node| node.store.answer()).collect();
     let is_young = stores.iter().all(|store| store.tombstones.is_empty() && store.knows.iter().all(joined));
-    are_unrecorded(facts) && is_young && last_noted(facts) == 0 && !(1..=last_reported(cluster)).all(began)
+    are_unrecorded(facts) && is_young && last_recorded(facts) == 0 && !(1..=last_reported(cluster)).all(began)
 }
 
 /// Whether the first groups are to come from a backup, so that none may be created empty or recorded as found.
@@ -99,7 +99,7 @@ pub fn unreported(cluster: &Cluster) -> Vec<GroupId> {
 /// Nodes that may have groups and do not report them: they are silent, or lost and not removed yet.
 pub fn absent(facts: &Facts) -> Vec<NodeId> {
     let lost = facts.nodes.iter().filter(|(id, node)| node.lost && !node.blank && !facts.has_tombstone(**id));
-    unheard(facts).into_iter().chain(lost.map(|(id, _)| *id)).collect()
+    silent_with_data(facts).into_iter().chain(lost.map(|(id, _)| *id)).collect()
 }
 
 /// What the creation of a group or keyspace has to wait for if no majority of the nodes answers, because a minority may

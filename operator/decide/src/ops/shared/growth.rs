@@ -6,7 +6,7 @@ use crate::keyspace::Wanted;
 use crate::observed::{Cluster, GroupId};
 use dtkv_client::v1::Keyspace;
 use dtkv_client::v1::keyspace::State;
-use dtkv_planner::growth::{Situation, Verdict};
+use dtkv_planner::growth::{GrowthInput, Verdict};
 
 /// The keyspaces that may split. Only a keyspace with an object has an allowance, so no other does.
 pub fn candidates(cluster: &Cluster) -> impl Iterator<Item = (&Keyspace, &Wanted)> {
@@ -23,11 +23,11 @@ pub fn candidates(cluster: &Cluster) -> impl Iterator<Item = (&Keyspace, &Wanted
 }
 
 /// The input for decisions on splits: the cluster after the moves in progress.
-pub fn situation(draft: &Draft) -> Situation {
+pub fn growth_input(draft: &Draft) -> GrowthInput {
     let cluster = draft.cluster();
     let joined = draft.facts.nodes.iter().filter(|(_, node)| node.joined);
-    Situation {
-        picture: draft.facts.after_moves(&draft.memory),
+    GrowthInput {
+        placement_input: draft.facts.after_moves(&draft.memory),
         nodes: joined
             .filter_map(|(id, _)| Some((*id, cluster.nodes[id].store.answer()?.usage.clone())))
             .collect(),
@@ -47,9 +47,9 @@ pub fn shards_to_confirm(cluster: &Cluster) -> Vec<GroupId> {
         return Vec::new();
     }
     let facts = Facts::of(cluster);
-    let situation = situation(&Draft::new(&facts));
+    let growth_input = growth_input(&Draft::new(&facts));
     let shards = |(entry, wanted): (&Keyspace, &Wanted)| {
-        situation
+        growth_input
             .shards_to_confirm(&Keyspace { max_shards: wanted.max_shards, ..entry.clone() }, wanted.shards)
     };
     candidates(cluster).flat_map(shards).collect()
@@ -57,9 +57,9 @@ pub fn shards_to_confirm(cluster: &Cluster) -> Vec<GroupId> {
 
 /// The planner's verdict, limited by the namespace's allowance. The minimum number of shards was checked against the
 /// allowance before.
-pub fn judge(situation: &Situation, entry: &Keyspace, wanted: &Wanted) -> Verdict {
-    match situation.judge(&Keyspace { max_shards: wanted.max_shards, ..entry.clone() }, wanted.shards) {
-        Verdict::Split(..) | Verdict::NoRoom(_) if wanted.is_allowance_spent && entry.shards >= wanted.shards => Verdict::Refuse(
+pub fn evaluate(growth_input: &GrowthInput, entry: &Keyspace, wanted: &Wanted) -> Verdict {
+    match growth_input.evaluate(&Keyspace { max_shards: wanted.max_shards, ..entry.clone() }, wanted.shards) {
+        Verdict::Split(..) | Verdict::NoHeadroom(_) if wanted.is_allowance_spent && entry.shards >= wanted.shards => Verdict::Refuse(
             "a shard is too large or too busy, but the namespace has all the shards of its allowance; ask the cluster's \
                  owner to raise spec.keyspaces".into()),
         verdict => verdict,

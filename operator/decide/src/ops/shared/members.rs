@@ -65,7 +65,9 @@ pub fn take(draft: &mut Draft, id: GroupId, group: &GroupFacts, next: Next) -> b
 /// The healthy voter that should lead next: if possible one that may lead groups, then by priority, and then the one
 /// with most of the log. Never one whose node evicts its leaders, because it would hand the group back.
 pub fn successor(draft: &Draft, group: &GroupFacts, leader: &Leader, not: NodeId) -> Option<NodeId> {
-    let rank = |node: &NodeId| draft.facts.picture.sites.get(node).map(|site| (site.leads, site.priority));
+    let rank = |node: &NodeId| {
+        draft.facts.placement_input.nodes.get(node).map(|node_input| (node_input.leads, node_input.priority))
+    };
     let serves = |node: &NodeId| draft.facts.nodes.get(node).is_some_and(|facts| facts.serving);
     let keeps_it =
         |node: &NodeId| draft.cluster().nodes[node].store.answer().is_some_and(|store| !store.evicting);

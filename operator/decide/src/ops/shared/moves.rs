@@ -4,7 +4,7 @@ use super::members;
 use crate::decision::{MovePhase, MoveStatus, OperationKind};
 use crate::draft::Draft;
 use crate::facts::{GroupFacts, Health};
-use crate::memory::{MoveNote, MoveReason};
+use crate::memory::{MoveReason, MoveRecord};
 use crate::observed::{GroupId, Leader, NodeId};
 use crate::placement::membership::{Goal, Learner, Next, Progress};
 use std::collections::BTreeMap;
@@ -131,9 +131,9 @@ pub fn new_move(
     add: NodeId,
     remove: Option<NodeId>,
     reason: MoveReason,
-) -> MoveNote {
+) -> MoveRecord {
     let since = draft.cluster().now;
-    MoveNote {
+    MoveRecord {
         add,
         remove,
         reason,
@@ -145,7 +145,7 @@ pub fn new_move(
 }
 
 /// The goal of a move, for the planner.
-pub fn goal(note: &MoveNote) -> Goal {
+pub fn goal(note: &MoveRecord) -> Goal {
     Goal { add: Some(note.add), remove: note.remove, voters: note.voters }
 }
 
@@ -178,7 +178,7 @@ pub fn obstacle(
 
 /// Moves in progress, for the status.
 pub fn statuses(draft: &Draft) -> Vec<MoveStatus> {
-    let phase = |id: &GroupId, note: &MoveNote| {
+    let phase = |id: &GroupId, note: &MoveRecord| {
         let config = draft.facts.groups.get(id).and_then(|group| group.leader).map(|leader| &leader.config);
         match config {
             Some(config) if !config.outgoing.is_empty() => MovePhase::Change,
@@ -187,7 +187,7 @@ pub fn statuses(draft: &Draft) -> Vec<MoveStatus> {
             _ => MovePhase::AddLearner,
         }
     };
-    let status = |(id, note): (&GroupId, &MoveNote)| MoveStatus {
+    let status = |(id, note): (&GroupId, &MoveRecord)| MoveStatus {
         group: *id,
         add: Some(note.add),
         remove: note.remove,

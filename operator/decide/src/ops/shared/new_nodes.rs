@@ -41,10 +41,10 @@ pub fn withdraw(draft: &mut Draft, id: NodeId, withdrawal: Withdrawal) -> bool {
 }
 
 /// Withdraws all new nodes before a voter gives up its pod. Returns whether none of them has a pod any more.
-pub fn make_way_for(draft: &mut Draft, voter: NodeId) -> bool {
+pub fn preempt_new_nodes_for(draft: &mut Draft, voter: NodeId) -> bool {
     let withdrawal = Withdrawal::ForVoter { voter, until: draft.cluster().now + HAND_OFF };
     let mut is_clear = true;
-    for id in draft.facts.yielding_nodes() {
+    for id in draft.facts.preemptible_nodes() {
         is_clear &= !withdraw(draft, id, withdrawal);
     }
     is_clear && !draft.steps.iter().any(|step| matches!(step, Step::CreatePod { .. }))

@@ -7,7 +7,7 @@ use crate::draft::Draft;
 use crate::facts::GroupFacts;
 use crate::memory::MoveReason;
 use crate::observed::{GroupId, NodeId};
-use crate::placement::Board;
+use crate::placement::Planner;
 use dtkv_client::keyspace::CATALOG_GROUP;
 use std::cmp::Reverse;
 
@@ -44,8 +44,8 @@ pub fn due(draft: &Draft) -> Vec<Repair> {
 }
 
 /// A planner for repairs, with all moves that are decided so far.
-pub fn board(draft: &Draft) -> Board {
-    Board::new(&draft.facts.for_repairs(&draft.memory))
+pub fn planner(draft: &Draft) -> Planner {
+    Planner::new(&draft.facts.for_repairs(&draft.memory))
 }
 
 /// The repairs that a group needs. A group with a surplus voter needs none, because it removes the one that does not

@@ -11,7 +11,7 @@ use crate::step::Step;
 use std::collections::BTreeSet;
 
 /// Whether the pod of a new node has to wait for its volume, which determines the zone.
-pub fn decides(draft: &Draft, id: NodeId) -> bool {
+pub fn is_awaiting_zone(draft: &Draft, id: NodeId) -> bool {
     let cluster = draft.cluster();
     let node = &cluster.nodes[&id];
     let lacks_zone = node.object.as_ref().is_some_and(|object| object.zone.is_none());
@@ -33,7 +33,7 @@ pub fn decides(draft: &Draft, id: NodeId) -> bool {
 pub fn may_bring_zone(draft: &Draft, staying: &[NodeId]) -> bool {
     let policy = &draft.cluster().policy;
     let (coming, there): (Vec<NodeId>, Vec<NodeId>) =
-        staying.iter().copied().partition(|id| decides(draft, *id));
+        staying.iter().copied().partition(|id| is_awaiting_zone(draft, *id));
     let zones: BTreeSet<String> = there.into_iter().filter_map(|id| draft.facts.zone_of(id)).collect();
     !coming.is_empty() && policy.zones == ZoneRule::Required && zones.len() < policy.replicas as usize
 }

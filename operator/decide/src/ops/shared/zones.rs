@@ -7,11 +7,11 @@ use crate::policy::ZoneRule;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The longest back-off between two tries.
-const PAUSE_MAX: Seconds = 3_600;
+const BACK_OFF_MAX: Seconds = 3_600;
 
 /// Exponential back-off: `first`, multiplied by four for each try.
-pub fn pause(first: Seconds, tries: u32) -> Seconds {
-    (first << (2 * tries.min(16))).min(PAUSE_MAX)
+pub fn back_off(first: Seconds, tries: u32) -> Seconds {
+    (first << (2 * tries.min(16))).min(BACK_OFF_MAX)
 }
 
 /// Whether nodes run in their recorded zones. If not, zones were renamed or come from another label, and new names do
@@ -35,14 +35,14 @@ pub fn unreadable(cluster: &Cluster) -> Option<&'static str> {
 
 /// The number of nodes and bytes in each usable zone.
 pub fn loads(draft: &Draft, staying: &[NodeId]) -> BTreeMap<String, (usize, u64)> {
-    let board = draft.board();
+    let planner = draft.planner();
     let mut zones: BTreeMap<String, (usize, u64)> =
         draft.cluster().zones.iter().map(|zone| (zone.clone(), (0, 0))).collect();
     for &id in staying {
         let zone = draft.facts.zone_of(id);
         if let Some(load) = zone.and_then(|zone| zones.get_mut(&zone)) {
             load.0 += 1;
-            load.1 += board.bytes(id);
+            load.1 += planner.bytes(id);
         }
     }
     zones
@@ -91,7 +91,7 @@ pub fn are_too_few(draft: &Draft, rest: &BTreeSet<NodeId>) -> bool {
 /// The number of known zones of these nodes, and the nodes whose zone is unknown. Machines without a zone share one.
 fn count(draft: &Draft, nodes: &BTreeSet<NodeId>) -> (usize, Vec<NodeId>) {
     let (unknown, known): (Vec<NodeId>, Vec<NodeId>) =
-        nodes.iter().copied().partition(|id| draft.facts.is_place_unknown(*id));
+        nodes.iter().copied().partition(|id| draft.facts.is_zone_unknown(*id));
     let zones: BTreeSet<Option<String>> = known.iter().map(|id| draft.facts.zone_of(*id)).collect();
     (zones.len(), unknown)
 }
@@ -100,7 +100,7 @@ fn count(draft: &Draft, nodes: &BTreeSet<NodeId>) -> (usize, Vec<NodeId>) {
 /// known may be in the one that seems to be missing.
 pub fn lacks_one(draft: &Draft, staying: &[NodeId]) -> bool {
     let cluster = draft.cluster();
-    let is_unknown = |id: &NodeId| draft.facts.is_place_unknown(*id);
+    let is_unknown = |id: &NodeId| draft.facts.is_zone_unknown(*id);
     if staying.iter().any(is_unknown) && !has(Mistake::PlacesGuessed) {
         return false;
     }

@@ -11,7 +11,7 @@ pub fn run(draft: &mut Draft) -> OperationState {
     let has_choice = |id: &NodeId| {
         let volume = cluster.nodes[id].volume.as_ref();
         volume.is_some_and(|volume| volume.binding == Binding::Bound && volume.zone.is_none())
-            && volumes::decides(draft, *id)
+            && volumes::is_awaiting_zone(draft, *id)
     };
     let open: Vec<NodeId> = draft.facts.staying().filter(has_choice).collect();
     if open.is_empty() {
@@ -38,13 +38,13 @@ pub fn run(draft: &mut Draft) -> OperationState {
 #[cfg(test)]
 mod tests {
     use crate::policy::ZoneRule;
-    use crate::simulation::{Disks, assert_wanted, settle, with_zones, zones};
+    use crate::simulation::{Disks, assert_wanted, converge, with_zones, zones};
 
     #[test]
     fn nodes_follow_volumes_that_are_bound_at_once() {
         for disks in [Disks::ByNumber, Disks::AtOnce, Disks::Anywhere, Disks::WithPods] {
             let (mut world, mut operator) = with_zones(3, ZoneRule::Required, disks);
-            settle(&mut world, &mut operator);
+            converge(&mut world, &mut operator);
             assert_wanted(&world, &mut operator);
             assert_eq!((zones(&world).len(), world.identity.next_node_id), (3, 4), "{disks:?}");
         }

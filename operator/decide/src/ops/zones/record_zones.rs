@@ -6,14 +6,14 @@
 use crate::draft::Draft;
 use crate::observed::{Cluster, Node, NodeId, Process, Seconds};
 use crate::ops::OperationState;
-use crate::ops::shared::zones::{are_zones_the_same, pause};
+use crate::ops::shared::zones::{are_zones_the_same, back_off};
 use crate::planted::{Mistake, has};
 use crate::policy::ZoneRule;
 use crate::step::Step;
 
 /// The first back-off between tries to record a zone. Tries fail as long as the CRDs are older than the operator,
 /// because those do not allow a zone to be set later.
-const AGAIN: Seconds = 60;
+const RETRY_BACK_OFF: Seconds = 60;
 
 pub fn run(draft: &mut Draft) -> OperationState {
     let cluster = draft.cluster();
@@ -37,7 +37,7 @@ pub fn run(draft: &mut Draft) -> OperationState {
             continue;
         }
         let (tries, last) = draft.memory.zones.get(&id).copied().unwrap_or_default();
-        let is_due = tries == 0 || cluster.now >= last + pause(AGAIN, tries - 1);
+        let is_due = tries == 0 || cluster.now >= last + back_off(RETRY_BACK_OFF, tries - 1);
         if is_due && draft.take(Step::SetZone { node: id, zone: zone.clone() }) {
             draft.memory.zones.insert(id, (tries + 1, cluster.now));
         }
@@ -68,20 +68,20 @@ mod tests {
     use crate::decision::Truth;
     use crate::policy::ZoneRule;
     use crate::simulation::{
-        Disks, Event, World, assert_wanted, found_again, live_through, settle, with_zones,
+        Disks, Event, World, assert_wanted, converge, found_again, live_through, with_zones,
     };
     use crate::step::Step;
 
     #[test]
     fn adopted_nodes_get_the_zone_that_they_run_in_once() {
         let (mut world, mut operator) = found_again(8);
-        settle(&mut world, &mut operator);
+        converge(&mut world, &mut operator);
         let zones =
             |world: &World| -> Vec<_> { world.objects.values().map(|object| object.zone.clone()).collect() };
         let first = zones(&world);
         assert!(first.iter().all(Option::is_some), "{first:?}");
         live_through(&mut world, &mut operator, &[Event::KillPod(0), Event::Full(100), Event::Wait(39)]);
-        settle(&mut world, &mut operator);
+        converge(&mut world, &mut operator);
         assert_eq!(zones(&world), first);
         assert_wanted(&world, &mut operator);
     }
@@ -108,7 +108,7 @@ mod tests {
     #[test]
     fn no_zone_is_recorded_after_the_zones_were_renamed() {
         let (mut world, mut operator) = found_again(8);
-        settle(&mut world, &mut operator);
+        converge(&mut world, &mut operator);
         world.objects.get_mut(&1).unwrap().zone = None;
         // Another label: machines are in other zones than nodes were given.
         world.zones = ["rack-0", "rack-1", "rack-2"].map(String::from).into();
@@ -123,18 +123,18 @@ mod tests {
     #[test]
     fn a_zone_that_contradicts_the_volume_is_corrected_without_a_restart() {
         let (mut world, mut operator) = with_zones(3, ZoneRule::Preferred, Disks::WithPods);
-        settle(&mut world, &mut operator);
+        converge(&mut world, &mut operator);
         let right = world.objects[&2].zone.clone();
         let pod = world.pods[&2].uid.clone();
         let wrong = world.zones.iter().find(|zone| Some(*zone) != right.as_ref()).cloned();
         world.objects.get_mut(&2).unwrap().zone = wrong.clone();
-        settle(&mut world, &mut operator);
+        converge(&mut world, &mut operator);
         assert_eq!((&world.objects[&2].zone, &world.pods[&2].uid), (&right, &pod));
         // Again, but with a pod that was made for the wrong zone before the operator noticed.
         world.objects.get_mut(&2).unwrap().zone = wrong.clone();
         world.end_pod(2);
         live_through(&mut world, &mut operator, &[Event::Wait(1)]);
-        settle(&mut world, &mut operator);
+        converge(&mut world, &mut operator);
         assert_wanted(&world, &mut operator);
         assert_eq!((&world.objects[&2].zone, &world.pods[&2].pinned_to), (&right, &right));
     }

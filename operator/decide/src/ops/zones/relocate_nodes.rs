@@ -13,9 +13,9 @@ use crate::step::{PodDeletion, Step};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// How long a pod waits for a machine in its zone, which an autoscaler may add.
-const FOR_ROOM: Seconds = 300;
+const MACHINE_WAIT: Seconds = 300;
 /// How long a pod waits in a zone where it can never run.
-const FOR_NOTHING: Seconds = 15;
+const UNUSABLE_ZONE_WAIT: Seconds = 15;
 
 pub fn run(draft: &mut Draft) -> OperationState {
     let cluster = draft.cluster();
@@ -55,7 +55,7 @@ fn given<'a>(draft: &Draft<'a>, id: NodeId) -> Option<&'a String> {
 fn renew(draft: &mut Draft, id: NodeId) {
     let (Some((pod, _)), Some(zone)) = (waiting(draft, id), given(draft, id)) else { return };
     // Waits first, because a webhook may pin every new pod, which would cause a loop.
-    let is_due = draft.cluster().now >= pod.created + FOR_NOTHING;
+    let is_due = draft.cluster().now >= pod.created + UNUSABLE_ZONE_WAIT;
     if is_due && pod.pinned_to.as_ref().is_some_and(|pinned| pinned != zone) {
         draft.take(Step::DeletePod { node: id, uid: pod.uid.clone(), why: PodDeletion::Misplaced });
     }
@@ -85,8 +85,8 @@ fn relocate(draft: &mut Draft, id: NodeId) -> bool {
         return false;
     }
     let tries = draft.memory.unplaced.get(&id).cloned().unwrap_or_default();
-    let first = if cluster.zones.contains(current) { FOR_ROOM } else { FOR_NOTHING };
-    if cluster.now < since.max(tries.last) + zones::pause(first, tries.count) {
+    let first = if cluster.zones.contains(current) { MACHINE_WAIT } else { UNUSABLE_ZONE_WAIT };
+    if cluster.now < since.max(tries.last) + zones::back_off(first, tries.count) {
         return false;
     }
     let mut tried = tries.zones;
@@ -132,7 +132,7 @@ fn elsewhere(draft: &Draft, id: NodeId, current: &String) -> BTreeMap<String, (u
 mod tests {
     use crate::decide::progress::STALLED_AFTER;
     use crate::policy::ZoneRule;
-    use crate::simulation::{Disks, assert_wanted, settle, with_zones, zones};
+    use crate::simulation::{Disks, assert_wanted, converge, with_zones, zones};
     use crate::step::Step;
     use std::collections::BTreeSet;
 
@@ -140,7 +140,7 @@ mod tests {
     fn an_empty_node_without_a_machine_moves_to_another_zone() {
         let (mut world, mut operator) = with_zones(3, ZoneRule::Preferred, Disks::WithPods);
         world.places.closed.insert("zone-1".into(), u64::MAX);
-        settle(&mut world, &mut operator);
+        converge(&mut world, &mut operator);
         assert_wanted(&world, &mut operator);
         assert!(!zones(&world).contains("zone-1"), "{:?}", zones(&world));
         assert_eq!(world.identity.next_node_id, 4, "no volume is left behind");
@@ -149,7 +149,7 @@ mod tests {
     #[test]
     fn an_empty_node_without_a_machine_moves_after_longer_pauses() {
         let (mut world, mut operator) = with_zones(3, ZoneRule::Preferred, Disks::WithPods);
-        settle(&mut world, &mut operator);
+        converge(&mut world, &mut operator);
         world.policy.nodes = 4;
         world.places.full = u64::MAX;
         let mut moves = Vec::new();
@@ -165,14 +165,14 @@ mod tests {
         assert!((8..=12).contains(&moves.len()), "{} moves in 500 minutes", moves.len());
         assert_eq!(moves[..3].iter().collect::<BTreeSet<_>>().len(), 3, "every zone is tried: {moves:?}");
         world.places.full = 0;
-        settle(&mut world, &mut operator);
+        converge(&mut world, &mut operator);
         assert_wanted(&world, &mut operator);
     }
 
     #[test]
     fn a_move_to_another_zone_without_a_machine_is_no_progress() {
         let (mut world, mut operator) = with_zones(3, ZoneRule::Preferred, Disks::WithPods);
-        settle(&mut world, &mut operator);
+        converge(&mut world, &mut operator);
         world.policy.nodes = 4;
         world.places.full = u64::MAX;
         let deadline = world.now + STALLED_AFTER + 60;
@@ -193,7 +193,7 @@ mod tests {
         }
         assert_eq!((zones(&world).len(), world.identity.next_node_id), (3, 4));
         world.places.closed.clear();
-        settle(&mut world, &mut operator);
+        converge(&mut world, &mut operator);
         assert_wanted(&world, &mut operator);
     }
 }

@@ -17,21 +17,21 @@ pub fn run(draft: &mut Draft) -> OperationState {
 
 /// Begins the moves that repair zones, at most `moves` at a time, whatever the rebalance mode.
 pub fn repair(draft: &mut Draft, moves: u32) -> OperationState {
-    let mut board = draft.board();
-    let misplaced: Vec<GroupId> = board.misplaced().collect();
+    let mut planner = draft.planner();
+    let misplaced: Vec<GroupId> = planner.misplaced().collect();
     let mut budget = Budget::of(draft, moves);
     let mut possible = false;
     for group in misplaced {
         if draft.memory.moves.contains_key(&group) || budget.is_spent() {
             continue;
         }
-        let Some((from, to)) = board.zone_repair(group) else { continue };
+        let Some((from, to)) = planner.zone_repair(group) else { continue };
         if !draft.facts.groups[&group].is_at_rest() {
             continue;
         }
         possible = true;
         if moves::begin(draft, &mut budget, group, to, Some(from), MoveReason::Zones) {
-            board.apply(group, Some(from), Some(to));
+            planner.apply(group, Some(from), Some(to));
         }
     }
     if possible {

@@ -25,7 +25,7 @@ fn a_restore_outlives_pods_operators_and_its_own_object() {
         let (mut world, mut operator) = restoring(seed.into(), None);
         for event in turmoil(&mut world) {
             live_through(&mut world, &mut operator, &[event]);
-            match world.dice(30) {
+            match world.random_below(30) {
                 0 if !world.identity.bootstrapped => {
                     live_through(&mut world, &mut operator, &[Event::Recreate])
                 }
@@ -33,7 +33,7 @@ fn a_restore_outlives_pods_operators_and_its_own_object() {
                 _ => {}
             }
         }
-        settle(&mut world, &mut operator);
+        converge(&mut world, &mut operator);
         assert_wanted(&world, &mut operator);
     }
 }
@@ -48,7 +48,7 @@ fn restoring_grown(max_nodes: Option<u32>) -> (World, Operator) {
 }
 
 fn assert_restored_on(world: &mut World, operator: &mut Operator, nodes: usize) {
-    settle(world, operator);
+    converge(world, operator);
     assert_eq!((world.objects.len(), world.identity.bootstrapped), (nodes, true));
     assert!(world.disks.values().any(|disk| disk.is_restored));
 }
@@ -103,7 +103,7 @@ fn no_empty_group_is_created_beside_the_pod_of_a_cancelled_restore() {
     world.backup.as_mut().unwrap().pod = Restore::Cancelled;
     assert_eq!(operator.decide(&mut world).steps, [Step::EndRestore]);
     world.backup = None;
-    settle(&mut world, &mut operator);
+    converge(&mut world, &mut operator);
     assert_wanted(&world, &mut operator);
 }
 
@@ -133,7 +133,7 @@ fn a_cluster_starts_empty_only_once_it_has_read_that_there_is_no_backup() {
         world.backup.as_mut().unwrap().damaged = None;
         let turmoil = turmoil(&mut world);
         live_through(&mut world, &mut operator, &turmoil);
-        settle(&mut world, &mut operator);
+        converge(&mut world, &mut operator);
         assert_wanted(&world, &mut operator);
         assert_eq!(world.backup.unwrap().pod, Restore::Idle, "the pod and its rights are left");
     }
@@ -159,7 +159,7 @@ fn the_last_group_is_missed_if_its_volume_is_lost_after_the_restore() {
 
 #[test]
 fn volumes_with_data_are_not_restored_over() {
-    let (mut world, mut operator) = settled(policy(3, 7, 3));
+    let (mut world, mut operator) = converged(policy(3, 7, 3));
     live_through(&mut world, &mut operator, &[Event::Recreate]);
     world.backup = restoring(1, None).0.backup;
     assert!(events(&mut world, &mut operator, 40).contains(&"BackupIgnored"));

@@ -10,7 +10,7 @@ use crate::simulation::*;
 
 /// A cluster that has lost these volumes, with a recovery that names them.
 fn struck(policy: Policy, lost: &[NodeId]) -> (World, Operator) {
-    let (mut world, mut operator) = settled(policy);
+    let (mut world, mut operator) = converged(policy);
     for node in lost {
         world.volumes.remove(node);
         world.pods.remove(node);
@@ -60,7 +60,7 @@ fn an_approved_recovery_revives_exactly_the_groups_without_a_quorum() {
         approve(&mut world);
         let faults = turmoil(&mut world);
         live_through(&mut world, &mut operator, &faults);
-        settle(&mut world, &mut operator);
+        converge(&mut world, &mut operator);
         assert_wanted(&world, &mut operator);
         assert_eq!(revived(&world), without_quorum);
         assert_says(

@@ -6,7 +6,7 @@ use crate::simulation::disasters::{Backup, turmoil};
 use crate::simulation::*;
 
 fn with_carts(nodes: u32, shards: u32) -> (World, Operator) {
-    let (mut world, mut operator) = settled(policy(nodes, 1, 3));
+    let (mut world, mut operator) = converged(policy(nodes, 1, 3));
     world.want("carts", shards, 0);
     ends_as_wanted(&mut world, &mut operator);
     (world, operator)
@@ -14,7 +14,7 @@ fn with_carts(nodes: u32, shards: u32) -> (World, Operator) {
 
 fn ends_as_wanted(world: &mut World, operator: &mut Operator) {
     world.end_faults();
-    settle(world, operator);
+    converge(world, operator);
     assert_wanted(world, operator);
 }
 
@@ -31,7 +31,7 @@ fn replicas_and_leaders_of_each_keyspace_spread_over_new_nodes() {
         let mut operator = Operator::new();
         world.want("carts", 16, 0);
         world.want("orders", 16, 0);
-        settle(&mut world, &mut operator);
+        converge(&mut world, &mut operator);
         world.policy.nodes = 6;
         ends_as_wanted(&mut world, &mut operator);
         for (entry, node) in
@@ -50,7 +50,7 @@ fn replicas_and_leaders_of_each_keyspace_spread_over_new_nodes() {
 
 #[test]
 fn the_first_keyspace_outlives_its_operator_and_a_node_at_every_step() {
-    let start = settled(policy(4, 1, 3)).0;
+    let start = converged(policy(4, 1, 3)).0;
     let mut renumbered = 0;
     for (rounds, steps) in (0..6).flat_map(|rounds| (0..5).map(move |steps| (rounds, steps))) {
         for fault in [Event::LoseVolume(steps), Event::Nodes(2), Event::Recreate] {
@@ -133,7 +133,7 @@ fn finds_a_keyspace_that_is_destroyed_with_its_object() {
 
 #[test]
 fn the_catalog_waits_for_every_node_and_its_data_format() {
-    let (mut world, mut operator) = settled(policy(4, 1, 3));
+    let (mut world, mut operator) = converged(policy(4, 1, 3));
     world.want("carts", 1, 0);
     let mut seen = world.observe(operator.epoch, &Default::default());
     let Reach::Answered(store) = &mut seen.nodes.get_mut(&4).unwrap().store else { panic!() };
@@ -168,7 +168,7 @@ fn catalog_and_shards_are_revived_and_a_forgotten_keyspace_is_kept() {
     world.recoveries.insert("r".into(), Recovery { lost: vec![2, 3], ..Recovery::default() });
     events(&mut world, &mut operator, 20);
     world.recoveries.values_mut().for_each(|it| it.approved = Some(it.status.proposal.hash.clone()));
-    settle(&mut world, &mut operator);
+    converge(&mut world, &mut operator);
     assert_says(&mut world, &mut operator, "carts", "no empty one");
     assert!(forgotten.group_ids().all(|id| world.live_voters(id).len() == 3));
     world.condemn("carts");
@@ -194,12 +194,12 @@ fn a_keyspace_of_the_backup_is_restored_and_grows() {
 
 #[test]
 fn an_interrupted_restore_of_a_keyspace_is_not_completed_empty_and_blocks_nothing() {
-    let (mut world, mut operator) = settled(policy(4, 1, 3));
+    let (mut world, mut operator) = converged(policy(4, 1, 3));
     assert!((0..3).all(|_| world.restore_keyspace(2, &[4])));
     world.want("restored", 2, 0);
     world.policy.nodes = 3;
     world.policy.revision = "r2".into();
-    settle(&mut world, &mut operator);
+    converge(&mut world, &mut operator);
     assert_says(&mut world, &mut operator, "restored", "from the backup c/b");
     assert_eq!((world.groups.len(), world.objects.len()), (3, 3));
     world.condemn("restored");
@@ -298,7 +298,7 @@ fn rate_limits_wait_for_older_nodes_and_a_quota_does_not() {
     world.want_rates("carts", 100, 0);
     for older in [vec![1, 2, 3], vec![3]] {
         world.keyspaces.without_rate_limits = older.into_iter().collect();
-        settle(&mut world, &mut operator);
+        converge(&mut world, &mut operator);
         assert_eq!((world.keyspaces.entries["carts"].quota_bytes, rates_of_carts(&world)), (7, (0, 0)));
     }
     world.keyspaces.without_rate_limits.clear();

@@ -28,7 +28,7 @@ fn wait(world: &mut World, operator: &mut Operator, seconds: u64) -> Decision {
 
 fn most_elections(world: &mut World, operator: &mut Operator) -> u32 {
     world.groups.values_mut().for_each(|group| group.elections = 0);
-    settle(world, operator);
+    converge(world, operator);
     world.groups.values().map(|group| group.elections).max().unwrap()
 }
 
@@ -83,7 +83,7 @@ fn a_leader_whose_followers_are_cordoned_hands_over_to_its_new_replica() {
 #[test]
 fn only_a_blank_replica_is_destroyed_under_the_first_configuration() {
     for (matched, is_destroyed) in [(0, true), (7, false)] {
-        let (mut world, mut operator) = settled(policy(4, 1, 3));
+        let (mut world, mut operator) = converged(policy(4, 1, 3));
         let group = world.groups.get_mut(&1).unwrap();
         group.config.index = 0;
         let spare = (1..=4).find(|node| !group.config.names(*node)).unwrap();
@@ -95,7 +95,7 @@ fn only_a_blank_replica_is_destroyed_under_the_first_configuration() {
 
 /// Six nodes, each with four replicas of 100 MiB and with memory for no fifth.
 fn nearly_full() -> (World, Operator) {
-    let (mut world, operator) = settled(policy(6, 8, 3));
+    let (mut world, operator) = converged(policy(6, 8, 3));
     world.groups.values_mut().for_each(|group| group.bytes = 100 * MIB);
     world.memory_limit = Some(640 * MIB);
     (world, operator)
@@ -111,7 +111,7 @@ fn a_scale_in_or_drain_waits_for_enough_memory() {
         assert!(message(&decision, "ScaleInBlocked").contains("memory"), "{:?}", decision.conditions);
         assert!(world.objects.values().all(|object| !object.offline));
         world.memory_limit = Some(1_024 * MIB);
-        settle(&mut world, &mut operator);
+        converge(&mut world, &mut operator);
         assert_eq!(world.objects.values().filter(|object| !object.offline).count(), 5);
         assert!((1..=6).all(|node| !world.lacks_memory(node)));
     }
@@ -129,7 +129,7 @@ fn a_drain_stops_when_the_data_has_grown_and_lets_the_nodes_restart() {
 
 #[test]
 fn a_lost_replica_is_replaced_even_if_memory_gets_short() {
-    let (mut world, mut operator) = settled(policy(3, 4, 3));
+    let (mut world, mut operator) = converged(policy(3, 4, 3));
     world.groups.values_mut().for_each(|group| group.bytes = 100 * MIB);
     world.memory_limit = Some(570 * MIB);
     world.happen(&Event::LoseVolume(1));
@@ -146,7 +146,7 @@ fn the_pod_of_an_empty_successor_does_not_open_the_budget() {
         world.tick(1);
         let mut drained = world.clone();
         drained.evict(0);
-        assert_eq!(drained.history.wrongs, Vec::<String>::new());
+        assert_eq!(drained.history.violations, Vec::<String>::new());
     }
     assert!(world.groups.values().all(|group| !group.config.names(2)), "the node was not replaced");
 }
@@ -180,7 +180,7 @@ fn groups_with_too_few_voters_close_the_budget_and_those_with_keys_grow_first() 
 
 #[test]
 fn a_learner_without_the_entry_that_added_it_has_not_caught_up_with_a_short_log() {
-    let (mut world, mut operator) = settled(policy(3, 4, 3));
+    let (mut world, mut operator) = converged(policy(3, 4, 3));
     world.policy.nodes = 4;
     let mut memory = Memory::default();
     while world.groups.values().all(|group| group.config.learners.is_empty()) {
@@ -217,7 +217,7 @@ fn work_without_progress_is_reported_with_its_cause_until_it_goes_on() {
     let memory = Memory { progress: decision.memory.progress.clone(), ..Memory::default() };
     assert!(decide(&world.observe(operator.epoch, &memory)).events.contains(event));
     world.end_faults();
-    settle(&mut world, &mut operator);
+    converge(&mut world, &mut operator);
     assert_wanted(&world, &mut operator);
 }
 
@@ -226,7 +226,7 @@ fn groups_that_look_unhealthy_before_every_move_stall_the_balancing() {
     let (mut world, mut operator) = lived(policy(3, 4, 3));
     world.policy.nodes = 6;
     world.policy.rebalance.mode = RebalanceMode::Manual;
-    settle(&mut world, &mut operator);
+    converge(&mut world, &mut operator);
     world.policy.rebalance.mode = RebalanceMode::Automatic;
     let mut decision = Decision::default();
     for _ in 0..62 {

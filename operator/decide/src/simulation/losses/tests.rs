@@ -18,7 +18,7 @@ fn state(world: &mut World, operator: &mut Operator, kind: &str) -> (Truth, &'st
 /// The status is lost `seconds` after these machines have disappeared. Then they return, and the cluster must be the
 /// old one.
 fn lose_status(machines: u8, seconds: u64, event: &Event, is_noted: bool) {
-    let (mut world, mut operator) = settled(policy(5, 1, 3));
+    let (mut world, mut operator) = converged(policy(5, 1, 3));
     let id = world.identity.cluster_id.clone();
     world.policy.delete_scaled_volumes = true;
     world.take_away(machines, FOREVER);
@@ -30,14 +30,14 @@ fn lose_status(machines: u8, seconds: u64, event: &Event, is_noted: bool) {
     assert_ne!(state(&mut world, &mut operator, "Available").0, Truth::True);
     assert_eq!(world.volumes.len(), 5);
     world.bring_back();
-    settle(&mut world, &mut operator);
+    converge(&mut world, &mut operator);
     assert_wanted(&world, &mut operator);
     assert_eq!(world.identity.cluster_id, id);
 }
 
 #[test]
 fn a_cluster_without_its_status_waits_for_the_machines_that_have_its_groups() {
-    let (world, _) = settled(policy(5, 1, 3));
+    let (world, _) = converged(policy(5, 1, 3));
     let holders = world.groups[&1].config.voters.iter().fold(1, |bits, node| bits | 1 << *node);
     for machines in [0, holders] {
         // The loss of the volumes is noticed after the status, or before.
@@ -59,7 +59,7 @@ fn finds_lost_volumes_that_are_forgotten() {
 fn volumes_that_a_person_gives_up_leave_no_id_behind() {
     let ways: [fn(&mut Volume); 2] = [|volume| volume.retired = true, |volume| volume.terminating = true];
     for give_up in ways {
-        let (mut world, mut operator) = settled(policy(3, 2, 3));
+        let (mut world, mut operator) = converged(policy(3, 2, 3));
         let id = world.identity.cluster_id.clone();
         world.take_away(0, FOREVER);
         live_through(&mut world, &mut operator, &[Event::Wait(30), Event::Recreate, Event::Wait(10)]);
@@ -69,7 +69,7 @@ fn volumes_that_a_person_gives_up_leave_no_id_behind() {
         let stores = std::mem::take(&mut world.history).stores;
         world.history.stores = stores;
         (world.groups, world.disks, world.away, world.sick) = Default::default();
-        settle(&mut world, &mut operator);
+        converge(&mut world, &mut operator);
         assert_wanted(&world, &mut operator);
         assert_ne!(world.identity.cluster_id, id);
     }
@@ -77,7 +77,7 @@ fn volumes_that_a_person_gives_up_leave_no_id_behind() {
 
 #[test]
 fn claims_that_are_deleted_after_their_id_was_taken_cause_no_empty_groups() {
-    let (mut world, mut operator) = settled(policy(3, 2, 3));
+    let (mut world, mut operator) = converged(policy(3, 2, 3));
     live_through(&mut world, &mut operator, &[Event::Recreate, Event::Wait(1)]);
     world.volumes.values_mut().for_each(|volume| volume.terminating = true);
     world.tick(1);
@@ -88,7 +88,7 @@ fn claims_that_are_deleted_after_their_id_was_taken_cause_no_empty_groups() {
 
 #[test]
 fn claims_that_were_made_by_hand_cause_no_empty_groups() {
-    let (mut world, mut operator) = settled(policy(3, 2, 3));
+    let (mut world, mut operator) = converged(policy(3, 2, 3));
     let id = world.identity.cluster_id.clone();
     live_through(&mut world, &mut operator, &[Event::Recreate]);
     world.volumes.values_mut().for_each(|volume| (volume.cluster_id, volume.groups) = (None, 0));
@@ -97,14 +97,14 @@ fn claims_that_were_made_by_hand_cause_no_empty_groups() {
     assert_eq!((world.identity.cluster_id.as_ref(), world.volumes.len()), (None, 3));
     // As the message advises.
     world.volumes.values_mut().for_each(|volume| volume.cluster_id.clone_from(&id));
-    settle(&mut world, &mut operator);
+    converge(&mut world, &mut operator);
     assert_wanted(&world, &mut operator);
     assert_eq!(world.identity.cluster_id, id);
 }
 
 #[test]
 fn deleted_claims_that_still_serve_call_for_a_backup() {
-    let (mut world, mut operator) = settled(policy(3, 2, 3));
+    let (mut world, mut operator) = converged(policy(3, 2, 3));
     world.volumes.values_mut().for_each(|volume| volume.terminating = true);
     assert!(!events(&mut world, &mut operator, 30).contains(&"AllVolumesLost"));
     assert_eq!(state(&mut world, &mut operator, "Available").0, Truth::True);
@@ -117,7 +117,7 @@ fn two_stores() -> (World, Operator) {
     let mut world = World::new(policy(3, 1, 3), 0, 7);
     let mut operator = Operator::new();
     world.identity.next_node_id = 4;
-    settle(&mut world, &mut operator);
+    converge(&mut world, &mut operator);
     let mut disk = world.disk(4).unwrap().clone();
     disk.incarnation = "old".into();
     disk.knows = [2, 3].into();
@@ -137,7 +137,7 @@ fn the_volume_of_an_earlier_store_gets_no_pod() {
     assert_eq!(world.pods.keys().copied().collect::<Vec<NodeId>>(), [4, 5, 6]);
     assert_eq!(state(&mut world, &mut operator, "Degraded"), (Truth::True, "ForeignVolumes"));
     world.volumes.get_mut(&1).unwrap().retired = true;
-    settle(&mut world, &mut operator);
+    converge(&mut world, &mut operator);
     assert_wanted(&world, &mut operator);
 }
 
@@ -151,7 +151,7 @@ fn a_replica_of_another_generation_is_no_leftover() {
     // As the message advises.
     world.volumes.get_mut(&1).unwrap().terminating = true;
     world.end_pod(1);
-    settle(&mut world, &mut operator);
+    converge(&mut world, &mut operator);
     assert_wanted(&world, &mut operator);
 }
 
@@ -163,18 +163,18 @@ fn finds_generations_that_are_mixed() {
 #[test]
 fn the_volume_of_a_node_that_never_reported_being_empty_is_kept() {
     for event in [Event::Away(0b11, 255), Event::Dead(0)] {
-        let (mut world, mut operator) = settled(policy(3, 2, 3));
+        let (mut world, mut operator) = converged(policy(3, 2, 3));
         world.policy.delete_scaled_volumes = true;
         world.policy.recovery.replace = ReplaceRule::WhenDown;
         world.happen(&event);
-        settle(&mut world, &mut operator);
+        converge(&mut world, &mut operator);
         assert!(!world.objects.contains_key(&1) && world.volumes[&1].retired, "{event:?}");
     }
 }
 
 #[test]
 fn a_new_operator_keeps_the_volume_of_a_node_that_was_down() {
-    let (mut world, mut operator) = settled(policy(4, 2, 3));
+    let (mut world, mut operator) = converged(policy(4, 2, 3));
     world.policy.nodes = 3;
     world.policy.delete_scaled_volumes = true;
     world.objects.get_mut(&4).unwrap().remove_first = true;
@@ -192,7 +192,7 @@ fn a_new_operator_keeps_the_volume_of_a_node_that_was_down() {
 
 #[test]
 fn the_volume_of_a_node_that_reports_being_empty_is_deleted_although_operators_die() {
-    let (mut world, _) = settled(policy(4, 2, 3));
+    let (mut world, _) = converged(policy(4, 2, 3));
     world.policy.nodes = 3;
     world.policy.delete_scaled_volumes = true;
     let mut operator = Operator::new();
@@ -210,7 +210,7 @@ fn the_volume_of_a_node_that_reports_being_empty_is_deleted_although_operators_d
 #[test]
 fn a_node_that_may_have_a_tombstone_keeps_its_volume_although_it_looks_empty() {
     for is_heard in [true, false] {
-        let (mut world, mut operator) = settled(policy(4, 2, 3));
+        let (mut world, mut operator) = converged(policy(4, 2, 3));
         world.policy.nodes = 3;
         world.policy.delete_scaled_volumes = true;
         world.objects.get_mut(&4).unwrap().remove_first = true;
@@ -232,7 +232,7 @@ fn a_node_that_may_have_a_tombstone_keeps_its_volume_although_it_looks_empty() {
 #[test]
 fn the_volume_of_a_node_that_never_had_a_replica_is_deleted_after_a_short_silence() {
     for silence in [0, 30] {
-        let (mut world, mut operator) = settled(policy(4, 1, 1));
+        let (mut world, mut operator) = converged(policy(4, 1, 1));
         let spare: Vec<NodeId> = (1..=4).filter(|node| !world.has_replica(*node, 1)).collect();
         world.policy.nodes = 3;
         world.policy.delete_scaled_volumes = true;
@@ -254,7 +254,7 @@ fn a_node_that_is_down_stays_until_a_person_gives_up_the_groups_that_no_other_ha
     let ways: [fn(&mut World); 2] =
         [|world| record(world, 14, false), |world| world.volumes.get_mut(&4).unwrap().terminating = true];
     for give_up in ways {
-        let (mut world, mut operator) = settled(policy(4, 2, 3));
+        let (mut world, mut operator) = converged(policy(4, 2, 3));
         record(&mut world, 14, true);
         world.policy.nodes = 3;
         world.objects.get_mut(&4).unwrap().remove_first = true;
@@ -264,14 +264,14 @@ fn a_node_that_is_down_stays_until_a_person_gives_up_the_groups_that_no_other_ha
         assert!(world.disks.values().all(|disk| disk.tombstones.is_empty()));
         assert!(message(&operator.decide(&mut world), "ScaleInBlocked").contains("(14)"));
         give_up(&mut world);
-        settle(&mut world, &mut operator);
+        converge(&mut world, &mut operator);
         assert_wanted(&world, &mut operator);
     }
 }
 
 #[test]
 fn no_empty_group_takes_the_place_of_one_that_was_made_by_hand() {
-    let (mut world, mut operator) = settled(policy(3, 1, 1));
+    let (mut world, mut operator) = converged(policy(3, 1, 1));
     let spare = (1..=3).find(|node| !world.has_replica(*node, 1)).unwrap();
     world.unreachable.insert(spare, FOREVER);
     record(&mut world, 3, true);
@@ -285,15 +285,15 @@ fn no_empty_group_takes_the_place_of_one_that_was_made_by_hand() {
     events(&mut world, &mut operator, 30);
     assert!(!world.groups.contains_key(&3));
     world.end_faults();
-    settle(&mut world, &mut operator);
+    converge(&mut world, &mut operator);
     assert_wanted(&world, &mut operator);
 }
 
 #[test]
 fn a_minority_creates_no_group_and_no_keyspace() {
-    let (mut world, mut operator) = settled(policy(5, 1, 1));
+    let (mut world, mut operator) = converged(policy(5, 1, 1));
     live_through(&mut world, &mut operator, &[Event::Keyspace(0, 0)]);
-    settle(&mut world, &mut operator);
+    converge(&mut world, &mut operator);
     let spare = (1..=5).filter(|node| world.disk(*node).unwrap().replicas.is_empty());
     let others: Vec<NodeId> = spare.collect();
     assert!(others.len() >= 2);
@@ -310,7 +310,7 @@ fn a_minority_creates_no_group_and_no_keyspace() {
     assert_eq!(world.groups.len(), groups);
     world.volumes.retain(|node, _| *node < 6);
     world.end_faults();
-    settle(&mut world, &mut operator);
+    converge(&mut world, &mut operator);
     assert_wanted(&world, &mut operator);
 }
 
@@ -328,11 +328,11 @@ fn hide_disks(world: &mut World, operator: &mut Operator, nodes: &[NodeId]) -> V
 #[test]
 fn claims_with_an_id_and_empty_disks_give_no_empty_cluster() {
     for (is_by_hand, has_backup) in [(true, false), (true, true), (false, false)] {
-        let (mut world, mut operator) = settled(policy(3, 2, 3));
+        let (mut world, mut operator) = converged(policy(3, 2, 3));
         let real = hide_disks(&mut world, &mut operator, &[1, 2, 3]);
         for volume in world.volumes.values_mut().filter(|_| is_by_hand) {
             volume.groups = 0;
-            volume.is_unnoted = true;
+            volume.lacks_group_annotation = true;
         }
         events(&mut world, &mut operator, 30);
         let mut cluster = world.observe(operator.epoch, &Default::default());
@@ -342,7 +342,7 @@ fn claims_with_an_id_and_empty_disks_give_no_empty_cluster() {
         // As the message advises.
         world.disks.extend(real);
         world.pods.clear();
-        settle(&mut world, &mut operator);
+        converge(&mut world, &mut operator);
         assert_wanted(&world, &mut operator);
     }
 }
@@ -355,7 +355,7 @@ fn a_cluster_that_was_deleted_before_any_node_joined_starts_on_its_claims() {
         operator.reconcile(&mut world, usize::MAX);
     }
     (world.identity, world.objects, world.pods) = Default::default();
-    settle(&mut world, &mut operator);
+    converge(&mut world, &mut operator);
     assert_wanted(&world, &mut operator);
     assert!(world.objects.keys().eq(&[1, 2, 3]));
 }
@@ -363,7 +363,7 @@ fn a_cluster_that_was_deleted_before_any_node_joined_starts_on_its_claims() {
 #[test]
 fn empty_disks_do_not_take_the_place_of_adopted_ones() {
     for (hidden, do_return) in [(&[1, 2][..], true), (&[1], false)] {
-        let (mut world, mut operator) = settled(policy(3, 2, 3));
+        let (mut world, mut operator) = converged(policy(3, 2, 3));
         let real = hide_disks(&mut world, &mut operator, hidden);
         world
             .unreachable
@@ -375,7 +375,7 @@ fn empty_disks_do_not_take_the_place_of_adopted_ones() {
         );
         world.disks.extend(real.into_iter().filter(|_| do_return));
         world.end_faults();
-        settle(&mut world, &mut operator);
+        converge(&mut world, &mut operator);
         assert_wanted(&world, &mut operator);
         assert_eq!(world.objects.contains_key(&1), do_return);
     }
@@ -384,11 +384,11 @@ fn empty_disks_do_not_take_the_place_of_adopted_ones() {
 #[test]
 fn no_history_of_absences_and_lost_statuses_costs_a_copy() {
     for seed in 0..dtkv_checker::seeds::at_least(20) {
-        let mut dice = World::new(policy(1, 1, 1), 0, seed.into());
-        let mut policy = policy(3 + dice.dice(3) as u32, 3, [1, 3, 3][dice.dice(3) as usize]);
-        policy.delete_scaled_volumes = dice.dice(2) == 0;
-        let event = |_| match (dice.dice(8), dice.dice(256) as u8) {
-            (0..=1, choice) => Event::Away(choice, dice.dice(100) as u8),
+        let mut rng = World::new(policy(1, 1, 1), 0, seed.into());
+        let mut policy = policy(3 + rng.random_below(3) as u32, 3, [1, 3, 3][rng.random_below(3) as usize]);
+        policy.delete_scaled_volumes = rng.random_below(2) == 0;
+        let event = |_| match (rng.random_below(8), rng.random_below(256) as u8) {
+            (0..=1, choice) => Event::Away(choice, rng.random_below(100) as u8),
             (2, _) => Event::Recreate,
             (3, _) => Event::Reimport,
             (4, choice) => Event::OperatorDies(choice),

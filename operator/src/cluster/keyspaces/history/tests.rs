@@ -30,19 +30,19 @@ fn only_the_age_off_turns_the_history_off() {
     let histories = reported(0, 0);
     report(&mut object, DAY, &histories);
     object.spec.history = None;
-    assert_eq!((shown(&object).is_some(), wish(&object)), (true, Ok(None)));
+    assert_eq!((shown(&object).is_some(), parse_spec(&object)), (true, Ok(None)));
 
     object.spec.history = serde_json::from_value(json!({"age": "off", "size": "1Mi"})).expect("valid");
-    assert_eq!(wish(&object), Ok(Some(OFF)));
+    assert_eq!(parse_spec(&object), Ok(Some(OFF)));
     report(&mut object, OFF, &histories);
     assert_eq!(shown(&object), None);
 }
 
 #[test]
 fn a_mistake_in_the_limits_is_refused_and_never_means_off() {
-    assert_eq!(wish(&object(&json!({"age": "1d", "size": "1Mi"}))), Ok(Some(DAY)));
+    assert_eq!(parse_spec(&object(&json!({"age": "1d", "size": "1Mi"}))), Ok(Some(DAY)));
     for (age, size) in [("0s", "1Mi"), ("of", "1Mi"), ("1d", "0"), ("1d", "2Gi"), ("1d", "much")] {
-        assert!(wish(&object(&json!({"age": age, "size": size}))).is_err(), "{age} {size}");
+        assert!(parse_spec(&object(&json!({"age": age, "size": size}))).is_err(), "{age} {size}");
     }
 }
 

@@ -75,13 +75,13 @@ fn ended(container: &ContainerStatus, how: &ContainerStateTerminated) -> Cause {
     if how.reason.as_deref() == Some("OOMKilled") {
         return Cause::new("OOMKilled", format!("{who} was killed because it reached its memory limit"));
     }
-    let words = last_words(how.message.as_deref().unwrap_or_default());
+    let words = last_log_message(how.message.as_deref().unwrap_or_default());
     let words = if words.is_empty() { words } else { format!(": {words}") };
     Cause::new("CrashLoopBackOff", format!("{who} keeps exiting with code {}{words}", how.exit_code))
 }
 
 /// The last message of a log, without its time. Indented lines belong to the line before them.
-fn last_words(log: &str) -> String {
+fn last_log_message(log: &str) -> String {
     let is_said = |line: &&str| !line.trim().is_empty() && !line.starts_with("note: run with");
     let lines: Vec<&str> = log.lines().filter(is_said).collect();
     let begin = lines.iter().rposition(|line| !line.starts_with([' ', '\t'])).unwrap_or(0);

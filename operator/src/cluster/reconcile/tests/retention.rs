@@ -1,7 +1,7 @@
 //! Volume claims outlive the cluster's object, and with them the record of its data.
 
 use super::*;
-use crate::cluster::identity::Kept;
+use crate::cluster::identity::PermanentRecord;
 use dtkv_crds::{Retention, names};
 use dtkv_operator_decide::observed::{NodesNeeded, Restore};
 use k8s_openapi::api::core::v1::ConfigMap;
@@ -16,8 +16,8 @@ fn owned(server: &Server) -> usize {
     claims(server).iter().filter(|claim| !claim.owner_references().is_empty()).count()
 }
 
-fn kept(server: &Server) -> Kept {
-    Kept::of(&server.get("orders").expect("the cluster"))
+fn kept(server: &Server) -> PermanentRecord {
+    PermanentRecord::of(&server.get("orders").expect("the cluster"))
 }
 
 fn change_claims(server: &Server, change: impl Fn(&mut PersistentVolumeClaim)) {

@@ -3,7 +3,7 @@
 
 use super::Certificate;
 use crate::failure::Failure;
-use crate::security::offer::PATIENCE;
+use crate::security::offer::ISSUANCE_TIMEOUT;
 use dtkv_operator_decide::observed::Seconds;
 use jiff::Timestamp;
 use kube::ResourceExt;
@@ -44,13 +44,13 @@ impl Certificate {
         let has_conditions = self.conditions().next().is_some();
         let created = if has_conditions { None } else { time(&json!(self.metadata.creation_timestamp)) };
         // Shorten the timeout for short-lived certificates, so that they too are reported before they expire.
-        let room =
+        let half_margin =
             time(&self.status["notAfter"]).zip(renewal).map(|(end, renewal)| end.saturating_sub(renewal) / 2);
-        let patience = room.map_or(PATIENCE, |room| room.min(PATIENCE));
+        let timeout = half_margin.map_or(ISSUANCE_TIMEOUT, |half_margin| half_margin.min(ISSUANCE_TIMEOUT));
         [renewal, issuing, created, unanswered]
             .into_iter()
             .flatten()
-            .any(|due| now.saturating_sub(due) > patience)
+            .any(|due| now.saturating_sub(due) > timeout)
     }
 
     fn conditions(&self) -> impl Iterator<Item = &Value> {

@@ -2,11 +2,11 @@
 
 use super::{display, run};
 use crate::args::PlanArgs;
+use crate::commands::admin::admin_for_changes;
 use crate::commands::admin::confirm::confirm;
 use crate::commands::admin::generation::refusal;
 use crate::commands::admin::keyspace::explained;
 use crate::commands::admin::node::tombstone;
-use crate::commands::admin::patient;
 use crate::context::Context;
 use crate::output::{count, nodes};
 use dtkv_cli::error::CommandError;
@@ -21,7 +21,7 @@ pub async fn remove(
 ) -> Result<Exit, CommandError> {
     ids.sort_unstable();
     ids.dedup();
-    let admin = patient(context);
+    let admin = admin_for_changes(context);
     let named = nodes(&ids);
     let running = check_nodes(&admin, &ids, given_up).await?;
     let plan = admin.plan_rebalance(&ids, args.replicas.map(usize::from)).await.map_err(explained)?;
@@ -45,7 +45,7 @@ pub async fn remove(
     for id in &running {
         admin.node(*id).set_draining(true).await?;
     }
-    let run = run::carry_out(context, &admin, plan).await?;
+    let run = run::execute(context, &admin, plan).await?;
     run.check_finished(run.rest.moves_off_leaving_nodes())?;
     if !run.rest.obstacles.is_empty() {
         let done = count(run.done.len(), "step");

@@ -41,7 +41,7 @@ impl Run {
     }
 }
 
-pub async fn carry_out(context: &Context, admin: &Admin, plan: Plan) -> Result<Run, CommandError> {
+pub async fn execute(context: &Context, admin: &Admin, plan: Plan) -> Result<Run, CommandError> {
     let mut run = Run { done: Vec::new(), rest: plan, failure: None };
     let outcome = take_plans(context, admin, &mut run).await;
     admin.share_groups().await;

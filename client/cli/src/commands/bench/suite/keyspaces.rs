@@ -120,10 +120,10 @@ async fn throughput(
     for load in [Load::Put, Load::Get] {
         let bench = loads::arguments(load, args)?;
         let mut rates = [Vec::new(), Vec::new()];
-        for turn in loads::turns(args.rounds, 1, stores.len()) {
-            let run = measure_load(context, &stores[turn.program], &bench, nodes).await?;
+        for step in loads::steps(args.rounds, 1, stores.len()) {
+            let run = measure_load(context, &stores[step.program], &bench, nodes).await?;
             let what =
-                format!("round {}  {:8}  {}", turn.round, ["keyspace", "group"][turn.program], name(load));
+                format!("round {}  {:8}  {}", step.round, ["keyspace", "group"][step.program], name(load));
             if run.failed > 0 {
                 return Err(CommandError::failed(format!(
                     "{what}: {} operations failed; try an idle machine",
@@ -133,7 +133,7 @@ async fn throughput(
             if !args.quiet {
                 eprintln!("{what}  {:>9} ops/s", run.ops_per_second);
             }
-            rates[turn.program].push(run.ops_per_second);
+            rates[step.program].push(run.ops_per_second);
         }
         rows.push(Row::new(name(load) + &suffix, shards, "ops/s", rates));
     }

@@ -59,7 +59,7 @@ pub fn stages(only: &[Load]) -> Vec<Stage> {
 
 /// One step of the suite: one program runs one stage.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Turn {
+pub struct Step {
     /// Counted from 1.
     pub round: u32,
     pub stage: usize,
@@ -67,13 +67,13 @@ pub struct Turn {
 }
 
 /// All steps in order. The programs alternate in going first, so that neither always runs on the warmer machine.
-pub fn turns(rounds: u32, stages: usize, programs: usize) -> Vec<Turn> {
+pub fn steps(rounds: u32, stages: usize, programs: usize) -> Vec<Step> {
     let order = |round: u32| -> Vec<usize> {
         if round % 2 == 1 { (0..programs).collect() } else { (0..programs).rev().collect() }
     };
     let in_round = |round| {
         (0..stages).flat_map(move |stage| {
-            order(round).into_iter().map(move |program| Turn { round, stage, program })
+            order(round).into_iter().map(move |program| Step { round, stage, program })
         })
     };
     (1..=rounds).flat_map(in_round).collect()
@@ -122,12 +122,12 @@ mod tests {
 
     #[test]
     fn programs_take_turns() {
-        let order = |turns: Vec<Turn>| -> Vec<(u32, usize, usize)> {
-            turns.iter().map(|turn| (turn.round, turn.stage, turn.program)).collect()
+        let order = |steps: Vec<Step>| -> Vec<(u32, usize, usize)> {
+            steps.iter().map(|step| (step.round, step.stage, step.program)).collect()
         };
         let two = [(1, 0, 0), (1, 0, 1), (1, 1, 0), (1, 1, 1), (2, 0, 1), (2, 0, 0), (2, 1, 1), (2, 1, 0)];
-        assert_eq!(order(turns(2, 2, 2)), two);
-        assert_eq!(order(turns(2, 1, 1)), [(1, 0, 0), (2, 0, 0)]);
+        assert_eq!(order(steps(2, 2, 2)), two);
+        assert_eq!(order(steps(2, 1, 1)), [(1, 0, 0), (2, 0, 0)]);
     }
 
     #[test]

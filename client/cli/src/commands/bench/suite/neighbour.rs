@@ -21,7 +21,7 @@ use trial::{Outcome, Trial};
 
 /// The flood that also runs against its rate limit without backing off. It suits because its backlog is long enough to
 /// cause refusals, and it does not use the client library, which always backs off.
-const DISOBEDIENT: Flood = Flood::LargeGets;
+const WITHOUT_BACKOFF: Flood = Flood::LargeGets;
 
 pub async fn measure(settings: &Settings, args: &SuiteArgs, program: &Program) -> Result<Exit, CommandError> {
     let mut measured: Vec<(Trial, Vec<Outcome>)> =
@@ -62,7 +62,7 @@ fn trials(chosen: &[Flood]) -> Vec<Trial> {
         trials.push(Trial::FloodAlone(flood));
         trials.push(Trial::Unlimited(flood));
         trials.push(Trial::Limited(flood, Retry::AsAdvised));
-        if flood == DISOBEDIENT {
+        if flood == WITHOUT_BACKOFF {
             trials.push(Trial::Limited(flood, Retry::AtOnce));
         }
     }

@@ -4,7 +4,7 @@
 use anyhow::{Context, Result, ensure};
 use dtkv_credentials::names::Role;
 use dtkv_e2e::checker::ports::free_address;
-use dtkv_e2e::checker::wait::{PATIENCE, poll_slowly};
+use dtkv_e2e::checker::wait::{WAIT_TIMEOUT, poll_slowly};
 use dtkv_e2e::cluster::{Cluster, host};
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::{Value, json};
@@ -70,7 +70,7 @@ impl Keycloak {
         let script = command.spawn()?;
         let keycloak =
             Keycloak { issuer: format!("{origin}/realms/corp"), origin, ca: tls.join("ca.crt"), script };
-        poll_slowly("Keycloak", PATIENCE * 10, async || {
+        poll_slowly("Keycloak", WAIT_TIMEOUT * 10, async || {
             keycloak.tokens("master", "admin-cli", "admin").await.map(Some)
         })
         .await?;

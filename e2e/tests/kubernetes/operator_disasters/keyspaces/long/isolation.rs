@@ -64,7 +64,7 @@ async fn a_team_has_no_failed_call_while_another_floods_and_loses_a_shard() -> R
     teams.apply(shop, &[SERVICE]).await?;
     teams.apply(bank, &[SERVICE, ("maxShards: 64", "shards: 4"), ("quota: 1Gi", "quota: 4Mi")]).await?;
     tokio::try_join!(shop.more_writes(5), bank.more_writes(5))?;
-    store.wait_settled().await?;
+    store.wait_converged().await?;
     // The writer started before its rights were in force, so it may have failed already.
     let failures = shop.record().await?.failures;
 
@@ -85,7 +85,7 @@ async fn a_team_has_no_failed_call_while_another_floods_and_loses_a_shard() -> R
     ensure!(shop.record().await?.failures == failures, "{}", shop.namespace.pod_log(WRITER, false).await?);
 
     store.edit(|spec| spec.paused = false).await?;
-    store.wait_settled().await?;
+    store.wait_converged().await?;
     tokio::try_join!(shop.verify(), bank.verify())?;
     teams.finish().await
 }

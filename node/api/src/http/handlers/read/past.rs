@@ -49,9 +49,9 @@ pub async fn get(exchange: &Exchange) -> HttpResult {
         .with("vary", "accept")
         .with("dtkv-index", index)
         .with("dtkv-kind", tree_node::kind(false, node.dir))
-        .with_any("dtkv-at", at)
-        .with_any("dtkv-lag-ms", lag_ms);
-    Ok(exchange.point_to(next.as_deref(), response))
+        .with_optional("dtkv-at", at)
+        .with_optional("dtkv-lag-ms", lag_ms);
+    Ok(exchange.with_next_link(next.as_deref(), response))
 }
 
 async fn list(

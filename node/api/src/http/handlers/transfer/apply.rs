@@ -11,7 +11,7 @@ use dtkv_contract::v1::failure::Reason;
 use dtkv_contract::v1::txn_op::Op;
 use dtkv_contract::v1::{self, Code};
 use dtkv_node_base::failure::Failure;
-use dtkv_transfer::Stage::MakeRoom;
+use dtkv_transfer::Stage::FreeSpace;
 use dtkv_transfer::{Action, Change, Move, Plan, own_value};
 use futures::future::join_all;
 use prost::Message;
@@ -82,7 +82,7 @@ impl Steps {
                 _ => steps.add(Stage::Write, key, [put(key, value, index)]),
             }
         }
-        let early = plan.writes_of(MakeRoom).chain(plan.removals_of(MakeRoom));
+        let early = plan.writes_of(FreeSpace).chain(plan.removals_of(FreeSpace));
         let early = early.map(|change| Ok(change?.key)).collect::<io::Result<HashSet<_>>>()?;
         steps.0.values_mut().flatten().for_each(|step| step.makes_headroom = early.contains(&step.key[..]));
         Ok(steps)

@@ -56,7 +56,7 @@ pub async fn run(exchange: Exchange) -> HttpResult {
         transfer.check_memory(LISTED_NODE_BYTES * nodes.len() + FILE_BYTES_MAX)?;
     }
     let answer = move || Ok(reply::json(&write(&nodes, options, has_lists).map_err(refusal)?));
-    Ok(transfer.compute(answer).await?.with_any("dtkv-at", moment::exact(at)))
+    Ok(transfer.compute(answer).await?.with_optional("dtkv-at", moment::exact(at)))
 }
 
 async fn check_known(

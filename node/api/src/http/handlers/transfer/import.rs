@@ -2,7 +2,7 @@
 
 use super::apply::Steps;
 use super::old_values::OldValues;
-use super::step::{self, Readings};
+use super::step::{self, PlanHistory};
 use super::{BYTES_MAX, KEYS_MAX, SHOWN_MAX, Transfer, check_plan, file_format, shown_values, text};
 use crate::http::exchange::Exchange;
 use crate::http::key_edit::Values;
@@ -102,7 +102,7 @@ pub async fn run(exchange: Exchange) -> HttpResult {
     }
     if exchange.query.flag(ATOMIC) {
         let result = run_atomic(&exchange).await?;
-        return Ok(reply::json(&result).with_any("dtkv-index", result.index));
+        return Ok(reply::json(&result).with_optional("dtkv-index", result.index));
     }
     let mut transfer = Transfer::begin(&exchange, is_write).await?;
     let comparison = compare(&mut transfer).await?;
@@ -164,7 +164,7 @@ async fn run_atomic(exchange: &Exchange) -> Result<ImportResult, ProblemDetails>
 async fn prepare_step(transfer: &mut Transfer<'_>) -> Result<(ImportResult, Vec<v1::Edit>), ProblemDetails> {
     let depth = transfer.partition_depth().await?;
     let values = shown_values(transfer.exchange);
-    let mut readings = Readings::default();
+    let mut plans = PlanHistory::default();
     loop {
         let comparison = compare(transfer).await?;
         let keyspace = transfer.exchange.find_keyspace().await?;
@@ -178,7 +178,7 @@ async fn prepare_step(transfer: &mut Transfer<'_>) -> Result<(ImportResult, Vec<
             Ok((result, plan.digest(), step::edits_of(&plan)?, plan))
         };
         let (result, digest, edits, plan) = transfer.compute(work).await?;
-        if !readings.are_steady(digest)? {
+        if !plans.is_stable(digest)? {
             continue;
         }
         check_plan(transfer.exchange, &result.plan)?;

@@ -1,6 +1,6 @@
 //! Rollback, copy and move. Each reads keys, makes a plan of them, and reports it or writes it in one step.
 
-use super::step::{self, Readings};
+use super::step::{self, PlanHistory};
 use super::{SHOWN_MAX, Transfer, admitted, check_plan, check_rights, exceptions, shown_values};
 use crate::calls;
 use crate::http::exchange::Exchange;
@@ -81,18 +81,18 @@ async fn copy_or_move(mut exchange: Exchange, is_move: bool) -> HttpResult {
     let is_write = step::is_write(&exchange)?;
     let options = CopyOptions::new(&exchange.key, &to).moving(is_move).if_existing(existing);
     options.check()?;
-    if exchange.pass.reason().is_empty() {
-        exchange.pass = exchange.pass.clone().because(&options.default_reason());
+    if exchange.auth.reason().is_empty() {
+        exchange.auth = exchange.auth.clone().with_reason(&options.default_reason());
     }
     let exchange = &exchange;
     check_rights(exchange, &exchange.key, is_write && is_move)?;
     check_rights(exchange, &to, is_write)?;
-    let transfer = Transfer::wait_for_turn(exchange, is_write).await?;
+    let transfer = Transfer::acquire_permit(exchange, is_write).await?;
     Ok(answer(&run(transfer, &Task::Copy(options), &to).await?))
 }
 
 fn answer(result: &PlanResult) -> axum::response::Response {
-    reply::json(result).with_any("dtkv-index", result.index)
+    reply::json(result).with_optional("dtkv-index", result.index)
 }
 
 async fn run(mut transfer: Transfer<'_>, task: &Task, written: &Bytes) -> Result<PlanResult, ProblemDetails> {
@@ -110,7 +110,7 @@ async fn prepare(
     transfer: &mut Transfer<'_>,
     task: &Task,
 ) -> Result<(PlanResult, Vec<v1::Edit>), ProblemDetails> {
-    let mut readings = Readings::default();
+    let mut plans = PlanHistory::default();
     loop {
         let plan = match task {
             Task::Rollback(to, exceptions) => plan_rollback(transfer, *to, exceptions).await?,
@@ -124,7 +124,7 @@ async fn prepare(
             Ok((PlanResult { warning, ..report(&plan, &source, values) }, step::edits_of(&plan)?, plan))
         };
         let (mut result, edits, plan) = transfer.compute(work).await?;
-        if !readings.are_steady(result.plan.clone())? {
+        if !plans.is_stable(result.plan.clone())? {
             continue;
         }
         check_plan(transfer.exchange, &result.plan)?;

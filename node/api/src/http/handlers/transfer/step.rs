@@ -15,7 +15,7 @@ use dtkv_contract::v1::{self, Code};
 use dtkv_node_base::failure::Failure;
 
 /// How often the keys are read for a plan before it fails, because they keep changing.
-const READINGS_MAX: usize = 5;
+const ATTEMPTS_MAX: usize = 5;
 const BEYOND_ONE_STEP: &str = "Choose fewer keys, or let the command line write them in batches";
 
 impl From<Refusal> for ProblemDetails {
@@ -31,18 +31,18 @@ impl From<Refusal> for ProblemDetails {
 /// Detects a torn read by reading twice. Pages are read one after the other, so a plan could include only part of a
 /// concurrent change; two equal plans in a row do not.
 #[derive(Default)]
-pub struct Readings {
+pub struct PlanHistory {
     digests: Vec<String>,
 }
 
-impl Readings {
+impl PlanHistory {
     /// Records the digest of a plan, and returns whether it equals the previous one.
-    pub fn are_steady(&mut self, digest: String) -> Result<bool, ProblemDetails> {
+    pub fn is_stable(&mut self, digest: String) -> Result<bool, ProblemDetails> {
         if self.digests.last() == Some(&digest) {
             return Ok(true);
         }
         self.digests.push(digest);
-        if self.digests.len() < READINGS_MAX {
+        if self.digests.len() < ATTEMPTS_MAX {
             return Ok(false);
         }
         let detail = "the keys keep changing; stop their writers, or choose fewer keys";
@@ -117,7 +117,7 @@ pub async fn find_earlier(
     refusal: ProblemDetails,
 ) -> Result<u64, ProblemDetails> {
     let may_be_retry = exchange.header(IDEMPOTENCY_KEY).is_some() && !exchange.query.flag(DRY_RUN);
-    if !may_be_retry || refusal.may_pass() {
+    if !may_be_retry || refusal.is_transient() {
         return Err(refusal);
     }
     if exchange.find_keyspace().await?.is_some_and(|keyspace| keyspace.shard_of(written).is_none()) {
@@ -152,8 +152,8 @@ mod tests {
     #[test]
     fn a_plan_counts_only_if_two_readings_in_a_row_agree() {
         let read = |digests: &str| {
-            let mut readings = Readings::default();
-            Vec::from_iter(digests.chars().map(|digest| readings.are_steady(digest.into()).ok()))
+            let mut plans = PlanHistory::default();
+            Vec::from_iter(digests.chars().map(|digest| plans.is_stable(digest.into()).ok()))
         };
         assert_eq!(read("abb"), [Some(false), Some(false), Some(true)]);
         assert_eq!(read("ababa")[2..], [Some(false), Some(false), None]);

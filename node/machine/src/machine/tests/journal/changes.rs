@@ -107,7 +107,7 @@ fn the_writes_of_one_entry_are_folded_apart() {
         author: Author { reason: reason.into(), ..Author::default() }.encode_to_vec().into(),
     };
     let authors = vec![author(0, "x"), author(first.len(), "y")];
-    machine.note_shard(Some(&ShardNote { authors, ..ShardNote::default() }));
+    machine.set_shard_note(Some(&ShardNote { authors, ..ShardNote::default() }));
     apply(&mut machine, 2, &[first, second].concat());
     assert_eq!(rows(&machine, &below(""), FOLDING), ["2x  +4 ~0 -0", "2y b"]);
     assert_eq!(rows(&machine, &below("b"), FOLDING), ["2y b"]);

@@ -91,7 +91,11 @@ impl World {
         let authors = vec![Authorship { offset: 0, author }];
         for shard in &mut self.keyspace.shards {
             let level = shard.tree.shard().unwrap().level;
-            shard.note_shard(Some(&ShardNote { level, authors: authors.clone(), ..ShardNote::default() }));
+            shard.set_shard_note(Some(&ShardNote {
+                level,
+                authors: authors.clone(),
+                ..ShardNote::default()
+            }));
             let at = ApplyContext { time_ms, clock_ms: time_ms, ..at(index) };
             shard.apply(at, &ops(&shard.tree).into(), &mut EntryResult::default()).unwrap();
         }

@@ -36,7 +36,7 @@ impl KnownLog {
 
     /// Records the commit index in a follower's answer. That is 0 if the follower knows of no commit, or runs an
     /// earlier release.
-    pub fn note(&self, committed_index: u64) {
+    pub fn record(&self, committed_index: u64) {
         let index = committed_index.min(self.applied_index.load(Ordering::Acquire));
         *self.committed.lock() = Some((index, clock::now()));
     }
@@ -55,9 +55,9 @@ mod tests {
     #[test]
     fn only_the_last_answer_counts_and_not_for_long() {
         let known = KnownLog::new(Arc::new(AtomicU64::new(9)));
-        known.note(7);
+        known.record(7);
         assert!(known.covers(6) && !known.covers(7));
-        known.note(0);
+        known.record(0);
         assert!(!known.covers(0));
         *known.committed.lock() = Some((7, clock::now() - VALID_FOR));
         assert!(!known.covers(6));
@@ -66,7 +66,7 @@ mod tests {
     #[test]
     fn a_follower_is_not_believed_beyond_what_the_leader_has_applied() {
         let known = KnownLog::new(Arc::new(AtomicU64::new(500)));
-        known.note(1_000);
+        known.record(1_000);
         assert!(known.covers(499) && !known.covers(500));
     }
 }

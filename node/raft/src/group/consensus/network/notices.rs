@@ -35,7 +35,7 @@ impl Notices {
     }
 
     /// Records a request that is being sent. The request has the newest commit index, so the held notice is dropped.
-    pub fn note_sent(&mut self, request: &Request, now: Instant) {
+    pub fn record_sent(&mut self, request: &Request, now: Instant) {
         self.held = None;
         if !request.entries.is_empty() {
             self.is_busy = self.entries_sent_at.replace(now).is_some_and(|last| now < last + HOLD_TIME);
@@ -47,7 +47,7 @@ impl Notices {
     }
 
     /// Records whether the follower accepts delayed notices. Returns whether a notice has to be sent now.
-    pub fn note_answer(&mut self, accepts_delay: bool) -> bool {
+    pub fn record_answer(&mut self, accepts_delay: bool) -> bool {
         self.follower_accepts_delay = accepts_delay;
         !accepts_delay && self.held.is_some()
     }
@@ -109,9 +109,9 @@ mod tests {
     /// After the writes 1 and 2, which were this far apart.
     fn after_two_writes(now: Instant, gap: Duration) -> Notices {
         let mut notices = Notices::default();
-        notices.note_sent(&write(1), now - gap);
-        notices.note_sent(&write(2), now);
-        assert!(!notices.note_answer(true));
+        notices.record_sent(&write(1), now - gap);
+        notices.record_sent(&write(2), now);
+        assert!(!notices.record_answer(true));
         notices.hold(notice(2), now);
         notices
     }
@@ -131,14 +131,14 @@ mod tests {
         assert!(is_due(&mut after_two_writes(now, HOLD_TIME)));
         let mut notices = after_two_writes(now, HOLD_TIME / 2);
         assert!(!is_due(&mut notices));
-        notices.note_sent(&write(3), now);
+        notices.record_sent(&write(3), now);
         assert!(notices.take().is_none());
     }
 
     #[tokio::test]
     async fn a_follower_that_waits_gets_the_notice_at_once() {
         let mut notices = after_two_writes(much_later(), Duration::ZERO);
-        assert!(notices.note_answer(false) && is_due(&mut notices));
+        assert!(notices.record_answer(false) && is_due(&mut notices));
     }
 
     #[tokio::test]
@@ -146,10 +146,10 @@ mod tests {
         let now = much_later();
         let mut notices = after_two_writes(now, Duration::ZERO);
         let blank = Entry { log_id: log_id(3), payload: EntryPayload::Blank };
-        notices.note_sent(&Request { entries: vec![blank], ..notice(2) }, now);
+        notices.record_sent(&Request { entries: vec![blank], ..notice(2) }, now);
         notices.hold(notice(3), now);
         assert!(is_due(&mut notices));
-        notices.note_sent(&write(4), now);
+        notices.record_sent(&write(4), now);
         notices.hold(notice(4), now);
         assert!(!is_due(&mut notices));
     }

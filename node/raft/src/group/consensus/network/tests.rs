@@ -12,7 +12,7 @@ use crate::group::storage::snapshot::Received;
 use crate::group::storage::stored_state::Database;
 use bytes::Bytes;
 use dtkv_checker::ports::free_address;
-use dtkv_checker::wait::{PATIENCE, eventually};
+use dtkv_checker::wait::{WAIT_TIMEOUT, eventually};
 use dtkv_node_machine::watch::{Hub, WatchOptions};
 use dtkv_node_net::transport::{
     AddressBook, Identity, Inbound, NodeAddress, Records, ReplySender, SnapshotSink, TransportMetrics,
@@ -209,9 +209,9 @@ struct Node {
 
 /// Passes messages to the replica as soon as it exists.
 #[derive(Default)]
-struct Door(OnceLock<(GroupInbound<State>, TestRaft, State)>);
+struct Endpoint(OnceLock<(GroupInbound<State>, TestRaft, State)>);
 
-impl Inbound for Door {
+impl Inbound for Endpoint {
     fn message(&self, _from: NodeId, message: pb::Message, reply: ReplySender) {
         if let Some((inbound, ..)) = self.0.get() {
             inbound.message(message, reply, None);
@@ -286,8 +286,8 @@ impl Node {
             Transport::new(identity, TransportOptions::default(), AddressBook::default(), metrics);
         let server = transport.clone();
         tokio::spawn(async move { server.serve(listener).await });
-        let door = Arc::new(Door::default());
-        transport.set_inbound(door.clone());
+        let endpoint = Arc::new(Endpoint::default());
+        transport.set_inbound(endpoint.clone());
         let config = openraft::Config {
             heartbeat_interval: 300,
             election_timeout_min: 1000,
@@ -312,9 +312,9 @@ impl Node {
         let state = State::default();
         let raft = Raft::new(id, Arc::new(config), network, Log::default(), state.clone()).await.unwrap();
         let vote_hold = Arc::new(VoteHold::new(clock::now(), Duration::from_secs(1)));
-        let let_go = tokio::sync::oneshot::channel().1.shared();
+        let machine_dropped = tokio::sync::oneshot::channel().1.shared();
         let inbound = GroupInbound::new(
-            Arc::new(RaftHandle::new((raft.clone(), let_go), None, Arc::default())),
+            Arc::new(RaftHandle::new((raft.clone(), machine_dropped), None, Arc::default())),
             (GroupId(1), 5),
             hub.clone(),
             vote_hold,
@@ -322,7 +322,7 @@ impl Node {
             quorum,
             Arc::default(),
         );
-        assert!(door.0.set((inbound, raft.clone(), state.clone())).is_ok());
+        assert!(endpoint.0.set((inbound, raft.clone(), state.clone())).is_ok());
         Node { id, transport, address, raft, state, hub }
     }
 
@@ -354,7 +354,8 @@ fn ids(nodes: &[&Node]) -> BTreeSet<NodeId> {
 async fn elect(nodes: &[&Node]) -> NodeId {
     let members: BTreeMap<_, _> = ids(nodes).into_iter().map(|id| (id, EmptyNode::new())).collect();
     nodes[0].raft.initialize(members).await.unwrap();
-    let metrics = nodes[0].raft.wait(Some(PATIENCE)).metrics(|m| m.current_leader.is_some(), "leader").await;
+    let metrics =
+        nodes[0].raft.wait(Some(WAIT_TIMEOUT)).metrics(|m| m.current_leader.is_some(), "leader").await;
     let leader = metrics.unwrap().current_leader.unwrap();
     serves(&nodes.iter().find(|node| node.id == leader).unwrap().raft).await;
     leader
@@ -416,9 +417,9 @@ async fn three_nodes_elect_replicate_and_hand_leadership_over() {
     }
     let next = nodes.iter().map(|node| node.id).find(|id| *id != leader).unwrap();
     at(leader).raft.trigger().transfer_leader(next).await.unwrap();
-    let moved = at(leader).raft.wait(Some(PATIENCE)).current_leader(next, "moved").await.unwrap();
+    let moved = at(leader).raft.wait(Some(WAIT_TIMEOUT)).current_leader(next, "moved").await.unwrap();
     assert!(moved.current_term > 1);
-    at(next).raft.wait(Some(PATIENCE)).current_leader(next, "leads").await.unwrap();
+    at(next).raft.wait(Some(WAIT_TIMEOUT)).current_leader(next, "leads").await.unwrap();
     serves(&at(next).raft).await;
     propose(&at(next).raft, 1000..1200).await;
     for node in &nodes {
@@ -452,7 +453,7 @@ async fn a_learner_without_the_log_gets_a_snapshot() {
     propose(&first.raft, 0..500).await;
     first.raft.trigger().snapshot().await.unwrap();
     let purged = |m: &openraft::RaftMetrics<TypeConfig>| m.purged.is_some_and(|id| id.index() >= 500);
-    first.raft.wait(Some(PATIENCE)).metrics(purged, "purged").await.unwrap();
+    first.raft.wait(Some(WAIT_TIMEOUT)).metrics(purged, "purged").await.unwrap();
     first.raft.add_learner(learner.id, EmptyNode::new(), true).await.unwrap();
     check(&learner.applied(500).await, 500);
     propose(&first.raft, 500..600).await;

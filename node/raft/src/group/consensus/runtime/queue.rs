@@ -26,7 +26,7 @@ struct Senders<T>(Arc<Queue<T>>);
 
 struct Queue<T> {
     /// One permit for each free slot. Senders get them in FIFO order.
-    room: Semaphore,
+    free_slots: Semaphore,
     state: Mutex<State<T>>,
 }
 
@@ -58,7 +58,7 @@ impl<T> Queue<T> {
         let mut state = self.state.lock();
         if let Some(message) = state.messages.pop_front() {
             drop(state);
-            self.room.add_permits(1);
+            self.free_slots.add_permits(1);
             return Ok(message);
         }
         if state.is_closed {
@@ -81,7 +81,7 @@ impl Mpsc for Queues {
 
     fn channel<T: OptionalSend>(capacity: usize) -> (Sender<T>, Receiver<T>) {
         let state = State { messages: VecDeque::new(), waiting: None, is_closed: false };
-        let queue = Arc::new(Queue { room: Semaphore::new(capacity), state: Mutex::new(state) });
+        let queue = Arc::new(Queue { free_slots: Semaphore::new(capacity), state: Mutex::new(state) });
         (Sender(Arc::new(Senders(queue.clone()))), Receiver(queue))
     }
 
@@ -93,7 +93,7 @@ impl Mpsc for Queues {
 impl<T: OptionalSend> MpscSender<Queues, T> for Sender<T> {
     async fn send(&self, message: T) -> Result<(), SendError<T>> {
         let Senders(queue) = &*self.0;
-        match queue.room.acquire().await {
+        match queue.free_slots.acquire().await {
             // The receiver returns the permit when it takes the message.
             Ok(permit) => permit.forget(),
             Err(_) => return Err(SendError(message)),
@@ -153,7 +153,7 @@ impl<T> Drop for Senders<T> {
 
 impl<T> Drop for Receiver<T> {
     fn drop(&mut self) {
-        self.0.room.close();
+        self.0.free_slots.close();
         let left = {
             let mut state = self.0.state.lock();
             state.is_closed = true;

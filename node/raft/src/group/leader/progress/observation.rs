@@ -51,7 +51,7 @@ pub struct Member {
     /// Whether it can store entries, and the leader or a node that the leader reaches can reach it.
     pub can_work: bool,
     /// When it last reported that it is rolled back; None if it has caught up since.
-    pub gone_back_at: Option<Instant>,
+    pub rolled_back_at: Option<Instant>,
     /// Time since anything arrived from it, even a late answer; None if nothing ever did.
     pub silence: Option<Duration>,
     /// Whether it has reported that the leader answers none of its calls.
@@ -59,9 +59,9 @@ pub struct Member {
     /// If it answers the leader, but its own calls do not arrive in time: the nodes that it reaches better.
     pub reaches_instead: Option<Vec<NodeId>>,
     /// When its append lane last made progress while requests of this group were queued on it.
-    pub carried_at: Option<Instant>,
+    pub lane_progress_at: Option<Instant>,
     /// Whether its append lane has been stuck for `stall_max`.
-    pub is_append_jammed: bool,
+    pub is_append_stalled: bool,
     /// The snapshot of this group that is on its way to it.
     pub snapshot: Option<Snapshot>,
 }

@@ -4,7 +4,7 @@
 
 mod story;
 
-use super::memory::Memory;
+use super::memory::CheckState;
 use super::rules::Cause::{DiskHangs, NoCommits, NoQuorum, Unreachable};
 use super::rules::Remedy::{self, EndTerm, GiveUpWrites, Resign, Retry};
 use crate::group::leader::peer_liveness::NoEntries::{self, LeftOut, Starved};
@@ -117,14 +117,14 @@ fn a_leader_stays_while_no_other_could_commit() {
     assert_remedies(&[
         (&[EntryWaits, Down(3)], RETRIES),
         (&[EntryWaits, DiskHangsOn(3)], RETRIES),
-        (&[EntryWaits, GoneBack(3, END)], RETRIES),
+        (&[EntryWaits, RolledBack(3, END)], RETRIES),
         (&[EntryWaits, Voters(&[&[1]])], RETRIES),
         (&[EntryWaits, Learner(4), Down(3)], RETRIES),
         (&[JOINT, EntryWaits, Down(5)], RETRIES),
         (&[DiskBusy(101), Down(3)], &[]),
         // Another node reaches the lost voter, so the others could commit.
         (&[EntryWaits, Lost(3)], RETRIES_AND_RESIGNS),
-        (&[EntryWaits, GoneBack(3, 40)], &[(26, Retry), (276, Resign(NoCommits))]),
+        (&[EntryWaits, RolledBack(3, 40)], &[(26, Retry), (276, Resign(NoCommits))]),
         (&[FIVE, EntryWaits, Down(5)], RETRIES_AND_RESIGNS),
     ]);
 }
@@ -318,7 +318,7 @@ fn a_follower_is_not_starved_while_its_lane_moves_and_its_disk_works() {
 fn a_wait_for_commits_counts_against_readiness_unless_the_entries_move() {
     let counts = |facts| {
         let is_long =
-            |memory: &Memory| memory.unexplained(memory.stall.until(memory.checked_at)).as_millis() > 160;
+            |memory: &CheckState| memory.unexplained(memory.stall.until(memory.checked_at)).as_millis() > 160;
         Story::new(facts).changes(END, false, |_, memory| is_long(memory))
     };
     assert_eq!(counts(&[EntryWaits, Down(3)]), [(161, true)]);

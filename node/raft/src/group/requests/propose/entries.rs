@@ -6,7 +6,7 @@ use crate::group::requests::reply::FrameResult;
 use bytes::{Bytes, BytesMut};
 use dtkv_contract::limits::{ANSWER_BYTES_MAX, FRAME_BYTES_TARGET};
 use dtkv_contract::packed::{self, Kind, PackedResult};
-use dtkv_contract::sharing::Company;
+use dtkv_contract::sharing::ConflictSet;
 use dtkv_node_base::failure::Failure;
 use dtkv_node_base::peer_v1::{Authorship, ShardNote};
 use dtkv_node_base::planted::{self, Mistake};
@@ -20,14 +20,16 @@ pub(super) fn entries_of(frames: Vec<Waiting>) -> Vec<Vec<Waiting>> {
         return vec![frames];
     }
     let mut entries = Vec::<Vec<Waiting>>::new();
-    let mut company = Company::default();
+    let mut conflict_set = ConflictSet::default();
     for frame in frames {
         if frame.is_large() {
-            company.clear();
+            conflict_set.clear();
         }
-        let joins = !frame.is_large() && company.join(|| packed::ops(&frame.ops).flatten());
+        let joins = !frame.is_large() && conflict_set.join(|| packed::ops(&frame.ops).flatten());
         match entries.last_mut() {
-            Some(entry) if joins && !entry[0].is_large() && entry[0].has_note_of(&frame) => entry.push(frame),
+            Some(entry) if joins && !entry[0].is_large() && entry[0].has_same_note(&frame) => {
+                entry.push(frame)
+            }
             _ => entries.push(vec![frame]),
         }
     }

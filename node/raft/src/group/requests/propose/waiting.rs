@@ -35,7 +35,7 @@ impl Waiting {
     }
 
     /// Whether both frames have the same shard metadata, apart from their authors.
-    pub fn has_note_of(&self, other: &Waiting) -> bool {
+    pub fn has_same_note(&self, other: &Waiting) -> bool {
         fn common(note: &ShardNote) -> (u32, &Bytes, bool, &Bytes) {
             let ShardNote { level, definition, is_split_step, authors: _, journal_step } = note;
             (*level, definition, *is_split_step, journal_step)

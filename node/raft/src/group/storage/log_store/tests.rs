@@ -45,7 +45,7 @@ fn budget(memory_bytes_max: usize) -> Arc<LogBudget> {
 }
 
 /// Waits until everything is on disk and the excess has been evicted from memory.
-async fn settle(store: &LogStore) {
+async fn flush(store: &LogStore) {
     store.0.engine.write(Vec::new()).await.unwrap();
 }
 
@@ -146,7 +146,7 @@ async fn a_start_gets_large_entries_as_outlines_that_can_be_filled_in() {
     let entries: Vec<_> =
         (0..64).map(|index| entry(1, index, if index % 2 == 0 { 10 } else { 100_000 })).collect();
     append(&mut store, entries.clone()).await;
-    settle(&store).await;
+    flush(&store).await;
     let bytes = |entries: &[Entry]| {
         entries.iter().map(|entry| prost::Message::encoded_len(&entry_to_pb(entry))).sum::<usize>()
     };
@@ -171,7 +171,7 @@ async fn a_follower_that_may_be_dead_costs_no_read_from_the_disk() {
     let mut store = LogStore::open(engine(dir.path()), GROUP, budget(150_000)).unwrap();
     let entries: Vec<_> = (0..4).map(|index| entry(1, index, 100_000)).collect();
     append(&mut store, entries.clone()).await;
-    settle(&store).await;
+    flush(&store).await;
     let (on_disk, log) = outline::with_outlines(store.limited_get_log_entries(1, 4)).await;
     let [first] = <[Entry; 1]>::try_from(on_disk.unwrap()).unwrap();
     assert!(outline::is_outline(&first));
@@ -193,7 +193,7 @@ async fn memory_is_bounded_and_old_entries_are_read_from_the_disk() {
     for entry in &entries {
         append(&mut store, [entry.clone()]).await;
     }
-    settle(&store).await;
+    flush(&store).await;
     assert!(store.0.log.read().window.memory_bytes() <= 50_000);
     assert!(store.log_bytes() > 1_000_000);
     assert_eq!(all(&mut store).await, entries);
@@ -212,7 +212,7 @@ async fn a_batch_is_bounded_in_bytes_and_never_empty() {
         let mut store = LogStore::open(engine(&path), GROUP, budget(memory)).unwrap();
         let sizes = [10, 3 << 20, 400_000, 400_000, 400_000, 10];
         append(&mut store, (0..6).map(|index| entry(1, index, sizes[index as usize]))).await;
-        settle(&store).await;
+        flush(&store).await;
         let mut counts = Vec::new();
         let mut next = 0;
         while next < 6 {
@@ -231,7 +231,7 @@ async fn purge_frees_memory_and_reads_begin_behind_it() {
     let dir = tempfile::tempdir().unwrap();
     let mut store = LogStore::open(engine(dir.path()), GROUP, budget(20_000)).unwrap();
     append(&mut store, (0..10).map(|index| entry(1, index, 5000))).await;
-    settle(&store).await;
+    flush(&store).await;
     store.purge(log_id(1, 8)).await.unwrap();
     assert!(store.log_bytes() < 5100);
     assert_eq!(all(&mut store).await, [entry(1, 9, 5000)]);
@@ -249,11 +249,11 @@ async fn the_last_entry_is_known_after_a_cut_into_the_part_on_disk() {
     let mut store = LogStore::open(engine(dir.path()), GROUP, budget(0)).unwrap();
     append(&mut store, (0..5).map(|index| entry(index + 1, index, 100))).await;
     append(&mut store, (5..10).map(|index| entry(9, index, 100))).await;
-    settle(&store).await;
+    flush(&store).await;
     store.truncate_after(Some(log_id(3, 2))).await.unwrap();
     assert_eq!(store.get_log_state().await.unwrap().last_log_id, Some(log_id(3, 2)));
     append(&mut store, [entry(10, 3, 100)]).await;
-    settle(&store).await;
+    flush(&store).await;
     let expected: Vec<_> = (0..3).map(|i| entry(i + 1, i, 100)).chain([entry(10, 3, 100)]).collect();
     assert_eq!(all(&mut store).await, expected);
 }
@@ -294,7 +294,7 @@ async fn an_entry_lost_from_the_disk_is_an_error_and_not_an_empty_answer() {
     let dir = tempfile::tempdir().unwrap();
     let mut store = LogStore::open(engine(dir.path()), GROUP, budget(0)).unwrap();
     append(&mut store, (0..5).map(|index| entry(1, index, 10))).await;
-    settle(&store).await;
+    flush(&store).await;
     let lost = WriteOp::delete(Family::Log, disk_format::log_key(GROUP, 2));
     store.0.engine.write(vec![lost]).await.unwrap();
     let error = store.try_get_log_entries(0..5).await.unwrap_err();
@@ -317,7 +317,7 @@ async fn a_tail_of_bytes_stays_behind_the_index_that_may_go() {
     let dir = tempfile::tempdir().unwrap();
     let mut store = LogStore::open(engine(dir.path()), GROUP, budget(4_000)).unwrap();
     append(&mut store, (1..=10).map(|index| entry(1, index, 1000))).await;
-    settle(&store).await;
+    flush(&store).await;
     let all = store.log_bytes();
     let each = store.log_bytes() / 10;
     assert_eq!(store.purgeable(8, 0), 8, "nothing has to stay");

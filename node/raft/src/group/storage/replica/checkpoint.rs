@@ -8,7 +8,7 @@ use dtkv_node_base::clock;
 use dtkv_node_base::disk_format;
 use dtkv_node_base::planted::{self, Mistake, Spot};
 use dtkv_node_base::tally::Tally;
-use dtkv_node_engine::{CheckpointRoom, Mark, WriteOp};
+use dtkv_node_engine::{CheckpointReservation, Mark, WriteOp};
 use dtkv_node_machine::machine::Changes;
 use std::cell::OnceCell;
 use std::io;
@@ -19,9 +19,9 @@ use std::time::{Duration, Instant};
 /// Number of changed nodes that are taken in one go while the lock is held.
 const DRAINED_AT_ONCE: usize = 64;
 /// Throttles a checkpoint: it sleeps this many times as long as it works, because clients need the CPU as well.
-const REST: u32 = 2;
+const THROTTLE_FACTOR: u32 = 2;
 /// The longest single sleep. A piece that seems to have taken longer has included a pause of the process.
-const REST_MAX: Duration = Duration::from_millis(5);
+const SLEEP_MAX: Duration = Duration::from_millis(5);
 /// Number of comparisons whose tallies a replica keeps for those that reach them later.
 const COMPARED_MAX: usize = 4;
 /// How often an awaited checkpoint checks whether the detached nodes have been freed.
@@ -34,14 +34,14 @@ const DETACHED_PAUSE: Duration = Duration::from_millis(10);
      large temporary values, shrink the history or turn it off with dtkv keyspace set, or enlarge the disk. Answers \
      expire within an hour"
 )]
-struct NoRoom;
+struct NoDiskSpace;
 
 /// A consistent set of changes: frozen in the machine, and still to be written.
 pub(super) struct Frozen {
     /// Bytes of the commands that led to them, or of what they rewrite if that is more.
     bytes: u64,
     /// The disk reservations, one for each freeze that was merged into this set.
-    rooms: Vec<CheckpointRoom>,
+    reservations: Vec<CheckpointReservation>,
     position: Position,
     /// Whether the replicas compare their tallies at this position.
     is_compared: bool,
@@ -72,29 +72,29 @@ impl Replica {
     /// Freezes the changes for a checkpoint. Does nothing while detached nodes wait to be freed, which would take too
     /// long here, or while the disk lacks space, because a failed flush ends the node.
     pub(super) fn freeze(&self, state: &mut State, is_compared: bool) {
-        let lacked_room = std::mem::take(&mut state.lacks_room);
+        let lacked_disk_space = std::mem::take(&mut state.lacks_disk_space);
         let is_usable = !state.is_dropped && state.damage.is_none() && !state.machine.tree.has_detached();
         if !is_usable || state.applied == state.checkpointed.position.log_id {
             return;
         }
         let rewritten_bytes = state.machine.rewritten_bytes();
-        let Some(room) = self.engine.room_for_checkpoint(rewritten_bytes) else {
-            if !lacked_room {
-                tracing::warn!(group = %self.id, rewritten_bytes, "{NoRoom}");
+        let Some(reservation) = self.engine.acquire_for_checkpoint(rewritten_bytes) else {
+            if !lacked_disk_space {
+                tracing::warn!(group = %self.id, rewritten_bytes, "{NoDiskSpace}");
             }
-            state.lacks_room = true;
+            state.lacks_disk_space = true;
             return;
         };
-        let mut rooms = state.frozen.take().map_or_else(Vec::new, |frozen| frozen.rooms);
-        rooms.push(room);
+        let mut reservations = state.frozen.take().map_or_else(Vec::new, |frozen| frozen.reservations);
+        reservations.push(reservation);
         let bytes = self.unsaved_bytes.swap(0, Ordering::Relaxed).max(rewritten_bytes);
         state.machine.freeze_dirty();
-        state.frozen = Some(Frozen { bytes, rooms, position: state.position(), is_compared });
+        state.frozen = Some(Frozen { bytes, reservations, position: state.position(), is_compared });
     }
 
     /// Whether the last checkpoint could not begin for lack of disk space.
-    pub fn lacks_room(&self) -> bool {
-        self.state.read().lacks_room
+    pub fn lacks_disk_space(&self) -> bool {
+        self.state.read().lacks_disk_space
     }
 
     /// How much of the state renewals and removes can make a checkpoint write again.
@@ -133,8 +133,8 @@ impl Replica {
                 }
                 replica.begin_checkpoint();
                 if !replica.write_locked().await? {
-                    if replica.lacks_room() {
-                        return Err(io::Error::other(NoRoom));
+                    if replica.lacks_disk_space() {
+                        return Err(io::Error::other(NoDiskSpace));
                     }
                     drop(disk);
                     tokio::time::sleep(DETACHED_PAUSE).await;
@@ -148,9 +148,9 @@ impl Replica {
     ///
     /// # Errors
     /// When the engine fails.
-    pub async fn checkpoint_if_room(self: &Arc<Self>) -> io::Result<bool> {
+    pub async fn checkpoint_if_space(self: &Arc<Self>) -> io::Result<bool> {
         match self.checkpoint_now().await {
-            Err(error) if error.get_ref().is_some_and(|cause| cause.is::<NoRoom>()) => Ok(false),
+            Err(error) if error.get_ref().is_some_and(|cause| cause.is::<NoDiskSpace>()) => Ok(false),
             result => result.map(|()| true),
         }
     }
@@ -174,7 +174,7 @@ impl Replica {
         if self.is_closed() {
             return Ok(false);
         }
-        let _room = self.memory().room_for_checkpoint(frozen_bytes).await;
+        let _reservation = self.memory().acquire_for_checkpoint(frozen_bytes).await;
         self.move_stored_state().await?;
         let replica = self.clone();
         // On a blocking thread, because this work would delay clients on a thread of the runtime.
@@ -187,7 +187,7 @@ impl Replica {
             checkpointed.position.index(),
             self.repairable_indexes()
         );
-        self.settling.lock().waiting.push_back((mark, checkpointed.position.index()));
+        self.durability.lock().waiting.push_back((mark, checkpointed.position.index()));
         self.state.write().checkpointed = checkpointed;
         self.compact_if_needed();
         Ok(true)
@@ -212,9 +212,9 @@ impl Replica {
             pieces.flatten().chain(progress.flatten()).filter(|_| !planted::has(Mistake::CheckpointSkipped));
         let last_entry = || Some(disk_format::log_key(self.id, drained.get()?.0.position.index()).to_vec());
         let mark = database.write_with_progress(&self.engine, ops, last_entry)?;
-        let (checkpointed, rooms) =
+        let (checkpointed, reservations) =
             drained.into_inner().ok_or_else(|| io::Error::other("no changes were frozen"))?;
-        rooms.into_iter().for_each(CheckpointRoom::release);
+        reservations.into_iter().for_each(CheckpointReservation::release);
         Ok((mark, checkpointed))
     }
 
@@ -223,7 +223,7 @@ impl Replica {
         &self,
         database: Database,
         epoch: u64,
-        drained: &OnceCell<(Checkpointed, Vec<CheckpointRoom>)>,
+        drained: &OnceCell<(Checkpointed, Vec<CheckpointReservation>)>,
     ) -> impl Iterator<Item = Vec<WriteOp>> {
         let mut last = None::<(Instant, u64)>;
         std::iter::from_fn(move || {
@@ -234,7 +234,7 @@ impl Replica {
                 planted::pause(Spot::Checkpoint);
                 // Throttle, unless changes arrive faster than they are written, or entries wait for this checkpoint.
                 if self.unsaved_bytes() < frozen_bytes && frozen_bytes < self.memory().unsaved_bytes_max() {
-                    dtkv_host::thread::sleep(REST_MAX.min(worked * REST));
+                    dtkv_host::thread::sleep(SLEEP_MAX.min(worked * THROTTLE_FACTOR));
                 }
             }
             let began = clock::now();
@@ -242,7 +242,7 @@ impl Replica {
             let mut state = self.state.write();
             last = Some((began, state.frozen.as_ref()?.bytes));
             if state.machine.drain_frozen(DRAINED_AT_ONCE, &mut changes) {
-                let Frozen { position, is_compared, rooms, .. } = state.frozen.take()?;
+                let Frozen { position, is_compared, reservations, .. } = state.frozen.take()?;
                 let tally = state.machine.tally();
                 if is_compared {
                     let index = position.index();
@@ -251,7 +251,7 @@ impl Replica {
                     let forgotten = state.compared.len().saturating_sub(COMPARED_MAX);
                     state.compared.drain(..forgotten);
                 }
-                drained.set((Checkpointed { position, tally }, rooms)).ok()?;
+                drained.set((Checkpointed { position, tally }, reservations)).ok()?;
             }
             drop(state);
             // The changes were collected under the lock; they are encoded without it.
@@ -281,7 +281,7 @@ impl Replica {
                 let stored = database.records(&engine, id, epoch);
                 let sizes =
                     stored.map(|item| item.map(|(key, record)| stored_state::loaded_bytes(&key, &record)));
-                let copied = engine.with_room_for_copy(sizes.sum::<io::Result<u64>>()?, || {
+                let copied = engine.with_space_for_copy(sizes.sum::<io::Result<u64>>()?, || {
                     tracing::debug!(group = %id, "moving the state to its own database");
                     stored_state::store(
                         &engine,
@@ -293,7 +293,7 @@ impl Replica {
                 copied.transpose()
             });
             let Some(mark) = copy.await?? else { return Ok(()) };
-            self.engine.settle(mark).await?;
+            self.engine.flush_state(mark).await?;
             self.engine.write(stored_state::leave_log_ops(self.id, epoch)).await?;
         }
         self.state.write().database = Database::State;
@@ -324,7 +324,7 @@ mod tests {
             Replica::open(engine, id, 0, &Default::default(), Arc::default(), Arc::default(), metrics);
         let replica = Arc::new(replica.unwrap());
         let log_id = |index| Some(log_id_from_pb(&peer_v1::LogId { term: 1, index }));
-        replica.note_loaded();
+        replica.mark_loaded();
         replica.state.write().checkpointed.position.log_id = log_id(5);
 
         let checkpoint = replica.disk.lock().await;
@@ -386,7 +386,7 @@ mod tests {
             // The state is larger on disk than in memory, as after a removal.
             let key = disk_format::state_key(id, 1, b"removed");
             engine.write(vec![WriteOp::put(Database::Log.family(), key, vec![1; 1 << 20])]).await.unwrap();
-            (0..2).for_each(|_| engine.look_at_space());
+            (0..2).for_each(|_| engine.refresh_disk_space());
             engine.upgrade_format(disk_format::FORMAT_STATE_DATABASE).unwrap();
             replica.as_ref().unwrap().move_stored_state().await.unwrap();
             assert_eq!(replica.unwrap().location().0, database);

@@ -20,9 +20,9 @@ impl Replica {
             return;
         }
         let replica = Arc::downgrade(self);
-        let turn = self.compaction_turn.clone();
+        let compaction_lock = self.compaction_lock.clone();
         self.tasks.spawn("compaction", async move {
-            let _turn = turn.lock().await;
+            let _guard = compaction_lock.lock().await;
             let Some(replica) = replica.upgrade().filter(|replica| replica.begin_compaction()) else {
                 return;
             };
@@ -30,7 +30,7 @@ impl Replica {
             // Use a blocking thread. A runtime thread would allocate the copies in the holes of its own pages.
             let _ = replica.tasks.run_blocking("compaction", move || compacting.finish_compaction()).await;
             release_pages().await;
-            replica.memory().look();
+            replica.memory().refresh();
         });
     }
 
@@ -45,7 +45,7 @@ impl Replica {
     fn finish_compaction(&self) {
         loop {
             dtkv_host::thread::sleep(PAUSE);
-            self.memory().look();
+            self.memory().refresh();
             if !self.compact_some(&mut self.state.write(), COMPACTED_AT_ONCE) {
                 return;
             }

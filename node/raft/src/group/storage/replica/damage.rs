@@ -32,7 +32,7 @@ pub enum Remedy {
     /// From the replica that an administrator has chosen.
     Chosen(NodeId),
     /// From its own disk or any sound replica, as soon as it fits into memory; see `memory`.
-    Room,
+    Reload,
 }
 
 /// What is wrong with a replica.
@@ -93,7 +93,7 @@ impl Replica {
     }
 
     /// Records whether the state of this epoch is disputed.
-    pub fn note_verdict(&self, epoch: u64, is_disputed: bool) {
+    pub fn set_disputed(&self, epoch: u64, is_disputed: bool) {
         self.disputed_epoch.store(if is_disputed { epoch } else { 0 }, Ordering::Release);
     }
 
@@ -136,21 +136,21 @@ impl Replica {
     ///
     /// # Errors
     /// When the disk has too little space.
-    pub fn check_room_to_store(&self, state_bytes: u64) -> io::Result<()> {
+    pub fn check_space_to_store(&self, state_bytes: u64) -> io::Result<()> {
         let needed = REPAIR_COPIES * state_bytes;
-        let room = self.engine.room_for_repair();
-        if needed <= room {
+        let headroom = self.engine.headroom_for_repair();
+        if needed <= headroom {
             return Ok(());
         }
         Err(io::Error::other(format!(
-            "the disk is too full to store the state again: that needs {needed} bytes, and {room} can be \
+            "the disk is too full to store the state again: that needs {needed} bytes, and {headroom} can be \
              spared. Enlarge the disk or free some space without a restart, which would lose what is only in memory"
         )))
     }
 
     /// Whether this start of the node has preserved the original tables that hold the stored state.
     pub fn has_kept_tables(&self) -> bool {
-        self.engine.has_kept_original(self.location().0.family())
+        self.engine.has_quarantined(self.location().0.family())
     }
 
     /// Writes the machine of a replica whose remedy is [`Remedy::Memory`] under a new epoch. Blocks the thread.
@@ -158,7 +158,7 @@ impl Replica {
     /// # Errors
     /// When the engine fails, the disk lacks space, or the machine is not the remedy any more.
     pub fn store_machine(&self) -> io::Result<(SnapshotMeta, Received)> {
-        self.check_room_to_store(self.loaded_bytes())?;
+        self.check_space_to_store(self.loaded_bytes())?;
         let _disk = dtkv_host::thread::block_on(self.disk.lock());
         let mut state = self.state.write();
         let has_machine = !state.is_dropped;
@@ -187,7 +187,7 @@ impl Replica {
         let (old_database, old_epoch) = self.location();
         let stored = old_database.records(&self.engine, self.id, old_epoch);
         let sizes = stored.map(|item| item.map(|(key, record)| (key.len() + record.len()) as u64));
-        self.check_room_to_store(sizes.sum::<io::Result<u64>>()?)?;
+        self.check_space_to_store(sizes.sum::<io::Result<u64>>()?)?;
         let epoch = self.allocate_epoch();
         let database = Database::of_new(&self.engine);
         let records = old_database.records(&self.engine, self.id, old_epoch);

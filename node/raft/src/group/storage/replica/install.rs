@@ -4,7 +4,8 @@
 //! stored state stays valid on disk until the new one is durable.
 
 use super::{
-    Checkpointed, Position, Replica, Settling, State, apply_commands, progress_record, read_back, term_of,
+    CheckpointDurability, Checkpointed, Position, Replica, State, apply_commands, progress_record, read_back,
+    term_of,
 };
 use crate::group::consensus::types::SnapshotMeta;
 use crate::group::lifecycle::delete_state_op;
@@ -52,7 +53,7 @@ impl Replica {
             let clock_ms = machine.tree.counters().clock_ms;
             let now = clock::now();
             if machine.tree.next_deadline().is_some() {
-                self.outages.note_ttl(self.clock.age_of(clock_ms, now), now);
+                self.outages.start_tracking(self.clock.age_of(clock_ms, now), now);
             }
             self.clock.observe(term, clock_ms, now);
         }
@@ -105,7 +106,7 @@ impl Replica {
             return Ok(());
         }
         self.account.set(0);
-        self.memory().look();
+        self.memory().refresh();
         self.close_hub();
         is_loaded?;
         Err(io::Error::other("the new state, with the log after it, does not fit into memory now"))
@@ -198,7 +199,7 @@ impl Replica {
             planted::pause(Spot::Installation);
             let spares = database.spares(&engine, id, epoch, old)?;
             account.set(0);
-            account.node().look();
+            account.node().refresh();
             let loaded = database.load(&engine, (id, epoch), spares, &account)?;
             if let Loaded::Machine(machine) = &loaded {
                 read_back::check(&metrics, machine.tally(), received.tally)?;
@@ -217,14 +218,14 @@ impl Replica {
             state.checkpointed = checkpointed;
         }
         // The switch must be durable, because the log is purged as soon as this returns.
-        self.engine.settle(mark).await?;
+        self.engine.flush_state(mark).await?;
         if (old_database, database) == (Database::State, Database::Log) {
             // Delete the old state, which a restart would otherwise prefer.
-            self.engine.settle(self.engine.write_state(vec![delete_state_op(id)]).await?).await?;
+            self.engine.flush_state(self.engine.write_state(vec![delete_state_op(id)]).await?).await?;
         } else if database != old_database {
             self.engine.write(stored_state::leave_log_ops(id, epoch)).await?;
         }
-        *self.settling.lock() = Settling { index, ..Settling::default() };
+        *self.durability.lock() = CheckpointDurability { index, ..CheckpointDurability::default() };
         self.unsaved_bytes.store(0, Ordering::Relaxed);
         Ok(loaded)
     }
@@ -287,7 +288,7 @@ impl Replica {
         self.account.set(state.machine.bytes());
         self.unloaded_bytes.store(0, Ordering::Release);
         self.is_damaged.store(false, Ordering::Release);
-        self.note_deadline(None, state.machine.next_deadline());
+        self.notify_if_earlier_deadline(None, state.machine.next_deadline());
         self.known_shard.update(&state.machine);
         self.adopt_stored_delays(&state.machine);
         if state.machine.tree.has_detached() {

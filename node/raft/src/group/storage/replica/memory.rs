@@ -3,18 +3,18 @@
 //! Leaders stop growth for a full member, but that is not enough: the group may have grown while the node was away, the
 //! limit may have been lowered, and leaders of earlier releases do not know of it. A replica that does not fit is
 //! *unloaded*: it has no machine, and behaves like a damaged one (`damage`), so it still stores the log, votes and counts
-//! for commits. Its stored state is sound. It serves again once that fits (`store/room/memory`), or when the group has shrunk
+//! for commits. Its stored state is sound. It serves again once that fits (`store/headroom/memory`), or when the group has shrunk
 //! and another replica has sent a copy (`group/integrity/repair`).
 
 use super::{Remedy, Replica, State};
-use dtkv_node_base::memory::MemoryWatch;
+use dtkv_node_base::memory::MemoryMonitor;
 use dtkv_node_base::planted::{self, Mistake};
 use std::io;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 impl Replica {
-    pub fn memory(&self) -> &MemoryWatch {
+    pub fn memory(&self) -> &MemoryMonitor {
         self.account.node()
     }
 
@@ -41,10 +41,10 @@ impl Replica {
             return self.unload().await;
         }
         // Never wait for disk space here: later entries renew locks, and may be the ones that make the checkpoint fit.
-        let is_due = self.unsaved_bytes() > memory.unsaved_bytes_max() && !self.lacks_room();
+        let is_due = self.unsaved_bytes() > memory.unsaved_bytes_max() && !self.lacks_disk_space();
         if is_due && !planted::has(Mistake::CatchUpNotPaced) {
-            self.checkpoint_if_room().await?;
-            memory.look();
+            self.checkpoint_if_space().await?;
+            memory.refresh();
         }
         Ok(())
     }
@@ -63,7 +63,7 @@ impl Replica {
         self.close_hub();
         self.tasks.run_blocking("unload", move || drop(machine)).await?;
         self.account.set(0);
-        self.memory().look();
+        self.memory().refresh();
         Ok(())
     }
 
@@ -77,11 +77,11 @@ impl Replica {
              container or node.memory_bytes"
         );
         tracing::error!(group = %self.id, detail, "the replica is not loaded; it still votes and stores the log");
-        state.mark_damaged(Remedy::Room, &detail);
+        state.mark_damaged(Remedy::Reload, &detail);
         state.is_dropped = true;
         state.frozen = None;
         self.unsaved_bytes.store(0, Ordering::Relaxed);
-        self.memory().note_unloaded();
+        self.memory().record_unloaded();
         self.unloaded_bytes.store(bytes.max(1), Ordering::Release);
         self.is_damaged.store(true, Ordering::Release);
     }

@@ -21,7 +21,7 @@ use std::time::Duration;
 /// How long the background scrub works between two sleeps.
 const WORK: Duration = Duration::from_millis(1);
 /// Throttles the scrub: it sleeps this many times as long as it works.
-pub const REST: u32 = 9;
+pub const THROTTLE_FACTOR: u32 = 9;
 
 /// Checks that the records which were read back are those that were written.
 ///
@@ -93,15 +93,15 @@ impl Replica {
         let mut tally = Tally::default();
         let mut began = clock::now();
         let progress = self.location().0.progress(&self.engine, self.id);
-        progress.inspect_err(|error| self.note_unreadable(viewed, error))?;
+        progress.inspect_err(|error| self.mark_if_unreadable(viewed, error))?;
         for item in records {
-            let (key, record) = item.inspect_err(|error| self.note_unreadable(viewed, error))?;
+            let (key, record) = item.inspect_err(|error| self.mark_if_unreadable(viewed, error))?;
             tally.add(&key, &record);
             if began.elapsed() >= WORK {
                 if self.is_closed() {
                     return Ok(());
                 }
-                dtkv_host::thread::sleep(WORK * REST);
+                dtkv_host::thread::sleep(WORK * THROTTLE_FACTOR);
                 began = clock::now();
             }
         }
@@ -120,7 +120,7 @@ impl Replica {
         let cursor = self.engine.cursor(database.family(), &range);
         drop(disk);
         let walked = machine::walk_records(&mut InEpoch { cursor, prefix: range.0.len(), key: range.0 })
-            .inspect_err(|error| self.note_unreadable(viewed, error))?;
+            .inspect_err(|error| self.mark_if_unreadable(viewed, error))?;
         self.check_view(viewed, walked.tally)?;
         Ok((viewed.index, walked))
     }
@@ -136,7 +136,7 @@ impl Replica {
                 Some(Ok((key, record)))
             }
             Some(Err(error)) => {
-                replica.note_unreadable(viewed, &error);
+                replica.mark_if_unreadable(viewed, &error);
                 tally.take().map(|_| Err(error))
             }
             None => {
@@ -154,7 +154,7 @@ impl Replica {
         error.kind() == io::ErrorKind::InvalidData && self.engine.damage(self.location().0.family()).is_some()
     }
 
-    fn note_unreadable(&self, viewed: Viewed, error: &io::Error) {
+    fn mark_if_unreadable(&self, viewed: Viewed, error: &io::Error) {
         if self.is_unreadable(error) && !self.is_closed() {
             self.metrics.record_mismatches.inc();
             self.mark_damaged(viewed.epoch, Remedy::Memory, &format!("{UNREADABLE}: {error}"));

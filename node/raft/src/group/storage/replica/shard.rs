@@ -129,7 +129,7 @@ impl Replica {
             let clock_ms = machine.tree.counters().clock_ms;
             self.clock.restart(clock_ms, clock::now());
             if machine.next_deadline().is_some() {
-                self.outages.note_ttl(Duration::ZERO, clock::now());
+                self.outages.start_tracking(Duration::ZERO, clock::now());
                 if let Some(delay) = inherited_delay(closed, machine) {
                     self.outages.adopt(delay, clock_ms, &self.clock, clock::now());
                 }

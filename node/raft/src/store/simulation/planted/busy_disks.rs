@@ -56,7 +56,7 @@ fn a_replica_that_is_parked_in_a_checkpoint_is_found() {
         let writing = group.clone();
         let checkpoint = tokio::spawn(async move { writing.digest_of_disk().await.map(drop) });
         // This wait must not panic, because no node can stop while its syncs are held.
-        let within = if play.mistake.is_some() { play.patience() } else { Duration::from_secs(1) };
+        let within = if play.mistake.is_some() { play.wait_timeout() } else { Duration::from_secs(1) };
         let parked = eventually("n3 is parked", || async { group.is_parked() });
         if tokio::time::timeout(within, parked).await.is_ok() && !checkpoint.is_finished() {
             play.violation("n3 is parked in the middle of a checkpoint");
@@ -127,7 +127,7 @@ fn hang_during_elections(leaders: &[u64]) {
         let knows_it =
             || async { follower.follows() == Some((NodeId(last), leader.term())) && !follower.is_ready() };
         // This wait must not panic, because no node can stop while its syncs are held.
-        if tokio::time::timeout(play.patience(), eventually("n3 is not ready", knows_it)).await.is_err() {
+        if tokio::time::timeout(play.wait_timeout(), eventually("n3 is not ready", knows_it)).await.is_err() {
             play.violation("n3 does not learn that it gets no entries");
         }
         let stored_term = follower.term();

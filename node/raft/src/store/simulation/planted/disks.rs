@@ -67,13 +67,13 @@ impl Play {
     }
 }
 
-fn has_gone_back(cluster: &Cluster, id: u64) -> bool {
-    cluster.group(id).is_some_and(|group| group.has_gone_back())
+fn is_rolled_back(cluster: &Cluster, id: u64) -> bool {
+    cluster.group(id).is_some_and(|group| group.is_rolled_back())
 }
 
 async fn wait_counted(cluster: &Cluster, id: u64) {
     eventually("the replica counts again", || async {
-        cluster.group(id).is_some_and(|group| !group.has_gone_back() && group.is_ready())
+        cluster.group(id).is_some_and(|group| !group.is_rolled_back() && group.is_ready())
     })
     .await;
 }
@@ -144,7 +144,7 @@ fn an_idle_disk_that_its_peers_cannot_tell_from_an_older_copy_is_found() {
         let copied = engine.acknowledged().load(Ordering::Acquire);
         let known = || records::peer_disks(&peer).expect("a record").stamps.get(&3).map(|at| at.sequence);
         let moves = eventually("n2 has saved a later stamp", || async { known() > Some(copied) });
-        if timeout(play.patience(), moves).await.is_err() {
+        if timeout(play.wait_timeout(), moves).await.is_err() {
             play.violation("the stamp of n3 stands still");
         }
     });
@@ -162,7 +162,7 @@ fn a_loss_that_is_forgotten_in_a_restart_is_found() {
         let copy = play.copy_disk(2).await;
         cluster.put_somewhere("key", b"kept").await;
         play.restore_disk(2, &copy).await;
-        assert!(has_gone_back(cluster, 2), "it knows before it answers anybody");
+        assert!(is_rolled_back(cluster, 2), "it knows before it answers anybody");
         let engine = cluster.store(2).expect("it runs").0.engine.clone();
         let is_saved = || records::disk_history(&engine).expect("a record").era > 0;
         match play.mistake {
@@ -225,7 +225,7 @@ fn a_follower_catches_up_under_the_leader_that_it_had_acknowledged_more_to() {
         // n2 answers heartbeats by now, but lacks entries.
         network.set_both(1, 3, Flow::Cut);
         assert!(cluster.get(1, "key", Consistency::Linearizable).await.is_err());
-        assert!(has_gone_back(cluster, 2));
+        assert!(is_rolled_back(cluster, 2));
         assert!(!cluster.store(2).expect("it runs").takes_leaders());
         network.caught();
         network.repair();
@@ -233,7 +233,7 @@ fn a_follower_catches_up_under_the_leader_that_it_had_acknowledged_more_to() {
         // Roll back to the same copy again, which needs a snapshot this time.
         cluster.outgrow_log(&[1, 3]).await;
         play.restore_disk(2, &copy).await;
-        assert!(has_gone_back(cluster, 2));
+        assert!(is_rolled_back(cluster, 2));
         wait_counted(cluster, 2).await;
         cluster.crash(1).await;
         cluster.crash(2).await;
@@ -256,7 +256,7 @@ fn an_older_copy_catches_up_with_a_new_leader_that_cannot_commit_without_it() {
         cluster.put_among(&[1, 2], "key", b"kept").await;
         cluster.crash(1).await;
         play.restore_disk(2, &copy).await;
-        eventually("n2 knows of its loss", || async { has_gone_back(cluster, 2) }).await;
+        eventually("n2 knows of its loss", || async { is_rolled_back(cluster, 2) }).await;
         play.restart(1).await;
         wait_counted(cluster, 2).await;
         play.expect("key", "kept").await;
@@ -290,7 +290,7 @@ fn a_replica_from_after_the_copy_is_created_again_and_new_groups_need_not_wait()
         cluster.wait_equal(&[1, 2, 4]).await;
         play.restore_disk(4, &copy).await;
         eventually("n4 has a replica", || async { cluster.group(4).is_some() }).await;
-        assert!(has_gone_back(cluster, 4));
+        assert!(is_rolled_back(cluster, 4));
         wait_counted(cluster, 4).await;
         cluster.wait_equal(&[1, 2, 4]).await;
 
@@ -317,7 +317,7 @@ fn a_replica_from_after_the_copy_is_created_again_and_new_groups_need_not_wait()
         let again = bootstrap(4).await;
         // On a busy machine the replica may have caught up by now.
         let has_log = || again.status_now().last_index > 0;
-        assert!(again.has_gone_back() || has_log(), "a repeated bootstrap makes no empty voter");
+        assert!(again.is_rolled_back() || has_log(), "a repeated bootstrap makes no empty voter");
     });
 }
 
@@ -333,7 +333,7 @@ fn without_a_majority_the_group_waits_until_the_loss_is_accepted() {
             play.restore_disk(id, copy).await;
         }
         cluster.tick_for(Duration::from_secs(3)).await;
-        assert!(has_gone_back(cluster, 2) && has_gone_back(cluster, 3));
+        assert!(is_rolled_back(cluster, 2) && is_rolled_back(cluster, 3));
         let request =
             v1::AcceptLossRequest { group_id: GROUP.0, cluster_id: "c".into(), ..Default::default() };
         let store = cluster.store(2).expect("it runs");
@@ -388,7 +388,7 @@ fn a_copy_that_has_committed_entries_of_its_own_never_counts_again() {
         }
         let group = cluster.group(2).expect("it runs");
         eventually("n2 gives up", || async { group.is_contradicted() && group.is_damaged() }).await;
-        assert!(group.has_gone_back() && group.status_now().failure.contains("must be replaced"));
+        assert!(group.is_rolled_back() && group.status_now().failure.contains("must be replaced"));
         assert!(cluster.get(2, "key", Consistency::Stale).await.is_err());
         drop(group);
         cluster.lead(1).await;
@@ -436,7 +436,7 @@ fn a_copy_with_an_old_configuration_does_not_lead_when_its_loss_is_accepted() {
         let copy = play.grow_after_copy(&[1, 2]).await;
         let newest = cluster.group(1).expect("it runs").status_now();
         play.restore_disk(2, &copy).await;
-        assert!(has_gone_back(cluster, 2));
+        assert!(is_rolled_back(cluster, 2));
         cluster.crash(1).await;
         let request = v1::AcceptLossRequest {
             epoch: 0,
@@ -496,7 +496,7 @@ fn an_older_copy_keeps_a_replica_that_was_only_moved_or_that_others_still_hold()
             cluster.crash(id).await;
         }
         play.restore_disk(3, &copy).await;
-        eventually("n3 has gone back", || async { has_gone_back(cluster, 3) }).await;
+        eventually("n3 has gone back", || async { is_rolled_back(cluster, 3) }).await;
         let store = cluster.store(3).expect("it runs");
         store.drop_destroyed().await;
         assert!(cluster.group(3).is_some(), "the tombstone of a move has counted as a destroy");

@@ -2,7 +2,7 @@
 
 use super::super::network::Fate;
 use super::{Play, finds};
-use dtkv_checker::wait::{PATIENCE, eventually};
+use dtkv_checker::wait::{WAIT_TIMEOUT, eventually};
 use dtkv_contract::v1::Consistency;
 use dtkv_node_base::peer_v1::message::Body;
 use dtkv_node_base::planted::Mistake;
@@ -19,7 +19,7 @@ fn a_follower_that_reads_before_it_has_caught_up_is_found() {
         cluster.put_somewhere("key", b"old").await;
         cluster.lead(1).await;
         let follower = cluster.group(3).expect("it runs");
-        eventually("n3 answers reads", || async { follower.catch_up_for_read(PATIENCE).await.is_some() })
+        eventually("n3 answers reads", || async { follower.catch_up_for_read(WAIT_TIMEOUT).await.is_some() })
             .await;
         play.plant();
         cluster.network.catch(|_, to, message| match &message.body {
@@ -27,7 +27,7 @@ fn a_follower_that_reads_before_it_has_caught_up_is_found() {
             _ => Fate::Pass,
         });
         cluster.put_among(&[1, 2], "key", b"new").await;
-        if follower.catch_up_for_read(PATIENCE).await.is_some()
+        if follower.catch_up_for_read(WAIT_TIMEOUT).await.is_some()
             && let Ok(found) = cluster.get(3, "key", Consistency::Stale).await
             && found.as_deref() != Some("new")
         {
@@ -51,7 +51,7 @@ fn a_read_index_that_serves_a_later_read_is_found() {
             if matches!(message.body, Some(Body::ReadIndexQuery(_))) {
                 let mut begun = begun.lock();
                 let group = group.clone();
-                let mut read = async move { group.catch_up_for_read(PATIENCE).await }.boxed();
+                let mut read = async move { group.catch_up_for_read(WAIT_TIMEOUT).await }.boxed();
                 // One later read is enough. It may be granted only after a ReadIndex request of its own.
                 let waits = begun.is_empty() && (&mut read).now_or_never().is_none();
                 begun.push(waits.then_some(read));
@@ -60,7 +60,7 @@ fn a_read_index_that_serves_a_later_read_is_found() {
         });
         eventually("n3 answers both reads", || async {
             later.lock().clear();
-            let first = follower.catch_up_for_read(PATIENCE).await;
+            let first = follower.catch_up_for_read(WAIT_TIMEOUT).await;
             let Some(second) = later.lock().first_mut().and_then(Option::take) else { return false };
             second.await.and(first).is_some()
         })
@@ -82,7 +82,7 @@ fn a_lease_read_that_is_older_than_what_a_follower_has_shown_is_found() {
         cluster.wait_equal(&[1, 2, 3]).await;
         let follower = cluster.group(3).expect("it runs");
         let term = follower.term();
-        eventually("n3 answers reads", || async { follower.catch_up_for_read(PATIENCE).await.is_some() })
+        eventually("n3 answers reads", || async { follower.catch_up_for_read(WAIT_TIMEOUT).await.is_some() })
             .await;
         play.plant();
         cluster.plot.slow_applies(1, Duration::from_millis(500));

@@ -1,6 +1,6 @@
 //! Replicas whose records were changed in a way that RocksDB's checksums cannot see.
 
-use super::{PATIENCE, Play, finds, play};
+use super::{Play, WAIT_TIMEOUT, finds, play};
 use crate::group::Group;
 use crate::group::storage::stored_state::Database;
 use crate::store::simulation::cluster::{Cluster, GROUP, Setup};
@@ -109,13 +109,14 @@ async fn outvoted(play: Play) {
     play.plant();
     cluster.network.stall_snapshots(0);
     upgrade_without(&play, 3, "a").await;
-    let is_judged = || matches!(integrity(cluster, 3), Integrity::Damaged | Integrity::Sound);
-    eventually("n3 has a verdict", || async { is_judged() }).await;
+    let has_verdict = || matches!(integrity(cluster, 3), Integrity::Damaged | Integrity::Sound);
+    eventually("n3 has a verdict", || async { has_verdict() }).await;
     if let Ok(found) = cluster.get(3, "a", Consistency::Stale).await {
         return play.violation(&format!("n3 answers a read with {found:?}"));
     }
     eventually("n3 is not offered the leadership", || async {
-        let offered = group(cluster, cluster.leader().await).transfer_leader(Some(NodeId(3)), PATIENCE).await;
+        let offered =
+            group(cluster, cluster.leader().await).transfer_leader(Some(NodeId(3)), WAIT_TIMEOUT).await;
         offered.is_err_and(|failure| failure.reason == Reason::Precondition)
     })
     .await;
@@ -258,7 +259,7 @@ fn a_disputed_replica_that_is_removed_leaves_its_state() {
             let leader = group(cluster, 1);
             let config = leader.status_now().config_index;
             let voters = [NodeId(1)].into();
-            leader.change_membership(config, voters, [].into(), PATIENCE).await
+            leader.change_membership(config, voters, [].into(), WAIT_TIMEOUT).await
         })
         .await;
         let request = v1::DestroyReplicaRequest { epoch: 0, group_id: GROUP.0, removed_at_config_index };

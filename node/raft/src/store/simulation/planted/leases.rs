@@ -107,7 +107,7 @@ fn a_leader_that_stopped_and_is_confirmed_by_its_node_is_found() {
         cluster.put_somewhere("key", b"value").await;
         play.plant();
         cluster.group(1).expect("it runs").panic_in_raft().await;
-        let next = tokio::time::timeout(play.patience(), cluster.leader_among(&[2, 3])).await;
+        let next = tokio::time::timeout(play.wait_timeout(), cluster.leader_among(&[2, 3])).await;
         if next.is_err() {
             play.violation("nobody leads although two of three replicas could");
         }

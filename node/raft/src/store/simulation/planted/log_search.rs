@@ -75,7 +75,7 @@ fn a_woken_follower_that_cannot_take_over_is_found() {
         let groups = [1, 2, 3].map(|id| cluster.group(id).expect("it runs"));
         eventually("all are parked", || async { groups.iter().all(|group| group.is_parked()) }).await;
         let term = groups[0].status_now().term;
-        let taken = groups[0].transfer_leader(Some(NodeId(2)), play.patience()).await;
+        let taken = groups[0].transfer_leader(Some(NodeId(2)), play.wait_timeout()).await;
         if taken != Ok((NodeId(2), term + 1)) {
             play.violation(&format!("the transfer in term {term} has ended with {taken:?}"));
         }

@@ -36,7 +36,7 @@ fn hold_syncs(cluster: &Cluster, nodes: &[u64], are_held: bool) {
 }
 
 async fn expect_writes(play: &Play, nodes: &[u64]) {
-    if timeout(play.patience(), play.cluster.put_among(nodes, "key", b"after")).await.is_err() {
+    if timeout(play.wait_timeout(), play.cluster.put_among(nodes, "key", b"after")).await.is_err() {
         play.violation(&format!("no write succeeds, although {nodes:?} can work together"));
     }
 }
@@ -101,7 +101,9 @@ fn an_idle_leader_that_misses_its_successor_is_found() {
         cluster.put_among(&[2, 3], "key", b"new").await;
         let leader = cluster.leader_among(&[2, 3]).await;
         lose_if(cluster, move |from, to, _| [from, to] == [1, leader] || [from, to] == [leader, 1]);
-        if timeout(play.patience(), eventually("n1 steps down", || async { !old.is_leader() })).await.is_err()
+        if timeout(play.wait_timeout(), eventually("n1 steps down", || async { !old.is_leader() }))
+            .await
+            .is_err()
         {
             play.violation("n1 still takes itself for the leader");
         }
@@ -120,7 +122,9 @@ fn an_idle_leader_that_waits_for_roll_calls_that_cannot_come_is_found() {
         // n2 reaches nobody, so n1 sees no majority to which it could leave the group.
         lose_if(cluster, |from, to, _| from == 2 || [from, to] == [1, 3] || [from, to] == [3, 1]);
         cluster.put_among(&[3], "key", b"new").await;
-        if timeout(play.patience(), eventually("n1 steps down", || async { !old.is_leader() })).await.is_err()
+        if timeout(play.wait_timeout(), eventually("n1 steps down", || async { !old.is_leader() }))
+            .await
+            .is_err()
         {
             play.violation("n1 still takes itself for the leader");
         }
@@ -153,7 +157,7 @@ fn a_leader_that_gets_all_answers_too_late_and_stays_is_found() {
         // Cut the followers off from each other, so that no successor ends the term of n1.
         lose_if(cluster, |from, to, _| from != 1 && to != 1);
         let resigned = eventually("n1 resigns", || async { store.0.metrics.resignations.get() > 0 });
-        if timeout(play.patience(), resigned).await.is_err() {
+        if timeout(play.wait_timeout(), resigned).await.is_err() {
             play.violation("n1 stays, and keeps its followers from voting");
         }
     });
@@ -165,7 +169,7 @@ fn a_leader_whose_entries_are_lost_and_that_stays_is_found() {
     finds(Mistake::StalledLeaderStays, async |play: Play| {
         play.plant();
         lose_if(&play.cluster, |from, _, message| from == 1 && !entries(message).is_empty());
-        let written = play.cluster.write(1, Op::new(Kind::Put, b"key", b"lost"), play.patience()).await;
+        let written = play.cluster.write(1, Op::new(Kind::Put, b"key", b"lost"), play.wait_timeout()).await;
         if written.expect_err("nobody has it").reason == Reason::Timeout {
             return play.violation("the write waited until its deadline");
         }
@@ -239,7 +243,7 @@ fn a_leader_to_which_nobody_can_forward_and_that_stays_is_found() {
         let forward = async |id| {
             let transport = play.cluster.store(id).expect("it runs").0.transport.clone();
             loop {
-                let _ = transport.check_lane(NodeId(1), 1, clock::now() + play.patience()).await;
+                let _ = transport.check_lane(NodeId(1), 1, clock::now() + play.wait_timeout()).await;
                 sleep(Duration::from_millis(20)).await;
             }
         };
@@ -251,7 +255,7 @@ fn a_leader_to_which_nobody_can_forward_and_that_stays_is_found() {
 }
 
 /// Long election timeouts, so that a busy machine does not make nodes lose each other on far links.
-fn patient_setup() -> Setup {
+fn long_timeouts() -> Setup {
     let mut setup = Setup::script();
     setup.group.election_timeout_min_ms = 2_000;
     setup.group.election_timeout_max_ms = 2_500;
@@ -260,7 +264,7 @@ fn patient_setup() -> Setup {
 
 #[test]
 fn a_leader_with_slow_links_that_stays_is_found() {
-    finds_with(&patient_setup(), Mistake::SlowLeaderStays, async |play: Play| {
+    finds_with(&long_timeouts(), Mistake::SlowLeaderStays, async |play: Play| {
         play.plant();
         play.cluster.network.set_all(1, &play.cluster.ids(), Flow::Far);
         expect_writes(&play, &[2, 3]).await;
@@ -269,12 +273,12 @@ fn a_leader_with_slow_links_that_stays_is_found() {
 
 #[test]
 fn if_all_links_are_slow_a_leader_stays_and_another_can_be_elected() {
-    let violations = super::play(&patient_setup(), None, async |play: Play| {
+    let violations = super::play(&long_timeouts(), None, async |play: Play| {
         let cluster = &play.cluster;
         let store = play.cluster.store(1).expect("it runs");
         [2, 3, 1].into_iter().for_each(|id| cluster.network.set_all(id, &cluster.ids(), Flow::Far));
         eventually("both find n1 slow", || async { store.0.peers.cut_off_callers().len() == 2 }).await;
-        cluster.tick_for(2 * patient_setup().group.stall_max()).await;
+        cluster.tick_for(2 * long_timeouts().group.stall_max()).await;
         assert_eq!(store.0.metrics.resignations.get(), 0);
         drop(store);
         cluster.crash(1).await;
@@ -287,7 +291,7 @@ fn if_all_links_are_slow_a_leader_stays_and_another_can_be_elected() {
 /// n1 resigns because it cannot dial, leads again, and then its links are slow.
 #[test]
 fn a_resignation_for_another_cause_does_not_keep_a_slow_leader() {
-    let violations = super::play(&patient_setup(), None, async |play: Play| {
+    let violations = super::play(&long_timeouts(), None, async |play: Play| {
         let cluster = &play.cluster;
         lose_if(cluster, |from, _, _| from == 1);
         expect_writes(&play, &[2, 3]).await;
@@ -295,7 +299,7 @@ fn a_resignation_for_another_cause_does_not_keep_a_slow_leader() {
         cluster.lead(1).await;
         cluster.network.set_all(1, &cluster.ids(), Flow::Far);
         // Half of the time for which a resignation in vain is remembered.
-        let limit = patient_setup().group.stall_max() * COOLDOWN_STALLS / 2;
+        let limit = long_timeouts().group.stall_max() * COOLDOWN_STALLS / 2;
         timeout(limit, cluster.leader_among(&[2, 3])).await.expect("n1 has resigned");
     });
     assert_eq!(violations, Vec::<String>::new());
@@ -313,7 +317,9 @@ fn a_learner_that_stays_ready_under_a_leader_without_a_quorum_is_found() {
         // would resign.
         cluster.crash(2).await;
         cluster.crash(3).await;
-        if timeout(play.patience(), eventually("n4 notices", || async { !learner.is_ready() })).await.is_err()
+        if timeout(play.wait_timeout(), eventually("n4 notices", || async { !learner.is_ready() }))
+            .await
+            .is_err()
         {
             play.violation("n4 is ready, although its leader may have been replaced");
         }
@@ -476,7 +482,7 @@ fn a_follower_that_gets_no_entries_and_looks_healthy_is_found() {
             let age = written.elapsed();
             group.status_now().starved && !store.is_ready() && group.lag() >= age
         });
-        if timeout(play.patience(), says_so).await.is_err() {
+        if timeout(play.wait_timeout(), says_so).await.is_err() {
             play.violation("n3 gets no entries, and is ready or reports no lag");
         }
         cluster.network.caught();
@@ -510,7 +516,7 @@ fn a_follower_that_is_ready_without_answers_of_its_leader_is_found() {
             sleep(Duration::from_millis(200)).await;
             !group.is_ready()
         });
-        if timeout(play.patience(), says_so).await.is_err() {
+        if timeout(play.wait_timeout(), says_so).await.is_err() {
             play.violation("n3 misses entries, and is ready");
         }
         network.caught();
@@ -520,15 +526,15 @@ fn a_follower_that_is_ready_without_answers_of_its_leader_is_found() {
 
 #[test]
 fn a_node_that_is_ready_although_its_group_has_no_leader_is_found() {
-    let patience = 5 * Duration::from_millis(Setup::script().group.election_timeout_max_ms);
+    let orphan_timeout = 5 * Duration::from_millis(Setup::script().group.election_timeout_max_ms);
     finds(Mistake::LeaderlessTakenForRemoved, async |play: Play| {
         let cluster = &play.cluster;
         play.plant();
         lose_if(cluster, |_, _, message| matches!(message.body, Some(Body::Vote(_))));
         cluster.crash(1).await;
-        cluster.tick_for(patience + Duration::from_secs(1)).await;
+        cluster.tick_for(orphan_timeout + Duration::from_secs(1)).await;
         let store = cluster.store(2).expect("it runs");
-        if timeout(play.patience() / 4, eventually("n2 is not ready", || async { !store.is_ready() }))
+        if timeout(play.wait_timeout() / 4, eventually("n2 is not ready", || async { !store.is_ready() }))
             .await
             .is_err()
         {
@@ -540,7 +546,7 @@ fn a_node_that_is_ready_although_its_group_has_no_leader_is_found() {
 /// n3 misses its demotion, and both n2 and n3 miss their removal. Then n3 reaches only n2, which still counts it.
 #[test]
 fn removed_replicas_that_keep_a_node_not_ready_are_found() {
-    let patience = 5 * Duration::from_millis(Setup::script().group.election_timeout_max_ms);
+    let orphan_timeout = 5 * Duration::from_millis(Setup::script().group.election_timeout_max_ms);
     finds(Mistake::RemovedReplicasAgree, async |play: Play| {
         let cluster = &play.cluster;
         let network = &play.cluster.network;
@@ -567,7 +573,7 @@ fn removed_replicas_that_keep_a_node_not_ready_are_found() {
         network.set_all(2, &[1, 4], Flow::Open);
         let third = cluster.store(3).expect("it runs");
         let ready = eventually("n3 is ready", || async { third.is_ready() });
-        if timeout(2 * patience + play.patience(), ready).await.is_err() {
+        if timeout(2 * orphan_timeout + play.wait_timeout(), ready).await.is_err() {
             play.violation("n3 is not ready, although the group works without it");
         }
     });
@@ -587,7 +593,7 @@ fn a_slow_follower_that_stops_all_purges_is_found() {
                 cluster.put_somewhere("key", &[b'v'; 8 << 10]).await;
             }
         };
-        if timeout(play.patience(), write_until_purged).await.is_err() {
+        if timeout(play.wait_timeout(), write_until_purged).await.is_err() {
             play.violation(&format!("n1 keeps {} bytes of log", leader.status_now().log_bytes));
         }
         cluster.network.repair();
@@ -670,7 +676,7 @@ fn a_replica_without_members_that_keeps_its_node_from_being_ready_is_found() {
                 sleep(Duration::from_millis(100)).await;
             }
         };
-        if timeout(play.patience(), ready).await.is_err() {
+        if timeout(play.wait_timeout(), ready).await.is_err() {
             play.violation("n4 is not ready, although no group needs it");
         }
     });

@@ -13,12 +13,12 @@ use std::time::Duration;
 use tokio::time::{Instant, sleep};
 
 const CLIENT: [u8; 16] = [7; 16];
-const PATIENCE: Duration = Duration::from_secs(5);
+const TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Repeats a write of the client until it is answered.
 async fn write_once(cluster: &Cluster, scope: Scope, value: &str) {
     let op = Op::new(Kind::Put, b"key", value.as_bytes());
-    while cluster.write_scoped(cluster.leader().await, Some(scope), op, PATIENCE).await.is_err() {}
+    while cluster.write_scoped(cluster.leader().await, Some(scope), op, TIMEOUT).await.is_err() {}
 }
 
 fn scope(sequence: u64) -> Scope {
@@ -35,7 +35,7 @@ async fn write_temporary(cluster: &Cluster, kind: Kind, ttl: Duration) -> std::t
     };
     loop {
         let sent = clock::now();
-        if cluster.write(cluster.leader().await, op, PATIENCE).await.is_ok() {
+        if cluster.write(cluster.leader().await, op, TIMEOUT).await.is_ok() {
             return sent;
         }
     }
@@ -100,7 +100,7 @@ fn a_stale_read_that_is_older_than_it_says_is_found() {
         });
         play.restart(3).await;
         let stale = async || {
-            let read = cluster.read(3, "key", Consistency::Stale, PATIENCE).await;
+            let read = cluster.read(3, "key", Consistency::Stale, TIMEOUT).await;
             let (answer, value) = read.expect("a stale read needs no leader");
             (answer.lag_ms, value.as_deref() == Some(b"new"))
         };
@@ -204,7 +204,7 @@ fn a_new_leader_that_expires_nothing_is_found() {
         cluster.lead(1).await;
         write_temporary(cluster, Kind::Put, Duration::from_secs(3)).await;
         cluster.lead(2).await;
-        let deadline = Instant::now() + play.patience();
+        let deadline = Instant::now() + play.wait_timeout();
         while is_there(cluster).await {
             if Instant::now() > deadline {
                 return play.violation("a temporary node never expires");

@@ -1,6 +1,6 @@
 //! Mistakes with the epochs of snapshots, and with the order in which the two databases reach the disk.
 
-use super::{PATIENCE, Play, finds, finds_with, reached};
+use super::{Play, WAIT_TIMEOUT, finds, finds_with, reached};
 use crate::group::storage::stored_state::Database;
 use crate::store::simulation::cluster::{Cluster, GROUP, Setup};
 use crate::store::simulation::network::{Fate, Flow};
@@ -87,7 +87,7 @@ fn an_epoch_that_is_used_twice_is_found() {
         leave_behind(cluster).await;
         play.plant();
         receive_first_chunk(cluster).await;
-        cluster.settle(3).await;
+        cluster.flush_state(3).await;
         cluster.crash(3).await;
         cluster.network.repair();
         let remove = Op::new(Kind::Remove, FIRST_KEY.as_bytes(), b"");
@@ -119,7 +119,7 @@ fn a_chunk_that_is_stored_after_its_snapshot_was_given_up_is_found() {
         pause.release();
         cluster.tick_for(Duration::from_millis(200)).await;
         let is_deleted = eventually("the chunk is deleted", || async { !cluster.epochs(3).contains(&2) });
-        if timeout(play.patience() / 10, is_deleted).await.is_err() {
+        if timeout(play.wait_timeout() / 10, is_deleted).await.is_err() {
             play.violation("n3 keeps a chunk");
         }
     });
@@ -139,7 +139,7 @@ fn a_stored_state_that_reaches_the_disk_before_the_log_is_found() {
         cluster.wait_checkpointed(&[1, 2, 3]).await;
         play.plant();
         engine.hold_syncs(true);
-        let written = cluster.write(1, Op::new(Kind::Put, b"key", b"1"), PATIENCE).await;
+        let written = cluster.write(1, Op::new(Kind::Put, b"key", b"1"), WAIT_TIMEOUT).await;
         // This wait must not panic, because no node can stop while its syncs are held.
         cluster.tick_for(Duration::from_millis(700)).await;
         if written.is_ok() && group.is_checkpointed() {
@@ -234,7 +234,7 @@ fn a_leader_that_stays_for_a_snapshot_that_breaks_off_is_found() {
         // The snapshot breaks off, and the next one is held.
         network.stall_snapshots(u64::MAX);
         let resigned = eventually("n1 resigns", || async { leader.leads().is_none() });
-        if timeout(play.patience(), resigned).await.is_err() {
+        if timeout(play.wait_timeout(), resigned).await.is_err() {
             play.violation("n1 stays, although its snapshots do not arrive");
         }
         network.repair();
@@ -257,7 +257,7 @@ fn a_snapshot_of_a_replaced_leader_that_holds_up_the_next_is_found() {
             .catch(move |from, to, _| if from == old || to == old { Fate::Lose } else { Fate::Pass });
         let is_received =
             eventually("the next one arrives", || async { cluster.epochs(3).last() > Some(&2) });
-        if timeout(play.patience(), is_received).await.is_err() {
+        if timeout(play.wait_timeout(), is_received).await.is_err() {
             play.violation("n3 still waits for the snapshot of the previous leader");
         }
         cluster.network.caught();

@@ -19,14 +19,14 @@ use std::time::Duration;
 
 /// The link to the follower on one lane, and the append requests that it has carried.
 #[derive(Default)]
-struct Way {
+struct Link {
     /// The number of entries in each request.
     seen: Vec<usize>,
     /// How long requests are delayed; None if they are lost.
     delay: Option<Duration>,
 }
 
-struct Tap(Arc<dyn Inbound>, pb::Lane, Arc<Mutex<Way>>);
+struct Tap(Arc<dyn Inbound>, pb::Lane, Arc<Mutex<Link>>);
 
 impl Inbound for Tap {
     fn message(&self, from: NodeId, message: pb::Message, reply: ReplySender) {
@@ -34,10 +34,10 @@ impl Inbound for Tap {
             Some(Body::Append(append)) if reply.lane() == self.1 => append.entries.len(),
             _ => return self.0.message(from, message, reply),
         };
-        let mut way = self.2.lock();
+        let mut link = self.2.lock();
         let follower = self.0.clone();
-        way.seen.push(entries);
-        match way.delay {
+        link.seen.push(entries);
+        match link.delay {
             Some(Duration::ZERO) => follower.message(from, message, reply),
             Some(delay) => drop(tokio::spawn(async move {
                 tokio::time::sleep(delay).await;
@@ -65,38 +65,38 @@ impl Inbound for Tap {
 }
 
 /// Starts two nodes. Returns them, their leader, and the link to the follower.
-async fn start(lane: pb::Lane, delay: Option<Duration>) -> (Cluster, u64, Arc<Mutex<Way>>) {
+async fn start(lane: pb::Lane, delay: Option<Duration>) -> (Cluster, u64, Arc<Mutex<Link>>) {
     let cluster = Cluster::start(2, Options::default()).await;
     cluster.disable_balancing().await;
     cluster.bootstrap(1, &[1, 2]).await;
     let leader = cluster.leader(1).await;
     cluster.put(leader, 1, "key", "before").await.unwrap();
     cluster.wait_equal(1, &[1, 2]).await;
-    let way = Arc::new(Mutex::new(Way { seen: Vec::new(), delay }));
-    cluster.transport(3 - leader).tap_inbound(|follower| Arc::new(Tap(follower, lane, way.clone())));
-    (cluster, leader, way)
+    let link = Arc::new(Mutex::new(Link { seen: Vec::new(), delay }));
+    cluster.transport(3 - leader).tap_inbound(|follower| Arc::new(Tap(follower, lane, link.clone())));
+    (cluster, leader, link)
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_entry_whose_answer_is_late_is_sent_once() {
-    let (cluster, leader, way) = start(pb::Lane::Append, Some(Duration::ZERO)).await;
+    let (cluster, leader, link) = start(pb::Lane::Append, Some(Duration::ZERO)).await;
     let engine = cluster.store(3 - leader).0.engine.clone();
     engine.hold_syncs(true);
     let release = async {
-        let after_entry = || way.lock().seen.iter().skip_while(|entries| **entries == 0).count();
+        let after_entry = || link.lock().seen.iter().skip_while(|entries| **entries == 0).count();
         eventually("a request follows the entry", || async { after_entry() > 1 }).await;
         engine.hold_syncs(false);
     };
     let (written, ()) = tokio::join!(cluster.put(leader, 1, "key", "late"), release);
     written.unwrap();
-    assert_eq!(way.lock().seen.iter().sum::<usize>(), 1);
+    assert_eq!(link.lock().seen.iter().sum::<usize>(), 1);
     cluster.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_follower_has_a_leader_while_its_first_entry_waits_for_the_disk() {
     // Heartbeats are lost, because they are answered without a sync.
-    let (cluster, leader, _way) = start(pb::Lane::Control, None).await;
+    let (cluster, leader, _link) = start(pb::Lane::Control, None).await;
     let follower = cluster.store(3 - leader).group(GroupId(1)).unwrap();
     let syncs = HeldSyncs::of(&cluster, 3 - leader);
     follower.lose_leader(NodeId(leader));
@@ -111,10 +111,10 @@ async fn a_follower_has_a_leader_while_its_first_entry_waits_for_the_disk() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_entry_that_the_follower_has_lost_is_sent_again() {
-    let (cluster, leader, way) = start(pb::Lane::Append, None).await;
+    let (cluster, leader, link) = start(pb::Lane::Append, None).await;
     let repair = async {
-        eventually("the entry is lost", || async { way.lock().seen.contains(&1) }).await;
-        way.lock().delay = Some(Duration::ZERO);
+        eventually("the entry is lost", || async { link.lock().seen.contains(&1) }).await;
+        link.lock().delay = Some(Duration::ZERO);
     };
     let (written, ()) = tokio::join!(cluster.put(leader, 1, "key", "lost"), repair);
     written.unwrap();
@@ -124,19 +124,19 @@ async fn an_entry_that_the_follower_has_lost_is_sent_again() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_read_on_a_long_link_takes_one_round_trip() {
     const READS: usize = 5;
-    let (cluster, leader, way) = start(pb::Lane::Control, Some(Duration::from_millis(400))).await;
+    let (cluster, leader, link) = start(pb::Lane::Control, Some(Duration::from_millis(400))).await;
     for _ in 0..READS {
         cluster.get(leader, 1, "key", Consistency::Linearizable).await.unwrap();
     }
     // A follower has one heartbeat at a time. A busy machine may cause a few more, but not one for each read.
-    let heartbeats = way.lock().seen.len();
+    let heartbeats = link.lock().seen.len();
     assert!((READS..2 * READS - 1).contains(&heartbeats), "{heartbeats} heartbeats");
     cluster.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn stale_reads_learn_their_age_from_an_answer_that_they_did_not_wait_for() {
-    let (cluster, leader, _way) = start(pb::Lane::Control, Some(Duration::from_millis(400))).await;
+    let (cluster, leader, _link) = start(pb::Lane::Control, Some(Duration::from_millis(400))).await;
     let follower = cluster.store(3 - leader).group(GroupId(1)).unwrap();
     let read = || follower.read_tree(Consistency::Stale, clock::now(), |_, _| ());
     let has_age = || async { read().await.is_ok_and(|(.., lag_ms)| lag_ms.is_some_and(|ms| ms >= 400)) };
@@ -146,14 +146,14 @@ async fn stale_reads_learn_their_age_from_an_answer_that_they_did_not_wait_for()
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_leader_is_not_ready_while_no_quorum_confirms_it() {
-    let (cluster, leader, way) = start(pb::Lane::Control, None).await;
+    let (cluster, leader, link) = start(pb::Lane::Control, None).await;
     cluster.try_get(leader, 1, "key", Consistency::Linearizable).await.unwrap_err();
     eventually("the leader reports it", || async {
         let status = cluster.status(leader, 1);
         !cluster.store(leader).is_ready() && !status.ready && status.commit_wait_ms > 0
     })
     .await;
-    way.lock().delay = Some(Duration::ZERO);
+    link.lock().delay = Some(Duration::ZERO);
     eventually("it is ready without another read", || async { cluster.store(leader).is_ready() }).await;
     cluster.stop().await;
 }
@@ -161,7 +161,7 @@ async fn a_leader_is_not_ready_while_no_quorum_confirms_it() {
 #[tokio::test(flavor = "multi_thread")]
 async fn reads_that_give_up_before_the_answers_do_not_count_against_the_leader() {
     const FAILING_FOR: Duration = Duration::from_secs(2);
-    let (cluster, leader, _way) = start(pb::Lane::Control, Some(Duration::from_millis(400))).await;
+    let (cluster, leader, _link) = start(pb::Lane::Control, Some(Duration::from_millis(400))).await;
     let group = cluster.store(leader).group(GroupId(1)).unwrap();
     let impatient = tokio::spawn(async move {
         loop {

@@ -3,7 +3,7 @@
 use super::super::harness::{Cluster, Options};
 use super::followers;
 use crate::group::Group;
-use dtkv_checker::wait::{PATIENCE, eventually};
+use dtkv_checker::wait::{WAIT_TIMEOUT, eventually};
 use dtkv_node_base::ids::{GroupId, NodeId};
 use dtkv_node_base::peer_v1::{self as pb, message::Body};
 use dtkv_node_engine::Engine;
@@ -36,7 +36,8 @@ async fn grants_pre_vote(cluster: &Cluster, replica: &Group, to: u64) -> bool {
     };
     let body = Some(Body::PreVote(request));
     let question = pb::Message { group_id: 1, generation: replica.generation(), call: 0, body };
-    let asked = cluster.transport(to).call_within(PATIENCE, replica.node_id(), pb::Lane::Control, question);
+    let asked =
+        cluster.transport(to).call_within(WAIT_TIMEOUT, replica.node_id(), pb::Lane::Control, question);
     let Some(Body::VoteReply(reply)) = asked.await.unwrap().body else { panic!("a pre-vote gets a reply") };
     reply.granted
 }

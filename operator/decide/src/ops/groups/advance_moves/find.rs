@@ -3,12 +3,12 @@
 use super::FOUND_GRACE;
 use crate::draft::Draft;
 use crate::facts::GroupFacts;
-use crate::memory::{MoveNote, MoveReason};
+use crate::memory::{MoveReason, MoveRecord};
 use crate::observed::{GroupId, NodeId};
 use crate::ops::shared::moves::{must_go, new_move, reason_to_leave};
 
 /// Records an unknown learner as a move, and decides on it after a grace period.
-pub fn note_learner(draft: &mut Draft, id: GroupId, group: &GroupFacts) {
+pub fn record_unknown_learner(draft: &mut Draft, id: GroupId, group: &GroupFacts) {
     let Some(leader) = group.leader else { return };
     let now = draft.cluster().now;
     let known = draft.memory.moves.get(&id);
@@ -20,23 +20,23 @@ pub fn note_learner(draft: &mut Draft, id: GroupId, group: &GroupFacts) {
     }
     let found = draft.memory.moves.get(&id).filter(|note| note.reason == MoveReason::Found);
     if found.is_some_and(|note| now >= note.since + draft.cluster().policy.grace(FOUND_GRACE)) {
-        settle_found(draft, id, group, add);
+        assign_unknown_learner(draft, id, group, add);
     }
 }
 
 /// Finds a purpose for an unknown learner: to replace a voter that must leave its node, to grow the group, or to
 /// replace a voter that is unloaded or on a fuller node. Without one, the move keeps its reason `Found`, and the
 /// learner is removed.
-fn settle_found(draft: &mut Draft, id: GroupId, group: &GroupFacts, add: NodeId) {
+fn assign_unknown_learner(draft: &mut Draft, id: GroupId, group: &GroupFacts, add: NodeId) {
     let Some(leader) = group.leader else { return };
     draft.memory.moves.remove(&id);
-    let mut board = draft.board();
-    board.apply(id, Some(add), None);
-    let fits = |from: Option<NodeId>| board.may_replace(id, from, add);
+    let mut planner = draft.planner();
+    planner.apply(id, Some(add), None);
+    let fits = |from: Option<NodeId>| planner.may_replace(id, from, add);
     let gone = leader.config.voters.iter().copied().find(|voter| must_go(draft, *voter));
-    let unloaded = board.least_wanted(id, |voter| group.is_unloaded(voter) && fits(Some(voter)));
+    let unloaded = planner.least_wanted(id, |voter| group.is_unloaded(voter) && fits(Some(voter)));
     let fullest =
-        board.least_wanted(id, |voter| board.load(voter) >= board.load(add) + 2 && fits(Some(voter)));
+        planner.least_wanted(id, |voter| planner.load(voter) >= planner.load(add) + 2 && fits(Some(voter)));
     let grows = leader.config.voters.len() < draft.cluster().policy.replicas as usize;
     let (remove, reason) = match (gone, fullest) {
         (Some(gone), _) => (Some(gone), reason_to_leave(draft, gone)),
@@ -46,6 +46,6 @@ fn settle_found(draft: &mut Draft, id: GroupId, group: &GroupFacts, add: NodeId)
         (None, None) => (None, MoveReason::Found),
     };
     let since = draft.cluster().now.saturating_sub(draft.cluster().policy.grace(FOUND_GRACE));
-    let note = MoveNote { since, ..new_move(draft, leader, add, remove, reason) };
+    let note = MoveRecord { since, ..new_move(draft, leader, add, remove, reason) };
     draft.memory.moves.insert(id, note);
 }

@@ -10,7 +10,7 @@ use std::collections::BTreeSet;
 pub fn choose(facts: &Facts) -> BTreeSet<NodeId> {
     let restarts = |id: &NodeId| facts.cluster.nodes[id].object.as_ref().is_some_and(|it| it.evict_leaders);
     let mut chosen: BTreeSet<NodeId> = facts.nodes.keys().copied().filter(restarts).collect();
-    let can_any_lead = facts.picture.sites.values().any(|site| site.leads);
+    let can_any_lead = facts.placement_input.nodes.values().any(|node_input| node_input.leads);
     let drained = facts.nodes.iter().filter(|(_, node)| node.offline);
     let cordoned = facts.nodes.iter().filter(|(_, node)| node.cordoned && can_any_lead);
     for (&id, _) in drained.chain(cordoned) {
@@ -24,7 +24,7 @@ pub fn choose(facts: &Facts) -> BTreeSet<NodeId> {
 
 /// Whether a group has other voters that run, and all of them evict their leaders.
 fn is_last_resort(facts: &Facts, group: GroupId, node: NodeId, evicting: &BTreeSet<NodeId>) -> bool {
-    let Some(config) = facts.groups[&group].believed() else { return false };
+    let Some(config) = facts.groups[&group].known_config() else { return false };
     let runs = |id: &&NodeId| **id != node && facts.nodes.get(id).is_some_and(|other| other.joined);
     let mut others = config.voters.iter().filter(runs).peekable();
     config.voters.contains(&node) && others.peek().is_some() && others.all(|other| evicting.contains(other))

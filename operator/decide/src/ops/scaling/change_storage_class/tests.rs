@@ -1,13 +1,13 @@
 use crate::policy::ZoneRule;
 use crate::simulation::{
-    Disks, Event, Operator, World, assert_wanted, events, live_through, message, settle, with_zones, zones,
+    Disks, Event, Operator, World, assert_wanted, converge, events, live_through, message, with_zones, zones,
 };
 use std::collections::BTreeSet;
 
 /// Three nodes in three zones, whose class has just been edited.
 fn edited() -> (World, Operator) {
     let (mut world, mut operator) = with_zones(3, ZoneRule::Preferred, Disks::WithPods);
-    settle(&mut world, &mut operator);
+    converge(&mut world, &mut operator);
     world.change_class("fast");
     (world, operator)
 }
@@ -30,7 +30,7 @@ fn replace_all(world: &mut World, operator: &mut Operator) {
             break;
         }
     }
-    settle(world, operator);
+    converge(world, operator);
     assert_wanted(world, operator);
     assert_eq!(ids(world), [4, 5, 6]);
 }
@@ -61,7 +61,7 @@ fn without_a_machine_nothing_is_removed_or_restarted_and_the_edit_can_be_taken_b
         if is_taken_back {
             world.policy.revision = "r1".into();
             world.change_class("");
-            settle(&mut world, &mut operator);
+            converge(&mut world, &mut operator);
             assert_eq!((ids(&world), world.volumes.len()), (vec![1, 2, 3], 3));
         } else {
             world.places.full = 0;
@@ -90,7 +90,7 @@ fn an_edit_that_is_taken_back_cancels_the_drain() {
     }
     assert!(world.objects[&1].offline);
     world.change_class("");
-    settle(&mut world, &mut operator);
+    converge(&mut world, &mut operator);
     assert_wanted(&world, &mut operator);
     assert_eq!(ids(&world), [1, 2, 3]);
 }
@@ -101,7 +101,7 @@ fn the_change_outlives_the_operator_and_the_status() {
         for event in [Event::OperatorDies(1), Event::Recreate] {
             let (mut world, mut operator) = edited();
             live_through(&mut world, &mut operator, &[Event::Wait(rounds), event]);
-            settle(&mut world, &mut operator);
+            converge(&mut world, &mut operator);
             assert_wanted(&world, &mut operator);
             assert!(ids(&world).iter().all(|id| *id > 3), "{rounds}: {:?}", ids(&world));
             assert_eq!(zones(&world).len(), 3);
@@ -117,7 +117,7 @@ fn a_zone_is_given_up_only_if_the_specification_excludes_it() {
     events(&mut world, &mut operator, 200);
     assert_eq!((ids(&world), world.objects[&4].zone.clone()), (vec![1, 2, 3, 4], Some(first)));
     world.policy.allowed_zones = world.zones.clone();
-    settle(&mut world, &mut operator);
+    converge(&mut world, &mut operator);
     assert_eq!((ids(&world), zones(&world)), (vec![5, 6, 7], world.zones.clone()));
 }
 
@@ -128,7 +128,7 @@ fn an_edit_that_is_taken_back_at_any_moment_leaves_no_claim() {
         world.policy.delete_scaled_volumes = true;
         events(&mut world, &mut operator, rounds);
         world.change_class("");
-        settle(&mut world, &mut operator);
+        converge(&mut world, &mut operator);
         assert_wanted(&world, &mut operator);
         assert_eq!(Vec::from_iter(world.volumes.keys().copied()), ids(&world), "after {rounds} rounds");
     }

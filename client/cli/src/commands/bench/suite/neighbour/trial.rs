@@ -76,7 +76,7 @@ impl Trial {
     ) -> Result<Outcome, CommandError> {
         if let Trial::FloodAlone(flood) = self {
             let nothing = std::future::ready(Ok(()));
-            let ((), flood) = beside(flood, None, context, args, args.warm_up, nothing).await?;
+            let ((), flood) = during_flood(flood, None, context, args, args.warm_up, nothing).await?;
             return Ok(Outcome { flood, ..Outcome::default() });
         }
         let (keyspace, _) = context.admin().keyspace_create(&NewKeyspace::new(QUIET)).await?;
@@ -87,9 +87,9 @@ impl Trial {
         let load = BenchArgs { duration: args.duration, warm_up, quiet: true, ..load };
         let measure = measure_load(context, &store, &load, nodes);
         let (run, flood) = match self {
-            Trial::Unlimited(flood) => beside(flood, None, context, args, warm_up, measure).await?,
+            Trial::Unlimited(flood) => during_flood(flood, None, context, args, warm_up, measure).await?,
             Trial::Limited(flood, retry) => {
-                beside(flood, Some(retry), context, args, warm_up, measure).await?
+                during_flood(flood, Some(retry), context, args, warm_up, measure).await?
             }
             Trial::QuietAlone | Trial::FloodAlone(_) => (measure.await?, FloodSide::default()),
         };
@@ -123,7 +123,7 @@ fn hold_lock(context: &Context) -> Result<(AutoRenewalLock, Arc<AtomicU64>), Com
 
 /// Runs `measure` during a flood. If `at_limit` is set, the flood is rate-limited, and retries refusals as that value
 /// says.
-async fn beside<T>(
+async fn during_flood<T>(
     flood: Flood,
     at_limit: Option<Retry>,
     context: &Context,

@@ -104,7 +104,7 @@ final class Attempt<Q, R> extends ClientCall.Listener<R> {
 
   @Override
   public void onMessage(R response) {
-    link.noteAnswer();
+    link.recordAnswer();
     connection.knownMethods.add(method);
     receiver.accept(response);
   }

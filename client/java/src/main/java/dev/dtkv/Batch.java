@@ -91,7 +91,7 @@ final class Batch {
     Function<List<Integer>, CompletableFuture<Void>> send = part -> call
         .write(target.sequences, method, session -> request.apply(part, session), BatchWriteResponse::getCode,
             BatchWriteResponse::getLowestSequence)
-        .handle((response, error) -> note(part, response, Tasks.unwrap(error)));
+        .handle((response, error) -> recordResult(part, response, Tasks.unwrap(error)));
     return target.depth(call).thenCompose(depth -> sendParts(depth, send)).handle((sent, error) -> {
       if (error == null) {
         return List.of(codes);
@@ -105,7 +105,7 @@ final class Batch {
   }
 
   /** Stores the codes of a part, or throws its failure. */
-  private Void note(List<Integer> part, BatchWriteResponse response, Throwable error) {
+  private Void recordResult(List<Integer> part, BatchWriteResponse response, Throwable error) {
     if (error == null) {
       RefusedException.check(response.getCode(), "the batch");
       mayHaveHappened = true;

@@ -115,7 +115,7 @@ public final class Cache implements Subscription {
       try {
         take(tracker.next(deadline));
       } catch (DtkvException error) {
-        if (tracker.isClosed() || !tracker.mayPass(error)) {
+        if (tracker.isClosed() || !tracker.isRetryable(error)) {
           throw error;
         }
         catchUp.interrupt(error.problem);
@@ -168,7 +168,7 @@ public final class Cache implements Subscription {
     Thread.interrupted();
     var problem = Optional.of(Tasks.describe(error));
     catchUp.interrupt(problem.get());
-    if (tracker.isClosed() || tracker.mayPass(error)) {
+    if (tracker.isClosed() || tracker.isRetryable(error)) {
       return;
     }
     if (!outlivesRefusals && error instanceof DtkvException refusal) {

@@ -92,7 +92,7 @@ final class Call {
     private final Function<Boolean, Q> request;
     private final Hedging hedging = new Hedging(this::isWanted, () -> transmit(Math.min(ATTEMPT_MS_MAX, timeLeft())));
     private final AtomicBoolean hasSent = new AtomicBoolean();
-    private long patience = Math.max(ATTEMPT_MS_MIN, Math.min(ATTEMPT_MS_MAX, timeout / 3));
+    private long attemptTimeout = Math.max(ATTEMPT_MS_MIN, Math.min(ATTEMPT_MS_MAX, timeout / 3));
     private int failures;
     private int misses;
     private boolean isUnknown;
@@ -121,7 +121,7 @@ final class Call {
       if (began >= deadline) {
         throw error(last.getReason(), last.getReason() + " after " + timeout + " ms: " + last.getMessage());
       }
-      long limit = Math.min(patience, deadline - began);
+      long limit = Math.min(attemptTimeout, deadline - began);
       var attempt = transmit(limit);
       if (kind == Kind.RENEWAL) {
         hedging.cover(attempt, limit);
@@ -172,7 +172,7 @@ final class Call {
       if (hasTimedOut) {
         // Grow the timeout, so that a large request on a slow network eventually gets through.
         int bytes = request.apply(isUnknown) instanceof MessageLite message ? message.getSerializedSize() : 0;
-        patience = Math.max(patience + patience / 2, ATTEMPT_MS_MIN + bytes / REQUEST_BYTES_PER_MS);
+        attemptTimeout = Math.max(attemptTimeout + attemptTimeout / 2, ATTEMPT_MS_MIN + bytes / REQUEST_BYTES_PER_MS);
       }
       long pause = Tasks.backoff(failures++) + (isFull ? 0 : failure.getRetryAfterMs());
       Tasks.after(Math.min(pause, timeLeft()), this::start);
@@ -183,7 +183,7 @@ final class Call {
      * handshakes.
      */
     private boolean seemsDead(Link link, long limit) {
-      return link.silence() >= ATTEMPT_MS_MAX || link.hasAnswered && limit == patience && limit < timeout;
+      return link.silence() >= ATTEMPT_MS_MAX || link.hasAnswered && limit == attemptTimeout && limit < timeout;
     }
 
     DtkvException error(Reason reason, String problem) {

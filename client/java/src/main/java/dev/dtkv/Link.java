@@ -20,7 +20,7 @@ final class Link {
     this.credentials = credentials;
   }
 
-  void noteAnswer() {
+  void recordAnswer() {
     answeredAt = Tasks.now();
     hasAnswered = true;
   }

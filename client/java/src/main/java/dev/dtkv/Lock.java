@@ -72,7 +72,7 @@ public final class Lock implements AutoCloseable {
         } else if (left <= 0) {
           return Optional.empty();
         } else {
-          waitForTurn(owner, Tasks.now() + Math.min(left, Math.min(owner.ttl / 3, POLL_MS)));
+          awaitGrant(owner, Tasks.now() + Math.min(left, Math.min(owner.ttl / 3, POLL_MS)));
         }
       } catch (DtkvException error) {
         if (!Attempt.isTransient(error.reason()) || Tasks.now() - began >= wait) {
@@ -84,7 +84,7 @@ public final class Lock implements AutoCloseable {
   }
 
   /** Watches the waiter's own entry, whose value ends with its fencing token. */
-  private static void waitForTurn(Owner owner, long until) {
+  private static void awaitGrant(Owner owner, long until) {
     var target = owner.settings.target();
     String entry = owner.key + "." + HexFormat.of().formatHex(owner.session.getClientId().toByteArray());
     var request = WatchStateRequest.newBuilder()
@@ -138,7 +138,7 @@ public final class Lock implements AutoCloseable {
       throw new RefusedException(Code.FENCED, node);
     }
     var put = Op.put(node, value);
-    Tasks.await(owner.inTurn(() -> replace(put)), true);
+    Tasks.await(owner.enqueue(() -> replace(put)), true);
   }
 
   private CompletableFuture<Long> replace(Op.Put put) {

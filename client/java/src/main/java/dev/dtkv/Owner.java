@@ -43,7 +43,7 @@ final class Owner {
   private final Map<String, String> headers;
   private final Sequences sequences;
   private final Rewriter rewriter = new Rewriter(this);
-  private CompletableFuture<?> turn = completedFuture(null);
+  private CompletableFuture<?> lastStep = completedFuture(null);
   private Call claim;
   private Call renewing;
   private CompletableFuture<?> claimed = completedFuture(null);
@@ -80,9 +80,9 @@ final class Owner {
   }
 
   /** Queues a step behind the earlier ones. It starts when they have ended, even if their callers no longer wait. */
-  synchronized <T> CompletableFuture<T> inTurn(Supplier<CompletableFuture<T>> step) {
-    var result = turn.thenCompose(over -> step.get());
-    turn = result.exceptionally(error -> null);
+  synchronized <T> CompletableFuture<T> enqueue(Supplier<CompletableFuture<T>> step) {
+    var result = lastStep.thenCompose(over -> step.get());
+    lastStep = result.exceptionally(error -> null);
     return result.copy();
   }
 

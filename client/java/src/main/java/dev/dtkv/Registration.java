@@ -47,7 +47,7 @@ public final class Registration implements AutoCloseable {
   }
 
   private CompletableFuture<Void> register() {
-    return owner.inTurn(() -> owner.put(put, owner.settings.guard())).thenAccept(sentAt -> {
+    return owner.enqueue(() -> owner.put(put, owner.settings.guard())).thenAccept(sentAt -> {
       renewal = owner.renewFrom(sentAt, owner.nodeRenewal(Keys.encode(owner.key)));
       renewal.lost.thenRun(() -> registerAgain(0, "it is lost"));
     });
@@ -80,12 +80,12 @@ public final class Registration implements AutoCloseable {
       throw new RefusedException(Code.VALUE_TOO_LONG, owner.key);
     }
     var next = Op.put(owner.key, bytes);
-    Tasks.await(owner.inTurn(() -> replace(next)), true);
+    Tasks.await(owner.enqueue(() -> replace(next)), true);
   }
 
   private CompletableFuture<Long> replace(Op.Put next) {
     return owner.replace(next, owner.settings.guard()).whenComplete((sentAt, error) -> {
-      if (!isLasting(Tasks.unwrap(error))) {
+      if (!isPermanent(Tasks.unwrap(error))) {
         put = next;
         owner.recordReplacement(next, owner.settings.guard());
       }
@@ -93,7 +93,7 @@ public final class Registration implements AutoCloseable {
   }
 
   /** Whether the store has refused a value itself, so that waiting would not help. */
-  private static boolean isLasting(Throwable error) {
+  private static boolean isPermanent(Throwable error) {
     if (error instanceof RefusedException refusal) {
       return refusal.code() != Code.NOT_OWNER;
     }

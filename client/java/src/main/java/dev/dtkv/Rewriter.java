@@ -61,7 +61,7 @@ final class Rewriter {
 
   private void rewrite() {
     // Reads the field only when the queued step runs, so that it cannot undo a later value.
-    owner.inTurn(() -> write.get()).whenComplete((sentAt, error) -> {
+    owner.enqueue(() -> write.get()).whenComplete((sentAt, error) -> {
       finish(error != null);
       if (error != null && !owner.isReleased()) {
         Tasks.warn("cannot write the value of " + owner.key + " again; still trying", Tasks.unwrap(error));

@@ -4,10 +4,10 @@ package dev.dtkv;
 final class Search {
   // One address may stand for several nodes.
   private static final int EXTRA_TRIES = 3;
-  private static final long REST_MS = 3_000;
+  private static final long COOLDOWN_MS = 3_000;
 
   private final int missesMax;
-  private volatile long restsUntil = Tasks.now();
+  private volatile long cooldownUntil = Tasks.now();
 
   Search(Connection connection) {
     missesMax = connection.addresses.size() + EXTRA_TRIES;
@@ -16,8 +16,8 @@ final class Search {
   /** Whether to ask another node. A failed search starts a cooldown, so that a wrong id causes no connection storm. */
   boolean continuesAfter(int misses) {
     if (misses > missesMax) {
-      restsUntil = Tasks.now() + REST_MS;
+      cooldownUntil = Tasks.now() + COOLDOWN_MS;
     }
-    return Tasks.now() >= restsUntil;
+    return Tasks.now() >= cooldownUntil;
   }
 }

@@ -29,20 +29,20 @@ final class Sequences {
   }
 
   synchronized CompletableFuture<Long> take(long timeout) {
-    if (hasRoom()) {
+    if (hasCapacity()) {
       return completedFuture(openNext());
     }
     if (waiting.size() >= WAITING_MAX) {
       return failedFuture(overloaded(WAITING_MAX + " writes of this client are waiting already"));
     }
-    var turn = new CompletableFuture<Long>();
-    waiting.add(turn);
+    var permit = new CompletableFuture<Long>();
+    waiting.add(permit);
     var timer = Tasks.after(timeout, () -> {
-      if (giveUp(turn)) {
-        turn.completeExceptionally(overloaded("the write timed out behind earlier writes of this client"));
+      if (giveUp(permit)) {
+        permit.completeExceptionally(overloaded("the write timed out behind earlier writes of this client"));
       }
     });
-    return turn.whenComplete((number, error) -> timer.cancel(false));
+    return permit.whenComplete((number, error) -> timer.cancel(false));
   }
 
   synchronized Session session(long number, boolean isRetry) {
@@ -52,7 +52,7 @@ final class Sequences {
 
   synchronized void release(long number) {
     open.remove(number);
-    for (var queue = waiting.iterator(); queue.hasNext() && hasRoom(); queue.remove()) {
+    for (var queue = waiting.iterator(); queue.hasNext() && hasCapacity(); queue.remove()) {
       long opened = openNext();
       queue.next().completeAsync(() -> opened, Tasks.POOL);
     }
@@ -65,11 +65,11 @@ final class Sequences {
     }
   }
 
-  private synchronized boolean giveUp(CompletableFuture<Long> turn) {
-    return waiting.remove(turn);
+  private synchronized boolean giveUp(CompletableFuture<Long> permit) {
+    return waiting.remove(permit);
   }
 
-  private boolean hasRoom() {
+  private boolean hasCapacity() {
     return open.isEmpty() || next - open.first() < WINDOW;
   }
 

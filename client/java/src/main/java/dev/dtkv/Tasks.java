@@ -33,7 +33,7 @@ final class Tasks {
   /** For reporting losses and grants, which must not wait behind the user's blocking stages. */
   static final Executor URGENT = growing(STAGES);
   /** For long-running tasks. At the limit it refuses them, because they might wait in a queue forever. */
-  private static final Executor LASTING = growing(task -> {
+  private static final Executor LONG_RUNNING = growing(task -> {
     throw new DidNotHappenException(Reason.OVERLOADED,
         THREADS_MAX + " caches, listeners and waiting futures have a thread already; close some", null);
   });
@@ -123,7 +123,7 @@ final class Tasks {
   /** Runs a task on a thread of its own. The future fails at once if there is none left. */
   static CompletableFuture<Void> spawn(Runnable task) {
     try {
-      return CompletableFuture.runAsync(task, LASTING);
+      return CompletableFuture.runAsync(task, LONG_RUNNING);
     } catch (DidNotHappenException overloaded) {
       return CompletableFuture.failedFuture(overloaded);
     }

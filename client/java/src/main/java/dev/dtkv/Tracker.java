@@ -13,7 +13,7 @@ import java.util.function.Function;
  * partition, and none below another. One thread reads; any thread can close it.
  */
 final class Tracker implements AutoCloseable {
-  private static final int PATIENCE_MAX = 8;
+  private static final int TIMEOUT_FACTOR_MAX = 8;
 
   /** The keys, for messages. */
   final String name;
@@ -25,7 +25,7 @@ final class Tracker implements AutoCloseable {
   private Optional<Cursor> cursor = Optional.empty();
   private long silenceMax = 10_000;
   // On a slow link, a large response looks like silence. So each timeout doubles that of the next stream.
-  private int patience = 1;
+  private int timeoutFactor = 1;
   private boolean skipsFirst;
   private long pause;
   private int failures;
@@ -90,7 +90,7 @@ final class Tracker implements AutoCloseable {
   }
 
   /** Whether {@link #next} is worth calling again after this failure. It will then pause first. */
-  boolean mayPass(Throwable error) {
+  boolean isRetryable(Throwable error) {
     pause = Tasks.backoff(++failures);
     if (!(error instanceof DtkvException failure)) {
       return false;
@@ -104,7 +104,7 @@ final class Tracker implements AutoCloseable {
 
   private Update.Events receive(long deadline) {
     var stream = open();
-    long until = Math.min(deadline, Tasks.now() + patience * silenceMax);
+    long until = Math.min(deadline, Tasks.now() + timeoutFactor * silenceMax);
     var update = stream.poll(until).orElseThrow(() -> abandon(stream, until == deadline));
     if (skipsFirst) {
       skipsFirst = false;
@@ -112,7 +112,7 @@ final class Tracker implements AutoCloseable {
         return receive(deadline);
       }
     }
-    patience = 1;
+    timeoutFactor = 1;
     failures = 0;
     misses = 0;
     if (!update.missing().isEmpty() && !update.missing().equals(missing)) {
@@ -129,7 +129,7 @@ final class Tracker implements AutoCloseable {
     var failure = stream.attempt.ended.getNow(
         Failure.newBuilder().setReason(Reason.TIMEOUT).setMessage("the stream is silent").build());
     if (!wasCutShort && !stream.attempt.ended.isDone()) {
-      patience = Math.min(2 * patience, PATIENCE_MAX);
+      timeoutFactor = Math.min(2 * timeoutFactor, TIMEOUT_FACTOR_MAX);
     }
     closeFeed();
     if (isEvidence && (Attempt.isTransient(failure.getReason()) || Attempt.blamesNode(failure.getReason()))) {
@@ -154,7 +154,7 @@ final class Tracker implements AutoCloseable {
       feed = cursor.orElseThrow().open(target, keys);
       // Above the partitions, a stream begins with an empty response. That does not show that the link can carry large
       // ones, so it must not reset the timeout.
-      skipsFirst = patience > 1 && !(cursor.orElseThrow() instanceof Cursor.InPartition);
+      skipsFirst = timeoutFactor > 1 && !(cursor.orElseThrow() instanceof Cursor.InPartition);
     }
     return feed;
   }

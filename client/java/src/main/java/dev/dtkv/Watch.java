@@ -122,7 +122,7 @@ public final class Watch implements Iterable<Event>, AutoCloseable {
     try {
       return Optional.of(tracker.next(Long.MAX_VALUE));
     } catch (DtkvException error) {
-      if (!tracker.isClosed() && !tracker.mayPass(error)) {
+      if (!tracker.isClosed() && !tracker.isRetryable(error)) {
         throw error;
       }
     } catch (Throwable defect) {

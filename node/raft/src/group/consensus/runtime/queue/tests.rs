@@ -7,16 +7,16 @@ use tokio::task::unconstrained;
 const SENDERS: usize = 8;
 const MESSAGES: usize = 5_000;
 /// Without a timeout, a lost wake-up would hang the test.
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Receives in all ways in turn, also by futures that are dropped before they are ready.
-async fn next(receiver: &mut Receiver<(usize, usize)>, turn: usize) -> Option<(usize, usize)> {
-    if turn.is_multiple_of(3)
+async fn next(receiver: &mut Receiver<(usize, usize)>, round: usize) -> Option<(usize, usize)> {
+    if round.is_multiple_of(3)
         && let Ok(message) = receiver.try_recv()
     {
         return Some(message);
     }
-    if turn.is_multiple_of(5)
+    if round.is_multiple_of(5)
         && let Some(message) = receiver.recv().now_or_never()
     {
         return message;
@@ -31,7 +31,7 @@ async fn stress(capacity: usize) {
         tokio::spawn(async move {
             for number in 0..MESSAGES {
                 // A cancelled attempt must neither send nor keep a permit.
-                drop(unconstrained(sender.0.0.room.acquire()).now_or_never());
+                drop(unconstrained(sender.0.0.free_slots.acquire()).now_or_never());
                 assert!(sender.send((id, number)).await.is_ok());
                 if number % 1000 == id {
                     tokio::task::yield_now().await;
@@ -41,11 +41,11 @@ async fn stress(capacity: usize) {
     }
     drop(sender);
     let mut expected = [0; SENDERS];
-    let mut turn = 0;
-    while let Some((id, number)) = next(&mut receiver, turn).await {
+    let mut round = 0;
+    while let Some((id, number)) = next(&mut receiver, round).await {
         assert_eq!(number, expected[id], "lost, repeated or reordered message of sender {id}");
         expected[id] += 1;
-        turn += 1;
+        round += 1;
         assert!(receiver.0.state.lock().messages.len() <= capacity);
     }
     assert_eq!(expected, [MESSAGES; SENDERS]);
@@ -54,7 +54,7 @@ async fn stress(capacity: usize) {
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn every_message_arrives_once_and_in_order() {
     for capacity in [1, 7, 65_536] {
-        tokio::time::timeout(PATIENCE, stress(capacity)).await.expect("a wake-up was lost");
+        tokio::time::timeout(TIMEOUT, stress(capacity)).await.expect("a wake-up was lost");
     }
 }
 
@@ -121,7 +121,7 @@ fn messages_that_nobody_takes_are_dropped_without_the_lock() {
         drop(receiver);
         done.send(dropped.load(Ordering::SeqCst))
     });
-    assert_eq!(wait.recv_timeout(PATIENCE), Ok(11));
+    assert_eq!(wait.recv_timeout(TIMEOUT), Ok(11));
 }
 
 #[tokio::test]
@@ -141,7 +141,7 @@ async fn a_receiver_that_waits_learns_that_the_last_sender_is_gone() {
     let waiting = tokio::spawn(async move { receiver.recv().await });
     tokio::task::yield_now().await;
     drop(sender);
-    let ended = tokio::time::timeout(PATIENCE, waiting).await.expect("nobody woke it");
+    let ended = tokio::time::timeout(TIMEOUT, waiting).await.expect("nobody woke it");
     assert_eq!(ended.expect("no panic"), None);
     assert!(weak.upgrade().is_none());
 }

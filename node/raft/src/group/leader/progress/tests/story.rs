@@ -2,7 +2,7 @@
 //!
 //! Without facts, n1 leads the voters n1 to n3 in term 5, all of them have applied index 10, and all is well.
 
-use super::super::memory::Memory;
+use super::super::memory::CheckState;
 use super::super::observation::{Member, Observation, Snapshot};
 use super::super::rules::{Decision, Remedy, decide};
 use crate::group::consensus::types::{Membership, StoredMembership};
@@ -50,7 +50,7 @@ pub enum Fact {
     TtlOutage,
     DiskHangsOn(u64),
     /// The member reports that it is rolled back, until this ms.
-    GoneBack(u64, u64),
+    RolledBack(u64, u64),
     /// No node reaches the member.
     Down(u64),
     /// The leader has lost the member, but another node reaches it.
@@ -90,15 +90,17 @@ impl Story {
         &self,
         end: u64,
         usual: T,
-        part: impl Fn(&Decision, &Memory) -> T,
+        part: impl Fn(&Decision, &CheckState) -> T,
     ) -> Vec<(u64, T)> {
         let mut changes = Vec::new();
         let mut last = usual.clone();
         let mut earlier = None;
         let mut ended_term = None;
         for ms in 0..=end {
-            let Some(seen) = self.observe(ms).filter(|seen| ended_term != Some(seen.term)) else { continue };
-            let (decision, memory) = decide(&seen, earlier);
+            let Some(observed) = self.observe(ms).filter(|observed| ended_term != Some(observed.term)) else {
+                continue;
+            };
+            let (decision, memory) = decide(&observed, earlier);
             let value = part(&decision, &memory);
             if value != last {
                 changes.push((ms, value.clone()));
@@ -106,7 +108,7 @@ impl Story {
             last = value;
             earlier = Some(memory);
             if matches!(decision.remedy, Remedy::Resign(_) | Remedy::EndTerm) {
-                ended_term = Some(seen.term);
+                ended_term = Some(observed.term);
                 last = usual.clone();
             }
         }
@@ -118,7 +120,7 @@ impl Story {
     }
 
     fn observe(&self, ms: u64) -> Option<Observation> {
-        let mut seen = Observation {
+        let mut observed = Observation {
             now: self.at(ms),
             resumed: self.start - Duration::from_secs(1),
             stall_max: STALL_MAX,
@@ -136,53 +138,53 @@ impl Story {
             members: Vec::new(),
             config: Arc::default(),
         };
-        set_voters(&mut seen, &[&[1, 2, 3]]);
+        set_voters(&mut observed, &[&[1, 2, 3]]);
         for fact in self.facts {
-            self.apply(fact, ms, &mut seen)?;
+            self.apply(fact, ms, &mut observed)?;
         }
-        seen.reaches_quorum = seen.is_quorum(|voter| !voter.is_lost);
-        Some(seen)
+        observed.reaches_quorum = observed.is_quorum(|voter| !voter.is_lost);
+        Some(observed)
     }
 
     /// Applies a fact to the observation. Returns None if no check runs at this ms.
-    fn apply(&self, fact: &Fact, ms: u64, seen: &mut Observation) -> Option<()> {
+    fn apply(&self, fact: &Fact, ms: u64, observed: &mut Observation) -> Option<()> {
         match *fact {
-            Fact::Since(from, fact) if ms >= from => self.apply(fact, ms, seen)?,
-            Fact::Before(end, fact) if ms < end => self.apply(fact, ms, seen)?,
+            Fact::Since(from, fact) if ms >= from => self.apply(fact, ms, observed)?,
+            Fact::Before(end, fact) if ms < end => self.apply(fact, ms, observed)?,
             Fact::Since(..) | Fact::Before(..) => {}
             Fact::Unchecked => return None,
-            Fact::Resumed(at) if ms >= at => seen.resumed = self.at(at),
+            Fact::Resumed(at) if ms >= at => observed.resumed = self.at(at),
             Fact::Resumed(_) => {}
-            Fact::Term(term) => seen.term = term,
-            Fact::Parked => seen.is_parked = true,
-            Fact::Voters(configs) => set_voters(seen, configs),
-            Fact::Learner(node) => seen.members.push(Member { is_voter: false, ..voter(NodeId(node)) }),
-            Fact::EntryWaits => seen.last_index = seen.applied_index + 1,
-            Fact::ProposalWaits => seen.has_proposals = true,
-            Fact::Advances(node) => member(seen, node).matched += ms,
-            Fact::Applies => seen.applied_index += ms,
-            Fact::Applied(index) => seen.applied_index = index,
-            Fact::Matched(node, index) => member(seen, node).matched = index,
-            Fact::Purged(index) => seen.purged_index = index,
-            Fact::DiskBusy(busy) => seen.disk_hangs = Duration::from_millis(busy) > STALL_MAX,
-            Fact::TtlOutage => seen.has_ttl_outage = true,
-            Fact::DiskHangsOn(node) => member(seen, node).can_work = false,
-            Fact::GoneBack(node, end) => member(seen, node).gone_back_at = Some(self.at(ms.min(end))),
-            Fact::Down(node) => lose(seen, node).can_work = false,
-            Fact::Lost(node) => lose(seen, node).can_work = true,
-            Fact::Mute(node) => lose(seen, node).is_mute = true,
-            Fact::Heard(node, ago) => member(seen, node).silence = Some(Duration::from_millis(ago)),
-            Fact::FindsUsMute(node, reached) => cut_off(seen, node, reached).finds_us_mute = true,
-            Fact::CannotForward(node, reached) => cut_off(seen, node, reached).finds_us_mute = false,
-            Fact::Fed(node, end) => member(seen, node).carried_at = Some(self.at(ms.min(end))),
-            Fact::AppendJammed(node) => member(seen, node).is_append_jammed = true,
+            Fact::Term(term) => observed.term = term,
+            Fact::Parked => observed.is_parked = true,
+            Fact::Voters(configs) => set_voters(observed, configs),
+            Fact::Learner(node) => observed.members.push(Member { is_voter: false, ..voter(NodeId(node)) }),
+            Fact::EntryWaits => observed.last_index = observed.applied_index + 1,
+            Fact::ProposalWaits => observed.has_proposals = true,
+            Fact::Advances(node) => member(observed, node).matched += ms,
+            Fact::Applies => observed.applied_index += ms,
+            Fact::Applied(index) => observed.applied_index = index,
+            Fact::Matched(node, index) => member(observed, node).matched = index,
+            Fact::Purged(index) => observed.purged_index = index,
+            Fact::DiskBusy(busy) => observed.disk_hangs = Duration::from_millis(busy) > STALL_MAX,
+            Fact::TtlOutage => observed.has_ttl_outage = true,
+            Fact::DiskHangsOn(node) => member(observed, node).can_work = false,
+            Fact::RolledBack(node, end) => member(observed, node).rolled_back_at = Some(self.at(ms.min(end))),
+            Fact::Down(node) => lose(observed, node).can_work = false,
+            Fact::Lost(node) => lose(observed, node).can_work = true,
+            Fact::Mute(node) => lose(observed, node).is_mute = true,
+            Fact::Heard(node, ago) => member(observed, node).silence = Some(Duration::from_millis(ago)),
+            Fact::FindsUsMute(node, reached) => cut_off(observed, node, reached).finds_us_mute = true,
+            Fact::CannotForward(node, reached) => cut_off(observed, node, reached).finds_us_mute = false,
+            Fact::Fed(node, end) => member(observed, node).lane_progress_at = Some(self.at(ms.min(end))),
+            Fact::AppendJammed(node) => member(observed, node).is_append_stalled = true,
             Fact::GetsSnapshot(node, idle) => {
                 let idle_for = Duration::from_millis(idle);
-                member(seen, node).snapshot = Some(Snapshot { idle_for, follows_failure: false });
+                member(observed, node).snapshot = Some(Snapshot { idle_for, follows_failure: false });
             }
             Fact::GetsSnapshotAgain(node) => {
                 let idle_for = Duration::ZERO;
-                member(seen, node).snapshot = Some(Snapshot { idle_for, follows_failure: true });
+                member(observed, node).snapshot = Some(Snapshot { idle_for, follows_failure: true });
             }
         }
         Some(())
@@ -197,36 +199,36 @@ fn voter(node: NodeId) -> Member {
         is_lost: false,
         is_mute: false,
         can_work: true,
-        gone_back_at: None,
+        rolled_back_at: None,
         silence: Some(Duration::ZERO),
         finds_us_mute: false,
         reaches_instead: None,
-        carried_at: None,
-        is_append_jammed: false,
+        lane_progress_at: None,
+        is_append_stalled: false,
         snapshot: None,
     }
 }
 
-fn set_voters(seen: &mut Observation, configs: &[&[u64]]) {
+fn set_voters(observed: &mut Observation, configs: &[&[u64]]) {
     let configs = configs.iter().map(|voters| voters.iter().copied().map(NodeId).collect()).collect();
     let membership = Membership::new_with_defaults(configs, []);
-    seen.members = membership.voter_ids().map(voter).collect();
-    seen.config = Arc::new(StoredMembership::new(None, membership));
+    observed.members = membership.voter_ids().map(voter).collect();
+    observed.config = Arc::new(StoredMembership::new(None, membership));
 }
 
-fn member(seen: &mut Observation, node: u64) -> &mut Member {
-    seen.members.iter_mut().find(|member| member.node == NodeId(node)).expect("a member")
+fn member(observed: &mut Observation, node: u64) -> &mut Member {
+    observed.members.iter_mut().find(|member| member.node == NodeId(node)).expect("a member")
 }
 
-fn lose(seen: &mut Observation, node: u64) -> &mut Member {
-    let member = member(seen, node);
+fn lose(observed: &mut Observation, node: u64) -> &mut Member {
+    let member = member(observed, node);
     member.is_lost = true;
     member.silence = None;
     member
 }
 
-fn cut_off<'a>(seen: &'a mut Observation, node: u64, reached: &[u64]) -> &'a mut Member {
-    let member = member(seen, node);
+fn cut_off<'a>(observed: &'a mut Observation, node: u64, reached: &[u64]) -> &'a mut Member {
+    let member = member(observed, node);
     member.reaches_instead = Some(reached.iter().copied().map(NodeId).collect());
     member
 }

@@ -103,7 +103,7 @@ impl StoreBuilder<TypeConfig, LogStore, Receiving, TempDir> for Builder {
         )
         .unwrap();
         let replica = Arc::new(replica);
-        replica.note_loaded();
+        replica.mark_loaded();
         let (inner, _) = StateMachine::new(replica.clone(), store.clone());
         Ok((dir, store, Receiving { inner, replica, engine }))
     }

@@ -102,7 +102,7 @@ impl Run {
                 model.entries.extend(entries.clone());
                 store.append(entries, IOFlushed::noop()).await.unwrap();
                 if wait {
-                    settle(store).await;
+                    flush(store).await;
                 }
             }
             Call::Truncate { eighths } => {

@@ -117,7 +117,7 @@ fn at(index: u64) -> ApplyContext {
 
 fn apply(machine: &mut Machine, index: u64, note: Option<&ShardNote>, ops: &Bytes) -> EntryResult {
     let mut outcome = EntryResult::default();
-    machine.note_shard(note);
+    machine.set_shard_note(note);
     machine.apply(at(index), ops, &mut outcome).unwrap();
     outcome
 }
@@ -127,7 +127,7 @@ fn shard_with_history() -> Machine {
     let keyspace = Keyspace { name: "carts".to_owned(), shards: 1, ..Keyspace::default() };
     let note = ShardNote { definition: keyspace.shard(0).encode_to_vec().into(), ..ShardNote::default() };
     let mut machine = Machine::default();
-    machine.note_shard(Some(&note));
+    machine.set_shard_note(Some(&note));
     let limits = NewLimits { age_ms: 1 << 40, size_bytes: 1 << 30, replaces: 0 };
     machine.apply_journal_step(at(1), JournalStep { step: Some(journal_step::Step::Limits(limits)) });
     let acknowledging = scope(EXPIRED_CLIENT, ACKNOWLEDGED_BELOW, false);

@@ -1,0 +1,55 @@
+//! Vetoes: reasons to refuse a caller whom the rules of this node would admit.
+
+use super::{AccessControl, AuthContext, Need};
+use dtkv_contract::v1::failure::Reason;
+use dtkv_credentials::names::Role;
+use dtkv_node_base::failure::Failure;
+use dtkv_node_base::ids::NodeId;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Veto {
+    /// The caller has the certificate of a node that was removed from the cluster. That node's disk may be anywhere.
+    Removed(NodeId),
+    /// This node has no rules, but the given peer enforces some.
+    RulesMissing(NodeId),
+}
+
+impl Veto {
+    /// The veto, if any, against the identity of a node or of the operator.
+    pub fn of_insider(control: &AccessControl, identity: &str) -> Option<Veto> {
+        let Role::Node(id) = control.entrance.tls.loaded()?.role(identity.strip_prefix("cert:")?)? else {
+            return None;
+        };
+        control.entrance.peers.is_removed(NodeId(id)).then_some(Veto::Removed(NodeId(id)))
+    }
+
+    /// Whether `need` is met despite the veto. A node without rules cannot check tokens, but it still reports its
+    /// state, so that people can find the cause.
+    pub fn permits(self, auth: &AuthContext, need: Need<'_>) -> bool {
+        match (self, need) {
+            (Veto::RulesMissing(_), Need::AnyRule) => true,
+            (Veto::RulesMissing(_), Need::Operate) => {
+                auth.control.is_operate_open_by_choice || auth.operates_locally()
+            }
+            _ => false,
+        }
+    }
+
+    pub fn failure(self) -> Failure {
+        match self {
+            Veto::Removed(node) => Failure::new(
+                Reason::Forbidden,
+                format!(
+                    "{node} was permanently removed, so its certificate has no rights; use that of a member or of the operator"
+                ),
+            ),
+            // Clients then try another node.
+            Veto::RulesMissing(peer) => Failure::new(
+                Reason::GroupNotReady,
+                format!(
+                    "this node has no access rules, but {peer} enforces some; use another node, and restart this one with access.file"
+                ),
+            ),
+        }
+    }
+}
