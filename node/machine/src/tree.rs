@@ -10,63 +10,48 @@
 //! its slot until its removal is drained for writing. A key that is removed and created again before
 //! then is drained once, as changed.
 
-mod ahead;
 mod apply;
-mod compact;
-mod copy;
-mod detached;
-mod digest;
-mod dirty;
-mod event;
+mod checkpoint;
 mod forecast;
-mod foreign;
 mod history;
-mod list;
-mod node;
-mod sample;
-mod scan;
-mod segment;
+mod layout;
+mod memory;
+mod read;
 mod shard;
-mod slab;
-mod spare;
 #[cfg(test)]
 pub(crate) mod tests;
 mod ttl;
-mod undo;
-mod walk;
-mod work_budget;
-mod write_target;
 
-pub use ahead::Lookahead;
-pub use digest::{Digest, TreeHasher};
-pub use dirty::Dirty;
+pub use apply::ahead::Lookahead;
+pub use apply::event::{Event, EventKind};
+pub use checkpoint::digest::{Digest, TreeHasher};
+pub use checkpoint::dirty::Dirty;
 pub use dtkv_contract::records::{Meta, NodeRecord};
-pub use event::{Event, EventKind};
 pub use forecast::{Demand, NetGrowth, REGISTRATION_BYTES_MAX};
-pub use list::{ListPage, ListQuery, NODE_OVERHEAD_BYTES, PageToken};
-pub use node::{ListedNode, NodeView};
-pub(crate) use sample::dominant_partition;
-pub use sample::{PartitionSizes, Sample};
-pub use scan::{ScanPage, ScanQuery};
-pub use spare::Spares;
+pub use layout::node::{ListedNode, NodeView};
+pub use memory::spare::Spares;
+pub use read::list::{ListPage, ListQuery, NODE_OVERHEAD_BYTES, PageToken};
+pub use read::scan::{ScanPage, ScanQuery};
+pub(crate) use shard::sample::dominant_partition;
+pub use shard::sample::{PartitionSizes, Sample};
 pub use ttl::annotation::Annotation;
 pub(crate) use ttl::inherited::{INHERITED, NOT_STARTED_MS};
 pub use ttl::owner::OwnedQuery;
 pub use ttl::{ClientId, Due, Ttl};
 
 use crate::journal::Journal;
-use dirty::{Mark, NodeChanges};
+use apply::event::Events;
+use apply::undo::Undo;
+use apply::work_budget::WorkBudget;
+use checkpoint::dirty::{Mark, NodeChanges};
 use dtkv_contract::limits::{check_key, check_key_or_root};
 use dtkv_contract::packed::lock::LockEntry;
 use dtkv_contract::v1::{Code, Shard};
-use event::Events;
-use node::{Body, NewNode, Node};
-use segment::Children;
-use slab::{KeyHash, KeyIndex, Slab, Slot};
+use layout::node::{Body, NewNode, Node};
+use layout::segment::Children;
+use layout::slab::{KeyHash, KeyIndex, Slab, Slot};
 use std::sync::Arc;
 use ttl::Ttls;
-use undo::Undo;
-use work_budget::WorkBudget;
 
 /// The root directory. It is not in the key index, so no write can name it.
 const ROOT: Slot = Slot(0);
@@ -118,8 +103,8 @@ pub struct Tree {
     /// Whether the tree may still store nodes that a split has handed to another shard.
     has_foreign: bool,
     /// On a leader during a split, the nodes that it has yet to copy to the child.
-    outgoing: Option<Box<copy::Outgoing>>,
-    reallocation: compact::Reallocation,
+    outgoing: Option<Box<shard::copy::Outgoing>>,
+    reallocation: memory::compact::Reallocation,
     nodes: u64,
     bytes: u64,
 }
@@ -252,7 +237,7 @@ impl Tree {
         if self.index.find(&self.slab, hash, key).is_some() {
             return Err("the key is there already");
         }
-        let parent = match &key[..segment::last_segment_start(key)] {
+        let parent = match &key[..layout::segment::last_segment_start(key)] {
             [] => ROOT,
             [parent @ .., _dot] => self.find(parent).ok_or("its parent is not there")?,
         };
@@ -289,7 +274,11 @@ impl Tree {
 
     /// Number of nodes that the digest covers. May read the whole tree.
     pub fn visible_count(&self) -> u64 {
-        if self.has_detached() { 1 + walk::Walk::new(self, ROOT, true).count() as u64 } else { self.nodes }
+        if self.has_detached() {
+            1 + layout::walk::Walk::new(self, ROOT, true).count() as u64
+        } else {
+            self.nodes
+        }
     }
 
     /// Number of nodes, including the root and detached nodes.

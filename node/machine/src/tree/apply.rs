@@ -4,15 +4,20 @@
 //! An operation ignores flags that it does not know, except a TTL, which it refuses with
 //! `CLIENT_REQ_ERROR`.
 
+pub(super) mod ahead;
+pub(super) mod event;
 mod lock;
 pub(super) mod remove;
 mod temp;
 mod txn;
+pub(super) mod undo;
+pub(super) mod work_budget;
+pub(super) mod write_target;
 
-use super::ahead::Lookahead;
-use super::node::{Body, NewNode, Node};
-use super::work_budget::WorkBudget;
-use super::write_target::WriteTarget;
+use super::apply::ahead::Lookahead;
+use super::apply::work_budget::WorkBudget;
+use super::apply::write_target::WriteTarget;
+use super::layout::node::{Body, NewNode, Node};
 use super::{ApplyContext, ClientId, Tree};
 use bytes::Bytes;
 use dtkv_contract::history::REMOVED_NODES_MAX;

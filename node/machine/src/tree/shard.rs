@@ -1,7 +1,11 @@
 //! The rules for the tree of a shard. It accepts only the keys of its own partitions. The directories above partitions
 //! are *implicit*: they are created and removed with their contents, without events.
 
-use super::slab::Slot;
+pub(super) mod copy;
+pub(super) mod foreign;
+pub(super) mod sample;
+
+use super::layout::slab::Slot;
 use super::{ApplyContext, ROOT, Tree};
 use dtkv_contract::keyspace::partition;
 use dtkv_contract::limits::{check_key, check_key_or_root};

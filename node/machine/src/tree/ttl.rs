@@ -5,8 +5,8 @@ pub(super) mod annotation;
 pub(super) mod inherited;
 pub(super) mod owner;
 
-use super::slab::Slot;
-use super::walk::Walk;
+use super::layout::slab::Slot;
+use super::layout::walk::Walk;
 use super::{ApplyContext, Tree};
 use dtkv_contract::limits::check_ttl;
 use dtkv_contract::packed::Op;
@@ -247,11 +247,11 @@ impl Tree {
     }
 }
 
-impl super::node::Node {
+impl super::layout::node::Node {
     /// Decodes the node's value if the node is an entry of a lock.
     pub(super) fn lock_entry(&self) -> Option<LockEntry> {
         match &self.body {
-            super::node::Body::Value(value) if self.lock => LockEntry::read(value),
+            super::layout::node::Body::Value(value) if self.lock => LockEntry::read(value),
             _ => None,
         }
     }

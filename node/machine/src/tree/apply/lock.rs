@@ -5,8 +5,8 @@
 //! holder's entry is removed, for whatever reason, the same log entry grants the lock to the next client.
 //! Every grant in the group gets a higher fencing token than the one before.
 
-use crate::tree::node::NewNode;
-use crate::tree::slab::Slot;
+use crate::tree::layout::node::NewNode;
+use crate::tree::layout::slab::Slot;
 use crate::tree::ttl::{self, inherited};
 use crate::tree::{ApplyContext, ClientId, EventKind, Tree, Ttl};
 use dtkv_contract::limits::{check_lock_key, check_lock_times};

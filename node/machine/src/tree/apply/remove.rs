@@ -1,7 +1,7 @@
 //! Removes nodes, and directories with everything below them.
 
-use crate::tree::slab::Slot;
-use crate::tree::walk::Walk;
+use crate::tree::layout::slab::Slot;
+use crate::tree::layout::walk::Walk;
 use crate::tree::{ApplyContext, ClientId, Tree};
 use dtkv_contract::limits::check_key;
 use dtkv_contract::packed::Op;

@@ -1,11 +1,11 @@
 //! Temporary nodes: create, renew and expire them.
 
 use super::check_value;
-use crate::tree::ahead::PREFETCH_BATCH;
-use crate::tree::node::NewNode;
-use crate::tree::slab::Slot;
+use crate::tree::apply::ahead::PREFETCH_BATCH;
+use crate::tree::apply::write_target::WriteTarget;
+use crate::tree::layout::node::NewNode;
+use crate::tree::layout::slab::Slot;
 use crate::tree::ttl::{self, inherited};
-use crate::tree::write_target::WriteTarget;
 use crate::tree::{ApplyContext, ClientId, EventKind, Tree, Ttl};
 use dtkv_contract::limits::check_key;
 use dtkv_contract::packed::Op;

@@ -1,6 +1,6 @@
 //! Transactions: evaluate the compares, then apply one of two lists of operations atomically.
 
-use crate::tree::node::{Body, Node};
+use crate::tree::layout::node::{Body, Node};
 use crate::tree::ttl::annotation;
 use crate::tree::{ApplyContext, ClientId, ROOT, Tree};
 use dtkv_contract::limits::BATCH_BYTES_MAX;

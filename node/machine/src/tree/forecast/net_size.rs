@@ -5,8 +5,8 @@
 //! to be.
 
 use crate::tree::Tree;
-use crate::tree::node::{NODE_BYTES, TTL_BYTES};
-use crate::tree::walk::Walk;
+use crate::tree::layout::node::{NODE_BYTES, TTL_BYTES};
+use crate::tree::layout::walk::Walk;
 use dtkv_contract::check::check_rules;
 use dtkv_contract::cost::Cost;
 use dtkv_contract::key::{ancestors, is_below};

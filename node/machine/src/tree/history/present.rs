@@ -2,7 +2,7 @@
 //! machine.
 
 use crate::journal::{Page, PageBudget, Past, Query};
-use crate::tree::node::{Body, Node};
+use crate::tree::layout::node::{Body, Node};
 use crate::tree::{ROOT, Tree};
 use bytes::Bytes;
 use dtkv_contract::v1::key_state::Kind;

@@ -2,8 +2,8 @@
 //! the implicit directories above partitions are never recorded.
 
 use crate::journal::{Before, Clocks, Journal, Value};
-use crate::tree::node::{Body, NewNode, Node};
-use crate::tree::slab::Slot;
+use crate::tree::layout::node::{Body, NewNode, Node};
+use crate::tree::layout::slab::Slot;
 use crate::tree::{ApplyContext, Tree};
 use dtkv_contract::history::{CHANGE_BYTES, REMOVED_NODES_MAX};
 use dtkv_node_base::peer_v1::Point;

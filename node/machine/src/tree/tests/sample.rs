@@ -1,8 +1,8 @@
 //! The sizes of partitions from a sample, against the exact ones.
 
 use super::*;
-use crate::tree::sample::SAMPLED_NODES;
-use crate::tree::walk::Walk;
+use crate::tree::layout::walk::Walk;
+use crate::tree::shard::sample::SAMPLED_NODES;
 use dtkv_contract::keyspace::partition;
 use proptest::prelude::*;
 

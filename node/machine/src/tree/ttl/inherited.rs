@@ -12,7 +12,7 @@
 //! | expire | starts a TTL that has not started |
 
 use super::{Due, Ttl};
-use crate::tree::slab::Slot;
+use crate::tree::layout::slab::Slot;
 use crate::tree::{ApplyContext, Tree};
 use dtkv_node_base::disk_format::FORMAT_INHERITED_TTLS;
 use std::ops::Bound;

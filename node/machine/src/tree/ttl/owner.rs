@@ -1,8 +1,8 @@
 //! Operations on everything that one client owns: renew, drop and list.
 
 use super::{annotation, bounds_below};
-use crate::tree::list::{ListPage, PageToken, fill_page};
-use crate::tree::slab::Slot;
+use crate::tree::layout::slab::Slot;
+use crate::tree::read::list::{ListPage, PageToken, fill_page};
 use crate::tree::{ApplyContext, ClientId, Tree};
 use dtkv_contract::limits::check_key;
 use dtkv_contract::packed::Op;

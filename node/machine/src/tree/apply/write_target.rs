@@ -1,15 +1,15 @@
 //! Checks whether a key may be written, given the nodes at the key and above it.
 
-use super::node::NewNode;
-use super::slab::Slot;
-use super::{ApplyContext, ClientId, ROOT, Tree};
+use crate::tree::layout::node::NewNode;
+use crate::tree::layout::slab::Slot;
+use crate::tree::{ApplyContext, ClientId, ROOT, Tree};
 use dtkv_contract::limits::check_key;
 use dtkv_contract::packed::Op;
 use dtkv_contract::v1::Code;
 use dtkv_node_base::planted::{self, Mistake};
 
 /// Where a write puts its node.
-pub(super) enum WriteTarget {
+pub(in crate::tree) enum WriteTarget {
     /// The key has a node of the wanted kind: permanent, or temporary and owned by the caller.
     Taken(Slot),
     /// The key has no node. The slot is the parent directory or, if the operation creates missing
@@ -20,7 +20,11 @@ pub(super) enum WriteTarget {
 impl Tree {
     /// Checks whether an operation may write a permanent node at the key.
     #[inline]
-    pub(super) fn write_target(&self, key: &[u8], create_parents: bool) -> Result<WriteTarget, Code> {
+    pub(in crate::tree) fn write_target(
+        &self,
+        key: &[u8],
+        create_parents: bool,
+    ) -> Result<WriteTarget, Code> {
         let Some(slot) = self.find(key) else {
             // An existing key was checked when its node was created.
             check_key(key)?;
@@ -40,7 +44,7 @@ impl Tree {
     }
 
     /// Checks whether `owner` may write a temporary node at the key.
-    pub(super) fn temp_write_target(
+    pub(in crate::tree) fn temp_write_target(
         &self,
         key: &[u8],
         create_parents: bool,
@@ -69,7 +73,7 @@ impl Tree {
 
     /// Compares the node's update index (0 if there is no node) with the index that the operation expects.
     #[inline]
-    pub(super) fn check_expected(&self, op: &Op<'_>, found: Option<Slot>) -> Result<(), Code> {
+    pub(in crate::tree) fn check_expected(&self, op: &Op<'_>, found: Option<Slot>) -> Result<(), Code> {
         let Some(expected) = op.expect_index else { return Ok(()) };
         let index = found.map_or(0, |slot| self.slab[slot].meta.update_index);
         let is_expected = index == expected || planted::has(Mistake::IndexGuardIgnored);
@@ -78,7 +82,13 @@ impl Tree {
 
     /// Creates a node at a free key, after its missing parents.
     #[inline]
-    pub(super) fn create(&mut self, at: ApplyContext, above: Slot, op: &Op<'_>, new: NewNode<'_>) -> Slot {
+    pub(in crate::tree) fn create(
+        &mut self,
+        at: ApplyContext,
+        above: Slot,
+        op: &Op<'_>,
+        new: NewNode<'_>,
+    ) -> Slot {
         self.record_creation(above, op.key, &new);
         let may_lack_parents = op.create_parents || self.shard.is_some();
         let parent = if may_lack_parents { self.make_parents(at, above, op.key) } else { above };
@@ -90,7 +100,7 @@ impl Tree {
     }
 
     /// Finds the parent directory or, if that is implicit and missing, the deepest one above it.
-    pub(super) fn find_parent(&self, key: &[u8]) -> Result<Slot, Code> {
+    pub(in crate::tree) fn find_parent(&self, key: &[u8]) -> Result<Slot, Code> {
         let Some(parent) = parent_key(key) else { return self.check_parent(ROOT) };
         let slot = match self.find(parent) {
             Some(slot) => slot,
@@ -106,7 +116,7 @@ impl Tree {
         self.check_parent(self.find(parent).unwrap_or_else(|| self.find_nearest(parent)))
     }
 
-    pub(super) fn check_parent(&self, parent: Slot) -> Result<Slot, Code> {
+    pub(in crate::tree) fn check_parent(&self, parent: Slot) -> Result<Slot, Code> {
         let node = &self.slab[parent];
         if !node.is_dir() {
             return Err(Code::ParentNotDir);
@@ -115,7 +125,7 @@ impl Tree {
     }
 
     /// Whether a directory is temporary or is below a temporary directory.
-    pub(super) fn is_temp_or_below(&self, dir: Slot) -> bool {
+    pub(in crate::tree) fn is_temp_or_below(&self, dir: Slot) -> bool {
         let mut slot = dir;
         while slot != ROOT {
             let node = &self.slab[slot];

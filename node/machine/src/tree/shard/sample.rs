@@ -3,8 +3,8 @@
 //! The result is exact for a tree of up to [`SAMPLED_NODES`] nodes. In a larger one, the sample may miss a few huge values
 //! among many small ones; their bytes are then spread like the others.
 
-use super::Tree;
-use super::shard::own_partition;
+use crate::tree::Tree;
+use crate::tree::shard::own_partition;
 use bytes::Bytes;
 use dtkv_contract::v1::Shard;
 use std::cmp::Reverse;
@@ -12,7 +12,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 /// Bounds the time for which the tree is locked. The standard error of a share is below 2 % of the shard.
-pub(super) const SAMPLED_NODES: usize = 2_048;
+pub(in crate::tree) const SAMPLED_NODES: usize = 2_048;
 /// A large partition has at least this fraction of the bytes.
 const LARGE_DIVISOR: u64 = 10;
 const LARGE_PARTITIONS_MAX: usize = 4;

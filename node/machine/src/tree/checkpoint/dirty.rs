@@ -4,11 +4,11 @@
 //! [`Tree::drain_frozen`] drains the set in pieces, so that a large set does not block the group. Operations may be
 //! applied between the pieces, so the set is copy-on-write: before a frozen node changes, its frozen state is saved.
 
-use super::NodeRecord;
-use super::node::Node;
-use super::slab::Slot;
-use super::walk::Walk;
-use super::{ROOT, Tree};
+use crate::tree::NodeRecord;
+use crate::tree::layout::node::Node;
+use crate::tree::layout::slab::Slot;
+use crate::tree::layout::walk::Walk;
+use crate::tree::{ROOT, Tree};
 use dtkv_node_base::planted::{self, Mistake};
 use dtkv_node_base::tally::{Checksum, Tally};
 use std::sync::Arc;
@@ -63,13 +63,13 @@ impl Dirty {
 
 /// Clean, or the number of the set in which the node last changed. One set collects changes; all others are frozen.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Mark(u8);
+pub(in crate::tree) struct Mark(u8);
 
 impl Mark {
-    pub(super) const CLEAN: Mark = Mark(0);
+    pub(in crate::tree) const CLEAN: Mark = Mark(0);
 }
 
-pub(super) struct NodeChanges {
+pub(in crate::tree) struct NodeChanges {
     /// Mark of the nodes in `dirty`.
     current: Mark,
     /// Number of sets that `frozen` consists of.
@@ -87,7 +87,7 @@ pub(super) struct NodeChanges {
 }
 
 /// Size of the pending changes at a savepoint.
-pub(super) struct ChangesLen {
+pub(in crate::tree) struct ChangesLen {
     dirty: usize,
     old_changed: usize,
     old_removed: usize,
@@ -95,7 +95,7 @@ pub(super) struct ChangesLen {
 }
 
 impl NodeChanges {
-    pub(super) fn len(&self) -> ChangesLen {
+    pub(in crate::tree) fn len(&self) -> ChangesLen {
         ChangesLen {
             dirty: self.dirty.len(),
             old_changed: self.old_states.changed.len(),
@@ -105,7 +105,7 @@ impl NodeChanges {
     }
 
     /// Drops all changes since the savepoint. None may have been drained since then.
-    pub(super) fn truncate(&mut self, len: ChangesLen) {
+    pub(in crate::tree) fn truncate(&mut self, len: ChangesLen) {
         self.dirty.truncate(len.dirty);
         self.old_states.changed.truncate(len.old_changed);
         self.old_states.removed.truncate(len.old_removed);
@@ -220,7 +220,7 @@ impl Tree {
     }
 
     /// Whether a frozen set is still being drained.
-    pub(super) fn has_frozen(&self) -> bool {
+    pub(in crate::tree) fn has_frozen(&self) -> bool {
         !self.changes.frozen.is_empty()
     }
 
@@ -229,14 +229,14 @@ impl Tree {
         self.changes.tally
     }
 
-    pub(super) fn add_loaded_checksum(&mut self, slot: Slot, record: &[u8]) {
+    pub(in crate::tree) fn add_loaded_checksum(&mut self, slot: Slot, record: &[u8]) {
         let node = &mut self.slab[slot];
         let checksum = Checksum::of(&node.key, record);
         self.changes.tally.replace(node.checksum.replace(checksum), Some(checksum));
     }
 
     /// Keeps a dirty node in the dirty set after it moved to a new slot. The drain skips the old slot, which is clean.
-    pub(super) fn keep_dirty_after_move(&mut self, to: Slot) {
+    pub(in crate::tree) fn keep_dirty_after_move(&mut self, to: Slot) {
         if self.slab[to].mark != Mark::CLEAN {
             self.changes.dirty.push(to);
         }
@@ -249,7 +249,7 @@ impl Tree {
 
     /// Counts the bytes that a renewal makes the next checkpoint rewrite. To be called before the TTL of a node
     /// changes.
-    pub(super) fn count_renewal(&mut self, slot: Slot) {
+    pub(in crate::tree) fn count_renewal(&mut self, slot: Slot) {
         if self.slab[slot].mark != self.changes.current {
             self.changes.renewed_bytes += self.slab[slot].renewal_bytes();
         }
@@ -288,7 +288,7 @@ impl Tree {
     /// Returns a node for modification, after recording the change for undo, a running copy and the next checkpoint.
     /// Every change to the contents of a node's record goes through here.
     #[inline]
-    pub(super) fn change(&mut self, slot: Slot) -> &mut Node {
+    pub(in crate::tree) fn change(&mut self, slot: Slot) -> &mut Node {
         if self.undo.is_open() {
             self.undo.changed(slot, &self.slab[slot]);
         }

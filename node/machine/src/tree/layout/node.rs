@@ -1,31 +1,31 @@
 //! A node of the tree, and the views of it for readers.
 
-use super::dirty::Mark;
-use super::segment::Children;
-use super::slab::Slot;
-use super::ttl::Ttl;
-use super::{Meta, NodeRecord};
+use crate::tree::checkpoint::dirty::Mark;
+use crate::tree::layout::segment::Children;
+use crate::tree::layout::slab::Slot;
+use crate::tree::ttl::Ttl;
+use crate::tree::{Meta, NodeRecord};
 use bytes::Bytes;
 use dtkv_contract::packed::PackedNode;
 use dtkv_contract::v1;
 use dtkv_node_base::tally::Checksum;
 use std::sync::Arc;
 
-pub(super) enum Body {
+pub(in crate::tree) enum Body {
     Value(Arc<[u8]>),
     Dir(Box<Children>),
 }
 
 impl Body {
-    pub(super) fn value(value: &[u8]) -> Body {
+    pub(in crate::tree) fn value(value: &[u8]) -> Body {
         Body::Value(Arc::from(value))
     }
 
-    pub(super) fn dir() -> Body {
+    pub(in crate::tree) fn dir() -> Body {
         Body::Dir(Box::default())
     }
 
-    pub(super) fn value_len(&self) -> usize {
+    pub(in crate::tree) fn value_len(&self) -> usize {
         match self {
             Body::Value(value) => value.len(),
             Body::Dir(_) => 0,
@@ -34,86 +34,86 @@ impl Body {
 }
 
 /// A node that is about to be created.
-pub(super) struct NewNode<'a> {
+pub(in crate::tree) struct NewNode<'a> {
     /// None for a directory.
-    pub(super) value: Option<&'a [u8]>,
-    pub(super) lock: bool,
-    pub(super) ttl: Option<Box<Ttl>>,
+    pub(in crate::tree) value: Option<&'a [u8]>,
+    pub(in crate::tree) lock: bool,
+    pub(in crate::tree) ttl: Option<Box<Ttl>>,
 }
 
 impl<'a> NewNode<'a> {
     #[inline]
-    pub(super) fn permanent(value: Option<&'a [u8]>) -> NewNode<'a> {
+    pub(in crate::tree) fn permanent(value: Option<&'a [u8]>) -> NewNode<'a> {
         NewNode { value, lock: false, ttl: None }
     }
 
-    pub(super) fn temporary(value: Option<&'a [u8]>, ttl: Ttl) -> NewNode<'a> {
+    pub(in crate::tree) fn temporary(value: Option<&'a [u8]>, ttl: Ttl) -> NewNode<'a> {
         NewNode { value, lock: false, ttl: Some(Box::new(ttl)) }
     }
 
     /// A lock directory, or an entry of a lock, which has a TTL.
-    pub(super) fn lock(value: Option<&'a [u8]>, ttl: Option<Ttl>) -> NewNode<'a> {
+    pub(in crate::tree) fn lock(value: Option<&'a [u8]>, ttl: Option<Ttl>) -> NewNode<'a> {
         NewNode { value, lock: true, ttl: ttl.map(Box::new) }
     }
 
     #[inline]
-    pub(super) fn body(&self) -> Body {
+    pub(in crate::tree) fn body(&self) -> Body {
         self.value.map_or_else(Body::dir, Body::value)
     }
 }
 
-pub(super) struct Node {
-    pub(super) key: Arc<[u8]>,
-    pub(super) parent: Slot,
+pub(in crate::tree) struct Node {
+    pub(in crate::tree) key: Arc<[u8]>,
+    pub(in crate::tree) parent: Slot,
     /// Whether the node is waiting to be drained, and in which set.
-    pub(super) mark: Mark,
+    pub(in crate::tree) mark: Mark,
     /// A record of this key was drained or loaded, so its removal must be drained too.
-    pub(super) stored: bool,
+    pub(in crate::tree) stored: bool,
     /// The checksum of the record that was last drained or loaded. The tree's tally contains it.
-    pub(super) checksum: Option<Checksum>,
+    pub(in crate::tree) checksum: Option<Checksum>,
     /// False for a removed node, which is kept only until its removal is drained.
-    pub(super) live: bool,
+    pub(in crate::tree) live: bool,
     /// True for a lock directory and for an entry in one.
-    pub(super) lock: bool,
-    pub(super) meta: Meta,
-    pub(super) body: Body,
-    pub(super) ttl: Option<Box<Ttl>>,
+    pub(in crate::tree) lock: bool,
+    pub(in crate::tree) meta: Meta,
+    pub(in crate::tree) body: Body,
+    pub(in crate::tree) ttl: Option<Box<Ttl>>,
 }
 
 /// Memory of a node besides its key and value: the struct, the headers of its two allocations, and its
 /// entries in the key index and in its parent's child map.
-pub(super) const NODE_BYTES: u64 = (size_of::<Node>() + 2 * 16 + 16 + 40) as u64;
+pub(in crate::tree) const NODE_BYTES: u64 = (size_of::<Node>() + 2 * 16 + 16 + 40) as u64;
 
 /// Memory of a TTL: the struct, and its entries in the TTL indexes.
-pub(super) const TTL_BYTES: u64 = (size_of::<Ttl>() + 16 + 2 * 32 + 24) as u64;
+pub(in crate::tree) const TTL_BYTES: u64 = (size_of::<Ttl>() + 16 + 2 * 32 + 24) as u64;
 
 /// About what the record of a node with a TTL takes on the disk besides its key and value.
 const TTL_RECORD_BYTES: u64 = 128;
 
 impl Node {
     #[inline]
-    pub(super) fn is_dir(&self) -> bool {
+    pub(in crate::tree) fn is_dir(&self) -> bool {
         matches!(self.body, Body::Dir(_))
     }
 
-    pub(super) fn children(&self) -> Option<&Children> {
+    pub(in crate::tree) fn children(&self) -> Option<&Children> {
         match &self.body {
             Body::Dir(children) => Some(children),
             Body::Value(_) => None,
         }
     }
 
-    pub(super) fn child_count(&self) -> usize {
+    pub(in crate::tree) fn child_count(&self) -> usize {
         self.children().map_or(0, Children::len)
     }
 
     /// True when the node has an owner other than the caller.
-    pub(super) fn is_foreign(&self, caller: Option<[u8; 16]>) -> bool {
+    pub(in crate::tree) fn is_foreign(&self, caller: Option<[u8; 16]>) -> bool {
         self.ttl.as_ref().is_some_and(|ttl| Some(ttl.owner) != caller)
     }
 
     /// Moves the node out, and leaves in its place a removed node that needs no draining.
-    pub(super) fn take(&mut self) -> Node {
+    pub(in crate::tree) fn take(&mut self) -> Node {
         let key = Arc::default();
         let body = Body::Value(Arc::default());
         let removed = Node {
@@ -130,20 +130,20 @@ impl Node {
     }
 
     /// Approximate heap usage, in bytes.
-    pub(super) fn heap_bytes(&self) -> u64 {
+    pub(in crate::tree) fn heap_bytes(&self) -> u64 {
         let ttl = self.ttl.as_ref().map_or(0, |ttl| TTL_BYTES + ttl.label_len() as u64);
         NODE_BYTES + ttl + (self.key.len() + self.body.value_len()) as u64
     }
 
     /// About how much a checkpoint writes after a renewal, which rewrites the value too. 0 without a TTL.
     #[inline]
-    pub(super) fn renewal_bytes(&self) -> u64 {
+    pub(in crate::tree) fn renewal_bytes(&self) -> u64 {
         self.ttl.as_ref().map_or(0, |_| TTL_RECORD_BYTES + (self.key.len() + self.body.value_len()) as u64)
     }
 
     /// Replaces the value, in place if the length is the same and no other reference to the old value exists.
     #[inline]
-    pub(super) fn set_value(&mut self, value: &[u8]) {
+    pub(in crate::tree) fn set_value(&mut self, value: &[u8]) {
         if let Body::Value(current) = &mut self.body {
             match Arc::get_mut(current) {
                 Some(bytes) if bytes.len() == value.len() => bytes.copy_from_slice(value),
@@ -152,7 +152,7 @@ impl Node {
         }
     }
 
-    pub(super) fn record(&self) -> NodeRecord {
+    pub(in crate::tree) fn record(&self) -> NodeRecord {
         let value = match &self.body {
             Body::Value(value) => Some(Arc::clone(value)),
             Body::Dir(_) => None,
@@ -163,7 +163,7 @@ impl Node {
 
 /// A read-only view of a node, borrowed from the tree.
 #[derive(Clone, Copy)]
-pub struct NodeView<'a>(pub(super) &'a Node);
+pub struct NodeView<'a>(pub(in crate::tree) &'a Node);
 
 impl<'a> NodeView<'a> {
     /// The full key; empty for the root.
@@ -217,7 +217,7 @@ impl<'a> NodeView<'a> {
     }
 
     /// Length of the packed result of a get.
-    pub(super) fn packed_len(&self) -> usize {
+    pub(in crate::tree) fn packed_len(&self) -> usize {
         self.to_packed(0).packed_len()
     }
 

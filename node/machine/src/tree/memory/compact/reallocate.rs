@@ -1,9 +1,9 @@
 //! Copies the keys, values and child maps of a tree that has shrunk to new memory. Their old pages, which they shared with
 //! the removed nodes, are empty then, and the allocator can return them to the system.
 
-use crate::tree::node::Body;
-use crate::tree::slab::Slot;
-use crate::tree::walk::Walk;
+use crate::tree::layout::node::Body;
+use crate::tree::layout::slab::Slot;
+use crate::tree::layout::walk::Walk;
 use crate::tree::{ROOT, Tree};
 use std::sync::Arc;
 

@@ -4,11 +4,11 @@
 //! restores everything: nodes, orders, events, and the dirty set. Only the free slots may differ, and they never affect
 //! a result.
 
-use super::Meta;
-use super::dirty::{ChangesLen, Mark};
-use super::node::{Body, Node};
-use super::slab::Slot;
-use super::{Counters, Tree, Ttl};
+use crate::tree::Meta;
+use crate::tree::checkpoint::dirty::{ChangesLen, Mark};
+use crate::tree::layout::node::{Body, Node};
+use crate::tree::layout::slab::Slot;
+use crate::tree::{Counters, Tree, Ttl};
 use dtkv_node_base::planted::{self, Mistake};
 use std::sync::Arc;
 
@@ -41,10 +41,10 @@ enum UndoRecord {
 
 /// The undo records of the open savepoint; `None` if no savepoint is open.
 #[derive(Default)]
-pub(super) struct Undo(Option<Vec<UndoRecord>>);
+pub(in crate::tree) struct Undo(Option<Vec<UndoRecord>>);
 
 /// The totals and lengths at the start of the savepoint, which a rollback restores.
-pub(super) struct Savepoint {
+pub(in crate::tree) struct Savepoint {
     counters: Counters,
     nodes: u64,
     bytes: u64,
@@ -56,7 +56,7 @@ pub(super) struct Savepoint {
 
 impl Undo {
     #[inline]
-    pub(super) fn is_open(&self) -> bool {
+    pub(in crate::tree) fn is_open(&self) -> bool {
         self.0.is_some()
     }
 
@@ -67,7 +67,7 @@ impl Undo {
     }
 
     #[cold]
-    pub(super) fn changed(&mut self, slot: Slot, node: &Node) {
+    pub(in crate::tree) fn changed(&mut self, slot: Slot, node: &Node) {
         let value = match &node.body {
             Body::Value(value) => Some(Arc::clone(value)),
             Body::Dir(_) => None,
@@ -81,32 +81,32 @@ impl Undo {
     }
 
     #[inline]
-    pub(super) fn linked(&mut self, slot: Slot) {
+    pub(in crate::tree) fn linked(&mut self, slot: Slot) {
         if self.is_open() {
             self.push(UndoRecord::Linked(slot));
         }
     }
 
     #[inline]
-    pub(super) fn adopted(&mut self, dir: Slot, key: &Arc<[u8]>) {
+    pub(in crate::tree) fn adopted(&mut self, dir: Slot, key: &Arc<[u8]>) {
         if self.is_open() {
             self.push(UndoRecord::Adopted(dir, Arc::clone(key)));
         }
     }
 
     #[inline]
-    pub(super) fn disowned(&mut self, dir: Slot, key: &Arc<[u8]>, slot: Slot) {
+    pub(in crate::tree) fn disowned(&mut self, dir: Slot, key: &Arc<[u8]>, slot: Slot) {
         if self.is_open() {
             self.push(UndoRecord::Disowned(dir, Arc::clone(key), slot));
         }
     }
 
-    pub(super) fn detached(&mut self, dir: Slot) {
+    pub(in crate::tree) fn detached(&mut self, dir: Slot) {
         self.push(UndoRecord::Detached(dir));
     }
 
     #[inline]
-    pub(super) fn emptied(&mut self, slot: Slot, body: Body) {
+    pub(in crate::tree) fn emptied(&mut self, slot: Slot, body: Body) {
         if self.is_open() {
             self.push(UndoRecord::Emptied(slot, body));
         }
@@ -115,7 +115,7 @@ impl Undo {
 
 impl Tree {
     /// Starts to log changes. Only one savepoint can be open at a time.
-    pub(super) fn open_savepoint(&mut self) -> Savepoint {
+    pub(in crate::tree) fn open_savepoint(&mut self) -> Savepoint {
         debug_assert!(!self.undo.is_open(), "savepoints must not nest");
         self.undo.0 = Some(Vec::new());
         self.journal.hold();
@@ -132,13 +132,13 @@ impl Tree {
     }
 
     /// Keeps all changes since the savepoint and closes it.
-    pub(super) fn commit(&mut self, _savepoint: Savepoint) {
+    pub(in crate::tree) fn commit(&mut self, _savepoint: Savepoint) {
         self.undo.0 = None;
         self.journal.release(true);
     }
 
     /// Undoes all changes since the savepoint and closes it.
-    pub(super) fn roll_back(&mut self, savepoint: Savepoint) {
+    pub(in crate::tree) fn roll_back(&mut self, savepoint: Savepoint) {
         let records = self.undo.0.take().unwrap_or_default();
         self.journal.release(false);
         if planted::has(Mistake::TxnNotUndone) {

@@ -5,8 +5,8 @@
 //! omit one. Two kinds of update emit no event: a directory's new index after a change below it, and the renewal of a
 //! TTL. A removal with more events than the event history could keep leaves a gap instead; see [`Tree::limit_events`].
 
-use super::Tree;
-use super::node::Node;
+use crate::tree::Tree;
+use crate::tree::layout::node::Node;
 use bytes::Bytes;
 use dtkv_contract::keyspace::partition;
 use std::sync::Arc;
@@ -63,7 +63,7 @@ impl Event {
 
 /// Events that have not been taken yet.
 #[derive(Default)]
-pub(super) struct Events {
+pub(in crate::tree) struct Events {
     pending: Vec<Event>,
     taken_before: usize,
     /// The operations of the current log entry. Events share values with this buffer, not with the
@@ -71,29 +71,35 @@ pub(super) struct Events {
     ops: Bytes,
     bytes_max: Option<u64>,
     /// Whether nodes were removed without events.
-    pub(super) has_gap: bool,
+    pub(in crate::tree) has_gap: bool,
     /// The number of events in the current entry for the contents of removed directories.
-    pub(super) removed_below: usize,
+    pub(in crate::tree) removed_below: usize,
     /// Directories with fewer segments are implicit.
-    pub(super) partition_depth: u32,
+    pub(in crate::tree) partition_depth: u32,
 }
 
 impl Events {
     /// Whether this many events, with keys of this length or longer, may be within the limit.
-    pub(super) fn can_keep(&self, count: usize, key_bytes: usize) -> bool {
+    pub(in crate::tree) fn can_keep(&self, count: usize, key_bytes: usize) -> bool {
         self.bytes_max.is_none_or(|max| count as u64 * (EVENT_BYTES + key_bytes) as u64 <= max)
     }
 
     /// Sets the operations that are about to be applied.
     #[inline]
-    pub(super) fn begin_entry(&mut self, ops: &Bytes) {
+    pub(in crate::tree) fn begin_entry(&mut self, ops: &Bytes) {
         self.ops.clone_from(ops);
         self.removed_below = 0;
     }
 
     /// Adds the event for a written value or, without a value, for a new directory or lock.
     #[inline]
-    pub(super) fn written(&mut self, node: &Node, is_temp: bool, value: Option<&[u8]>, prev_index: u64) {
+    pub(in crate::tree) fn written(
+        &mut self,
+        node: &Node,
+        is_temp: bool,
+        value: Option<&[u8]>,
+        prev_index: u64,
+    ) {
         let (kind, dir) = if value.is_some() { (EventKind::Put, false) } else { (EventKind::Mkdir, true) };
         let value = value.map(|value| self.share(value));
         let key = Arc::clone(&node.key);
@@ -112,7 +118,7 @@ impl Events {
     }
 
     /// Adds the event for a removal. `node` must still have its state from before the removal.
-    pub(super) fn removed(&mut self, kind: EventKind, node: &Node, is_temp: bool) {
+    pub(in crate::tree) fn removed(&mut self, kind: EventKind, node: &Node, is_temp: bool) {
         let prev_index = node.meta.update_index;
         self.push(Event {
             kind,

@@ -14,10 +14,10 @@
 //! `keys_only` and `limit` may change from page to page. A continuation that is malformed, or belongs to
 //! another directory or mode, is refused with `INVALID_KEY`, even if the directory does not exist.
 
-use super::node::{ListedNode, Node, NodeView};
-use super::slab::Slot;
-use super::walk::Walk;
-use super::{ClientId, ROOT, Tree};
+use crate::tree::layout::node::{ListedNode, Node, NodeView};
+use crate::tree::layout::slab::Slot;
+use crate::tree::layout::walk::Walk;
+use crate::tree::{ClientId, ROOT, Tree};
 use dtkv_contract::limits::{LIST_BYTES_MAX, check_key, check_key_or_root};
 use dtkv_contract::v1::Code;
 use xxhash_rust::xxh3::xxh3_64;
@@ -78,7 +78,7 @@ impl Tree {
         Ok(fill_page(nodes, query.limit, query.keys_only, |last| token.write(&last.key[path_start..])))
     }
 
-    pub(super) fn walk_from(&self, dir: Slot, after: Option<&[u8]>, deep: bool) -> Walk<'_> {
+    pub(in crate::tree) fn walk_from(&self, dir: Slot, after: Option<&[u8]>, deep: bool) -> Walk<'_> {
         let walk = match after {
             Some(path) => Walk::after(self, dir, path, deep),
             None => Walk::new(self, dir, deep),
@@ -88,7 +88,7 @@ impl Tree {
 }
 
 /// Fills a page with as many nodes as fit. `continuation` encodes the last one.
-pub(super) fn fill_page<'a>(
+pub(in crate::tree) fn fill_page<'a>(
     nodes: impl Iterator<Item = &'a Node>,
     limit: u32,
     keys_only: bool,
@@ -111,7 +111,7 @@ pub(super) fn fill_page<'a>(
     page
 }
 
-pub(super) fn listed_bytes(node: &Node, keys_only: bool) -> usize {
+pub(in crate::tree) fn listed_bytes(node: &Node, keys_only: bool) -> usize {
     let value = if keys_only { None } else { NodeView(node).value() };
     let label = node.ttl.as_ref().map_or(0, |ttl| ttl.label_len());
     NODE_OVERHEAD_BYTES + label + node.key.len() + value.map_or(0, |value| value.len())

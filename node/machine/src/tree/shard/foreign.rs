@@ -1,10 +1,10 @@
 //! Lazy removal of *foreign* nodes: those that a split has handed to another shard. Removing them at once would block
 //! the group. So reads hide them by the hash of their partition, until later entries have *shed* them.
 
-use super::node::Node;
-use super::slab::Slot;
-use super::walk::Walk;
-use super::{ApplyContext, ROOT, Tree};
+use crate::tree::layout::node::Node;
+use crate::tree::layout::slab::Slot;
+use crate::tree::layout::walk::Walk;
+use crate::tree::{ApplyContext, ROOT, Tree};
 use dtkv_contract::keyspace::partition;
 use dtkv_node_base::disk_format::FORMAT_DEEP_SHEDDING;
 use std::sync::Arc;
@@ -26,7 +26,7 @@ impl Tree {
 
     /// Whether a node belongs to another shard. An implicit directory does if everything below it does.
     #[inline]
-    pub(super) fn is_foreign(&self, node: &Node) -> bool {
+    pub(in crate::tree) fn is_foreign(&self, node: &Node) -> bool {
         if !self.has_foreign {
             return false;
         }
@@ -41,7 +41,7 @@ impl Tree {
 
     /// Like [`Tree::find`], but hides foreign nodes.
     #[inline]
-    pub(super) fn find_own(&self, key: &[u8]) -> Option<Slot> {
+    pub(in crate::tree) fn find_own(&self, key: &[u8]) -> Option<Slot> {
         self.find(key).filter(|slot| !self.has_foreign || !self.is_foreign(&self.slab[*slot]))
     }
 

@@ -1,8 +1,8 @@
 //! Filtered listings. Writes wait while the tree is read, so a scan advances in steps of bounded work.
 
-use super::list::listed_bytes;
-use super::node::{ListedNode, Node, NodeView};
-use super::{ROOT, Tree};
+use crate::tree::layout::node::{ListedNode, Node, NodeView};
+use crate::tree::read::list::listed_bytes;
+use crate::tree::{ROOT, Tree};
 use dtkv_contract::limits::{LIST_BYTES_MAX, check_key_or_root};
 use dtkv_contract::v1::Code;
 use memchr::memmem::Finder;

@@ -1,6 +1,6 @@
 //! A slab allocator for the nodes, and the hash index from full keys to nodes.
 
-use super::node::Node;
+use crate::tree::layout::node::Node;
 use dtkv_node_base::work;
 use hashbrown::HashTable;
 use std::collections::BTreeSet;
@@ -10,7 +10,7 @@ use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
 
 /// Position of a node in the slab. It is never visible outside the tree and never affects a result.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct Slot(pub(super) u32);
+pub(in crate::tree) struct Slot(pub(in crate::tree) u32);
 
 impl Slot {
     /// The number of the slot's chunk, and its offset there.
@@ -28,7 +28,7 @@ const HOLES_DIVISOR: usize = 8;
 /// Nodes in fixed-size chunks. A growing slab never moves a full chunk, so it causes no pause and no doubled peak of
 /// memory. A chunk is freed with its last node.
 #[derive(Default)]
-pub(super) struct Slab {
+pub(in crate::tree) struct Slab {
     chunks: Vec<Chunk>,
     /// The chunks with free slots. New nodes go to the first, so that the later ones can become empty.
     open: BTreeSet<usize>,
@@ -61,7 +61,7 @@ impl Chunk {
 }
 
 impl Slab {
-    pub(super) fn insert(&mut self, node: Node) -> Slot {
+    pub(in crate::tree) fn insert(&mut self, node: Node) -> Slot {
         let number = self.open.first().copied().unwrap_or(self.chunks.len());
         if number == self.chunks.len() {
             self.chunks.push(Chunk::default());
@@ -81,7 +81,7 @@ impl Slab {
     }
 
     /// Frees the slot. Code that still refers to it must use [`Slab::get`].
-    pub(super) fn release(&mut self, slot: Slot) {
+    pub(in crate::tree) fn release(&mut self, slot: Slot) {
         let (number, at) = slot.parts();
         let chunk = &mut self.chunks[number];
         if chunk.is_full() {
@@ -99,13 +99,13 @@ impl Slab {
     }
 
     /// The free slots that take memory.
-    pub(super) fn holes(&self) -> usize {
+    pub(in crate::tree) fn holes(&self) -> usize {
         self.chunks.iter().map(|chunk| chunk.free.len()).sum()
     }
 
     /// The next slot that a compaction should move, going backwards from the end. Returns `None` if no compaction is
     /// needed, or if it has reached the first chunk with a free slot.
-    pub(super) fn next_to_move(&mut self) -> Option<Slot> {
+    pub(in crate::tree) fn next_to_move(&mut self) -> Option<Slot> {
         if self.unvisited == 0 {
             let holes = self.holes();
             let slots = self.slots();
@@ -124,7 +124,7 @@ impl Slab {
     }
 
     /// Moves a node to the first chunk with a free slot, and returns its new slot.
-    pub(super) fn move_forward(&mut self, from: Slot) -> Slot {
+    pub(in crate::tree) fn move_forward(&mut self, from: Slot) -> Slot {
         let node = self[from].take();
         let to = self.insert(node);
         self.release(from);
@@ -132,7 +132,7 @@ impl Slab {
     }
 
     /// A stratified sample of up to `count` nodes, one from each of `count` equal ranges of slots. It is deterministic.
-    pub(super) fn sample(&self, count: usize) -> impl Iterator<Item = &Node> {
+    pub(in crate::tree) fn sample(&self, count: usize) -> impl Iterator<Item = &Node> {
         let range_len = self.slots().div_ceil(count).max(1);
         let mut nodes = self.chunks.iter().flat_map(|chunk| &chunk.nodes);
         let mut passed = 0;
@@ -148,7 +148,7 @@ impl Slab {
 
     /// Reads a slot that may have been released. Such a slot has no node, a removed node, or a different node.
     #[inline]
-    pub(super) fn get(&self, slot: Slot) -> Option<&Node> {
+    pub(in crate::tree) fn get(&self, slot: Slot) -> Option<&Node> {
         let (number, at) = slot.parts();
         self.chunks[number].nodes.get(at)
     }
@@ -174,7 +174,7 @@ impl IndexMut<Slot> for Slab {
 
 /// Hash of a key. The table stores these 32 bits beside each slot, so it grows without reading nodes.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) struct KeyHash(u32);
+pub(in crate::tree) struct KeyHash(u32);
 
 impl KeyHash {
     fn shard(self) -> usize {
@@ -194,41 +194,41 @@ const SPARSE_BYTES_PER_KEY: usize = 128;
 /// Maps full keys to slots; never iterated. The seed is random, so that clients cannot choose keys that
 /// collide. The index is split into shards because a growing table moves all its entries at once: a
 /// single table of 8 million keys would stop the group for a tenth of a second.
-pub(super) struct KeyIndex {
+pub(in crate::tree) struct KeyIndex {
     shards: Vec<HashTable<(KeyHash, Slot)>>,
     seed: u64,
 }
 
 impl KeyIndex {
-    pub(super) fn new() -> KeyIndex {
+    pub(in crate::tree) fn new() -> KeyIndex {
         let shards = (0..1 << SHARD_BITS).map(|_| HashTable::new()).collect();
         KeyIndex { shards, seed: RandomState::new().hash_one(0u8) }
     }
 
     #[inline]
-    pub(super) fn hash(&self, key: &[u8]) -> KeyHash {
+    pub(in crate::tree) fn hash(&self, key: &[u8]) -> KeyHash {
         work::add(key.len());
         KeyHash(xxh3_64_with_seed(key, self.seed) as u32)
     }
 
     #[inline]
-    pub(super) fn find(&self, slab: &Slab, hash: KeyHash, key: &[u8]) -> Option<Slot> {
+    pub(in crate::tree) fn find(&self, slab: &Slab, hash: KeyHash, key: &[u8]) -> Option<Slot> {
         let same = |(h, slot): &(KeyHash, Slot)| *h == hash && *slab[*slot].key == *key;
         self.shards[hash.shard()].find(hash.spread(), same).map(|(_, slot)| *slot)
     }
 
     /// The slot that probably has the key with this hash. It reads no node.
     #[inline]
-    pub(super) fn guess(&self, hash: KeyHash) -> Option<Slot> {
+    pub(in crate::tree) fn guess(&self, hash: KeyHash) -> Option<Slot> {
         self.shards[hash.shard()].find(hash.spread(), |(h, _)| *h == hash).map(|(_, slot)| *slot)
     }
 
     /// Adds a key that is not in the index yet.
-    pub(super) fn insert(&mut self, hash: KeyHash, slot: Slot) {
+    pub(in crate::tree) fn insert(&mut self, hash: KeyHash, slot: Slot) {
         self.shards[hash.shard()].insert_unique(hash.spread(), (hash, slot), |(h, _)| h.spread());
     }
 
-    pub(super) fn remove(&mut self, key: &[u8], slot: Slot) {
+    pub(in crate::tree) fn remove(&mut self, key: &[u8], slot: Slot) {
         let hash = self.hash(key);
         let table = &mut self.shards[hash.shard()];
         if let Ok(entry) = table.find_entry(hash.spread(), |(_, s)| *s == slot) {

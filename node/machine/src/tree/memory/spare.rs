@@ -3,9 +3,9 @@
 //! Dropping the old tree is not enough: the allocator keeps freed memory for the threads that allocated it, and the
 //! thread that loads the new tree would allocate as much again.
 
-use super::NodeRecord;
-use super::Tree;
-use super::node::Body;
+use crate::tree::NodeRecord;
+use crate::tree::Tree;
+use crate::tree::layout::node::Body;
 use std::collections::VecDeque;
 use std::sync::Arc;
 
@@ -13,7 +13,7 @@ use std::sync::Arc;
 #[derive(Default)]
 pub struct Spares(VecDeque<Spare>);
 
-pub(super) type Spare = (Arc<[u8]>, Arc<[u8]>);
+pub(in crate::tree) type Spare = (Arc<[u8]>, Arc<[u8]>);
 
 impl Spares {
     /// Keeps the memory of a node if it fits this record. To be called in the order in which the records will be loaded.
@@ -26,7 +26,7 @@ impl Spares {
         }
     }
 
-    pub(super) fn take(&mut self, key: &[u8]) -> Option<Spare> {
+    pub(in crate::tree) fn take(&mut self, key: &[u8]) -> Option<Spare> {
         self.0.pop_front_if(|(next, _)| **next == *key)
     }
 }

@@ -3,12 +3,12 @@
 //! Without this, each operation would stall on several cache misses, one operation after the other. Looking up several
 //! operations together overlaps the misses and brings the nodes into the CPU caches.
 
-use super::Tree;
-use super::node::Body;
+use crate::tree::Tree;
+use crate::tree::layout::node::Body;
 use dtkv_contract::packed::{self, Ops};
 
 /// Number of operations whose nodes are looked up together.
-pub(super) const PREFETCH_BATCH: usize = 16;
+pub(in crate::tree) const PREFETCH_BATCH: usize = 16;
 /// Bytes to read of each value. When a longer value is written, the CPU prefetches the rest by itself.
 const PREFETCHED_BYTES_MAX: usize = 512;
 const CACHE_LINE_BYTES: usize = 64;
@@ -45,7 +45,7 @@ impl Tree {
     /// Looks up the nodes of these keys together. Each loop follows one pointer for all keys, and has no branch that
     /// depends on what it loads; otherwise the CPU could not run ahead.
     #[inline]
-    pub(super) fn prefetch<'a>(&self, keys: impl Iterator<Item = &'a [u8]>) {
+    pub(in crate::tree) fn prefetch<'a>(&self, keys: impl Iterator<Item = &'a [u8]>) {
         let mut hashes = [None; PREFETCH_BATCH];
         hashes.iter_mut().zip(keys).for_each(|(hash, key)| *hash = Some(self.index.hash(key)));
         let nodes = hashes.map(|hash| Some(&self.slab[self.index.guess(hash?)?]));

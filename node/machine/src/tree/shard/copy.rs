@@ -5,11 +5,11 @@
 //! a node's directories before the node. So the child is a valid tree after every piece, and equals its half of the
 //! parent once nothing is left to send.
 
-use super::apply::remove::Below;
-use super::node::{NewNode, Node};
-use super::slab::Slot;
-use super::walk::Walk;
-use super::{ApplyContext, NodeRecord, ROOT, Tree};
+use crate::tree::apply::remove::Below;
+use crate::tree::layout::node::{NewNode, Node};
+use crate::tree::layout::slab::Slot;
+use crate::tree::layout::walk::Walk;
+use crate::tree::{ApplyContext, NodeRecord, ROOT, Tree};
 use bytes::Bytes;
 use dtkv_contract::keyspace::partition;
 use dtkv_contract::v1::Shard;
@@ -26,7 +26,7 @@ const VISIT_BYTES: usize = 64;
 const KNOWN_KEY_DIVISOR: usize = 16;
 
 /// The progress of a copy. Only the leader has it, and it affects no result.
-pub(super) struct Outgoing {
+pub(in crate::tree) struct Outgoing {
     child: Shard,
     /// The last key of the walk; None after its end.
     walked: Option<Arc<[u8]>>,
@@ -52,7 +52,7 @@ impl Outgoing {
     }
 
     #[cold]
-    pub(super) fn mark_changed(&mut self, key: &Arc<[u8]>) {
+    pub(in crate::tree) fn mark_changed(&mut self, key: &Arc<[u8]>) {
         if self.moves(key) {
             self.changed.insert(key.clone());
         }

@@ -4,11 +4,11 @@
 
 mod reallocate;
 
-use super::Tree;
-use super::node::Body;
-use super::slab::Slot;
+use crate::tree::Tree;
+use crate::tree::layout::node::Body;
+use crate::tree::layout::slab::Slot;
 
-pub(super) use reallocate::Reallocation;
+pub(in crate::tree) use reallocate::Reallocation;
 
 /// A directory with more children is not moved, because each child refers to its slot.
 const CHILDREN_MAX: usize = 4_096;

@@ -1,15 +1,15 @@
 //! Iterators over a directory in key order. They use an explicit stack instead of recursion, because a key may have
 //! 4,096 segments.
 
-use super::node::Node;
-use super::segment::ChildIter;
-use super::slab::Slot;
-use super::{ROOT, Tree};
+use crate::tree::layout::node::Node;
+use crate::tree::layout::segment::ChildIter;
+use crate::tree::layout::slab::Slot;
+use crate::tree::{ROOT, Tree};
 use dtkv_node_base::work;
 
 /// Yields the children of a directory, sorted by segment. A deep walk yields everything below the
 /// directory, each subdirectory before its children.
-pub(super) struct Walk<'a> {
+pub(in crate::tree) struct Walk<'a> {
     tree: &'a Tree,
     stack: Vec<ChildIter<'a>>,
     deep: bool,
@@ -18,7 +18,7 @@ pub(super) struct Walk<'a> {
 
 impl<'a> Walk<'a> {
     /// Starts at the first child.
-    pub(super) fn new(tree: &'a Tree, dir: Slot, deep: bool) -> Walk<'a> {
+    pub(in crate::tree) fn new(tree: &'a Tree, dir: Slot, deep: bool) -> Walk<'a> {
         let mut walk = Walk { tree, stack: Vec::new(), deep, skips_foreign: false };
         walk.enter(&tree.slab[dir]);
         walk
@@ -26,7 +26,7 @@ impl<'a> Walk<'a> {
 
     /// Starts after `path`, which is relative to the directory. The nodes on the path may be missing; the
     /// walk then starts after the position that they would have.
-    pub(super) fn after(tree: &'a Tree, dir: Slot, path: &[u8], deep: bool) -> Walk<'a> {
+    pub(in crate::tree) fn after(tree: &'a Tree, dir: Slot, path: &[u8], deep: bool) -> Walk<'a> {
         let mut walk = Walk { tree, stack: Vec::new(), deep, skips_foreign: false };
         let mut node = Some(&tree.slab[dir]);
         for segment in path.split(|byte| *byte == b'.') {
@@ -41,12 +41,12 @@ impl<'a> Walk<'a> {
     }
 
     /// Skips the nodes that a split has handed to another shard.
-    pub(super) fn without_foreign(self) -> Walk<'a> {
+    pub(in crate::tree) fn without_foreign(self) -> Walk<'a> {
         Walk { skips_foreign: self.tree.has_foreign, ..self }
     }
 
     /// Yields each node with its slot.
-    pub(super) fn with_slots(mut self) -> impl Iterator<Item = (Slot, &'a Node)> {
+    pub(in crate::tree) fn with_slots(mut self) -> impl Iterator<Item = (Slot, &'a Node)> {
         std::iter::from_fn(move || self.next_with_slot())
     }
 
@@ -76,7 +76,7 @@ impl<'a> Walk<'a> {
 impl Tree {
     /// Finds the node at the key or, if it is missing, the deepest existing node above it. The search
     /// descends segment by segment: a lookup of each ancestor by its full key would take quadratic time.
-    pub(super) fn find_nearest(&self, key: &[u8]) -> Slot {
+    pub(in crate::tree) fn find_nearest(&self, key: &[u8]) -> Slot {
         let mut nearest = ROOT;
         for segment in key.split(|byte| *byte == b'.') {
             work::add(segment.len());

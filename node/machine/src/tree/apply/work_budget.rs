@@ -13,7 +13,7 @@ const SMALL_VISIT_NODES_MAX: usize = 256;
 
 /// The remaining budget of the current entry.
 #[derive(Default)]
-pub(super) struct WorkBudget {
+pub(in crate::tree) struct WorkBudget {
     read_bytes: usize,
     failed_removes: usize,
     /// Nodes that the current remove or transaction has visited while it was small.
@@ -24,7 +24,7 @@ pub(super) struct WorkBudget {
 
 impl WorkBudget {
     /// The allowance of a whole entry. Earlier formats had no limits.
-    pub(super) fn of_entry(format: u32) -> WorkBudget {
+    pub(in crate::tree) fn of_entry(format: u32) -> WorkBudget {
         let is_limited = format >= FORMAT_RULES_IN_ENTRY && !planted::has(Mistake::EntryUnlimited);
         let limit = |max| if is_limited { max } else { usize::MAX };
         WorkBudget {
@@ -35,14 +35,14 @@ impl WorkBudget {
     }
 
     /// Charges a get of this many bytes, and returns whether it fits. The bytes stay spent if its transaction fails.
-    pub(super) fn read(&mut self, bytes: usize) -> bool {
+    pub(in crate::tree) fn read(&mut self, bytes: usize) -> bool {
         let Some(left) = self.read_bytes.checked_sub(bytes) else { return false };
         self.read_bytes = left;
         true
     }
 
     /// Whether a remove may visit the contents of a directory. `count` counts its nodes up to a limit.
-    pub(super) fn visit(&mut self, count: impl FnOnce(usize) -> usize) -> bool {
+    pub(in crate::tree) fn visit(&mut self, count: impl FnOnce(usize) -> usize) -> bool {
         if !self.is_large {
             let left = SMALL_VISIT_NODES_MAX - self.visited_nodes;
             let nodes = count(left + 1);
@@ -57,7 +57,7 @@ impl WorkBudget {
 
     /// Ends a remove or a transaction. Only a large one that failed is charged: a successful removal cannot be
     /// repeated.
-    pub(super) fn end_operation(&mut self, has_failed: bool) {
+    pub(in crate::tree) fn end_operation(&mut self, has_failed: bool) {
         self.visited_nodes = 0;
         self.failed_removes -= usize::from(std::mem::take(&mut self.is_large) && has_failed);
     }

@@ -5,9 +5,9 @@
 //! index, but no path from the root leads to them. While there are such nodes, every look-up checks that path. So
 //! results never depend on how many have been freed, and each replica frees them at its own rate.
 
-use super::node::Body;
-use super::slab::Slot;
-use super::{ApplyContext, Tree};
+use crate::tree::layout::node::Body;
+use crate::tree::layout::slab::Slot;
+use crate::tree::{ApplyContext, Tree};
 use dtkv_node_base::planted::{self, Mistake};
 
 impl Tree {
@@ -34,7 +34,7 @@ impl Tree {
 
     /// Removes a directory without events. The nodes with a TTL are freed at once, because the TTL indexes would reach
     /// them without the check of their path.
-    pub(super) fn detach(&mut self, at: ApplyContext, dir: Slot, with_ttl: &[Slot]) {
+    pub(in crate::tree) fn detach(&mut self, at: ApplyContext, dir: Slot, with_ttl: &[Slot]) {
         self.events.has_gap = true;
         with_ttl.iter().for_each(|slot| self.free(*slot));
         let parent = self.disown(dir);
@@ -44,13 +44,13 @@ impl Tree {
     }
 
     #[cold]
-    pub(super) fn is_detached(&self, slot: Slot) -> bool {
+    pub(in crate::tree) fn is_detached(&self, slot: Slot) -> bool {
         self.find_nearest(&self.slab[slot].key) != slot && !planted::has(Mistake::DetachedNodeFound)
     }
 
     /// Frees a detached node, and leaves its children for later.
     #[cold]
-    pub(super) fn free(&mut self, slot: Slot) {
+    pub(in crate::tree) fn free(&mut self, slot: Slot) {
         if let Body::Dir(children) = self.take_body(slot) {
             self.detached.push(*children);
             self.undo.detached(slot);

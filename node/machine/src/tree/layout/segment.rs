@@ -1,6 +1,6 @@
 //! The sorted children of a directory.
 
-use super::slab::Slot;
+use crate::tree::layout::slab::Slot;
 use std::cmp::Ordering;
 use std::collections::BTreeMap;
 use std::collections::btree_map::Range;
@@ -75,16 +75,16 @@ impl Ord for Segment {
 }
 
 /// The offset of the last segment of a key.
-pub(super) fn last_segment_start(key: &[u8]) -> usize {
+pub(in crate::tree) fn last_segment_start(key: &[u8]) -> usize {
     key.iter().rposition(|byte| *byte == b'.').map_or(0, |dot| dot + 1)
 }
 
 /// The children of a directory, sorted by segment.
 #[derive(Default)]
-pub(super) struct Children(BTreeMap<Segment, Slot>);
+pub(in crate::tree) struct Children(BTreeMap<Segment, Slot>);
 
 /// Iterates over children in order.
-pub(super) struct ChildIter<'a>(Range<'a, Segment, Slot>);
+pub(in crate::tree) struct ChildIter<'a>(Range<'a, Segment, Slot>);
 
 impl Iterator for ChildIter<'_> {
     type Item = Slot;
@@ -95,33 +95,33 @@ impl Iterator for ChildIter<'_> {
 }
 
 impl Children {
-    pub(super) fn len(&self) -> usize {
+    pub(in crate::tree) fn len(&self) -> usize {
         self.0.len()
     }
 
-    pub(super) fn insert(&mut self, key: &Arc<[u8]>, slot: Slot) {
+    pub(in crate::tree) fn insert(&mut self, key: &Arc<[u8]>, slot: Slot) {
         self.0.insert(Segment::of(key, last_segment_start(key)), slot);
     }
 
-    pub(super) fn remove(&mut self, key: &Arc<[u8]>) {
+    pub(in crate::tree) fn remove(&mut self, key: &Arc<[u8]>) {
         self.0.remove(&Segment::of(key, last_segment_start(key)));
     }
 
     /// Takes the first child. A checkpoint then finds the keys in order, which RocksDB writes fastest.
-    pub(super) fn pop(&mut self) -> Option<Slot> {
+    pub(in crate::tree) fn pop(&mut self) -> Option<Slot> {
         self.0.pop_first().map(|(_, slot)| slot)
     }
 
-    pub(super) fn get(&self, segment: &[u8]) -> Option<Slot> {
+    pub(in crate::tree) fn get(&self, segment: &[u8]) -> Option<Slot> {
         self.0.get(segment).copied()
     }
 
-    pub(super) fn iter(&self) -> ChildIter<'_> {
+    pub(in crate::tree) fn iter(&self) -> ChildIter<'_> {
         ChildIter(self.0.range::<[u8], _>(..))
     }
 
     /// The children that sort after this segment, even if no child has that name.
-    pub(super) fn after(&self, segment: &[u8]) -> ChildIter<'_> {
+    pub(in crate::tree) fn after(&self, segment: &[u8]) -> ChildIter<'_> {
         ChildIter(self.0.range::<[u8], _>((Bound::Excluded(segment), Bound::Unbounded)))
     }
 }

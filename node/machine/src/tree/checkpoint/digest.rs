@@ -1,7 +1,7 @@
 //! A digest of all nodes, for comparing replicas.
 
-use super::walk::Walk;
-use super::{ROOT, Tree};
+use crate::tree::layout::walk::Walk;
+use crate::tree::{ROOT, Tree};
 use std::fmt;
 use xxhash_rust::xxh3::Xxh3;
 
