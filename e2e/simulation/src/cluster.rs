@@ -84,7 +84,7 @@ impl Machine {
     pub fn inspect<T>(&self, inspect: impl FnOnce(&Parts) -> T) -> Option<T> {
         let process = self.process.as_ref().filter(|process| process.is_current())?;
         let parts = self.node.as_ref()?.parts.get()?;
-        Some(process.inspect(|| look(parts)))
+        Some(process.inspect(|| inspect(parts)))
     }
 
     /// The sum of each gauge of its node, by name. Too slow for every check.

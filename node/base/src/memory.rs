@@ -93,7 +93,7 @@ pub struct MemoryMonitor {
     refresh_at: AtomicU64,
     /// When the data exceeds this size, a replica that grows is unloaded.
     unload_at: AtomicU64,
-    room: AtomicU64,
+    growth_headroom: AtomicU64,
     load_capacity: AtomicU64,
     headroom: AtomicU64,
     /// See [`MemoryMonitor::set_reclaimable`].
@@ -228,7 +228,7 @@ impl MemoryMonitor {
             data: AtomicU64::new(0),
             refresh_at: AtomicU64::new(u64::MAX),
             unload_at: AtomicU64::new(u64::MAX),
-            room: AtomicU64::new(u64::MAX),
+            growth_headroom: AtomicU64::new(u64::MAX),
             load_capacity: AtomicU64::new(u64::MAX),
             headroom: AtomicU64::new(0),
             reclaimable: AtomicU64::new(0),
@@ -316,9 +316,9 @@ impl MemoryMonitor {
         let reserve = capacity::memory_reserve(limit);
         let was_low = self.is_low();
         let reusable = peak.reusable(used, data);
-        let room = capacity::memory_for_growth(limit, used, reusable);
-        let is_low = room <= if was_low { capacity::hysteresis(reserve) } else { 0 };
-        self.room.store(if is_low { 0 } else { room }, Relaxed);
+        let growth_headroom = capacity::memory_for_growth(limit, used, reusable);
+        let is_low = growth_headroom <= if was_low { capacity::hysteresis(reserve) } else { 0 };
+        self.growth_headroom.store(if is_low { 0 } else { growth_headroom }, Relaxed);
         self.load_capacity.store(capacity::memory_for_loading(limit, used, reusable), Relaxed);
         self.headroom.store(self.estimate_headroom(used, data, is_low), Relaxed);
         self.refresh_at.store(data + reserve / STEP_DIVISOR, Relaxed);
@@ -404,8 +404,8 @@ impl MemoryMonitor {
 
     /// By how many bytes the data may grow before the memory is low.
     #[inline]
-    pub fn room(&self) -> u64 {
-        self.room.load(Relaxed)
+    pub fn growth_headroom(&self) -> u64 {
+        self.growth_headroom.load(Relaxed)
     }
 
     /// How many bytes of data the node may load. This includes half of the reserve, so that data that has filled a node
@@ -416,7 +416,7 @@ impl MemoryMonitor {
     }
 
     /// How many more bytes of replicas the node can load and still accept writes; None without a limit. Unlike
-    /// [`MemoryMonitor::room`], this is steady under load.
+    /// [`MemoryMonitor::growth_headroom`], this is steady under load.
     pub fn headroom(&self) -> Option<u64> {
         (self.limit() > 0).then(|| self.headroom.load(Relaxed))
     }
@@ -470,13 +470,13 @@ impl MemoryMonitor {
             self.refresh();
         }
         let others = self.entries.fetch_add(bytes, Relaxed);
-        let room = EntryReservation(self.clone(), bytes);
+        let reservation = EntryReservation(self.clone(), bytes);
         let fits = if self.is_critical() {
             (others == 0 || others + bytes <= CRITICAL_BYTES) && self.admit_throttled_entries(bytes)
         } else {
             others == 0 || others + bytes <= self.free() / ENTRIES_DIVISOR
         };
-        (fits || planted::has(Mistake::EntriesNotCounted)).then_some(room)
+        (fits || planted::has(Mistake::EntriesNotCounted)).then_some(reservation)
     }
 
     fn is_critical(&self) -> bool {
@@ -562,7 +562,7 @@ mod tests {
                 watch.state(),
                 MemoryState { used_bytes: used << 20, limit_bytes: 6_400 << 20, is_low }
             );
-            assert_eq!((watch.low.get(), watch.room() == 0), (i64::from(is_low), is_low));
+            assert_eq!((watch.low.get(), watch.growth_headroom() == 0), (i64::from(is_low), is_low));
         }
         measure(&watch, u64::MAX >> 20, 0);
         assert!(watch.is_low());
@@ -573,7 +573,7 @@ mod tests {
         for (limit, low_at) in [(400, 336), (256, 192), (128, 80)] {
             let watch = node(limit);
             measure(&watch, low_at - 1, 0);
-            assert_eq!(watch.room(), 1 << 20, "{low_at} of {limit}");
+            assert_eq!(watch.growth_headroom(), 1 << 20, "{low_at} of {limit}");
             measure(&watch, low_at, 0);
             assert!(watch.is_low(), "{low_at} of {limit}");
         }
@@ -587,7 +587,7 @@ mod tests {
         assert!(watch.is_low() && watch.is_overrun() && watch.load_capacity() == 0);
         watch.set_limits(MemoryLimits::fixed(2 << 30));
         assert!(!watch.is_low() && !watch.is_overrun() && watch.has_reserve());
-        assert_eq!((watch.room() >> 20, watch.load_capacity() >> 20), (1_542, 1_670));
+        assert_eq!((watch.growth_headroom() >> 20, watch.load_capacity() >> 20), (1_542, 1_670));
         assert_eq!((watch.state().limit_bytes, watch.limit_bytes.get()), (2 << 30, 2 << 30));
     }
 
@@ -621,7 +621,7 @@ mod tests {
             measure(&watch, 196, 150);
             assert!(watch.is_low());
             measure(&watch, used, data);
-            watch.room() >> 20
+            watch.growth_headroom() >> 20
         };
         assert_eq!(room_after(196, 75), 20);
         assert_eq!(room_after(196, 149), 0);

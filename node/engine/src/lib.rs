@@ -408,8 +408,8 @@ impl Engine {
     }
 
     /// Backpressure: waits until the queue is below `queue_bytes_max`.
-    pub async fn room(&self) {
-        self.0.commit.room().await;
+    pub async fn wait_for_queue_capacity(&self) {
+        self.0.commit.wait_for_queue_capacity().await;
     }
 
     /// Whether the disk has too little free space for more data.
@@ -418,8 +418,8 @@ impl Engine {
     }
 
     /// How much of the disk new data may take, with all its [`DISK_COPIES`]. The latest writes are already deducted.
-    pub fn disk_room(&self) -> u64 {
-        self.0.space.room(Limit::Growth)
+    pub fn disk_growth_headroom(&self) -> u64 {
+        self.0.space.headroom_until(Limit::Growth)
     }
 
     /// Reserves disk space for state that a checkpoint will write, and that no log entry has accounted for.
@@ -429,7 +429,7 @@ impl Engine {
 
     /// Whether the disk can take entries of other leaders that grow the data.
     pub fn has_headroom_for_entries(&self) -> bool {
-        self.0.space.room(Limit::Entries) > 0 || planted::has(Mistake::FollowerFillsDisk)
+        self.0.space.headroom_until(Limit::Entries) > 0 || planted::has(Mistake::FollowerFillsDisk)
     }
 
     /// The disk space that a snapshot may take. A snapshot may replace a larger state, so it can use more of the

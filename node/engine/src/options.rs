@@ -26,7 +26,7 @@ pub struct EngineOptions {
     pub write_buffers_max: u8,
     /// Maximum size of a batch. A single write may be larger.
     pub batch_bytes_max: usize,
-    /// With more bytes than this in the queue, [`Engine::room`](super::Engine::room) waits.
+    /// With more bytes than this in the queue, [`Engine::wait_for_queue_capacity`](super::Engine::wait_for_queue_capacity) waits.
     pub queue_bytes_max: usize,
     /// With fewer free bytes than this, the disk counts as low. `None` derives the reserve from the pending writes plus
     /// a margin, and 0 turns the check off.

@@ -1,11 +1,11 @@
 //! The engine's two databases on RocksDB, and the conversion of its errors.
 
+pub(crate) mod accounting;
 pub(crate) mod background;
 pub(crate) mod cursor;
 pub(crate) mod damage;
 pub(crate) mod levels;
 mod log_ends;
-pub(crate) mod room;
 pub(crate) mod salvage;
 pub(crate) mod scan;
 pub(crate) mod seal;
@@ -54,7 +54,7 @@ pub(super) struct Rocks {
     logged_bytes: AtomicU64,
     /// About the size of the largest recent batch of state.
     state_batch_bytes: AtomicUsize,
-    accounts: room::Accounts,
+    accounts: accounting::Accounts,
     damage: damage::Damage,
     failures: Arc<background::Failures>,
     /// For each family, whether its automatic compactions are off.
@@ -90,7 +90,7 @@ impl Rocks {
             log_buffers_max: options.write_buffers_max,
             logged_bytes: AtomicU64::new(0),
             state_batch_bytes: AtomicUsize::new(0),
-            accounts: room::Accounts::new(),
+            accounts: accounting::Accounts::new(),
             damage: damage::Damage::default(),
             failures,
             paused: Mutex::default(),
@@ -304,7 +304,7 @@ impl Databases for Rocks {
         writes
             .iter()
             .flat_map(|write| &write.ops)
-            .for_each(|op| self.accounts.record(op.family(), room::Change::of(op)));
+            .for_each(|op| self.accounts.record(op.family(), accounting::Change::of(op)));
         Ok(size)
     }
 
@@ -319,11 +319,11 @@ impl Databases for Rocks {
         let recent_bytes = self.state_batch_bytes.load(Ordering::Relaxed);
         let room = STATE_BATCH_CAPACITY_MAX.min(2 * recent_bytes);
         let mut batch = WriteBatch::with_capacity_bytes(room);
-        let mut change = room::Change::default();
+        let mut change = accounting::Change::default();
         for op in ops {
             debug_assert_eq!(op.family(), Family::State);
             add(&mut batch, handle, &op);
-            change.add(room::Change::of(&op));
+            change.add(accounting::Change::of(&op));
         }
         self.state_batch_bytes.store(batch.size_in_bytes().max(recent_bytes / 4 * 3), Ordering::Relaxed);
         Box::new(move || {

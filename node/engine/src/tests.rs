@@ -482,7 +482,7 @@ fn a_full_queue_makes_callers_wait_for_room() {
     let runtime = tokio::runtime::Builder::new_current_thread().build().unwrap();
     runtime.block_on(async {
         for index in 0..200 {
-            engine.room().await;
+            engine.wait_for_queue_capacity().await;
             assert!(engine.queue_bytes() < 100_000);
             engine.submit(super::Write { ops: vec![put(index, &[1; 50_000])], done: None });
         }

@@ -39,7 +39,7 @@ impl Parts {
     fn of_cluster(manifest: &Manifest) -> Parts {
         let mut parts = Parts::of(manifest);
         for Missing { name, is_keyspace, .. } in &manifest.missing {
-            if is_keyspace {
+            if *is_keyspace {
                 parts.keyspaces.extend([name.clone()])
             } else {
                 parts.groups.extend(name.strip_prefix('g').and_then(|id| id.parse::<u32>().ok()))

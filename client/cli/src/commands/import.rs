@@ -22,7 +22,6 @@ use dtkv_client::v1::{Code, failure::Reason};
 use dtkv_client::{Consistency, Error, Group, Node};
 use dtkv_transfer::{Diff, DiffOptions, Document, Lookup, Plan, ReadOptions};
 use futures::TryStreamExt;
-use quota::Quota;
 use report::Report;
 use std::io::BufRead;
 

@@ -91,7 +91,7 @@ struct Totals {
 impl Report for Totals {
     fn text(&self) -> String {
         let Totals { dry_run, created, changed, same, removed, followed } = self;
-        let end = if dry_run {
+        let end = if *dry_run {
             " (dry run: nothing was changed)".to_owned()
         } else {
             format!(", {followed} followed")

@@ -93,7 +93,7 @@ impl Ledger {
     /// The limit for large requests that are arriving. One message of the largest size always fits, because it may be a
     /// removal that frees memory.
     fn large_arriving_max(&self) -> usize {
-        let headroom = usize::try_from(self.memory.room() / 4).unwrap_or(usize::MAX);
+        let headroom = usize::try_from(self.memory.growth_headroom() / 4).unwrap_or(usize::MAX);
         headroom.min(self.inflight_bytes_max).max(self.message_bytes_max)
     }
 

@@ -155,7 +155,7 @@ impl BudgetPermit {
     /// If the answer is larger than expected and others have exceeded the budget already. A read is `OVERLOADED`, also
     /// beyond the share of its keyspace. A write is not, because it has been applied, and callers repeat what is refused
     /// as `OVERLOADED`.
-    pub fn check_room(&self, bytes: usize, access: Access) -> Result<(), Failure> {
+    pub fn check_headroom(&self, bytes: usize, access: Access) -> Result<(), Failure> {
         if bytes <= self.amount + ANSWER_SLACK_BYTES {
             return Ok(());
         }

@@ -127,11 +127,11 @@ fn large_answers_are_refused_once_others_have_exceeded_the_budget() {
     let budget = Budget::new(Limit::InflightBytes, 1000, "bytes");
     let mut first = budget.take(NO_GROUP, 10).expect("room");
     let second = budget.take(NO_GROUP, 10).expect("room");
-    assert!(first.check_room(1 << 20, Access::Read).is_ok());
+    assert!(first.check_headroom(1 << 20, Access::Read).is_ok());
     first.grow(1 << 20);
-    assert!(second.check_room(100, Access::Read).is_ok());
-    assert_eq!(second.check_room(1 << 20, Access::Read).expect_err("no room").reason, Reason::Overloaded);
-    assert!(second.check_room(60_000, Access::Write).expect_err("no room").outcome_unknown);
+    assert!(second.check_headroom(100, Access::Read).is_ok());
+    assert_eq!(second.check_headroom(1 << 20, Access::Read).expect_err("no room").reason, Reason::Overloaded);
+    assert!(second.check_headroom(60_000, Access::Write).expect_err("no room").outcome_unknown);
 }
 
 #[test]

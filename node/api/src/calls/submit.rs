@@ -192,7 +192,7 @@ impl Service {
         // Small changes of the catalog skip the check, because destroying a keyspace to free space begins with one.
         let is_catalog = group.id().0 == CATALOG_GROUP && group.is_of_keyspaces();
         if !is_catalog || proceeding.len() > CATALOG_CHANGE_BYTES_MAX {
-            self.0.store.check_room(group, proceeding, in_flight)?;
+            self.0.store.check_headroom(group, proceeding, in_flight)?;
         }
         self.check_disk_queue().map_err(|failure| group.refuse_write(failure))?;
         Ok((permit, reservation))
@@ -256,7 +256,7 @@ fn pass_to_group<F>(
         let mut permit = permit;
         let answer = answer.and_then(|answer| {
             read_shard.map_or(Ok(()), |shard| shard.check_after_read(stamp))?;
-            permit.check_room(answer.results.len(), access)?;
+            permit.check_headroom(answer.results.len(), access)?;
             permit.grow(answer.results.len());
             Ok(answer)
         });

@@ -221,7 +221,7 @@ impl DiskMonitor {
     ) -> Option<CheckpointReservation> {
         let copies = if is_urgent { 1 } else { STATE_COPIES };
         let bytes = copies * rewritten_bytes;
-        let headroom_bytes = self.room(Limit::Checkpoints);
+        let headroom_bytes = self.headroom_until(Limit::Checkpoints);
         let is_small = rewritten_bytes <= SMALL_REWRITE_BYTES_MAX;
         let promise = |checkpoint_bytes: u64| {
             (is_small || checkpoint_bytes + bytes <= headroom_bytes).then_some(checkpoint_bytes + bytes)
@@ -231,7 +231,7 @@ impl DiskMonitor {
     }
 
     /// The bytes that are left before a limit is reached.
-    pub(crate) fn room(&self, limit: Limit) -> u64 {
+    pub(crate) fn headroom_until(&self, limit: Limit) -> u64 {
         self.limits[limit as usize]
             .load(Ordering::Relaxed)
             .saturating_sub(self.reserved.load(Ordering::Relaxed))
@@ -260,7 +260,7 @@ impl DiskMonitor {
         let pending_write_bytes = pending_write_bytes - STATE_COPIES * replaced_bytes.min(unsaved_bytes);
         let [.., floor] = self.floors(total, pending_write_bytes, 0);
         let limit = seen.saturating_add(free.saturating_sub(floor));
-        limit.saturating_sub(self.reserved.load(Ordering::Relaxed)).max(self.room(Limit::Snapshots))
+        limit.saturating_sub(self.reserved.load(Ordering::Relaxed)).max(self.headroom_until(Limit::Snapshots))
     }
 
     pub(crate) fn set_logs(&self, logs: LogSizes) {
@@ -429,7 +429,7 @@ mod tests {
             assert_eq!((state.free_bytes, state.reserve_bytes, state.is_low), (now, 8_000, is_low));
             assert_eq!(state.is_low_at_base_reserve(), is_low);
             assert_eq!(monitor.metrics.disk_low.get(), i64::from(is_low));
-            assert_eq!(monitor.room(Limit::Growth), if is_low { 0 } else { now - 8_000 });
+            assert_eq!(monitor.headroom_until(Limit::Growth), if is_low { 0 } else { now - 8_000 });
         }
     }
 
@@ -443,7 +443,7 @@ mod tests {
             let state = monitor.state();
             let stops = reserve > 0;
             assert_eq!((state.reserve_bytes, state.is_low, state.is_exhausted), (reserve, stops, stops));
-            assert_eq!(monitor.room(Limit::Snapshots) == 0, stops);
+            assert_eq!(monitor.headroom_until(Limit::Snapshots) == 0, stops);
         }
         assert_eq!(watch(None).1.floors(1 << 40, 100 << 20, 0)[0], 512 << 20);
         assert_eq!(watch(None).1.floors(80_000, 1_000, 500), [11_500, 6_000, 3_500]);
@@ -476,7 +476,8 @@ mod tests {
     #[test]
     fn writes_count_until_two_measurements_have_followed() {
         let (_, monitor) = watch(None);
-        let rooms = || [Limit::Growth, Limit::Entries, Limit::Snapshots].map(|limit| monitor.room(limit));
+        let rooms =
+            || [Limit::Growth, Limit::Entries, Limit::Snapshots].map(|limit| monitor.headroom_until(limit));
         assert_eq!(rooms(), [37_500, 43_750, 46_875]);
         monitor.take(40_000);
         monitor.refresh();
@@ -576,7 +577,7 @@ mod tests {
             let full = with_tables(total, data_bytes, reserve);
             full.set_logs(LogSizes { bytes: 3 * full.write_buffer_bytes, ..LogSizes::default() });
             full.refresh();
-            prop_assert!(!full.state().is_low && full.room(Limit::Growth) > 0);
+            prop_assert!(!full.state().is_low && full.headroom_until(Limit::Growth) > 0);
             prop_assert_eq!(full.headroom(data_bytes), Some(0));
         }
     }

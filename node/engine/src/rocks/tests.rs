@@ -1,6 +1,6 @@
 //! Tests the engine's assumptions about how RocksDB frees space, on the real library.
 
-use super::room::everything;
+use super::accounting::everything;
 use crate::crash::flip_bit;
 use crate::{DiskProbe, DiskSize, Engine, EngineMetrics, EngineOptions, WriteOp};
 use dtkv_checker::wait::eventually_blocking;

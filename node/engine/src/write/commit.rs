@@ -160,7 +160,7 @@ impl Commit {
         self.queue_bytes.load(Ordering::Relaxed)
     }
 
-    pub(crate) async fn room(&self) {
+    pub(crate) async fn wait_for_queue_capacity(&self) {
         loop {
             let freed = self.space_freed.notified();
             if self.queue_bytes() < self.queue_bytes_max {

@@ -7,7 +7,7 @@
 use crate::databases::Databases;
 use crate::health::space::DiskMonitor;
 use crate::rocks::Rocks;
-use crate::rocks::room::{WORTHWHILE_BYTES, everything};
+use crate::rocks::accounting::{WORTHWHILE_BYTES, everything};
 use crate::rocks::tuning::RECYCLED_FILES;
 use dtkv_host::thread::Thread;
 use dtkv_node_base::clock;

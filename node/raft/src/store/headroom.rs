@@ -81,7 +81,11 @@ impl MemberHeadroom {
             at.elapsed() < REPORT_AGE_MAX || planted::has(Mistake::FullMemberRemembered)
         });
         let headroom_of = |report: &MemoryReport| {
-            if names_groups(report) { 0 } else { headroom_in_flight(report.room_bytes, disk_room(report)) }
+            if names_groups(report) {
+                0
+            } else {
+                headroom_in_flight(report.room_bytes, disk_headroom(report))
+            }
         };
         let least = reports.values().map(|(_, report)| headroom_of(report)).min();
         self.least_headroom.store(least.unwrap_or(u64::MAX), Ordering::Relaxed);
@@ -125,7 +129,7 @@ fn names_groups(report: &MemoryReport) -> bool {
     !report.unloaded_groups.is_empty() || !report.oversized_groups.is_empty()
 }
 
-fn disk_room(report: &MemoryReport) -> u64 {
+fn disk_headroom(report: &MemoryReport) -> u64 {
     report.disk.map_or(u64::MAX, |disk| disk.room_bytes)
 }
 
@@ -135,7 +139,7 @@ impl Store {
     ///
     /// # Errors
     /// OVERLOADED, with the node that is full.
-    pub fn check_room(&self, group: &Group, ops: &[u8], in_flight: u64) -> Result<(), Failure> {
+    pub fn check_headroom(&self, group: &Group, ops: &[u8], in_flight: u64) -> Result<(), Failure> {
         self.check_members(group, ops, in_flight)?;
         self.0.member_headroom.admitted_bytes.fetch_add(ops.len() as u64, Ordering::Relaxed);
         Ok(())
@@ -143,7 +147,7 @@ impl Store {
 
     fn check_members(&self, group: &Group, ops: &[u8], in_flight: u64) -> Result<(), Failure> {
         let members = &self.0.member_headroom;
-        let own = headroom_in_flight(self.memory().room(), self.0.engine.disk_room());
+        let own = headroom_in_flight(self.memory().growth_headroom(), self.0.engine.disk_growth_headroom());
         let admitted = members.admitted_bytes.load(Ordering::Relaxed);
         let of_others = members.least_headroom.load(Ordering::Relaxed).saturating_sub(admitted);
         if own.min(of_others) > in_flight || !group.is_leader() {
@@ -259,7 +263,7 @@ impl Store {
         let memory = self.memory();
         let state = self.memory().state();
         MemoryReport {
-            room_bytes: memory.room(),
+            room_bytes: memory.growth_headroom(),
             has_reserve: memory.has_reserve(),
             used_bytes: state.used_bytes,
             limit_bytes: state.limit_bytes,
@@ -278,7 +282,7 @@ impl Store {
     fn disk_report(&self) -> DiskReport {
         let disk = self.0.engine.disk_space();
         DiskReport {
-            room_bytes: self.0.engine.disk_room(),
+            room_bytes: self.0.engine.disk_growth_headroom(),
             free_bytes: disk.free_bytes,
             reserve_bytes: disk.reserve_bytes,
             is_low: disk.is_low,
@@ -410,7 +414,7 @@ fn full(node: NodeId, report: &MemoryReport) -> Failure {
 }
 
 fn is_short(report: &MemoryReport) -> bool {
-    report.room_bytes.min(disk_room(report)) <= REPORTED_HEADROOM_BYTES_MAX || names_groups(report)
+    report.room_bytes.min(disk_headroom(report)) <= REPORTED_HEADROOM_BYTES_MAX || names_groups(report)
 }
 
 /// Fits the caches to the headroom and reports it, regularly and when the memory changes, until the store is dropped.
@@ -422,7 +426,7 @@ pub(super) async fn report(store: Weak<Inner>, task: Task) {
     loop {
         let _ = tokio::time::timeout(REPORT_INTERVAL, memory.changed()).await;
         let Some(store) = store.upgrade().map(Store) else { return };
-        let headroom = memory.room();
+        let headroom = memory.growth_headroom();
         let options = &store.0.options.group;
         options.log_budget.fit(headroom / CACHE_DIVISOR);
         options.watch.node.fit(headroom / CACHE_DIVISOR);

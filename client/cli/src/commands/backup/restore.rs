@@ -143,7 +143,7 @@ fn restored_report(backup: &Backup, outcome: &Outcome) -> Confirmation {
         format!("{} with {has}", count(*groups, "group"))
     }));
     if voters.iter().any(|it| it.voters < it.wanted) {
-        lines.push(if leaves_voters {
+        lines.push(if *leaves_voters {
 "an operator adds the other voters; without one, repeat this without --seeds-only".to_owned()
 } else {
 format!(

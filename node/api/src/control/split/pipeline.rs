@@ -205,7 +205,7 @@ impl<'a> Pipeline<'a> {
     fn check_backlog(&self) -> Result<(), Failure> {
         let store = &self.leader.driver.store;
         let keys = self.leader.group.unsent_changes() as u64;
-        let limit = store.memory().room().max(memory_margin(store.memory().state().limit_bytes));
+        let limit = store.memory().growth_headroom().max(memory_margin(store.memory().state().limit_bytes));
         if keys * UNSENT_CHANGE_BYTES <= limit {
             return Ok(());
         }

@@ -78,7 +78,7 @@ impl Throttle {
     /// does this by itself only once its disk is low, which the throttle prevents.
     pub fn reclaim_log_if_short(&self) {
         let margin = disk_margin(self.engine.disk_space().reserve_bytes);
-        if self.engine.disk_room() < 2 * margin + DISK_COPIES * PIECE_BYTES {
+        if self.engine.disk_growth_headroom() < 2 * margin + DISK_COPIES * PIECE_BYTES {
             self.engine.reclaim_log();
         }
     }

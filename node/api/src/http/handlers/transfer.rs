@@ -97,7 +97,7 @@ impl<'a> Transfer<'a> {
     }
 
     fn check_memory(&self, bytes: usize) -> Result<(), Failure> {
-        if bytes as u64 <= self.exchange.service.0.store.memory().room() {
+        if bytes as u64 <= self.exchange.service.0.store.memory().growth_headroom() {
             return Ok(());
         }
         let message =

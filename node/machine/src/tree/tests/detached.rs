@@ -25,7 +25,7 @@ struct Extra {
 impl Extra {
     fn pack(&self) -> Vec<u8> {
         let writes = self.writes.iter().map(|(key, removes)| {
-            if removes {
+            if *removes {
                 Op { recursive: true, ..op(Kind::Remove, key, "") }
             } else {
                 Op { create_parents: true, ..op(Kind::Put, key, "v") }

@@ -87,7 +87,7 @@ impl Step {
     pub(crate) fn pack(&self, tree: &Tree) -> Vec<u8> {
         let mut packed = Vec::new();
         let token = |(lock, is_current): &(String, bool)| {
-            if is_current { tree.lock_token(lock.as_bytes()) } else { 1 }
+            if *is_current { tree.lock_token(lock.as_bytes()) } else { 1 }
         };
         let guard = self.guard.as_ref().map(|guard| (token(guard), guard.0.as_bytes()));
         let session = self.client.map(|client| (client, 0));

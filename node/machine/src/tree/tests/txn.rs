@@ -162,7 +162,7 @@ fn copy(tree: &Tree) -> Tree {
         nodes.insert(node.key.to_vec(), record);
     };
     note(&tree.slab[ROOT]);
-    walk::Walk::new(tree, ROOT, true).for_each(note);
+    layout::walk::Walk::new(tree, ROOT, true).for_each(note);
     let mut copy = Tree::new();
     nodes.iter().for_each(|(key, record)| copy.load(key, record).unwrap());
     copy.restore_counters(tree.counters());

@@ -578,7 +578,7 @@ impl RaftLogStorage<TypeConfig> for LogStore {
         let shared = &self.0;
         let (mut ops, entries): (Vec<_>, Vec<_>) =
             entries.into_iter().map(|entry| append_op(shared.group, entry)).unzip();
-        shared.engine.room().await;
+        shared.engine.wait_for_queue_capacity().await;
         let (last, truncations) = {
             let mut log = shared.log.write();
             for (entry, bytes) in entries {

@@ -114,7 +114,7 @@ impl Database {
     pub async fn write(self, engine: &Engine, ops: Vec<WriteOp>) -> io::Result<Mark> {
         match self {
             Database::Log => {
-                engine.room().await;
+                engine.wait_for_queue_capacity().await;
                 engine.write(ops).await.map(|()| Mark::default())
             }
             Database::State => engine.write_state(ops).await,

@@ -51,7 +51,7 @@ fn admit(cluster: &Cluster, kind: Kind, key: &str) -> Result<(), Failure> {
     let store = cluster.store(1);
     let mut ops = Vec::new();
     Op::new(kind, key.as_bytes(), if kind == Kind::Put { b"v" } else { b"" }).pack(&mut ops);
-    store.check_room(&store.group(GroupId(1))?, &ops, 0)
+    store.check_headroom(&store.group(GroupId(1))?, &ops, 0)
 }
 
 async fn wait_refused(cluster: &Cluster, key: &str) {

@@ -62,7 +62,7 @@ fn admit_besides(cluster: &Cluster, key: &str, in_flight: u64) -> Result<(), Fai
     let store = cluster.store(1);
     let mut ops = Vec::new();
     Op::new(Kind::Put, key.as_bytes(), b"v").pack(&mut ops);
-    store.check_room(&store.group(GroupId(1))?, &ops, in_flight)
+    store.check_headroom(&store.group(GroupId(1))?, &ops, in_flight)
 }
 
 async fn wait_refused(cluster: &Cluster, cause: &str) {

@@ -271,7 +271,7 @@ impl Replica {
         }
         if let Some(progress) = database.progress(&self.engine, self.id)? {
             // A cheap estimate, so that a full disk does not cause the scan below at every checkpoint.
-            if self.loaded_bytes() >= self.engine.disk_room() / 2 {
+            if self.loaded_bytes() >= self.engine.disk_growth_headroom() / 2 {
                 return Ok(());
             }
             let engine = self.engine.clone();

@@ -55,7 +55,8 @@ impl Replica {
     /// Returns whether there is more to do.
     fn compact_some(&self, state: &mut State, limit: usize) -> bool {
         let is_usable = !self.is_closed() && !state.is_dropped && state.damage.is_none();
-        state.is_compacting = is_usable && !state.machine.tree.compact(limit, self.memory().room());
+        state.is_compacting =
+            is_usable && !state.machine.tree.compact(limit, self.memory().growth_headroom());
         state.is_compacting
     }
 }
