@@ -29,7 +29,7 @@ pub struct Entry {
     pub action: Action,
     /// The beginning of the value that this one replaces.
     pub old: SpoolRef,
-    /// Whether the entry is written in [`Stage::FreeSpace`](crate::Stage::MakeRoom).
+    /// Whether the entry is written in [`Stage::FreeSpace`](crate::Stage::FreeSpace).
     pub frees_space: bool,
 }
 

@@ -1,4 +1,4 @@
-//! Exactly-once writes through client sessions (as in section 6.3 of the Raft dissertation): a replicated deduplication
+//! Exactly-once writes through client sessions: a replicated deduplication
 //! cache.
 //!
 //! Clients number their frames. For each client, the table keeps the answers that the client has not acknowledged yet.

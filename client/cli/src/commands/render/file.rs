@@ -193,7 +193,7 @@ impl Target {
         self.path.parent().unwrap_or(Path::new("/"))
     }
 
-    /// The file that a [`FileLock`](super::turn::Turn) locks.
+    /// The file that a [`FileLock`](super::file_lock::FileLock) locks.
     pub fn lock_path(&self) -> PathBuf {
         self.directory().join(self.hidden_name("lock"))
     }
