@@ -176,8 +176,8 @@ func writeLanes(o op, lanes [][]entry, send sender, results []ItemResult) error 
 
 // byteSemaphore is a weighted semaphore that limits the bytes that one batch has in flight.
 type byteSemaphore struct {
-acquiring  sync.Mutex // Serializes acquisitions. Otherwise several parts could each hold too few permits, and deadlock.
-	taken chan struct{}
+	acquiring sync.Mutex // Serializes acquisitions. Otherwise several parts could each hold too few permits, and deadlock.
+	taken     chan struct{}
 }
 
 func newByteSemaphore() *byteSemaphore { return &byteSemaphore{taken: make(chan struct{}, permitsMax)} }

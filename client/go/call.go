@@ -167,7 +167,9 @@ func (r route) attempt(ctx context.Context, timeout time.Duration, o op, method 
 // silence, so each timeout doubles that of the next stream.
 type silentStreams int
 
-func (p silentStreams) stretch(limit time.Duration) time.Duration { return limit << min(p, doublingsMax) }
+func (p silentStreams) stretch(limit time.Duration) time.Duration {
+	return limit << min(p, doublingsMax)
+}
 
 // stream passes the responses of one stream to handle. It returns nil when handle returns false.
 func stream[R any, P interface {

@@ -21,11 +21,11 @@ var errReloading = errors.New("the state has to be read again")
 
 // watcher implements list-then-watch for one key, and resumes after failures. It lists only when it has no position.
 type watcher struct {
-	store    *Store
-	key      string
-	position position
+	store         *Store
+	key           string
+	position      position
 	silentStreams silentStreams
-	missing  atomic.Value // []uint32
+	missing       atomic.Value // []uint32
 
 	// Only caches set these.
 	needsGoal   bool

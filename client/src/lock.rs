@@ -132,7 +132,7 @@ impl Lock {
                 tokio::select! {
                     granted = inner.wait_for_grant(&mut wait) => {
                         if granted.is_none() {
-                        refusal = wait.into_refusal();
+                            refusal = wait.into_refusal();
                         }
                         granted
                     }

@@ -144,7 +144,11 @@ class Target:
         return await retries.run(partial(self._attempt, retries, kind, prepare_write))
 
     async def stream(
-        self, method: str, request: Message, kind: type[Streamed], silence_backoff: SilenceBackoff | None = None
+        self,
+        method: str,
+        request: Message,
+        kind: type[Streamed],
+        silence_backoff: SilenceBackoff | None = None,
     ) -> AsyncGenerator[Streamed, None]:
         """Opens a watch once. It ends with `FailedAttempt`, also if the node falls silent."""
         silence_backoff = silence_backoff or SilenceBackoff()

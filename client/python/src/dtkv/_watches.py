@@ -139,11 +139,16 @@ class Follower(Resource):
         responses: AsyncGenerator[pb.WatchKeyspaceResponse | pb.WatchEventsResponse, None]
         if isinstance(self._cursor, bytes):
             responses = self._target.stream(
-                "WatchKeyspace", pb.WatchKeyspaceRequest(**fields), pb.WatchKeyspaceResponse, self._silence_backoff
+                "WatchKeyspace",
+                pb.WatchKeyspaceRequest(**fields),
+                pb.WatchKeyspaceResponse,
+                self._silence_backoff,
             )
         else:
             request = pb.WatchEventsRequest(group_id=self._target.group, **fields)
-            responses = self._target.stream("WatchEvents", request, pb.WatchEventsResponse, self._silence_backoff)
+            responses = self._target.stream(
+                "WatchEvents", request, pb.WatchEventsResponse, self._silence_backoff
+            )
         # Above the partitions, the first response is empty. It does not show that the link can carry large
         # ones, so it must not reset the timeout.
         skips_first = self._is_ready and isinstance(self._cursor, bytes) and self._silence_backoff.factor > 1

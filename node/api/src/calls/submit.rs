@@ -135,8 +135,8 @@ impl Service {
         }
         if access == Access::Write {
             check_reason(auth.reason()).map_err(|limit| Failure::invalid(limit).in_field(REASON))?;
-            if group.needs_authors()
-                && let Some(note) = note.as_mut()
+            if let Some(note) = note.as_mut()
+                && group.needs_authors()
             {
                 note.authors = vec![Authorship { offset: 0, author: auth.author() }];
             }

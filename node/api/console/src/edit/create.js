@@ -41,7 +41,10 @@ export function askToCreate(store, directory, signal) {
     const isAbovePartitions = store.isAbovePartitions(key);
     confirm.disabled = Boolean(fault) || isAbovePartitions || !key || key.endsWith(".");
     const rule = `${partitionRule(store.depth)} A key needs at least that many.`;
-    patch(advice, fault ? banner("warning", fault) : slashHint(key) || (isAbovePartitions && h("p", { class: "tip" }, rule)));
+    patch(
+      advice,
+      fault ? banner("warning", fault) : slashHint(key) || (isAbovePartitions && h("p", { class: "tip" }, rule)),
+    );
   }
 
   /** @param {Key} key @returns {Promise<boolean> | boolean} */

@@ -206,7 +206,7 @@ impl Group {
     /// Why this replica gets no entries from the leader that it follows; None if it does.
     pub(in crate::group) fn no_entries(&self) -> Option<NoEntries> {
         let why = self.0.peers.no_entries(self.follows()?.0, self.id());
-        if planted::has(Mistake::StarvationIgnored) {
+        if why.is_some() && planted::has(Mistake::StarvationIgnored) {
             return None;
         }
         why

@@ -312,7 +312,7 @@ impl Drop for SnapshotReceiver {
             let engine = self.engine.clone();
             let ops = vec![database.delete_op(self.group.id(), self.epoch)];
             let mut writing = self.writing.take();
-            if planted::has(Mistake::LastChunkKept) {
+            if writing.is_some() && planted::has(Mistake::LastChunkKept) {
                 writing = None;
             }
             runtime.spawn(async move {
