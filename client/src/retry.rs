@@ -4,6 +4,7 @@ use crate::error::{Error, ErrorKind};
 use crate::v1::failure::Reason;
 use crate::v1::{Code, NodeAddress};
 use dtkv_contract::details::CONNECTION_LIMIT;
+use dtkv_host::backoff::Backoff;
 use std::time::Duration;
 
 const DELAY_FIRST: Duration = Duration::from_millis(20);
@@ -104,8 +105,8 @@ fn redirect(error: &Error, attempt: u32, delay: Duration) -> Next {
 
 /// Exponential backoff from 20 ms to 1 s, with jitter.
 pub(crate) fn delay(attempt: u32) -> Duration {
-    let doubled = DELAY_FIRST.saturating_mul(1 << attempt.saturating_sub(1).min(10)).min(DELAY_MAX);
-    doubled.mul_f64(rand::random_range(0.5..1.0))
+    let delay = Backoff::new(DELAY_FIRST, DELAY_MAX).delay_at(attempt.saturating_sub(1));
+    delay.mul_f64(rand::random_range(0.5..1.0))
 }
 
 #[cfg(test)]

@@ -40,8 +40,9 @@ impl<K: Eq + Hash> Backoff<K> {
 /// The delay after so many consecutive failures. It doubles from 1 s to 1 min. `jitter` (0 to 1) subtracts up to a
 /// quarter, so that objects that failed together are not retried together.
 pub fn delay(failures: u32, jitter: f64) -> Duration {
-    let doubled = FIRST.saturating_mul(1u32.checked_shl(failures.saturating_sub(1)).unwrap_or(u32::MAX));
-    doubled.min(LONGEST).mul_f64(1.0 - 0.25 * jitter.clamp(0.0, 1.0))
+    let backoff = dtkv_host::backoff::Backoff::new(FIRST, LONGEST);
+    let delay = backoff.delay_at(failures.saturating_sub(1));
+    delay.mul_f64(1.0 - 0.25 * jitter.clamp(0.0, 1.0))
 }
 
 #[cfg(test)]

@@ -2,6 +2,7 @@
 //! `route::detours`.
 
 use super::Shared;
+use dtkv_host::backoff::Backoff;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::{sleep, timeout};
@@ -11,6 +12,7 @@ const PAUSE_MIN: Duration = Duration::from_secs(1);
 const PAUSE_MAX: Duration = Duration::from_secs(8);
 
 pub(super) async fn review_detours(shared: Arc<Shared>) {
+    let mut backoff = Backoff::new(PAUSE_MIN, PAUSE_MAX);
     // None while there is no detour.
     let mut pause = None;
     loop {
@@ -21,9 +23,10 @@ pub(super) async fn review_detours(shared: Arc<Shared>) {
         }
         let has_detours = shared.router.review(&shared.channels).await;
         shared.leave_old_relays();
-        let last = if is_troubled { None } else { pause };
-        let next = last.map_or(PAUSE_MIN, |pause| (pause * 2).min(PAUSE_MAX));
-        pause = has_detours.then_some(next);
+        if is_troubled || pause.is_none() {
+            backoff.reset();
+        }
+        pause = has_detours.then(|| backoff.next_delay());
         // Rate-limit reviews, with jitter: every client with trouble asks the nodes for all their groups.
         sleep(PAUSE_MIN.mul_f64(rand::random_range(0.75..1.25))).await;
     }

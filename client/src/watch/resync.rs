@@ -6,6 +6,7 @@ use crate::answer::{ListOptions, Node};
 use crate::error::Error;
 use crate::group::Group;
 use crate::v1::{Code, Consistency};
+use dtkv_host::backoff::Backoff;
 use futures::TryStreamExt;
 use std::time::Duration;
 
@@ -15,9 +16,8 @@ const TIMEOUT_MAX: Duration = Duration::from_secs(60);
 /// The group with a timeout that doubles with each failure. No caller sees the calls of a watch fail, so a timeout that
 /// is too short for the link would stall the watch unnoticed.
 pub(super) fn with_more_time(group: Group, failures: u32) -> Group {
-    let doubled = group.timeout.saturating_mul(2_u32.saturating_pow(failures));
-    let timeout = doubled.min(TIMEOUT_MAX).max(group.timeout);
-    group.with_timeout(timeout)
+    let backoff = Backoff::new(group.timeout, TIMEOUT_MAX.max(group.timeout));
+    group.with_timeout(backoff.delay_at(failures))
 }
 
 /// Reads the node and everything below it. Changes during these reads follow as events, because the watch continues

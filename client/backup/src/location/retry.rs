@@ -3,6 +3,7 @@
 
 use super::cloud::without_secrets;
 use crate::progress::{Outage, Outages};
+use dtkv_host::backoff::Backoff;
 use http::StatusCode;
 use object_store::client::{HttpError, HttpErrorKind};
 use object_store::{Error, RetryError};
@@ -16,8 +17,7 @@ pub const WAIT_BRIEFLY: Duration = Duration::from_secs(5);
 /// The retry timeout of unattended commands, and of all commands once the server has answered. A node waits equally
 /// long for the other end of a stream.
 pub const WAIT_FOR_OUTAGE: Duration = Duration::from_secs(300);
-const PAUSE_MIN: Duration = Duration::from_millis(200);
-const PAUSE_MAX: Duration = Duration::from_secs(5);
+const BACKOFF: Backoff = Backoff::new(Duration::from_millis(200), Duration::from_secs(5));
 /// The cause is truncated to this length, because it is shown in the progress line.
 const CAUSE_CHARS_MAX: usize = 200;
 
@@ -60,7 +60,7 @@ impl Retrier {
         F: Future<Output = Result<T, Error>>,
     {
         let began = Instant::now();
-        let mut pause = PAUSE_MIN;
+        let mut backoff = BACKOFF;
         let answer = loop {
             let error = match request().await {
                 Err(error) if is_transient(&error) => error,
@@ -76,8 +76,7 @@ impl Retrier {
                 began,
                 limit,
             });
-            tokio::time::sleep(pause).await;
-            pause = (2 * pause).min(PAUSE_MAX);
+            tokio::time::sleep(backoff.next_delay()).await;
         };
         self.outages.end(began);
         answer

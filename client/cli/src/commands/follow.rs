@@ -14,6 +14,7 @@ use dtkv_cli::exit::Exit;
 use dtkv_client::selection::{Nodes, Reach, ReadError, Selection};
 use dtkv_client::v1::failure::Reason;
 use dtkv_client::{Client, Error, ErrorKind, Group};
+use dtkv_host::backoff::Backoff;
 use std::collections::BTreeMap;
 use std::future::pending;
 use std::sync::Arc;
@@ -24,8 +25,7 @@ use tokio::time::{Instant, sleep, timeout};
 
 /// Watches wait silently through an outage, so a probe read at this interval has to detect it.
 const PROBE_INTERVAL: Duration = Duration::from_secs(5);
-const PAUSE_MIN: Duration = Duration::from_millis(250);
-const PAUSE_MAX: Duration = Duration::from_secs(10);
+const BACKOFF: Backoff = Backoff::new(Duration::from_millis(250), Duration::from_secs(10));
 
 pub struct KeyWatcher {
     settings: Settings,
@@ -145,7 +145,7 @@ impl KeyWatcher {
             biased;
             () = self.changed.notified() => {}
             () = sleep(limit.unwrap_or_default()), if limit.is_some() && self.failures == 0 => return,
-            () = sleep(backoff(self.failures)), if self.failures > 0 => {}
+            () = sleep(BACKOFF.delay_at(self.failures)), if self.failures > 0 => {}
             () = self.outage() => return,
         }
         let settled = async { while timeout(self.debounce.settle, self.changed.notified()).await.is_ok() {} };
@@ -195,11 +195,6 @@ pub fn name_of(key: &[u8]) -> String {
     if key.is_empty() { "the root".to_owned() } else { show(key) }
 }
 
-/// The exponential backoff before the next attempt.
-fn backoff(failures: u32) -> Duration {
-    PAUSE_MIN.saturating_mul(2_u32.saturating_pow(failures)).min(PAUSE_MAX)
-}
-
 /// The task of one watch, which is aborted on drop.
 struct Watch(JoinHandle<()>);
 
@@ -225,6 +220,6 @@ async fn watch(group: Group, key: Bytes, changed: Arc<Notify>) {
         // Trigger a read, which will hit the same error and log it.
         changed.notify_one();
         failures = failures.saturating_add(1);
-        sleep(backoff(failures)).await;
+        sleep(BACKOFF.delay_at(failures)).await;
     }
 }

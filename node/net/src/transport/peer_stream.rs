@@ -12,6 +12,7 @@ use super::tunnel::TunnelRequester;
 use super::wire::Meter;
 use super::{Shared, clock_offset};
 use crate::tls::Loaded;
+use dtkv_host::backoff::Backoff;
 use dtkv_node_base::clock;
 use dtkv_node_base::failure::Failure;
 use dtkv_node_base::ids::NodeId;
@@ -283,7 +284,7 @@ impl Link {
 
     /// Keeps the stream open until the transport stops.
     pub async fn run(self: Arc<Self>, shared: Arc<Shared>) {
-        let mut backoff = Backoff::new(shared.options.reconnect_delay_max);
+        let mut backoff = Backoff::new(RECONNECT_DELAY_MIN, shared.options.reconnect_delay_max);
         let mut changes = shared.book.changes();
         while !shared.stop.is_cancelled() {
             changes.mark_unchanged();
@@ -303,7 +304,7 @@ impl Link {
         let basis = self.basis(shared);
         let mut stream = match shared.stop.run_until_cancelled(self.dial_or_tunnel(shared, &basis)).await {
             Some(Some(stream)) => stream,
-            Some(None) => return backoff.next(),
+            Some(None) => return reconnect_delay(backoff),
             None => return Duration::ZERO,
         };
         let cut = self.connected(shared, &stream);
@@ -326,7 +327,7 @@ impl Link {
         tracing::info!(peer = %self.peer, lane = ?self.lane, "stream ended: {why}");
         self.fail(|_| Phase::Connecting, unreachable(self.peer, why).unknown());
         if since.elapsed() < STABLE_STREAM_AGE {
-            return backoff.next();
+            return reconnect_delay(backoff);
         }
         backoff.reset();
         Duration::ZERO
@@ -575,27 +576,9 @@ pub(super) fn ping() -> pb::Message {
     pb::Message { body: Some(Body::Ping(0)), ..pb::Message::default() }
 }
 
-/// Exponential backoff with jitter between attempts to connect.
-#[derive(Debug)]
-struct Backoff {
-    next: Duration,
-    max: Duration,
-}
-
-impl Backoff {
-    fn new(max: Duration) -> Backoff {
-        Backoff { next: RECONNECT_DELAY_MIN, max }
-    }
-
-    fn reset(&mut self) {
-        self.next = RECONNECT_DELAY_MIN;
-    }
-
-    fn next(&mut self) -> Duration {
-        let delay = self.next.min(self.max);
-        self.next = (self.next * 2).min(self.max);
-        delay.mul_f64(rand::random_range(0.5..1.0))
-    }
+/// The delay before the next attempt to connect, with jitter.
+fn reconnect_delay(backoff: &mut Backoff) -> Duration {
+    backoff.next_delay().mul_f64(rand::random_range(0.5..1.0))
 }
 
 #[cfg(test)]
@@ -603,14 +586,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn delays_double_up_to_the_bound_and_start_again() {
-        let mut backoff = Backoff::new(Duration::from_millis(200));
-        let mut all = || backoff.next().as_millis();
-        let seen = [all(), all(), all(), all()];
-        for (delay, bound) in seen.into_iter().zip([50, 100, 200, 200]) {
+    fn jitter_shortens_a_reconnect_delay_by_at_most_half() {
+        let mut backoff = Backoff::new(RECONNECT_DELAY_MIN, Duration::from_millis(200));
+        for bound in [50, 100, 200, 200] {
+            let delay = reconnect_delay(&mut backoff).as_millis();
             assert!((bound / 2..=bound).contains(&delay), "{delay} for {bound}");
         }
-        backoff.reset();
-        assert!(backoff.next() <= RECONNECT_DELAY_MIN);
     }
 }

@@ -10,14 +10,14 @@ use dtkv_cli::error::CommandError;
 use dtkv_client::keyspace::partition;
 use dtkv_client::v1::failure::Reason;
 use dtkv_client::{Consistency, Error, ErrorKind, Group, Node, WatchCursor, feed};
+use dtkv_host::backoff::Backoff;
 use futures::future::try_join_all;
 use std::cell::Cell;
 use std::time::{Duration, Instant};
 
 pub const REPLACED: &str = "the source was created again or restored since it was last mirrored";
 
-const RETRY_DELAY_FIRST: Duration = Duration::from_millis(50);
-const RETRY_DELAY_MAX: Duration = Duration::from_secs(1);
+const BACKOFF: Backoff = Backoff::new(Duration::from_millis(50), Duration::from_secs(1));
 /// Many calls fail together, so each side logs one failure in this time.
 const LOG_INTERVAL: Duration = Duration::from_secs(10);
 
@@ -73,7 +73,7 @@ impl Side {
         F: Future<Output = Result<T, Error>>,
     {
         let began = Instant::now();
-        let mut delay = RETRY_DELAY_FIRST;
+        let mut backoff = BACKOFF;
         loop {
             let error = match call().await {
                 Ok(result) => return Ok(result),
@@ -86,8 +86,7 @@ impl Side {
                 self.logged_at.set(Some(Instant::now()));
                 output::log(&format!("{}; still trying", error.message()));
             }
-            tokio::time::sleep(delay).await;
-            delay = RETRY_DELAY_MAX.min(2 * delay);
+            tokio::time::sleep(backoff.next_delay()).await;
         }
     }
 

@@ -5,14 +5,14 @@ use crate::caller::{Caller, Forwarding};
 use crate::calls::Needs;
 use crate::service::REQUEST_OVERHEAD_BYTES;
 use dtkv_contract::v1::failure::Reason;
+use dtkv_host::backoff::Backoff;
 use dtkv_node_base::clock;
 use dtkv_node_base::failure::Failure;
 use dtkv_node_base::ids::{GroupId, NodeId};
 use std::time::{Duration, Instant};
 
-/// Exponential backoff: the first retry follows at once, and later delays double within these bounds.
-const BACKOFF_MIN: Duration = Duration::from_millis(5);
-const BACKOFF_MAX: Duration = Duration::from_millis(100);
+/// The delays from the second retry on. The first retry follows at once.
+const BACKOFF: Backoff = Backoff::new(Duration::from_millis(5), Duration::from_millis(100));
 /// No retry begins with less time than this: it would only turn a definite failure into an unknown outcome.
 const ATTEMPT_TIME_MIN: Duration = Duration::from_millis(20);
 
@@ -32,7 +32,7 @@ pub(crate) struct Route<'a> {
     deadline: Instant,
     /// Size of the request, which counts against the node's budget while it waits.
     bytes: usize,
-    backoff: Duration,
+    retries: u32,
 }
 
 /// Whether another attempt is both safe and promising. Overload is left to the client, which must slow down.
@@ -54,7 +54,7 @@ impl<'a> Route<'a> {
         deadline: Instant,
         bytes: usize,
     ) -> Route<'a> {
-        Route { peers, caller, group, needs, deadline, bytes, backoff: Duration::ZERO }
+        Route { peers, caller, group, needs, deadline, bytes, retries: 0 }
     }
 
     /// Retries once, but does not wait for a leader: for callers that would rather try another node.
@@ -125,13 +125,14 @@ impl<'a> Route<'a> {
         if self.peers.stop.is_cancelled() {
             return Err(Failure::stopping("this node"));
         }
-        let is_late = clock::now() + self.backoff + ATTEMPT_TIME_MIN >= self.deadline;
+        let delay = retry_delay(self.retries);
+        let is_late = clock::now() + delay + ATTEMPT_TIME_MIN >= self.deadline;
         let has_waited = self.caller.waits_until.is_some_and(|until| clock::now() >= until);
-        if is_late || has_waited && !self.backoff.is_zero() {
+        if is_late || has_waited && self.retries > 0 {
             return Err(for_caller(failure));
         }
-        tokio::time::sleep(self.backoff).await;
-        self.backoff = (self.backoff * 2).clamp(BACKOFF_MIN, BACKOFF_MAX);
+        tokio::time::sleep(delay).await;
+        self.retries += 1;
         Ok(())
     }
 }
@@ -140,6 +141,11 @@ impl PeerClient {
     pub(crate) fn target(&self, node: NodeId) -> Target {
         if node == self.store.node_id() { Target::Here } else { Target::Peer(node) }
     }
+}
+
+/// The delay before a retry that follows so many earlier ones.
+fn retry_delay(retries: u32) -> Duration {
+    if retries == 0 { Duration::ZERO } else { BACKOFF.delay_at(retries - 1) }
 }
 
 /// Turns a redirect into a retryable failure, because a caller that relies on forwarding cannot go to another node.
@@ -154,6 +160,12 @@ fn for_caller(failure: Failure) -> Failure {
 mod tests {
     use super::*;
     use dtkv_node_base::failure::Limit;
+
+    #[test]
+    fn the_first_retry_follows_at_once_and_later_ones_back_off() {
+        let delays = Vec::from_iter((0..8).map(|retries| retry_delay(retries).as_millis()));
+        assert_eq!(delays, [0, 5, 10, 20, 40, 80, 100, 100]);
+    }
 
     #[test]
     fn a_write_that_may_have_happened_is_never_retried() {

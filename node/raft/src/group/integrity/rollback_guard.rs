@@ -16,6 +16,7 @@
 use crate::group::Group;
 use crate::group::consensus::types::{LogId, log_id_from_pb, vote_from_pb};
 use crate::group::lifecycle::vote_timeout;
+use dtkv_host::backoff::Backoff;
 use dtkv_node_base::clock;
 use dtkv_node_base::disk_format::{self, Family, GroupKind, MetaKey};
 use dtkv_node_base::ids::{GroupId, NodeId};
@@ -34,9 +35,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
-/// Bounds of the exponential backoff between attempts to catch up.
-const PAUSE_MIN: Duration = Duration::from_millis(50);
-const PAUSE_MAX: Duration = Duration::from_secs(2);
+/// The delays between attempts to catch up.
+const BACKOFF: Backoff = Backoff::new(Duration::from_millis(50), Duration::from_secs(2));
 /// When a loss is accepted, the group skips this many terms. Lost terms must not be used again: a replica that is away
 /// may have other entries under the same ids.
 const TERMS_SKIPPED: u64 = 1_000;
@@ -69,7 +69,7 @@ struct Recovery {
     era: u64,
     /// When the next attempt begins; None while one runs.
     due: Option<Instant>,
-    pause: Duration,
+    backoff: Backoff,
     source: Option<Source>,
 }
 
@@ -257,7 +257,7 @@ impl Group {
         let recovery = recovery.get_or_insert_with(|| {
             // Until then, a candidate may still count a vote that this replica has forgotten.
             let due = Some(now + vote_timeout(&self.0.options));
-            Recovery { era, due, pause: PAUSE_MIN, source: None }
+            Recovery { era, due, backoff: BACKOFF, source: None }
         });
         if self.is_leader() {
             // The replica was elected before it could reach a peer that knows of the rollback.
@@ -279,8 +279,7 @@ impl Group {
             tracing::info!(group = %self.id(), "the replica has caught up and votes again");
         }
         self.0.rollback_guard.in_era(era, |recovery| {
-            recovery.due = Some(clock::now() + recovery.pause);
-            recovery.pause = (recovery.pause * 2).min(PAUSE_MAX);
+            recovery.due = Some(clock::now() + recovery.backoff.next_delay());
         });
     }
 
@@ -311,8 +310,10 @@ impl Group {
         }
         // Not only what is committed: the leader may still count what this replica acknowledged and lost.
         let source = Source { index: found.index.max(confirmed), ..found };
-        rollback_guard
-            .in_era(era, |recovery| (recovery.source, recovery.pause) = (Some(source), PAUSE_MIN))?;
+        rollback_guard.in_era(era, |recovery| {
+            recovery.source = Some(source);
+            recovery.backoff.reset();
+        })?;
         Some(source)
     }
 
