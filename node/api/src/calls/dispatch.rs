@@ -77,22 +77,24 @@ impl Service {
         let (group, needs) = C::destination(request);
         let deadline = self.deadline_of(caller);
         let mut route = Route::new(&self.0.peers, caller, group, needs, deadline, request.encoded_len());
-        let mut target = route.first().await?;
+        let first = route.first().await?;
         let by = Author { auth, once: caller.once, stamp: caller.stamp };
         // The group may have become a shard of another keyspace since the rights were checked.
         let check = || if auth.realm(group.0) == *checked { Ok(()) } else { C::check(auth, request) };
         if needs == Needs::FreshRead
-            && target != Target::Here
+            && first != Target::Here
             && let Some(response) =
                 self.answer_as_follower::<C>(request, deadline, || check().is_ok(), by).await
         {
             return Ok(response);
         }
-        loop {
-            let result = match target {
+        let attempt = |target| async move {
+            let response = match target {
                 Target::Here => {
-                    check()?;
-                    self.answer_here::<C>(request, deadline, by).await
+                    if let Err(refusal) = check() {
+                        return Ok(Err(refusal));
+                    }
+                    self.answer_here::<C>(request, deadline, by).await?
                 }
                 Target::Peer(to) => {
                     let _timer = self.0.metrics.forward_seconds.with_label_values(&[C::METHOD]).start_timer();
@@ -112,14 +114,12 @@ impl Service {
                         deadline,
                     };
                     // Boxed, so that calls that are answered here do not carry its state.
-                    Box::pin(self.0.peers.forward(hop, request)).await
+                    Box::pin(self.0.peers.forward(hop, request)).await?
                 }
             };
-            match result {
-                Ok(response) => return Ok(response),
-                Err(failure) => target = route.after(target, failure).await?,
-            }
-        }
+            Ok(Ok(response))
+        };
+        route.run_from(first, attempt).await?
     }
 
     /// Answers a call from this node's replica.

@@ -149,10 +149,9 @@ impl Service {
         let (group, needs) = request.destination();
         let mut route = Route::new(&self.0.peers, caller, group, needs, deadline, request.encoded_len())
             .without_waiting();
-        let mut target = route.first().await?;
-        loop {
-            let result = match target {
-                Target::Here => self.answer_frame(auth, request, deadline).await,
+        let attempt = |target| async move {
+            let reply = match target {
+                Target::Here => self.answer_frame(auth, request, deadline).await?,
                 Target::Peer(to) => {
                     let left = deadline.saturating_duration_since(clock::now());
                     let is_write = needs == Needs::Write;
@@ -178,17 +177,15 @@ impl Service {
                         Err(failure)
                             if failure.reason == Reason::Precondition && !failure.outcome_unknown =>
                         {
-                            return Err(Failure::not_leader(group, Some(to)));
+                            return Ok(Err(Failure::not_leader(group, Some(to))));
                         }
-                        result => result,
+                        result => result?,
                     }
                 }
             };
-            match result {
-                Ok(reply) => return Ok(reply),
-                Err(failure) => target = route.after(target, failure).await?,
-            }
-        }
+            Ok(Ok(reply))
+        };
+        route.run(attempt).await?
     }
 
     /// Answers a frame that a peer has forwarded for this caller.

@@ -225,26 +225,22 @@ impl CatalogFollower {
 
     /// Reads the catalog, linearizably if `is_fresh`. Returns `None` if it equals the copy.
     async fn read_catalog(&self, is_fresh: bool) -> Result<Option<CatalogCopy>, Failure> {
-        let query = self.query(is_fresh);
+        let query = &self.query(is_fresh);
         let deadline = clock::now() + READ_TIME_MAX;
         let needs = if is_fresh { Needs::FreshRead } else { Needs::AnyReplica };
         let mut route = Route::new(&self.peers, Caller::default(), CATALOG, needs, deadline, 0);
-        let mut target = route.first().await?;
-        loop {
+        let attempt = |target| async move {
             let left = deadline.saturating_duration_since(clock::now());
-            let answer = match target {
-                Target::Here => self.read_catalog_here(&query, deadline).await,
+            match target {
+                Target::Here => self.read_catalog_here(query, deadline).await,
                 Target::Peer(to) => {
-                    self.peers
-                        .forward(Hop { deadline, ..Hop::own(to, READ, CATALOG, left - margin(left)) }, &query)
-                        .await
+                    let hop = Hop { deadline, ..Hop::own(to, READ, CATALOG, left - margin(left)) };
+                    self.peers.forward(hop, query).await
                 }
-            };
-            match answer {
-                Ok(copy) => return Ok(query.is_changed_by(&copy).then_some(copy)),
-                Err(failure) => target = route.after(target, failure).await?,
             }
-        }
+        };
+        let copy = route.run(attempt).await?;
+        Ok(query.is_changed_by(&copy).then_some(copy))
     }
 
     /// Answers [`READ`].

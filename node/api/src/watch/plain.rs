@@ -199,7 +199,7 @@ impl<W: PlainWatch> Watcher<W> {
                 {
                     Box::pin(self.connect(self.deadline())).await?
                 }
-                result => result?,
+                result => self.keep_source(result?),
             },
             None => {
                 Box::pin(self.connect(self.deadline().min(self.service.deadline_of(self.caller)))).await?
@@ -244,13 +244,8 @@ impl<W: PlainWatch> Watcher<W> {
         let group = self.request.group();
         let bytes = self.request.encoded_len();
         let mut route = Route::new(&service.0.peers, self.caller, group, Needs::AnyReplica, deadline, bytes);
-        let mut target = route.first().await?;
-        loop {
-            match self.open(target, deadline).await {
-                Ok(response) => return Ok(response),
-                Err(failure) => target = route.after(target, failure).await?,
-            }
-        }
+        let opened = route.run(|target| self.open(target, deadline)).await?;
+        Ok(self.keep_source(opened))
     }
 
     /// Looks for a replica whose history reaches further back. After a restart, a node has almost none.
@@ -260,16 +255,18 @@ impl<W: PlainWatch> Watcher<W> {
         let mut nodes = service.0.peers.survey(self.request.group());
         while let Some((node, replica)) = nodes.next().await {
             if replica.is_ok()
-                && let Ok(response) = self.open(service.0.peers.target(node), deadline).await
-                && W::end(&response).is_none()
+                && let Ok(opened) = self.open(service.0.peers.target(node), deadline).await
             {
-                return Some(response);
+                let response = self.keep_source(opened);
+                if W::end(&response).is_none() {
+                    return Some(response);
+                }
             }
         }
         None
     }
 
-    async fn open(&mut self, target: Target, deadline: Instant) -> Result<W::Response, Failure> {
+    async fn open(&self, target: Target, deadline: Instant) -> Result<(Source, W::Response), Failure> {
         let source = match target {
             Target::Here => Source::Here(Feed::open(&self.service, &self.request, self.caller.stamp).await?),
             Target::Peer(peer) => Source::Peer(peer),
@@ -277,13 +274,13 @@ impl<W: PlainWatch> Watcher<W> {
         self.read(source, Duration::ZERO, deadline).await
     }
 
-    /// Reads a response, which is a progress mark if nothing changes within `wait`. Keeps a source that has answered.
+    /// Reads a response, which is a progress mark if nothing changes within `wait`.
     async fn read(
-        &mut self,
+        &self,
         mut source: Source,
         wait: Duration,
         deadline: Instant,
-    ) -> Result<W::Response, Failure> {
+    ) -> Result<(Source, W::Response), Failure> {
         let response = match &mut source {
             Source::Here(feed) => feed.next(&self.request, wait).await?,
             Source::Peer(peer) => {
@@ -304,8 +301,13 @@ impl<W: PlainWatch> Watcher<W> {
                 Box::pin(self.service.0.peers.forward(hop, &self.request)).await?
             }
         };
+        Ok((source, response))
+    }
+
+    /// Keeps a source that has answered for the next read, and returns its response.
+    fn keep_source(&mut self, (source, response): (Source, W::Response)) -> W::Response {
         self.source = Some(source);
-        Ok(response)
+        response
     }
 }
 

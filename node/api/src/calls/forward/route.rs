@@ -1,4 +1,4 @@
-//! Chooses the node for each attempt of a call, and decides whether there may be another attempt.
+//! The retry loop of routed calls: chooses the node for each attempt, and decides whether there may be another one.
 
 use super::PeerClient;
 use crate::caller::{Caller, Forwarding};
@@ -62,6 +62,32 @@ impl<'a> Route<'a> {
         Route { caller: Caller { waits_until: Some(clock::now()), ..self.caller }, ..self }
     }
 
+    /// Attempts the call on one target after another, until it succeeds or may not be retried. To end the call with a
+    /// failure that is neither retried nor translated, an attempt returns that failure inside `Ok`.
+    // With `AsyncFnMut`, the compiler cannot prove that the futures of the callers are `Send`.
+    pub async fn run<T, F: Future<Output = Result<T, Failure>>>(
+        &mut self,
+        attempt: impl FnMut(Target) -> F,
+    ) -> Result<T, Failure> {
+        let first = self.first().await?;
+        self.run_from(first, attempt).await
+    }
+
+    /// Like [`Route::run`], for a caller that has already asked for the [first](Route::first) target.
+    pub async fn run_from<T, F: Future<Output = Result<T, Failure>>>(
+        &mut self,
+        mut target: Target,
+        mut attempt: impl FnMut(Target) -> F,
+    ) -> Result<T, Failure> {
+        loop {
+            let failure = match attempt(target).await {
+                Ok(answer) => return Ok(answer),
+                Err(failure) => failure,
+            };
+            target = self.after(target, failure).await?;
+        }
+    }
+
     /// The target of the first attempt.
     pub async fn first(&mut self) -> Result<Target, Failure> {
         if self.caller.forwarding != Forwarding::On {
@@ -79,7 +105,7 @@ impl<'a> Route<'a> {
     }
 
     /// The target of the next attempt, or the failure that the caller gets.
-    pub async fn after(&mut self, tried: Target, mut failure: Failure) -> Result<Target, Failure> {
+    async fn after(&mut self, tried: Target, mut failure: Failure) -> Result<Target, Failure> {
         if self.caller.forwarding != Forwarding::On {
             return Err(Box::pin(self.peers.refer(self.caller, self.group, failure)).await);
         }

@@ -111,13 +111,7 @@ impl SplitClient {
         // Like a read, each call can be repeated after an unknown outcome.
         let mut route =
             Route::new(&self.peers, Caller::default(), group, Needs::FreshRead, clock::now() + TIMEOUT, 0);
-        let mut target = route.first().await?;
-        loop {
-            match self.call_target(target, group, call.clone()).await {
-                Ok(answer) => return Ok(answer),
-                Err(failure) => target = route.after(target, failure).await?,
-            }
-        }
+        route.run(|target| self.call_target(target, group, call.clone())).await
     }
 
     async fn call_target<A: Message + Default>(
