@@ -11,6 +11,7 @@ mod dial;
 mod disks;
 mod early_port;
 mod fair_queue;
+mod features;
 mod fence;
 mod forward;
 mod hello;
@@ -34,6 +35,7 @@ pub use cluster_time::ClusterTime;
 pub use disks::{Disks, begin_run};
 pub use dtkv_contract::records::unpack as unpack_records;
 pub use early_port::EarlyPort;
+pub use features::Feature;
 pub use forward::{ForwardHandler, ForwardedWrite, Forwarder, PROBE, WriteKind};
 pub use hello::Identity;
 pub use metrics::TransportMetrics;
@@ -46,7 +48,6 @@ use crate::tls::PortKind;
 use bytes::Bytes;
 use dtkv_host::network::Listener;
 use dtkv_node_base::clock;
-use dtkv_node_base::disk_format::FORMAT_ANNOTATIONS;
 use dtkv_node_base::failure::{Failure, Limit};
 use dtkv_node_base::ids::{GroupId, NodeId};
 use dtkv_node_base::peer_v1 as pb;
@@ -166,12 +167,8 @@ struct Peer {
     contact: Mutex<Contact>,
     /// The last reading of the peer's wall clock.
     clock: Mutex<Option<cluster_time::PeerClock>>,
-    /// Whether the peer said in its last hello that it answers roll calls. True until its first hello.
-    answers_roll_calls: AtomicBool,
-    /// Whether the peer's release knows receipts for snapshots.
-    sends_snapshot_receipts: AtomicBool,
-    /// The newest data format that the peer knows; 0 before the first contact.
-    data_format: AtomicU32,
+    /// The peer's last hello, which announces its features.
+    last_hello: RwLock<Option<pb::Hello>>,
     /// The data format that the peer wrote at its last hello; 0 if it has not reported one.
     written_format: AtomicU32,
 }
@@ -426,14 +423,10 @@ impl Transport {
         self.0.peer(peer).is_some_and(|peer| peer.control.is_connected())
     }
 
-    /// Whether this peer answers roll calls. Earlier releases do not.
-    pub fn answers_roll_calls(&self, peer: NodeId) -> bool {
-        self.0.peer(peer).is_none_or(|peer| peer.answers_roll_calls.load(Ordering::Relaxed))
-    }
-
-    /// The newest data format that this peer knows, as it last reported. The first call opens a stream to the peer.
+    /// The newest data format that this peer knows, as it last reported; 0 if it has not. The first call opens a stream
+    /// to the peer.
     pub fn data_format(&self, peer: NodeId) -> u32 {
-        self.0.watch(peer).data_format.load(Ordering::Relaxed)
+        self.0.watch(peer).last_hello.read().as_ref().map_or(0, |hello| hello.data_format)
     }
 
     /// The data format that this peer is known to write; 0 if it has not said.
@@ -530,9 +523,7 @@ impl Shared {
             tunnels: tunnel::Tunnels::default(),
             contact: Mutex::default(),
             clock: Mutex::default(),
-            answers_roll_calls: AtomicBool::new(true),
-            sends_snapshot_receipts: AtomicBool::new(false),
-            data_format: AtomicU32::new(0),
+            last_hello: RwLock::default(),
             written_format: AtomicU32::new(0),
         });
         if !self.stop.is_cancelled() {
@@ -606,18 +597,16 @@ impl Shared {
             self.disks.check(node, remembered);
         }
         // The hello of a snapshot has no report, whatever the release.
-        if theirs.access.is_some() || theirs.data_format < FORMAT_ANNOTATIONS {
+        if theirs.access.is_some() || !features::supports(Some(theirs), Feature::AccessReports) {
             self.options.entrance.peers.hear(node, theirs.access.as_ref());
         }
         self.heard(node);
         if let Some(peer) = self.peer(node) {
-            peer.answers_roll_calls.store(theirs.answers_roll_calls, Ordering::Relaxed);
-            peer.sends_snapshot_receipts.store(theirs.takes_snapshot_receipts, Ordering::Relaxed);
-            peer.data_format.store(theirs.data_format, Ordering::Relaxed);
+            *peer.last_hello.write() = Some(theirs.clone());
             peer.written_format.fetch_max(theirs.written_format, Ordering::Relaxed);
             peer.append.retry();
             peer.control.retry();
-            peer.forward_lanes().iter().for_each(|lane| lane.meet(theirs));
+            peer.forward_lanes().iter().for_each(|lane| lane.retry());
         }
         if let (Some(node), Some(inbound)) = (learned, self.inbound()) {
             inbound.address_changed(node);

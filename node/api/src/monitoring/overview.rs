@@ -16,6 +16,7 @@ use dtkv_health::{BackupsView, FindingKind, NodeReport, Reports};
 use dtkv_node_base::clock;
 use dtkv_node_base::failure::Failure;
 use dtkv_node_base::ids::NodeId;
+use dtkv_node_net::transport::Feature;
 use groups::GroupStatus;
 use keyspaces::KeyspaceStatus;
 use schemars::JsonSchema;
@@ -264,7 +265,7 @@ impl Service {
     fn missing_report(&self, node: NodeId, failure: &Failure) -> NodeReport {
         let transport = &self.0.transport;
         if failure.reason == Reason::Precondition
-            || transport.predates_forwarding(node) && transport.is_connected(node)
+            || !transport.supports(node, Feature::Forwarding) && transport.is_connected(node)
         {
             NodeReport::Outdated
         } else if transport.links().iter().any(|link| link.node_id == node.0 && dtkv_health::is_one_way(link))

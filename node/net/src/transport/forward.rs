@@ -17,7 +17,7 @@ pub use backlog::{ForwardedWrite, WriteKind};
 use super::call::{call, expired, unreachable};
 use super::metrics::lane_name;
 use super::peer_stream::Link;
-use super::{Peer, ReplySender, Shared, Transport};
+use super::{Feature, Peer, ReplySender, Shared, Transport};
 use backlog::{Bypass, Reservation};
 use dtkv_contract::v1::failure::Reason;
 use dtkv_node_base::clock;
@@ -47,8 +47,6 @@ pub type ForwardHandler = Arc<dyn Fn(Vec<pb::Message>, ReplySender) + Send + Syn
 /// The lane to one peer.
 #[derive(Debug, Default)]
 pub(super) struct ForwardLane {
-    /// Whether the peer offered the lane in its last hello. None before the first hello.
-    is_offered: Mutex<Option<bool>>,
     link: OnceLock<Arc<Link>>,
     health: Mutex<LaneHealth>,
     /// Locked during a probe, so that the writes that wait share it.
@@ -78,11 +76,21 @@ impl Peer {
     pub(super) fn forward_lanes(&self) -> [&ForwardLane; 3] {
         [&self.forward, &self.bypass, &self.bulk]
     }
+
+    /// The link of one of this peer's lanes, if it cannot be opened although the peer offers it. An open link gets no
+    /// pings while it is idle, so its silence means nothing.
+    pub(super) fn failed_link<'a>(&self, lane: &'a ForwardLane) -> Option<&'a Arc<Link>> {
+        lane.link.get().filter(|link| self.supports(Feature::Forwarding) && link.failure().is_some())
+    }
+
+    fn is_usable(&self, lane: &ForwardLane) -> bool {
+        self.failed_link(lane).is_none() && !lane.has_stalled()
+    }
 }
 
 impl ForwardLane {
-    pub fn meet(&self, theirs: &pb::Hello) {
-        *self.is_offered.lock() = Some(theirs.answers_forwarded);
+    /// Ends the backoff of the link, because the peer was heard.
+    pub fn retry(&self) {
         if let Some(link) = self.link.get() {
             link.retry();
         }
@@ -97,17 +105,8 @@ impl ForwardLane {
         }
     }
 
-    /// The link, if it cannot be opened. An open link gets no pings while it is idle, so its silence means nothing.
-    pub fn failed_link(&self) -> Option<&Arc<Link>> {
-        self.link.get().filter(|link| self.is_offered() == Some(true) && link.failure().is_some())
-    }
-
     fn has_stalled(&self) -> bool {
         self.link.get().is_some_and(|link| link.stalls() > 0)
-    }
-
-    fn is_usable(&self) -> bool {
-        self.failed_link().is_none() && !self.has_stalled()
     }
 
     /// Whether a large call may be in flight, or the lane has made progress within this time.
@@ -154,10 +153,6 @@ impl ForwardLane {
         let health = self.health.lock();
         if bytes >= LARGE_BYTES_MIN { health.large_delivered } else { health.delivered }
     }
-
-    fn is_offered(&self) -> Option<bool> {
-        *self.is_offered.lock()
-    }
 }
 
 impl Transport {
@@ -166,23 +161,18 @@ impl Transport {
         *self.0.forward_handler.write() = Some(handler);
     }
 
-    /// Whether the peer is known to run a release that answers no forwarded calls.
-    pub fn predates_forwarding(&self, peer: NodeId) -> bool {
-        self.0.predates_forwarding(peer)
-    }
-
     /// Whether calls can go directly to this peer. They should take another route if it is lost, cannot be dialled, or
     /// its lane has stalled. The bulk connection counts too, because its faults would also hit large calls.
     pub fn can_forward(&self, peer: NodeId) -> bool {
         self.0
             .peer(peer)
-            .is_none_or(|peer| !peer.is_lost() && peer.forward.is_usable() && peer.bulk.is_usable())
+            .is_none_or(|peer| !peer.is_lost() && peer.is_usable(&peer.forward) && peer.is_usable(&peer.bulk))
     }
 
     /// Whether the lane to this peer cannot be opened, or has stalled and a new connection has not helped.
     pub fn is_forwarding_jammed(&self, peer: NodeId) -> bool {
         let Some(peer) = self.0.peer(peer) else { return false };
-        (peer.forward.is_jammed(self.options().silent_pings_max) || peer.forward.failed_link().is_some())
+        (peer.forward.is_jammed(self.options().silent_pings_max) || peer.failed_link(&peer.forward).is_some())
             && !planted::has(Mistake::JammedLanesIgnored)
     }
 
@@ -200,7 +190,7 @@ impl Transport {
     /// Like [`Transport::forwarder`], for a renewal, or a lookup that renewals may wait for.
     pub fn urgent_forwarder(&self, to: NodeId) -> Forwarder<'_> {
         let usual = self.forwarder(to);
-        if usual.is_busy() && usual.peer.bypass.failed_link().is_none() {
+        if usual.is_busy() && usual.peer.failed_link(&usual.peer.bypass).is_none() {
             Forwarder { connection: Connection::Bypass, ..usual }
         } else {
             usual
@@ -212,7 +202,11 @@ impl Transport {
         let usual = self.forwarder(to);
         let Peer { forward: lane, bypass, backlog, .. } = &*usual.peer;
         backlog.forget_abandoned(lane.drained_until(), bypass.drained_until());
-        let is_usable = if write.may_renew { bypass.failed_link().is_none() } else { bypass.is_usable() };
+        let is_usable = if write.may_renew {
+            usual.peer.failed_link(bypass).is_none()
+        } else {
+            usual.peer.is_usable(bypass)
+        };
         // A large write needs a large probe, which could get stuck and block the renewals on the bypass.
         let may_block = write.bytes >= LARGE_BYTES_MIN && lane.may_drop_large();
         let bypass = if !is_usable || may_block {
@@ -334,7 +328,7 @@ impl Forwarder<'_> {
 
     async fn exchange(&self, message: pb::Message, deadline: Instant) -> Result<pb::Message, Failure> {
         let lane = self.lane();
-        while lane.is_offered().is_none() && !self.peer.is_lost() && clock::now() < deadline {
+        while !self.peer.has_sent_hello() && !self.peer.is_lost() && clock::now() < deadline {
             tokio::time::sleep(HELLO_INTERVAL).await;
         }
         let bytes = message.encoded_len();
@@ -405,16 +399,13 @@ impl Shared {
         }
     }
 
-    pub(super) fn predates_forwarding(&self, peer: NodeId) -> bool {
-        self.peer(peer).is_some_and(|peer| peer.forward.is_offered() == Some(false))
-    }
-
     pub(super) fn forward_link(self: &Arc<Self>, peer: &Peer) -> Result<Arc<Link>, Failure> {
-        match peer.forward.is_offered() {
-            Some(false) => return Err(unreachable(peer.node, "its release answers no forwarded calls")),
-            Some(true) if !peer.is_lost() => {}
-            // Fail early: a write that was not sent can go to the next leader.
-            _ => return Err(unreachable(peer.node, "it does not respond")),
+        if !peer.supports(Feature::Forwarding) {
+            return Err(unreachable(peer.node, "its release answers no forwarded calls"));
+        }
+        // Fail early: a write that was not sent can go to the next leader.
+        if !peer.has_sent_hello() || peer.is_lost() {
+            return Err(unreachable(peer.node, "it does not respond"));
         }
         let open = |name| self.open_forward_link(name, peer.node);
         let link = peer.forward.link.get_or_init(|| open(lane_name(pb::Lane::Forward)));

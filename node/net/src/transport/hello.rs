@@ -10,7 +10,7 @@ use dtkv_node_base::failure::Failure;
 use dtkv_node_base::ids::NodeId;
 use dtkv_node_base::peer_v1 as pb;
 
-/// Never changes. A new capability gets a new field in the hello; see `peer.proto`.
+/// Never changes. A new capability gets a new field in the hello, and a rule in `features`.
 const PROTOCOL_VERSION: u32 = 1;
 
 const RELEASE: &str = env!("CARGO_PKG_VERSION");

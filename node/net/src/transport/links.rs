@@ -22,7 +22,7 @@ impl Transport {
 
 impl Peer {
     fn report(&self, address: Option<String>, ping_interval: Duration) -> v1::PeerLink {
-        let lanes = || [&self.control, &self.append].into_iter().chain(self.forward.failed_link());
+        let lanes = || [&self.control, &self.append].into_iter().chain(self.failed_link(&self.forward));
         let silence_of = |link: &Arc<Link>| link.undialled().map_or_else(|| link.silence(), |(time, _)| time);
         let silence = if planted::has(Mistake::LinkJudgedByContact) {
             self.last_contact().unwrap_or_default()

@@ -2,15 +2,13 @@
 //!
 //! A silent peer gets no forwarded calls. Whether its groups need new leaders is decided by the roll calls, not here.
 
-use super::{Peer, Shared, clock_offset};
+use super::{Feature, Peer, Shared, clock_offset};
 use dtkv_host::network;
 use dtkv_node_base::clock;
-use dtkv_node_base::disk_format::FORMAT_ANNOTATIONS;
 use dtkv_node_base::peer_v1 as pb;
 use dtkv_node_base::planted::{self, Mistake};
 use dtkv_node_base::supervisor::Task;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 use tokio::time::MissedTickBehavior;
 
@@ -103,7 +101,7 @@ fn report_access(shared: &Shared) {
     let message =
         pb::Message { body: Some(pb::message::Body::AccessReport(report)), ..pb::Message::default() };
     for peer in shared.peers() {
-        if peer.control.is_connected() && peer.data_format.load(Ordering::Relaxed) >= FORMAT_ANNOTATIONS {
+        if peer.control.is_connected() && peer.supports(Feature::AccessReports) {
             drop(peer.control.send(message.clone()));
         }
     }

@@ -10,7 +10,7 @@ use super::metrics::{LaneMetrics, lane_name};
 use super::queue::{AppendBudget, BatchStream, Outbound, QueueLimits};
 use super::tunnel::TunnelRequester;
 use super::wire::Meter;
-use super::{Shared, clock_offset};
+use super::{Feature, Shared, clock_offset};
 use crate::tls::Loaded;
 use dtkv_host::backoff::Backoff;
 use dtkv_node_base::clock;
@@ -386,7 +386,9 @@ impl Link {
         if basis.identity.cluster_id.is_empty() {
             return Err("this node has not joined a cluster yet".to_owned().into());
         }
-        if self.lane == pb::Lane::Forward && shared.predates_forwarding(self.peer) {
+        if self.lane == pb::Lane::Forward
+            && shared.peer(self.peer).is_some_and(|peer| !peer.supports(Feature::Forwarding))
+        {
             return Err("it was downgraded to a release without forwarding".to_owned().into());
         }
         shared.check_may_dial(self.peer).map_err(|Refusal { message, .. }| message)?;

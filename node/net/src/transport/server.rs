@@ -2,6 +2,7 @@
 
 use super::admission::{DUPLICATE, UNDECIDED};
 use super::clock_offset::CLOCK_NONCE;
+use super::features::{Feature, supports};
 use super::hello::{self, Refusal, check_and_store};
 use super::queue::{BatchStream, Outbound, PushError, Replies};
 use super::tunnel::TunnelRequester;
@@ -200,7 +201,7 @@ impl PeerService {
         // Both ends watch whether the other one is alive.
         let peer = shared.watch(from);
         let cut = shared.stop.child_token();
-        if lane == pb::Lane::Control && theirs.opens_tunnels {
+        if lane == pb::Lane::Control && supports(Some(theirs), Feature::Tunnels) {
             peer.tunnels.set_requester(TunnelRequester { answers: outbound.clone(), closed: cut.clone() });
         }
         Ok(Arc::new(Connection { from, lane, outbound, cut, tap: None }))

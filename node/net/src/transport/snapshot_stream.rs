@@ -2,6 +2,7 @@
 
 use super::call::unreachable;
 use super::dial::{Dialled, describe};
+use super::features::{Feature, supports};
 use super::server::Caller;
 use super::wire::Meter;
 use super::{Shared, SnapshotSink, Transport};
@@ -392,7 +393,7 @@ pub(super) async fn send(
         shared,
         progress: progress.clone(),
         header: Some(header),
-        accepted: peer.sends_snapshot_receipts.load(Ordering::Relaxed).then_some(accepted),
+        accepted: peer.supports(Feature::SnapshotReceipts).then_some(accepted),
         chunks,
         record_bytes: 0,
         end: Some(pb::SnapshotEnd::default()),
@@ -449,11 +450,12 @@ pub(super) async fn receive(
     let group = GroupId(header.group_id);
     let sink = inbound.snapshot(NodeId(theirs.node_id), header).await.map_err(|f| status(shared, &f))?;
     let outdated = sink.outdated();
+    let takes_receipts = supports(Some(&theirs), Feature::SnapshotReceipts);
     let taken = tokio::select! {
         () = shared.stop.cancelled() => Err(Status::unavailable("the node is stopping")),
         reply = outdated => Ok(reply),
         taken = fill(shared, stream, sink) => taken,
-        never = send_receipts(shared, &caller.meter, NodeId(theirs.node_id), group), if theirs.takes_snapshot_receipts => match never {},
+        never = send_receipts(shared, &caller.meter, NodeId(theirs.node_id), group), if takes_receipts => match never {},
     };
     taken.inspect_err(|status| {
         shared.metrics.snapshots_refused.inc();

@@ -8,7 +8,6 @@ use dtkv_contract::keyspace::catalog::LAYOUT_PREFIX;
 use dtkv_contract::keyspace::numbers_of;
 use dtkv_contract::v1;
 use dtkv_node_base::clock;
-use dtkv_node_base::disk_format::FORMAT_SPLITS;
 use dtkv_node_base::failure::Failure;
 use dtkv_node_base::ids::{FlowId, GroupId, NodeId};
 use dtkv_node_base::peer_v1 as peer;
@@ -17,7 +16,7 @@ use dtkv_node_base::planted::{self, Mistake};
 use dtkv_node_base::storage_v1 as pb;
 use dtkv_node_base::supervisor::Task;
 use dtkv_node_engine::{Durability, Write};
-use dtkv_node_net::transport::ReplySender;
+use dtkv_node_net::transport::{Feature, ReplySender};
 use futures::future::join_all;
 use std::io;
 use std::sync::Weak;
@@ -156,7 +155,7 @@ impl Store {
     /// The layout hash for a lost replica of a shard or the catalog. The child of a split needs its origin, which only
     /// its other replicas know. Returns None if the leader does not answer.
     async fn lost_layout(&self, leader: NodeId, group_id: u32, generation: u64) -> Option<String> {
-        let is_before_splits = (1..FORMAT_SPLITS).contains(&self.0.transport.data_format(leader));
+        let is_before_splits = !self.0.transport.supports(leader, Feature::LayoutQueries);
         if is_before_splits || numbers_of(group_id).is_none_or(|(_, shard)| shard == 0) {
             return Some(LAYOUT_PREFIX.to_owned());
         }

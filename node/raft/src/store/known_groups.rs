@@ -11,12 +11,12 @@ use bytes::Bytes;
 use dtkv_contract::keyspace::{CATALOG_GROUP, numbers_of};
 use dtkv_contract::known_groups::{self, rank};
 use dtkv_contract::v1;
-use dtkv_node_base::disk_format::FORMAT_INHERITED_TTLS;
 use dtkv_node_base::failure::Failure;
 use dtkv_node_base::ids::NodeId;
 use dtkv_node_base::peer_v1::message::Body;
 use dtkv_node_base::supervisor::Task;
 use dtkv_node_base::{peer_v1 as peer, storage_v1 as pb};
+use dtkv_node_net::transport::Feature;
 use futures::future::join_all;
 use prost::Message;
 use std::sync::Weak;
@@ -25,8 +25,6 @@ use xxhash_rust::xxh3::xxh3_64;
 
 const COMPARE_INTERVAL: Duration = Duration::from_secs(2);
 const COMPARE_TIMEOUT: Duration = Duration::from_secs(1);
-/// Releases that do not know this data format refuse the comparison.
-const FORMAT_COMPARED: u32 = FORMAT_INHERITED_TTLS;
 
 /// The list of all groups must fit into one response.
 const GROUPS_MAX: usize = 200_000;
@@ -136,7 +134,7 @@ impl Store {
             }
         };
         let mut peers = self.connected_peers();
-        peers.retain(|node| transport.data_format(*node) >= FORMAT_COMPARED);
+        peers.retain(|node| transport.supports(*node, Feature::GroupRecords));
         join_all(peers.into_iter().map(share)).await;
     }
 

@@ -16,7 +16,7 @@ use dtkv_node_base::peer_v1 as pb;
 use dtkv_node_base::peer_v1::message::Body;
 use dtkv_node_base::planted::{self, Mistake};
 use dtkv_node_base::supervisor::Task;
-use dtkv_node_net::transport::ReplySender;
+use dtkv_node_net::transport::{Feature, ReplySender};
 use parking_lot::MutexGuard;
 use rustc_hash::{FxHashMap, FxHashSet};
 use std::collections::{BTreeMap, BTreeSet};
@@ -157,7 +157,7 @@ impl Store {
         let message = pb::Message { body: Some(Body::RollCall(roll.clone())), ..pb::Message::default() };
         let sent = dtkv_node_base::clock::now();
         let answer = self.0.transport.call_within(timeout, node, pb::Lane::Control, message).await;
-        let is_earlier = !self.0.transport.answers_roll_calls(node);
+        let is_earlier = !self.0.transport.supports(node, Feature::RollCalls);
         if is_earlier && self.0.transport.last_contact(node).is_some_and(|silence| silence < timeout / 2) {
             self.hear_answer(node);
         }

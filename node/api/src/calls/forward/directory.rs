@@ -7,6 +7,7 @@ use dtkv_node_base::failure::Failure;
 use dtkv_node_base::ids::{GroupId, NodeId};
 use dtkv_node_base::peer_v1 as pb;
 use dtkv_node_base::peer_v1::message::Body;
+use dtkv_node_net::transport::Feature;
 use futures::stream::FuturesUnordered;
 use futures::{Stream, StreamExt};
 use parking_lot::Mutex;
@@ -129,7 +130,7 @@ impl PeerClient {
                 }
                 Ok(state) => replicas.push((node, state)),
                 Err(failure) if failure.reason == Reason::GroupNotFound => others.push(node),
-                Err(_) if self.transport.predates_forwarding(node) => {}
+                Err(_) if !self.transport.supports(node, Feature::Forwarding) => {}
                 Err(failure) => obstacle = Some(failure.message),
             }
         }

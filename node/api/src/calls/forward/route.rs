@@ -9,6 +9,7 @@ use dtkv_host::backoff::Backoff;
 use dtkv_node_base::clock;
 use dtkv_node_base::failure::Failure;
 use dtkv_node_base::ids::{GroupId, NodeId};
+use dtkv_node_net::transport::Feature;
 use std::time::{Duration, Instant};
 
 /// The delays from the second retry on. The first retry follows at once.
@@ -118,7 +119,7 @@ impl<'a> Route<'a> {
             return Err(for_caller(failure));
         }
         if let Target::Peer(peer) = tried
-            && self.peers.transport.predates_forwarding(peer)
+            && !self.peers.transport.supports(peer, Feature::Forwarding)
         {
             self.peers.directory.forget(self.group);
             return Err(Failure::not_leader(self.group, Some(peer)));

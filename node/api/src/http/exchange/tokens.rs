@@ -10,6 +10,7 @@ use bytes::Bytes;
 use dtkv_contract::v1;
 use dtkv_node_base::disk_format::FORMAT_ANNOTATIONS;
 use dtkv_node_base::ids::NodeId;
+use dtkv_node_net::transport::Feature;
 use dtkv_text::url_token;
 
 /// By default, nginx has 4 KiB for all headers of a response, and answers 502 beyond that.
@@ -37,7 +38,7 @@ impl Exchange {
     fn is_upgrading(&self) -> bool {
         let node = &self.service.0;
         let is_earlier =
-            |id: NodeId| id != node.store.node_id() && node.transport.data_format(id) < FORMAT_ANNOTATIONS;
+            |id: NodeId| id != node.store.node_id() && !node.transport.supports(id, Feature::UrlTokens);
         node.engine.format() < FORMAT_ANNOTATIONS
             && self.service.0.peers.nodes().iter().any(|other| is_earlier(NodeId(other.node_id)))
     }

@@ -100,7 +100,7 @@ async fn is_understood_when_it_answers() {
     assert_eq!(a.transport.links()[0].clock_offset_ms, None);
     // It would answer this as well, if it got it.
     let failure = a.transport.forward(NodeId(2), vote(7), clock::now() + WAIT_TIMEOUT).await.unwrap_err();
-    assert!(!failure.outcome_unknown && a.transport.predates_forwarding(NodeId(2)), "{failure}");
+    assert!(!failure.outcome_unknown && !a.transport.supports(NodeId(2), Feature::Forwarding), "{failure}");
     serving.abort();
 }
 

@@ -3,6 +3,7 @@
 
 use crate::group::Group;
 use dtkv_node_base::ids::NodeId;
+use dtkv_node_net::transport::Feature;
 use futures::FutureExt;
 use openraft::async_runtime::WatchReceiver;
 use parking_lot::Mutex;
@@ -57,6 +58,6 @@ impl Group {
         let metrics = self.0.raft.server_metrics();
         let metrics = metrics.borrow_watched();
         let mut members = metrics.membership_config.membership().nodes().map(|(node, _)| *node);
-        members.any(|node| !self.0.transport.answers_roll_calls(node))
+        members.any(|node| !self.0.transport.supports(node, Feature::RollCalls))
     }
 }
