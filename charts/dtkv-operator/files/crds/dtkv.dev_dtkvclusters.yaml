@@ -121,7 +121,6 @@ spec:
                       url:
                         description: The issuer, exactly as in the claim iss. Nodes fetch its keys by discovery.
                         maxLength: 1024
-                        pattern: ^https://
                         type: string
                       userClaim:
                         description: Claim that names the user. Defaults to email.
@@ -132,6 +131,11 @@ spec:
                     - audiences
                     - url
                     type: object
+                    x-kubernetes-validations:
+                    - message: spec.access.oidc.url must begin with https://
+                      rule: self.url.startsWith('https://')
+                    - message: spec.access.oidc.ca and spec.access.oidc.keys cannot be combined
+                      rule: "!has(self.ca) || !has(self.keys)"
                 type: object
               autoscale:
                 description: >-

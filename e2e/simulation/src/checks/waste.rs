@@ -60,7 +60,7 @@ pub(super) fn record_entries(incarnation: Incarnation, from: ProcessId, append: 
             return;
         }
         let to = trace::running();
-let term = append.vote.unwrap_or_default().term;
+        let term = append.vote.unwrap_or_default().term;
         let dialled = network::with(|network| network.dialled(from, to));
         for index in append.entries.iter().map(|entry| entry.log_id.unwrap_or_default().index) {
             let count = counts.crossings.entry(Crossing { incarnation, term, index, to, dialled }).or_default();

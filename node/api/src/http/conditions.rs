@@ -58,10 +58,10 @@ fn indexes(tags: &[Tag]) -> Vec<u64> {
 
 fn never_matches(tags: &[Tag]) -> ProblemDetails {
     ProblemDetails::from(Code::CasMismatch).because(if tags.contains(&Tag::Weak) {
-"If-Match has a weak ETag, as a compressing proxy makes it, and so never matches; send update_index, or leave out W/"
-} else {
-"If-Match names no ETag of a node; send the ETag or the update_index of a read"
-})
+        "If-Match has a weak ETag, as a compressing proxy makes it, and so never matches; send update_index, or leave out W/"
+    } else {
+        "If-Match names no ETag of a node; send the ETag or the update_index of a read"
+    })
 }
 
 impl Conditions {

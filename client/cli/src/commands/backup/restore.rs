@@ -144,13 +144,13 @@ fn restored_report(backup: &Backup, outcome: &Outcome) -> Confirmation {
     }));
     if voters.iter().any(|it| it.voters < it.wanted) {
         lines.push(if *leaves_voters {
-"an operator adds the other voters; without one, repeat this without --seeds-only".to_owned()
-} else {
-format!(
+            "an operator adds the other voters; without one, repeat this without --seeds-only".to_owned()
+        } else {
+            format!(
                 "there are too few nodes ({}). Add more with dtkv cluster add-nodes, and repeat this with the URL above",
                 nodes(eligible_nodes)
             )
-});
+        });
     }
     let (replaced, lacking) = match standing {
         RestoreStatus::Finished(replaced) => (replaced.as_deref(), None),
