@@ -45,7 +45,8 @@ func (s *Store) Watch(ctx context.Context, key string) iter.Seq2[Event, error] {
 // WatchFrom is like [Store.Watch], but continues at the cursor of an earlier watch of the same key. It begins with the
 // state only if the cursor is empty, or the nodes no longer have the changes since.
 //
-// It never skips a change. It may repeat a few if the key is above the partitions, or the cursor is that of a resync.
+// It never skips a change. It may repeat a few if the key is above the partitions (it has fewer segments than the
+// partition depth of the keyspace), or the cursor is that of a resync.
 func (s *Store) WatchFrom(ctx context.Context, key string, cursor Cursor) iter.Seq2[Event, error] {
 	return func(yield func(Event, error) bool) {
 		from, err := cursor.position()

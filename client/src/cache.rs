@@ -39,7 +39,8 @@ pub struct Cache {
 }
 
 impl Group {
-    /// Loads a directory, and keeps the copy current. The key need not exist, and may be above the partitions.
+    /// Loads a directory, and keeps the copy current. The key need not exist, and may be
+    /// [above the partitions](crate#keys-above-the-partitions).
     ///
     /// ```no_run
     /// # async fn example(config: dtkv_client::Group) -> Result<(), dtkv_client::Error> {

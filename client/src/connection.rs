@@ -59,12 +59,12 @@ impl ClusterId {
     fn learn(&self, response: Response<Body>) -> Response<Body> {
         let Some(theirs) = response.headers().get(METADATA) else { return response };
         let ours = &self.id.write().get_or_insert_with(|| theirs.clone()).clone();
-        if theirs == ours { response } else { refusal(theirs, ours).into_http() }
+        if theirs == ours { response } else { cluster_mismatch(theirs, ours).into_http() }
     }
 }
 
 /// The failure that the node returns for all later requests. It may have carried out this one, which named no cluster.
-fn refusal(theirs: &HeaderValue, ours: &HeaderValue) -> Status {
+fn cluster_mismatch(theirs: &HeaderValue, ours: &HeaderValue) -> Status {
     let [theirs, ours] = [theirs, ours].map(|id| String::from_utf8_lossy(id.as_bytes()));
     let failure = Failure { outcome_unknown: true, ..mismatch(&theirs, &ours) };
     Status::with_details(

@@ -188,7 +188,8 @@ impl Group {
     }
 
     /// Like [`Group::list`], at an earlier moment. The nodes are as for [`Group::get_at`], and a recursive listing leaves out
-    /// the directories above the partitions. A page may be short or empty although its continuation leads to more.
+    /// the directories [above the partitions](crate#keys-above-the-partitions).
+    /// A page may be short or empty although its continuation leads to more.
     ///
     /// # Errors
     /// Those of [`Group::list`], and see [the module](self).

@@ -34,6 +34,12 @@
 //! change, and reconnects. [`Client`] and [`Group`] are cheap to clone and can be shared between tasks. The client
 //! sends concurrent calls together, so make many calls at once for a high throughput.
 //!
+//! # Keys above the partitions
+//!
+//! A key with fewer segments than a partition is *above the partitions*. With partitions of two segments, `users.ann.cart`
+//! is in the partition `users.ann`, and `users` is above the partitions. Such a key is a directory that exists while
+//! something is below it. It can span shards, so it has no index, and changes below it are ordered only within a partition.
+//!
 //! # Services
 //! | need | call |
 //! |---|---|

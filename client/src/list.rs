@@ -16,7 +16,7 @@ impl Group {
     /// # Errors
     /// Refused with `NotFound`, or with `ParentNotDir` if the key names a value. See also [`Group`](Group#errors).
     pub async fn list(&self, key: impl AsRef<[u8]>, options: ListOptions) -> Result<Page, Error> {
-        page(self, Bytes::copy_from_slice(key.as_ref()), options).await
+        list_page(self, Bytes::copy_from_slice(key.as_ref()), options).await
     }
 
     /// Reads a whole directory as a stream, which ends after the first error. Pages are read one after the other, so
@@ -33,7 +33,7 @@ impl Group {
     }
 }
 
-async fn page(group: &Group, key: Bytes, options: ListOptions) -> Result<Page, Error> {
+async fn list_page(group: &Group, key: Bytes, options: ListOptions) -> Result<Page, Error> {
     check_key_or_root(&key).map_err(Error::refused)?;
     group.call_at(&key, |group| read_page(group, key.clone(), options.clone())).await
 }
@@ -84,7 +84,7 @@ fn all(group: Group, key: Bytes, options: ListOptions) -> BoxStream<'static, Res
         let key = key.clone();
         async move {
             let Some(options) = next else { return Ok(None) };
-            let page = page(&group, key, options.clone()).await?;
+            let page = list_page(&group, key, options.clone()).await?;
             let next = page.continuation.map(|token| ListOptions { continuation: Some(token), ..options });
             Ok::<_, Error>(Some((stream::iter(page.nodes.into_iter().map(Ok)), next)))
         }

@@ -341,7 +341,8 @@ impl StateWatch {
     /// # Errors
     /// The watch recovers from failures of nodes and connections. It ends after an error that is not transient:
     /// - `Refused` with `InvalidKey` or `KeyTooLong`.
-    /// - `Refused` with `AbovePartition`: only events can be watched above the partitions of a keyspace.
+    /// - `Refused` with `AbovePartition`: only events can be watched
+    ///   [above the partitions](crate#keys-above-the-partitions) of a keyspace.
     /// - `Refused` with `IndexAhead`: the group has not reached [`StateWatchOptions::known_index`], which probably
     ///   belongs to another group.
     /// - `DidNotHappen` with the reason `KeyspaceNotFound`, `GroupNotFound` or `ClusterMismatch`.

@@ -146,7 +146,7 @@ fn plain_spec(definition: CustomResourceDefinition) -> serde_json::Result<Value>
     let mut definition = Definition::new(definition)?.value;
     let mut spec =
         definition["spec"]["versions"][0]["schema"]["openAPIV3Schema"]["properties"]["spec"].take();
-    plain(&mut spec);
+    to_json_schema(&mut spec);
     Ok(spec)
 }
 
@@ -158,7 +158,7 @@ fn or_null(kind: &mut Value) {
 }
 
 /// Turns an OpenAPI schema of Kubernetes into a plain JSON schema.
-fn plain(schema: &mut Value) {
+fn to_json_schema(schema: &mut Value) {
     let Some(fields) = schema.as_object_mut() else {
         return;
     };
@@ -173,10 +173,10 @@ fn plain(schema: &mut Value) {
         !name.starts_with("x-kubernetes-") && !["default", "format", "description"].contains(&name.as_str())
     });
     for inner in ["items", "additionalProperties"] {
-        fields.get_mut(inner).into_iter().for_each(plain);
+        fields.get_mut(inner).into_iter().for_each(to_json_schema);
     }
     let properties = fields.get_mut("properties").and_then(Value::as_object_mut);
-    properties.into_iter().flat_map(Map::values_mut).for_each(plain);
+    properties.into_iter().flat_map(Map::values_mut).for_each(to_json_schema);
 }
 
 /// Normalizes a schema as the API server does, and makes its descriptions readable: no nulls for absent fields, no

@@ -43,10 +43,10 @@ struct Inner {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Machine {
     /// The machine's `Node` object exists.
-    There {
+    Present {
         cordoned: bool,
         /// Whether Kubernetes receives the machine's heartbeats.
-        is_heard: bool,
+        is_reachable: bool,
         zone: Option<String>,
     },
     /// The machine has no object, but may only be registering again. Its pods may still run.
@@ -67,11 +67,11 @@ impl Machines {
     #[cfg(test)]
     pub fn watch(client: Client, stop: tokio_util::sync::CancellationToken) -> Machines {
         let machines = Machines::unwatched(client);
-        tokio::spawn(stop.run_until_cancelled_owned(machines.clone().keep()));
+        tokio::spawn(stop.run_until_cancelled_owned(machines.clone().watch_forever()));
         machines
     }
 
-    /// An empty cache, which knows no machines until [`Machines::keep`] runs.
+    /// An empty cache, which knows no machines until [`Machines::watch_forever`] runs.
     pub(crate) fn unwatched(client: Client) -> Machines {
         let (known, volumes, losses) = Default::default();
         Machines(Arc::new(Inner { client, known, volumes, losses }))
@@ -87,9 +87,9 @@ impl Machines {
     }
 
     /// The zones where pods with these needs can run. Zones whose machines are all too small count only if there are
-    /// fewer than `least` others.
-    pub fn zones(&self, topology_key: &str, needs: &Needs, least: usize) -> BTreeSet<String> {
-        self.0.known.lock().zones(topology_key, needs, least, Instant::now())
+    /// fewer than `zones_min` others.
+    pub fn zones(&self, topology_key: &str, needs: &Needs, zones_min: usize) -> BTreeSet<String> {
+        self.0.known.lock().zones(topology_key, needs, zones_min, Instant::now())
     }
 
     /// Whether the operator's role lacks the permission to read machines.

@@ -16,11 +16,11 @@ pub struct Context {
 }
 
 impl Context {
-    /// Connects to the cluster. `is_one_write` says whether the connection will send exactly one write.
-    pub async fn connect(settings: Settings, is_one_write: bool) -> Result<Context, CommandError> {
+    /// Connects to the cluster. `sends_single_write` says whether the connection will send exactly one write.
+    pub async fn connect(settings: Settings, sends_single_write: bool) -> Result<Context, CommandError> {
         // For exactly-once writes, the store keeps a deduplication session for an hour. That is too costly for a single
         // write under a random id: a script that calls dtkv often would evict the sessions of long-running clients.
-        let is_numbered = settings.owner.is_some() || !is_one_write;
+        let is_numbered = settings.owner.is_some() || !sends_single_write;
         let client = connect(client_builder().exactly_once(is_numbered), &settings).await?;
         Ok(Context { client, settings })
     }
@@ -136,16 +136,22 @@ pub async fn configured(builder: ClientBuilder, settings: &Settings) -> Result<C
         .connect_timeout(settings.timeout)
         .address_map(settings.address_map.clone())
         .consistency(settings.freshness.into());
-    let builder = settings.owner.iter().fold(builder, |builder, owner| builder.owner(&owner.to_string()));
+    let builder = match &settings.owner {
+        Some(owner) => builder.owner(&owner.to_string()),
+        None => builder,
+    };
     match &settings.credentials {
         Credentials::Default => Ok(builder),
         Credentials::Named(directory) => Ok(builder.credentials(directory)),
         Credentials::Command(command, directory) => {
-            let builder = directory.iter().fold(builder, ClientBuilder::credentials);
+            let builder = match directory {
+                Some(directory) => builder.credentials(directory),
+                None => builder,
+            };
             command
                 .configure(builder)
                 .await
-                .map_err(|problem| CommandError::usage(problem).then("Run it yourself to see why."))
+                .map_err(|problem| CommandError::usage(problem).with_advice("Run it yourself to see why."))
         }
         Credentials::None => Ok(builder.without_credentials()),
     }
@@ -155,7 +161,7 @@ pub async fn configured(builder: ClientBuilder, settings: &Settings) -> Result<C
 pub fn advised(e: Error, settings: &Settings) -> CommandError {
     // Other endpoints would not help with these.
     if e.has_unusable_credentials() || matches!(e.reason(), Reason::Unauthenticated | Reason::Forbidden) {
-        return CommandError::from(e).then(settings.credentials.advice());
+        return CommandError::from(e).with_advice(settings.credentials.advice());
     }
     let question = if e.kind() == ErrorKind::InvalidRequest { "" } else { "Is a node running there? " };
     let error = CommandError::from(e);

@@ -30,7 +30,7 @@ pub fn main() -> Exit {
 /// Prints a failure on standard error and returns its exit code.
 pub fn report(result: Result<Exit, CommandError>, only_reads: bool) -> Exit {
     result.unwrap_or_else(|error| {
-        let error = error.of_command(only_reads);
+        let error = error.classify_io_error(only_reads);
         output::log(&error.message);
         error.exit
     })
@@ -41,7 +41,7 @@ fn run(cli: Cli) -> Result<Exit, CommandError> {
         return completions(shell);
     }
     #[cfg(target_os = "linux")]
-    if let Some(killed) = with_keeper(&cli.command)
+    if let Some(killed) = error_if_keeper_killed(&cli.command)
         && !commands::process::front::is_keeper()?
     {
         return commands::process::front::run(killed);
@@ -54,7 +54,7 @@ fn run(cli: Cli) -> Result<Exit, CommandError> {
         runtime.worker_threads(1).max_blocking_threads(3);
     }
     let runtime =
-        runtime.enable_all().build().map_err(|error| CommandError::from(error).without_changes())?;
+        runtime.enable_all().build().map_err(|error| CommandError::from(error).io_as_definite_failure())?;
     let result = execute(&runtime, settings, cli.command);
     runtime.shutdown_timeout(SHUTDOWN_TIMEOUT);
     result
@@ -76,15 +76,16 @@ fn execute(runtime: &Runtime, settings: Settings, command: Command) -> Result<Ex
             runtime.block_on(bench::suite::run(&settings, &args))
         }
         command => runtime.block_on(async {
-            let context = Context::connect(settings, is_one_write(&command)).await?;
+            let context = Context::connect(settings, sends_single_write(&command)).await?;
             dispatch(&context, command).await
         }),
     }
 }
 
-/// If the command runs in a keeper process, returns the error to report when that process is killed.
+/// Some commands run in a child process, the *keeper*, so that what they start never outlives `dtkv`; see
+/// `commands::process::front`. Returns the error to report if the keeper is killed, or `None` if the command needs none.
 #[cfg(target_os = "linux")]
-fn with_keeper(command: &Command) -> Option<CommandError> {
+fn error_if_keeper_killed(command: &Command) -> Option<CommandError> {
     match command {
         Command::Lock(_) => Some(lock::killed()),
         Command::Run(_) => Some(commands::process::killed()),
@@ -104,8 +105,8 @@ fn is_service(command: &Command) -> bool {
     }
 }
 
-/// Whether the command sends exactly one write.
-fn is_one_write(command: &Command) -> bool {
+/// Whether the command sends exactly one write, which is not worth a deduplication session; see [`Context::connect`].
+fn sends_single_write(command: &Command) -> bool {
     matches!(
         command,
         Command::Put(_)
@@ -133,7 +134,7 @@ pub fn dispatch(context: &Context, command: Command) -> CommandFuture<'_> {
         return start(context, command);
     }
     Box::pin(async move {
-        let context = rate_limits::for_pages(context).await;
+        let context = rate_limits::with_paging_timeout(context).await;
         start(&context, command).await
     })
 }
@@ -161,8 +162,8 @@ fn start(context: &Context, command: Command) -> CommandFuture<'_> {
         Command::Rm(args) => Box::pin(keys::rm(context, args)),
         Command::Mkdir(args) => Box::pin(keys::mkdir(context, args)),
         Command::Cas(args) => Box::pin(keys::cas(context, args)),
-        Command::Cp(args) => Box::pin(copy::run(context, args, false)),
-        Command::Mv(args) => Box::pin(copy::run(context, args, true)),
+        Command::Cp(args) => Box::pin(copy::cp(context, args)),
+        Command::Mv(args) => Box::pin(copy::mv(context, args)),
         Command::History(args) => Box::pin(history::run(context, args)),
         Command::Diff(args) => Box::pin(history::diff::run(context, args)),
         Command::Rollback(args) => Box::pin(history::rollback::run(context, args)),

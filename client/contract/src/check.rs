@@ -126,6 +126,7 @@ fn wait_ms(op: &Op<'_>) -> u64 {
 
 /// A compare-and-set that expects no node must store a value.
 fn check_new_value(op: &Op<'_>) -> Result<(), Code> {
+    // No node has the index 0, so expecting it means that the key must not exist.
     let must_not_exist = op.expect_index.map_or(op.expect.is_none(), |index| index == 0);
     match (op.has_new_value, must_not_exist) {
         (true, _) => check_value_with(op.value, op.uses_empty_value()),

@@ -102,7 +102,8 @@ impl Keyspace {
             && self.shard(0).is_valid()
     }
 
-    /// The number of the shard that has this key; None if the key is above the partitions.
+    /// The number of the shard that has this key; None if the key is above the partitions, that is, has fewer segments
+    /// than the partition depth.
     #[inline]
     pub fn shard_of(&self, key: &[u8]) -> Option<u32> {
         let partition = partition::of(key, self.partition_depth)?;

@@ -44,7 +44,7 @@ use std::time::SystemTime;
 /// A replica that lacks more committed entries is behind. Under load, a healthy one lacks a few dozen.
 pub const LAG_ENTRIES_MAX: u64 = dtkv_planner::membership::LAG_ENTRIES_MAX;
 /// A peer, a disk or a commit that takes longer than this, in ms, is a fault. Nodes ping each other several times a
-/// second, also for parked groups.
+/// second, also for parked (quiesced) groups.
 pub const WAIT_MS_MAX: u64 = 5_000;
 /// A disk whose syncs usually take this long, in ms, is slow. Elections then take several seconds.
 pub const SLOW_SYNC_MS: u64 = 500;

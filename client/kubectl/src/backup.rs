@@ -27,7 +27,7 @@ pub async fn run(
         BackupCommand::Ls => {
             list(kubernetes.api().list(&ListParams::default()).await.map_err(from_api)?.items)
         }
-        BackupCommand::Show { name } => page(kubernetes, &kubernetes.get(&name).await?).await,
+        BackupCommand::Show { name } => describe(kubernetes, &kubernetes.get(&name).await?).await,
     };
     output::print(&report, global.output)?;
     Ok(Exit::Done)
@@ -53,7 +53,7 @@ async fn create(kubernetes: &Kubernetes, args: BackupArgs) -> Result<Confirmatio
     }
     match backup.phase() {
         BackupPhase::Failed => Err(CommandError::failed(format!("{name} has failed: {}", message(&backup)))),
-        _ => Ok(page(kubernetes, &backup).await),
+        _ => Ok(describe(kubernetes, &backup).await),
     }
 }
 
@@ -67,8 +67,9 @@ fn specification(
     schedules.retain(|it| {
         it.spec.cluster_ref.name == cluster && (args.schedule.is_none() || args.schedule == it.metadata.name)
     });
-    let usage =
-        |text: String| Err(CommandError::usage(text).then("To list the schedules: kubectl get dtkvbs"));
+    let usage = |text: String| {
+        Err(CommandError::usage(text).with_advice("To list the schedules: kubectl get dtkvbs"))
+    };
     let mut spec = DtKvBackupSpec::default();
     match (&schedules[..], &args.schedule) {
         ([only], _) => (spec.to, spec.rate) = (only.spec.to.clone(), only.spec.rate.clone()),
@@ -108,11 +109,11 @@ fn ago(time: Option<Time>) -> String {
     time.map_or("never".to_owned(), |time| format!("{} ago", age(age_ms(&time, Timestamp::now()))))
 }
 
-fn plain(backup: &DtKvBackup) -> Value {
+fn to_json(backup: &DtKvBackup) -> Value {
     json!({ "name": backup.metadata.name, "spec": backup.spec, "status": backup.status })
 }
 
-async fn page(kubernetes: &Kubernetes, backup: &DtKvBackup) -> Confirmation {
+async fn describe(kubernetes: &Kubernetes, backup: &DtKvBackup) -> Confirmation {
     let spec = &backup.spec;
     let status = backup.status.clone().unwrap_or_default();
     let mut rows = vec![
@@ -122,9 +123,13 @@ async fn page(kubernetes: &Kubernetes, backup: &DtKvBackup) -> Confirmation {
         ("key", spec.to.key_secret_name.as_ref().map_or("none".to_owned(), |name| format!("Secret {name}"))),
     ];
     if let Some(id) = status.id {
-        rows.extend([("id", id), ("began", ago(status.started_at)), ("restored", ago(status.restored_at))]);
+        rows.extend([
+            ("id", id),
+            ("began", ago(status.started_at)),
+            ("restore tested", ago(status.restored_at)),
+        ]);
     }
-    Confirmation::new(pairs(&rows).trim_end().to_owned(), plain(backup))
+    Confirmation::new(pairs(&rows).trim_end().to_owned(), to_json(backup))
 }
 
 fn list(mut backups: Vec<DtKvBackup>) -> Confirmation {
@@ -132,15 +137,20 @@ fn list(mut backups: Vec<DtKvBackup>) -> Confirmation {
     let row = |it: &DtKvBackup| {
         let cluster = it.spec.cluster_ref.name.clone();
         let phase = format!("{:?}", it.phase());
-        let restored = ago(it.status.as_ref().and_then(|status| status.restored_at.clone()));
-        [it.name_any(), cluster, phase, ago(it.creation_timestamp()), restored, message(it)]
+        // `restored_at` is when the backup passed a restore test.
+        let tested = ago(it.status.as_ref().and_then(|status| status.restored_at.clone()));
+        [it.name_any(), cluster, phase, ago(it.creation_timestamp()), tested, message(it)]
     };
     let text = if backups.is_empty() {
         "no backups; to make one: kubectl dtkv backup create".to_owned()
     } else {
-        table(&["NAME", "CLUSTER", "PHASE", "CREATED", "RESTORED", "MESSAGE"], &[], backups.iter().map(row))
+        table(
+            &["NAME", "CLUSTER", "PHASE", "CREATED", "RESTORE TESTED", "MESSAGE"],
+            &[],
+            backups.iter().map(row),
+        )
     };
-    Confirmation::new(text.trim_end().to_owned(), backups.iter().map(plain).collect::<Value>())
+    Confirmation::new(text.trim_end().to_owned(), backups.iter().map(to_json).collect::<Value>())
 }
 
 #[cfg(test)]

@@ -44,7 +44,8 @@ pub async fn run(kubernetes: &Kubernetes, global: &Global, args: BundleArgs) -> 
     let root = format!("dtkv-{}-{}", objects.name(), now.strftime("%Y%m%dT%H%M%SZ"));
     let file = args.file.unwrap_or_else(|| PathBuf::from(format!("{root}.tar.gz")));
     let archive = Archive::create(&file, root).map_err(|e| {
-        CommandError::usage(format!("cannot create {}: {e}", file.display())).then("Use another file name.")
+        CommandError::usage(format!("cannot create {}: {e}", file.display()))
+            .with_advice("Use another file name.")
     })?;
     let mut collector =
         Collector::new(kubernetes, global, &objects, archive, args.log_lines, args.operator_namespace);

@@ -21,7 +21,7 @@ pub async fn run(
     if tunnels.is_empty() {
         let advice = format!("kubectl dtkv status {} shows why.", objects.name());
         return Err(
-            CommandError::failed(format!("{} has no pods to connect to", objects.name())).then(advice)
+            CommandError::failed(format!("{} has no pods to connect to", objects.name())).with_advice(advice)
         );
     }
     let mut variables = variables(&tunnels).to_vec();
@@ -32,7 +32,7 @@ pub async fn run(
         variables.push((TOKEN_COMMAND, String::new()));
     }
     let Some((program, arguments)) = command.split_first() else {
-        output::write(page(&variables, &tunnels))?;
+        output::write(shell_exports(&variables, &tunnels))?;
         tokio::signal::ctrl_c().await?;
         return Ok(Exit::Done);
     };
@@ -46,6 +46,7 @@ pub async fn run(
     };
     tokio::select! {
         ended = child.wait() => Ok(exit_of(ended?)),
+        // Never completes. Polling it swallows Ctrl-C, so that the tunnels stay open until the command has exited.
         () = interrupted => Ok(Exit::Done),
     }
 }
@@ -58,7 +59,7 @@ fn variables(tunnels: &Tunnels) -> [(&'static str, String); 2] {
     [("DTKV_ENDPOINTS", endpoints.join(",")), ("DTKV_ADDRESS_MAP", map.join(","))]
 }
 
-fn page(variables: &[(&'static str, String)], tunnels: &Tunnels) -> String {
+fn shell_exports(variables: &[(&'static str, String)], tunnels: &Tunnels) -> String {
     let mut text = String::new();
     for (id, (advertised, forward)) in tunnels {
         text += &format!("# n{id} at {} ({advertised})\n", forward.local());

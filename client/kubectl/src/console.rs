@@ -19,7 +19,7 @@ pub async fn run(
     let advice = format!("kubectl dtkv status {} shows the state of the cluster.", objects.name());
     if objects.pod_ids().is_empty() {
         return Err(
-            CommandError::failed(format!("{} has no pods to connect to", objects.name())).then(advice)
+            CommandError::failed(format!("{} has no pods to connect to", objects.name())).with_advice(advice)
         );
     }
     let directory = Directory::follow(kubernetes, &objects, secret).await?;
@@ -27,8 +27,9 @@ pub async fn run(
         directory.as_ref().map_or_else(client_builder, |it| client_builder().credentials(it.path()));
     let store = Store::open_with(kubernetes, &objects, global, builder).await?;
     let console = Console::connect(store.client(), global.timeout()).await;
-    let console = console
-        .map_err(|e| CommandError { exit: Exit::from(&e), message: store.why(e.message()) }.then(advice))?;
+    let console = console.map_err(|e| {
+        CommandError { exit: Exit::from(&e), message: store.why(e.message()) }.with_advice(advice)
+    })?;
     console.run(args, global.output).await.map_err(|e| CommandError::failed(e.to_string()))?;
     Ok(Exit::Done)
 }

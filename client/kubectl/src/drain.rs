@@ -23,7 +23,7 @@ pub async fn drain(kubernetes: &Kubernetes, global: &Global, args: DrainArgs) ->
             "{name} cannot be drained: {} would be left for {replicas} replicas of each group",
             count(staying, "node")
         ))
-        .then(format!("Add a node first: kubectl scale dtkv {} --replicas N", objects.name())));
+        .with_advice(format!("Add a node first: kubectl scale dtkv {} --replicas N", objects.name())));
     }
     let _: DtKvNode = kubernetes.patch(&name, &annotation(Some("true"))).await?;
     if args.wait {
@@ -98,7 +98,7 @@ async fn wait(kubernetes: &Kubernetes, name: &str, timeout: Duration) -> Result<
         }
         if Instant::now() >= deadline {
             return Err(CommandError::unfinished(format!("{name} still has {} after {} s", count(hosted as usize, "replica"), timeout.as_secs()))
-                .then("The operator continues. kubectl dtkv status shows what it is waiting for; kubectl dtkv undrain stops it."));
+                .with_advice("The operator continues. kubectl dtkv status shows what it is waiting for; kubectl dtkv undrain stops it."));
         }
         tokio::time::sleep(POLL_INTERVAL).await;
     }

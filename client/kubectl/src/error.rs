@@ -10,10 +10,12 @@ pub fn from_api(error: kube::Error) -> CommandError {
         kube::Error::Api(status) => from_server(&status),
         kube::Error::Service(error) if error.downcast_ref().is_some_and(|it: &TimedOut| it.is_change) => {
             CommandError::unfinished(format!("the API server may have made the change: {error}"))
-                .then("Check the object with kubectl get, or raise --timeout.")
+                .with_advice("Check the object with kubectl get, or raise --timeout.")
         }
         other => CommandError::failed(format!("cannot reach the API server: {}", root_cause(&other)))
-            .then("Check it with kubectl version. Use --context or --kubeconfig to select another one."),
+            .with_advice(
+                "Check it with kubectl version. Use --context or --kubeconfig to select another one.",
+            ),
     }
 }
 
@@ -30,14 +32,14 @@ fn from_server(status: &kube::core::Status) -> CommandError {
     };
     match status.code {
         401 => CommandError::failed(format!("the API server does not accept your credentials: {message}"))
-            .then("Renew the credentials in your kubeconfig, or use another --context."),
+            .with_advice("Renew the credentials in your kubeconfig, or use another --context."),
         403 => CommandError::refused(format!("you do not have permission: {message}"))
-            .then("Ask for a role with this permission in the namespace."),
+            .with_advice("Ask for a role with this permission in the namespace."),
         409 if status.reason == "AlreadyExists" => {
-            CommandError::refused(message).then("Choose another name.")
+            CommandError::refused(message).with_advice("Choose another name.")
         }
         409 => CommandError::refused(format!("the object was changed at the same time: {message}"))
-            .then("Nothing was changed. Try again."),
+            .with_advice("Nothing was changed. Try again."),
         400 | 422 => CommandError::refused(format!("the API server refused the request: {message}")),
         _ => CommandError::failed(format!("the API server failed: {message}")),
     }

@@ -83,7 +83,7 @@ impl Kubernetes {
     pub async fn connect(global: &Global) -> Result<Kubernetes, CommandError> {
         let options = KubeConfigOptions { context: global.context.clone(), ..KubeConfigOptions::default() };
         let unusable = |why: String| {
-            CommandError::usage(format!("cannot use the kubeconfig: {why}")).then(
+            CommandError::usage(format!("cannot use the kubeconfig: {why}")).with_advice(
                 "Use --kubeconfig or KUBECONFIG to select a file, and --context to select a context in it.",
             )
         };
@@ -154,7 +154,9 @@ impl Kubernetes {
             (Some(at), _) => Ok(known.swap_remove(at)),
             (None, _) if names.is_empty() => {
                 Err(CommandError::usage(format!("there is no DtKvCluster in the namespace {here}"))
-                    .then("Use -n to select another namespace. To list all clusters: kubectl get dtkv -A"))
+                    .with_advice(
+                        "Use -n to select another namespace. To list all clusters: kubectl get dtkv -A",
+                    ))
             }
             (None, Some(name)) => Err(CommandError::usage(format!(
                 "there is no DtKvCluster {name} in the namespace {here}; it has {}",
@@ -219,7 +221,7 @@ impl Kubernetes {
                 K::kind(&()),
                 self.namespace
             ))
-            .then(format!("To list all: kubectl get {}", K::plural(&())))
+            .with_advice(format!("To list all: kubectl get {}", K::plural(&())))
         })
     }
 

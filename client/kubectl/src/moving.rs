@@ -50,13 +50,13 @@ async fn carry_out(
         if paused_here {
             end_pause(kubernetes, name, "nothing was moved").await?;
         }
-        return Err(error.then("Nothing was moved."));
+        return Err(error.with_advice("Nothing was moved."));
     }
     let admin = store.change(store.epoch(objects).await);
     if let Err(error) = mover.run(&admin).await {
         let resume = format!("To let the operator continue instead: kubectl dtkv resume {name}");
         let advice = "The cluster stays paused. Repeat the command to continue the move.";
-        return Err(CommandError::unfinished(error.message).then(advice).then(resume));
+        return Err(CommandError::unfinished(error.message).with_advice(advice).with_advice(resume));
     }
     let mut text = format!("{}: replica moved from n{} to n{}", args.group, plan.from, plan.to);
     if paused_here {
@@ -92,7 +92,7 @@ async fn target(store: &Store, objects: &Objects, plan: Move) -> Result<NodeAddr
         Ok(identity) if identity.draining => Err(CommandError::refused(format!(
             "{name} is draining and accepts no replicas; nothing was done"
         ))
-        .then(format!("To allow replicas again: kubectl dtkv undrain {name}"))),
+        .with_advice(format!("To allow replicas again: kubectl dtkv undrain {name}"))),
         Ok(identity) if identity.disk_low => {
             Err(CommandError::refused(format!("the disk of {name} is nearly full; nothing was done")))
         }
@@ -113,7 +113,7 @@ async fn pause(kubernetes: &Kubernetes, objects: &Objects, args: &MoveArgs) -> R
         return Err(CommandError::refused(format!(
             "{name} must be paused while you move a replica, so that the operator does not interfere; nothing was done"
         ))
-        .then(format!(
+        .with_advice(format!(
             "Use --pause to pause it during the move, or: kubectl dtkv pause {name}\n\
              To have the operator balance all replicas instead: kubectl dtkv rebalance create"
         )));
@@ -126,6 +126,6 @@ async fn pause(kubernetes: &Kubernetes, objects: &Objects, args: &MoveArgs) -> R
 async fn end_pause(kubernetes: &Kubernetes, name: &str, outcome: &str) -> Result<(), CommandError> {
     paused::set(kubernetes, name, false).await.map(drop).map_err(|error| {
         after(error, format!("{outcome}, but {name} is still paused"))
-            .then(format!("To continue: kubectl dtkv resume {name}"))
+            .with_advice(format!("To continue: kubectl dtkv resume {name}"))
     })
 }

@@ -57,7 +57,7 @@ pub async fn wait_until_observed(kubernetes: &Kubernetes, name: &str) -> Result<
                 "the operator has not noticed within {} s that {name} is paused",
                 OBSERVE_TIMEOUT.as_secs()
             ))
-            .then("Check that it is running. If you do not use an operator, add --no-operator."));
+            .with_advice("Check that it is running. If you do not use an operator, add --no-operator."));
         }
         tokio::time::sleep(POLL_INTERVAL).await;
     }
@@ -65,5 +65,5 @@ pub async fn wait_until_observed(kubernetes: &Kubernetes, name: &str) -> Result<
 
 fn is_observed(cluster: &DtKvCluster) -> bool {
     let seen = cluster.status.as_ref().and_then(|status| status.observed_generation);
-    cluster.metadata.generation.is_some_and(|generation| seen.is_some_and(|seen| seen >= generation))
+    matches!((seen, cluster.metadata.generation), (Some(seen), Some(generation)) if seen >= generation)
 }

@@ -131,7 +131,7 @@ async fn proposed(kubernetes: &Kubernetes, name: &str) -> Result<DtKvRebalance, 
                 "{name} has no proposal after {} s: {why}",
                 PROPOSAL_TIMEOUT.as_secs()
             ))
-            .then("The operator may still make one. kubectl dtkv status shows what it is doing."));
+            .with_advice("The operator may still make one. kubectl dtkv status shows what it is doing."));
         }
         tokio::time::sleep(POLL_INTERVAL).await;
     }
@@ -154,7 +154,7 @@ async fn approve(
             "the proposal of {name} changed from {} to {current} while you approved it; nothing moves",
             proposal.hash
         ))
-        .then(format!("Review and approve the new one: kubectl dtkv rebalance show {name}")));
+        .with_advice(format!("Review and approve the new one: kubectl dtkv rebalance show {name}")));
     }
     output::print(
         &Confirmation::new(text, json!({ "rebalance": name, "hash": proposal.hash })),
@@ -184,25 +184,23 @@ fn approved(name: &str, object: &DtKvRebalance, hash: &str) -> Result<Proposal, 
     let show = format!("To see the proposal: kubectl dtkv rebalance show {name}");
     if object.spec.stopped {
         return Err(CommandError::refused(format!("{name} was stopped, which cannot be undone"))
-            .then("Create another plan: kubectl dtkv rebalance create"));
+            .with_advice("Create another plan: kubectl dtkv rebalance create"));
     }
     let status = object.status.clone().unwrap_or_default();
     let Some(proposal) = status.proposal.filter(|proposal| !proposal.hash.is_empty()) else {
-        return Err(
-            CommandError::refused(format!("{name} has no proposal yet; nothing was approved")).then(show)
-        );
+        return Err(CommandError::refused(format!("{name} has no proposal yet; nothing was approved"))
+            .with_advice(show));
     };
     if hash.len() < HASH_CHARS_MIN && hash != proposal.hash {
-        return Err(
-            CommandError::usage(format!("use at least {HASH_CHARS_MIN} characters of the hash")).then(show)
-        );
+        return Err(CommandError::usage(format!("use at least {HASH_CHARS_MIN} characters of the hash"))
+            .with_advice(show));
     }
     if !proposal.hash.starts_with(hash) {
         return Err(CommandError::refused(format!(
             "the proposal of {name} is now {}, not {hash}; nothing was approved",
             proposal.hash
         ))
-        .then(show));
+        .with_advice(show));
     }
     match status.phase {
         Some(RebalancePhase::ProposalReady) => Ok(proposal),
@@ -228,7 +226,7 @@ async fn get(kubernetes: &Kubernetes, name: &str) -> Result<DtKvRebalance, Comma
             "there is no DtKvRebalance {name} in the namespace {}",
             kubernetes.namespace
         ))
-        .then("To list all: kubectl dtkv rebalance show")
+        .with_advice("To list all: kubectl dtkv rebalance show")
     })
 }
 

@@ -32,7 +32,7 @@ pub async fn run(
     let ids = status(&object).proposal.into_iter().flat_map(|proposal| proposal.groups).map(|it| it.group);
     let shards = shard_names(kubernetes, global, &object.spec.cluster_ref.name, ids).await;
     let plain = json!({ "name": object.metadata.name, "spec": object.spec, "status": object.status });
-    output::print(&Confirmation::new(page(&object, &shards), plain), global.output)?;
+    output::print(&Confirmation::new(describe(&object, &shards), plain), global.output)?;
     Ok(Exit::Done)
 }
 
@@ -61,7 +61,7 @@ async fn approve(
     let proposed = |object: &DtKvUnsafeRecovery| status(object).proposal.map(|proposal| proposal.hash);
     let refusal = || {
         CommandError::refused(format!("{hash} is not the current proposal of {name}; nothing is revived"))
-            .then(format!("To see it: kubectl dtkv recovery show {name}"))
+            .with_advice(format!("To see it: kubectl dtkv recovery show {name}"))
     };
     if proposed(&kubernetes.get(name).await?).as_deref() != Some(hash) {
         return Err(refusal());
@@ -86,7 +86,7 @@ fn status(object: &DtKvUnsafeRecovery) -> DtKvUnsafeRecoveryStatus {
     object.status.clone().unwrap_or_default()
 }
 
-fn page(object: &DtKvUnsafeRecovery, shards: &ShardNames) -> String {
+fn describe(object: &DtKvUnsafeRecovery, shards: &ShardNames) -> String {
     let name = object.name_any();
     let spec = &object.spec;
     let status = status(object);

@@ -51,7 +51,7 @@ fn check(cluster: &DtKvCluster, name: &str, wait: bool) -> Result<(), CommandErr
         return Err(CommandError::refused(format!(
             "the operator does not restart nodes of {name}: spec.upgrade.strategy is OnDelete"
         ))
-        .then(format!("Delete the pods one at a time: kubectl delete pod {name}-1")));
+        .with_advice(format!("Delete the pods one at a time: kubectl delete pod {name}-1")));
     }
     let status = cluster.status.as_ref();
     let valid = status.and_then(|status| condition::get(&status.conditions, condition::VALID));
@@ -60,11 +60,11 @@ fn check(cluster: &DtKvCluster, name: &str, wait: bool) -> Result<(), CommandErr
             "the specification of {name} is not valid: {}",
             valid.message
         ))
-        .then("Correct it first: the operator restarts nothing until then."));
+        .with_advice("Correct it first: the operator restarts nothing until then."));
     }
     if cluster.spec.paused && wait {
         return Err(CommandError::refused(format!("{name} is paused, so nothing would restart"))
-            .then(format!("Resume it first: kubectl dtkv resume {name}")));
+            .with_advice(format!("Resume it first: kubectl dtkv resume {name}")));
     }
     Ok(())
 }
@@ -102,7 +102,7 @@ async fn wait(
                 "{so_far} restarted within {} s",
                 timeout.as_secs()
             ))
-            .then(format!(
+            .with_advice(format!(
                 "The operator continues. kubectl dtkv status {name} shows what it is waiting for."
             )));
         }

@@ -13,9 +13,8 @@ pub async fn run(kubernetes: &Kubernetes, global: &Global, name: Option<&str>) -
     let cluster = kubernetes.cluster(name).await?;
     let name = cluster.name_any();
     if let Some(advice) = external_ca_advice(&cluster) {
-        return Err(
-            CommandError::usage(format!("{name} has no CA that the operator has created")).then(advice)
-        );
+        return Err(CommandError::usage(format!("{name} has no CA that the operator has created"))
+            .with_advice(advice));
     }
     let now = Timestamp::now().to_string();
     let change = json!({ "metadata": { "annotations": { names::ANNOTATION_ROTATE_CA: now } } });

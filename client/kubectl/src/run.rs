@@ -14,7 +14,7 @@ pub fn main() -> Exit {
     let cli = Cli::parse();
     let only_reads = only_reads(&cli.command);
     run(cli).unwrap_or_else(|error| {
-        let error = error.of_command(only_reads);
+        let error = error.classify_io_error(only_reads);
         // Standard error may be on the same full disk, and the exit code must still be right.
         let _ = writeln!(std::io::stderr(), "kubectl dtkv: {error}");
         error.exit
@@ -52,7 +52,7 @@ fn run(cli: Cli) -> Result<Exit, CommandError> {
         return Ok(Exit::Done);
     }
     let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build();
-    let runtime = runtime.map_err(|error| CommandError::from(error).without_changes())?;
+    let runtime = runtime.map_err(|error| CommandError::from(error).io_as_definite_failure())?;
     let exit = runtime.block_on(async {
         let kubernetes = Kubernetes::connect(&cli.global).await?;
         Box::pin(dispatch(&kubernetes, &cli.global, cli.command)).await
@@ -108,7 +108,8 @@ mod tests {
     fn a_failed_output_is_a_definite_failure_only_if_the_command_changes_nothing() {
         for (word, code) in [("status", 3), ("volumes", 3), ("pause", 4), ("rotate-ca", 4)] {
             let command = Cli::parse_from(["kubectl-dtkv", word]).command;
-            let error = CommandError::from(std::io::Error::other("full")).of_command(only_reads(&command));
+            let error =
+                CommandError::from(std::io::Error::other("full")).classify_io_error(only_reads(&command));
             assert_eq!(ExitCode::from(error.exit), ExitCode::from(code), "{word}");
         }
     }

@@ -47,7 +47,7 @@ pub async fn read_store(
     let (objects, answers) = read(kubernetes, global, name).await?;
     let Some(silence) = answers.silence else { return Ok((objects, answers)) };
     let advice = format!("kubectl dtkv status {} shows what the operator last saw.", objects.name());
-    Err(CommandError::failed(format!("no node of {} answers: {silence}", objects.name())).then(advice))
+    Err(CommandError::failed(format!("no node of {} answers: {silence}", objects.name())).with_advice(advice))
 }
 
 /// Looks up shard names for the group ids in a proposal. Returns an empty map if no id can be a shard, or if the store
@@ -97,14 +97,14 @@ async fn read_page(
 ) -> Result<(String, bool), CommandError> {
     if scope.all_namespaces {
         let overview = everywhere::overview(kubernetes, global).await?;
-        return Ok((page(&overview, global.output, is_watching), overview.is_healthy()));
+        return Ok((render_report(&overview, global.output, is_watching), overview.is_healthy()));
     }
     let (objects, answers) = read(kubernetes, global, scope.cluster.name.as_deref()).await?;
     let view = ClusterView::of(&objects, &answers, Timestamp::now());
-    Ok((page(&StatusPage(&view), global.output, is_watching), view.warnings.is_empty()))
+    Ok((render_report(&StatusPage(&view), global.output, is_watching), view.warnings.is_empty()))
 }
 
-fn page(report: &impl Report, layout: Layout, is_watching: bool) -> String {
+fn render_report(report: &impl Report, layout: Layout, is_watching: bool) -> String {
     match layout {
         _ if !is_watching => render(report, layout),
         // One line for each refresh, which is easy to parse.

@@ -114,7 +114,7 @@ pub fn shard_id(keyspace: &Keyspace, shard: u32) -> Result<u32, CommandError> {
 
 pub fn no_keyspace(name: &str) -> CommandError {
     CommandError::usage(format!("there is no keyspace {name}"))
-        .then("That of a DtKvKeyspace is called NAMESPACE.NAME. To list all: kubectl dtkv keyspaces")
+        .with_advice("That of a DtKvKeyspace is called NAMESPACE.NAME. To list all: kubectl dtkv keyspaces")
 }
 
 /// For each node, the address that it advertises and the forwarded port of this machine.

@@ -52,7 +52,7 @@ async fn transfer(
                 "n{id} led {named}, but n{} leads it now in term {}",
                 after.node_id, after.term
             ))
-            .then("Another election followed the transfer. kubectl dtkv status shows whether the group is healthy."));
+            .with_advice("Another election followed the transfer. kubectl dtkv status shows whether the group is healthy."));
         }
     }
     let text = if from == id {

@@ -12,9 +12,9 @@ pub(crate) const USABLE: f64 = 0.8;
 /// reserve.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Margin {
-    /// For balance and for new groups.
+    /// Leave the margin free, as when balancing and for new groups.
     Keep,
-    /// For a group that lacks a replica: a full node does less harm than a missing copy.
+    /// Use the margin, as for a group that lacks a replica: a full node does less harm than a missing copy.
     Use,
 }
 

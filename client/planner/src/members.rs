@@ -270,7 +270,7 @@ impl Planning {
 
     fn change_for(&self, id: GroupId, need: Need) -> Result<Change, Shortfall> {
         let from = match need {
-            Need::FewerVoters => return self.surplus_voter(id).and_then(|node| self.removal(id, node)),
+            Need::FewerVoters => return self.surplus_voter(id).and_then(|node| self.plan_removal(id, node)),
             Need::MoreVoters => None,
             Need::Leave(node) | Need::Reload(node) | Need::OtherZone(node) | Need::Headroom(node) => {
                 Some(node)
@@ -280,7 +280,7 @@ impl Planning {
         let can_shrink = self.input.groups[&id].voters.len() > self.members[&id].replicas_min.max(1);
         match (self.planner.repair_target(id, from, |_| false), need) {
             (Some(to), _) => Ok(Change { group: id, remove: from, add: Some(to), cause }),
-            (None, Need::Leave(node)) if can_shrink => self.removal(id, node),
+            (None, Need::Leave(node)) if can_shrink => self.plan_removal(id, node),
             (None, _) => Err(self.planner.shortfall(id, from, Margin::Use)),
         }
     }
@@ -294,7 +294,7 @@ impl Planning {
     }
 
     /// Plans the removal of a voter, unless the group would keep one in a worse condition.
-    fn removal(&self, id: GroupId, node: NodeId) -> Result<Change, Shortfall> {
+    fn plan_removal(&self, id: GroupId, node: NodeId) -> Result<Change, Shortfall> {
         let is_worse = |voter: &&NodeId| self.condition(id, **voter) < self.condition(id, node);
         if let Some(&worse) = self.input.groups[&id].voters.iter().find(is_worse) {
             return Err(Shortfall::Unhealthy { node: worse });

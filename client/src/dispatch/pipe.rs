@@ -236,7 +236,7 @@ impl Pipe {
     }
 
     /// Records a frame as sent, and returns its id. Returns the frame if the stream has ended.
-    fn keep(
+    fn record_sent(
         &self,
         stream: u64,
         lane: &Arc<Lane>,
@@ -513,7 +513,7 @@ impl Outgoing {
             shard_stamp: frame.stamp().map_or(0, |stamp| stamp.value),
             reason: frame.reason.as_deref().unwrap_or_default().to_owned(),
         };
-        match self.pipe.keep(self.stream, lane, frame, more, now) {
+        match self.pipe.record_sent(self.stream, lane, frame, more, now) {
             Ok(id) => {
                 message.id = id;
                 Some(message)

@@ -156,7 +156,8 @@ impl LockGuard {
         let (hold, released) = oneshot::channel();
         let (report, loss) = watch::channel(None);
         let runtime = &lock.inner.group.handle.shared().runtime;
-        let task = runtime.spawn(keep(lock.clone(), token.clone(), ttl, margin, report, released));
+        let task =
+            runtime.spawn(renew_until_dropped(lock.clone(), token.clone(), ttl, margin, report, released));
         LockGuard { lock, token, margin, loss, hold, task }
     }
 
@@ -195,7 +196,7 @@ impl LockGuard {
 }
 
 /// Renews the grant until the guard is dropped, and then releases it.
-async fn keep(
+async fn renew_until_dropped(
     lock: Lock,
     token: LockToken,
     ttl: Duration,

@@ -93,7 +93,7 @@ impl Renewer {
     }
 
     pub async fn run(mut self, mut commands: mpsc::Receiver<Command>) {
-        let reply = self.keep(&mut commands).await;
+        let reply = self.renew_until_ended(&mut commands).await;
         if !self.is_fenced() {
             self.record_release();
         }
@@ -109,7 +109,7 @@ impl Renewer {
     }
 
     /// Returns when the registration is released, dropped or fenced, with the caller who waits for the removal.
-    async fn keep(&mut self, commands: &mut mpsc::Receiver<Command>) -> Option<Reply> {
+    async fn renew_until_ended(&mut self, commands: &mut mpsc::Receiver<Command>) -> Option<Reply> {
         while !self.is_fenced() {
             tokio::select! {
                 biased;

@@ -33,7 +33,7 @@ pub(crate) enum Wanted {
 }
 
 impl Wanted {
-    /// For a call on keys.
+    /// The target of a call on keys, given whether any replica may answer it.
     pub fn of(any_replica: bool) -> Wanted {
         if any_replica { Wanted::AnyReplica } else { Wanted::LeaderOrRelay }
     }

@@ -29,8 +29,10 @@ pub struct Write {
 pub enum Update {
     /// Keys have changed.
     Write(Write),
-    /// The current state, which replaces everything before it. It comes first, and again if the store no longer has the next
-    /// events. It may include parts of the writes that follow it.
+    /// The current state, which replaces everything before it. It is the first item of [`Group::watch_writes`], but not of
+    /// [`Group::watch_writes_after`]. Either watch returns it whenever the store no longer has the next events.
+    ///
+    /// The state may already contain some changes of the writes that follow it, so applying a write must be idempotent.
     Resynced(Resync),
 }
 
@@ -44,7 +46,8 @@ pub struct WriteWatch {
 
 impl Group {
     /// Returns the state of a key and everything below it, and then each later write as a whole. The key need not exist, and
-    /// may be above the partitions; the writes of one partition arrive in order.
+    /// may be [above the partitions](crate#keys-above-the-partitions);
+    /// the writes of one partition arrive in order.
     ///
     /// ```no_run
     /// # async fn example(config: dtkv_client::Group) -> Result<(), dtkv_client::Error> {
@@ -53,8 +56,8 @@ impl Group {
     /// let mut watch = config.watch_writes("app");
     /// loop {
     ///     match watch.next().await? {
-    ///         Update::Resynced(state) => println!("{} nodes exist", state.nodes.len()),
-    ///         Update::Write(write) => println!("{} nodes have changed", write.events.len()),
+    ///         Update::Resynced(state) => println!("{} keys exist", state.nodes.len()),
+    ///         Update::Write(write) => println!("{} keys have changed", write.events.len()),
     ///     }
     /// }
     /// # }
@@ -84,7 +87,8 @@ impl WriteWatch {
     }
 
     /// Returns the position after the last update; `None` before the first state. Save it with your results, and pass it to
-    /// [`Group::watch_writes_after`]. No write is skipped then. A few may repeat if the key is above the partitions.
+    /// [`Group::watch_writes_after`]. No write is skipped then. A few may repeat if the key is
+    /// [above the partitions](crate#keys-above-the-partitions).
     pub fn cursor(&self) -> Option<WatchCursor> {
         if !self.assembler.is_empty() {
             return self.safe_cursor.clone();

@@ -150,7 +150,7 @@ impl Diff {
                     .notes
                     .key("temporary nodes and locks stay, with their directories", &node.key);
             }
-            return self.keep(wanted, node);
+            return self.handle_blocked(wanted, node);
         }
         if wanted.is_empty() {
             return self.prune(node);
@@ -235,7 +235,7 @@ impl Diff {
 
     /// Handles entries that a temporary node or a lock blocks: they are skipped with `if_absent`, and an error
     /// otherwise.
-    fn keep(&mut self, wanted: Range<usize>, node: &Node) -> Result<()> {
+    fn handle_blocked(&mut self, wanted: Range<usize>, node: &Node) -> Result<()> {
         for entry in &mut self.plan.document.entries[wanted] {
             if !self.options.if_absent {
                 let cause = "is a temporary node or a lock in the store; remove it there or from the file";

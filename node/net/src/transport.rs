@@ -587,7 +587,7 @@ impl Shared {
             && self.book.get(node).is_none()
             && self.options.entrance.peers.is_removed(node)
         {
-            return Err(Refusal { reason: "tombstone", message: hello::removal(node) });
+            return Err(Refusal { reason: "tombstone", message: hello::removal_message(node) });
         }
         hello::check(&identity, &self.book, theirs)?;
         self.check_fence()?;

@@ -90,7 +90,7 @@ pub struct GroupOptions {
     /// Log that all replicas of a node together keep after checkpoints, for members that lag a little when
     /// leadership moves.
     pub log_tail_bytes: u64,
-    /// A group without traffic for this long is parked; None: never.
+    /// A group without traffic for this long is parked (quiesced); None: never.
     pub park_after: Option<Duration>,
     /// How often the replicas of a group that is written to compare their states; None: only when there is a reason.
     pub compare_interval: Option<Duration>,

@@ -40,7 +40,7 @@ pub async fn apply(
     // Kubernetes has assigned addresses to the service by now.
     let blueprint = &blueprint.clone().with_ipv6(objects.is_ipv6());
     let config = config(api, blueprint, objects).await;
-    let metadata = metadata::keep(api, blueprint, objects).await;
+    let metadata = metadata::reconcile(api, blueprint, objects).await;
     peers.and(client).and(config).and(metadata)
 }
 

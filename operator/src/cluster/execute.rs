@@ -323,6 +323,7 @@ impl NodeRecord {
     }
 }
 
+/// The value of a write-once field after an update: `new`, or else `known`; `None` if neither is set. Fails if they differ.
 fn set_once(what: &str, known: Option<String>, new: Option<&str>) -> Result<Option<String>, Failure> {
     match (known, new) {
         (Some(known), Some(new)) if known != new => {

@@ -60,7 +60,12 @@ impl External {
 
 /// Applies the Services and finds their addresses. After a refusal, which is added to `refusals`, the last known
 /// addresses stay.
-pub async fn keep(api: &Namespaced, machines: &Machines, objects: &mut Objects, refusals: &mut Refusals) {
+pub async fn reconcile(
+    api: &Namespaced,
+    machines: &Machines,
+    objects: &mut Objects,
+    refusals: &mut Refusals,
+) {
     let Some(wanted) = objects.cluster.spec.external.clone() else {
         if objects.external.is_there
             && refusals.attempt(ApiRequest::External, services::remove(api, objects)).await.is_ok()

@@ -143,7 +143,7 @@ impl Reconcile<'_> {
         let refusals = self.context.remembered(objects.uid()).refusals;
         let mut refusals = if policy.paused { refusals.while_paused() } else { refusals };
         let security =
-            security::keep(&self.api, self.context, &mut objects, &mut refusals, policy.paused).await?;
+            security::reconcile(&self.api, self.context, &mut objects, &mut refusals, policy.paused).await?;
         // The status must not show `Retain` as observed while the volumes would still be deleted with the cluster. But
         // a refusal need not end the reconcile of an unpaused cluster: `apply` reports it, and repairs continue.
         if let Err(failure) = retained
@@ -159,12 +159,12 @@ impl Reconcile<'_> {
             Ok(())
         } else {
             let machines = &self.context.machines;
-            apply::optional::keep(&self.api, &blueprint, machines, &mut objects, &mut refusals).await;
+            apply::optional::reconcile(&self.api, &blueprint, machines, &mut objects, &mut refusals).await;
             let lower = volume_requests::lower(&self.api, &mut objects, policy.volume_bytes);
             let _ = refusals.attempt(ApiRequest::LowerRequests, lower).await;
             let applied = apply::apply(&self.api, &blueprint, &mut objects);
             let kept = refusals.attempt(ApiRequest::Objects, applied).await;
-            external::keep(&self.api, &self.context.machines, &mut objects, &mut refusals).await;
+            external::reconcile(&self.api, &self.context.machines, &mut objects, &mut refusals).await;
             // Save the refusals now, so that they keep their backoff even if the rest of the reconcile fails.
             self.context.remember(objects.uid(), |remembered| remembered.refusals = refusals.clone());
             kept
@@ -290,9 +290,15 @@ impl Reconcile<'_> {
         let Some(node) = admission::restarting(&decision.steps) else { return Ok(decision) };
         let blueprint = self.blueprint(&objects.cluster, objects);
         let new_nodes = Facts::of(observed).preemptible_nodes();
-        let refusal =
-            admission::refusal(&self.api, &self.context.machines, &blueprint, objects, node, &new_nodes)
-                .await?;
+        let refusal = admission::predict_refusal(
+            &self.api,
+            &self.context.machines,
+            &blueprint,
+            objects,
+            node,
+            &new_nodes,
+        )
+        .await?;
         match observed.nodes.get_mut(&node).and_then(|node| node.pod.as_mut()) {
             Some(pod) if refusal.is_some() => pod.successor_refusal = refusal,
             _ => return Ok(decision),

@@ -93,7 +93,7 @@ impl Security {
 ///
 /// # Errors
 /// If the stage cannot be recorded. Other failures become conditions, so that the cluster is still repaired.
-pub async fn keep(
+pub async fn reconcile(
     api: &Namespaced,
     context: &Context,
     objects: &mut Objects,
@@ -107,13 +107,13 @@ pub async fn keep(
     let has_tls = objects.cluster.tls_stage() != TlsStage::Plaintext || !secret_ctx.nodes.is_empty();
     let mut security = Security::default();
     if has_tls || (objects.cluster.tls_mode() != TlsMode::Disabled && !is_paused) {
-        security.certificates = certificates::keep(&secret_ctx).await;
-        security.rules = access::keep(&secret_ctx, &security.certificates).await;
+        security.certificates = certificates::reconcile(&secret_ctx).await;
+        security.rules = access::reconcile(&secret_ctx, &security.certificates).await;
         if security.certificates.operator.is_some() {
             let is_fallback =
                 secret_ctx.tls.issuer_ref.is_some() && security.certificates.authorities.is_none();
             security.unretained =
-                retention::keep(&secret_ctx, is_fallback).await.err().filter(Failure::is_denial);
+                retention::reconcile(&secret_ctx, is_fallback).await.err().filter(Failure::is_denial);
         }
         let of_nodes = security.certificates.leaves.values().map(|leaf| leaf.issuer.clone());
         let in_secrets = of_nodes.chain(security.rules.authorities.clone()).collect();

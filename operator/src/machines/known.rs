@@ -24,7 +24,7 @@ pub struct MachineInfo {
     pub labels: BTreeMap<String, String>,
     pub taints: Vec<Taint>,
     pub cordoned: bool,
-    pub is_heard: bool,
+    pub is_reachable: bool,
     /// Resources for pods; empty until the machine has reported them.
     pub allocatable: Amounts,
     pub address: Option<String>,
@@ -32,7 +32,7 @@ pub struct MachineInfo {
 
 impl MachineInfo {
     pub fn of(node: Node) -> MachineInfo {
-        let is_heard = is_heard(&node);
+        let is_reachable = is_reachable(&node);
         let address = address(&node);
         let allocatable = amounts(node.status.as_ref().and_then(|status| status.allocatable.as_ref()));
         let spec = node.spec.unwrap_or_default();
@@ -41,7 +41,7 @@ impl MachineInfo {
             labels: node.metadata.labels.unwrap_or_default(),
             taints: spec.taints.unwrap_or_default(),
             cordoned: spec.unschedulable.unwrap_or(false),
-            is_heard,
+            is_reachable,
             allocatable,
             address,
         }
@@ -62,7 +62,7 @@ fn address(node: &Node) -> Option<String> {
 }
 
 /// Whether Kubernetes receives the machine's heartbeats. Otherwise it sets the condition `Ready` to `Unknown`.
-fn is_heard(node: &Node) -> bool {
+fn is_reachable(node: &Node) -> bool {
     let conditions = node.status.iter().flat_map(|status| status.conditions.iter().flatten());
     conditions.into_iter().any(|condition| condition.type_ == "Ready" && condition.status != "Unknown")
 }
@@ -153,8 +153,8 @@ impl MachineCache {
         let zone = |machine: &MachineInfo| machine.labels.get(topology_key).cloned();
         if let Some(machine) = self.there.get(name) {
             let cordoned = machine.cordoned;
-            let is_heard = machine.is_heard;
-            return Machine::There { cordoned, is_heard, zone: zone(machine) };
+            let is_reachable = machine.is_reachable;
+            return Machine::Present { cordoned, is_reachable, zone: zone(machine) };
         }
         if !self.is_current {
             return Machine::Unknown;
@@ -177,15 +177,21 @@ impl MachineCache {
     }
 
     /// The zones where pods with these needs can run. Zones whose machines are all too small count only if there are
-    /// fewer than `least` others, because an autoscaler may add larger machines.
-    pub fn zones(&self, topology_key: &str, needs: &Needs, least: usize, now: Instant) -> BTreeSet<String> {
+    /// fewer than `zones_min` others, because an autoscaler may add larger machines.
+    pub fn zones(
+        &self,
+        topology_key: &str,
+        needs: &Needs,
+        zones_min: usize,
+        now: Instant,
+    ) -> BTreeSet<String> {
         // A machine that counts as gone must not attract its successor to its zone.
         let allowed: Vec<&MachineInfo> =
             self.all(now, GONE_AFTER).filter(|machine| needs.allow(machine)).collect();
         let zone = |machine: &&MachineInfo| machine.labels.get(topology_key).cloned();
         let large: BTreeSet<String> =
             allowed.iter().filter(|machine| needs.fit(machine)).filter_map(zone).collect();
-        if large.len() >= least { large } else { allowed.iter().filter_map(zone).collect() }
+        if large.len() >= zones_min { large } else { allowed.iter().filter_map(zone).collect() }
     }
 
     /// Whether a volume with this affinity is bound to single machines, and all of them are gone.

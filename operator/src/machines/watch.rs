@@ -18,7 +18,7 @@ const TICK_INTERVAL: Duration = Duration::from_secs(1);
 
 impl Machines {
     /// Keeps the state up to date. Never returns.
-    pub(crate) async fn keep(self) {
+    pub(crate) async fn watch_forever(self) {
         let asks = async {
             loop {
                 self.ask(Instant::now()).await;

@@ -197,7 +197,7 @@ impl Election {
 
     /// Renews the Lease until that fails, and returns why this process must stop leading. Calls `renewed` after each
     /// success.
-    pub async fn keep(&mut self, mut renewed: impl FnMut()) -> Lost {
+    pub async fn renew_until_lost(&mut self, mut renewed: impl FnMut()) -> Lost {
         loop {
             tokio::time::sleep(self.options.retry).await;
             let deadline = self.renewed + self.options.renew_deadline;

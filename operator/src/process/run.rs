@@ -106,13 +106,13 @@ async fn lead(
         metrics: metrics.clone(),
         readiness,
     });
-    loops.spawn("the watch of machines", context.machines.clone().keep());
+    loops.spawn("the watch of machines", context.machines.clone().watch_forever());
     let mut work = tokio::spawn(work(context, namespaces, concurrency, user_ids, stop.clone()));
     let outcome = tokio::select! {
         // Checked first, because a signal also ends the controllers.
         biased;
         () = stop.cancelled() => Ok(()),
-        lost = election.keep(|| metrics.renewed()) => Err(anyhow::anyhow!("lost leadership: {lost}")),
+        lost = election.renew_until_lost(|| metrics.renewed()) => Err(anyhow::anyhow!("lost leadership: {lost}")),
         () = step_down.cancelled() => Err(anyhow::anyhow!("another operator has taken over a cluster")),
         died = loops.first_end() => Err(died),
         ended = &mut work => match ended {
@@ -145,7 +145,7 @@ async fn finish(
     tracing::info!("stopping");
     let finished = tokio::select! {
         finished = tokio::time::timeout(GRACE, &mut *work) => finished.is_ok(),
-        lost = election.keep(|| metrics.renewed()) => bail!("lost leadership during shutdown: {lost}"),
+        lost = election.renew_until_lost(|| metrics.renewed()) => bail!("lost leadership during shutdown: {lost}"),
     };
     if !finished {
         tracing::warn!("reconciles did not finish within {GRACE:?} and are aborted");

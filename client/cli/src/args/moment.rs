@@ -28,8 +28,9 @@ pub enum When {
     Index(u64),
     /// In ms since the Unix epoch.
     Time(u64),
-    /// A time that was given as an age, and so depends on this machine's clock being right.
-    Ago(u64),
+    /// An absolute time in ms since the Unix epoch, like `Time`. The user gave it as an age, so it depends on this
+    /// machine's clock being right.
+    TimeFromAge(u64),
 }
 
 /// Parses a moment, using the clock and time zone of this machine.
@@ -70,7 +71,7 @@ fn read(text: &str, now: Timestamp, local: Result<TimeZone, String>) -> Result<W
     if time.duration_since(now) > CLOCK_TOLERANCE {
         return Err(format!("that is in the future; it is {now:.0} now"));
     }
-    let when = if age.is_some() { When::Ago } else { When::Time };
+    let when = if age.is_some() { When::TimeFromAge } else { When::Time };
     time.as_millisecond().try_into().map(when).map_err(|_| "that is before 1970".into())
 }
 
@@ -100,7 +101,7 @@ impl When {
             When::Now => "now".into(),
             When::Index(index) if index.to_string().len() == INDEX_DIGITS => index.to_string(),
             When::Index(index) => format!("index:{index}"),
-            When::Time(ms) | When::Ago(ms) => format!("{:.3}", timestamp(ms)),
+            When::Time(ms) | When::TimeFromAge(ms) => format!("{:.3}", timestamp(ms)),
         }
     }
 }
@@ -110,7 +111,7 @@ impl From<When> for Moment {
         match when {
             When::Now => Moment::Now,
             When::Index(index) => Moment::Index(index),
-            When::Time(ms) | When::Ago(ms) => Moment::Time(timestamp(ms).into()),
+            When::Time(ms) | When::TimeFromAge(ms) => Moment::Time(timestamp(ms).into()),
         }
     }
 }
@@ -121,7 +122,7 @@ impl fmt::Display for When {
         match *self {
             When::Now => f.write_str("now"),
             When::Index(index) => write!(f, "index {index}"),
-            When::Time(ms) | When::Ago(ms) => {
+            When::Time(ms) | When::TimeFromAge(ms) => {
                 let local = timestamp(ms).to_zoned(local_zone().unwrap_or(TimeZone::UTC));
                 write!(f, "{}", local.strftime("%Y-%m-%d %H:%M:%S%.3f %:z"))
             }
@@ -134,7 +135,9 @@ impl Serialize for When {
         match *self {
             When::Now => to.serialize_none(),
             When::Index(index) => json!({ "index": index }).serialize(to),
-            When::Time(ms) | When::Ago(ms) => json!({ "time": self.word(), "time_ms": ms }).serialize(to),
+            When::Time(ms) | When::TimeFromAge(ms) => {
+                json!({ "time": self.word(), "time_ms": ms }).serialize(to)
+            }
         }
     }
 }

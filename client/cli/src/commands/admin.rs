@@ -338,7 +338,10 @@ async fn transfer(
     to: Option<u64>,
     pin: Option<Duration>,
 ) -> Result<Exit, CommandError> {
-    let admin = pin.into_iter().fold(admin_for_changes(context), Admin::with_pin);
+    let mut admin = admin_for_changes(context);
+    if let Some(pin) = pin {
+        admin = admin.with_pin(pin);
+    }
     let answer = admin.transfer_leader(id, to).await?;
     let pinned = dtkv_client::text::pinned(answer.pinned_ms);
     let text = format!("n{} leads group {id} in term {}{pinned}", answer.leader_id, answer.term);

@@ -223,7 +223,7 @@ fn interrupted(error: dtkv_backup::Error, consequence: &str, progress: &Progress
         error => error.into(),
     };
     match error.exit {
-        Exit::Unknown => error.then(format!("{consequence}. It is safe to repeat the command.")),
+        Exit::Unknown => error.with_advice(format!("{consequence}. It is safe to repeat the command.")),
         _ => error,
     }
 }

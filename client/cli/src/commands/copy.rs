@@ -10,7 +10,15 @@ use dtkv_client::Error;
 use dtkv_client::plan::{CopyOptions, Existing};
 use dtkv_client::v1::Code;
 
-pub async fn run(context: &Context, args: CopyArgs, is_move: bool) -> Result<Exit, CommandError> {
+pub async fn cp(context: &Context, args: CopyArgs) -> Result<Exit, CommandError> {
+    copy_or_move(context, args, false).await
+}
+
+pub async fn mv(context: &Context, args: CopyArgs) -> Result<Exit, CommandError> {
+    copy_or_move(context, args, true).await
+}
+
+async fn copy_or_move(context: &Context, args: CopyArgs, is_move: bool) -> Result<Exit, CommandError> {
     let existing = match (args.merge, args.replace) {
         (true, _) => Existing::Merge,
         (_, true) => Existing::Replace,
@@ -35,7 +43,7 @@ fn advised(error: Error, existing: Existing) -> CommandError {
     match error.code() {
         Some(Code::DirExists | Code::ValueExists) if existing == Existing::Refuse => {
             CommandError::from(error)
-                .then("--merge overwrites the keys that both have; --replace also removes the others.")
+                .with_advice("--merge overwrites the keys that both have; --replace also removes the others.")
         }
         _ => error.into(),
     }

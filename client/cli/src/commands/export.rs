@@ -57,7 +57,7 @@ pub async fn run(context: &Context, args: ExportArgs) -> Result<Exit, CommandErr
                     &exceptions,
                 )
                 .await;
-                return Err(error.then("The output is incomplete; export again."));
+                return Err(error.with_advice("The output is incomplete; export again."));
             }
         }
     }

@@ -34,7 +34,7 @@ pub async fn run(context: &Context, mut args: HistoryArgs) -> Result<Exit, Comma
         return Err(CommandError::usage(
             "to erase earlier values, write dtkv history forget KEY [-r] [--yes]",
         )
-        .then("For the history of a key named forget, write dtkv history -- forget."));
+        .with_advice("For the history of a key named forget, write dtkv history -- forget."));
     };
     forget::run(context, &key.0, forget.recursive || args.recursive, forget.yes).await
 }
@@ -60,5 +60,8 @@ async fn check_known(group: &Group, key: &str) -> Result<(), CommandError> {
     let error = CommandError::refused(format!(
         "NOT_FOUND: {shown} neither exists nor is in the history; check the key"
     ));
-    Err(slash_hint(key.as_bytes()).into_iter().fold(error, CommandError::then))
+    match slash_hint(key.as_bytes()) {
+        Some(hint) => Err(error.with_advice(hint)),
+        None => Err(error),
+    }
 }

@@ -112,7 +112,7 @@ fn read(args: &ImportArgs, from: impl BufRead) -> Result<Document, CommandError>
 }
 
 fn invalid(args: &ImportArgs, error: &dtkv_transfer::Error) -> CommandError {
-    source::invalid(&args.file, error).then("Nothing was changed.")
+    source::invalid(&args.file, error).with_advice("Nothing was changed.")
 }
 
 async fn compare(

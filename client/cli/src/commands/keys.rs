@@ -188,13 +188,14 @@ async fn remove_partitions(group: &Group, key: &str) -> Result<usize, CommandErr
     let done = output::count(removed, "partition");
     match (outcome.map_err(CommandError::from), first_refusal) {
         (Ok(()), None) => Ok(removed),
-        (Ok(()), Some(first)) => Err(CommandError::from(first)
-            .then(format!("Removed {done}; the store refused {refused}. The first refusal is above."))),
+        (Ok(()), Some(first)) => Err(CommandError::from(first).with_advice(format!(
+            "Removed {done}; the store refused {refused}. The first refusal is above."
+        ))),
         (Err(error), _) if removed == 0 => Err(error),
         (Err(error), _) => {
             let exit = if error.exit == Exit::Failed { Exit::Unknown } else { error.exit };
             Err(CommandError { exit, ..error }
-                .then(format!("Removed so far: {done}. Run the command again for the rest.")))
+                .with_advice(format!("Removed so far: {done}. Run the command again for the rest.")))
         }
     }
 }
@@ -305,7 +306,7 @@ fn value(text: &str, literal: bool) -> Result<Bytes, CommandError> {
         },
         None if text == "-" => match source::read_value(std::io::stdin().lock()) {
             Ok(value) => Ok(value.into()),
-            Err(error) => Err(CommandError::from(error).without_changes()),
+            Err(error) => Err(CommandError::from(error).io_as_definite_failure()),
         },
         None => Ok(Bytes::copy_from_slice(text.as_bytes())),
     }

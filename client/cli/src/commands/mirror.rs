@@ -117,7 +117,9 @@ pub async fn run(settings: Settings, args: &MirrorArgs) -> Result<Exit, CommandE
     if let Found::Foreign(why) = mirror.inspect().await?.0
         && !args.overwrite
     {
-        return Err(CommandError::refused(format!("{why}; nothing was changed")).then(OVERWRITE_ADVICE));
+        return Err(
+            CommandError::refused(format!("{why}; nothing was changed")).with_advice(OVERWRITE_ADVICE)
+        );
     }
     let listener = metrics::listen(args.metrics).await?;
     tokio::select! {
@@ -174,7 +176,7 @@ impl Mirror {
         let source = connect(&settings).await.map_err(|error| error.at("source"))?;
         let source = Side::open("source", source, dir, retry_limit).await.map_err(failure)?;
         let target = connect(&target_settings(&settings, args)).await.map_err(|error| {
-            error.at("target").then("For the target, these options are --to and --to-credentials.")
+            error.at("target").with_advice("For the target, these options are --to and --to-credentials.")
         })?;
         let target = Side::open("target", target, dir, retry_limit).await.map_err(failure)?;
         let own_keys = OwnKeys::of(dir, target.depth)?;
@@ -188,16 +190,15 @@ impl Mirror {
         let Mirror { source, target, .. } = self;
         if source.identity == target.identity {
             let advice = "Name another cluster with --to, or another keyspace with --to-keyspace.";
-            return Err(
-                CommandError::usage(format!("{} is both source and target", source.identity)).then(advice)
-            );
+            return Err(CommandError::usage(format!("{} is both source and target", source.identity))
+                .with_advice(advice));
         }
         if source.depth != target.depth {
             let wanted = source.depth;
             let found = target.depth;
             let message = format!("the source has the partition depth {wanted}, but the target has {found}");
             let advice = format!("Create the target's keyspace with --partition-depth {wanted}.");
-            return Err(CommandError::refused(message).then(advice));
+            return Err(CommandError::refused(message).with_advice(advice));
         }
         if let Some(node) = source.unmarking_node {
             return Err(unmarked(&format!("node {node} of the source")));
@@ -208,7 +209,9 @@ impl Mirror {
         if reverse.and_then(|node| State::read(&node)).is_some_and(|state| state.source == target.identity) {
             let advice =
                 format!("Stop that mirror, and remove {} in the source.", show(&self.own_keys.state));
-            return Err(CommandError::refused("the source is itself a mirror of the target").then(advice));
+            return Err(
+                CommandError::refused("the source is itself a mirror of the target").with_advice(advice)
+            );
         }
         Ok(())
     }
@@ -329,7 +332,7 @@ fn unmarked(what: &str) -> CommandError {
     CommandError::refused(format!(
         "{what} does not mark the events of temporary nodes, so a mirror would copy them"
     ))
-    .then("Upgrade all nodes of the source to a release after 0.25.0.")
+    .with_advice("Upgrade all nodes of the source to a release after 0.25.0.")
 }
 
 /// The signals that stop a mirror.

@@ -30,7 +30,7 @@ pub fn extended(timeout: Duration, limits: &RateLimits) -> Duration {
 }
 
 /// A context on the same connection, with a timeout that lets a command read page after page at the rate limit.
-pub async fn for_pages(context: &Context) -> Context {
+pub async fn with_paging_timeout(context: &Context) -> Context {
     let limits = tokio::time::timeout(LOOKUP_MAX, fetch(context)).await.ok().flatten().unwrap_or_default();
     let timeout = extended(context.settings.timeout, &limits);
     context.with(Settings { timeout, ..context.settings.clone() })

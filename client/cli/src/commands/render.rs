@@ -185,7 +185,7 @@ impl Job<'_> {
                 .zip(reloaded)
                 .map(|(changed, reloaded)| Done { changed, reloaded })
                 .collect()),
-            (Err(error), Err(reload)) => Err(error.then(reload)),
+            (Err(error), Err(reload)) => Err(error.with_advice(reload)),
             (Err(error), _) | (_, Err(error)) => Err(error),
         }
     }

@@ -66,7 +66,7 @@ async fn first_variables(
                 watcher.failed(&error.at(news));
                 Ok(variables)
             }
-            Err(cause) => Err(error.then(cause)),
+            Err(cause) => Err(error.with_advice(cause)),
         },
         (result, _) => result,
     }

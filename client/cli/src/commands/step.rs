@@ -86,8 +86,9 @@ impl<'a> Step<'a> {
         let obstacle = if self.plan.is_empty() { None } else { self.plan.step().err() };
         match obstacle {
             Some(why) if !self.args.in_batches => {
-                Err(CommandError::refused(format!("{}: {why}", self.title))
-                    .then(format!("{UNCHANGED} Add --in-batches if readers may see a part of the change.")))
+                Err(CommandError::refused(format!("{}: {why}", self.title)).with_advice(format!(
+                    "{UNCHANGED} Add --in-batches if readers may see a part of the change."
+                )))
             }
             why => Ok(why.is_some()),
         }
@@ -95,7 +96,7 @@ impl<'a> Step<'a> {
 
     /// Fails if the store would refuse the plan. Returns the plan in an order that fits the quota.
     async fn check(&self, in_batches: bool) -> Result<Plan, CommandError> {
-        let refused = |error: CommandError| error.at(&self.title).then(UNCHANGED);
+        let refused = |error: CommandError| error.at(&self.title).with_advice(UNCHANGED);
         let plan = self.group.check_plan(self.plan.clone()).await.map_err(|error| refused(error.into()))?;
         let keyspace = self.group.keyspace().await?.unwrap_or_default();
         if keyspace.quota_bytes == 0 || !in_batches && plan.growth_bytes() <= 0 {
@@ -156,9 +157,9 @@ impl<'a> Step<'a> {
         let how = if in_batches { "in several steps" } else { "in one step" };
         confirm(false, &format!("The {title} in {group}, {how}: {totals}."))?;
         // Plan again: the write checks the keys of the plan, but would not notice new ones.
-        if again.await.map_err(|error| error.then(UNCHANGED))?.digest() != plan.digest() {
+        if again.await.map_err(|error| error.with_advice(UNCHANGED))?.digest() != plan.digest() {
             let advice = format!("{UNCHANGED} Run the command again to see the new changes.");
-            return Err(CommandError::refused("keys have changed since they were shown").then(advice));
+            return Err(CommandError::refused("keys have changed since they were shown").with_advice(advice));
         }
         Ok(())
     }
@@ -178,7 +179,7 @@ impl<'a> Step<'a> {
                     "Run the command again for the rest; a copy or a move then needs --merge or --replace."
                 }
             };
-            CommandError::from(error).then(state)
+            CommandError::from(error).with_advice(state)
         })
     }
 }

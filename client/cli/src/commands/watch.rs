@@ -105,7 +105,7 @@ fn state_line(state: &State) -> String {
     }
 }
 
-fn word(kind: EventKind) -> &'static str {
+fn kind_name(kind: EventKind) -> &'static str {
     match kind {
         EventKind::Put => "put",
         EventKind::Remove => "remove",
@@ -116,7 +116,7 @@ fn word(kind: EventKind) -> &'static str {
 
 fn event_line(event: &Event) -> String {
     let time = output::time(event.time_ms);
-    let what = word(event.kind);
+    let what = kind_name(event.kind);
     let key = show(&event.key);
     let line = match &event.value {
         Some(value) => format!("{:>10}  {time}  {what:<6}  {key}  {}", event.index, show(value)),
@@ -153,7 +153,7 @@ fn event_json(event: &Event, has_more: bool) -> Value {
     json!({
         "index": event.index,
         "time_ms": event.time_ms,
-        "event": word(event.kind),
+        "event": kind_name(event.kind),
         "key": bytes(&event.key),
         "value": event.value.as_ref().map(|value| bytes(value)),
         "dir": event.dir,

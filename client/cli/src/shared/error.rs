@@ -46,18 +46,19 @@ impl CommandError {
 
     /// Turns an I/O error into a definite failure, for callers that know that no change was sent.
     #[must_use]
-    pub fn without_changes(self) -> CommandError {
+    pub fn io_as_definite_failure(self) -> CommandError {
         if self.exit == Exit::Io { CommandError::failed(self.message) } else { self }
     }
 
     /// Finalizes a command's error. An I/O error is a definite failure if the command only reads, and gets a warning
     /// otherwise.
     #[must_use]
-    pub fn of_command(self, only_reads: bool) -> CommandError {
+    pub fn classify_io_error(self, only_reads: bool) -> CommandError {
         if self.exit == Exit::Io && !only_reads {
-            return self.then("The command may have made its changes. Check that before you repeat it.");
+            return self
+                .with_advice("The command may have made its changes. Check that before you repeat it.");
         }
-        self.without_changes()
+        self.io_as_definite_failure()
     }
 
     /// Prefixes the message with where it failed.
@@ -66,9 +67,9 @@ impl CommandError {
         CommandError { exit: self.exit, message: format!("{place}: {}", self.message) }
     }
 
-    /// Appends advice on a new line.
+    /// Appends advice, or a further cause, on a new line.
     #[must_use]
-    pub fn then(self, advice: impl fmt::Display) -> CommandError {
+    pub fn with_advice(self, advice: impl fmt::Display) -> CommandError {
         CommandError { message: format!("{}\n{advice}", self.message), ..self }
     }
 }

@@ -15,7 +15,7 @@ pub enum Exit {
     Usage,
     /// 3: definite failure.
     Failed,
-    /// 4: input or output has failed, perhaps after a change. See `CommandError::without_changes`.
+    /// 4: input or output has failed, perhaps after a change. See `CommandError::io_as_definite_failure`.
     Io,
     /// 4: unknown outcome.
     Unknown,

@@ -41,7 +41,7 @@ impl Mover {
             Outcome::LearnerFailed(LearnerFailure { error, removal_error, .. }) => {
                 let removed = "Its replica was removed again; the group is unchanged.";
                 let removal = removal_error.as_ref().map_or(removed, Error::message);
-                Err(CommandError::failed(error.message()).then(removal))
+                Err(CommandError::failed(error.message()).with_advice(removal))
             }
         }
     }

@@ -74,7 +74,8 @@ pub async fn find(
 async fn read(kubernetes: &Kubernetes, cluster: &str, secret: Option<&str>) -> Result<Files, CommandError> {
     let name = names::trust(cluster);
     let advice = format!("TLS needs the CA in the ConfigMap {name}, or a directory with {CA} in {VARIABLE}.");
-    let trust = kubernetes.api::<ConfigMap>().get(&name).await.map_err(|e| from_api(e).then(advice))?;
+    let trust =
+        kubernetes.api::<ConfigMap>().get(&name).await.map_err(|e| from_api(e).with_advice(advice))?;
     let ca = trust.data.and_then(|mut data| data.remove(CA));
     let mut files = Files { ca, ..Files::default() };
     if let Some(secret) = secret {
@@ -88,7 +89,7 @@ async fn read(kubernetes: &Kubernetes, cluster: &str, secret: Option<&str>) -> R
             return Err(CommandError::usage(format!(
                 "the Secret {secret} has neither {CERTIFICATE} nor {TOKEN}"
             ))
-            .then("Name a Secret of a DtKvAccess."));
+            .with_advice("Name a Secret of a DtKvAccess."));
         }
     }
     Ok(files)

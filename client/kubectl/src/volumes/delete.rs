@@ -27,7 +27,9 @@ pub async fn run(kubernetes: &Kubernetes, global: &Global, args: DeleteArgs) -> 
         delete(kubernetes, claim).await.map_err(|error| {
             let before = if deleted.is_empty() { "none".to_owned() } else { deleted.join(", ") };
             let error = if deleted.is_empty() { error } else { CommandError::unfinished(error.message) };
-            error.at(format!("{} was not deleted", row.name)).then(format!("Deleted before it: {before}."))
+            error
+                .at(format!("{} was not deleted", row.name))
+                .with_advice(format!("Deleted before it: {before}."))
         })?;
         deleted.push(row.name.clone());
     }
@@ -45,12 +47,12 @@ fn choose<'a>(inventory: &'a Inventory, names: &[String]) -> Result<Chosen<'a>, 
             return Err(CommandError::usage(format!(
                 "{name} is not a volume claim of a node; nothing was deleted"
             ))
-            .then("To list all: kubectl dtkv volumes"));
+            .with_advice("To list all: kubectl dtkv volumes"));
         };
         let row = inventory.row(claim, Timestamp::now());
         if let Some(user) = &row.used_by {
             return Err(CommandError::refused(format!("{name} is used by the {user}; nothing was deleted"))
-                .then("Only volumes that are Retired or ClusterDeleted can be deleted."));
+                .with_advice("Only volumes that are Retired or ClusterDeleted can be deleted."));
         }
         if chosen.iter().all(|(known, _)| known.name != *name) {
             chosen.push((row, claim));
@@ -82,7 +84,7 @@ fn confirm(chosen: &Chosen<'_>) -> Result<(), CommandError> {
     let list = listed(chosen);
     if !std::io::stdin().is_terminal() {
         return Err(CommandError::usage(format!("this would delete {what}, with all data on them:\n{list}"))
-            .then("Nothing was deleted. Add --yes to delete them."));
+            .with_advice("Nothing was deleted. Add --yes to delete them."));
     }
     eprint!("This deletes {what}, with all data on them:\n{list}\nContinue? [y/N] ");
     std::io::stderr().flush()?;

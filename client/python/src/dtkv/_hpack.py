@@ -43,10 +43,12 @@ class Decoder:
 
 def encode(headers: Iterable[tuple[str, str]]) -> bytes:
     """Encodes plain literals, with a table size of 0. hpack's encoder would write tokens to the debug log."""
+    # RFC 7541: 0x20 sets the dynamic table size to 0 (6.3); 0x00 begins a literal without indexing (6.2.2).
     return b"\x20" + b"".join(b"\x00" + _literal(name) + _literal(value) for name, value in headers)
 
 
 def _literal(text: str) -> bytes:
+    """Encodes the length as an integer with a 7-bit prefix, and then the raw string (RFC 7541, 5.1 and 5.2)."""
     data = text.encode("ascii")
     if len(data) < 127:
         return len(data).to_bytes() + data

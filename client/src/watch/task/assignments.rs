@@ -16,7 +16,7 @@ use tokio::time::Instant;
 #[derive(Default)]
 pub(super) struct Assignment {
     pub(super) address: Option<Address>,
-    /// That node forwards the watches, because no replica has served them.
+    /// Whether the node at `address` forwards the watches, because no replica has served them.
     pub(super) is_relayed: bool,
     /// The order of preference, which is fixed when the first replica is chosen.
     pub(super) order: Option<Order>,

@@ -35,6 +35,7 @@ pub fn needs(op: &Op<'_>, need: &mut impl FnMut(Need<'_>)) {
             need(Need::Write(op.key));
             // A client that waits for a lock learns of its grant by reading.
             let waits = op.kind == Kind::TryLock && op.value.iter().any(|byte| *byte != 0);
+            // An expected index of 0 means that the key must not exist.
             if right == Right::Both || op.expect_index.is_some_and(|index| index != 0) || waits {
                 need(Need::Read(op.key));
             }

@@ -177,7 +177,7 @@ impl Account {
 
     /// Checks that the connection may begin another call.
     pub fn check_call(&self) -> Result<(), Failure> {
-        if self.has_share(Direction::Unsent, 0) { Ok(()) } else { Err(self.refusal()) }
+        if self.has_share(Direction::Unsent, 0) { Ok(()) } else { Err(self.unread_bytes_failure()) }
     }
 
     /// Checks that the connection may keep an answer, whose size was not known when its call began.
@@ -190,7 +190,7 @@ impl Account {
             return Ok(());
         }
         match access {
-            Access::Read => Err(self.refusal()),
+            Access::Read => Err(self.unread_bytes_failure()),
             Access::Write if bytes < LARGE_BYTES_MIN || self.ledger.free(Direction::Unsent) > 0 => Ok(()),
             Access::Write => {
                 let state = self.state();
@@ -248,7 +248,7 @@ impl Account {
         )
     }
 
-    fn refusal(&self) -> Failure {
+    fn unread_bytes_failure(&self) -> Failure {
         let message = format!("{}; read them, or ask for less at a time", self.state());
         Failure::overloaded(Limit::UnreadBytes, message, RETRY_AFTER_MS)
     }

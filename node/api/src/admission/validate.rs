@@ -36,11 +36,11 @@ pub fn check_op(op: &mut Op<'_>, scope: Option<&Scope>, access: Access) -> Resul
     match check_rules(op) {
         Ok(()) if op.kind == Kind::Txn => txn::check_packed(op),
         Ok(()) => Ok(None),
-        Err(code) => Ok(Some(refusal(op.kind, code))),
+        Err(code) => Ok(Some(packed_refusal(op.kind, code))),
     }
 }
 
-fn refusal(kind: Kind, code: Code) -> Vec<u8> {
+fn packed_refusal(kind: Kind, code: Code) -> Vec<u8> {
     let mut result = Vec::new();
     pack_refusal(kind, code, &mut result);
     result

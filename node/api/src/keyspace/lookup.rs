@@ -12,19 +12,21 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 use tokio::time::sleep;
 
-const AHEAD_INTERVAL: Duration = Duration::from_millis(50);
+/// How often a lookup that waits for the catalog checks whether a split has been announced to this node.
+const SPLIT_POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 impl Service {
-    /// The keyspace of this name, if it is ready.
+    /// The keyspace of this name, if it is ready. Refreshes this node's copy of the catalog first if the copy has no such
+    /// keyspace ready, or if the caller demands it with `must_refresh`.
     pub(crate) async fn resolve(
         &self,
         name: &str,
-        is_fresh: bool,
+        must_refresh: bool,
         deadline: Instant,
     ) -> Result<Arc<Keyspace>, Failure> {
         let cached =
             || usable(name, self.0.store.catalog().named(name)).map(|entry| self.0.store.current_map(&entry));
-        if !is_fresh && let Ok(keyspace) = cached() {
+        if !must_refresh && let Ok(keyspace) = cached() {
             return Ok(keyspace);
         }
         // Do not answer `KEYSPACE_NOT_FOUND`: clients would believe that the keyspace is gone, and not ask another
@@ -37,20 +39,21 @@ impl Service {
         let refresh = async {
             tokio::select! {
                 biased;
-                () = self.ahead_of_catalog(name) => Ok(()),
+                () = self.wait_for_unrecorded_split(name) => Ok(()),
                 refreshed = self.0.control.catalog.refresh(deadline) => refreshed,
             }
         };
         Box::pin(refresh).await.and_then(|()| cached())
     }
 
-    /// Waits until this node knows of a split that its copy of the catalog lacks. A refresh is then pointless: the
-    /// catalog has no newer map, and may have no quorum.
-    async fn ahead_of_catalog(&self, name: &str) {
+    /// Returns once this node knows of a split that its copy of the catalog lacks, which may be never. Splits are
+    /// announced to nodes even if the catalog cannot record them, as without a quorum. So `resolve` races this against
+    /// the refresh, which could otherwise hang although the node already has a newer map.
+    async fn wait_for_unrecorded_split(&self, name: &str) {
         let store = &self.0.store;
         while store.catalog().named(name).is_none_or(|entry| store.current_map(entry).shards == entry.shards)
         {
-            sleep(AHEAD_INTERVAL).await;
+            sleep(SPLIT_POLL_INTERVAL).await;
         }
     }
 
@@ -60,13 +63,14 @@ impl Service {
         caller: Caller,
         auth: &AuthContext,
         name: &str,
-        is_fresh: bool,
+        must_refresh: bool,
     ) -> Result<Arc<Keyspace>, Failure> {
         check_name(name).map_err(|rule| Failure::invalid(rule).in_field("name"))?;
         if !auth.may_see(name) {
+            // Refuse through the ordinary access check, so that the caller gets the usual denial.
             auth.check_keyspace(name, |need| need(Need::Group))?;
         }
-        self.resolve(name, is_fresh, self.deadline_of(caller)).await
+        self.resolve(name, must_refresh, self.deadline_of(caller)).await
     }
 
     /// The keyspaces in this node's copy of the catalog that the caller may see.

@@ -81,13 +81,13 @@ impl Service {
         failure: &Failure,
         deadline: Instant,
     ) -> Result<Arc<Keyspace>, Failure> {
-        let mut is_fresh = false;
+        let mut must_refresh = false;
         loop {
-            let map = self.resolve(&tried.name, is_fresh, deadline).await?;
+            let map = self.resolve(&tried.name, must_refresh, deadline).await?;
             if (map.number, map.shards) != (tried.number, tried.shards) {
                 return Ok(map);
             }
-            if std::mem::replace(&mut is_fresh, true) {
+            if std::mem::replace(&mut must_refresh, true) {
                 if failure.reason != Reason::WrongShard || clock::now() + 2 * MAP_INTERVAL >= deadline {
                     // NOT_FOUND would look like an answer about the key.
                     let message =

@@ -43,7 +43,7 @@ pub struct Entrance {
 }
 
 impl Default for Entrance {
-    /// For a node without TLS.
+    /// The entrance of a node without TLS.
     fn default() -> Entrance {
         Entrance::new(&Config::default(), &Registry::new())
     }

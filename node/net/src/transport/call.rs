@@ -17,7 +17,10 @@ use std::task::{Context, Poll, Waker};
 use std::time::{Duration, Instant};
 use tokio::sync::oneshot;
 
-/// The receiver of answers with a call id.
+/// How long a caller should wait before it retries a peer that is unreachable, overloaded or has refused.
+const RETRY_AFTER_MS: u32 = 100;
+
+/// Where a link delivers the answers that carry one call id: to a single call, or to the inbox of a session.
 #[derive(Debug)]
 pub(super) enum Pending {
     Call(oneshot::Sender<Result<pb::Message, Failure>>),
@@ -34,24 +37,28 @@ impl Pending {
     }
 }
 
-/// The definite failure for a peer that cannot be reached now. Nothing was sent.
+/// The failure for a peer that cannot be reached now. It is definite, so a caller whose request may already have been
+/// sent must turn it into an unknown outcome with `.unknown()`.
 pub(super) fn unreachable(peer: NodeId, why: impl std::fmt::Display) -> Failure {
     Failure {
-        retry_after_ms: Some(100),
+        retry_after_ms: Some(RETRY_AFTER_MS),
         ..Failure::new(Reason::GroupNotReady, format!("{peer} cannot be reached: {why}"))
     }
 }
 
 pub(super) fn push_failure(peer: NodeId, error: PushError) -> Failure {
     match error {
-        PushError::Full => {
-            Failure::overloaded(Limit::PeerQueue, format!("the queue of messages to {peer} is full"), 100)
-        }
+        PushError::Full => Failure::overloaded(
+            Limit::PeerQueue,
+            format!("the queue of messages to {peer} is full"),
+            RETRY_AFTER_MS,
+        ),
         PushError::Closed => unreachable(peer, "the connection was lost"),
     }
 }
 
-/// The failure for a forwarded call whose deadline passed before it was sent.
+/// The definite failure for a call that was still queued at its deadline, and was never sent. Only calls that are
+/// forwarded for clients can be taken out of the queue again.
 pub(super) fn expired(peer: NodeId, group: GroupId) -> Failure {
     let text = format!(
         "the call for {group} was not sent to {peer} before its deadline, because the link is busy or slow; try again, \
@@ -62,7 +69,7 @@ pub(super) fn expired(peer: NodeId, group: GroupId) -> Failure {
 
 fn refused(peer: NodeId, why: &str) -> Failure {
     Failure {
-        retry_after_ms: Some(100),
+        retry_after_ms: Some(RETRY_AFTER_MS),
         ..Failure::new(Reason::GroupNotReady, format!("{peer} refused: {why}"))
     }
 }
@@ -93,7 +100,7 @@ pub(super) async fn call(
     }
 }
 
-/// A registered call id; dropping it releases the id, and withdraws a forwarded call that still waits.
+/// A registered call id. Dropping it releases the id, and takes a forwarded call out of the queue if it is still unsent.
 #[derive(Debug)]
 struct Attached {
     link: Arc<Link>,
@@ -200,7 +207,8 @@ impl Session {
         self.in_flight.len()
     }
 
-    /// When the lane last made progress with its queued data, for this session or for others.
+    /// When the connection last carried more than small messages, for this session or any other. This distinguishes a slow
+    /// link from a stalled one.
     pub fn moved_at(&self) -> Option<Instant> {
         self.attached.link.moved_at()
     }

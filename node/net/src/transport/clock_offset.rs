@@ -25,8 +25,9 @@ impl Peer {
         self.clock.lock().filter(|reading| reading.answered_at.elapsed() < ping_interval * PINGS_VALID)
     }
 
-    /// A lower bound for how far the peer's clock is ahead of this node's; negative if it is behind. Needs a recent
-    /// measurement.
+    /// The offset of the peer's clock from this node's: positive if it is ahead, negative if it is behind. Of all offsets
+    /// that fit the measurement, this is the closest to zero, so the true offset has at least this magnitude. `None`
+    /// without a recent measurement.
     pub(super) fn clock_offset_ms(&self, ping_interval: Duration) -> Option<i64> {
         let PeerClock { wall_ms, asked_at, answered_at } = self.recent_clock(ping_interval)?;
         // The thread may pause between two readings, which adds to the uncertainty.

@@ -1,5 +1,16 @@
 //! The handshake with which every stream begins: the nodes exchange *hellos*, and each checks whether it may
 //! communicate with the other.
+//!
+//! An address can lead to the wrong process: to a node of another cluster, a removed node, a node that has lost its
+//! disk, or a clone. Raft would count the votes of such a process as those of the real node. So a hello identifies its
+//! sender on three levels: the node id, the *incarnation* (an id that is created with the data directory), and the
+//! *run* (a random number that is chosen whenever the node starts).
+//!
+//! The order of the checks, in `Shared::meet`, matters. First come those of this module: data format, protocol, cluster,
+//! addressee, tombstone and incarnation. Then `admission` uses the run to distinguish a restart from a clone. Only then
+//! are the sender's addresses stored, so that a clone cannot divert the original's traffic. Last, `disks` checks the
+//! *stamp* (the position of a node's last acknowledged write) that the peer remembers of this node, which reveals a
+//! rolled-back disk.
 
 use super::book::{AddressBook, NodeAddress};
 use dtkv_node_base::disk_format::{
@@ -43,7 +54,8 @@ impl Refusal {
     }
 }
 
-/// The hello that this node sends to `to`.
+/// The template of a hello to `to`, with the identity and the capabilities of this node. `Shared::introduction` fills in
+/// `run` and `is_fenced`, and `Shared::hello` also `written_format`, `your_disk` and `access`.
 pub(super) fn hello(identity: &Identity, to: NodeId, lane: pb::Lane) -> pb::Hello {
     pb::Hello {
         protocol_version: PROTOCOL_VERSION,
@@ -69,7 +81,8 @@ pub(super) fn hello(identity: &Identity, to: NodeId, lane: pb::Lane) -> pb::Hell
     }
 }
 
-/// The hello in the first batch of a stream. Earlier releases name their run only in its stamp.
+/// The hello in the first batch of a stream. Releases up to 0.25.0 send their run only in the batch's disk
+/// stamp, so it is copied from there.
 pub(super) fn in_batch(batch: pb::Batch) -> Option<pb::Hello> {
     let hello = batch.hello?;
     Some(pb::Hello { run: batch.disk.map_or(hello.run, |stamp| stamp.run), ..hello })
@@ -79,6 +92,7 @@ pub(super) fn in_batch(batch: pb::Batch) -> Option<pb::Hello> {
 pub(super) fn other_release(theirs: &pb::Hello) -> Option<&str> {
     match theirs.release.as_str() {
         RELEASE => None,
+        // Only release 0.1.0 does not send the field.
         "" => Some("0.1.0"),
         other => Some(other),
     }
@@ -105,7 +119,7 @@ pub(super) fn check(
     meant_for_us(identity, hello)?;
     let from = NodeId(hello.node_id);
     if book.is_tombstone(from) {
-        return Err(Refusal::new("tombstone", removal(from)));
+        return Err(Refusal::new("tombstone", removal_message(from)));
     }
     let entry = NodeAddress {
         node: from,
@@ -121,13 +135,16 @@ fn other_incarnation(failure: Failure) -> Refusal {
     Refusal::new("incarnation", failure.message)
 }
 
-/// The refusal of a node with a tombstone. That node recognizes it, so the text never changes.
-pub(super) fn removal(node: NodeId) -> String {
+/// The message with which a removed node is refused. The removed node compares the text to learn of its removal, so the
+/// text must never change.
+pub(super) fn removal_message(node: NodeId) -> String {
     format!("{node} was permanently removed from the cluster; let the node join under a new id")
 }
 
-/// Checks that the peer can apply the log of a node that writes this data format.
+/// Refuses a peer whose release cannot read `own`, the data format that this node writes: the peer would apply the log
+/// wrongly.
 pub(super) fn knows_format(own: u32, hello: &pb::Hello) -> Result<(), Refusal> {
+    // Every release can apply the log of the formats before `FORMAT_SEPARATE_OWNER`.
     if own < FORMAT_SEPARATE_OWNER || hello.data_format >= own {
         return Ok(());
     }

@@ -407,7 +407,7 @@ impl Link {
         };
         shared
             .is_removed
-            .fetch_or(obstacle.text == super::hello::removal(basis.identity.node), Ordering::Relaxed);
+            .fetch_or(obstacle.text == super::hello::removal_message(basis.identity.node), Ordering::Relaxed);
         // If a tunnel is open, the peer's process is alive, and the refusal came from a firewall.
         let has_tunnel =
             || self.is_tunnelled() || shared.peer(self.peer).is_some_and(|peer| peer.control.is_tunnelled());

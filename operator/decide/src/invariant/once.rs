@@ -1,4 +1,6 @@
-//! Checks of steps that may happen only once, or only by the operator in charge.
+//! Invariants on what may happen only once: the use of node ids and disks (I5), and the creation of the cluster and its
+//! numbered groups (I6). Also those that limit the operator's authority: it never writes the spec (I10), yields to a
+//! higher epoch (I13), guards its calls to the store (I14), and leaves a cluster alone that is being deleted (I15).
 
 use super::{Invariant, Violation, ensure, has_tombstone};
 use crate::observed::{Cluster, LayoutRecord, Node, NodeId};
@@ -41,13 +43,13 @@ pub fn ids_and_disks_are_used_once(cluster: &Cluster, before: &[Step], step: &St
     let adopts = matches!(step, Step::AdoptNode { .. });
     require(adopts || !has_tombstone(cluster, id), "the node was removed")?;
     match cluster.nodes.get(&id) {
-        Some(node) => disk(id, node, before, step),
+        Some(node) => keeps_its_disk(id, node, before, step),
         None => require(matches!(step, Step::CreateNode { .. }), "there is no such node"),
     }
 }
 
 /// Checks that a step leaves a node with the disk that it has always had.
-fn disk(id: NodeId, node: &Node, before: &[Step], step: &Step) -> Result<(), Violation> {
+fn keeps_its_disk(id: NodeId, node: &Node, before: &[Step], step: &Step) -> Result<(), Violation> {
     let require = |holds, why: &str| ensure(holds, Invariant::I5, || format!("{step}: {why}"));
     let recorded = node.object.as_ref().map(|object| &object.recorded);
     let usable = node.volume.as_ref().filter(|volume| !volume.lost && !volume.terminating && !volume.retired);
@@ -57,10 +59,14 @@ fn disk(id: NodeId, node: &Node, before: &[Step], step: &Step) -> Result<(), Vio
             require(node.object.is_none() && usable.is_some(), "there is nothing to adopt")
         }
         Step::CreateVolume { .. } => {
-            let never =
+            let has_no_recorded_disk =
                 recorded.is_some_and(|recorded| recorded.volume.is_none() && recorded.incarnation.is_none());
-            let is_found = node.object.as_ref().is_some_and(|object| object.adopted);
-            require(never && !is_found && node.volume.is_none(), "the node had a disk before")
+            // An adopted node may have had a disk of which nothing is recorded.
+            let is_adopted = node.object.as_ref().is_some_and(|object| object.adopted);
+            require(
+                has_no_recorded_disk && !is_adopted && node.volume.is_none(),
+                "the node had a disk before",
+            )
         }
         Step::RecordVolume { uid, .. } => {
             let known = recorded.and_then(|recorded| recorded.volume.as_ref());
@@ -73,12 +79,13 @@ fn disk(id: NodeId, node: &Node, before: &[Step], step: &Step) -> Result<(), Vio
         Step::CreatePod { .. } => {
             let uid = usable.map(|volume| &volume.uid);
             let known = recorded.and_then(|recorded| recorded.volume.as_ref());
-            let now = before.iter().find_map(|step| match step {
+            // The volume must be the recorded one. If none is recorded yet, an earlier step must be about to record one.
+            let being_recorded = before.iter().find_map(|step| match step {
                 Step::RecordVolume { node, uid } if *node == id => Some(uid),
                 _ => None,
             });
             require(
-                uid.is_some() && (known == uid || known.is_none() && now.is_some()),
+                uid.is_some() && (known == uid || (known.is_none() && being_recorded.is_some())),
                 "its volume is not the one it had",
             )?;
             require(node.pod.is_none(), "it has a pod")
@@ -94,7 +101,8 @@ fn disk(id: NodeId, node: &Node, before: &[Step], step: &Step) -> Result<(), Vio
     }
 }
 
-/// I6: a cluster and each of its groups are created at most once.
+/// I6: a cluster and each of its numbered groups are created at most once. `invariant::keyspaces` checks the creation of
+/// the catalog and of shards.
 pub fn bootstrapped_once(cluster: &Cluster, _: &[Step], step: &Step) -> Result<(), Violation> {
     let require = |holds, why: &str| ensure(holds, Invariant::I6, || format!("{step}: {why}"));
     let identity = &cluster.identity;
@@ -107,6 +115,7 @@ pub fn bootstrapped_once(cluster: &Cluster, _: &[Step], step: &Step) -> Result<(
             let ids: BTreeSet<&String> =
                 ids.chain(stores.filter_map(|store| store.cluster_id.as_ref())).collect();
             require(identity.cluster_id.is_none(), "the cluster has an id")?;
+            // The step must adopt the one id that volumes and nodes carry, and may create an id only if they carry none.
             require(ids == adopt.iter().collect(), "not the id that was found")
         }
         Step::RecordLayout(record) => {
@@ -133,6 +142,7 @@ pub fn bootstrapped_once(cluster: &Cluster, _: &[Step], step: &Step) -> Result<(
             let last = identity.layout.as_ref().map(|layout| layout.last);
             require(last.is_none_or(|last| last == *groups), "not what is being created")
         }
+        // The ids from `CATALOG_GROUP` on belong to the catalog and to shards.
         Step::Bootstrap { node, group, members, preferred_leader, .. } if *group < CATALOG_GROUP => {
             let Some(layout) = &identity.layout else { return require(false, "no layout was recorded") };
             require(
@@ -220,15 +230,18 @@ pub fn only_by_the_operator_in_charge(cluster: &Cluster, _: &[Step], step: &Step
     })
 }
 
-/// I14: calls to the store carry the guards by which it can refuse them.
+/// I14: calls to the store carry the guards (preconditions) by which it can refuse them if they are based on stale
+/// observations.
 pub fn store_can_refuse(cluster: &Cluster, _: &[Step], step: &Step) -> Result<(), Violation> {
     let guarded = match step {
-        // The first configuration of a group has index 0. With that guard, a node destroys only a blank replica.
+        // `removed_at` is the index of a configuration without the node. A node that gets 0, the index of the first
+        // configuration, destroys only a blank replica. So 0 is a valid guard only for such a replica.
         Step::DestroyReplica { node, group, removed_at } => {
             let replica = cluster.groups.get(group).and_then(|group| group.replicas.get(node));
             *removed_at > 0 || replica.is_some_and(|replica| replica.is_blank())
         }
         Step::Bootstrap { layout_hash, .. } => !layout_hash.is_empty(),
+        // Other guards, like `config_index` and `generation`, are required fields of their steps, so no step can omit them.
         _ => true,
     };
     ensure(guarded, Invariant::I14, || format!("{step}: it has no guard"))

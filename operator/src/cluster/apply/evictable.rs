@@ -18,7 +18,7 @@ const CONCURRENCY_MAX: usize = 16;
 const SAFE_TO_EVICT: &str = "cluster-autoscaler.kubernetes.io/safe-to-evict";
 
 /// Annotates as safe to evict the pods whose volume can attach to another machine. An existing value stays.
-pub(super) async fn keep(
+pub(super) async fn reconcile(
     api: &Namespaced,
     machines: &Machines,
     objects: &mut Objects,

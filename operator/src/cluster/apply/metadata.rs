@@ -20,7 +20,7 @@ use std::collections::BTreeMap;
 ///
 /// # Errors
 /// The first failure, after all have been tried.
-pub(super) async fn keep(
+pub(super) async fn reconcile(
     api: &Namespaced,
     blueprint: &Blueprint<'_>,
     objects: &mut Objects,

@@ -16,7 +16,7 @@ use serde_json::{Value, json};
 /// Adds to pods the labels that services and budgets select, the operator's tolerations, and the annotation for the
 /// cluster autoscaler; and to volume claims the annotation that keeps Argo CD from deleting them. Refusals are added to
 /// `refusals`.
-pub async fn keep(
+pub async fn reconcile(
     api: &Namespaced,
     blueprint: &Blueprint<'_>,
     machines: &Machines,
@@ -32,7 +32,7 @@ pub async fn keep(
         blueprint.tolerations_added(live).map(|all| json!({"spec": {"tolerations": all}}))
     });
     let _ = refusals.attempt(ApiRequest::Tolerations, tolerate).await;
-    evictable::keep(api, machines, objects, refusals).await;
+    evictable::reconcile(api, machines, objects, refusals).await;
     let protect = in_place::change(api, &mut objects.volumes, |_, claim| protect_from_pruning(claim, true));
     if refusals.attempt(ApiRequest::SyncOptions, protect).await.is_err() {
         // A policy may require the label. The annotation alone also protects the claim.

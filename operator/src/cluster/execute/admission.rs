@@ -5,11 +5,11 @@
 mod defaults;
 mod quota;
 
-use super::pod::for_volume;
+use super::pod::drop_requests_if_pinned;
 use crate::api::{Kind, Namespaced};
 use crate::cluster::build::Blueprint;
 use crate::cluster::objects::Objects;
-use crate::cluster::specification::template::NOT_READ;
+use crate::cluster::specification::template::CODES_BEFORE_PARSING;
 use crate::failure::{Failure, already_exists};
 use crate::machines::Machines;
 use dtkv_operator_decide::observed::NodeId;
@@ -20,6 +20,19 @@ use serde_json::Value;
 /// Part of the error from a webhook that has side effects. Such a refusal says nothing about a real request.
 const NO_DRY_RUN: &str = "does not support dry run";
 
+/// Why admission would refuse a pod, as opposed to a failure of the check itself.
+type Refusal = Failure;
+
+/// What the error of a dry run says about the real creation.
+enum DryRunError {
+    /// The pod would be refused even after the old pods are deleted.
+    Persistent,
+    /// The error ends with the old pods, like a name conflict, or concerns only dry runs.
+    Harmless,
+    /// The API server has not evaluated the pod.
+    NotEvaluated,
+}
+
 /// The node whose restart these steps begin or carry out.
 pub fn restarting(steps: &[Step]) -> Option<NodeId> {
     steps.iter().find_map(|step| match step {
@@ -29,12 +42,12 @@ pub fn restarting(steps: &[Step]) -> Option<NodeId> {
     })
 }
 
-/// Why the API server would refuse the next pod of `node`, even after its current pod is deleted. The pods of
-/// `new_nodes` count as deleted too, because they are withdrawn before a restart.
+/// Why the API server would refuse the next pod of `node`, even after its current pod is deleted; `None` if no
+/// refusal is expected. The pods of `new_nodes` count as deleted too, because the operator removes them before a restart.
 ///
 /// # Errors
 /// When the API server does not answer.
-pub async fn refusal(
+pub async fn predict_refusal(
     api: &Namespaced,
     machines: &Machines,
     blueprint: &Blueprint<'_>,
@@ -51,36 +64,45 @@ pub async fn refusal(
         .filter_map(|id| objects.pods.get(id))
         .chain([old])
         .collect();
-    let new = for_volume(machines, blueprint, blueprint.pod(object), objects.volumes.get(&node)).await;
-    Ok(refusal_of_both(api, blueprint, new, &gone).await?.map(|refusal| refusal.to_string()))
+    let new =
+        drop_requests_if_pinned(machines, blueprint, blueprint.pod(object), objects.volumes.get(&node)).await;
+    Ok(dry_run_with_fallback(api, blueprint, new, &gone).await?.map(|refusal| refusal.to_string()))
 }
 
-/// Tries the pod with and without the default requests, as its creation would.
-async fn refusal_of_both(
+/// Tries the pod as its creation would: with the default resource requests, and after a denial without them. Returns the
+/// first refusal if no variant is admitted, and `None` if one is. `Err` means that the check itself has failed.
+async fn dry_run_with_fallback(
     api: &Namespaced,
     blueprint: &Blueprint<'_>,
     new: Value,
     gone: &[&Pod],
-) -> Result<Option<Failure>, Failure> {
+) -> Result<Option<Refusal>, Failure> {
     let Some(refusal) = dry_run(api, &new, gone).await? else { return Ok(None) };
-    match blueprint.without_default_requests(new) {
-        Some(plain) if refusal.is_denial() => Ok(dry_run(api, &plain, gone).await?.and(Some(refusal))),
-        _ => Ok(Some(refusal)),
+    if refusal.is_denial()
+        && let Some(fallback) = blueprint.without_default_requests(new)
+        && dry_run(api, &fallback, gone).await?.is_none()
+    {
+        return Ok(None);
     }
+    Ok(Some(refusal))
 }
 
-async fn dry_run(api: &Namespaced, new: &Value, gone: &[&Pod]) -> Result<Option<Failure>, Failure> {
+/// Returns the refusal that the pod would meet even after the pods in `gone` are deleted, or `None` if none is known.
+async fn dry_run(api: &Namespaced, new: &Value, gone: &[&Pod]) -> Result<Option<Refusal>, Failure> {
     let Err(failure) = api.dry_run::<Pod>(new).await else { return Ok(None) };
-    match is_persistent(&failure, gone) {
-        Some(true) => Ok(Some(failure)),
-        Some(false) if failure.to_string().contains(quota::EXCEEDED) => other_quotas(api, new, gone).await,
-        Some(false) => Ok(None),
-        None => Err(failure),
+    match classify(&failure, gone) {
+        DryRunError::Persistent => Ok(Some(failure)),
+        DryRunError::Harmless if failure.to_string().contains(quota::EXCEEDED) => {
+            other_quotas(api, new, gone).await
+        }
+        DryRunError::Harmless => Ok(None),
+        DryRunError::NotEvaluated => Err(failure),
     }
 }
 
-/// Checks all quotas from their status, because the API server stops at the first one that is exceeded.
-async fn other_quotas(api: &Namespaced, new: &Value, gone: &[&Pod]) -> Result<Option<Failure>, Failure> {
+/// Checks all quotas from their status, because the API server stops at the first one that is exceeded. Returns
+/// the first shortage, if any.
+async fn other_quotas(api: &Namespaced, new: &Value, gone: &[&Pod]) -> Result<Option<Refusal>, Failure> {
     let quotas: Vec<ResourceQuota> = list_if_permitted(api).await?;
     let ranges: Vec<LimitRange> = list_if_permitted(api).await?;
     let spec = defaults::with_defaults(new["spec"].clone(), &ranges);
@@ -97,18 +119,21 @@ async fn list_if_permitted<K: Kind>(api: &Namespaced) -> Result<Vec<K>, Failure>
     }
 }
 
-/// Whether a refusal would persist once the pods in `gone` are deleted; `None` if the API server has not evaluated the
-/// new pod. The API server checks quotas after all other rules, and name conflicts last.
-fn is_persistent(failure: &Failure, gone: &[&Pod]) -> Option<bool> {
-    let Failure::Api { error, .. } = failure else { return None };
-    let kube::Error::Api(status) = &**error else { return None };
-    if NOT_READ.contains(&status.code) {
-        return None;
+/// Classifies the error of a dry run. The API server checks quotas after all other rules, and name conflicts last. So
+/// either error shows that the pod has passed the checks before it.
+fn classify(failure: &Failure, gone: &[&Pod]) -> DryRunError {
+    let Failure::Api { error, .. } = failure else { return DryRunError::NotEvaluated };
+    let kube::Error::Api(status) = &**error else { return DryRunError::NotEvaluated };
+    if CODES_BEFORE_PARSING.contains(&status.code) {
+        return DryRunError::NotEvaluated;
     }
-    if already_exists(error) || status.message.contains(NO_DRY_RUN) {
-        return Some(false);
+    if already_exists(error)
+        || status.message.contains(NO_DRY_RUN)
+        || quota::suffices_without(&status.message, gone)
+    {
+        return DryRunError::Harmless;
     }
-    Some(!quota::suffices_without(&status.message, gone))
+    DryRunError::Persistent
 }
 
 #[cfg(test)]
@@ -177,7 +202,7 @@ mod tests {
         ] {
             let new = blueprint.pod(&blueprint.node(1, None, None));
             let api = server(with_requests, without, ("pods", "3"));
-            let answer = refusal_of_both(&api, &blueprint, new, &[&Pod::default()]).await;
+            let answer = dry_run_with_fallback(&api, &blueprint, new, &[&Pod::default()]).await;
             assert_eq!(
                 answer.ok().map(|refusal| refusal.is_some()),
                 expected,
@@ -193,7 +218,7 @@ mod tests {
         for (resource, hard) in [("pods", "2"), ("limits.cpu", "4")] {
             let new = blueprint.pod(&blueprint.node(1, None, None));
             let api = server(FULL, FULL, (resource, hard));
-            let answer = refusal_of_both(&api, &blueprint, new, &[&Pod::default()]).await;
+            let answer = dry_run_with_fallback(&api, &blueprint, new, &[&Pod::default()]).await;
             let refusal = answer.expect("an answer").expect("a refusal");
             let expected = format!("the new pod would exceed the quota team, limited: {resource}={hard}");
             assert_eq!(refusal.to_string(), expected);

@@ -17,7 +17,9 @@ impl Executor<'_> {
             Some(placement) => self.blueprint.pod_with_placement(&object, placement),
             None => self.blueprint.pod(&object),
         };
-        let pod = for_volume(&self.context.machines, self.blueprint, pod, self.volumes.get(&node)).await;
+        let pod =
+            drop_requests_if_pinned(&self.context.machines, self.blueprint, pod, self.volumes.get(&node))
+                .await;
         match create(self.api, self.blueprint, pod).await? {
             Some(_) => Ok(()),
             None => Err(Failure::Outdated(format!("the pod of node {node} already exists"))),
@@ -27,7 +29,7 @@ impl Executor<'_> {
 
 /// Removes the default requests from a pod if its volume may pin it to one machine. If that machine lacked the capacity
 /// for them, the node could not return.
-pub(super) async fn for_volume(
+pub(super) async fn drop_requests_if_pinned(
     machines: &Machines,
     blueprint: &Blueprint<'_>,
     pod: Value,

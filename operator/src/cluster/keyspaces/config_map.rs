@@ -28,7 +28,7 @@ pub fn data(object: &DtKvKeyspace, trust: [(&'static str, Option<&str>); 2]) -> 
 
 /// Creates or updates the ConfigMap. Avoids server-side apply, which would take over a foreign ConfigMap that appears
 /// meanwhile.
-pub async fn keep(api: &Namespaced, object: &DtKvKeyspace, data: &Data) -> Result<(), Failure> {
+pub async fn ensure(api: &Namespaced, object: &DtKvKeyspace, data: &Data) -> Result<(), Failure> {
     let own = object.name_any();
     let name = names::keyspace_config(&object.name_any());
     let Some(live) = api.get::<ConfigMap>(&name).await? else {

@@ -222,7 +222,7 @@ impl Report<'_> {
         let data = config_map::data(object, trust);
         let hash = xxh3_64(json(&(object.uid(), &data)).to_string().as_bytes());
         if !self.remember(|reported| reported.config_maps.contains(&hash)) {
-            config_map::keep(api, object, &data)
+            config_map::ensure(api, object, &data)
                 .await
                 .map_err(|failure| config_map::explain(object, &failure))?;
             self.remember(|reported| reported.config_maps.insert(hash));

@@ -22,7 +22,7 @@ pub fn view(pod: &KubePod, machines: &Machines, topology_key: &str) -> Pod {
     let is_ready = ready.is_some_and(|ready| ready.status == "True") && !is_finished(pod);
     let machine = machine_of(pod).map_or(Machine::Unknown, |name| machines.get(name, topology_key));
     let (cordoned, zone) = match &machine {
-        Machine::There { cordoned, zone, .. } | Machine::Missing { cordoned, zone } => {
+        Machine::Present { cordoned, zone, .. } | Machine::Missing { cordoned, zone } => {
             (*cordoned, zone.clone())
         }
         Machine::Gone | Machine::Unknown => (false, None),

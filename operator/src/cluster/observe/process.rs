@@ -13,7 +13,7 @@ pub fn process(pod: &Pod, is_ready: bool, machine: &Machine) -> Process {
     let runs = ours.map(|ours| ours.state.as_ref().is_some_and(|state| state.running.is_some()));
     match (machine, runs) {
         _ if !is_placed => Process::Absent,
-        (Machine::There { is_heard: false, .. } | Machine::Missing { .. } | Machine::Gone, _)
+        (Machine::Present { is_reachable: false, .. } | Machine::Missing { .. } | Machine::Gone, _)
         | (Machine::Unknown, None) => Process::Unknown,
         // If a machine is silent, Kubernetes marks its pods as not ready but does not update the state of their
         // containers.
@@ -38,7 +38,7 @@ mod tests {
 
     #[test]
     fn a_process_is_absent_only_when_its_machine_says_so() {
-        let machine = |is_heard| Machine::There { cordoned: false, is_heard, zone: None };
+        let machine = |is_reachable| Machine::Present { cordoned: false, is_reachable, zone: None };
         assert_eq!(process(&pod(true, "running"), true, &machine(true)), Process::Runs);
         assert_eq!(process(&pod(false, "running"), false, &machine(true)), Process::Runs);
         assert_eq!(process(&pod(false, "waiting"), false, &machine(true)), Process::Absent);

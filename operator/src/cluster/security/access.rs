@@ -68,7 +68,7 @@ pub async fn without_tls(secret_ctx: &SecretContext<'_>) -> Rules {
     Rules { grants: objects.map(|it| Grant::refused(it, "TlsDisabled", why)).collect(), ..Rules::default() }
 }
 
-pub async fn keep(secret_ctx: &SecretContext<'_>, certificates: &Certificates) -> Rules {
+pub async fn reconcile(secret_ctx: &SecretContext<'_>, certificates: &Certificates) -> Rules {
     let mut rules = Rules::default();
     if let Err(failure) = rules.write(secret_ctx, certificates).await {
         rules.failure = Some(failure);

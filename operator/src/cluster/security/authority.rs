@@ -28,7 +28,7 @@ pub struct Authorities {
 }
 
 impl Authorities {
-    pub async fn keep(secret_ctx: &SecretContext<'_>, trust: &Trust) -> Result<Authorities, Failure> {
+    pub async fn reconcile(secret_ctx: &SecretContext<'_>, trust: &Trust) -> Result<Authorities, Failure> {
         match &secret_ctx.tls.ca_secret_name {
             Some(name) => Ok(Authorities {
                 current: given(secret_ctx, name, trust).await?,

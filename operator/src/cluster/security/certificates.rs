@@ -51,7 +51,7 @@ struct Files {
 
 /// Maintains the trust bundle and the certificates of nodes and operator. Certificates that cannot be renewed stay in
 /// use.
-pub async fn keep(secret_ctx: &SecretContext<'_>) -> Certificates {
+pub async fn reconcile(secret_ctx: &SecretContext<'_>) -> Certificates {
     let mut all = Certificates::default();
     let Some(trust) = all.record_failure(Trust::read(secret_ctx).await) else { return all };
     all.trust = trust;
@@ -154,7 +154,7 @@ impl Certificates {
     /// Publishes the operator's signing CA in the trust bundle. The CA becomes available for signing only after that
     /// has succeeded.
     async fn trust_authority(&mut self, secret_ctx: &SecretContext<'_>) -> Result<(), Failure> {
-        let authorities = Authorities::keep(secret_ctx, &self.trust).await?;
+        let authorities = Authorities::reconcile(secret_ctx, &self.trust).await?;
         let ca = authorities.current.certificate();
         let parents = authorities.current.path().iter().skip(1).map(Certificate::pem).collect();
         let parents = [(ca.fingerprint.clone(), parents)].into();
@@ -171,7 +171,7 @@ impl Certificates {
     ) -> Result<(), Failure> {
         let offered = files.iter().filter_map(|it| Some(&it.offer.as_ref()?.stored));
         let secrets: Vec<&ManagedSecret> = files.iter().map(|it| &it.in_use).chain(offered).collect();
-        let withdrawn = Withdrawn::keep(secret_ctx, &self.trust, &secrets).await?;
+        let withdrawn = Withdrawn::reconcile(secret_ctx, &self.trust, &secrets).await?;
         let mut wanted = Vec::new();
         for Files { holder, offer, .. } in files {
             let Some(offer) = offer else { continue };

@@ -18,7 +18,7 @@ const WITHDRAWN: &str = "withdrawn.crt";
 /// Annotation on the CA's Secret with the time at which the last withdrawn certificate expires.
 const UNTIL: &str = "dtkv.dev/withdrawn-until";
 
-/// Certificates that nodes must refuse.
+/// Certificates that are *withdrawn*: nodes must refuse them although they have not expired.
 pub struct Withdrawn {
     links: Vec<Certificate>,
     until: Timestamp,
@@ -27,7 +27,7 @@ pub struct Withdrawn {
 impl Withdrawn {
     /// Reads the record of withdrawn certificates. If the user has deleted both the CA and the trust bundle of a
     /// running cluster, first withdraws the certificates in `secrets`.
-    pub async fn keep(
+    pub async fn reconcile(
         secret_ctx: &SecretContext<'_>,
         trust: &Trust,
         secrets: &[&ManagedSecret],
@@ -80,7 +80,7 @@ pub async fn prepare(secret_ctx: &SecretContext<'_>, trust: &Trust) -> Result<()
         return Ok(());
     }
     match read(secret_ctx).await {
-        Ok(stored) if !stored.exists() => drop(Authorities::keep(secret_ctx, trust).await?),
+        Ok(stored) if !stored.exists() => drop(Authorities::reconcile(secret_ctx, trust).await?),
         // The issuer may sign with what the Secret holds now, even if the operator has created it.
         Ok(_) | Err(Failure::Foreign(_)) => {}
         Err(failure) => return Err(failure),

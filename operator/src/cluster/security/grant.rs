@@ -171,7 +171,7 @@ impl Grant {
             return self.keep_certificate(secret_ctx, certificates, holder).await;
         }
         let Some(name) = who.token.as_ref().map(|secret| &secret.secret_name) else { return Ok(()) };
-        let kept = tokens::keep(secret_ctx, &self.object, name, &certificates.trust, accepted).await;
+        let kept = tokens::reconcile(secret_ctx, &self.object, name, &certificates.trust, accepted).await;
         let hashes = kept.as_deref().unwrap_or(accepted.hashes(name));
         if !hashes.is_empty() && !matches!(kept, Err(Failure::Foreign(_))) {
             self.part.tokens.insert(name.clone(), Hashes::Several(hashes.to_vec()));

@@ -12,7 +12,7 @@ use serde_json::json;
 
 /// Adds the claims as owners of the CA, the trust bundle and the access file. A CA that is only a fallback for
 /// cert-manager is not retained.
-pub async fn keep(secret_ctx: &SecretContext<'_>, is_fallback: bool) -> Result<(), Failure> {
+pub async fn reconcile(secret_ctx: &SecretContext<'_>, is_fallback: bool) -> Result<(), Failure> {
     let ca = names::ca_secret(&secret_ctx.name);
     if secret_ctx.tls.ca_secret_name.as_ref() != Some(&ca) && !is_fallback {
         share::<Secret>(secret_ctx, &ca).await?;

@@ -32,7 +32,7 @@ impl<'a> Accepted<'a> {
 }
 
 /// Keeps a token and `ca.crt` in the Secret `name`, and returns the hashes that nodes should accept.
-pub async fn keep(
+pub async fn reconcile(
     secret_ctx: &SecretContext<'_>,
     access: &DtKvAccess,
     name: &str,

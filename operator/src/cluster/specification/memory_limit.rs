@@ -10,11 +10,12 @@ use dtkv_operator_decide::{footprint, quantity};
 use kube::ResourceExt;
 use serde_json::Value;
 
-/// The message in an operator's first reconcile, which knows no sizes yet.
+/// The error in an operator's first reconcile, which knows no sizes yet. The text is also a sentinel:
+/// `Wanted::is_unchecked` matches it to distinguish a pending check from an invalid specification.
 pub const UNCHECKED: &str =
     "the lower memory limit waits until the operator has asked the nodes for their size";
 
-/// The error if the specification lowers the limit and the data may not fit.
+/// The message for the user if the specification lowers the limit and the data may not fit; otherwise `None`.
 ///
 /// # Errors
 /// If the last valid specification cannot be read.
@@ -29,12 +30,14 @@ pub async fn spec_error(
         None => Some(UNCHECKED.to_owned()),
     };
     let Some(why) = why else { return Ok(None) };
-    let last = last_valid(api, live).await?;
-    Ok(last.is_some_and(|last| limit_of(&last.spec).is_none_or(|last| limit < last)).then_some(why))
+    let Some(previous) = last_valid(api, live).await? else { return Ok(None) };
+    // Setting a limit where there was none also lowers it.
+    let is_lowered = limit_of(&previous.spec).is_none_or(|previous_limit| limit < previous_limit);
+    Ok(is_lowered.then_some(why))
 }
 
-/// The limit of a node's process, in bytes. The pod template can replace it or limit the whole pod, and a setting can lower
-/// it.
+/// The effective memory limit of a node, in bytes; `None` if there is none. It is the lowest of the container's limit
+/// (from the pod template, or else from `spec.resources`), the limit of the whole pod, and the setting `node.memory_bytes`.
 pub(super) fn limit_of(spec: &DtKvClusterSpec) -> Option<u64> {
     let limit_in = |resources: &Value| match &resources["limits"]["memory"] {
         Value::String(text) => quantity::bytes(text),
@@ -44,10 +47,16 @@ pub(super) fn limit_of(spec: &DtKvClusterSpec) -> Option<u64> {
     let mut containers = template["containers"].as_array().into_iter().flatten();
     let node = containers.find(|container| container["name"] == names::CONTAINER_NODE);
     let specified = || quantity::bytes(&spec.resources.limits.as_ref()?.get("memory")?.0);
-    let own = node.and_then(|node| limit_in(&node["resources"])).or_else(specified);
+    let container_limit = node.and_then(|node| limit_in(&node["resources"])).or_else(specified);
     let setting = spec.settings.get("node.memory_bytes");
+    // Turn a size like "4 GiB" into the Kubernetes quantity "4Gi".
     let setting = setting.and_then(|text| quantity::bytes(&text.trim_end_matches('B').replace(' ', "")));
-    own.into_iter().chain(limit_in(&template["resources"])).chain(setting).filter(|limit| *limit > 0).min()
+    container_limit
+        .into_iter()
+        .chain(limit_in(&template["resources"]))
+        .chain(setting)
+        .filter(|limit| *limit > 0)
+        .min()
 }
 
 #[cfg(test)]

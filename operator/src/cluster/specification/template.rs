@@ -15,7 +15,7 @@ const STRICT: &str = "strict decoding error: ";
 /// Part of the API server's message for a value of the wrong type.
 const UNREADABLE: &str = "cannot be handled as a ";
 /// Codes of requests that fail before the object is parsed: the user is unknown, or the server is busy or stopping.
-pub(crate) const NOT_READ: [u16; 4] = [401, 429, 503, 504];
+pub(crate) const CODES_BEFORE_PARSING: [u16; 4] = [401, 429, 503, 504];
 
 /// Checks that the API server knows all fields of the template.
 ///
@@ -61,7 +61,7 @@ fn unknown_fields(refusal: &Failure) -> Option<Result<(), String>> {
     {
         return Some(Err(format!("podTemplate.spec has a value of the wrong type: {why}")));
     }
-    (!NOT_READ.contains(&status.code) && !refusal.is_not_permitted()).then_some(Ok(()))
+    (!CODES_BEFORE_PARSING.contains(&status.code) && !refusal.is_not_permitted()).then_some(Ok(()))
 }
 
 #[cfg(test)]

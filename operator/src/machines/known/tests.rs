@@ -61,7 +61,7 @@ fn is_lost_in_the_end(known: &mut MachineCache, now: &mut Instant, volume: &Node
 fn a_machine_is_heard_until_kubernetes_does_not_know_whether_it_is_ready() {
     let says = |ready: &str| {
         let ready = json!({"type": "Ready", "status": ready});
-        is_heard(&serde_json::from_value(json!({"status": {"conditions": [ready]}})).expect("a node"))
+        is_reachable(&serde_json::from_value(json!({"status": {"conditions": [ready]}})).expect("a node"))
     };
     assert!(says("True") && says("False") && !says("Unknown"));
 }
@@ -83,7 +83,7 @@ fn a_machine_without_an_object_keeps_its_zone_and_is_gone_after_40_s() {
     assert_eq!(zones(&known, now), "b");
 
     known.apply_event(Event::Apply(node("m", json!({ZONE: "a"}))), now);
-    assert!(matches!(known.machine("m", ZONE, now), Machine::There { is_heard: true, .. }));
+    assert!(matches!(known.machine("m", ZONE, now), Machine::Present { is_reachable: true, .. }));
     known.apply_event(Event::Delete(node("m", json!({}))), now);
     assert_eq!(known.machine("m", ZONE, now), missing, "its 40 s begin anew");
 }
@@ -101,7 +101,7 @@ fn what_a_broken_watch_does_not_have_is_not_known() {
     known.watch_interrupted();
     nothing_is_found(&mut known, &mut now, 100);
     assert_eq!(known.machine("m", ZONE, now), Machine::Unknown);
-    assert!(matches!(known.machine("n", ZONE, now), Machine::There { .. }));
+    assert!(matches!(known.machine("n", ZONE, now), Machine::Present { .. }));
     list(&mut known, &[], now);
     assert_eq!(known.machine("m", ZONE, now), Machine::Gone, "nobody has seen it");
     assert!(matches!(known.machine("n", ZONE, now), Machine::Missing { .. }), "right after a list");

@@ -114,7 +114,7 @@ async fn machines_that_a_broken_watch_does_not_have_are_not_known() {
     let server = Server::new(State { machines: vec![("m", "m")], ..State::default() });
     let machines = Machines::watch(server.client(), CancellationToken::new());
     let is_so = || {
-        let is_there = matches!(machines.get("m", ""), Machine::There { .. });
+        let is_there = matches!(machines.get("m", ""), Machine::Present { .. });
         is_there && machines.get("n", "") == Machine::Unknown
     };
     let wait = async {

@@ -139,7 +139,7 @@ async fn keep_for(election: &mut Election, renewals: u32) -> Result<(), Lost> {
         }
     };
     tokio::select! {
-        lost = election.keep(move || { let _ = sender.send(()); }) => Err(lost),
+        lost = election.renew_until_lost(move || { let _ = sender.send(()); }) => Err(lost),
         () = count => Ok(()),
     }
 }
@@ -178,7 +178,7 @@ async fn holder_stops_when_the_server_is_away_for_the_renew_deadline() {
     a.options.renew_deadline = Duration::from_millis(700);
     a.acquire().await;
     server.0.lock().is_cut_off = true;
-    assert_eq!(a.keep(|| {}).await, Lost::DeadlinePassed(Duration::from_millis(700)));
+    assert_eq!(a.renew_until_lost(|| {}).await, Lost::DeadlinePassed(Duration::from_millis(700)));
 }
 
 #[tokio::test(start_paused = true)]
@@ -188,7 +188,7 @@ async fn holder_notices_that_the_lease_was_taken() {
     a.acquire().await;
     // While the holder was suspended, another process took the Lease.
     server.change(|spec| spec.holder_identity = Some("b".to_owned()));
-    assert_eq!(a.keep(|| {}).await, Lost::TakenBy("b".to_owned()));
+    assert_eq!(a.renew_until_lost(|| {}).await, Lost::TakenBy("b".to_owned()));
     assert_eq!(server.holder().as_deref(), Some("b"));
 }
 

@@ -16,7 +16,7 @@ pub async fn grow(context: &Context, ids: &[u32], replicas: Option<u8>) -> Resul
     let mut groups =
         admin.grow_groups(ids, replicas.map(usize::from)).await.map_err(|error| match error.reason() {
             _ if !error.is_definite() => {
-                CommandError::unfinished(error.message()).then("It is safe to repeat the command.")
+                CommandError::unfinished(error.message()).with_advice("It is safe to repeat the command.")
             }
             Reason::Precondition => CommandError::refused(error.message()),
             _ => error.into(),
@@ -26,7 +26,7 @@ pub async fn grow(context: &Context, ids: &[u32], replicas: Option<u8>) -> Resul
         groups.iter().filter_map(|group| group.kept_count.clone()).collect();
     let lacks_voters = |group: &Growth| group.voters.len() < group.wanted;
     groups.retain(|group| !ids.is_empty() || !group.added.is_empty() || lacks_voters(group));
-    let mut lines: Vec<String> = groups.iter().map(line).collect();
+    let mut lines: Vec<String> = groups.iter().map(format_growth).collect();
     let lacking = groups.iter().filter(|group| lacks_voters(group)).count();
     if lacking > 0 {
         lines.push(format!(
@@ -42,7 +42,7 @@ pub async fn grow(context: &Context, ids: &[u32], replicas: Option<u8>) -> Resul
     Ok(if lacking == 0 { Exit::Done } else { Exit::Refused })
 }
 
-fn line(Growth { name, voters, wanted, shortfall, .. }: &Growth) -> String {
+fn format_growth(Growth { name, voters, wanted, shortfall, .. }: &Growth) -> String {
     let why = shortfall.as_ref().map(|why| format!("; {why}")).unwrap_or_default();
     format!("{name} has {} of {}: {}{why}", voters.len(), count(*wanted, "voter"), nodes(voters))
 }

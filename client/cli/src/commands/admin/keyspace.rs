@@ -43,14 +43,18 @@ pub async fn keyspace(context: &Context, command: KeyspaceCommand) -> Result<Exi
             rate_limits,
             replicas,
         } => {
-            let new = NewKeyspace::new(name)
+            let mut new = NewKeyspace::new(name)
                 .partition_depth(partition_depth)
                 .shards(shards)
                 .max_shards(max_shards)
                 .quota_bytes(quota);
             let options = history::Options { age_ms: history, size_bytes: history_size };
-            let new = history::limits(options, None)?.into_iter().fold(new, NewKeyspace::history);
-            let new = replicas.into_iter().map(usize::from).fold(new, NewKeyspace::replicas);
+            if let Some(limits) = history::limits(options, None)? {
+                new = new.history(limits);
+            }
+            if let Some(replicas) = replicas {
+                new = new.replicas(usize::from(replicas));
+            }
             create(context, new, rate_limits).await?
         }
         KeyspaceCommand::Ls => ls(context).await?,
@@ -165,7 +169,7 @@ async fn set(context: &Context, name: &str, changes: Changes) -> Outcome {
         if entry.name.is_empty() {
             explained(error)
         } else {
-            explained(error).then("Other settings have changed; see dtkv keyspace show.")
+            explained(error).with_advice("Other settings have changed; see dtkv keyspace show.")
         }
     };
     if let Some(max_shards) = max_shards {
@@ -436,7 +440,7 @@ fn json_with_limits(entry: &Keyspace, limits: Option<RateLimits>) -> Value {
 pub(super) fn explained(error: Error) -> CommandError {
     match error.reason() {
         _ if !error.is_definite() => CommandError { exit: Exit::Unknown, message: error.message().into() }
-            .then("It is safe to repeat the command."),
+            .with_advice("It is safe to repeat the command."),
         Reason::Precondition | Reason::KeyspaceNotFound => CommandError::refused(error.message()),
         _ => error.into(),
     }

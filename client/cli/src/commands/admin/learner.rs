@@ -22,7 +22,7 @@ pub async fn check_new_voters(
     for &node in voters.iter().filter(|node| leader.learners.contains(node)) {
         check_loaded(context, leader, node, APPLY_TIMEOUT)
             .await
-            .map_err(|error| error.then("Nothing was changed."))?;
+            .map_err(|error| error.with_advice("Nothing was changed."))?;
     }
     Ok(())
 }

@@ -39,7 +39,7 @@ pub async fn accept(
         // The votes and logs of one generation say nothing about another.
         if all.replicas.iter().any(|replica| replica.gone_back) {
             let advice = "Or leave it out with --only. Nothing was changed.";
-            all.check_one_generation().map_err(|why| CommandError::refused(why).then(advice))?;
+            all.check_one_generation().map_err(|why| CommandError::refused(why).with_advice(advice))?;
         }
         let group = all.current();
         if group.has_lost_all_data() {
@@ -62,7 +62,7 @@ pub async fn accept(
         }
     }
     if calls.is_empty() && !emptied.is_empty() {
-        return Err(CommandError::refused(emptied.join("\n")).then("Nothing was changed."));
+        return Err(CommandError::refused(emptied.join("\n")).with_advice("Nothing was changed."));
     }
     emptied.iter().for_each(|advice| eprintln!("dtkv: note: {advice}"));
     if confirm.is_some() {

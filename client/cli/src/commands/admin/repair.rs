@@ -25,7 +25,7 @@ pub async fn repair(context: &Context, args: RepairArgs) -> Result<Exit, Command
     let group = find_group(context, id).await?;
     group.check_one_generation().map_err(CommandError::refused)?;
     if group.has_lost_all_data() {
-        return Err(CommandError::refused(nothing_is_left(&group)).then("Nothing was changed."));
+        return Err(CommandError::refused(nothing_is_left(&group)).with_advice("Nothing was changed."));
     }
     let members = MembersTable::from(group);
     let (others, absent) = targets(&members.group, from)?;

@@ -85,7 +85,7 @@ pub async fn revive(context: &Context, args: ReviveArgs) -> Result<Exit, Command
             lines.push(removed.clone());
             let is_repaired = execute(context, &proposal, &mut lines).await.map_err(|error| {
                 let advice = "Repeat the command. Groups that are not revived yet may need a new approval.";
-                CommandError::unfinished(error.message()).then(removed).then(advice)
+                CommandError::unfinished(error.message()).with_advice(removed).with_advice(advice)
             })?;
             is_repaired && !needs_restore
         }

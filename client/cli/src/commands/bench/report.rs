@@ -36,6 +36,7 @@ impl Latency {
         )
     }
 
+    /// Summarizes a histogram of latencies in ns; `None` if it is empty.
     pub(super) fn of(histogram: &Histogram<u64>) -> Option<Latency> {
         let at = |quantile| histogram.value_at_quantile(quantile) as f64 / 1000.0;
         (!histogram.is_empty()).then(|| Latency {
@@ -225,7 +226,9 @@ impl Report for BenchReport {
         };
         let rows = self.runs.iter().enumerate().flat_map(|(at, run)| rows(at + 1, all, run));
         let mut text = self.options.sentence();
-        text += &table(&header, &[0, 2, 3, 4, 5, 6, 7, 8, 9, 10], rows);
+        // All columns but OP hold numbers.
+        let right_aligned = [0, 2, 3, 4, 5, 6, 7, 8, 9, 10];
+        text += &table(&header, &right_aligned, rows);
         if self.runs.len() > 1 {
             let Spread { min, median, max } = self.ops_per_second;
             text += &format!("\nops/s: minimum {min:.0}, median {median:.0}, maximum {max:.0}\n");

@@ -28,8 +28,8 @@ use tokio::signal::unix::{SignalKind, signal};
 
 /// The names of the programs in options and messages.
 const PROGRAMS: [&str; 2] = ["node", "against"];
-/// The request timeout. It is long, so that an overloaded node shows as high latency instead of failures, but shorter
-/// than the time that a run waits for its last answers.
+/// The upper limit of the request timeout. It is long, so that an overloaded node shows as high latency instead of
+/// failures. It stays below `load::DRAIN_TIMEOUT`, so that every request ends before a run stops waiting for answers.
 const TIMEOUT_MAX: Duration = Duration::from_secs(20);
 /// The group that single-group loads use.
 const GROUP: u32 = 1;
@@ -99,7 +99,7 @@ async fn measure_all(
     let progress = Progress { args, stages, steps: &steps };
     progress.begin(programs.len());
     for (number, step) in steps.iter().enumerate() {
-        progress.starts(number);
+        progress.announce_start(number);
         let add = |load, run| {
             progress.measured(step, load, &run);
             measured.push(Measured { load, program: step.program, run });
@@ -200,7 +200,7 @@ impl Progress<'_> {
     }
 
     /// Estimates how long this step and the remaining ones take.
-    fn left(&self, step: usize) -> String {
+    fn time_left(&self, step: usize) -> String {
         let times =
             self.steps[step..].iter().map(|step| loads::estimate(&self.stages[step.stage], self.args));
         age(times.sum::<Duration>().as_millis() as u64)
@@ -213,16 +213,16 @@ impl Progress<'_> {
             count(loads, "load"),
             count(programs, "program"),
             count(self.args.rounds as usize, "round"),
-            self.left(0)
+            self.time_left(0)
         ));
     }
 
-    fn starts(&self, number: usize) {
+    fn announce_start(&self, number: usize) {
         let step = &self.steps[number];
         let groups = count(self.stages[step.stage].groups as usize, "group");
         let round = step.round;
         let program = PROGRAMS[step.program];
-        let left = self.left(number);
+        let left = self.time_left(number);
         self.show(&format!("round {round}  {program:7}  starts a cluster with {groups}; about {left} left"));
     }
 

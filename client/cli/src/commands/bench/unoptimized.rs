@@ -17,7 +17,7 @@ pub async fn check_nodes(context: &Context) {
     }
 }
 
-/// For a cluster whose nodes all run `program`.
+/// Warns if `program`, which all nodes of the cluster run, is an unoptimized build.
 pub async fn check_program(context: &Context, program: &Path) {
     if !unoptimized_nodes(context).await.is_empty() {
         warn(&program.display().to_string());

@@ -18,8 +18,9 @@ pub async fn correct_ages(
     key: &str,
     moments: impl IntoIterator<Item = &mut When>,
 ) -> Result<(), CommandError> {
-    let ages =
-        moments.into_iter().filter_map(|moment| if let When::Ago(ms) = moment { Some(ms) } else { None });
+    let ages = moments
+        .into_iter()
+        .filter_map(|moment| if let When::TimeFromAge(ms) = moment { Some(ms) } else { None });
     let ages: Vec<&mut u64> = ages.collect();
     if ages.is_empty() {
         return Ok(());
@@ -53,7 +54,7 @@ fn correction(store_ms: u64, asked_ms: u64, answered_ms: u64) -> Result<i64, Com
     let message =
         format!("an age is ambiguous, because it is {own} on this machine and {store} for the store");
     Err(CommandError::refused(message)
-        .then("Correct the wrong clock, or use an index that dtkv history shows."))
+        .with_advice("Correct the wrong clock, or use an index that dtkv history shows."))
 }
 
 #[cfg(test)]

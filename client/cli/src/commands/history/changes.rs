@@ -69,7 +69,7 @@ pub async fn run(context: &Context, mut args: HistoryArgs) -> Result<Exit, Comma
         .fold_above(if is_folded { FOLD_ABOVE } else { 0 });
     let found = read(&group, key, options, &args).await?;
     let has_index = [args.since, args.until].iter().any(|moment| matches!(moment, Some(When::Index(_))));
-    if has_index && found.index == 0 {
+    if has_index && spans_partitions(&found) {
         let key = key_text(key.as_bytes());
         return Err(CommandError::usage(format!(
             "{key} spans partitions, which have no common index; give a time"
@@ -93,6 +93,11 @@ pub async fn run(context: &Context, mut args: HistoryArgs) -> Result<Exit, Comma
         output::log(hint);
     }
     Ok(Exit::Done)
+}
+
+/// Whether the key spans partitions. They have no common Raft index, so the answer has the index 0.
+fn spans_partitions(page: &ListChangesResponse) -> bool {
+    page.index == 0
 }
 
 /// Refuses swapped bounds, which would otherwise look like a period without changes.
@@ -121,7 +126,7 @@ fn is_after(change: &KeyChange, moment: When) -> bool {
     match moment {
         When::Now => false,
         When::Index(index) => change.index > index,
-        When::Time(ms) | When::Ago(ms) => change.time_ms > ms,
+        When::Time(ms) | When::TimeFromAge(ms) => change.time_ms > ms,
     }
 }
 
@@ -145,15 +150,17 @@ async fn read(
     let [since, until] = bounds(args);
     let is_too_early = |change: &KeyChange| since.is_some_and(|since| !is_after(change, since));
     let is_too_late = |change: &KeyChange| until.is_some_and(|until| is_after(change, until));
-    let mut options =
-        args.continuation.iter().cloned().fold(within(options, [since, until]), HistoryOptions::after);
+    let mut options = within(options, [since, until]);
+    if let Some(continuation) = &args.continuation {
+        options = options.after(continuation.clone());
+    }
     let mut changes = Vec::new();
     loop {
         let left = args.limit - changes.len() as u32;
         let mut page = group.history(key, options.clone().limit(left)).await?;
         // Nodes up to 0.25.0 ignore the index bounds, so stop early here. That needs a sorted page, and the indexes of
         // several shards are not sorted.
-        let is_sorted = page.index > 0 || !matches!(since, Some(When::Index(_)));
+        let is_sorted = !spans_partitions(&page) || !matches!(since, Some(When::Index(_)));
         if is_sorted && page.changes.iter().any(is_too_early) {
             page.continuation.clear();
         }
@@ -234,11 +241,11 @@ impl Changes<'_> {
 
 impl Report for Changes<'_> {
     fn text(&self) -> String {
-        let is_one_write = |a: &ChangeView<'_>, b: &ChangeView<'_>| {
+        let is_same_write = |a: &ChangeView<'_>, b: &ChangeView<'_>| {
             (a.index, a.time_ms, &a.author, a.reason) == (b.index, b.time_ms, &b.author, b.reason)
         };
         let mut text = String::new();
-        for write in self.changes.chunk_by(is_one_write) {
+        for write in self.changes.chunk_by(is_same_write) {
             text += &write[0].heading();
             text.extend(write.iter().map(ChangeView::body));
             text.push('\n');

@@ -41,5 +41,5 @@ pub async fn with_except_advice(
     };
     let options = String::from_iter(gaps.iter().take(NAMED_MAX).map(|edit| option(&edit.key)));
     let more = if gaps.len() > NAMED_MAX { " and more, or --except with their directory" } else { "" };
-    CommandError::from(error).then(format!("For the other keys, add{options}{more}"))
+    CommandError::from(error).with_advice(format!("For the other keys, add{options}{more}"))
 }

@@ -35,6 +35,7 @@ pub async fn warn(group: &Group, keys: &[String], yes: bool) -> Result<(), Comma
     confirm(false, &warnings.join("\n"))
 }
 
+/// The warning to show if the removal may be impossible to roll back; `None` if the history can hold all of it.
 async fn warning(group: &Group, key: &str, depth: u32) -> Result<Option<String>, Error> {
     let shown = key_text(key.as_bytes());
     let Some(parts) = parts(group, key, depth).await? else {

@@ -54,7 +54,7 @@ pub async fn run(
     let unwritten = |error| stopped(error, state);
     let unpruned = |error| stopped(error, "All keys were written, but not all others were removed.");
     if order == Order::RemovalsFirst {
-        run.check_rights().await.map_err(|error| error.then("Nothing was changed."))?;
+        run.check_rights().await.map_err(|error| error.with_advice("Nothing was changed."))?;
         run.write(Stage::FreeSpace, &mut counts).await.map_err(unwritten)?;
         run.remove(Stage::FreeSpace, &mut counts).await.map_err(unwritten)?;
         run.quota_retry_deadline = Instant::now() + QUOTA_RETRY_TIMEOUT;
@@ -77,7 +77,7 @@ pub fn is_one_batch(plan: &Plan, batching: Batching) -> bool {
 fn stopped(error: CommandError, state: &str) -> CommandError {
     // The other exit codes would promise that nothing has happened.
     let exit = if error.exit == Exit::Refused { Exit::Refused } else { Exit::Unknown };
-    CommandError { exit, ..error }.then(format!("{state} Run the import again for the rest."))
+    CommandError { exit, ..error }.with_advice(format!("{state} Run the import again for the rest."))
 }
 
 impl Run<'_> {

@@ -55,7 +55,7 @@ pub async fn plan_again(
 }
 
 fn beyond_one_step(why: impl ToString) -> CommandError {
-    CommandError::refused(why.to_string()).then(format!(
+    CommandError::refused(why.to_string()).with_advice(format!(
         "{UNCHANGED} Without --atomic, the import goes in batches, and readers may see a part of it."
     ))
 }

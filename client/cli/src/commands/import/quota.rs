@@ -115,11 +115,11 @@ impl Quota {
                     "the import fits into keyspace {name} only if it removes keys first, and not all shards have \
                      reported their size"
                 );
-                return CommandError::refused(cause).then("Nothing was changed. Check dtkv status, and try again.");
+                return CommandError::refused(cause).with_advice("Nothing was changed. Check dtkv status, and try again.");
             }
             let excess = size(used_after_bytes.saturating_sub(*quota_bytes));
             let cause = format!("the import exceeds the quota of keyspace {name} by about {excess}: {}", self.usage());
-            CommandError::refused(cause).then(format!(
+            CommandError::refused(cause).with_advice(format!(
                 "Nothing was changed. Remove keys, or raise the quota with dtkv keyspace set {name} --quota SIZE."
             ))
         })

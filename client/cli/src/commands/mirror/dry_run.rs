@@ -40,7 +40,7 @@ pub async fn run(mirror: &Mirror) -> Result<Exit, CommandError> {
             Ok(output::write(String::from_iter(changes.iter().map(text))).map_err(CommandError::from)?)
         };
         if let Err(Stop::Failed(error)) = comparison.step(&mut totals, print).await {
-            return Err(error.without_changes());
+            return Err(error.io_as_definite_failure());
         }
     }
     if context.is_for_people() {

@@ -44,7 +44,8 @@ pub struct Metrics {
 pub async fn listen(address: Option<SocketAddr>) -> Result<Option<TcpListener>, CommandError> {
     let Some(address) = address else { return Ok(None) };
     let advice = "Choose another address with --metrics.";
-    let failed = |error| CommandError::failed(format!("cannot listen on {address}: {error}")).then(advice);
+    let failed =
+        |error| CommandError::failed(format!("cannot listen on {address}: {error}")).with_advice(advice);
     TcpListener::bind(address).await.map(Some).map_err(failed)
 }
 

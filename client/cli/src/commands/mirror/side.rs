@@ -105,7 +105,7 @@ impl Side {
         let latest = self.latest_cursor().await.map_err(failure)?;
         if !state::is_continued_by(earlier, &latest) {
             let message = format!("{REPLACED}; the target keeps its keys");
-            return Err(CommandError::refused(message).then(OVERWRITE_ADVICE));
+            return Err(CommandError::refused(message).with_advice(OVERWRITE_ADVICE));
         }
         Ok(latest)
     }

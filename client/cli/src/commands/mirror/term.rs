@@ -53,7 +53,7 @@ impl<'a> Term<'a> {
         let (found, latest) = mirror.inspect().await?;
         let (complete_at, resumed) = match found {
             Found::Foreign(why) if !may_overwrite => {
-                return Err(CommandError::refused(why).then(OVERWRITE_ADVICE).into());
+                return Err(CommandError::refused(why).with_advice(OVERWRITE_ADVICE).into());
             }
             Found::Mirrored(state) => {
                 (state.complete_at(), Some(state).filter(|it| !it.comparing && !may_overwrite))

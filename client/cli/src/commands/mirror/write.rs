@@ -184,6 +184,7 @@ impl<'a> Writer<'a> {
                 || batch.iter().map(|change| (&change.key, change.value.as_deref().unwrap_or_default()));
             let options = PutOptions { create_parents: true, ..PutOptions::default() };
             let written = self.side.retry(|| self.group.batch_put_with(items(), options)).await?;
+            // The index is 0 if the batch has no single Raft index, as when it spanned shards.
             if written.index == 0 {
                 self.map.take();
             }

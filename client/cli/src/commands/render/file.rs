@@ -127,7 +127,7 @@ impl Target {
     fn owner_failure(&self, given: Access, error: io::Error) -> CommandError {
         let verb = if given.user.or(given.group).is_some() { "set" } else { "keep" };
         let advice = "Run dtkv as root, or as the owner of the file and a member of its group.";
-        failure(&format!("{verb} the owner and group of"), &self.path)(error).then(advice)
+        failure(&format!("{verb} the owner and group of"), &self.path)(error).with_advice(advice)
     }
 
     /// Removes the temporary files of killed renders, which may contain secrets. The caller must hold the lock.
@@ -158,7 +158,7 @@ impl Target {
             let is_mounted = refused.error.kind() == ErrorKind::ResourceBusy;
             let error = failure("replace", &self.path)(refused.error);
             return Err(if is_mounted {
-                error.then("Mount its directory instead of the file.")
+                error.with_advice("Mount its directory instead of the file.")
             } else {
                 error
             });

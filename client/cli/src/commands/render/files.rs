@@ -114,7 +114,7 @@ impl Files {
             }
             Err(cause) => CommandError::unfinished(error.message)
                 .at("only some of the files were replaced, and nothing was reloaded; render them again")
-                .then(cause),
+                .with_advice(cause),
         });
         targets.iter().for_each(|target| target.sync_directory());
         result

@@ -48,7 +48,7 @@ pub async fn check(line: &str, stage: &Stage, limit: Duration, snapshot: &Nodes)
     }
     let output = mask(&stage.without_random_names(String::from_utf8_lossy(&output).trim()), snapshot);
     let error = CommandError::refused(format!("the check {failure}"));
-    Err(if output.is_empty() { error } else { error.then(output) })
+    Err(if output.is_empty() { error } else { error.with_advice(output) })
 }
 
 /// Keeps the start of the output, and drains the rest so that the writer never blocks.

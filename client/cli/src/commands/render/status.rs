@@ -16,12 +16,13 @@ pub struct StatusFile {
     target: Target,
     /// When the files were last found current, in Unix time.
     confirmed_ms: Option<i64>,
-    has_failed: bool,
+    /// Set so that only the first of a series of failed writes is logged.
+    last_write_failed: bool,
 }
 
 impl StatusFile {
     pub fn create(path: &Path, creates_directory: bool) -> Result<StatusFile, CommandError> {
-        let status = StatusFile { target: Target::find(path)?, confirmed_ms: None, has_failed: false };
+        let status = StatusFile { target: Target::find(path)?, confirmed_ms: None, last_write_failed: false };
         if creates_directory {
             status.target.create_directory()?;
         }
@@ -36,10 +37,10 @@ impl StatusFile {
             self.confirmed_ms = Some(Timestamp::now().as_millisecond());
         }
         let result = self.write(error.map(|error| error.message.as_str()));
-        if let (Err(error), false) = (&result, self.has_failed) {
+        if let (Err(error), false) = (&result, self.last_write_failed) {
             log(&format!("the status file is out of date: {error}"));
         }
-        self.has_failed = result.is_err();
+        self.last_write_failed = result.is_err();
     }
 
     fn write(&self, error: Option<&str>) -> Result<(), CommandError> {

@@ -18,7 +18,8 @@ pub fn open(url: &str, is_secret: bool) -> Option<NamedTempFile> {
         .ok()?;
     let target = file.as_ref().map_or_else(|| url.to_owned(), |file| file.path().display().to_string());
     let named = std::env::var("BROWSER").ok().filter(|named| !named.is_empty());
-    let browser = named.as_deref().unwrap_or(OPENER).split(':').find_map(|it| start(&words(it, &target)?));
+    let browser =
+        named.as_deref().unwrap_or(OPENER).split(':').find_map(|it| start(&command_line(it, &target)?));
     tokio::spawn(async move {
         let is_opened = match browser {
             Some(mut browser) => browser.wait().await.is_ok_and(|status| status.success()),
@@ -39,7 +40,7 @@ fn redirect(url: &str) -> io::Result<NamedTempFile> {
 }
 
 /// The command line for an entry of `BROWSER`: the target replaces `%s`, or comes last.
-fn words(entry: &str, target: &str) -> Option<Vec<String>> {
+fn command_line(entry: &str, target: &str) -> Option<Vec<String>> {
     let mut words = if Path::new(entry).is_file() { vec![entry] } else { entry.split_whitespace().collect() };
     if !words.split_first()?.1.iter().any(|word| word.contains("%s")) {
         words.push("%s");
@@ -61,8 +62,8 @@ mod tests {
 
     #[test]
     fn the_target_replaces_the_placeholder_or_comes_last() {
-        assert_eq!(words("firefox --new-tab", "a b").unwrap(), ["firefox", "--new-tab", "a b"]);
-        assert_eq!(words("chromium --app=%s -x", "url").unwrap(), ["chromium", "--app=url", "-x"]);
-        assert_eq!(words(" ", "url"), None);
+        assert_eq!(command_line("firefox --new-tab", "a b").unwrap(), ["firefox", "--new-tab", "a b"]);
+        assert_eq!(command_line("chromium --app=%s -x", "url").unwrap(), ["chromium", "--app=url", "-x"]);
+        assert_eq!(command_line(" ", "url"), None);
     }
 }

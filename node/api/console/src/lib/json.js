@@ -4,6 +4,7 @@ import { difference } from "./difference.js";
 
 /** @typedef {{ text: string, kind?: "name" | "string" | "literal" }} Token */
 
+/** One token of JSON: a string like `"a\"b"`, an empty `{}` or `[]`, a punctuation mark, or a literal like `1.5`. */
 const TOKEN = /"[^"\\]*(?:\\.[^"\\]*)*"|\{\s*\}|\[\s*\]|[{}[\],:]|[^\s{}[\],:]+/g;
 /** Without a limit, the output for deeply nested arrays would grow with the square of the input. */
 const DEPTH_MAX = 24;

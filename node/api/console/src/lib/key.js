@@ -7,8 +7,10 @@ import { fromBinary, fromText, toBinary, toHex, toLossyText, toText } from "./by
  * @typedef {string} Key
  */
 
+/** A UTF-8 sequence of 2, 3 or 4 bytes, like C3 A9 for "é", or else one byte that is not visible ASCII. */
 const SEQUENCE_OR_BYTE = /[\xc2-\xdf][\x80-\xbf]|[\xe0-\xef][\x80-\xbf]{2}|[\xf0-\xf4][\x80-\xbf]{3}|[^!-~]/g;
 const INVISIBLE = /[\p{C}\p{Z}\p{Default_Ignorable_Code_Point}]/u;
+/** An escaped backslash, a byte like `\xff` (group 1), or a code point like `\u{200b}` (group 2). */
 const ESCAPE = /\\(?:\\|x([0-9a-fA-F]{2})|u\{((?:10|[0-9a-fA-F])?[0-9a-fA-F]{1,4})\})/g;
 
 /** @param {string} digits */

@@ -23,7 +23,7 @@ export const shortName = (space) => (typeof space === "string" ? space : `g${spa
 /** Like "app.db in keyspace config". @param {Space} space @param {Key} key */
 export const placeOf = (space, key) => `${key && `${showKey(key)} in `}${kindOf(space)} ${space}`;
 
-/** For a download, like "config-app.db". @param {Space} space @param {Key} key */
+/** The file name of a download, like "config-app.db". @param {Space} space @param {Key} key */
 export const fileNameOf = (space, key) => shortName(space) + (key && `-${showKey(key)}`);
 
 /** A name that differs for the keyspace "7" and the group 7. @param {Space} space */

@@ -9,7 +9,9 @@ const EXPLICIT = /\?(?!\S)/y;
 const COLON = /[ \t]*:(?!\S)/y;
 const PROPERTY = /&[^\s,[\]{}]+|!<\S*>|![^\s,[\]{}]*/y;
 const ALIAS = /\*[^\s,[\]{}]+/y;
+/** A quoted scalar, like `"a\"b"` or `'it''s'`. */
 const QUOTED = /"[^"\\]*(?:\\.[^"\\]*)*"|'[^']*(?:''[^']*)*'(?!')/sy;
+/** An escape in double quotes, like `\n`, `\x41`, `\u00e9` or `\U0001f600`. */
 const ESCAPE = /\\(?:[0abtnvfreNLP_ \t\n"/\\]|x[\da-fA-F]{2}|u[\da-fA-F]{4}|U[\da-fA-F]{8})/g;
 const PLAIN_START = /[^\s\-?:,[\]{}#&*!|>'"%@\x60]|[-?:]\S/y;
 const PLAIN = /(?:[^\s:#]+|:(?=\S)|#|[ \t]+(?=[^\s#:]|:\S))+/y;

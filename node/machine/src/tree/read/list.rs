@@ -133,12 +133,12 @@ impl PageToken {
         PageToken { header: [TOKEN_VERSION, mode, a, b, c, d] }
     }
 
-    /// For a listing of this directory.
+    /// The page token for a listing of this directory.
     pub fn of(dir: &[u8], recursive: bool) -> PageToken {
         PageToken::new(u8::from(recursive), dir)
     }
 
-    /// For a listing of the nodes that a client owns.
+    /// The page token for a listing of the nodes that a client owns.
     pub fn owned(owner: &ClientId) -> PageToken {
         PageToken::new(MODE_OWNED, owner)
     }

@@ -1,8 +1,9 @@
 //! Starts and stops a replica's openraft instance.
 //!
 //! An instance has tasks, and queues that keep their largest size. So a follower's instance is suspended when the
-//! replica is parked: it is stopped, and a new one is started for the next use. Its last metrics stay readable. A
-//! leader's instance keeps running, because a new one could only lead again after an election.
+//! replica is *parked* (quiesced, because its group is idle): the instance is stopped, and a new one is started for the
+//! next use. Its last metrics stay readable. A leader's instance keeps running, because a new one could only lead again
+//! after an election.
 
 use crate::group::consensus::fatal::ReplicaTasks;
 use crate::group::consensus::state_machine::MachineDropped;

@@ -145,7 +145,7 @@ impl SetAside {
                 ));
             }
             let (key, record) = item?;
-            writeln!(file, "{}", line(&key, &record))?;
+            writeln!(file, "{}", record_to_json(&key, &record))?;
         }
         file.into_inner()?.sync_all()
     }
@@ -194,7 +194,7 @@ impl SetAside {
 }
 
 /// Encodes a record as readable JSON, losslessly.
-fn line(key: &[u8], record: &[u8]) -> Value {
+fn record_to_json(key: &[u8], record: &[u8]) -> Value {
     let node = match disk_format::state_key_of(key) {
         Some(StateKey::Node(key)) => str::from_utf8(key).ok().zip(NodeRecord::decode(record).ok()),
         _ => None,

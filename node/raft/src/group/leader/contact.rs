@@ -126,9 +126,9 @@ impl Contact {
         // Read last, so that everything acknowledged before the confirmation has been applied at this index.
         let index = self.replica.applied_index();
         if let Some(at) = confirmed {
-            self.leader_view.reach(CommitMark { index, at });
+            self.leader_view.record_reached(CommitMark { index, at });
         }
-        self.leader_view.reached(index).map(|mark| mark.at.elapsed())
+        self.leader_view.latest_reached(index).map(|mark| mark.at.elapsed())
     }
 
     /// Time since the node of the leader was heard or, on the leader, the nodes of a quorum. Without a leader, time
@@ -142,7 +142,7 @@ impl Contact {
                 self.silence_of_majorities(metrics.membership_config.membership())
             }
             Role::Follows(leader, _) => self.peers.silence(leader),
-            _ => self.leader_view.last().map(|at| at.elapsed()),
+            _ => self.leader_view.last_heard().map(|at| at.elapsed()),
         }
     }
 

@@ -409,7 +409,7 @@ async fn search(group: Weak<Inner>) {
             if group.is_found() {
                 return;
             }
-            if attempt == 0 && group.0.leader_view.last().is_none() {
+            if attempt == 0 && group.0.leader_view.last_heard().is_none() {
                 // The replica has just started. If there is a leader, it answers the pre-vote with a heartbeat.
                 group.ask_for_votes().await;
             }

@@ -1,8 +1,12 @@
-//! What a replica knows about its leader: whether it follows one, when it last heard it, and up to which time it has
-//! applied everything.
+//! What a replica knows about its leader: whether it follows one, when it last heard it, and how stale its own data
+//! may be.
 //!
-//! That time is when the replica asked its leader what is committed (`requests::read_index`), or when a quorum confirmed
-//! it as the leader. So neither a late answer nor a replaced leader makes old data look new.
+//! The time of the leader's last message does not bound staleness: the message may have been delayed, or its sender
+//! replaced. So staleness is measured with a [`CommitMark`], a time and an index that covers everything committed by
+//! then. Once the replica has applied that index, it has *reached* the mark, and its data is at most as old as the mark.
+//!
+//! A follower gets a mark from ReadIndex (`requests::read_index`), and dates it when it asked, not when the answer came.
+//! A leader dates its mark when a quorum last confirmed it. In both cases a delay only makes the data look older.
 
 use crate::group::consensus::types::LogId;
 use crate::group::leader::peer_liveness::PeerLiveness;
@@ -49,7 +53,7 @@ struct State {
 }
 
 impl State {
-    fn reach(&mut self, mark: CommitMark) {
+    fn record_reached(&mut self, mark: CommitMark) {
         if self.reached.is_none_or(|reached| reached.at < mark.at) {
             self.reached = Some(mark);
         }
@@ -71,7 +75,8 @@ impl LeaderView {
         let mut state = self.state.lock();
         state.last_heard = Some(clock::now());
         if self.peers.is_lost(leader) {
-            // The message arrived before the node was lost, and the search for another leader has begun.
+            // A late message: the failure detector has declared its sender lost since it arrived. The search for another
+            // leader has begun, so do not follow this one again.
             return;
         }
         if state.leader.is_none_or(|(_, known)| known < term) {
@@ -110,7 +115,7 @@ impl LeaderView {
     }
 
     /// When a leader was last heard.
-    pub fn last(&self) -> Option<Instant> {
+    pub fn last_heard(&self) -> Option<Instant> {
         self.state.lock().last_heard
     }
 
@@ -124,21 +129,23 @@ impl LeaderView {
         is_recent(self.state.lock().last_reader)
     }
 
-    /// Sets the next mark, unless an earlier one has not been reached yet.
-    pub fn expect(&self, mark: CommitMark) {
+    /// Records a mark that the replica has yet to reach. An earlier pending mark stays, or a replica that always lags
+    /// would never reach one.
+    pub fn record_pending(&self, mark: CommitMark) {
         self.state.lock().next.get_or_insert(mark);
     }
 
     /// Records that the replica has applied everything up to this mark.
-    pub fn reach(&self, mark: CommitMark) {
-        self.state.lock().reach(mark);
+    pub fn record_reached(&self, mark: CommitMark) {
+        self.state.lock().record_reached(mark);
     }
 
-    /// The latest mark that a replica has reached when it has applied everything up to `applied`.
-    pub fn reached(&self, applied: u64) -> Option<CommitMark> {
+    /// Returns the latest mark that the replica has reached. The pending mark becomes reached here if `applied`, the
+    /// replica's applied index, covers it.
+    pub fn latest_reached(&self, applied: u64) -> Option<CommitMark> {
         let mut state = self.state.lock();
         if let Some(mark) = state.next.take_if(|next| next.index <= applied) {
-            state.reach(mark);
+            state.record_reached(mark);
         }
         state.reached
     }
@@ -153,12 +160,12 @@ mod tests {
     fn a_mark_counts_once_it_is_applied_and_the_latest_stays() {
         let view = LeaderView::default();
         let first = CommitMark { index: 7, at: clock::now() };
-        assert_eq!(view.reached(9), None, "there is no mark yet");
-        view.expect(first);
-        assert_eq!(view.reached(6), None);
-        assert_eq!(view.reached(7), Some(first));
-        view.reach(CommitMark { index: 3, at: first.at - Duration::from_secs(1) });
-        assert_eq!(view.reached(7), Some(first), "an older one changes nothing");
+        assert_eq!(view.latest_reached(9), None, "there is no mark yet");
+        view.record_pending(first);
+        assert_eq!(view.latest_reached(6), None);
+        assert_eq!(view.latest_reached(7), Some(first));
+        view.record_reached(CommitMark { index: 3, at: first.at - Duration::from_secs(1) });
+        assert_eq!(view.latest_reached(7), Some(first), "an older one changes nothing");
     }
 
     #[test]

@@ -183,7 +183,7 @@ impl Group {
     /// Waits until the replica has applied the mark. Returns None on a timeout; the mark then still counts for the age
     /// of the data once it is reached.
     async fn wait_for_mark(&self, mark: CommitMark) -> Option<()> {
-        self.0.leader_view.expect(mark);
+        self.0.leader_view.record_pending(mark);
         if self.applied_index() < mark.index {
             let wait = self.raft().wait(Some(READ_INDEX_TIMEOUT));
             wait.applied_index_at_least(Some(mark.index), "a read index").await.ok()?;
@@ -191,7 +191,7 @@ impl Group {
         if self.applied_index() < mark.index {
             return None;
         }
-        self.0.leader_view.reach(mark);
+        self.0.leader_view.record_reached(mark);
         Some(())
     }
 

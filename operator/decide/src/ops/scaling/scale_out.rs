@@ -20,7 +20,7 @@ pub fn run(draft: &mut Draft) -> OperationState {
     if staying.len() < specified {
         let missing = specified - staying.len();
         let leaving = reusable(draft, missing);
-        let kept = keep(draft, &leaving);
+        let kept = cancel_drains(draft, &leaving);
         let is_for_restore = draft.facts.nodes_for_restore() > draft.cluster().policy.nodes as usize;
         let reason = if is_for_restore { AddedFor::Restore } else { AddedFor::Specification };
         let made = make(draft, &staying, missing - leaving.len(), reason, None);
@@ -73,7 +73,7 @@ fn reusable(draft: &Draft, missing: usize) -> Vec<NodeId> {
     leaving
 }
 
-fn keep(draft: &mut Draft, leaving: &[NodeId]) -> OperationState {
+fn cancel_drains(draft: &mut Draft, leaving: &[NodeId]) -> OperationState {
     let mut state = OperationState::Idle;
     for &node in leaving {
         draft.announce("DrainCancelled", format!("node {node} stays"));

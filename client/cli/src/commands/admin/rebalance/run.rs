@@ -37,7 +37,7 @@ impl Run {
         let done = count(self.done.len(), "step");
         let left = self.rest.steps.len();
         let lines = [vec![format!("stopped after {done}, with {left} left")], display::obstacles(&self.rest)];
-        Err(CommandError::unfinished(lines.concat().join("\n")).then(REPEAT))
+        Err(CommandError::unfinished(lines.concat().join("\n")).with_advice(REPEAT))
     }
 }
 
@@ -70,7 +70,7 @@ async fn take_plans(context: &Context, admin: &Admin, run: &mut Run) -> Result<(
         }
         let next = admin.plan_again(&run.rest).await;
         let stopped = format!("stopped after {}", count(run.done.len(), "step"));
-        let next = next.map_err(|error| CommandError::after(&error, stopped).then(REPEAT))?;
+        let next = next.map_err(|error| CommandError::after(&error, stopped).with_advice(REPEAT))?;
         let is_final = next.steps.is_empty() || context.settings.has_timeout && repeats_wait(run, &next);
         run.rest = next;
         if is_final {
@@ -87,7 +87,7 @@ async fn record_count(admin: &Admin, run: &mut Run) -> Result<(), CommandError> 
     let recorded = admin.rebalance(&run.rest, |_| ()).await;
     run.rest.steps = steps;
     let stopped = format!("stopped after {}", count(run.done.len(), "step"));
-    recorded.map_err(|error| CommandError::after(&error, stopped).then(REPEAT))
+    recorded.map_err(|error| CommandError::after(&error, stopped).with_advice(REPEAT))
 }
 
 /// Whether the next plan would only repeat the waits for nodes or leaders that have just timed out.

@@ -84,6 +84,7 @@ impl Cluster {
         }
     }
 
+    /// The error if the process has exited or cannot be polled; `None` while it runs.
     fn failure(&mut self) -> Option<CommandError> {
         match self.process.try_wait() {
             Ok(None) => None,

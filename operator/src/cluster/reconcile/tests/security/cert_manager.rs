@@ -430,7 +430,7 @@ async fn tls_with_answers(server: &Server, context: &Arc<Context>) -> String {
     let mut objects = Objects::read(&api, server.get("orders").expect("the cluster")).await.expect("objects");
     context.remember("c-uid", |known| known.loaded = (1..=3).map(|id| (id, Loaded::default())).collect());
     let mut refusals = Refusals::default();
-    let kept = crate::cluster::security::keep(&api, context, &mut objects, &mut refusals, false).await;
+    let kept = crate::cluster::security::reconcile(&api, context, &mut objects, &mut refusals, false).await;
     let mut decision = Decision::default();
     Report::new(&kept.expect("kept"), context, &objects).add_to(&mut decision);
     decision.conditions.remove(0).message

@@ -5,7 +5,8 @@ import java.util.concurrent.CompletableFuture;
 /** Follows the store in the background until it is closed. */
 public interface Subscription extends AutoCloseable {
   /**
-   * Completes after closing. For an observer, it fails after a refusal such as a lost right, whereas a cache goes on.
+   * Returns a future that completes after closing. If the store refuses the watch, for example because
+   * the caller's permission to read was revoked, an observer's future fails. A cache keeps running instead.
    */
   CompletableFuture<Void> ended();
 
