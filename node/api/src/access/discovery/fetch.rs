@@ -49,7 +49,7 @@ pub(super) async fn keys(provider: &Provider) -> Result<KeySet, String> {
 async fn client(provider: &Provider) -> Result<Client, String> {
     let roots = match provider.roots().map_err(|problem| problem.0)? {
         Some(roots) => roots,
-        None => tokio::task::spawn_blocking(public_roots).await.map_err(|error| cause(&error))?,
+        None => dtkv_host::thread::spawn_blocking(public_roots).await.map_err(|error| cause(&error))?,
     };
     let tls = ClientConfig::builder_with_provider(Arc::new(rustls::crypto::ring::default_provider()))
         .with_safe_default_protocol_versions()
