@@ -6,10 +6,11 @@
 use crate::tree::Tree;
 use crate::tree::layout::node::Body;
 use dtkv_contract::packed::{self, Ops};
+use std::sync::Arc;
 
 /// Number of operations whose nodes are looked up together.
 pub(in crate::tree) const PREFETCH_BATCH: usize = 16;
-/// Bytes to read of each value. When a longer value is written, the CPU prefetches the rest by itself.
+/// Bytes to read of each key and value. When a longer value is written, the CPU prefetches the rest by itself.
 const PREFETCHED_BYTES_MAX: usize = 512;
 const CACHE_LINE_BYTES: usize = 64;
 
@@ -54,12 +55,20 @@ impl Tree {
             .flatten()
             .fold(0, |all, node| all ^ node.meta.update_index as u8 ^ node.key.len() as u8);
         for node in nodes.into_iter().flatten() {
-            seen ^= node.key.first().unwrap_or(&0);
+            seen ^= touch(&node.key);
             if let Body::Value(value) = &node.body {
-                let lines = value.iter().take(PREFETCHED_BYTES_MAX).step_by(CACHE_LINE_BYTES);
-                seen ^= lines.fold(0, |all, byte| all ^ byte);
+                seen ^= touch(value);
             }
         }
         std::hint::black_box(seen);
     }
+}
+
+/// Reads a byte from each cache line of a buffer. A buffer is not aligned to the lines, so its reference count and its
+/// end may each lie in one more.
+#[inline]
+fn touch(buffer: &Arc<[u8]>) -> u8 {
+    let bytes = &buffer[..buffer.len().min(PREFETCHED_BYTES_MAX)];
+    let ends = Arc::strong_count(buffer) as u8 ^ bytes.last().unwrap_or(&0);
+    bytes.iter().step_by(CACHE_LINE_BYTES).fold(ends, |all, byte| all ^ byte)
 }
