@@ -53,8 +53,8 @@ pub(super) async fn run(store: Weak<Inner>, task: Task) {
 }
 
 impl Store {
-    /// Runs the replicas of one slot, and returns whether any of them is awake. The `busy` ones purge their logs in the
-    /// other slots as well, because the engine has to write entries that are purged late to table files.
+    /// Runs the replicas of one slot, and returns whether any of them is awake. The `busy` ones shorten their logs in
+    /// the other slots as well, because the engine has to write entries that are purged late to table files.
     fn tick(&self, slot: u32, busy: &mut Vec<GroupId>) -> bool {
         let groups = self.0.groups.read();
         let mut is_any_awake = false;
@@ -62,7 +62,7 @@ impl Store {
         let log_tail_bytes = share.min(LOG_TAIL_BYTES_MAX);
         busy.retain(|id| id.0 % SLOTS != slot % SLOTS);
         for group in busy.iter().filter_map(|id| groups.get(id)).filter(|group| !group.is_parked()) {
-            group.contain("purge", || group.purge_behind_checkpoint(clock::now(), log_tail_bytes));
+            group.contain("purge", || group.shorten_log(clock::now(), log_tail_bytes));
         }
         for (id, group) in groups.iter().filter(|(id, _)| id.0 % SLOTS == slot % SLOTS) {
             if !group.is_parked() {

@@ -15,7 +15,7 @@ const SMALL_CHECKPOINT_BYTES_MAX: u64 = 256 << 10;
 const ENTRIES_KEPT: u64 = 64;
 /// Caps the total size of the `ENTRIES_KEPT` entries, because a single entry can have 4 MiB.
 const ENTRIES_KEPT_BYTES_MAX: u64 = 4 << 20;
-/// A group that writes this many bytes a second purges between its upkeeps as well.
+/// A group that writes this many bytes a second shortens its log between its upkeeps as well.
 const BUSY_RATE_MIN: f64 = 16_000_000.0;
 
 /// The last checkpoint and purge, and whether the replica has recovered.
@@ -53,10 +53,14 @@ impl Upkeep {
 }
 
 impl Group {
-    /// Checks whether other groups are written to, begins a checkpoint if one is due, and purges log entries that the
-    /// last one covers.
+    /// Measures the rate of writes, and shortens the log.
     pub(in crate::group) fn upkeep(&self, now: Instant, log_tail_bytes: u64) {
         self.update_write_rate(now);
+        self.shorten_log(now, log_tail_bytes);
+    }
+
+    /// Begins a checkpoint if one is due, and purges the log entries that the last one covers.
+    pub(crate) fn shorten_log(&self, now: Instant, log_tail_bytes: u64) {
         self.begin_checkpoint_if_due(now);
         self.purge_behind_checkpoint(now, log_tail_bytes);
     }
