@@ -82,7 +82,7 @@ async fn fill(cluster: &mut Cluster, is_done: impl Fn(usize, Option<&Failure>) -
         let refusals: Vec<Failure> =
             results.into_iter().filter_map(Result::transpose).collect::<Result<_>>()?;
         if refusals.len() < AT_ONCE {
-            stored = stored + (AT_ONCE - refusals.len()) * VALUE_BYTES;
+            stored += (AT_ONCE - refusals.len()) * VALUE_BYTES;
             stored_at = Instant::now();
         }
         if is_done(stored >> 20, refusals.last().filter(|_| stored_at.elapsed() >= FULL_FOR)) {

@@ -178,10 +178,8 @@ impl Router<'_> {
             if bytes > ANSWER_BYTES_MAX + key_bytes {
                 if is_page {
                     break;
-                } else {
-                    return Err(too_large());
                 }
-            } else {
+                return Err(too_large());
             }
         }
         let items = first_items(items, if is_page { GET_PAGE_BYTES_MAX } else { usize::MAX });

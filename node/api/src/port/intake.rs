@@ -102,11 +102,11 @@ impl Intake {
         let mut rest = bytes;
         while !rest.is_empty() && self.debt < self.debt_max {
             let skipped = self.skipped.min(rest.len());
-            self.skipped = self.skipped - skipped;
+            self.skipped -= skipped;
             rest = &rest[skipped..];
             let (part, after) = rest.split_at(rest.len().min(HEAD_BYTES - self.head_bytes));
             self.head[self.head_bytes..][..part.len()].copy_from_slice(part);
-            self.head_bytes = self.head_bytes + part.len();
+            self.head_bytes += part.len();
             rest = after;
             if self.head_bytes == HEAD_BYTES {
                 self.begin_frame();

@@ -221,8 +221,8 @@ impl State {
             if count > 0 && bytes + next > limits.batch_bytes_max {
                 break;
             }
-            count = count + 1;
-            bytes = bytes + next;
+            count += 1;
+            bytes += next;
         }
         self.bytes -= bytes;
         (self.messages.drain(..count).collect(), bytes)

@@ -141,7 +141,7 @@ impl Metrics {
                 Ok((socket, _)) => self.serve_connection(socket).await,
                 Err(_) => sleep(ACCEPT_PAUSE).await,
             };
-            accepted.for_each_concurrent(CONNECTIONS_MAX, |accepted| serve(accepted)).await;
+            accepted.for_each_concurrent(CONNECTIONS_MAX, serve).await;
         }
         pending().await
     }

@@ -152,7 +152,7 @@ impl Side {
                 Err(error) => Err(error),
             }
         };
-        let excluded = try_join_all(self.ancestors(&node.key).map(|key| check(key))).await?;
+        let excluded = try_join_all(self.ancestors(&node.key).map(check)).await?;
         Ok(excluded.into_iter().flatten().next())
     }
 }

@@ -117,7 +117,7 @@ impl<'a> Writer<'a> {
             let key = Bytes::copy_from_slice(&change.key);
             Ok::<_, Error>(Edit { key, before: Some(before), after: is_change.then_some(after) })
         };
-        let edits = stream::iter(last_changes.into_values()).map(|change| edit(change));
+        let edits = stream::iter(last_changes.into_values()).map(edit);
         let edits = edits.buffer_unordered(GETS_AT_ONCE).try_collect().await?;
         let plan = Plan::new(edits, self.side.depth).ok();
         Ok(plan.filter(|plan| plan.left_alone().is_empty() && plan.step().is_ok()))

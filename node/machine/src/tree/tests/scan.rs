@@ -13,7 +13,7 @@ fn scanned(tree: &Tree, query: ScanQuery<'_>) -> (Vec<Arc<[u8]>>, usize) {
         let page = tree.scan(&ScanQuery { after: &after, ..query }).unwrap();
         assert!(page.matched <= query.limit && page.matched as usize == page.nodes.len());
         keys.extend(page.nodes.into_iter().map(|node| node.key));
-        steps = steps + 1;
+        steps += 1;
         after = page.next;
         if after.is_empty() {
             return (keys, steps);
