@@ -118,7 +118,7 @@ impl Default for ClientBuilder {
                 consistency: Consistency::Linearizable,
                 identity: Identity { client_id: *uuid::Uuid::new_v4().as_bytes(), is_shared: false },
                 exactly_once: true,
-                frame_ops_max: crate::limits::FRAME_OPS_MAX,
+                frame_ops_max: 128,
                 small_frames_max: 4,
                 in_flight_ops_max: 16 << 10,
                 in_flight_bytes_max: 64 << 20,
@@ -200,7 +200,7 @@ impl ClientBuilder {
         self
     }
 
-    /// Maximum number of operations in one frame, from 1 to the default of 256. Larger frames cost less CPU; smaller ones
+    /// Maximum number of operations in one frame, 1 to 256: 128 by default. Larger frames cost less CPU; smaller ones
     /// let client, network and disk work in parallel.
     #[must_use]
     pub fn frame_ops_max(mut self, ops: usize) -> ClientBuilder {
