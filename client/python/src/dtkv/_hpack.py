@@ -48,7 +48,7 @@ def encode(headers: Iterable[tuple[str, str]]) -> bytes:
 
 
 def _literal(text: str) -> bytes:
-    """Encodes the length as an integer with a 7-bit prefix, and then the raw string (RFC 7541, 5.1 and 5.2)."""
+    """Encodes the length with a 7-bit prefix, and then the raw string (RFC 7541, 5.1 and 5.2)."""
     data = text.encode("ascii")
     if len(data) < 127:
         return len(data).to_bytes() + data
