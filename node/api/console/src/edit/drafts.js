@@ -24,7 +24,7 @@ import { rememberSave } from "./undo.js";
  * @property {string} [reason] The reason as it was last typed, for another try.
  * @property {boolean} [isSaving] After a success, this stays until the draft is dropped.
  * @property {unknown} [failure] The error of the last save.
- * @property {{ text: string, bytes: Bytes }} [doubtful] The last save whose outcome is unknown.
+ * @property {{ text: string, bytes: Bytes }} [unconfirmed] The last save whose outcome is unknown.
  * @property {() => void} [onSaveEnd] Set by the latest editor of the draft.
  */
 
