@@ -1,4 +1,4 @@
-//! Tells `dtkv run` and `dtkv render` when to read their keys again. Changes are debounced, and failed attempts are
+//! Decides when `dtkv run` and `dtkv render` read their keys again. Changes are debounced, and failed attempts are
 //! logged and retried with exponential backoff.
 //!
 //! Watches only report that something has changed, and the library then reads the keys anew. A cache would not do: events do

@@ -23,7 +23,7 @@ use std::process::ExitStatus;
 /// The environment variable that gives the keeper the process id of the front. Commands must not inherit it.
 pub const FRONT: &str = "DTKV_FRONT";
 
-/// Tells the keeper that the terminal has asked the command to end. SIGURG is ignored by default, so it is harmless
+/// Notifies the keeper that the terminal has asked the command to end. SIGURG is ignored by default, so it is harmless
 /// unless caught.
 pub const INTERRUPTED: Signal = Signal::SIGURG;
 

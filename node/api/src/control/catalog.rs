@@ -202,7 +202,7 @@ impl CatalogFollower {
         CatalogQuery { generation: known.generation, index: known.index, is_fresh, lacks_rate_limits }
     }
 
-    /// Tells the other nodes that the catalog exists, which nodes without a shard would not learn otherwise. Every
+    /// Reports to other nodes that the catalog exists, which nodes without a shard would not learn otherwise. Every
     /// replica does it, because the catalog may have no leader.
     pub(super) async fn announce(&self, task: Task) -> Infallible {
         loop {

@@ -63,7 +63,7 @@ fn catch(signal: AnySignal) -> std::io::Result<(AnySignal, unix::Signal)> {
 
 /// The named signals that are forwarded. All real-time signals are forwarded too.
 pub fn forwarded() -> impl Iterator<Item = Signal> {
-    // Do not catch signals that this process was told to ignore, as under nohup or in a command substitution. The
+    // Do not catch signals that this process inherited as ignored, as under nohup or in a command substitution. The
     // command inherits the ignored state only if no handler is installed here.
     let ignored = ignored();
     let inheritable = [SIGHUP, SIGTTIN, SIGTTOU].into_iter();
