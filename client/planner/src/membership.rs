@@ -44,6 +44,8 @@ pub enum Learner {
     /// The replica has not applied the entry that added it, or has not answered.
     #[default]
     Loading,
+    /// The node has no replica. A destroy that an earlier driver had sent may have arrived after the learner was added.
+    Missing,
     /// The replica has the data in memory.
     Loaded,
     /// The replica does not fit into the memory of its node, or has filled that node.
@@ -176,6 +178,8 @@ fn add_voter(
     }
     let behind = leader.commit_index.saturating_sub(matched(leader, node));
     match learner {
+        // Adding a learner again creates its replica.
+        Learner::Missing => return Next::AddLearner { node },
         Learner::CannotLoad => return Next::Abort(Abort::CannotLoad),
         Learner::Loaded if has_log(leader, node) => {}
         Learner::Stalled => return Next::Abort(Abort::Stalled),

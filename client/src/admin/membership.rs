@@ -279,6 +279,10 @@ impl Driver {
         };
         let own = self.admin.node(node).group_status(self.group_id, false).await.ok();
         let learner = progress.observe(now(), leader, node, own.as_ref());
+        let may_be_missing = own.is_none() && learner == Learner::Loading;
+        if may_be_missing && matches!(self.generation_on(node).await, Ok(None)) {
+            return Learner::Missing;
+        }
         if learner != Learner::Loaded {
             return learner;
         }

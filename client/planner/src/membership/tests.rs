@@ -48,6 +48,12 @@ fn a_move_adds_a_learner_transfers_the_leader_and_changes_the_voters() {
 }
 
 #[test]
+fn a_learner_without_a_replica_is_added_again() {
+    let status = leader(1, &[1, 2], &[4]);
+    assert_eq!(next_step(ADD, &status, Learner::Missing, None), Next::AddLearner { node: 4 });
+}
+
+#[test]
 fn an_only_voter_hands_over_to_its_replacement_before_it_leaves() {
     let goal = Goal { voters: 1, ..MOVE };
     assert_eq!(step(goal, &leader(1, &[1], &[])), Next::AddLearner { node: 4 });

@@ -42,6 +42,16 @@ async fn wait_for_copies(cluster: &Cluster, first: u32, copies: usize) -> Result
     .await
 }
 
+/// Destroys the replica of a learner of the shard, and leaves the learner in the configuration.
+async fn destroy_learner(cluster: &Cluster, node: u64) -> Result<()> {
+    wait_until("the learner to lose its replica", WAIT_TIMEOUT, async || {
+        let last_index = cluster.client().admin().group_status(SHARD, true).await?.last_index;
+        cluster.admin(node).destroy_replica(SHARD, last_index + 1).await?;
+        Ok(Some(()))
+    })
+    .await
+}
+
 async fn limit_memory(cluster: &mut Cluster, node: u64) -> Result<()> {
     cluster.node_mut(node).terminate(WAIT_TIMEOUT).await?;
     cluster.node(node).set("node.memory_bytes", SMALL_MEMORY)?;
@@ -99,14 +109,19 @@ async fn only_a_request_changes_a_replica_count() -> Result<()> {
     // One driver adds a learner while another destroys the earlier replica on that node.
     add(&mut cluster, &shell, &[6]).await?;
     shell.run(&format!("dtkv group add-learner {SHARD} 6")).await?;
-    wait_until("the learner to lose its replica", WAIT_TIMEOUT, async || {
-        let last_index = cluster.client().admin().group_status(SHARD, true).await?.last_index;
-        Ok(Some(cluster.admin(6).destroy_replica(SHARD, last_index + 1).await?))
-    })
-    .await?;
+    destroy_learner(&cluster, 6).await?;
     shell.run("dtkv cluster rebalance -y").await?;
     let left = groups(&cluster).await?;
     ensure!(left.iter().all(|group| group.missing.is_empty()), "a member has no replica: {left:?}");
+
+    // A driver that needs such a learner as a voter has its replica created again.
+    add(&mut cluster, &shell, &[8]).await?;
+    shell.run(&format!("dtkv group add-learner {SHARD} 8")).await?;
+    destroy_learner(&cluster, 8).await?;
+    let admin = cluster.client().admin();
+    let learner = admin.nodes().await?.into_iter().find(|node| node.address.node_id == 8).context("n8")?;
+    admin.add_voters(SHARD, &[learner.address]).await?;
+    ensure!(voters(&cluster, SHARD).await?.contains(&8));
 
     // A node that joins while another is down cannot ask that one for its data format, and still takes shards.
     cluster.node_mut(6).kill()?;

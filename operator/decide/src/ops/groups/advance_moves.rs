@@ -168,7 +168,7 @@ fn fail(draft: &mut Draft, id: GroupId, group: &GroupFacts, note: &MoveRecord, l
     let (what, headroom) = match learner {
         Learner::CannotLoad => ("does not fit into memory", only_memory(note.headroom)),
         Learner::Stalled => ("has stopped making progress", note.headroom),
-        Learner::Loading | Learner::Loaded => ("did not catch up in time", note.headroom),
+        Learner::Loading | Learner::Missing | Learner::Loaded => ("did not catch up in time", note.headroom),
     };
     let text = format!("the new replica of group {id} on node {} {what} and is removed", note.add);
     draft.warn("ReplicaDidNotCatchUp", text);
