@@ -4,6 +4,7 @@
 //! are rare, so that groups can become quiescent.
 
 use super::{Program, trace_failure};
+use crate::machine::network;
 use crate::plan::{FAULTS_FREEZE, WORK_END, pick, pick_group};
 use crate::time::{self, Ms};
 use crate::trace::{self, Detail, ProcessId};
@@ -15,6 +16,11 @@ const KEY: &str = "probe";
 /// The second size needs a large packet.
 const VALUE_BYTES: [usize; 2] = [1, 2_000];
 pub(super) const RETRY_AFTER: Ms = 200;
+/// A forwarded write waits for the probe of an idle lane, for its own way to the leader and back, for the entry in
+/// flight, and for its own commit.
+const ROUND_TRIPS_PER_FORWARDED_WRITE: Ms = 4;
+/// Limits what delays add to the timeout of one attempt, so that a probe has several attempts.
+const FORWARDING_TIME_MAX: Ms = 5_000;
 
 /// The probes that have not succeeded yet, and when they began.
 #[derive(Default)]
@@ -101,8 +107,11 @@ async fn probe_node(program: Program, group_id: u32, node: ProcessId) {
     if !probes.borrow().of_nodes.contains_key(&(group_id, node)) {
         probes.borrow_mut().of_nodes.insert((group_id, node), time::now());
         let request = || {
-            let group = program.probed(group_id);
-            let backlog = time::show(program.records.backlog.get());
+            let round_trip = network::with(|network| network.rules.longest_round_trip(node));
+            let forwarding = FORWARDING_TIME_MAX.min(ROUND_TRIPS_PER_FORWARDED_WRITE * round_trip);
+            let backlog = program.records.backlog.get() + forwarding;
+            let group = program.group_handle(group_id).waiting_longer(backlog);
+            let backlog = time::show(backlog);
             trace::print(
                 Detail::All,
                 format_args!("probes g{group_id} on n{node}, with {backlog} for the backlog"),

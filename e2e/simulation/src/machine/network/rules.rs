@@ -1,7 +1,7 @@
 //! The faults of the network.
 
 use crate::time::Ms;
-use crate::trace::{self, ADMIN, ProcessId};
+use crate::trace::{self, ADMIN, PROCESSES, ProcessId};
 use std::collections::BTreeSet;
 use std::fmt;
 
@@ -152,6 +152,12 @@ impl Rules {
             }
         }
         conditions
+    }
+
+    /// The longest round trip that faults add to a connection which this process dials.
+    pub fn longest_round_trip(&self, process: ProcessId) -> Ms {
+        let delay = |to, side| self.conditions(None, [process, to], side).delay;
+        (0..PROCESSES).filter(|to| *to != process).map(|to| delay(to, 0) + delay(to, 1)).fold(0, Ms::max)
     }
 
     /// What happens when a process looks up the name of a node.
