@@ -4,7 +4,7 @@
 //! operations together overlaps the misses and brings the nodes into the CPU caches.
 
 use crate::tree::Tree;
-use crate::tree::layout::node::Body;
+use crate::tree::layout::node::{Body, Node};
 use dtkv_contract::packed::{self, Ops};
 use std::sync::Arc;
 
@@ -50,10 +50,7 @@ impl Tree {
         let mut hashes = [None; PREFETCH_BATCH];
         hashes.iter_mut().zip(keys).for_each(|(hash, key)| *hash = Some(self.index.hash(key)));
         let nodes = hashes.map(|hash| Some(&self.slab[self.index.guess(hash?)?]));
-        let mut seen = nodes
-            .iter()
-            .flatten()
-            .fold(0, |all, node| all ^ node.meta.update_index as u8 ^ node.key.len() as u8);
+        let mut seen = nodes.iter().flatten().fold(0, |all, node| all ^ touch_fields(node));
         for node in nodes.into_iter().flatten() {
             seen ^= touch(&node.key);
             if let Body::Value(value) = &node.body {
@@ -62,6 +59,13 @@ impl Tree {
         }
         std::hint::black_box(seen);
     }
+}
+
+/// Reads fields from all parts of a node, which spans several cache lines.
+#[inline]
+fn touch_fields(node: &Node) -> u8 {
+    let flags = u8::from(node.live) ^ u8::from(node.ttl.is_some());
+    flags ^ node.meta.update_index as u8 ^ node.key.len() as u8
 }
 
 /// Reads a byte from each cache line of a buffer. A buffer is not aligned to the lines, so its reference count and its
