@@ -136,12 +136,14 @@ async fn prepare(groups: &[Group], work: &Work, args: &BenchArgs) -> Result<(), 
     if !args.quiet {
         let all =
             if let [only] = groups { only.to_string() } else { format!("each of {} groups", groups.len()) };
-        eprintln!("writing {} to {all}", count(work.keys.len(), "key"));
+        eprintln!("writing {} to {all}", count(work.key_count, "key"));
     }
     let items = (PREFILL_BYTES / work.value.len()).clamp(1, 1000);
-    let batches = groups.iter().flat_map(|group| work.keys.chunks(items).map(move |keys| (group, keys)));
-    let writes = batches.map(|(group, keys)| async move {
-        let written = group.batch_put(keys.iter().map(|key| (key, &work.value))).await;
+    let firsts = || (0..work.key_count).step_by(items);
+    let batches = groups.iter().flat_map(|group| firsts().map(move |first| (group, first)));
+    let writes = batches.map(|(group, first)| async move {
+        let numbers = first..work.key_count.min(first + items);
+        let written = group.batch_put(numbers.map(|number| (work.key(number), &work.value))).await;
         match written.map_err(|e| CommandError::from(e).at(place(group)))? {
             written if written.is_all_done() => Ok(()),
             written => Err(refused(group, &written.codes)),

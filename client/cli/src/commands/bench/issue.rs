@@ -34,16 +34,19 @@ pub enum Connection {
 pub struct Submitted {
     groups: Arc<[Group]>,
     work: Arc<Work>,
+    /// The buffer for the key of each call.
+    key: Vec<u8>,
 }
 
 impl Submitted {
     pub fn new(groups: Vec<Group>, work: &Arc<Work>) -> Submitted {
-        Submitted { groups: groups.into(), work: work.clone() }
+        Submitted { groups: groups.into(), work: work.clone(), key: Vec::new() }
     }
 
     #[inline]
-    pub fn issue(&self, drawn: Drawn, done: impl FnOnce(IssueResult) + Send + 'static) {
-        let key = &self.work.keys[drawn.key];
+    pub fn issue(&mut self, drawn: Drawn, done: impl FnOnce(IssueResult) + Send + 'static) {
+        self.work.write_key(drawn.key, &mut self.key);
+        let key = &self.key;
         let op = if drawn.is_read {
             Op::new(Kind::Get, key, b"")
         } else {
@@ -67,7 +70,7 @@ impl Awaited {
 
     async fn issue(&self, drawn: Drawn) -> IssueResult {
         let group = &self.groups[drawn.group];
-        let key = &self.work.keys[drawn.key];
+        let key = self.work.key(drawn.key);
         if drawn.is_read {
             match group.get(key).await {
                 Ok(Some(_)) => Ok(()),
@@ -92,7 +95,7 @@ pub struct Unary {
     /// The source of the current auth token.
     client: Client,
     is_forwarded: bool,
-    keys: Arc<[Bytes]>,
+    work: Arc<Work>,
     value: Bytes,
     consistency: i32,
     timeout: Duration,
@@ -104,7 +107,7 @@ impl Unary {
         targets: &Targets,
         number: usize,
         context: &Context,
-        work: &Work,
+        work: &Arc<Work>,
     ) -> Result<Unary, CommandError> {
         let mut channels: HashMap<&str, KvClient<Channel>> = HashMap::new();
         let mut groups = Vec::new();
@@ -124,7 +127,7 @@ impl Unary {
             cluster: targets.cluster_id.parse().unwrap_or(MetadataValue::from_static("")),
             client: context.client.clone(),
             is_forwarded: targets.is_forwarded,
-            keys: work.keys.iter().map(|key| Bytes::copy_from_slice(key)).collect(),
+            work: work.clone(),
             value: Bytes::copy_from_slice(&work.value),
             consistency: dtkv_client::v1::Consistency::from(context.settings.freshness).into(),
             timeout: context.settings.timeout,
@@ -132,7 +135,7 @@ impl Unary {
     }
 
     async fn issue(&self, drawn: Drawn) -> IssueResult {
-        let key = self.keys[drawn.key].clone();
+        let key = Bytes::from(self.work.key(drawn.key));
         let (group_id, mut kv) =
             match self.keyspace.as_deref().and_then(|(keyspace, _)| keyspace.shard_of(&key)) {
                 Some(shard) => (0, self.targets[shard as usize].1.clone()),

@@ -18,7 +18,9 @@ use tokio::task::JoinSet;
 /// How long to wait for the answers that are missing at the end of a run.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// The state of one connection during a run.
+/// The state of one connection during a run. It is aligned so that the producer, which changes the count of its `Arc`,
+/// does not take the gate's cache line from the thread that gets the answers.
+#[repr(align(128))]
 struct Lane {
     number: usize,
     gate: Gate,
@@ -71,7 +73,7 @@ fn wait_until(due: Instant, recorder: &Recorder) {
 }
 
 /// The loop of a producer thread. `issue` must not wait.
-fn produce(lane: &Lane, work: &Work, mut schedule: Option<Schedule>, issue: impl Fn(Drawn, Instant)) {
+fn produce(lane: &Lane, work: &Work, mut schedule: Option<Schedule>, mut issue: impl FnMut(Drawn, Instant)) {
     let mut rng = FastRng::new();
     let mut permits = 0;
     loop {
@@ -93,7 +95,7 @@ fn produce(lane: &Lane, work: &Work, mut schedule: Option<Schedule>, issue: impl
     }
 }
 
-fn produce_submitted(lane: &Arc<Lane>, work: &Work, schedule: Option<Schedule>, connection: &Submitted) {
+fn produce_submitted(lane: &Arc<Lane>, work: &Work, schedule: Option<Schedule>, mut connection: Submitted) {
     produce(lane, work, schedule, |drawn, since| {
         let lane = lane.clone();
         connection.issue(drawn, move |outcome| {
@@ -180,7 +182,7 @@ impl Workers {
                 let lane = lane.clone();
                 let work = work.clone();
                 let connection = connection.clone();
-                self.thread(move || produce_submitted(&lane, &work, schedule, &connection))
+                self.thread(move || produce_submitted(&lane, &work, schedule, connection))
             }
         }
     }

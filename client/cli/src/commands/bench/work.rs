@@ -5,7 +5,9 @@ use rand::RngExt as _;
 
 /// The keys and the value, shared by all producers.
 pub struct Work {
-    pub keys: Vec<Box<[u8]>>,
+    pub key_count: usize,
+    /// What all keys have before their number.
+    key_prefix: String,
     pub value: Box<[u8]>,
     /// The partition depth; 0 for groups.
     pub depth: u32,
@@ -15,19 +17,23 @@ pub struct Work {
 
 /// Builds a key that is a partition of its own at this partition depth, unless the depth is 0.
 pub fn key(directory: &str, depth: u32, number: u32) -> String {
+    format!("{}{number}", key_prefix(directory, depth))
+}
+
+fn key_prefix(directory: &str, depth: u32) -> String {
     match depth {
-        1 => format!("{directory}-key{number}"),
-        _ => format!("{directory}{}.key{number}", ".p".repeat(depth.saturating_sub(2) as usize)),
+        1 => format!("{directory}-key"),
+        _ => format!("{directory}{}.key", ".p".repeat(depth.saturating_sub(2) as usize)),
     }
 }
 
 impl Work {
     pub fn new(groups: usize, depth: u32, args: &BenchArgs) -> Work {
-        let key = |n| key(super::DIRECTORY, depth, n).into_bytes().into_boxed_slice();
         let mut value = vec![0; args.value_bytes as usize].into_boxed_slice();
         rand::rng().fill(&mut value[..]);
         Work {
-            keys: (0..args.keys).map(key).collect(),
+            key_count: args.keys as usize,
+            key_prefix: key_prefix(super::DIRECTORY, depth),
             value,
             depth,
             groups,
@@ -35,9 +41,25 @@ impl Work {
         }
     }
 
+    /// The key with this number.
+    pub fn key(&self, number: usize) -> Vec<u8> {
+        let mut key = Vec::new();
+        self.write_key(number, &mut key);
+        key
+    }
+
+    /// Replaces the contents of `key` with the key that has this number. That is faster than a table of all keys, in
+    /// which each lookup misses the CPU cache.
+    #[inline]
+    pub fn write_key(&self, number: usize, key: &mut Vec<u8>) {
+        key.clear();
+        key.extend_from_slice(self.key_prefix.as_bytes());
+        key.extend_from_slice(itoa::Buffer::new().format(number).as_bytes());
+    }
+
     /// Chooses the next operation at random.
     pub fn draw(&self, rng: &mut FastRng) -> Drawn {
-        let key = rng.below(self.keys.len());
+        let key = rng.below(self.key_count);
         let group = if self.groups == 1 { 0 } else { rng.below(self.groups) };
         let is_read = match self.read_percent {
             0 => false,
@@ -51,7 +73,7 @@ impl Work {
 /// A randomly chosen operation.
 #[derive(Clone, Copy)]
 pub struct Drawn {
-    /// Position in the list of keys.
+    /// The number of the key.
     pub key: usize,
     /// Position in the list of groups.
     pub group: usize,
@@ -86,6 +108,14 @@ mod tests {
             let key = key("bench", depth, 7).into_bytes();
             assert_eq!(dtkv_client::keyspace::partition::of(&key, depth), Some(&key[..]));
         }
+    }
+
+    #[test]
+    fn a_reused_buffer_has_only_the_last_key() {
+        let work = Work::new(1, 3, &args(&[]));
+        let mut key = work.key(1234);
+        work.write_key(7, &mut key);
+        assert_eq!(key, b"bench.p.key7");
     }
 
     #[test]
