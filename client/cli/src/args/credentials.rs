@@ -82,7 +82,7 @@ pub struct Leaf {
     /// Directory with the CA's tls.crt and tls.key; its ca.crt, with all trusted CAs, is copied
     #[arg(long, value_name = "DIR")]
     pub ca: PathBuf,
-    /// Id of the cluster; needed unless dtkv cert ca has made the CA
+    /// Id of the cluster; needed after a restore into a new cluster, and unless dtkv cert ca has made the CA
     #[arg(long, value_parser = NonEmptyStringValueParser::new(), value_name = "ID")]
     pub cluster_id: Option<String>,
     /// How long it is valid; at most as long as the CA

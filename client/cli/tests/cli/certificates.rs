@@ -49,6 +49,7 @@ fn mistakes_are_named_and_change_no_file() {
         ("cert operator ca --ca ca", "holds a CA"),
         ("cert node n1 --ca ca --id 2", "belongs to cert:n1."),
         ("cert node n1 --ca ca --id 1 --cluster-id other", "not to cert:n1.other."),
+        ("cert node n1 --ca ca --id 1 --cluster-id other", "to renew it, give --cluster-id"),
         ("cert node n1 --ca ca --id 1 --host a:9332", "without a port"),
         ("cert operator new --ca n1", "n1: tls.crt is not a CA"),
         ("cert operator new --ca missing", "missing: the directory cannot be read"),

@@ -210,7 +210,8 @@ impl Denial {
             (Some(cause), _) => format!("{cause}. Without one, it may not {what}"),
             (None, Some(own)) => format!(
                 "{who} is the administrator of another cluster; make a certificate for this one with dtkv cert operator \
-                 DIR --ca CA --cluster-id {own}. Without one, it may not {what}"
+                 DIR --ca CA --cluster-id {own}, or, if this node is new, make the node's again with the other \
+                 --cluster-id. Until then, it may not {what}"
             ),
             (None, None) => format!("{who} may not {what}"),
         };

@@ -145,9 +145,18 @@ fn to_renew(directory: &Path, name: &Name) -> Result<Option<Certificate>, Comman
         (Files { certificate: None, key: None, .. }, _) => Ok(None),
         (_, Some(old)) if old.names.contains(&name.to_string()) => Ok(Some(old)),
         (_, old) => {
+            let old_names = old.iter().flat_map(|old| &old.names);
+            let of_same_role = old_names.filter_map(|it| Name::parse(it)).find(|it| it.role == name.role);
+            let advice = match of_same_role {
+                Some(old) => format!(
+                    "to renew it, give --cluster-id {}; otherwise name another directory",
+                    old.cluster
+                ),
+                None => format!("name another directory, or remove its {CERTIFICATE} and {KEY}"),
+            };
             let holder = old.and_then(|old| names::identity(&old.names));
             Err(CommandError::usage(format!(
-                "{} belongs to {}, not to cert:{name}; name another directory, or remove its {CERTIFICATE} and {KEY}",
+                "{} belongs to {}, not to cert:{name}; {advice}",
                 directory.display(),
                 holder.as_deref().unwrap_or("an unknown holder")
             )))
