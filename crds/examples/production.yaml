@@ -21,6 +21,8 @@ spec:
     replaceLostNodes: WhenDown
   tls:
     mode: Required
+  access:
+    mode: Enforce # clients may do only what DtKvAccess objects allow, like that in access.yaml
   keyspaces:
     - namespace: dtkv # the namespace in which you apply this file
 ---
