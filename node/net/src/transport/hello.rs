@@ -186,7 +186,9 @@ fn same_cluster(identity: &Identity, hello: &pb::Hello) -> Result<(), Refusal> {
     if ours.is_empty() {
         return Err(Refusal::new(
             "no_cluster",
-            format!("{me} has not joined a cluster yet; let it join first"),
+            format!(
+                "{me} has not joined a cluster yet; let it join first, or replace it if it has lost its data"
+            ),
         ));
     }
     if theirs.is_empty() {

@@ -37,6 +37,10 @@ fn extent(manifest: &Manifest) -> String {
     )
 }
 
+fn scope(manifest: &Manifest) -> &'static str {
+    if manifest.whole { "whole cluster" } else { "selection" }
+}
+
 /// `8 groups`, `2 keyspaces`, or both.
 pub fn groups_and(groups: usize, others: usize, noun: &str) -> String {
     match (groups, others) {
@@ -120,7 +124,7 @@ pub fn details(backup: &Backup) -> Confirmation {
         ("cluster", manifest.cluster_id.clone()),
         ("began", format!("{:.0}", manifest.began_at)),
         ("ended", format!("{:.0}", manifest.ended_at)),
-        ("contains", format!("{} {}", if manifest.whole { "all" } else { "only" }, extent(manifest))),
+        ("contains", format!("{} ({})", extent(manifest), scope(manifest))),
         ("key", manifest.key_id.clone().unwrap_or("not encrypted".into())),
         ("version", manifest.version.clone()),
     ]);
