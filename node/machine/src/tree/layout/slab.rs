@@ -213,7 +213,7 @@ impl KeyIndex {
 
     #[inline]
     pub(in crate::tree) fn find(&self, slab: &Slab, hash: KeyHash, key: &[u8]) -> Option<Slot> {
-        let same = |(h, slot): &(KeyHash, Slot)| *h == hash && *slab[*slot].key == *key;
+        let same = |(h, slot): &(KeyHash, Slot)| *h == hash && is_same_key(&slab[*slot].key, key);
         self.shards[hash.shard()].find(hash.spread(), same).map(|(_, slot)| *slot)
     }
 
@@ -240,11 +240,43 @@ impl KeyIndex {
     }
 }
 
+/// Compares two keys. Short ones are compared in place, eight bytes at a time, because a call of `memcmp` would cost a
+/// tenth of a get.
+#[inline]
+fn is_same_key(one: &[u8], other: &[u8]) -> bool {
+    const SHORT_BYTES_MAX: usize = 64;
+    if one.len() != other.len() {
+        return false;
+    }
+    if !(8..=SHORT_BYTES_MAX).contains(&one.len()) {
+        return one == other;
+    }
+    let (words, _) = one.as_chunks::<8>();
+    let (other_words, _) = other.as_chunks::<8>();
+    // The last eight bytes cover those after the last whole word.
+    one.last_chunk::<8>() == other.last_chunk::<8>()
+        && words.iter().zip(other_words).all(|(word, other_word)| word == other_word)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
     use crate::tree::{ApplyContext, Tree};
     use dtkv_contract::packed::{Kind, Op};
+
+    #[test]
+    fn keys_differ_by_any_byte_and_by_their_length() {
+        for length in 0..80 {
+            let key = vec![b'k'; length];
+            assert!(is_same_key(&key, &key.clone()));
+            assert!(!is_same_key(&key, &vec![b'k'; length + 1]));
+            for at in 0..length {
+                let mut other = key.clone();
+                other[at] = b'x';
+                assert!(!is_same_key(&key, &other), "byte {at} of {length}");
+            }
+        }
+    }
 
     #[test]
     fn an_emptied_tree_gives_its_memory_back() {
