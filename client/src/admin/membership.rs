@@ -86,16 +86,24 @@ pub struct Driver {
     has_added_learner: bool,
 }
 
-/// A period in which a group keeps the same term and configuration.
+/// A period in which the steps of a change have had no visible effect.
 #[derive(Default)]
 struct Stage {
-    /// The term, and the index of the configuration.
-    id: Option<(u64, u64)>,
+    id: Option<StageId>,
     polls: u32,
     /// The time spent in this stage, excluding a learner's copy, which has no deadline.
     waited: Duration,
     /// The failure of the last step. A lost compare-and-set ends the stage, and so is forgotten.
     failure: Option<Error>,
+}
+
+/// What a step can change.
+#[derive(Clone, Copy, PartialEq)]
+struct StageId {
+    term: u64,
+    config_index: u64,
+    /// Creating a learner's replica again does not change the configuration.
+    is_learner_missing: bool,
 }
 
 impl Driver {
@@ -225,12 +233,16 @@ impl Driver {
         while stages < STAGES_MAX {
             let polled = Instant::now();
             let leader = self.leader().await?;
-            let id = Some((leader.term, leader.config_index));
+            let learner = self.observe_learner(goal, &leader, &mut progress, began).await;
+            let id = Some(StageId {
+                term: leader.term,
+                config_index: leader.config_index,
+                is_learner_missing: learner == Learner::Missing,
+            });
             if stage.id != id {
                 stage = Stage { id, ..Stage::default() };
                 stages += 1;
             }
-            let learner = self.observe_learner(goal, &leader, &mut progress, began).await;
             let next = next_step(goal, &leader, learner, successor(&leader));
             if let Some(observer) = &mut self.observer {
                 observer(goal, &leader, &next)?;

@@ -118,6 +118,11 @@ async fn only_a_request_changes_a_replica_count() -> Result<()> {
     add(&mut cluster, &shell, &[8]).await?;
     shell.run(&format!("dtkv group add-learner {SHARD} 8")).await?;
     destroy_learner(&cluster, 8).await?;
+    // A late destroy is older than the configuration, so let that change once more.
+    let present = voters(&cluster, SHARD).await?;
+    let other =
+        [1, 3, 5, 6].into_iter().find(|node| !present.contains(node)).context("a node without the shard")?;
+    shell.run(&format!("dtkv group add-learner {SHARD} {other}")).await?;
     let admin = cluster.client().admin();
     let learner = admin.nodes().await?.into_iter().find(|node| node.address.node_id == 8).context("n8")?;
     admin.add_voters(SHARD, &[learner.address]).await?;
