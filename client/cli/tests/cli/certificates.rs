@@ -38,10 +38,16 @@ fn certificates_name_their_holder_and_are_renewed() {
 #[test]
 fn mistakes_are_named_and_change_no_file() {
     let user = User::new();
-    for line in ["cert ca ca", "cert node n1 --ca ca --id 1", "token t t"] {
+    for line in [
+        "cert ca ca",
+        "cert ca unrelated",
+        "cert node n1 --ca ca --id 1",
+        "cert node restored --ca ca --id 1 --cluster-id second",
+        "token t t",
+    ] {
         user.done(line);
     }
-    let all = || ["ca", "n1", "t"].map(|directory| files(&user, directory));
+    let all = || ["ca", "n1", "restored", "t"].map(|directory| files(&user, directory));
     let before = all();
     for (line, text) in [
         ("cert ca ca", "exists"),
@@ -49,7 +55,9 @@ fn mistakes_are_named_and_change_no_file() {
         ("cert operator ca --ca ca", "holds a CA"),
         ("cert node n1 --ca ca --id 2", "belongs to cert:n1."),
         ("cert node n1 --ca ca --id 1 --cluster-id other", "not to cert:n1.other."),
-        ("cert node n1 --ca ca --id 1 --cluster-id other", "to renew it, give --cluster-id"),
+        ("cert node n1 --ca ca --id 1 --cluster-id other", "or remove its tls.crt"),
+        ("cert node n1 --ca unrelated --id 1", "name another directory"),
+        ("cert node restored --ca ca --id 1", "to renew it, give --cluster-id second"),
         ("cert node n1 --ca ca --id 1 --host a:9332", "without a port"),
         ("cert operator new --ca n1", "n1: tls.crt is not a CA"),
         ("cert operator new --ca missing", "missing: the directory cannot be read"),

@@ -97,7 +97,7 @@ fn issue(leaf: &Leaf, role: Role, mut hosts: Vec<String>) -> Result<Issued, Comm
         CommandError::usage(format!("the CA in {} names no cluster; give --cluster-id", leaf.ca.display()))
     })?;
     let name = Name::new(role, &cluster_id);
-    let old = to_renew(&leaf.dir, &name)?;
+    let old = to_renew(leaf, &name, &authority)?;
     let is_node = matches!(name.role, Role::Node(_));
     if is_node {
         // Keep the old hosts: a renewal that dropped them would lock out all clients.
@@ -140,25 +140,26 @@ fn issue(leaf: &Leaf, role: Role, mut hosts: Vec<String>) -> Result<Issued, Comm
 
 /// Returns the certificate that the new one replaces. Refuses one with another name, so that a mistyped directory
 /// cannot overwrite another holder's key.
-fn to_renew(directory: &Path, name: &Name) -> Result<Option<Certificate>, CommandError> {
-    match of_holder(directory)? {
+fn to_renew(leaf: &Leaf, name: &Name, authority: &Authority) -> Result<Option<Certificate>, CommandError> {
+    match of_holder(&leaf.dir)? {
         (Files { certificate: None, key: None, .. }, _) => Ok(None),
         (_, Some(old)) if old.names.contains(&name.to_string()) => Ok(Some(old)),
-        (_, old) => {
-            let old_names = old.iter().flat_map(|old| &old.names);
-            let of_same_role = old_names.filter_map(|it| Name::parse(it)).find(|it| it.role == name.role);
+        (files, old) => {
+            let old_names = old.map(|old| old.names).unwrap_or_default();
+            let of_same_role =
+                old_names.iter().filter_map(|it| Name::parse(it)).find(|it| it.role == name.role);
+            let trusts_this_ca = files.ca.is_some_and(|ca| ca.contains(&authority.certificate().pem()));
             let advice = match of_same_role {
-                Some(old) => format!(
-                    "to renew it, give --cluster-id {}; otherwise name another directory",
-                    old.cluster
-                ),
-                None => format!("name another directory, or remove its {CERTIFICATE} and {KEY}"),
+                // After a restore, the cluster has another id than the one for which its CA was made.
+                Some(old) if trusts_this_ca && leaf.cluster_id.is_none() => {
+                    format!("to renew it, give --cluster-id {}", old.cluster)
+                }
+                _ => format!("name another directory, or remove its {CERTIFICATE} and {KEY}"),
             };
-            let holder = old.and_then(|old| names::identity(&old.names));
             Err(CommandError::usage(format!(
                 "{} belongs to {}, not to cert:{name}; {advice}",
-                directory.display(),
-                holder.as_deref().unwrap_or("an unknown holder")
+                leaf.dir.display(),
+                names::identity(&old_names).as_deref().unwrap_or("an unknown holder")
             )))
         }
     }
