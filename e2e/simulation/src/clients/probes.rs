@@ -61,11 +61,17 @@ pub(crate) fn begin(program: &Program, group: u32, node: ProcessId) {
     spawn_local(probe_node(program.clone(), group, node));
 }
 
-/// Creates a key with a value of this size, if any, and removes it.
-async fn write(program: &Program, group: u32, bytes: Option<usize>) -> Result<(), Error> {
+/// Creates a key with a value of this size, if any, calls `created`, and removes the key.
+async fn write(
+    program: &Program,
+    group: u32,
+    bytes: Option<usize>,
+    created: impl FnOnce(),
+) -> Result<(), Error> {
     let group = program.probed(group);
     if let Some(bytes) = bytes {
         group.put(group.key(KEY), vec![b'v'; bytes]).await?;
+        created();
     }
     group.remove(group.key(KEY)).await.map(drop)
 }
@@ -74,7 +80,7 @@ pub(super) async fn grow_all(program: &Program) {
     for group in program.setup().groups() {
         while trace_failure(
             "the last write",
-            write(program, group, program.setup().has_enough_memory().then_some(VALUE_BYTES[1])).await,
+            write(program, group, program.setup().has_enough_memory().then_some(VALUE_BYTES[1]), || ()).await,
         )
         .is_err()
         {
@@ -89,9 +95,13 @@ async fn probe_group(program: Program, group: u32) {
         probes.borrow_mut().of_groups.insert(group, time::now());
         let what = format!("the probe of g{group}");
         let bytes = pick(&mut rand::rng(), &VALUE_BYTES);
+        // The put is a write too, so the wait begins again after it.
+        let created = || {
+            probes.borrow_mut().of_groups.insert(group, time::now());
+        };
         while trace_failure(
             &what,
-            write(&program, group, program.records.may_grow.get().then_some(bytes)).await,
+            write(&program, group, program.records.may_grow.get().then_some(bytes), created).await,
         )
         .is_err()
         {
