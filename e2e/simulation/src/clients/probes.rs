@@ -9,6 +9,7 @@ use crate::plan::{FAULTS_FREEZE, WORK_END, pick, pick_group};
 use crate::time::{self, Ms};
 use crate::trace::{self, Detail, ProcessId};
 use dtkv_client::{Error, v1};
+use std::cell::Cell;
 use std::collections::BTreeMap;
 use tokio::task::spawn_local;
 
@@ -95,9 +96,12 @@ async fn probe_group(program: Program, group: u32) {
         probes.borrow_mut().of_groups.insert(group, time::now());
         let what = format!("the probe of g{group}");
         let bytes = pick(&mut rand::rng(), &VALUE_BYTES);
-        // The put is a write too, so the wait begins again after it.
+        // The put and the remove each get the whole wait. A repeated put does not extend that of the remove.
+        let has_created = Cell::new(false);
         let created = || {
-            probes.borrow_mut().of_groups.insert(group, time::now());
+            if !has_created.replace(true) {
+                probes.borrow_mut().of_groups.insert(group, time::now());
+            }
         };
         while trace_failure(
             &what,
