@@ -106,14 +106,13 @@ fn etcd() -> Vec<String> {
     let client = "http://127.0.0.1:2379";
     let peer = "http://127.0.0.1:2380";
     vec![
-        format!("--data-dir={INSIDE}/etcd"),
+        // On a tmpfs: a test that writes much can stall the disk for longer than the API server waits.
+        "--data-dir=/var/lib/etcd".to_owned(),
         format!("--listen-client-urls={client}"),
         format!("--advertise-client-urls={client}"),
         format!("--listen-peer-urls={peer}"),
         format!("--initial-advertise-peer-urls={peer}"),
         format!("--initial-cluster=default={peer}"),
-        // The test fails anyway if the machine loses power.
-        "--unsafe-no-fsync".to_owned(),
     ]
 }
 

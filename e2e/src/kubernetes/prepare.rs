@@ -1,6 +1,6 @@
 //! Prepares a cluster for tests, once: loads the images of this workspace and installs the CRDs.
 
-use super::managed::workspace;
+use super::managed::{DEFINITIONS, workspace};
 use super::shared::Kubernetes;
 use super::tools;
 use crate::cluster::host;
@@ -41,12 +41,17 @@ impl Kubernetes {
         Ok(())
     }
 
-    /// Installs the CRDs on the first call.
+    /// Installs the CRDs on the first call, and again if a test has deleted them and then failed.
     ///
     /// # Errors
     /// When the cluster rejects them.
     pub async fn definitions(&self) -> Result<()> {
-        self.prepared.definitions.get_or_try_init(|| self.install_definitions()).await.copied()
+        self.prepared.definitions.get_or_try_init(|| self.install_definitions()).await?;
+        let get = [&["get", "crd", "--output=name"], &DEFINITIONS[..]].concat();
+        if self.run("kubectl", &get, "").await?.success().is_err() {
+            self.install_definitions().await?;
+        }
+        Ok(())
     }
 
     async fn install_definitions(&self) -> Result<()> {
