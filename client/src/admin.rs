@@ -52,8 +52,8 @@ pub use keyspaces::{NewKeyspace, RateLimitChange, ReplacedShard};
 pub use losses::{Endangered, GiveUp};
 pub use node::{NodeAdmin, Target};
 
+use crate::channel::connection::Connection;
 use crate::channel::{Address, call_error, no_answer};
-use crate::connection::Connection;
 use crate::dispatch::{Handle, Shared};
 use crate::error::Error;
 use crate::metadata::{SHARDS, SHARDS_ON};

@@ -1,17 +1,19 @@
 //! The HTTP/2 connections: one for each node, created on first use and shared by all calls.
 
+pub(crate) mod connection;
+pub(crate) mod credentials;
 mod dial;
 mod pool;
 mod renewal;
 
 pub(crate) use pool::StreamSlot;
 
-use crate::connection::{ClusterId, Connection, Hooks};
-use crate::credentials::Keyring;
 use crate::error::Error;
 use crate::v1::admin_client::AdminClient;
 use crate::v1::failure::Reason;
 use crate::v1::kv_client::KvClient;
+use connection::{ClusterId, Connection, Hooks};
+use credentials::Keyring;
 use dial::Dial;
 use dtkv_credentials::connect::{Connector, Refusal, WANTS_TLS};
 use dtkv_credentials::{Credentials, Files};
@@ -368,7 +370,7 @@ mod tests {
     #[test]
     fn a_token_is_sent_in_plaintext_only_to_loopback() {
         let files = dtkv_credentials::Files { token: Some("secret".into()), ..Default::default() };
-        let source = crate::credentials::Source::Fixed(Arc::new(Credentials::new(files).unwrap()));
+        let source = credentials::Source::Fixed(Arc::new(Credentials::new(files).unwrap()));
         let settings = ConnectSettings {
             keyring: Arc::new(Keyring::open(&source, None).unwrap()),
             ..ConnectSettings::default()

@@ -4,9 +4,9 @@ mod environment;
 pub(crate) mod links;
 
 use crate::admin::Admin;
+use crate::channel::connection::Hooks;
+use crate::channel::credentials::{Keyring, Origin, Secrets, Source, TokenSource};
 use crate::channel::{Address, ConnectSettings, is_tls, parse_address};
-use crate::connection::Hooks;
-use crate::credentials::{Keyring, Origin, Secrets, Source, TokenSource};
 use crate::dispatch::numbering::Identity;
 use crate::dispatch::{Handle, Options, Shared};
 use crate::error::Error;

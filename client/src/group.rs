@@ -1,5 +1,7 @@
 //! Operations on a keyspace or a numbered group.
 
+mod batch;
+pub(crate) mod list;
 pub(crate) mod map;
 pub(crate) mod resolver;
 mod shards;

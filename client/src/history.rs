@@ -21,9 +21,9 @@
 use crate::answer::{ListOptions, Node, Page};
 use crate::error::Error;
 use crate::group::Group;
+use crate::group::list::to_page;
 use crate::group::unary::{Attempt, Kv};
 use crate::limits::check_key_or_root;
-use crate::list::to_page;
 use crate::retry::{self, Next};
 use crate::v1::moment::At;
 use crate::v1::{self, Code};

@@ -221,19 +221,15 @@
 
 pub mod admin;
 mod answer;
-mod batch;
 mod cache;
 mod channel;
 mod check;
 mod client;
-mod connection;
-mod credentials;
 mod dispatch;
 mod election;
 mod group;
 pub mod history;
 mod key_permit;
-mod list;
 mod lock;
 pub mod names;
 pub mod placement;
@@ -266,10 +262,10 @@ pub use answer::{
 #[cfg(feature = "serde")]
 pub use cache::DeserializeError;
 pub use cache::{Cache, Snapshot};
+pub use channel::credentials::Secrets;
 #[doc(hidden)]
 pub use client::links::HttpLink;
 pub use client::{Client, ClientBuilder};
-pub use credentials::Secrets;
 pub use election::{Elected, Leader, Observer};
 pub use group::Group;
 pub use lock::{AcquireOptions, AutoRenewalLock, Leadership, Lock, LockGuard, LockState};

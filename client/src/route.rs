@@ -7,8 +7,8 @@ mod search;
 pub(crate) use detours::{Hop, Wanted};
 pub(crate) use others::is_hung;
 
+use crate::channel::connection::Connection;
 use crate::channel::{Address, Channels, admin_over, call_error, no_answer, parse_address};
-use crate::connection::Connection;
 use crate::error::Error;
 use crate::metadata::{DISCOVERY, DISCOVERY_ON, SHARDS, SHARDS_ON};
 use crate::v1::failure::Reason;

@@ -1,8 +1,8 @@
 //! Requests to one node.
 
 use super::Admin;
+use crate::channel::connection::Connection;
 use crate::channel::{Address, parse_address};
-use crate::connection::Connection;
 use crate::error::Error;
 use crate::v1::admin_client::AdminClient;
 use crate::v1::failure::Reason;

@@ -1,8 +1,8 @@
 //! A pool of connections for watches that need an HTTP/2 stream of their own. On the main connection to a node, many of them
 //! would use up its limit of streams, and all calls would wait.
 
+use super::connection::Connection;
 use super::{Address, Channels, REPLY_BYTES_MAX};
-use crate::connection::Connection;
 use crate::error::Error;
 use crate::v1::kv_client::KvClient;
 use std::sync::atomic::{AtomicBool, Ordering};

@@ -1,8 +1,8 @@
 //! Unary calls, sent to the leader or to any replica, and repeated after failures. Any node reads a whole keyspace.
 
 use super::Group;
+use crate::channel::connection::Connection;
 use crate::channel::{Address, call_error};
-use crate::connection::Connection;
 use crate::dispatch::lane::Lane;
 use crate::dispatch::stamp::Stamp;
 use crate::error::Error;

@@ -6,14 +6,18 @@
 //! beside another one is a *duplicate*, and stays one while that other process restarts. `fence` describes what the
 //! duplicate does.
 
+pub(super) mod early_port;
+mod fence;
+mod probe;
+
 use super::hello::Refusal;
-use super::probe::Answer;
 use super::{Shared, Transport};
 use dtkv_contract::v1;
 use dtkv_node_base::clock;
 use dtkv_node_base::ids::NodeId;
 use dtkv_node_base::peer_v1 as pb;
 use futures::FutureExt;
+use probe::Answer;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::{Duration, Instant};

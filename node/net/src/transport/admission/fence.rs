@@ -4,8 +4,8 @@
 //! other clones. A fenced process closes its streams and accepts none. It dials only the peers that have refused it,
 //! until all of them accept it. Its hello says that it is fenced, so that a peer still knows after a restart.
 
-use super::hello::Refusal;
-use super::{Shared, Transport};
+use crate::transport::hello::Refusal;
+use crate::transport::{Shared, Transport};
 use dtkv_contract::v1::failure::Reason;
 use dtkv_node_base::failure::Failure;
 use dtkv_node_base::ids::NodeId;
@@ -30,7 +30,7 @@ impl Transport {
 
 impl Shared {
     /// Fails while this process is fenced.
-    pub(super) fn check_fence(&self) -> Result<(), Refusal> {
+    pub(in crate::transport) fn check_fence(&self) -> Result<(), Refusal> {
         if !self.has_refusals.load(Ordering::Relaxed) {
             return Ok(());
         }
@@ -45,13 +45,13 @@ impl Shared {
 
     /// Fails if the fence forbids a hello to this peer. A peer of an earlier release would store the address from that
     /// hello.
-    pub(super) fn check_may_dial(&self, peer: NodeId) -> Result<(), Refusal> {
+    pub(in crate::transport) fn check_may_dial(&self, peer: NodeId) -> Result<(), Refusal> {
         let has_refused = self.fenced_by.lock().contains_key(&peer);
         if has_refused { Ok(()) } else { self.check_fence() }
     }
 
     /// Records how a peer has answered the hello of this process.
-    pub(super) fn update_fence(&self, peer: NodeId, refusal: Option<&Status>) {
+    pub(in crate::transport) fn update_fence(&self, peer: NodeId, refusal: Option<&Status>) {
         let mut refusals = self.fenced_by.lock();
         let was_fenced = !refusals.is_empty();
         match refusal {

@@ -3,7 +3,7 @@
 //! A starting node waits for the hellos of its peers, and they accept it once it answers at its address. That answer
 //! distinguishes it from a clone that advertises the same address. All other streams wait until the node serves.
 
-use super::{Shared, Transport};
+use crate::transport::{Shared, Transport};
 use dtkv_host::network::Listener;
 use tokio::task::JoinSet;
 use tonic::Status;
@@ -46,13 +46,13 @@ impl EarlyPort {
 
 impl Shared {
     /// Waits until the node serves.
-    pub(super) async fn until_serving(&self) -> Result<(), Status> {
+    pub(in crate::transport) async fn until_serving(&self) -> Result<(), Status> {
         let serving = self.stop.run_until_cancelled(self.serving.cancelled()).await;
         serving.ok_or_else(|| Status::unavailable("the node is stopping"))
     }
 
     /// Fails until the id of this run is known. Without it, peers could mistake this process for another one.
-    pub(super) fn check_run_known(&self) -> Result<(), Status> {
+    pub(in crate::transport) fn check_run_known(&self) -> Result<(), Status> {
         let is_known = self.serving.is_cancelled() || self.disks.stamp().is_some();
         if is_known { Ok(()) } else { Err(Status::unavailable("the node is starting")) }
     }

@@ -1,8 +1,8 @@
 //! Fencing by cluster id. A node of another cluster can take over an address at any time, so every request names the
 //! client's cluster.
 
+use super::credentials::Keyring;
 use crate::cluster_id::{METADATA, RESTORED_FROM, mismatch};
-use crate::credentials::Keyring;
 use crate::v1::Failure;
 use dtkv_contract::metadata::{ERRORS, ERRORS_STATUS, FORWARD, FORWARD_OFF};
 use futures::future::BoxFuture;

@@ -3,11 +3,11 @@
 //! Only the answer to a probe that was sent after a hello proves that two processes have run at once. An open stream or
 //! a recent message does not, because a machine can vanish without closing its connections.
 
-use super::admission::Process;
-use super::call::call;
-use super::dial::dial;
-use super::peer_stream::{Link, ping};
-use super::{Shared, hello};
+use super::Process;
+use crate::transport::call::call;
+use crate::transport::dial::dial;
+use crate::transport::peer_stream::{Link, ping};
+use crate::transport::{Shared, hello};
 use dtkv_host::network;
 use dtkv_node_base::ids::NodeId;
 use dtkv_node_base::peer_v1 as pb;
@@ -21,7 +21,7 @@ const LOOKUP_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The process that has answered a probe.
 #[derive(Debug)]
-pub(super) struct Answer {
+pub(in crate::transport) struct Answer {
     pub process: Process,
     pub is_fenced: bool,
 }
@@ -36,7 +36,7 @@ impl Shared {
     /// Returns the process that answers for a node, if any. It tries three routes in order: the open streams, which
     /// also reach a process whose DNS name points elsewhere by now; the address in the book; and tunnels. Tunnels come
     /// last, because a clone that advertises the address of its original is reachable only through them.
-    pub(super) async fn probe_process(
+    pub(in crate::transport) async fn probe_process(
         &self,
         accepted: &Process,
         new: &pb::Hello,
