@@ -124,7 +124,7 @@ impl Lock {
         // From here on, the store can have an entry that must be removed if this call fails or is dropped.
         let entry = EntryGuard { inner, is_left: true };
         let mut refusal = None;
-        let granted = match inner.ask(hold, wait).await {
+        let granted = match inner.request_lock(hold, wait).await {
             Ok(OpAnswer::Token(Code::Success | Code::LockBySelf, token)) => inner.granted(token, sent + hold),
             Ok(OpAnswer::Token(Code::LockByOther, _)) if wait.is_zero() => None,
             Ok(OpAnswer::Token(Code::LockByOther, _)) => {
@@ -201,7 +201,7 @@ impl Lock {
         let until = Instant::now() + hold;
         inner.shorten(&token, until);
         let request = Request::UpdateLease { hold_ms, token: token.fencing_token() };
-        match inner.requests.ask(&inner.group, request).await?.code() {
+        match inner.requests.send_in_order(&inner.group, request).await?.code() {
             Code::Success if inner.extend(&token, until) => Ok(token),
             Code::Success => Err(inner.lost(&token, "its hold ended before the store answered")),
             code => {

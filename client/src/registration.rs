@@ -115,7 +115,7 @@ impl Registration {
     /// client keeps trying to put the new one.
     pub async fn set(&self, value: impl AsRef<[u8]>) -> Result<(), Error> {
         let value = Bytes::copy_from_slice(value.as_ref());
-        self.ask(|reply| Command::Set(value, reply)).await
+        self.send_command(|reply| Command::Set(value, reply)).await
     }
 
     /// Removes the value, unless another owner has the key by now. The registration then counts as lost for good.
@@ -123,7 +123,7 @@ impl Registration {
     /// # Errors
     /// `DidNotHappen` or `OutcomeUnknown`: the value is no longer renewed, and expires.
     pub async fn release(&self) -> Result<(), Error> {
-        let Ok(released) = timeout(self.timeout, self.ask(Command::Release)).await else {
+        let Ok(released) = timeout(self.timeout, self.send_command(Command::Release)).await else {
             return Err(Error::outcome_unknown(
                 Reason::Timeout,
                 "the removal of the value got no answer in time",
@@ -136,7 +136,7 @@ impl Registration {
         }
     }
 
-    async fn ask(&self, command: impl FnOnce(renewer::Reply) -> Command) -> Result<(), Error> {
+    async fn send_command(&self, command: impl FnOnce(renewer::Reply) -> Command) -> Result<(), Error> {
         let (reply, answer) = oneshot::channel();
         // If the task has ended, this drops the reply.
         let _ = self.commands.send(command(reply)).await;

@@ -338,7 +338,7 @@ impl Router {
 
     /// Asks one node for its replicas.
     pub async fn visit(&self, channels: &Channels, address: &Address) -> Result<Vec<GroupStatus>, Error> {
-        let (nodes, groups) = ask(channels, address.clone()).await.1?;
+        let (nodes, groups) = query_node(channels, address.clone()).await.1?;
         self.absorb(address, &nodes, &groups);
         Ok(groups)
     }
@@ -364,7 +364,7 @@ impl Router {
         let mut discovery = Discovery { is_early: self.is_searching(channels), ..Discovery::default() };
         let mut asked: BTreeSet<Address> = self.addresses().into_iter().collect();
         let mut answers: FuturesUnordered<_> =
-            asked.iter().cloned().map(|address| ask(channels, address)).collect();
+            asked.iter().cloned().map(|address| query_node(channels, address)).collect();
         for &group in wanted {
             self.topology.lock().forget_replicas(group);
         }
@@ -400,7 +400,7 @@ impl Router {
             }
             for address in self.addresses() {
                 if asked.insert(address.clone()) {
-                    answers.push(ask(channels, address));
+                    answers.push(query_node(channels, address));
                 }
             }
         }
@@ -418,7 +418,7 @@ impl Router {
 
 type Listing = Result<(Vec<NodeStatus>, Vec<GroupStatus>), Error>;
 
-async fn ask(channels: &Channels, address: Address) -> (Address, Listing) {
+async fn query_node(channels: &Channels, address: Address) -> (Address, Listing) {
     let answer = match tokio::time::timeout(ASK_TIMEOUT, ask_node(channels, &address)).await {
         Ok(answer) => answer,
         Err(_) => Err(Error::did_not_happen(Reason::Timeout, no_answer(&address, ASK_TIMEOUT))),

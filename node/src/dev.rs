@@ -110,7 +110,7 @@ pub fn run(args: DevArgs) -> Result<()> {
     let shape = shape(&args)?;
     let keyspaces = args.wanted_keyspaces(&shape);
     let configs: Vec<Config> = (1..=shape.nodes).map(|id| config(&args, id)).collect::<Result<_>>()?;
-    let credentials = args.tls.then(|| certificates::make(&args.data, shape.nodes)).transpose()?;
+    let credentials = args.tls.then(|| certificates::issue_all(&args.data, shape.nodes)).transpose()?;
     block_on(0, async {
         let mut shutdown = std::pin::pin!(shutdown_signal()?);
         say!("Starting {}; data in {}", describe(&keyspaces, &shape), args.data.display());

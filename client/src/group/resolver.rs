@@ -221,7 +221,8 @@ impl Resolver {
         // After a failure, accept a node's copy, because the catalog may have no quorum.
         let fresh = take(&mut self.state.lock().wants_fresh) && attempt == 0;
         let until = Instant::now() + ATTEMPT_MAX;
-        let found = self.shared.ask_one_node(until, until, |hop, left| self.ask(hop, left, fresh)).await?;
+        let found =
+            self.shared.ask_one_node(until, until, |hop, left| self.fetch_entry(hop, left, fresh)).await?;
         if !found.is_valid() || found.name != *self.name || found.kind != i32::from(Kind::Tree) {
             let name = &self.name;
             return Err(Error::invalid(format!(
@@ -234,7 +235,7 @@ impl Resolver {
         Ok(found)
     }
 
-    async fn ask(&self, hop: Hop, left: Duration, fresh: bool) -> Result<Keyspace, Error> {
+    async fn fetch_entry(&self, hop: Hop, left: Duration, fresh: bool) -> Result<Keyspace, Error> {
         let mut request = hop.request(GetKeyspaceRequest { name: self.name.to_string(), fresh });
         request.set_timeout(left);
         match self.shared.channels.admin(&hop.address)?.get_keyspace(request).await {

@@ -173,15 +173,15 @@ impl Inner {
     }
 
     /// Requests the lock, or an entry in its queue. A client that is already in the queue keeps its position.
-    pub(super) async fn ask(&self, hold: Duration, wait: Duration) -> Result<OpAnswer, Error> {
+    pub(super) async fn request_lock(&self, hold: Duration, wait: Duration) -> Result<OpAnswer, Error> {
         let wait_ms = u64::try_from(wait.min(hold).as_millis()).unwrap_or(u64::MAX);
-        self.requests.ask(&self.group, Request::TryLock { hold_ms: ttl_ms(hold)?, wait_ms }).await
+        self.requests.send_in_order(&self.group, Request::TryLock { hold_ms: ttl_ms(hold)?, wait_ms }).await
     }
 
     /// Renews the entry in the queue. Returns the token if the answer already contains the grant.
     async fn renew_entry(self: &Arc<Self>, wait: &mut Wait) -> Option<LockToken> {
         let sent = Instant::now();
-        match self.ask(wait.hold, wait.over - sent).await {
+        match self.request_lock(wait.hold, wait.over - sent).await {
             Ok(OpAnswer::Token(Code::Success | Code::LockBySelf, token)) => {
                 self.granted(token, sent + wait.hold)
             }
@@ -247,7 +247,7 @@ impl Inner {
 
     /// Releases the grant with this token, or, without a token, any grant or entry in the queue.
     pub(super) async fn unlock(&self, token: Option<u64>) -> Result<bool, Error> {
-        let answer = self.requests.ask(&self.group, Request::Unlock(token)).await?;
+        let answer = self.requests.send_in_order(&self.group, Request::Unlock(token)).await?;
         self.set(State::NotLocked);
         match answer.code() {
             Code::Success => Ok(true),

@@ -155,7 +155,11 @@ impl RequestQueue {
     }
 
     /// Sends a request after those before it have ended, within the timeout of the group.
-    pub(super) async fn ask(self: &Arc<Self>, group: &Group, request: Request) -> Result<OpAnswer, Error> {
+    pub(super) async fn send_in_order(
+        self: &Arc<Self>,
+        group: &Group,
+        request: Request,
+    ) -> Result<OpAnswer, Error> {
         let (caller, answer) = oneshot::channel();
         let Some(mut ticket) = self.join() else { return Err(self.is_blocked()) };
         let requests = self.clone();

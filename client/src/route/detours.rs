@@ -4,7 +4,7 @@
 //!
 //! Requests only report their failures. A *review* then probes all nodes, and begins or ends detours.
 
-use super::{ASK_TIMEOUT, GroupRoute, Listing, Router, Topology, ask};
+use super::{ASK_TIMEOUT, GroupRoute, Listing, Router, Topology, query_node};
 use crate::channel::{Address, Channels, call_error};
 use crate::error::Error;
 use crate::retry::is_connection_limit;
@@ -219,11 +219,11 @@ impl Router {
     }
 }
 
-/// Like [`ask`], but fails for a node that lists its groups and refuses calls on keys, as it does on a connection beyond
+/// Like [`query_node`], but fails for a node that lists its groups and refuses calls on keys, as it does on a connection beyond
 /// its limit.
 async fn ask_usable(channels: &Channels, address: &Address) -> (Address, Listing) {
     let probe = timeout(ASK_TIMEOUT, Box::pin(send_no_frames(channels, address)));
-    match tokio::join!(ask(channels, address.clone()), probe) {
+    match tokio::join!(query_node(channels, address.clone()), probe) {
         ((address, _), Ok(Err(refusal))) if is_connection_limit(&refusal) => (address, Err(refusal)),
         (answer, _) => answer,
     }

@@ -1,6 +1,6 @@
 //! Looks for the next leader while a node does not answer. The node keeps its groups until another one leads them.
 
-use super::{Hop, Router, Topology, Wanted, ask, ask_node};
+use super::{Hop, Router, Topology, Wanted, ask_node, query_node};
 use crate::channel::{Address, Channels};
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
@@ -51,7 +51,7 @@ impl Router {
         }
         *asked = Some(Instant::now());
         let others = self.addresses().into_iter().filter(|address| !silent.contains(address));
-        let mut answers: FuturesUnordered<_> = others.map(|address| ask(channels, address)).collect();
+        let mut answers: FuturesUnordered<_> = others.map(|address| query_node(channels, address)).collect();
         // Collect the answers separately, because a silent leader may have the highest term that the client has seen.
         let mut topology = Topology::default();
         let mut wait_max = Duration::MAX;

@@ -319,7 +319,7 @@ impl Group {
             keys_only: request.keys_only,
             recursive: request.recursive,
         };
-        let page = |lag_ms| self.page(|state| state.machine.tree.list(&query), lag_ms);
+        let page = |lag_ms| self.read_page(|state| state.machine.tree.list(&query), lag_ms);
         self.read_with(request.consistency(), deadline, page).await
     }
 
@@ -339,7 +339,7 @@ impl Group {
             continuation: &request.continuation,
             keys_only: request.keys_only,
         };
-        let page = |lag_ms| self.page(|state| state.machine.tree.list_owned(&query), lag_ms);
+        let page = |lag_ms| self.read_page(|state| state.machine.tree.list_owned(&query), lag_ms);
         self.read_with(request.consistency(), deadline, page).await
     }
 
@@ -405,7 +405,7 @@ impl Group {
         read(lag_ms)
     }
 
-    fn page(
+    fn read_page(
         &self,
         list: impl Fn(&State) -> Result<ListPage, v1::Code>,
         lag_ms: Option<u64>,

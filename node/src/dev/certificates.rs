@@ -11,7 +11,7 @@ pub(super) fn of_node(data: &Path, id: u16) -> PathBuf {
 }
 
 /// Creates a CA at the first start, and new certificates at every start. Returns the administrator's directory.
-pub(super) fn make(data: &Path, nodes: u16) -> Result<PathBuf> {
+pub(super) fn issue_all(data: &Path, nodes: u16) -> Result<PathBuf> {
     let directory = data.join("tls/ca");
     let now = SystemTime::now();
     if !directory.exists() {

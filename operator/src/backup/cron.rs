@@ -13,7 +13,8 @@ impl Cron {
     pub fn parse(text: &str, zone: Option<&str>) -> Result<Cron, String> {
         let unknown = |_| "spec.timeZone is unknown; use a name like Europe/Berlin".to_owned();
         let zone = zone.map_or(Ok(TimeZone::UTC), TimeZone::get).map_err(unknown)?;
-        let schedules = lines(text).and_then(|lines| lines.iter().map(|line| line.parse().ok()).collect());
+        let schedules =
+            to_expressions(text).and_then(|lines| lines.iter().map(|line| line.parse().ok()).collect());
         let cron = schedules.map(|schedules| Cron(schedules, zone));
         cron.filter(|cron| cron.after(Timestamp::UNIX_EPOCH).is_some()).ok_or_else(|| {
             "spec.schedule names no valid time; its fields are minute, hour, day, month and weekday (0 to 7)".to_owned()
@@ -33,7 +34,7 @@ impl Cron {
 }
 
 /// Translates a five-field cron expression into `jiff_cron` expressions. Other text, like `@daily`, is passed through.
-fn lines(text: &str) -> Option<Vec<String>> {
+fn to_expressions(text: &str) -> Option<Vec<String>> {
     let [minute, hour, day, month, weekday] = text.split_whitespace().collect::<Vec<_>>()[..] else {
         return Some(vec![text.to_owned()]);
     };

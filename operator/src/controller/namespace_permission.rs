@@ -47,7 +47,7 @@ impl PermissionCheck {
     pub async fn regained(&self) {
         loop {
             self.check_requests.notified().await;
-            let Permission::Refused(why) = self.ask().await else { continue };
+            let Permission::Refused(why) = self.check_permission().await else { continue };
             let namespace = &self.namespace;
             self.metrics.refused_namespace(namespace, true);
             tracing::warn!(
@@ -56,7 +56,7 @@ impl PermissionCheck {
                 "cannot read clusters; if the namespace was deleted and created again, `helm upgrade` of the \
                  operator's chart restores the operator's role"
             );
-            while !matches!(self.ask().await, Permission::Granted) {
+            while !matches!(self.check_permission().await, Permission::Granted) {
                 tokio::time::sleep(POLL).await;
             }
             self.metrics.refused_namespace(namespace, false);
@@ -65,7 +65,7 @@ impl PermissionCheck {
         }
     }
 
-    async fn ask(&self) -> Permission {
+    async fn check_permission(&self) -> Permission {
         let one = ListParams::default().limit(1);
         match tokio::time::timeout(TIMEOUT, self.clusters.list(&one)).await {
             Ok(Ok(_)) => Permission::Granted,

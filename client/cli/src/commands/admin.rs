@@ -228,7 +228,10 @@ async fn change(
     config_index: Option<u64>,
 ) -> Result<Exit, CommandError> {
     let admin = admin_for_changes(context);
-    admin.check_generations(|group| group.group_id == id).await.map_err(generation::refusal)?;
+    admin
+        .check_generations(|group| group.group_id == id)
+        .await
+        .map_err(generation::precondition_as_refusal)?;
     // The group may be electing a leader.
     let before = context.admin().with_timeout(context.settings.change_timeout).group_status(id, true).await?;
     let expected = config_index.unwrap_or(before.config_index);

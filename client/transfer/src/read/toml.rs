@@ -31,14 +31,14 @@ pub fn read(text: &mut Text, sink: &mut Sink) -> Result<()> {
     }
     let source = Source { text, line_ends: text.match_indices('\n').map(|(at, _)| at).collect() };
     let table = DeTable::parse(text).map_err(|error| Error {
-        line: error.span().map(|span| source.line(span.start)),
+        line: error.span().map(|span| source.line_number(span.start)),
         cause: format!("not valid TOML: {}", error.message()),
     })?;
     source.table(table.get_ref(), &sink.root(1), sink)
 }
 
 impl Source<'_> {
-    fn line(&self, offset: usize) -> u32 {
+    fn line_number(&self, offset: usize) -> u32 {
         self.line_ends.partition_point(|end| *end < offset) as u32 + 1
     }
 
@@ -49,7 +49,7 @@ impl Source<'_> {
     }
 
     fn child(&self, parent: &Path, name: &str, value: &Spanned<DeValue>, sink: &mut Sink) -> Result<()> {
-        let path = &sink.child(parent, name, self.line(value.span().start))?;
+        let path = &sink.child(parent, name, self.line_number(value.span().start))?;
         match value.get_ref() {
             DeValue::Table(table) => self.table(table, path, sink),
             DeValue::Array(items) => sink.nest(path, |sink| {

@@ -304,13 +304,13 @@ mod tests {
     use dtkv_contract::v1::{BackupHistory, PeerProgress};
     use dtkv_node_base::telemetry::render;
 
-    fn look(per_group: bool, looks: &[Vec<GroupStatus>]) -> String {
+    fn render_gauges(per_group: bool, samples: &[Vec<GroupStatus>]) -> String {
         let registry = Registry::new();
         let metrics = GroupGauges::register(&registry, per_group);
         let backups = Some(BackupHistory { newest_at_ms: 5_000, ..Default::default() });
         let identity =
             IdentityResponse { node_id: 3, durability: "fsync".to_owned(), backups, ..Default::default() };
-        let texts = looks
+        let texts = samples
             .iter()
             .map(|groups| metrics.scrape(&identity, groups, &Catalog::default(), || render(&registry)));
         String::from_utf8(texts.last().expect("a look")).expect("text")
@@ -330,7 +330,8 @@ mod tests {
 
     #[test]
     fn a_group_that_left_the_node_leaves_the_metrics() {
-        let text = look(true, &[vec![leader(1), leader(2)], vec![leader(2), GroupStatus::default()]]);
+        let text =
+            render_gauges(true, &[vec![leader(1), leader(2)], vec![leader(2), GroupStatus::default()]]);
         for line in [
             "dtkv_node_groups 2",
             "dtkv_backup_newest_timestamp_seconds 5",
@@ -351,13 +352,13 @@ mod tests {
         let with = |integrity: Integrity| GroupStatus { integrity: integrity.into(), ..leader(1) };
         let groups =
             [Integrity::Sound, Integrity::Damaged, Integrity::Disputed, Integrity::Disputed].map(with);
-        let text = look(false, &[groups.into()]);
+        let text = render_gauges(false, &[groups.into()]);
         assert!(text.contains("groups_damaged 1") && text.contains("groups_disputed 2"), "{text}");
     }
 
     #[test]
     fn metrics_of_single_groups_can_be_left_out() {
-        let text = look(false, &[vec![leader(1)]]);
+        let text = render_gauges(false, &[vec![leader(1)]]);
         assert!(text.contains("dtkv_node_leaders 1") && !text.contains("dtkv_group_"), "{text}");
     }
 }

@@ -149,7 +149,7 @@ impl NodeHistory {
         DynamicThreshold::new(1, self.shares_max(), self.kept.load(Ordering::Relaxed))
     }
 
-    fn keep(&self, bytes: u64) {
+    fn add_kept(&self, bytes: u64) {
         self.kept.fetch_add(bytes, Ordering::Relaxed);
         self.gauge.add(bytes as i64);
     }
@@ -223,7 +223,7 @@ impl History {
             self.waiting.push_back(Arc::new(batch));
         } else {
             self.move_to_share(u64::MAX);
-            self.keep(Arc::new(batch));
+            self.append(Arc::new(batch));
         }
     }
 
@@ -231,11 +231,11 @@ impl History {
     pub(super) fn move_to_share(&mut self, through: u64) {
         while let Some(batch) = self.waiting.pop_front_if(|batch| batch.index <= through) {
             self.node.release(batch.bytes);
-            self.keep(batch);
+            self.append(batch);
         }
     }
 
-    fn keep(&mut self, mut batch: Arc<EntryEvents>) {
+    fn append(&mut self, mut batch: Arc<EntryEvents>) {
         debug_assert!(
             self.batches.back().is_none_or(|last| last.index < batch.index),
             "the history must be in log order: entry {} follows {:?}",
@@ -252,7 +252,7 @@ impl History {
             batch = Arc::new(smaller);
         }
         self.bytes += batch.bytes;
-        self.node.keep(batch.bytes);
+        self.node.add_kept(batch.bytes);
         let now = batch.at;
         self.batches.push_back(batch);
         self.trim(now);
@@ -335,7 +335,7 @@ impl History {
         }
         // A watch of any replica of the parent may resume here, also one that the parent's leader has not heard of.
         self.record_watched(clock::now());
-        batches.for_each(|batch| self.keep(Arc::new(batch)));
+        batches.for_each(|batch| self.append(Arc::new(batch)));
         self.inherited_through = Some(through);
     }
 

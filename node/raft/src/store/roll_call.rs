@@ -149,11 +149,11 @@ impl Store {
             self.0.peers.watched().into_iter().map(|node| (node, roll_of(node))).collect()
         };
         for (node, roll) in rolls {
-            tokio::spawn(self.clone().ask(node, roll, timeout));
+            tokio::spawn(self.clone().call_peer(node, roll, timeout));
         }
     }
 
-    async fn ask(self, node: NodeId, roll: pb::RollCall, timeout: Duration) {
+    async fn call_peer(self, node: NodeId, roll: pb::RollCall, timeout: Duration) {
         let message = pb::Message { body: Some(Body::RollCall(roll.clone())), ..pb::Message::default() };
         let sent = dtkv_node_base::clock::now();
         let answer = self.0.transport.call_within(timeout, node, pb::Lane::Control, message).await;

@@ -66,7 +66,7 @@ fn write(world: &mut World, operator: &mut Operator, mib: u64) {
     }
 }
 
-fn note(world: &World) -> String {
+fn growth_note_of_carts(world: &World) -> String {
     world.keyspaces.entries["carts"].growth_note().unwrap_or_default()
 }
 
@@ -150,6 +150,6 @@ fn no_node_is_added_for_a_shard_that_may_not_split() {
         world.keyspaces.wanted.get_mut("carts").unwrap().is_allowance_spent = is_allowance_spent;
         write(&mut world, &mut operator, 520);
         assert_eq!((world.objects.len(), world.keyspaces.entries["carts"].shards), (3, 1));
-        assert!(note(&world).contains(why), "{}", note(&world));
+        assert!(growth_note_of_carts(&world).contains(why), "{}", growth_note_of_carts(&world));
     }
 }

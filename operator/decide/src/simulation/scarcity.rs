@@ -112,7 +112,7 @@ fn find<'a>(decision: &'a Decision, kind: &str) -> Option<&'a Condition> {
     decision.conditions.iter().find(|condition| condition.kind == kind)
 }
 
-fn says(decision: &Decision, kind: &str) -> (Truth, &'static str) {
+fn status_and_reason(decision: &Decision, kind: &str) -> (Truth, &'static str) {
     find(decision, kind).map(|condition| (condition.status, condition.reason)).unwrap()
 }
 
@@ -188,7 +188,7 @@ fn a_scale_in_does_not_begin_if_the_data_fits_only_into_another_zone() {
     let (mut world, mut operator) = crowded(6, None);
     world.groups.values_mut().for_each(|group| group.bytes = 140 * MIB);
     undergo(&mut world, &mut operator, &[Change::Scale(5)]);
-    assert_eq!(says(&operator.decide(&mut world), "ScaleInBlocked").0, Truth::True);
+    assert_eq!(status_and_reason(&operator.decide(&mut world), "ScaleInBlocked").0, Truth::True);
 }
 
 /// Only the last zone has no further machine.
@@ -216,13 +216,16 @@ fn a_node_without_a_machine_stays_in_its_zone_and_is_tried_again() {
     for has_pod in [false, true, false] {
         let decision = work(&mut world, &mut operator, 900);
         assert_eq!((world.pods.contains_key(&waiting), world.objects.len()), (has_pod, 6));
-        assert_eq!(says(&decision, "NodeNeeded"), (Truth::True, "AddingNode"));
-        assert_eq!((says(&decision, "Ready").0, find(&decision, "Stalled")), (Truth::True, None));
+        assert_eq!(status_and_reason(&decision, "NodeNeeded"), (Truth::True, "AddingNode"));
+        assert_eq!(
+            (status_and_reason(&decision, "Ready").0, find(&decision, "Stalled")),
+            (Truth::True, None)
+        );
     }
     world.places.machines.clear();
     let decision = work(&mut world, &mut operator, 1_000);
     assert!(world.runs(waiting));
-    assert_eq!(says(&decision, "NodeNeeded").0, Truth::False);
+    assert_eq!(status_and_reason(&decision, "NodeNeeded").0, Truth::False);
 }
 
 #[test]
@@ -288,7 +291,7 @@ fn a_cluster_stalls_only_after_ten_minutes_and_recovers_with_the_next_edit() {
     world.policy.nodes = 4;
     let decision = work(&mut world, &mut operator, 550);
     assert_eq!(
-        (says(&decision, "Progressing"), find(&decision, "Stalled")),
+        (status_and_reason(&decision, "Progressing"), find(&decision, "Stalled")),
         ((Truth::False, "Waiting"), None)
     );
     let decision = work(&mut world, &mut operator, 100);

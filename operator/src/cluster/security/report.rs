@@ -214,15 +214,16 @@ impl<'a> Report<'a> {
         leaf.is_some_and(|leaf| leaf.fingerprint != node.certificate || !has_trust)
     }
 
-    fn refusal(&self, problem: fn(&Loaded) -> Option<&String>) -> Option<Verdict> {
+    fn load_failure(&self, problem: fn(&Loaded) -> Option<&String>) -> Option<Verdict> {
         self.answered()
             .find_map(|(id, node)| Some((false, "NotLoaded", format!("node {id}: {}", problem(node)?))))
     }
 
     fn tls(&self) -> Verdict {
         let failed = self.security.reported().map(|failure| self.failed(failure));
-        if let Some(verdict) =
-            failed.or_else(|| self.refusal(|node| node.tls_problem.as_ref())).or_else(|| self.migration())
+        if let Some(verdict) = failed
+            .or_else(|| self.load_failure(|node| node.tls_problem.as_ref()))
+            .or_else(|| self.migration())
         {
             return verdict;
         }
@@ -336,7 +337,7 @@ impl<'a> Report<'a> {
     fn access(&self) -> Verdict {
         let rules = &self.security.rules;
         let failed = rules.failure.as_ref().map(|failure| (false, "NotWritten", failure.to_string()));
-        if let Some(verdict) = failed.or_else(|| self.refusal(|node| node.access_problem.as_ref())) {
+        if let Some(verdict) = failed.or_else(|| self.load_failure(|node| node.access_problem.as_ref())) {
             return verdict;
         }
         let loaded =

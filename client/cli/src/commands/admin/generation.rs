@@ -20,7 +20,7 @@ pub async fn give_up(
     // The operator leaves this choice to an administrator.
     let admin = admin_with_operator_epoch(context).await?;
     check_confirmation(&admin, confirm).await?;
-    let outcome = admin.give_up_generation(id, generation).await.map_err(refusal)?;
+    let outcome = admin.give_up_generation(id, generation).await.map_err(precondition_as_refusal)?;
     let kept = match &outcome.set_aside {
         Some((node, name)) => format!("its state is set aside: dtkv set-aside show {node} {name}"),
         None => "no node could set its state aside".to_owned(),
@@ -41,7 +41,7 @@ pub async fn give_up(
 }
 
 /// Reports a failed precondition as a refusal (exit code 1), not as a failure that is worth retrying.
-pub(super) fn refusal(error: Error) -> CommandError {
+pub(super) fn precondition_as_refusal(error: Error) -> CommandError {
     match error.reason() {
         Reason::Precondition if error.is_definite() => CommandError::refused(error.message()),
         _ => error.into(),

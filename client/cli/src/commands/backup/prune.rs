@@ -30,11 +30,11 @@ pub async fn prune(root: &Location, keep: &KeepArgs, is_dry: bool) -> Result<Pru
     let keep = Keep { last: keep.keep_last.unwrap_or(0), days: keep.keep_days.unwrap_or(0) };
     let catalog = Catalog::read(root).await?;
     for (folder, error) in &catalog.unreadable {
-        note(&format!("{folder} stays: {error}"));
+        print_note(&format!("{folder} stays: {error}"));
     }
     let plan = catalog.plan(keep, Timestamp::now()).await;
     for (backup, names) in &plan.last_copies {
-        note(&format!(
+        print_note(&format!(
             "{backup} stays, because it has the last copy of {}; to give that up, run dtkv backup create with \
              --accept-loss {}",
             abbreviated_list(names.iter()),
@@ -54,7 +54,7 @@ pub async fn prune(root: &Location, keep: &KeepArgs, is_dry: bool) -> Result<Pru
 }
 
 /// Prints an escaped note. Manifests come from external storage, and may contain anything.
-fn note(text: &str) {
+fn print_note(text: &str) {
     eprintln!("dtkv: note: {}", show(text.as_bytes()));
 }
 

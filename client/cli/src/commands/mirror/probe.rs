@@ -38,12 +38,12 @@ impl Probe {
             tokio::select! {
                 biased;
                 () = self.must_restart.notified() => {}
-                result = self.ask(source, &mut known) => result?,
+                result = self.send_probe(source, &mut known) => result?,
             }
         }
     }
 
-    async fn ask(&self, source: &Side, known: &mut WatchCursor) -> Result<(), CommandError> {
+    async fn send_probe(&self, source: &Side, known: &mut WatchCursor) -> Result<(), CommandError> {
         let time = Timestamp::now();
         let next_at = Instant::now() + INTERVAL;
         *known = source.cursor_after(known).await?;

@@ -115,7 +115,7 @@ impl<'a> Pipeline<'a> {
         let stored_bytes = stored_bytes(&piece, self.piece_bytes());
         let sent_at = clock::now();
         let step = ChildStep { stored_bytes, is_urgent, ..child_step(self.attempt, Step::Copy(piece)) };
-        let answer = tokio::spawn(self.ask(step.clone()));
+        let answer = tokio::spawn(self.send_step(step.clone()));
         let queued_bytes = self.in_flight_bytes() + bytes;
         self.in_flight.push_back(InFlightPiece { step, bytes, queued_bytes, sent_at, answer });
         // Lets the piece leave before the next one.
@@ -145,7 +145,7 @@ impl<'a> Pipeline<'a> {
         self.in_flight.iter().map(|flight| flight.bytes).sum()
     }
 
-    fn ask(&self, step: ChildStep) -> impl Future<Output = Result<Answer, Failure>> + use<> {
+    fn send_step(&self, step: ChildStep) -> impl Future<Output = Result<Answer, Failure>> + use<> {
         let client = self.leader.driver.client.clone();
         let child = self.child;
         async move {
@@ -179,7 +179,7 @@ impl<'a> Pipeline<'a> {
         let mut timer = StallTimer::new(clock::now());
         loop {
             self.check_backlog()?;
-            let answer = with_retries(&self.leader.group, || self.ask(step.clone())).await?;
+            let answer = with_retries(&self.leader.group, || self.send_step(step.clone())).await?;
             self.record_throttling(&answer);
             let Some(deferral) = &answer.progress.deferral else { return Ok(answer) };
             timer.check(deferral, answer.at)?;

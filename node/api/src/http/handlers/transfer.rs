@@ -145,17 +145,17 @@ impl<'a> Transfer<'a> {
     async fn read_tree(&mut self, key: Bytes, moment: Option<v1::Moment>) -> Result<(), ProblemDetails> {
         let top = self.get(key.clone(), moment).await?;
         let mut next = top.as_ref().is_some_and(|node| node.dir).then(Bytes::new);
-        self.keep(top)?;
+        self.collect_nodes(top)?;
         while let Some(continuation) = next {
             let page = self.list(key.clone(), moment, continuation).await?;
             accepted(page.code(), &key)?;
-            self.keep(page.nodes)?;
+            self.collect_nodes(page.nodes)?;
             next = Some(page.continuation).filter(|continuation| !continuation.is_empty());
         }
         Ok(())
     }
 
-    fn keep(&mut self, nodes: impl IntoIterator<Item = v1::Node>) -> Result<(), ProblemDetails> {
+    fn collect_nodes(&mut self, nodes: impl IntoIterator<Item = v1::Node>) -> Result<(), ProblemDetails> {
         for node in nodes {
             self.bytes += node.key.len() + node.value().len();
             self.nodes.push(node.into());

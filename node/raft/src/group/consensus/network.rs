@@ -119,7 +119,7 @@ pub struct NetworkClient {
 }
 
 impl NetworkClient {
-    async fn ask(&self, action: RPCTypes, body: Body, timeout: Duration) -> Result<Body, RpcError> {
+    async fn call(&self, action: RPCTypes, body: Body, timeout: Duration) -> Result<Body, RpcError> {
         let GroupNetwork { transport, group, generation, .. } = &self.network;
         let message = pb::Message { group_id: group.0, generation: *generation, call: 0, body: Some(body) };
         let answer = transport.call_within(timeout, self.target, pb::Lane::Control, message).await;
@@ -149,7 +149,7 @@ impl NetworkClient {
             last_log_id: rpc.last_log_id.as_ref().map(log_id_to_pb),
             leader_transfer: rpc.leadership_transfer_from.is_some(),
         };
-        match self.ask(RPCTypes::Vote, body(request), timeout).await? {
+        match self.call(RPCTypes::Vote, body(request), timeout).await? {
             Body::VoteReply(reply) => Ok(VoteResponse {
                 vote: vote_of(reply.vote.as_ref())?,
                 vote_granted: reply.granted,
@@ -167,7 +167,7 @@ impl NetworkClient {
         let sent = Sent::of(&rpc, false);
         let _asking = self.network.quorum.asking(self.target);
         let body = Body::Append(append_to_pb(&rpc, &self.network));
-        match self.ask(RPCTypes::AppendEntries, body, option.hard_ttl()).await? {
+        match self.call(RPCTypes::AppendEntries, body, option.hard_ttl()).await? {
             Body::AppendReply(reply) => self.append_result(&sent, &reply),
             _ => Err(protocol_error("an append request")),
         }
@@ -313,7 +313,7 @@ impl RaftNetworkV2<TypeConfig> for NetworkClient {
             to_node_id: req.to_node_id().0,
             last_log_id: req.last_log_id().map(log_id_to_pb),
         });
-        match self.ask(RPCTypes::TransferLeader, body, option.soft_ttl()).await? {
+        match self.call(RPCTypes::TransferLeader, body, option.soft_ttl()).await? {
             Body::TransferReply(pb::TransferReply { accepted: true, .. }) => Ok(Ok(())),
             Body::TransferReply(pb::TransferReply { vote: Some(vote), .. }) => {
                 let expected = *req.from_leader();

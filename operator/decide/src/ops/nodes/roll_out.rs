@@ -29,7 +29,7 @@ pub fn run(draft: &mut Draft) -> OperationState {
         report_deadlock(draft, &outdated);
         return OperationState::waiting(RollOut, format!("prepare node {node} for its restart"), why);
     }
-    if let Some(why) = refusal(draft, node) {
+    if let Some(why) = successor_refusal(draft, node) {
         draft.postpone(format!("restart node {node}"), "the API server to admit its new pod");
         let text = format!(
             "node {node} is not restarted, because its new pod would be refused; correct the specification, or the \
@@ -43,7 +43,7 @@ pub fn run(draft: &mut Draft) -> OperationState {
 
 /// Why the API server would refuse the successor of a working pod. A broken pod is replaced regardless: deleting it
 /// costs no replica, and it may hold the quota that its successor needs.
-fn refusal<'a>(draft: &Draft<'a>, node: NodeId) -> Option<&'a str> {
+fn successor_refusal<'a>(draft: &Draft<'a>, node: NodeId) -> Option<&'a str> {
     let answers = draft.cluster().nodes[&node].store.answer().is_some();
     let pod = pod(draft, node).filter(|pod| answers || pod.ready_since.is_some())?;
     pod.successor_refusal.as_deref()
@@ -200,7 +200,7 @@ fn take_down(draft: &mut Draft, node: NodeId) -> OperationState {
     let yields_to_other = restart_blocker(draft, node).is_some()
         && next(draft, &outdated(draft)).is_some_and(|first| first != node && is_short(first));
     let is_due = draft.cluster().policy.upgrade.automatic && outdated(draft).contains(&node);
-    if !is_due || yields_to_other || refusal(draft, node).is_some() {
+    if !is_due || yields_to_other || successor_refusal(draft, node).is_some() {
         return cancel(draft, node);
     }
     if let Some(why) = restart_blocker(draft, node) {

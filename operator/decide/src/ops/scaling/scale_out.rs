@@ -23,7 +23,7 @@ pub fn run(draft: &mut Draft) -> OperationState {
         let kept = cancel_drains(draft, &leaving);
         let is_for_restore = draft.facts.nodes_for_restore() > draft.cluster().policy.nodes as usize;
         let reason = if is_for_restore { AddedFor::Restore } else { AddedFor::Specification };
-        let made = make(draft, &staying, missing - leaving.len(), reason, None);
+        let made = create_nodes(draft, &staying, missing - leaving.len(), reason, None);
         if is_for_restore && matches!(made, OperationState::Working(_)) {
             draft.announce("NodeAdded", format!("the cluster grows to {specified} nodes for its backup"));
         }
@@ -33,7 +33,7 @@ pub fn run(draft: &mut Draft) -> OperationState {
     // and then `scale_in` removes one elsewhere.
     let can_swap = staying.len() > specified && staying.iter().any(|id| volumes::is_redundant(draft, *id));
     if zones::lacks_one(draft, &staying) && !can_swap {
-        make(draft, &staying, 1, AddedFor::Zone, None)
+        create_nodes(draft, &staying, 1, AddedFor::Zone, None)
     } else {
         add_for_headroom(draft, &staying)
     }
@@ -54,7 +54,7 @@ fn add_for_headroom(draft: &mut Draft, staying: &[NodeId]) -> OperationState {
         return OperationState::Idle;
     }
     let Some(node_demand) = headroom::node_demand(draft, &[]) else { return OperationState::Idle };
-    let state = make(draft, staying, 1, AddedFor::Headroom, node_demand.zone);
+    let state = create_nodes(draft, staying, 1, AddedFor::Headroom, node_demand.zone);
     if matches!(state, OperationState::Working(_)) {
         draft.announce(
             "NodeAdded",
@@ -84,7 +84,7 @@ fn cancel_drains(draft: &mut Draft, leaving: &[NodeId]) -> OperationState {
 }
 
 /// Creates nodes in the `needed_zone`, or else in the emptiest ones.
-fn make(
+fn create_nodes(
     draft: &mut Draft,
     staying: &[NodeId],
     count: usize,

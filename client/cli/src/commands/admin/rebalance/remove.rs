@@ -4,7 +4,7 @@ use super::{display, run};
 use crate::args::PlanArgs;
 use crate::commands::admin::admin_for_changes;
 use crate::commands::admin::confirm::confirm;
-use crate::commands::admin::generation::refusal;
+use crate::commands::admin::generation::precondition_as_refusal;
 use crate::commands::admin::keyspace::explained;
 use crate::commands::admin::node::tombstone;
 use crate::context::Context;
@@ -79,7 +79,10 @@ async fn check_nodes(admin: &Admin, ids: &[u64], given_up: &[GiveUp]) -> Result<
     if staying.is_empty() {
         return Err(CommandError::refused("no node would remain; see dtkv cluster add-nodes"));
     }
-    admin.check_generations(|group| ids.iter().any(|id| group.involves(*id))).await.map_err(refusal)?;
+    admin
+        .check_generations(|group| ids.iter().any(|id| group.involves(*id)))
+        .await
+        .map_err(precondition_as_refusal)?;
     let ids_of = |answers: bool| {
         let found = leaving.iter().filter(|node| node.identity.is_ok() == answers);
         Vec::from_iter(found.map(|node| node.address.node_id))

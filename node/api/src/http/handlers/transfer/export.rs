@@ -55,7 +55,7 @@ pub async fn run(exchange: Exchange) -> HttpResult {
     if has_lists {
         transfer.check_memory(LISTED_NODE_BYTES * nodes.len() + FILE_BYTES_MAX)?;
     }
-    let answer = move || Ok(reply::json(&write(&nodes, options, has_lists).map_err(refusal)?));
+    let answer = move || Ok(reply::json(&write(&nodes, options, has_lists).map_err(to_problem)?));
     Ok(transfer.compute(answer).await?.with_optional("dtkv-at", moment::exact(at)))
 }
 
@@ -94,7 +94,7 @@ async fn read_except(
             let children = children_at(transfer, &key, at).await?;
             open.extend(children.into_iter().rev().filter(|child| !exceptions.covers(child)));
         }
-        transfer.keep(node)?;
+        transfer.collect_nodes(node)?;
     }
     transfer.nodes.retain(|node| !exceptions.covers(&node.key));
     Ok(())
@@ -138,7 +138,7 @@ fn write(nodes: &[Node], options: ExportOptions, has_lists: bool) -> io::Result<
     Ok(ExportResult { content: String::from_utf8(file).map_err(io::Error::other)?, keys, omitted, notes })
 }
 
-fn refusal(error: io::Error) -> ProblemDetails {
+fn to_problem(error: io::Error) -> ProblemDetails {
     match error.kind() {
         io::ErrorKind::WriteZero => {
             too_large(&format!("the file has more than {}", size(FILE_BYTES_MAX as u64)))

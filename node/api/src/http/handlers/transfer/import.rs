@@ -240,7 +240,7 @@ async fn look_up(transfer: &mut Transfer<'_>, lookup: Lookup) -> Result<(), Prob
     match transfer.get(lookup.key.into(), None).await {
         // A rule for a directory does not cover its parents.
         Err(failure) if failure.reason == Reason::Forbidden => Ok(()),
-        found => transfer.keep(found?),
+        found => transfer.collect_nodes(found?),
     }
 }
 
