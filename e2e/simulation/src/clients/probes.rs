@@ -9,7 +9,6 @@ use crate::plan::{FAULTS_FREEZE, WORK_END, pick, pick_group};
 use crate::time::{self, Ms};
 use crate::trace::{self, Detail, ProcessId};
 use dtkv_client::{Error, v1};
-use std::cell::Cell;
 use std::collections::BTreeMap;
 use tokio::task::spawn_local;
 
@@ -62,57 +61,52 @@ pub(crate) fn begin(program: &Program, group: u32, node: ProcessId) {
     spawn_local(probe_node(program.clone(), group, node));
 }
 
-/// Creates a key with a value of this size, if any, calls `created`, and removes the key.
-async fn write(
-    program: &Program,
-    group: u32,
-    bytes: Option<usize>,
-    created: impl FnOnce(),
-) -> Result<(), Error> {
-    let group = program.probed(group);
-    if let Some(bytes) = bytes {
-        group.put(group.key(KEY), vec![b'v'; bytes]).await?;
-        created();
+/// Retries the put of a value of this size until it succeeds, or the store may no longer grow. Returns whether it
+/// has succeeded.
+async fn put(program: &Program, group: u32, what: &str, bytes: usize, may_grow: impl Fn() -> bool) -> bool {
+    while may_grow() {
+        let group = program.probed(group);
+        if trace_failure(what, group.put(group.key(KEY), vec![b'v'; bytes]).await).is_ok() {
+            return true;
+        }
+        time::sleep(RETRY_AFTER).await;
     }
-    group.remove(group.key(KEY)).await.map(drop)
+    false
+}
+
+/// Retries the remove until it succeeds.
+async fn remove(program: &Program, group: u32, what: &str) {
+    loop {
+        let group = program.probed(group);
+        if trace_failure(what, group.remove(group.key(KEY)).await).is_ok() {
+            return;
+        }
+        time::sleep(RETRY_AFTER).await;
+    }
 }
 
 pub(super) async fn grow_all(program: &Program) {
+    let what = "the last write";
     for group in program.setup().groups() {
-        while trace_failure(
-            "the last write",
-            write(program, group, program.setup().has_enough_memory().then_some(VALUE_BYTES[1]), || ()).await,
-        )
-        .is_err()
-        {
-            time::sleep(RETRY_AFTER).await;
-        }
+        put(program, group, what, VALUE_BYTES[1], || program.setup().has_enough_memory()).await;
+        remove(program, group, what).await;
     }
 }
 
 async fn probe_group(program: Program, group: u32) {
     let probes = &program.records.probes;
-    if !probes.borrow().of_groups.contains_key(&group) {
-        probes.borrow_mut().of_groups.insert(group, time::now());
-        let what = format!("the probe of g{group}");
-        let bytes = pick(&mut rand::rng(), &VALUE_BYTES);
-        // The put and the remove each get the whole wait. A repeated put does not extend that of the remove.
-        let has_created = Cell::new(false);
-        let created = || {
-            if !has_created.replace(true) {
-                probes.borrow_mut().of_groups.insert(group, time::now());
-            }
-        };
-        while trace_failure(
-            &what,
-            write(&program, group, program.records.may_grow.get().then_some(bytes), created).await,
-        )
-        .is_err()
-        {
-            time::sleep(RETRY_AFTER).await;
-        }
-        probes.borrow_mut().of_groups.remove(&group);
+    if probes.borrow().of_groups.contains_key(&group) {
+        return;
     }
+    let what = format!("the probe of g{group}");
+    let bytes = pick(&mut rand::rng(), &VALUE_BYTES);
+    // Each of the two writes has the whole time limit.
+    probes.borrow_mut().of_groups.insert(group, time::now());
+    if put(&program, group, &what, bytes, || program.records.may_grow.get()).await {
+        probes.borrow_mut().of_groups.insert(group, time::now());
+    }
+    remove(&program, group, &what).await;
+    probes.borrow_mut().of_groups.remove(&group);
 }
 
 async fn probe_node(program: Program, group_id: u32, node: ProcessId) {
