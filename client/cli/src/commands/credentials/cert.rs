@@ -97,7 +97,7 @@ fn issue(leaf: &Leaf, role: Role, mut hosts: Vec<String>) -> Result<Issued, Comm
         CommandError::usage(format!("the CA in {} names no cluster; give --cluster-id", leaf.ca.display()))
     })?;
     let name = Name::new(role, &cluster_id);
-    let old = to_renew(leaf, &name, &authority)?;
+    let old = to_renew(leaf, &name)?;
     let is_node = matches!(name.role, Role::Node(_));
     if is_node {
         // Keep the old hosts: a renewal that dropped them would lock out all clients.
@@ -140,22 +140,24 @@ fn issue(leaf: &Leaf, role: Role, mut hosts: Vec<String>) -> Result<Issued, Comm
 
 /// Returns the certificate that the new one replaces. Refuses one with another name, so that a mistyped directory
 /// cannot overwrite another holder's key.
-fn to_renew(leaf: &Leaf, name: &Name, authority: &Authority) -> Result<Option<Certificate>, CommandError> {
+fn to_renew(leaf: &Leaf, name: &Name) -> Result<Option<Certificate>, CommandError> {
     match of_holder(&leaf.dir)? {
         (Files { certificate: None, key: None, .. }, _) => Ok(None),
         (_, Some(old)) if old.names.contains(&name.to_string()) => Ok(Some(old)),
-        (files, old) => {
+        (_, old) => {
             let old_names = old.map(|old| old.names).unwrap_or_default();
             let of_same_role =
                 old_names.iter().filter_map(|it| Name::parse(it)).find(|it| it.role == name.role);
-            let trusts_this_ca = files.ca.is_some_and(|ca| ca.contains(&authority.certificate().pem()));
-            let advice = match of_same_role {
-                // After a restore, the cluster has another id than the one for which its CA was made.
-                Some(old) if trusts_this_ca && leaf.cluster_id.is_none() => {
-                    format!("to renew it, give --cluster-id {}", old.cluster)
-                }
-                _ => format!("name another directory, or remove its {CERTIFICATE} and {KEY}"),
-            };
+            let mut advice = format!("name another directory, or remove its {CERTIFICATE} and {KEY}");
+            if matches!(name.role, Role::Node(_)) {
+                advice.push_str(" and give each --host again");
+            }
+            // After a restore, the cluster has another id than the one for which its CA was made.
+            if let Some(Name { cluster, .. }) = of_same_role {
+                advice = format!(
+                    "if that is your cluster, as after a restore, give --cluster-id {cluster}; otherwise {advice}"
+                );
+            }
             Err(CommandError::usage(format!(
                 "{} belongs to {}, not to cert:{name}; {advice}",
                 leaf.dir.display(),
