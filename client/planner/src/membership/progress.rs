@@ -12,6 +12,8 @@ const INSTALLED_BYTES_PER_MS: u64 = 10_000;
 /// A leader up to 0.25.0 does not report how much of a snapshot it has sent. Such a snapshot counts as progress for as
 /// long as it would take at this rate.
 const SENT_BYTES_PER_MS_MIN: u64 = 10;
+/// How often a leader's snapshot may begin again, as after a restart of the learner, and still count as progress.
+const RESTARTS_MAX: u32 = 2;
 /// How long a learner may be unloaded. Its node loads it again if the memory was short only during the copy.
 const UNLOADED_MS: u64 = 10_000;
 /// How long the node of a loaded learner may be full. It needs a checkpoint and a compaction to free what the copy took.
@@ -25,6 +27,7 @@ pub struct Progress {
     least_unstored: u64,
     least_unapplied: u64,
     most_sent: u64,
+    restarts: u32,
     began_at: u64,
     progressed_at: u64,
     /// When the learner was first seen unloaded. Never reset, because a learner that does not fit may alternate between
@@ -41,6 +44,7 @@ impl Progress {
             least_unstored: u64::MAX,
             least_unapplied: u64::MAX,
             most_sent: 0,
+            restarts: 0,
             began_at: now,
             progressed_at: now,
             unloaded_since: None,
@@ -95,6 +99,11 @@ impl Progress {
         if leader.term != self.term {
             // A new leader begins its snapshot again.
             self.term = leader.term;
+            self.most_sent = 0;
+        }
+        let has_restarted = peer.snapshot_sent_bytes.is_some_and(|sent| sent < self.most_sent);
+        if has_restarted && self.restarts < RESTARTS_MAX {
+            self.restarts += 1;
             self.most_sent = 0;
         }
         let before = *self;

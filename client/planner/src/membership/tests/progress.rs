@@ -36,7 +36,13 @@ fn a_slow_copy_goes_on_and_one_without_progress_stalls() {
     assert_eq!(stalls_at(|minute| in_snapshot(100, Some(minute))), None);
     assert_eq!(stalls_at(|_| at(1_000_000, 5)), Some(2));
     assert_eq!(stalls_at(|minute| at(5_000 + 20 * minute, 10 * minute)), Some(2), "it falls behind");
-    assert_eq!(stalls_at(|minute| in_snapshot(100, Some(minute % 5))), Some(6), "the snapshot restarts");
+}
+
+#[test]
+fn a_snapshot_may_begin_again_twice() {
+    let restarts_every = |minutes: u64| stalls_at(|minute| in_snapshot(100, Some(1 + minute % minutes)));
+    assert_eq!(restarts_every(20), None);
+    assert_eq!(restarts_every(5), Some(16));
 }
 
 #[test]
