@@ -1,4 +1,5 @@
-//! The `Admin` service. It creates and destroys groups and transfers leadership; other changes are only recorded.
+//! The `Admin` service. It creates and destroys groups, transfers leadership and promotes learners; other changes are
+//! only recorded.
 
 use crate::node::{Node, Service};
 use crate::{Rpc, failure, status};
@@ -30,6 +31,9 @@ impl Node {
 
     fn group_status(&self, group_id: u32, voters: Vec<u64>, leader: Option<u64>) -> GroupStatus {
         let (index, tree_nodes) = self.world.with_tree(group_id, |tree| (tree.index, tree.node_count()));
+        let of_group = (group_id, 0)..=(group_id, u64::MAX);
+        let learners = Vec::from_iter(self.world.learners.lock().range(of_group).map(|(_, node)| *node));
+        let caught_up = |&node_id| PeerProgress { node_id, match_index: index, ..PeerProgress::default() };
         GroupStatus {
             group_id,
             node_id: self.id,
@@ -37,6 +41,8 @@ impl Node {
             term: self.world.term(),
             leader_id: leader.unwrap_or(0),
             voters,
+            peers: learners.iter().map(caught_up).collect(),
+            learners,
             config_index: 1,
             commit_index: index,
             applied_index: index,
@@ -118,6 +124,11 @@ impl Admin for Service {
     async fn group_status(&self, request: Request<GroupStatusRequest>) -> Rpc<GroupStatus> {
         let GroupStatusRequest { group_id, confirm } = request.into_inner();
         let voters = self.0.members(group_id).map_err(status)?;
+        let replica = (group_id, self.0.id);
+        let is_learner = self.0.world.learners.lock().contains(&replica);
+        if is_learner && !self.0.world.bootstrapped.lock().contains(&replica) {
+            return Err(status(failure(Reason::GroupNotFound)));
+        }
         if confirm {
             self.0.leads(group_id).map_err(status)?;
         }
@@ -189,6 +200,13 @@ impl Admin for Service {
         let request = request.into_inner();
         let node_id = request.node.unwrap_or_default().node_id;
         self.0.record_call(format!("add_learner {} n{node_id} wait {}", request.group_id, request.wait));
+        let replica = (request.group_id, node_id);
+        if self.0.world.learners.lock().contains(&replica) {
+            self.0.world.bootstrapped.lock().insert(replica);
+        }
+        if self.0.settings.lock().add_learner_times_out {
+            return Err(status(failure(Reason::Timeout)));
+        }
         Ok(Response::new(MembershipResponse { config_index: 2 }))
     }
 
@@ -198,6 +216,10 @@ impl Admin for Service {
         self.0.record_call(format!(
             "change_membership {group_id} at {expected_config_index} to {voters:?} {learners:?}"
         ));
+        let promotes = voters.iter().any(|node| self.0.world.learners.lock().remove(&(group_id, *node)));
+        if promotes {
+            self.0.world.members.lock().insert(group_id, voters);
+        }
         Ok(Response::new(MembershipResponse { config_index: 3 }))
     }
 

@@ -83,6 +83,8 @@ pub struct Settings {
     pub stalls_in_destroy: bool,
     /// How long it takes to add a learner or to destroy a group.
     pub change_delay: Duration,
+    /// Adding a learner takes effect, but ends with a timeout.
+    pub add_learner_times_out: bool,
     /// The node refuses calls on keys, as it would on a connection beyond its limit.
     pub is_at_connection_limit: bool,
     pub refuses_credentials: bool,

@@ -26,6 +26,8 @@ pub struct World {
     /// A previous cluster whose clients are accepted.
     pub predecessor: Mutex<Option<String>>,
     pub members: Mutex<BTreeMap<u32, Vec<u64>>>,
+    /// Group and node of each learner. One with a replica has caught up, and can be promoted.
+    pub learners: Mutex<BTreeSet<(u32, u64)>>,
     /// Group and node of each replica.
     pub bootstrapped: Mutex<BTreeSet<(u32, u64)>>,
     pub leaders: Mutex<BTreeMap<u32, u64>>,

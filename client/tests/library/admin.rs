@@ -238,6 +238,22 @@ async fn a_copy_ends_when_its_learner_stalls() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_learner_is_promoted_although_the_call_that_created_its_replica_again_has_failed() {
+    let (world, nodes) = World::simulate(2, 1);
+    world.members.lock().insert(1, vec![1]);
+    world.learners.lock().insert((1, 2));
+    world.bootstrapped.lock().remove(&(1, 2));
+    let client = Client::connect([nodes[0].address.as_str()]).await.unwrap();
+    client.group(1).put("key", "value").await.unwrap();
+    let learner = client.admin().nodes().await.unwrap().remove(1).address;
+    // Longer than a driver repeats a failed step.
+    nodes[0].settings().change_delay = Duration::from_secs(3);
+    nodes[0].settings().add_learner_times_out = true;
+    client.admin().add_voters(1, &[learner]).await.unwrap();
+    assert_eq!(world.members.lock()[&1], [1, 2]);
+}
+
+#[tokio::test(start_paused = true)]
 async fn empty_nodes_join_no_cluster_but_the_one_that_was_begun_with_them() {
     // The nodes and groups of the running cluster, and the id of the empty node.
     for (count, groups, id, why) in
