@@ -8,6 +8,7 @@ use super::plain_client;
 use super::security::callers::rules;
 use anyhow::{Context, Result, ensure};
 use dtkv_checker::ports::free_ports;
+use dtkv_client::history::{HistoryOptions, Moment};
 use dtkv_client::v1::failure::Reason;
 use dtkv_client::v1::{GetRequest, Integrity, OwnerLabel};
 use dtkv_client::{Client, Compare, ListOptions, Relation, TxnOp};
@@ -19,7 +20,7 @@ use flate2::read::GzDecoder;
 use futures::{StreamExt, TryStreamExt, stream};
 use std::io::Write;
 use std::path::PathBuf;
-use std::time::Duration;
+use std::time::{Duration, UNIX_EPOCH};
 
 /// The data directories of stopped nodes of earlier releases.
 ///
@@ -31,7 +32,9 @@ use std::time::Duration;
 /// - 0.23.0 has added an empty value before a checkpoint and one after it, and was killed.
 /// - The ninth also has a restored group with an inherited lock and temporary node, and was killed after a keep-alive
 ///   of both. Just before that, one of its keyspaces has split from two shards to five.
-const FORMATS: [&[u8]; 9] = [
+/// - To that, 0.26.0 has added a keyspace with a history and a rate limit. It has two changes 6 s apart in its
+///   checkpoint, and a third one only in its log.
+const FORMATS: [&[u8]; 10] = [
     include_bytes!("../data/format-1.tar.gz"),
     include_bytes!("../data/format-2.tar.gz"),
     include_bytes!("../data/format-3.tar.gz"),
@@ -41,6 +44,7 @@ const FORMATS: [&[u8]; 9] = [
     include_bytes!("../data/format-7.tar.gz"),
     include_bytes!("../data/format-8.tar.gz"),
     include_bytes!("../data/format-9.tar.gz"),
+    include_bytes!("../data/format-10.tar.gz"),
 ];
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -74,6 +78,9 @@ async fn opens_whole_and_moves_on(format: &[u8]) -> Result<()> {
             has_inherited_lock(&node).await?;
             let shards = client.keyspace("carts").keyspace().await?.map(|entry| entry.shards);
             promise!(shards == Some(5), "the keyspace that has split has {shards:?} shards");
+        }
+        if FORMATS[9..].contains(&format) {
+            has_dated_history_and_rate_limit(&client).await?;
         }
         for key in ["empty.stored", "empty.logged"] {
             let found = client.group(2).get(key).await?.and_then(|node| node.value);
@@ -145,6 +152,19 @@ async fn has_keyspaces(client: &Client) -> Result<()> {
     promise!(carts.iter().map(|node| node.key.to_vec()).eq(keys), "{carts:?}");
     let flag = client.keyspace("shop.config").get("flag").await?.and_then(|node| node.value);
     promise!(flag.as_deref() == Some(b"on"), "the second keyspace has {flag:?}");
+    Ok(())
+}
+
+async fn has_dated_history_and_rate_limit(client: &Client) -> Result<()> {
+    let store = client.keyspace("past").with_timeout(WAIT_TIMEOUT);
+    let changes = store.history("url", HistoryOptions::default()).await?.changes;
+    let reasons = changes.iter().map(|change| change.reason.as_str());
+    promise!(reasons.eq(["only in the log", "second", "first"]), "{changes:?}");
+    let after_first = UNIX_EPOCH + Duration::from_millis(changes[2].time_ms) + Duration::from_secs(3);
+    let then = store.get_at("url", Moment::Time(after_first)).await?.and_then(|node| node.value);
+    promise!(then.as_deref() == Some(b"one"), "url was {then:?}");
+    let limits = client.admin().rate_limits("past").await?;
+    promise!(limits.operations_per_second == 5_000, "{limits:?}");
     Ok(())
 }
 
