@@ -63,6 +63,8 @@ fn mistakes_are_named_and_change_no_file() {
         ("cert node restored --ca ca --id 1", "as after a restore, give --cluster-id second; otherwise"),
         ("cert node restored --ca ca --id 1 --cluster-id first", "give --cluster-id second"),
         ("cert node restored --ca unrelated --id 1", "give --cluster-id second"),
+        ("cert node restored --ca unrelated --id 1", "another CA has signed it, so check --ca first"),
+        ("cert node restored --ca ca --id 1", "internal; if that is your cluster"),
         ("cert node n1 --ca ca --id 1 --host a:9332", "without a port"),
         ("cert operator new --ca n1", "n1: tls.crt is not a CA"),
         ("cert operator new --ca missing", "missing: the directory cannot be read"),

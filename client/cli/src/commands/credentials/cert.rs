@@ -97,7 +97,7 @@ fn issue(leaf: &Leaf, role: Role, mut hosts: Vec<String>) -> Result<Issued, Comm
         CommandError::usage(format!("the CA in {} names no cluster; give --cluster-id", leaf.ca.display()))
     })?;
     let name = Name::new(role, &cluster_id);
-    let old = to_renew(leaf, &name)?;
+    let old = to_renew(leaf, &name, &authority)?;
     let is_node = matches!(name.role, Role::Node(_));
     if is_node {
         // Keep the old hosts: a renewal that dropped them would lock out all clients.
@@ -140,11 +140,12 @@ fn issue(leaf: &Leaf, role: Role, mut hosts: Vec<String>) -> Result<Issued, Comm
 
 /// Returns the certificate that the new one replaces. Refuses one with another name, so that a mistyped directory
 /// cannot overwrite another holder's key.
-fn to_renew(leaf: &Leaf, name: &Name) -> Result<Option<Certificate>, CommandError> {
+fn to_renew(leaf: &Leaf, name: &Name, authority: &Authority) -> Result<Option<Certificate>, CommandError> {
     match of_holder(&leaf.dir)? {
         (Files { certificate: None, key: None, .. }, _) => Ok(None),
         (_, Some(old)) if old.names.contains(&name.to_string()) => Ok(Some(old)),
         (_, old) => {
+            let is_of_other_ca = old.as_ref().is_some_and(|old| !old.is_signed_by(authority.certificate()));
             let old_names = old.map(|old| old.names).unwrap_or_default();
             let of_same_role =
                 old_names.iter().filter_map(|it| Name::parse(it)).find(|it| it.role == name.role);
@@ -157,6 +158,9 @@ fn to_renew(leaf: &Leaf, name: &Name) -> Result<Option<Certificate>, CommandErro
                 advice = format!(
                     "if that is your cluster, as after a restore, give --cluster-id {cluster}; otherwise {advice}"
                 );
+            }
+            if is_of_other_ca {
+                advice = format!("another CA has signed it, so check --ca first; {advice}");
             }
             Err(CommandError::usage(format!(
                 "{} belongs to {}, not to cert:{name}; {advice}",
