@@ -3,6 +3,7 @@
 use super::shards::{events, map, nodes, play, shard};
 use super::*;
 use crate::tree::tests::steps::{Action, Step, steps};
+use dtkv_contract::limits::check_key;
 use dtkv_contract::v1::Node;
 use dtkv_node_base::peer_v1::split_step::Step as SplitStep;
 use dtkv_node_base::peer_v1::{Attempt, Switch};
@@ -118,6 +119,11 @@ fn renewed(shards: &mut [Machine], index: u64, step: &Step) -> u32 {
     shards.iter_mut().map(count).sum()
 }
 
+fn has_invalid_key(machine: &Machine, step: &Step) -> bool {
+    let packed = step.action.pack_plain(&machine.tree);
+    packed::ops(&packed).flatten().any(|op| check_key(op.key).is_err())
+}
+
 fn behave_like_one_shard((steps, dice, depth): (Vec<Step>, Vec<u8>, u32)) -> Result<(), TestCaseError> {
     let [mut one, first] = [(); 2].map(|()| shard(&map(depth, 1), 0));
     let mut growing = Growing::new(depth, first);
@@ -137,7 +143,14 @@ fn behave_like_one_shard((steps, dice, depth): (Vec<Step>, Vec<u8>, u32)) -> Res
         } else {
             let expected = play(&mut one, index, &step);
             let codes = Vec::from_iter(growing.shards.iter_mut().map(|shard| play(shard, index, &step)));
-            prop_assert!(codes.contains(&expected), "{codes:?}, not {expected}: {step:?}");
+            let is_same = codes.contains(&expected);
+            // The shard of the lock checks a foreign key first, and its own keys after the other arguments.
+            let other_faults = [Code::InvalidValue, Code::InvalidTtl, Code::ClientReqError];
+            let names_other_fault = step.guard.is_some()
+                && other_faults.iter().any(|code| *code as u8 == expected)
+                && codes.contains(&(Code::InvalidKey as u8))
+                && has_invalid_key(&one, &step);
+            prop_assert!(is_same || names_other_fault, "{codes:?}, not {expected}: {step:?}");
         }
         prop_assert_eq!(events(&mut growing.shards, depth), events([&mut one], depth), "{:?}", step);
         growing.advance(index + 5, dice);

@@ -141,11 +141,14 @@ fn an_idle_disk_that_its_peers_cannot_tell_from_an_older_copy_is_found() {
         play.plant();
         cluster.wait_idle(&[1, 2, 3]).await;
         let [peer, engine] = [2, 3].map(|id| cluster.store(id).expect("it runs").0.engine.clone());
-        let copied = engine.acknowledged().load(Ordering::Acquire);
         let known = || records::peer_disks(&peer).expect("a record").stamps.get(&3).map(|at| at.sequence);
-        let moves = eventually("n2 has saved a later stamp", || async { known() > Some(copied) });
-        if timeout(play.wait_timeout(), moves).await.is_err() {
-            play.violation("the stamp of n3 stands still");
+        // A node that has just become idle still has a late write, so the first new stamp proves nothing.
+        for _ in 0..2 {
+            let copied = engine.acknowledged().load(Ordering::Acquire);
+            let moves = eventually("n2 has saved a later stamp", || async { known() > Some(copied) });
+            if timeout(play.wait_timeout(), moves).await.is_err() {
+                return play.violation("the stamp of n3 stands still");
+            }
         }
     });
 }
