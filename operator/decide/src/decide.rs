@@ -36,7 +36,7 @@ const OPERATIONS: &[Operation] = &[
     (resume_removals::run,               &[Bootstrap, Normal],             Exclusive),
     (remove_stranded_nodes::run,         &[Bootstrap, Normal],             Exclusive),
     (correct_claims::run,                &[Bootstrap, Normal],             Exclusive),
-    (check_headroom::run,                    &[Leaderless, Normal],            Always),
+    (check_headroom::run,                &[Leaderless, Normal],            Always),
     (scale_out::run,                     &[Bootstrap, Normal],             Exclusive),
     (scale_in::run,                      &[Bootstrap, Normal],             Exclusive),
     (change_storage_class::run,          &[Normal],                        Exclusive),
@@ -65,6 +65,9 @@ const OPERATIONS: &[Operation] = &[
     (add_keyspaces::run,                 &[Leaderless, Normal],            Always),
     (create_shards::run,                 &[Leaderless, Normal],            Always),
     (set_rate_limits::run,               &[Leaderless, Normal],            Always),
+
+    // After all operations that create groups, so that it leaves their first members alone.
+    (remove_empty_voters::run,           &[Normal],                        Always),
 
     // Last, because a step that the API server refuses must not hold up any other.
     (record_zones::run,                  ALL,                              Always),
