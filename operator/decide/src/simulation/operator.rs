@@ -120,6 +120,7 @@ pub fn converge(world: &mut World, operator: &mut Operator) -> usize {
     for round in 0..ROUNDS {
         let decision = operator.reconcile(world, usize::MAX);
         assert_eq!(world.history.violations, Vec::<String>::new());
+        world.tombstone_as_advised(&decision);
         // A node on a machine without contact is given up only after a while.
         let is_whole = !world.apart.keys().any(|node| world.objects.contains_key(node));
         let idle = is_whole && decision.steps.iter().all(is_renewal) && decision.operation.is_none();

@@ -1,6 +1,7 @@
 //! The model of the store: elections, replication, and administrative calls, which it refuses as the real store does.
 
 use super::world::{DiskReplica, Truth, World};
+use crate::decision::Decision;
 use crate::observed::{Config, GroupId, NodeId};
 use crate::step::Step;
 use dtkv_client::keyspace::CATALOG_GROUP;
@@ -347,6 +348,21 @@ impl World {
         disk.garbage += bytes;
         self.history.require(!truth.names(node), || format!("group {group} lost its replica on node {node}"));
         Ok(())
+    }
+
+    /// A person runs `dtkv node tombstone` if a keyspace asks for that. The command refuses a member of a group.
+    pub fn tombstone_as_advised(&mut self, decision: &Decision) {
+        for message in decision.keyspaces.values() {
+            let Some((_, id)) = message.split_once("run dtkv node tombstone ") else { continue };
+            let dead: NodeId = id.parse().expect("the advice ends with a node id");
+            if self.in_use().any(|(_, truth)| truth.config.names(dead)) {
+                continue;
+            }
+            for node in Vec::from_iter(self.objects.keys().copied()) {
+                // After a refusal the advice stays, and the person tries again.
+                _ = self.tombstone(node, dead);
+            }
+        }
     }
 
     fn tombstone(&mut self, node: NodeId, dead: NodeId) -> StepResult {

@@ -108,6 +108,16 @@ fn a_name_is_taken_until_the_last_replica_is_destroyed() {
 }
 
 #[test]
+fn a_destroy_says_how_to_give_up_a_lost_node_without_an_object() {
+    let (mut world, mut operator) = with_carts(4, 2);
+    live_through(&mut world, &mut operator, &[Event::DeleteObject(3), Event::LoseVolume(3)]);
+    world.condemn("carts");
+    assert_says(&mut world, &mut operator, "carts", "run dtkv node tombstone 4");
+    ends_as_wanted(&mut world, &mut operator);
+    assert!(!world.keyspaces.entries.contains_key("carts"));
+}
+
+#[test]
 #[should_panic(expected = "a node may still have a replica")]
 fn finds_a_name_that_is_freed_early() {
     plant(Some(Mistake::NameFreedEarly));
