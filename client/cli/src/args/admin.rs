@@ -245,6 +245,9 @@ Examples:
         /// Ids of the groups that may be lost with it; unknown: those that no other node has a record of
         #[arg(long, value_delimiter = ',', value_name = "GROUP")]
         give_up: Vec<GiveUp>,
+        /// Also under an operator, for a lost node that has no DtKvNode; the operator removes all others itself
+        #[arg(long)]
+        despite_operator: bool,
     },
 }
 

@@ -227,3 +227,25 @@ async fn commands_show_keyspaces_and_explain_what_they_refuse() -> Result<()> {
     shell.run(&destroy(8)).await?;
     cluster.finish()
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_lost_node_is_removed_despite_an_operator() -> Result<()> {
+    let mut cluster =
+        Cluster::start("despite-operator", "the test kills a node", ClusterOptions::new(4, 1)).await?;
+    let shell = Shell::new(&cluster)?;
+    let operator = admin(&cluster).with_epoch(7);
+    for id in 1..=4 {
+        operator.node(id).set_draining(false).await?;
+    }
+    cluster.node_mut(4).kill()?;
+    let is_removed = async || -> Result<bool> {
+        let nodes = operator.nodes().await?;
+        Ok(nodes.iter().any(|node| node.address.node_id == 4 && node.tombstone))
+    };
+
+    shell.fails("dtkv node tombstone 4", 3, "operator").await?;
+    promise!(!is_removed().await?, "a refused command has removed the node");
+    shell.run("dtkv node tombstone --despite-operator 4").await?;
+    ensure!(is_removed().await?, "n4 has no tombstone");
+    cluster.finish()
+}

@@ -350,14 +350,13 @@ impl World {
         Ok(())
     }
 
-    /// A person runs `dtkv node tombstone` if a keyspace asks for that. The command refuses a member of a group.
+    /// A person runs `dtkv node tombstone` if a keyspace asks for that.
     pub fn tombstone_as_advised(&mut self, decision: &Decision) {
         for message in decision.keyspaces.values() {
-            let Some((_, id)) = message.split_once("run dtkv node tombstone ") else { continue };
-            let dead: NodeId = id.parse().expect("the advice ends with a node id");
-            if self.in_use().any(|(_, truth)| truth.config.names(dead)) {
+            let Some((_, id)) = message.split_once("dtkv node tombstone --despite-operator ") else {
                 continue;
-            }
+            };
+            let dead: NodeId = id.parse().expect("the advice ends with a node id");
             for node in Vec::from_iter(self.objects.keys().copied()) {
                 // After a refusal the advice stays, and the person tries again.
                 _ = self.tombstone(node, dead);

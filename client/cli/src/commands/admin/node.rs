@@ -34,7 +34,11 @@ pub async fn node(context: &Context, command: NodeCommand) -> Result<Exit, Comma
                 json!({ "node_id": id, "ttl_ms": ttl.as_millis() as u64, "leaders": leaders }),
             )
         }
-        NodeCommand::Tombstone { id, give_up } => tombstone(&admin, id, &give_up, &[]).await?,
+        NodeCommand::Tombstone { id, give_up, despite_operator } => {
+            let admin =
+                if despite_operator { super::admin_with_operator_epoch(context).await? } else { admin };
+            tombstone(&admin, id, &give_up, &[]).await?
+        }
     };
     context.print(&outcome)?;
     Ok(Exit::Done)

@@ -4,7 +4,7 @@
 use crate::decision::OperationKind::Keyspaces;
 use crate::draft::{Draft, list, nodes};
 use crate::facts::Facts;
-use crate::observed::{Cluster, Group, GroupId, Node, NodeId, Replica};
+use crate::observed::{Group, GroupId, Node, NodeId, Replica};
 use crate::ops::OperationState;
 use crate::ops::shared::catalog::{STEPS_AT_ONCE, change, keeps_replicas, silent_with_data};
 use crate::planted::{Mistake, has};
@@ -47,7 +47,7 @@ fn advance(draft: &mut Draft, entry: &Keyspace) -> String {
     } else if cluster.shards_of(entry).next().is_some() {
         cluster.shards_of(entry).for_each(|(id, group)| destroy(draft, id, group));
     } else if !silent.is_empty() && !has(Mistake::NameFreedEarly) {
-        return awaited_answers(cluster, silent);
+        return awaited_answers(draft.facts, silent);
     } else if change(draft, Some(entry), None) {
         draft.announce("KeyspaceDestroyed", format!("keyspace {} was destroyed", entry.name));
     }
@@ -69,21 +69,22 @@ fn may_return(facts: &Facts) -> Vec<NodeId> {
         .collect()
 }
 
-/// Describes the wait for silent nodes. The operator removes a lost node only if that has an object, so any other needs
-/// a person.
-fn awaited_answers(cluster: &Cluster, silent: Vec<NodeId>) -> String {
+/// Describes the wait for silent nodes. The operator removes a lost node only if that has an object. Any other needs a
+/// person, once the operator has taken it out of its groups.
+fn awaited_answers(facts: &Facts, silent: Vec<NodeId>) -> String {
     let needs_person = |id: &NodeId| {
-        let node = &cluster.nodes[id];
-        node.object.is_none() && node.volume.as_ref().is_some_and(|volume| volume.lost)
+        let node = &facts.cluster.nodes[id];
+        let is_lost = node.volume.as_ref().is_some_and(|volume| volume.lost);
+        is_lost && node.object.is_none() && facts.all_confirmed() && !facts.is_member(*id)
     };
     let abandoned = silent.iter().copied().find(needs_person);
     let answers = format!("an answer from {}, which may have replicas of it", nodes(silent));
-    match abandoned {
-        Some(id) => format!(
-            "{answers}; node {id} has a lost volume and no DtKvNode: if it is gone for good, run dtkv node tombstone {id}"
-        ),
-        None => answers,
-    }
+    let Some(id) = abandoned else { return answers };
+    format!(
+        "{answers}; node {id} has a lost volume and no DtKvNode: if it is gone for good, the owner of the cluster runs \
+         kubectl dtkv connect {} -- dtkv node tombstone --despite-operator {id}",
+        facts.cluster.name
+    )
 }
 
 fn destroy(draft: &mut Draft, id: GroupId, group: &Group) {

@@ -112,7 +112,7 @@ fn a_destroy_says_how_to_give_up_a_lost_node_without_an_object() {
     let (mut world, mut operator) = with_carts(4, 2);
     live_through(&mut world, &mut operator, &[Event::DeleteObject(3), Event::LoseVolume(3)]);
     world.condemn("carts");
-    assert_says(&mut world, &mut operator, "carts", "run dtkv node tombstone 4");
+    assert_says(&mut world, &mut operator, "carts", "dtkv node tombstone --despite-operator 4");
     ends_as_wanted(&mut world, &mut operator);
     assert!(!world.keyspaces.entries.contains_key("carts"));
 }
