@@ -384,7 +384,7 @@ impl Outbox {
         self.waker.wake();
     }
 
-    /// Backpressure on the client's requests: waits until at most [`CONTROL_MESSAGES_WAITING_MAX`] control messages are unsent.
+    /// Backpressure on the client's requests: waits until at most `CONTROL_MESSAGES_WAITING_MAX` control messages are unsent.
     pub async fn wait_for_control_capacity(&self) {
         while self.state.lock().control_message_count() > CONTROL_MESSAGES_WAITING_MAX {
             self.control_sent.notified().await;
