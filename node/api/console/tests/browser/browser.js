@@ -4,7 +4,7 @@
 import assert from "node:assert/strict";
 import { test as nodeTest } from "node:test";
 import { browser, tool } from "../chromium.js";
-import { group, origin, WAIT_TIMEOUT_MS } from "./cluster.js";
+import { eventually, group, origin, WAIT_TIMEOUT_MS } from "./cluster.js";
 
 let unfinished = 0;
 
@@ -68,6 +68,18 @@ export const treeItem = (page, name) => page.getByRole("treeitem", { name, exact
  * @param {string | RegExp} text
  */
 export const sees = (place, text) => place.filter({ hasText: text }).first().waitFor();
+
+/**
+ * Reads a style or a size. An element that a redraw has just replaced has none, so its successor is read.
+ * @param {Locator} place
+ * @param {(element: Element) => string | number | undefined} read
+ */
+export const rendered = (place, read) =>
+  eventually(async () => {
+    const value = await place.evaluate(read);
+    assert.ok(value, "the element is not rendered");
+    return value;
+  });
 
 /** @param {Page} page @param {string | RegExp} text */
 export const seesValue = (page, text) => sees(region(page, "Value"), text);

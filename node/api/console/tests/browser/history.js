@@ -11,6 +11,7 @@ import {
   edit,
   open,
   region,
+  rendered,
   sees,
   seesValue,
   test,
@@ -104,7 +105,7 @@ test("the keyboard reaches the first Restore at once, and a narrow screen shows 
   await openKey(page, "near?show=history");
   const row = await page.locator("tr.changed").boundingBox();
   assert.ok(row && row.y + row.height < 844, JSON.stringify(row));
-  assert.equal(await page.locator("tr.changed").evaluate((row) => getComputedStyle(row).animationName), "none");
+  assert.equal(await rendered(page.locator("tr.changed"), (row) => getComputedStyle(row).animationName), "none");
   await page.keyboard.press("Tab");
   await page.keyboard.press("Enter");
   assert.ok(await hasFocus(first));
@@ -145,10 +146,10 @@ test("a restore leaves out unchecked keys, and those whose values were erased", 
   await button(page.getByRole("row").filter({ hasText: "the release" }), "Restore directory").click();
   await sees(dialog, /0 created, 2 changed, 2 removed.*lacks the earlier value of 1 key/);
   assert.deepEqual([await box("password").isChecked(), await box("password").isDisabled()], [false, true]);
-  assert.equal(await box("url").evaluate((input) => input.parentElement?.getClientRects().length), 1);
+  assert.equal(await rendered(box("url"), (input) => input.parentElement?.getClientRects().length), 1);
   await box("url").uncheck();
   await box("dir").uncheck();
-  const tint = box("dir").evaluate((input) => getComputedStyle(input.closest("tr") ?? input).backgroundColor);
+  const tint = rendered(box("dir"), (input) => getComputedStyle(input.closest("tr") ?? input).backgroundColor);
   assert.equal(await tint, "rgba(0, 0, 0, 0)");
   await box("pool").press("Space");
   await sees(dialog, "There is nothing to change");
