@@ -243,7 +243,7 @@ async fn a_lost_node_is_removed_despite_an_operator() -> Result<()> {
         Ok(nodes.iter().any(|node| node.address.node_id == 4 && node.tombstone))
     };
 
-    shell.fails("dtkv node tombstone 4", 3, "operator").await?;
+    shell.fails("dtkv node tombstone 4", 3, "with --despite-operator").await?;
     promise!(!is_removed().await?, "a refused command has removed the node");
     shell.run("dtkv node tombstone --despite-operator 4").await?;
     ensure!(is_removed().await?, "n4 has no tombstone");

@@ -29,6 +29,19 @@ pub(super) fn io_failure(error: std::io::Error) -> Failure {
     Failure::internal(format!("the engine failed: {error}"))
 }
 
+/// Refuses a change from a superseded operator, or from an administrator, whose requests have the epoch 0.
+fn outdated_epoch(epoch: u64, known: u64) -> Failure {
+    if epoch == 0 {
+        return Failure::precondition(
+            "an operator manages this cluster, and the request has no operator epoch; make the change with kubectl, or \
+             with --despite-operator if the command has that option",
+        );
+    }
+    Failure::precondition(format!(
+        "operator epoch {epoch} is older than {known}, which this node has seen: another operator has taken over"
+    ))
+}
+
 impl Store {
     /// Refuses an epoch below the highest one seen, and durably stores a higher one.
     pub(super) async fn check_epoch(&self, epoch: u64) -> Result<(), Failure> {
@@ -38,9 +51,7 @@ impl Store {
         let raise = |identity: &mut identity::NodeIdentity| {
             let known = identity.operator_epoch;
             if epoch < known {
-                return Err(Failure::precondition(format!(
-                    "operator epoch {epoch} is older than {known}, which this node has seen: another operator has taken over"
-                )));
+                return Err(outdated_epoch(epoch, known));
             }
             identity.operator_epoch = epoch;
             Ok(())
