@@ -237,6 +237,8 @@ async fn a_lost_node_is_removed_despite_an_operator() -> Result<()> {
     for id in 1..=4 {
         operator.node(id).set_draining(false).await?;
     }
+    let remove = "dtkv node tombstone --despite-operator 4";
+    shell.fails(&format!("{remove} --give-up unknown"), 1, "n4 answers").await?;
     cluster.node_mut(4).kill()?;
     let is_removed = async || -> Result<bool> {
         let nodes = operator.nodes().await?;
@@ -244,8 +246,9 @@ async fn a_lost_node_is_removed_despite_an_operator() -> Result<()> {
     };
 
     shell.fails("dtkv node tombstone 4", 3, "with --despite-operator").await?;
+    shell.fails(remove, 1, "add --give-up unknown").await?;
     promise!(!is_removed().await?, "a refused command has removed the node");
-    shell.run("dtkv node tombstone --despite-operator 4").await?;
+    shell.run(&format!("{remove} --give-up unknown")).await?;
     ensure!(is_removed().await?, "n4 has no tombstone");
     cluster.finish()
 }

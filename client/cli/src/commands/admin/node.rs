@@ -34,10 +34,12 @@ pub async fn node(context: &Context, command: NodeCommand) -> Result<Exit, Comma
                 json!({ "node_id": id, "ttl_ms": ttl.as_millis() as u64, "leaders": leaders }),
             )
         }
-        NodeCommand::Tombstone { id, give_up, despite_operator } => {
-            let admin =
-                if despite_operator { super::admin_with_operator_epoch(context).await? } else { admin };
+        NodeCommand::Tombstone { id, give_up, despite_operator: false } => {
             tombstone(&admin, id, &give_up, &[]).await?
+        }
+        NodeCommand::Tombstone { id, give_up, despite_operator: true } => {
+            check_lost(&admin, id, &give_up).await?;
+            tombstone(&super::admin_with_operator_epoch(context).await?, id, &give_up, &[]).await?
         }
     };
     context.print(&outcome)?;
@@ -76,6 +78,23 @@ fn is_member(group: &GroupInfo, id: u64) -> bool {
     let current = group.replicas.iter().filter(|it| group.leader.is_none_or(|leader| leader == it.node_id));
     let outgoing = current.flat_map(|replica| &replica.outgoing_voters);
     group.voters.iter().chain(&group.learners).chain(outgoing).any(|member| *member == id)
+}
+
+/// Checks that a node under an operator is lost, and that the user accepts the loss of groups that only it has. An
+/// operator leaves no records of its groups on the nodes, so no survey can rule those out.
+async fn check_lost(admin: &Admin, id: u64, given_up: &[GiveUp]) -> Result<(), CommandError> {
+    let nodes = admin.nodes().await?;
+    let Some(target) = nodes.iter().find(|node| node.address.node_id == id && !node.tombstone) else {
+        return Ok(());
+    };
+    if target.identity.as_ref().is_ok_and(|identity| !identity.cluster_id.is_empty()) {
+        return Err(CommandError::refused(format!(
+            "n{id} answers, and --despite-operator is only for a lost node; check the id, or let the operator remove it"
+        )));
+    }
+    let mut endangered = admin.endangered_by(&[id]).await?;
+    endangered.is_partial = true;
+    endangered.check(&[id], given_up).map_err(CommandError::refused)
 }
 
 /// Tombstones a node on all others. Fails if one does not answer, because that one would still accept
