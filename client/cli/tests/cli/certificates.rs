@@ -62,8 +62,7 @@ fn mistakes_are_named_and_change_no_file() {
         ("cert node n1 --ca unrelated --id 1", "name another directory"),
         ("cert node restored --ca ca --id 1", "as after a restore, give --cluster-id second; otherwise"),
         ("cert node restored --ca ca --id 1 --cluster-id first", "give --cluster-id second"),
-        ("cert node restored --ca unrelated --id 1", "give --cluster-id second"),
-        ("cert node restored --ca unrelated --id 1", "another CA has signed it, so check --ca first"),
+        ("cert node restored --ca unrelated --id 1", "so check --ca first; otherwise name another directory"),
         ("cert node restored --ca ca --id 1", "internal; if that is your cluster"),
         ("cert node n1 --ca ca --id 1 --host a:9332", "without a port"),
         ("cert operator new --ca n1", "n1: tls.crt is not a CA"),
@@ -91,9 +90,22 @@ fn a_new_ca_passes_on_all_trusted_ones() {
     fs::write(user.path("new/ca.crt"), &old).unwrap();
     user.fails("cert operator admin --ca new", 2, "not signed by a CA in ca.crt");
     fs::write(user.path("new/ca.crt"), old + &new).unwrap();
-    user.done("cert operator admin --ca new");
+    let renewed = user.run("cert operator admin --ca new");
+    assert!(renewed.code == 0 && renewed.err.is_empty(), "{renewed:?}");
     let admin = Credentials::new(files(&user, "admin")).unwrap();
     assert_eq!(admin.issuer_of(admin.chain()).unwrap(), admin.authorities()[1]);
+}
+
+#[test]
+fn a_renewal_by_an_unrelated_ca_warns() {
+    let user = User::new();
+    for line in
+        ["cert ca ca --cluster-id c", "cert ca unrelated --cluster-id c", "cert node n1 --ca ca --id 1"]
+    {
+        user.done(line);
+    }
+    let renewed = user.run("cert node n1 --ca unrelated --id 1");
+    assert!(renewed.code == 0 && renewed.err.contains("n1 has moved to another CA"), "{renewed:?}");
 }
 
 #[test]

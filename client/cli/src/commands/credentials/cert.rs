@@ -9,7 +9,7 @@ use dtkv_credentials::chain::check_times;
 use dtkv_credentials::inspect::Certificate;
 use dtkv_credentials::issue::{Authority, DAY};
 use dtkv_credentials::names::{self, Name, Role};
-use dtkv_credentials::{CERTIFICATE, ClientCertificate, Credentials, Files, KEY, token};
+use dtkv_credentials::{CA, CERTIFICATE, ClientCertificate, Credentials, Files, KEY, token};
 use serde::Serialize;
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -115,7 +115,15 @@ fn issue(leaf: &Leaf, role: Role, mut hosts: Vec<String>) -> Result<Issued, Comm
     if is_node {
         checked.server_config(ClientCertificate::Required, "h2").map_err(&in_ca)?;
     }
+    let trusted_before = existing(&leaf.dir)?.ca;
     write(checked.files(), &leaf.dir)?;
+    if old.is_some() && trusted_before.is_some_and(|before| !has_any_of(&before, checked.authorities())) {
+        eprintln!(
+            "dtkv: note: {} has moved to another CA, so nodes and clients of the old one will refuse it; if --ca was \
+             wrong, renew it with the right one",
+            leaf.dir.display()
+        );
+    }
     if !is_node {
         write_roots(&trusted, Some(&authority.pair().certificate), &leaf.dir)?;
     } else if let Err(problem) = authority.check_usages() {
@@ -153,14 +161,13 @@ fn to_renew(leaf: &Leaf, name: &Name, authority: &Authority) -> Result<Option<Ce
             if matches!(name.role, Role::Node(_)) {
                 advice.push_str(" and give each --host again");
             }
-            // After a restore, the cluster has another id than the one for which its CA was made.
-            if let Some(Name { cluster, .. }) = of_same_role {
+            if is_of_other_ca {
+                advice = format!("another CA has signed it, so check --ca first; otherwise {advice}");
+            } else if let Some(Name { cluster, .. }) = of_same_role {
+                // After a restore, the cluster has another id than the one for which its CA was made.
                 advice = format!(
                     "if that is your cluster, as after a restore, give --cluster-id {cluster}; otherwise {advice}"
                 );
-            }
-            if is_of_other_ca {
-                advice = format!("another CA has signed it, so check --ca first; {advice}");
             }
             Err(CommandError::usage(format!(
                 "{} belongs to {}, not to cert:{name}; {advice}",
@@ -169,6 +176,12 @@ fn to_renew(leaf: &Leaf, name: &Name, authority: &Authority) -> Result<Option<Ce
             )))
         }
     }
+}
+
+/// Whether a bundle of CAs has one with any of these fingerprints.
+fn has_any_of(bundle: &str, fingerprints: &[String]) -> bool {
+    let authorities = Certificate::all(CA, bundle).unwrap_or_default();
+    authorities.iter().any(|authority| fingerprints.contains(&authority.fingerprint))
 }
 
 fn hosts_of(certificate: &Certificate) -> Vec<String> {
