@@ -2,11 +2,10 @@ BIN = .venv/bin
 PIP = $(BIN)/pip --quiet --disable-pip-version-check
 RUFF = $(BIN)/ruff --config pyproject.toml
 SOURCES = src tests ../examples/python
-# Generated code needs a protobuf that is at least as new as its generator, so this one is old on purpose.
-GENERATOR = grpcio-tools==1.71.2
-# It gives a field that is named `self` an invalid type hint.
+# Generated code needs a protobuf that is at least as new as its generator, so this is the first for Python 3.15.
+GENERATOR = grpcio-tools==1.84.0
 protoc = $(BIN)/python -m grpc_tools.protoc -I ../contract/proto --python_out=$(1) --pyi_out=$(1) \
-  dtkv/v1/kv.proto dtkv/v1/admin.proto && perl -pi -e 's/, self:/, self_:/' $(1)/dtkv/v1/admin_pb2.pyi
+  dtkv/v1/kv.proto dtkv/v1/admin.proto
 OUT = .
 
 .PHONY: wheel check format generate bundle

@@ -58,9 +58,7 @@ class Peer:
 
     async def serve(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         self.connections.append(writer)
-        # Python 3.11 logs a handler that is cancelled at the end of the test.
-        ends = (EOFError, ConnectionError, asyncio.CancelledError)
-        with contextlib.closing(writer), contextlib.suppress(*ends):
+        with contextlib.closing(writer), contextlib.suppress(EOFError, ConnectionError):
             await reader.readexactly(len(PREFACE))
             writer.write(pack(SETTINGS, 0, 0, b""))
             await self._answer_frames(reader, writer)

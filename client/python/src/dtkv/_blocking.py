@@ -2,7 +2,7 @@
 
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Iterator, Mapping, Sequence
 from functools import wraps
-from typing import TYPE_CHECKING, Any, Concatenate, Generic, ParamSpec, Self, TypeVar
+from typing import TYPE_CHECKING, Any, Concatenate, Self
 
 from dtkv import _holds, _resource, _watches, aio
 from dtkv._credentials import GivenCredentials
@@ -15,14 +15,10 @@ from dtkv._values import Event, Guard, Leader, Node, Resync
 if TYPE_CHECKING:
     from grpc.aio import ClientInterceptor
 
-P = ParamSpec("P")
-T = TypeVar("T")
-Closable = TypeVar("Closable", bound=_resource.Resource | aio.Client)
-Opened = TypeVar("Opened", bound="_Closing[Any]")
-Held = TypeVar("Held", bound=_holds.Hold)
 
-
-def _blocking(method: Callable[Concatenate[Any, P], Awaitable[T]]) -> Callable[Concatenate[Any, P], T]:
+def _blocking[**P, T](
+    method: Callable[Concatenate[Any, P], Awaitable[T]],
+) -> Callable[Concatenate[Any, P], T]:
     @wraps(method)
     def call(self: Any, /, *args: P.args, **kwargs: P.kwargs) -> T:
         given: Any = [_collected(argument) for argument in args]
@@ -33,7 +29,7 @@ def _blocking(method: Callable[Concatenate[Any, P], Awaitable[T]]) -> Callable[C
     return call
 
 
-def _opening(
+def _opening[**P, T, Opened: _Closing[Any]](
     method: Callable[Concatenate[Any, P], Awaitable[T]], wrap: Callable[[T], Opened]
 ) -> Callable[Concatenate[Any, P], Opened]:
     @wraps(method)
@@ -44,7 +40,7 @@ def _opening(
     return call
 
 
-def _open(start: Callable[[], Awaitable[T]], wrap: Callable[[T], Opened]) -> Opened:
+def _open[T, Opened: _Closing[Any]](start: Callable[[], Awaitable[T]], wrap: Callable[[T], Opened]) -> Opened:
     """Opens a resource, and closes it again if the caller is interrupted before receiving it."""
 
     # This runs on the library's thread, where no signal handler can interrupt it.
@@ -61,7 +57,7 @@ def _collected(argument: object) -> object:
     return argument
 
 
-def _iterating(
+def _iterating[**P, T](
     method: Callable[Concatenate[Any, P], AsyncIterator[T]],
 ) -> Callable[Concatenate[Any, P], Iterator[T]]:
     @wraps(method)
@@ -71,7 +67,7 @@ def _iterating(
     return call
 
 
-def _iterate(items: AsyncIterator[T], undo: Callable[[T], object] | None = None) -> Iterator[T]:
+def _iterate[T](items: AsyncIterator[T], undo: Callable[[T], object] | None = None) -> Iterator[T]:
     try:
         while True:
             yield run(items.__anext__, undo)
@@ -79,7 +75,7 @@ def _iterate(items: AsyncIterator[T], undo: Callable[[T], object] | None = None)
         return
 
 
-class _Closing(Generic[Closable]):
+class _Closing[Closable: _resource.Resource | aio.Client]:
     def __init__(self, inner: Closable) -> None:
         self._opened = inner
 
@@ -110,7 +106,7 @@ class _Closing(Generic[Closable]):
         run_soon(self._inner._begin_closing)
 
 
-class _Hold(_Closing[Held]):
+class _Hold[Held: _holds.Hold](_Closing[Held]):
     wait_lost = _blocking(_holds.Hold.wait_lost)
 
     @property
@@ -158,7 +154,7 @@ class Leadership(Lock):
     proclaim = _blocking(aio.Leadership.proclaim)
 
 
-class _Feed(_Closing[_watches.Feed[T]]):
+class _Feed[T](_Closing[_watches.Feed[T]]):
     def __iter__(self) -> Iterator[T]:
         return _iterate(self._inner, undo=self._inner._put_back)
 
@@ -183,7 +179,7 @@ class Observer(_Feed[Leader | None]):
 class Cache(_Closing[aio.Cache], _watches.LiveMapping):
     """All values at or below a key, by their full keys. While it is behind, reads return the last state."""
 
-    def __init__(self, inner: aio.Cache, store: "Store") -> None:
+    def __init__(self, inner: aio.Cache, store: Store) -> None:
         super().__init__(inner)
         self._store, self._is_loaded = store, PerProcess(True, lambda _: False)
 
@@ -281,19 +277,19 @@ class Store:
         for page in self.pages(key, recursive=recursive, keys_only=keys_only, page_size=page_size, at=at):
             yield from page.nodes
 
-    def with_timeout(self, seconds: float) -> "Store":
+    def with_timeout(self, seconds: float) -> Store:
         """The same store with another limit for each request and its retries."""
         return Store(lambda: self._inner.with_timeout(seconds))
 
-    def with_consistency(self, consistency: Consistency) -> "Store":
+    def with_consistency(self, consistency: Consistency) -> Store:
         """The same store, whose reads have this consistency."""
         return Store(lambda: self._inner.with_consistency(consistency))
 
-    def with_reason(self, reason: str) -> "Store":
+    def with_reason(self, reason: str) -> Store:
         """The same store, whose writes have this reason in the history and the audit."""
         return Store(lambda: self._inner.with_reason(reason))
 
-    def guarded(self, guard: Guard) -> "Store":
+    def guarded(self, guard: Guard) -> Store:
         """The same store, whose writes raise `Fenced` once this grant of a lock has ended."""
         return Store(lambda: self._inner.guarded(guard))
 

@@ -84,7 +84,7 @@ class BuiltinChannel:
 
     async def stream(
         self, path: str, request: Message, kind: type[Response], metadata: Metadata
-    ) -> AsyncGenerator[tuple[Response, Headers], None]:
+    ) -> AsyncGenerator[tuple[Response, Headers]]:
         body = request.SerializeToString()
         if self._compresses:
             body = gzip.compress(body, compresslevel=6)

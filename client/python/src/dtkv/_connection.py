@@ -92,7 +92,7 @@ class Connection:
     def searches_max(self) -> int:
         return self._dialer.count + EXTRA_SEARCHES
 
-    def for_child(self) -> "Connection":
+    def for_child(self) -> Connection:
         """A new connection to the same cluster."""
         connection = Connection(self._dialer, self._credentials, "")
         connection._metadata, connection._is_closed = self._metadata.copy(), self._is_closed

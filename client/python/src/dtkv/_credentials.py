@@ -55,7 +55,7 @@ class Tls:
             if self.certificate is not None and self.key is not None:
                 with _private_file(self.certificate + b"\n" + self.key + b"\n") as path:
                     context.load_cert_chain(path, password="")
-        except (ssl.SSLError, ValueError):
+        except ssl.SSLError, ValueError:
             raise ValueError(problem) from None
         return context
 

@@ -36,7 +36,7 @@ class Grpcio:
         self._interceptors, self._options = interceptors, options
         self._compression = grpc.Compression.Gzip if compresses else None
 
-    def open(self, endpoint: Endpoint, tls: Tls | None) -> "GrpcioChannel":
+    def open(self, endpoint: Endpoint, tls: Tls | None) -> GrpcioChannel:
         self._check_process()
         target = ("ipv6:" if ":" in endpoint.ip else "ipv4:") + with_port(endpoint.ip, endpoint.port)
         named = {"grpc.default_authority": endpoint.authority}
@@ -92,7 +92,7 @@ class GrpcioChannel:
 
     async def stream(
         self, path: str, request: Message, kind: type[Response], metadata: Metadata
-    ) -> AsyncGenerator[tuple[Response, Headers], None]:
+    ) -> AsyncGenerator[tuple[Response, Headers]]:
         send: Any = self._channel.unary_stream(path, type(request).SerializeToString, kind.FromString)
         call = send(request, metadata=metadata)
         try:

@@ -7,17 +7,15 @@ starts a further attempt beside the earlier ones.
 import asyncio
 import time
 from collections.abc import Callable, Coroutine
-from typing import Any, TypeVar
+from typing import Any
 
 from dtkv._errors import Error, FailedAttempt
 from dtkv._retries import Retries
 
-T = TypeVar("T")
-
 HEDGE_SECONDS = 1.0
 
 
-async def hedged(attempt: Callable[[], Coroutine[Any, Any, T]], retries: Retries) -> tuple[T, float]:
+async def hedged[T](attempt: Callable[[], Coroutine[Any, Any, T]], retries: Retries) -> tuple[T, float]:
     """Returns the first answer, and when its attempt began. Raises once all attempts have failed."""
     began: dict[asyncio.Task[T], float] = {}
     pending: set[asyncio.Task[T]] = set()

@@ -9,11 +9,9 @@ import time
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Coroutine, Generator
 from contextvars import Context
-from typing import Any, Self, TypeVar
+from typing import Any, Self
 
 from dtkv._errors import Error, FailedAttempt, Unexpected, closed, inherited
-
-T = TypeVar("T")
 
 TRACEBACK_INTERVAL_SECONDS = 60
 
@@ -114,13 +112,13 @@ class Resource(ABC):
             self._notify()
             await self._release()
 
-    async def _supervised(self, attempt: Coroutine[Any, Any, T]) -> T:
+    async def _supervised[T](self, attempt: Coroutine[Any, Any, T]) -> T:
         """Runs one attempt. After the start, no caller waits, so foreign exceptions become `Unexpected`."""
         # Otherwise all later calls would join the trace of the request that has started the resource.
         context = Context() if self._is_ready else None
         try:
             return await asyncio.create_task(attempt, context=context)
-        except (Error, FailedAttempt):
+        except Error, FailedAttempt:
             raise
         # grpcio and interceptors can raise `CancelledError` although nobody has cancelled this task.
         except (Exception, asyncio.CancelledError) as cause:

@@ -6,14 +6,11 @@ import random
 import time
 from collections.abc import Awaitable, Callable, Iterator
 from contextlib import suppress
-from typing import TypeVar
 
 from google.protobuf.message import Message
 
 from dtkv._connection import Connection
 from dtkv._errors import DidNotHappen, FailedAttempt, OutcomeUnknown
-
-T = TypeVar("T")
 
 ATTEMPT_SECONDS_MIN, ATTEMPT_SECONDS_MAX = 0.5, 48.0
 # After a timeout, an attempt gets a second per this many bytes of its request. That is enough at 1 Mbit/s.
@@ -58,7 +55,7 @@ class Retries:
     def time_left(self) -> float:
         return self._deadline - time.monotonic()
 
-    async def run(self, attempt: Callable[[], Awaitable[T]]) -> T:
+    async def run[T](self, attempt: Callable[[], Awaitable[T]]) -> T:
         """Each attempt passes its failure to `record`, and then raises it."""
         while self.time_left > 0:
             try:

@@ -5,11 +5,9 @@ import os
 import selectors
 from collections.abc import Awaitable, Callable
 from functools import partial
-from typing import TYPE_CHECKING, Any, Generic, TypeVar
+from typing import TYPE_CHECKING, Any
 
 from dtkv import _threads
-
-T = TypeVar("T")
 
 # A fork waits at most this long for the loop, which may be blocked on a lock that the forking thread holds.
 FORK_WAIT_SECONDS = 2.0
@@ -90,7 +88,7 @@ if hasattr(os, "register_at_fork"):
     os.register_at_fork(after_in_child=_forget_ancestors)
 
 
-class PerProcess(Generic[T]):
+class PerProcess[T]:
     """A value that each forked child derives from that of its parent, on first use."""
 
     def __init__(self, value: T, derive: Callable[[T], T]) -> None:
@@ -108,7 +106,7 @@ class PerProcess(Generic[T]):
         self._values[_this_process()] = value
 
 
-class _Call(Generic[T]):
+class _Call[T]:
     """One blocking call. Its methods run on the library's thread.
 
     That thread also frees the task, whose finalizer would swallow an interrupt on the caller's thread.
@@ -150,7 +148,7 @@ class _Call(Generic[T]):
             self._undo(self.result)
 
 
-def run(start: Callable[[], Awaitable[T]], undo: Callable[[T], object] | None = None) -> T:
+def run[T](start: Callable[[], Awaitable[T]], undo: Callable[[T], object] | None = None) -> T:
     """Waits for a coroutine. An interrupt cancels it or, if it has finished, passes its result to `undo`."""
     loop = _this_process().loop
     if asyncio._get_running_loop() is loop:

@@ -27,11 +27,11 @@ class Store:
     def __init__(self, scope: Scope, target: Target) -> None:
         self._scope, self._target = scope, target
 
-    def with_timeout(self, seconds: float) -> "Store":
+    def with_timeout(self, seconds: float) -> Store:
         """The same store with another limit for each request and its retries."""
         return Store(self._scope, replace(self._target, timeout=checked_timeout(seconds)))
 
-    def with_consistency(self, consistency: Consistency) -> "Store":
+    def with_consistency(self, consistency: Consistency) -> Store:
         """The same store, whose reads have this consistency."""
         if consistency not in get_args(Consistency):
             raise ValueError(f"a consistency is linearizable, lease or stale, not {consistency!r}")
@@ -39,13 +39,13 @@ class Store:
             self._scope, replace(self._target, consistency=pb.Consistency.Value(consistency.upper()))
         )
 
-    def with_reason(self, reason: str) -> "Store":
+    def with_reason(self, reason: str) -> Store:
         """The same store, whose writes have this reason in the history and the audit."""
         if (size := len(encode(reason))) > REASON_BYTES_MAX:
             raise ValueError(f"a reason has at most {REASON_BYTES_MAX} bytes, not {size}")
         return Store(self._scope, replace(self._target, reason=reason))
 
-    def guarded(self, guard: Guard) -> "Store":
+    def guarded(self, guard: Guard) -> Store:
         """The same store, whose writes raise `Fenced` once this grant of a lock has ended."""
         if not isinstance(guard, Guard):
             raise TypeError(f"expected a Guard, such as lock.guard, not {type(guard).__name__}")

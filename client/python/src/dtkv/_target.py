@@ -149,7 +149,7 @@ class Target:
         request: Message,
         kind: type[Streamed],
         silence_backoff: SilenceBackoff | None = None,
-    ) -> AsyncGenerator[Streamed, None]:
+    ) -> AsyncGenerator[Streamed]:
         """Opens a watch once. It ends with `FailedAttempt`, also if the node falls silent."""
         silence_backoff = silence_backoff or SilenceBackoff()
         method = f"Kv/{method}"

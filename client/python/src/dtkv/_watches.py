@@ -10,7 +10,7 @@ from collections.abc import AsyncGenerator, AsyncIterator, ItemsView, Iterator, 
 from contextlib import aclosing
 from dataclasses import replace
 from functools import cached_property
-from typing import Any, Self, TypeVar
+from typing import Any, Self
 
 from dtkv import _cursors
 from dtkv._catch_up import CatchUp
@@ -136,7 +136,7 @@ class Follower(Resource):
             "cursor": self._cursor,
             "keys_only": self._keys_only,
         }
-        responses: AsyncGenerator[pb.WatchKeyspaceResponse | pb.WatchEventsResponse, None]
+        responses: AsyncGenerator[pb.WatchKeyspaceResponse | pb.WatchEventsResponse]
         if isinstance(self._cursor, bytes):
             responses = self._target.stream(
                 "WatchKeyspace",
@@ -215,10 +215,7 @@ def _loading() -> Error:
     return DidNotHappen("LOADING", "the keys are being read, and their watch has not caught up yet", True)
 
 
-Item = TypeVar("Item")
-
-
-class Feed(Follower, AsyncIterator[Item]):
+class Feed[Item](Follower, AsyncIterator[Item]):
     """An iterator that ends when it is closed."""
 
     @cached_property

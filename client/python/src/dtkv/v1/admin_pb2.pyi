@@ -3,7 +3,8 @@ from google.protobuf.internal import containers as _containers
 from google.protobuf.internal import enum_type_wrapper as _enum_type_wrapper
 from google.protobuf import descriptor as _descriptor
 from google.protobuf import message as _message
-from typing import ClassVar as _ClassVar, Iterable as _Iterable, Mapping as _Mapping, Optional as _Optional, Union as _Union
+from collections.abc import Iterable as _Iterable, Mapping as _Mapping
+from typing import ClassVar as _ClassVar, Optional as _Optional, Union as _Union
 
 DESCRIPTOR: _descriptor.FileDescriptor
 
@@ -111,7 +112,7 @@ class IdentityResponse(_message.Message):
     load: NodeLoad
     headroom: Headroom
     marks_temp_events: bool
-    def __init__(self, cluster_id: _Optional[str] = ..., node_id: _Optional[int] = ..., incarnation: _Optional[str] = ..., version: _Optional[str] = ..., disk_format_version: _Optional[int] = ..., operator_epoch: _Optional[int] = ..., draining: bool = ..., evicting_leaders: bool = ..., durability: _Optional[str] = ..., address: _Optional[_Union[_kv_pb2.NodeAddress, _Mapping]] = ..., uptime_ms: _Optional[int] = ..., groups: _Optional[int] = ..., leaders: _Optional[int] = ..., disk_free_bytes: _Optional[int] = ..., disk_reserve_bytes: _Optional[int] = ..., disk_low: bool = ..., memory_bytes: _Optional[int] = ..., problems: _Optional[_Iterable[str]] = ..., memory_limit_bytes: _Optional[int] = ..., memory_low: bool = ..., tls: _Optional[_Union[TlsState, _Mapping]] = ..., access: _Optional[_Union[AccessState, _Mapping]] = ..., states_set_aside: _Optional[int] = ..., resigned_recently: bool = ..., backups: _Optional[_Union[BackupHistory, _Mapping]] = ..., knows_catalog: bool = ..., unoptimized: bool = ..., restore: _Optional[_Union[RestoreState, _Mapping]] = ..., awaits_restore: bool = ..., known_groups: _Optional[_Iterable[_Union[KnownGroup, _Mapping]]] = ..., health: _Optional[_Union[NodeHealth, _Mapping]] = ..., next_first_index: _Optional[int] = ..., zone: _Optional[str] = ..., load: _Optional[_Union[NodeLoad, _Mapping]] = ..., headroom: _Optional[_Union[Headroom, _Mapping]] = ..., marks_temp_events: bool = ...) -> None: ...
+    def __init__(self, cluster_id: _Optional[str] = ..., node_id: _Optional[int] = ..., incarnation: _Optional[str] = ..., version: _Optional[str] = ..., disk_format_version: _Optional[int] = ..., operator_epoch: _Optional[int] = ..., draining: _Optional[bool] = ..., evicting_leaders: _Optional[bool] = ..., durability: _Optional[str] = ..., address: _Optional[_Union[_kv_pb2.NodeAddress, _Mapping]] = ..., uptime_ms: _Optional[int] = ..., groups: _Optional[int] = ..., leaders: _Optional[int] = ..., disk_free_bytes: _Optional[int] = ..., disk_reserve_bytes: _Optional[int] = ..., disk_low: _Optional[bool] = ..., memory_bytes: _Optional[int] = ..., problems: _Optional[_Iterable[str]] = ..., memory_limit_bytes: _Optional[int] = ..., memory_low: _Optional[bool] = ..., tls: _Optional[_Union[TlsState, _Mapping]] = ..., access: _Optional[_Union[AccessState, _Mapping]] = ..., states_set_aside: _Optional[int] = ..., resigned_recently: _Optional[bool] = ..., backups: _Optional[_Union[BackupHistory, _Mapping]] = ..., knows_catalog: _Optional[bool] = ..., unoptimized: _Optional[bool] = ..., restore: _Optional[_Union[RestoreState, _Mapping]] = ..., awaits_restore: _Optional[bool] = ..., known_groups: _Optional[_Iterable[_Union[KnownGroup, _Mapping]]] = ..., health: _Optional[_Union[NodeHealth, _Mapping]] = ..., next_first_index: _Optional[int] = ..., zone: _Optional[str] = ..., load: _Optional[_Union[NodeLoad, _Mapping]] = ..., headroom: _Optional[_Union[Headroom, _Mapping]] = ..., marks_temp_events: _Optional[bool] = ...) -> None: ...
 
 class Headroom(_message.Message):
     __slots__ = ("memory_bytes", "disk_bytes")
@@ -175,7 +176,7 @@ class NodeHealth(_message.Message):
     duplicates: _containers.RepeatedCompositeFieldContainer[DuplicateNode]
     fenced: bool
     enforces_rate_limits: bool
-    def __init__(self, stopping: bool = ..., disk_wait_ms: _Optional[int] = ..., disk_stalled: bool = ..., replicas_gone_back: _Optional[int] = ..., overload: _Optional[str] = ..., certificate_problem: _Optional[str] = ..., rules_problem: _Optional[str] = ..., links: _Optional[_Iterable[_Union[PeerLink, _Mapping]]] = ..., rules_warning: _Optional[str] = ..., keyspaces: _Optional[_Iterable[_Union[KeyspaceActivity, _Mapping]]] = ..., sync_ms: _Optional[int] = ..., storage_problem: _Optional[str] = ..., connections: _Optional[int] = ..., connections_max: _Optional[int] = ..., duplicates: _Optional[_Iterable[_Union[DuplicateNode, _Mapping]]] = ..., fenced: bool = ..., enforces_rate_limits: bool = ...) -> None: ...
+    def __init__(self, stopping: _Optional[bool] = ..., disk_wait_ms: _Optional[int] = ..., disk_stalled: _Optional[bool] = ..., replicas_gone_back: _Optional[int] = ..., overload: _Optional[str] = ..., certificate_problem: _Optional[str] = ..., rules_problem: _Optional[str] = ..., links: _Optional[_Iterable[_Union[PeerLink, _Mapping]]] = ..., rules_warning: _Optional[str] = ..., keyspaces: _Optional[_Iterable[_Union[KeyspaceActivity, _Mapping]]] = ..., sync_ms: _Optional[int] = ..., storage_problem: _Optional[str] = ..., connections: _Optional[int] = ..., connections_max: _Optional[int] = ..., duplicates: _Optional[_Iterable[_Union[DuplicateNode, _Mapping]]] = ..., fenced: _Optional[bool] = ..., enforces_rate_limits: _Optional[bool] = ...) -> None: ...
 
 class DuplicateNode(_message.Message):
     __slots__ = ("node_id", "accepted_address", "refused_address")
@@ -205,7 +206,7 @@ class KeyspaceActivity(_message.Message):
     paced: bool
     operations_per_second: int
     bytes_per_second: int
-    def __init__(self, number: _Optional[int] = ..., inflight_bytes: _Optional[int] = ..., watches: _Optional[int] = ..., watch_bytes: _Optional[int] = ..., load_millicores: _Optional[int] = ..., paced: bool = ..., operations_per_second: _Optional[int] = ..., bytes_per_second: _Optional[int] = ...) -> None: ...
+    def __init__(self, number: _Optional[int] = ..., inflight_bytes: _Optional[int] = ..., watches: _Optional[int] = ..., watch_bytes: _Optional[int] = ..., load_millicores: _Optional[int] = ..., paced: _Optional[bool] = ..., operations_per_second: _Optional[int] = ..., bytes_per_second: _Optional[int] = ...) -> None: ...
 
 class PeerLink(_message.Message):
     __slots__ = ("node_id", "connected", "unanswered_ms", "failure", "last_contact_ms", "lookup_problem", "clock_offset_ms")
@@ -223,7 +224,7 @@ class PeerLink(_message.Message):
     last_contact_ms: int
     lookup_problem: str
     clock_offset_ms: int
-    def __init__(self, node_id: _Optional[int] = ..., connected: bool = ..., unanswered_ms: _Optional[int] = ..., failure: _Optional[str] = ..., last_contact_ms: _Optional[int] = ..., lookup_problem: _Optional[str] = ..., clock_offset_ms: _Optional[int] = ...) -> None: ...
+    def __init__(self, node_id: _Optional[int] = ..., connected: _Optional[bool] = ..., unanswered_ms: _Optional[int] = ..., failure: _Optional[str] = ..., last_contact_ms: _Optional[int] = ..., lookup_problem: _Optional[str] = ..., clock_offset_ms: _Optional[int] = ...) -> None: ...
 
 class TlsState(_message.Message):
     __slots__ = ("mode", "cluster", "not_after", "certificate", "issuer", "authorities", "problem", "plaintext", "encrypted", "expiring_ca")
@@ -271,7 +272,7 @@ class AccessState(_message.Message):
     problem: str
     open_operate: bool
     supports_oidc: bool
-    def __init__(self, mode: _Optional[str] = ..., file_hash: _Optional[str] = ..., problem: _Optional[str] = ..., open_operate: bool = ..., supports_oidc: bool = ...) -> None: ...
+    def __init__(self, mode: _Optional[str] = ..., file_hash: _Optional[str] = ..., problem: _Optional[str] = ..., open_operate: _Optional[bool] = ..., supports_oidc: _Optional[bool] = ...) -> None: ...
 
 class WhoAmIRequest(_message.Message):
     __slots__ = ()
@@ -291,7 +292,7 @@ class WhoAmIResponse(_message.Message):
     may_operate: bool
     owner_prefix: bytes
     not_after: int
-    def __init__(self, identity: _Optional[str] = ..., mode: _Optional[str] = ..., rules: _Optional[_Iterable[str]] = ..., may_operate: bool = ..., owner_prefix: _Optional[bytes] = ..., not_after: _Optional[int] = ...) -> None: ...
+    def __init__(self, identity: _Optional[str] = ..., mode: _Optional[str] = ..., rules: _Optional[_Iterable[str]] = ..., may_operate: _Optional[bool] = ..., owner_prefix: _Optional[bytes] = ..., not_after: _Optional[int] = ...) -> None: ...
 
 class LimitsRequest(_message.Message):
     __slots__ = ()
@@ -363,7 +364,7 @@ class GroupStatusRequest(_message.Message):
     CONFIRM_FIELD_NUMBER: _ClassVar[int]
     group_id: int
     confirm: bool
-    def __init__(self, group_id: _Optional[int] = ..., confirm: bool = ...) -> None: ...
+    def __init__(self, group_id: _Optional[int] = ..., confirm: _Optional[bool] = ...) -> None: ...
 
 class GroupStatus(_message.Message):
     __slots__ = ("group_id", "node_id", "role", "term", "leader_id", "voters", "learners", "outgoing_voters", "config_index", "last_index", "commit_index", "applied_index", "purged_index", "log_bytes", "tree_bytes", "tree_nodes", "peers", "confirmed", "parked", "config_committed", "last_contact_ms", "ready", "failure", "history_bytes", "gone_back", "last_term", "integrity", "integrity_detail", "compared_index", "starved", "unloaded_bytes", "generation", "origin", "changed_at_ms", "of_keyspaces", "shard", "used_bytes", "answers_bytes", "copied_answers_bytes", "pinned_ms", "commit_wait_ms", "first_index", "largest_partition", "busiest_partition", "history", "bytes_by_hash", "large_partitions")
@@ -461,7 +462,7 @@ class GroupStatus(_message.Message):
     history: HistoryStatus
     bytes_by_hash: _containers.RepeatedScalarFieldContainer[int]
     large_partitions: _containers.RepeatedScalarFieldContainer[bytes]
-    def __init__(self, group_id: _Optional[int] = ..., node_id: _Optional[int] = ..., role: _Optional[_Union[Role, str]] = ..., term: _Optional[int] = ..., leader_id: _Optional[int] = ..., voters: _Optional[_Iterable[int]] = ..., learners: _Optional[_Iterable[int]] = ..., outgoing_voters: _Optional[_Iterable[int]] = ..., config_index: _Optional[int] = ..., last_index: _Optional[int] = ..., commit_index: _Optional[int] = ..., applied_index: _Optional[int] = ..., purged_index: _Optional[int] = ..., log_bytes: _Optional[int] = ..., tree_bytes: _Optional[int] = ..., tree_nodes: _Optional[int] = ..., peers: _Optional[_Iterable[_Union[PeerProgress, _Mapping]]] = ..., confirmed: bool = ..., parked: bool = ..., config_committed: bool = ..., last_contact_ms: _Optional[int] = ..., ready: bool = ..., failure: _Optional[str] = ..., history_bytes: _Optional[int] = ..., gone_back: bool = ..., last_term: _Optional[int] = ..., integrity: _Optional[_Union[Integrity, str]] = ..., integrity_detail: _Optional[str] = ..., compared_index: _Optional[int] = ..., starved: bool = ..., unloaded_bytes: _Optional[int] = ..., generation: _Optional[int] = ..., origin: _Optional[_Union[GroupOrigin, _Mapping]] = ..., changed_at_ms: _Optional[int] = ..., of_keyspaces: bool = ..., shard: _Optional[_Union[Shard, _Mapping]] = ..., used_bytes: _Optional[int] = ..., answers_bytes: _Optional[int] = ..., copied_answers_bytes: _Optional[int] = ..., pinned_ms: _Optional[int] = ..., commit_wait_ms: _Optional[int] = ..., first_index: _Optional[int] = ..., largest_partition: _Optional[bytes] = ..., busiest_partition: _Optional[bytes] = ..., history: _Optional[_Union[HistoryStatus, _Mapping]] = ..., bytes_by_hash: _Optional[_Iterable[int]] = ..., large_partitions: _Optional[_Iterable[bytes]] = ...) -> None: ...
+    def __init__(self, group_id: _Optional[int] = ..., node_id: _Optional[int] = ..., role: _Optional[_Union[Role, str]] = ..., term: _Optional[int] = ..., leader_id: _Optional[int] = ..., voters: _Optional[_Iterable[int]] = ..., learners: _Optional[_Iterable[int]] = ..., outgoing_voters: _Optional[_Iterable[int]] = ..., config_index: _Optional[int] = ..., last_index: _Optional[int] = ..., commit_index: _Optional[int] = ..., applied_index: _Optional[int] = ..., purged_index: _Optional[int] = ..., log_bytes: _Optional[int] = ..., tree_bytes: _Optional[int] = ..., tree_nodes: _Optional[int] = ..., peers: _Optional[_Iterable[_Union[PeerProgress, _Mapping]]] = ..., confirmed: _Optional[bool] = ..., parked: _Optional[bool] = ..., config_committed: _Optional[bool] = ..., last_contact_ms: _Optional[int] = ..., ready: _Optional[bool] = ..., failure: _Optional[str] = ..., history_bytes: _Optional[int] = ..., gone_back: _Optional[bool] = ..., last_term: _Optional[int] = ..., integrity: _Optional[_Union[Integrity, str]] = ..., integrity_detail: _Optional[str] = ..., compared_index: _Optional[int] = ..., starved: _Optional[bool] = ..., unloaded_bytes: _Optional[int] = ..., generation: _Optional[int] = ..., origin: _Optional[_Union[GroupOrigin, _Mapping]] = ..., changed_at_ms: _Optional[int] = ..., of_keyspaces: _Optional[bool] = ..., shard: _Optional[_Union[Shard, _Mapping]] = ..., used_bytes: _Optional[int] = ..., answers_bytes: _Optional[int] = ..., copied_answers_bytes: _Optional[int] = ..., pinned_ms: _Optional[int] = ..., commit_wait_ms: _Optional[int] = ..., first_index: _Optional[int] = ..., largest_partition: _Optional[bytes] = ..., busiest_partition: _Optional[bytes] = ..., history: _Optional[_Union[HistoryStatus, _Mapping]] = ..., bytes_by_hash: _Optional[_Iterable[int]] = ..., large_partitions: _Optional[_Iterable[bytes]] = ...) -> None: ...
 
 class PeerProgress(_message.Message):
     __slots__ = ("node_id", "match_index", "last_contact_ms", "snapshot_in_flight", "snapshot_sent_bytes")
@@ -475,7 +476,7 @@ class PeerProgress(_message.Message):
     last_contact_ms: int
     snapshot_in_flight: bool
     snapshot_sent_bytes: int
-    def __init__(self, node_id: _Optional[int] = ..., match_index: _Optional[int] = ..., last_contact_ms: _Optional[int] = ..., snapshot_in_flight: bool = ..., snapshot_sent_bytes: _Optional[int] = ...) -> None: ...
+    def __init__(self, node_id: _Optional[int] = ..., match_index: _Optional[int] = ..., last_contact_ms: _Optional[int] = ..., snapshot_in_flight: _Optional[bool] = ..., snapshot_sent_bytes: _Optional[int] = ...) -> None: ...
 
 class ListNodesRequest(_message.Message):
     __slots__ = ()
@@ -499,7 +500,7 @@ class NodeStatus(_message.Message):
     tombstone: bool
     last_contact_ms: int
     self: bool
-    def __init__(self, address: _Optional[_Union[_kv_pb2.NodeAddress, _Mapping]] = ..., connected: bool = ..., tombstone: bool = ..., last_contact_ms: _Optional[int] = ..., self_: bool = ...) -> None: ...
+    def __init__(self_, address: _Optional[_Union[_kv_pb2.NodeAddress, _Mapping]] = ..., connected: _Optional[bool] = ..., tombstone: _Optional[bool] = ..., last_contact_ms: _Optional[int] = ..., self: _Optional[bool] = ...) -> None: ...
 
 class AddNodesRequest(_message.Message):
     __slots__ = ("epoch", "nodes")
@@ -543,7 +544,7 @@ class SetExternalAddressesResponse(_message.Message):
     __slots__ = ("changed",)
     CHANGED_FIELD_NUMBER: _ClassVar[int]
     changed: bool
-    def __init__(self, changed: bool = ...) -> None: ...
+    def __init__(self, changed: _Optional[bool] = ...) -> None: ...
 
 class JoinClusterRequest(_message.Message):
     __slots__ = ("epoch", "cluster_id", "nodes")
@@ -579,7 +580,7 @@ class BootstrapResponse(_message.Message):
     __slots__ = ("created",)
     CREATED_FIELD_NUMBER: _ClassVar[int]
     created: bool
-    def __init__(self, created: bool = ...) -> None: ...
+    def __init__(self, created: _Optional[bool] = ...) -> None: ...
 
 class AddLearnerRequest(_message.Message):
     __slots__ = ("epoch", "group_id", "node", "expected_config_index", "wait")
@@ -593,7 +594,7 @@ class AddLearnerRequest(_message.Message):
     node: _kv_pb2.NodeAddress
     expected_config_index: int
     wait: bool
-    def __init__(self, epoch: _Optional[int] = ..., group_id: _Optional[int] = ..., node: _Optional[_Union[_kv_pb2.NodeAddress, _Mapping]] = ..., expected_config_index: _Optional[int] = ..., wait: bool = ...) -> None: ...
+    def __init__(self, epoch: _Optional[int] = ..., group_id: _Optional[int] = ..., node: _Optional[_Union[_kv_pb2.NodeAddress, _Mapping]] = ..., expected_config_index: _Optional[int] = ..., wait: _Optional[bool] = ...) -> None: ...
 
 class ChangeMembershipRequest(_message.Message):
     __slots__ = ("epoch", "group_id", "expected_config_index", "voters", "learners")
@@ -657,7 +658,7 @@ class SetDrainingRequest(_message.Message):
     DRAINING_FIELD_NUMBER: _ClassVar[int]
     epoch: int
     draining: bool
-    def __init__(self, epoch: _Optional[int] = ..., draining: bool = ...) -> None: ...
+    def __init__(self, epoch: _Optional[int] = ..., draining: _Optional[bool] = ...) -> None: ...
 
 class SetDrainingResponse(_message.Message):
     __slots__ = ("replicas",)
@@ -679,7 +680,7 @@ class DestroyReplicaResponse(_message.Message):
     __slots__ = ("destroyed",)
     DESTROYED_FIELD_NUMBER: _ClassVar[int]
     destroyed: bool
-    def __init__(self, destroyed: bool = ...) -> None: ...
+    def __init__(self, destroyed: _Optional[bool] = ...) -> None: ...
 
 class DestroyGroupRequest(_message.Message):
     __slots__ = ("epoch", "group_id", "cluster_id")
@@ -695,7 +696,7 @@ class DestroyGroupResponse(_message.Message):
     __slots__ = ("destroyed",)
     DESTROYED_FIELD_NUMBER: _ClassVar[int]
     destroyed: bool
-    def __init__(self, destroyed: bool = ...) -> None: ...
+    def __init__(self, destroyed: _Optional[bool] = ...) -> None: ...
 
 class TombstoneRequest(_message.Message):
     __slots__ = ("epoch", "node_id")
@@ -719,7 +720,7 @@ class KnownGroup(_message.Message):
     voters: int
     revision: int
     destroyed: bool
-    def __init__(self, group_id: _Optional[int] = ..., voters: _Optional[int] = ..., revision: _Optional[int] = ..., destroyed: bool = ...) -> None: ...
+    def __init__(self, group_id: _Optional[int] = ..., voters: _Optional[int] = ..., revision: _Optional[int] = ..., destroyed: _Optional[bool] = ...) -> None: ...
 
 class RecordGroupsRequest(_message.Message):
     __slots__ = ("epoch", "groups")
@@ -751,7 +752,7 @@ class AcceptLossResponse(_message.Message):
     __slots__ = ("accepted",)
     ACCEPTED_FIELD_NUMBER: _ClassVar[int]
     accepted: bool
-    def __init__(self, accepted: bool = ...) -> None: ...
+    def __init__(self, accepted: _Optional[bool] = ...) -> None: ...
 
 class TreeDigestRequest(_message.Message):
     __slots__ = ("group_id",)
@@ -831,7 +832,7 @@ class RemoveSetAsideResponse(_message.Message):
     __slots__ = ("removed",)
     REMOVED_FIELD_NUMBER: _ClassVar[int]
     removed: bool
-    def __init__(self, removed: bool = ...) -> None: ...
+    def __init__(self, removed: _Optional[bool] = ...) -> None: ...
 
 class GroupOrigin(_message.Message):
     __slots__ = ("backup", "replaced_generation", "proposal", "voters")
@@ -855,7 +856,7 @@ class BackupGroupRequest(_message.Message):
     min_index: int
     generation: int
     as_ancestor: bool
-    def __init__(self, group_id: _Optional[int] = ..., min_index: _Optional[int] = ..., generation: _Optional[int] = ..., as_ancestor: bool = ...) -> None: ...
+    def __init__(self, group_id: _Optional[int] = ..., min_index: _Optional[int] = ..., generation: _Optional[int] = ..., as_ancestor: _Optional[bool] = ...) -> None: ...
 
 class BackupChunk(_message.Message):
     __slots__ = ("header", "records", "end")
@@ -951,7 +952,7 @@ class ReviveGroupResponse(_message.Message):
     __slots__ = ("revived",)
     REVIVED_FIELD_NUMBER: _ClassVar[int]
     revived: bool
-    def __init__(self, revived: bool = ...) -> None: ...
+    def __init__(self, revived: _Optional[bool] = ...) -> None: ...
 
 class DestroyGenerationRequest(_message.Message):
     __slots__ = ("epoch", "group_id", "cluster_id", "generation", "set_aside")
@@ -965,7 +966,7 @@ class DestroyGenerationRequest(_message.Message):
     cluster_id: str
     generation: int
     set_aside: bool
-    def __init__(self, epoch: _Optional[int] = ..., group_id: _Optional[int] = ..., cluster_id: _Optional[str] = ..., generation: _Optional[int] = ..., set_aside: bool = ...) -> None: ...
+    def __init__(self, epoch: _Optional[int] = ..., group_id: _Optional[int] = ..., cluster_id: _Optional[str] = ..., generation: _Optional[int] = ..., set_aside: _Optional[bool] = ...) -> None: ...
 
 class BackupHistory(_message.Message):
     __slots__ = ("newest_id", "newest_at_ms", "restored_at_ms", "restored_from")
@@ -1001,7 +1002,7 @@ class UnfinishedRestore(_message.Message):
     keyspaces: _containers.RepeatedScalarFieldContainer[str]
     is_open: bool
     replaces: _containers.RepeatedScalarFieldContainer[str]
-    def __init__(self, backup: _Optional[str] = ..., groups: _Optional[_Iterable[int]] = ..., keyspaces: _Optional[_Iterable[str]] = ..., is_open: bool = ..., replaces: _Optional[_Iterable[str]] = ...) -> None: ...
+    def __init__(self, backup: _Optional[str] = ..., groups: _Optional[_Iterable[int]] = ..., keyspaces: _Optional[_Iterable[str]] = ..., is_open: _Optional[bool] = ..., replaces: _Optional[_Iterable[str]] = ...) -> None: ...
 
 class ListDestroyedRequest(_message.Message):
     __slots__ = ("group_ids",)
@@ -1093,7 +1094,7 @@ class HistoryStatus(_message.Message):
     horizon_index: int
     horizon_ms: int
     is_cut_short: bool
-    def __init__(self, limits: _Optional[_Union[HistoryLimits, _Mapping]] = ..., used_bytes: _Optional[int] = ..., horizon_index: _Optional[int] = ..., horizon_ms: _Optional[int] = ..., is_cut_short: bool = ...) -> None: ...
+    def __init__(self, limits: _Optional[_Union[HistoryLimits, _Mapping]] = ..., used_bytes: _Optional[int] = ..., horizon_index: _Optional[int] = ..., horizon_ms: _Optional[int] = ..., is_cut_short: _Optional[bool] = ...) -> None: ...
 
 class Growth(_message.Message):
     __slots__ = ("split", "note", "failure", "ended_at_ms", "partition")
@@ -1143,13 +1144,13 @@ class GetKeyspaceRequest(_message.Message):
     FRESH_FIELD_NUMBER: _ClassVar[int]
     name: str
     fresh: bool
-    def __init__(self, name: _Optional[str] = ..., fresh: bool = ...) -> None: ...
+    def __init__(self, name: _Optional[str] = ..., fresh: _Optional[bool] = ...) -> None: ...
 
 class ListKeyspacesRequest(_message.Message):
     __slots__ = ("fresh",)
     FRESH_FIELD_NUMBER: _ClassVar[int]
     fresh: bool
-    def __init__(self, fresh: bool = ...) -> None: ...
+    def __init__(self, fresh: _Optional[bool] = ...) -> None: ...
 
 class ListKeyspacesResponse(_message.Message):
     __slots__ = ("keyspaces", "hidden", "last_number", "rate_limits", "replica_counts")

@@ -2,7 +2,8 @@ from google.protobuf.internal import containers as _containers
 from google.protobuf.internal import enum_type_wrapper as _enum_type_wrapper
 from google.protobuf import descriptor as _descriptor
 from google.protobuf import message as _message
-from typing import ClassVar as _ClassVar, Iterable as _Iterable, Mapping as _Mapping, Optional as _Optional, Union as _Union
+from collections.abc import Iterable as _Iterable, Mapping as _Mapping
+from typing import ClassVar as _ClassVar, Optional as _Optional, Union as _Union
 
 DESCRIPTOR: _descriptor.FileDescriptor
 
@@ -122,7 +123,7 @@ class Session(_message.Message):
     acknowledged_below: int
     retry: bool
     generation: int
-    def __init__(self, client_id: _Optional[bytes] = ..., sequence: _Optional[int] = ..., acknowledged_below: _Optional[int] = ..., retry: bool = ..., generation: _Optional[int] = ...) -> None: ...
+    def __init__(self, client_id: _Optional[bytes] = ..., sequence: _Optional[int] = ..., acknowledged_below: _Optional[int] = ..., retry: _Optional[bool] = ..., generation: _Optional[int] = ...) -> None: ...
 
 class Guard(_message.Message):
     __slots__ = ("lock", "fencing_token")
@@ -160,7 +161,7 @@ class Node(_message.Message):
     ttl_remaining_ms: int
     owner: bytes
     owner_label: OwnerLabel
-    def __init__(self, key: _Optional[bytes] = ..., value: _Optional[bytes] = ..., create_index: _Optional[int] = ..., create_time_ms: _Optional[int] = ..., update_index: _Optional[int] = ..., update_time_ms: _Optional[int] = ..., dir: bool = ..., temp: bool = ..., lock: bool = ..., child_count: _Optional[int] = ..., ttl_remaining_ms: _Optional[int] = ..., owner: _Optional[bytes] = ..., owner_label: _Optional[_Union[OwnerLabel, _Mapping]] = ...) -> None: ...
+    def __init__(self, key: _Optional[bytes] = ..., value: _Optional[bytes] = ..., create_index: _Optional[int] = ..., create_time_ms: _Optional[int] = ..., update_index: _Optional[int] = ..., update_time_ms: _Optional[int] = ..., dir: _Optional[bool] = ..., temp: _Optional[bool] = ..., lock: _Optional[bool] = ..., child_count: _Optional[int] = ..., ttl_remaining_ms: _Optional[int] = ..., owner: _Optional[bytes] = ..., owner_label: _Optional[_Union[OwnerLabel, _Mapping]] = ...) -> None: ...
 
 class OwnerLabel(_message.Message):
     __slots__ = ("name", "identity", "host")
@@ -192,7 +193,7 @@ class PutRequest(_message.Message):
     ttl_ms: int
     expect_index: int
     allow_empty: bool
-    def __init__(self, group_id: _Optional[int] = ..., key: _Optional[bytes] = ..., value: _Optional[bytes] = ..., create_parents: bool = ..., session: _Optional[_Union[Session, _Mapping]] = ..., guard: _Optional[_Union[Guard, _Mapping]] = ..., ttl_ms: _Optional[int] = ..., expect_index: _Optional[int] = ..., allow_empty: bool = ...) -> None: ...
+    def __init__(self, group_id: _Optional[int] = ..., key: _Optional[bytes] = ..., value: _Optional[bytes] = ..., create_parents: _Optional[bool] = ..., session: _Optional[_Union[Session, _Mapping]] = ..., guard: _Optional[_Union[Guard, _Mapping]] = ..., ttl_ms: _Optional[int] = ..., expect_index: _Optional[int] = ..., allow_empty: _Optional[bool] = ...) -> None: ...
 
 class WriteResponse(_message.Message):
     __slots__ = ("code", "index", "lowest_sequence")
@@ -242,7 +243,7 @@ class ListRequest(_message.Message):
     continuation: bytes
     keys_only: bool
     recursive: bool
-    def __init__(self, group_id: _Optional[int] = ..., key: _Optional[bytes] = ..., consistency: _Optional[_Union[Consistency, str]] = ..., limit: _Optional[int] = ..., continuation: _Optional[bytes] = ..., keys_only: bool = ..., recursive: bool = ...) -> None: ...
+    def __init__(self, group_id: _Optional[int] = ..., key: _Optional[bytes] = ..., consistency: _Optional[_Union[Consistency, str]] = ..., limit: _Optional[int] = ..., continuation: _Optional[bytes] = ..., keys_only: _Optional[bool] = ..., recursive: _Optional[bool] = ...) -> None: ...
 
 class ListResponse(_message.Message):
     __slots__ = ("code", "index", "nodes", "continuation", "lag_ms", "watch_cursor")
@@ -274,7 +275,7 @@ class RemoveRequest(_message.Message):
     session: Session
     guard: Guard
     expect_index: int
-    def __init__(self, group_id: _Optional[int] = ..., key: _Optional[bytes] = ..., recursive: bool = ..., session: _Optional[_Union[Session, _Mapping]] = ..., guard: _Optional[_Union[Guard, _Mapping]] = ..., expect_index: _Optional[int] = ...) -> None: ...
+    def __init__(self, group_id: _Optional[int] = ..., key: _Optional[bytes] = ..., recursive: _Optional[bool] = ..., session: _Optional[_Union[Session, _Mapping]] = ..., guard: _Optional[_Union[Guard, _Mapping]] = ..., expect_index: _Optional[int] = ...) -> None: ...
 
 class MkdirRequest(_message.Message):
     __slots__ = ("group_id", "key", "create_parents", "session", "guard", "ttl_ms")
@@ -290,7 +291,7 @@ class MkdirRequest(_message.Message):
     session: Session
     guard: Guard
     ttl_ms: int
-    def __init__(self, group_id: _Optional[int] = ..., key: _Optional[bytes] = ..., create_parents: bool = ..., session: _Optional[_Union[Session, _Mapping]] = ..., guard: _Optional[_Union[Guard, _Mapping]] = ..., ttl_ms: _Optional[int] = ...) -> None: ...
+    def __init__(self, group_id: _Optional[int] = ..., key: _Optional[bytes] = ..., create_parents: _Optional[bool] = ..., session: _Optional[_Union[Session, _Mapping]] = ..., guard: _Optional[_Union[Guard, _Mapping]] = ..., ttl_ms: _Optional[int] = ...) -> None: ...
 
 class KeyValue(_message.Message):
     __slots__ = ("key", "value")
@@ -314,7 +315,7 @@ class BatchPutRequest(_message.Message):
     session: Session
     guard: Guard
     allow_empty: bool
-    def __init__(self, group_id: _Optional[int] = ..., items: _Optional[_Iterable[_Union[KeyValue, _Mapping]]] = ..., create_parents: bool = ..., session: _Optional[_Union[Session, _Mapping]] = ..., guard: _Optional[_Union[Guard, _Mapping]] = ..., allow_empty: bool = ...) -> None: ...
+    def __init__(self, group_id: _Optional[int] = ..., items: _Optional[_Iterable[_Union[KeyValue, _Mapping]]] = ..., create_parents: _Optional[bool] = ..., session: _Optional[_Union[Session, _Mapping]] = ..., guard: _Optional[_Union[Guard, _Mapping]] = ..., allow_empty: _Optional[bool] = ...) -> None: ...
 
 class BatchWriteResponse(_message.Message):
     __slots__ = ("index", "codes", "code", "lowest_sequence", "indexes")
@@ -390,7 +391,7 @@ class CompareAndSetRequest(_message.Message):
     session: Session
     guard: Guard
     allow_empty: bool
-    def __init__(self, group_id: _Optional[int] = ..., key: _Optional[bytes] = ..., expect: _Optional[bytes] = ..., new: _Optional[bytes] = ..., expect_index: _Optional[int] = ..., session: _Optional[_Union[Session, _Mapping]] = ..., guard: _Optional[_Union[Guard, _Mapping]] = ..., allow_empty: bool = ...) -> None: ...
+    def __init__(self, group_id: _Optional[int] = ..., key: _Optional[bytes] = ..., expect: _Optional[bytes] = ..., new: _Optional[bytes] = ..., expect_index: _Optional[int] = ..., session: _Optional[_Union[Session, _Mapping]] = ..., guard: _Optional[_Union[Guard, _Mapping]] = ..., allow_empty: _Optional[bool] = ...) -> None: ...
 
 class UpdateTtlRequest(_message.Message):
     __slots__ = ("group_id", "key", "ttl_ms", "session", "guard")
@@ -448,7 +449,7 @@ class ListOwnedRequest(_message.Message):
     limit: int
     continuation: bytes
     keys_only: bool
-    def __init__(self, group_id: _Optional[int] = ..., client_id: _Optional[bytes] = ..., consistency: _Optional[_Union[Consistency, str]] = ..., limit: _Optional[int] = ..., continuation: _Optional[bytes] = ..., keys_only: bool = ...) -> None: ...
+    def __init__(self, group_id: _Optional[int] = ..., client_id: _Optional[bytes] = ..., consistency: _Optional[_Union[Consistency, str]] = ..., limit: _Optional[int] = ..., continuation: _Optional[bytes] = ..., keys_only: _Optional[bool] = ...) -> None: ...
 
 class TryLockRequest(_message.Message):
     __slots__ = ("group_id", "key", "hold_ms", "wait_ms", "session")
@@ -574,7 +575,7 @@ class TxnResponse(_message.Message):
     failed_op: int
     results: _containers.RepeatedCompositeFieldContainer[TxnOpResult]
     lowest_sequence: int
-    def __init__(self, code: _Optional[_Union[Code, str]] = ..., index: _Optional[int] = ..., succeeded: bool = ..., failed_op: _Optional[int] = ..., results: _Optional[_Iterable[_Union[TxnOpResult, _Mapping]]] = ..., lowest_sequence: _Optional[int] = ...) -> None: ...
+    def __init__(self, code: _Optional[_Union[Code, str]] = ..., index: _Optional[int] = ..., succeeded: _Optional[bool] = ..., failed_op: _Optional[int] = ..., results: _Optional[_Iterable[_Union[TxnOpResult, _Mapping]]] = ..., lowest_sequence: _Optional[int] = ...) -> None: ...
 
 class TxnOpResult(_message.Message):
     __slots__ = ("code", "node")
@@ -686,7 +687,7 @@ class ListChangesRequest(_message.Message):
     fold_above: int
     index_min: int
     index_max: int
-    def __init__(self, group_id: _Optional[int] = ..., key: _Optional[bytes] = ..., consistency: _Optional[_Union[Consistency, str]] = ..., limit: _Optional[int] = ..., continuation: _Optional[bytes] = ..., keys_only: bool = ..., recursive: bool = ..., removals_only: bool = ..., check_removal: bool = ..., fold_above: _Optional[int] = ..., index_min: _Optional[int] = ..., index_max: _Optional[int] = ...) -> None: ...
+    def __init__(self, group_id: _Optional[int] = ..., key: _Optional[bytes] = ..., consistency: _Optional[_Union[Consistency, str]] = ..., limit: _Optional[int] = ..., continuation: _Optional[bytes] = ..., keys_only: _Optional[bool] = ..., recursive: _Optional[bool] = ..., removals_only: _Optional[bool] = ..., check_removal: _Optional[bool] = ..., fold_above: _Optional[int] = ..., index_min: _Optional[int] = ..., index_max: _Optional[int] = ...) -> None: ...
 
 class ListChangesResponse(_message.Message):
     __slots__ = ("index", "changes", "continuation", "lag_ms", "horizon_index", "horizon_ms", "is_removal_too_large", "now_ms")
@@ -706,7 +707,7 @@ class ListChangesResponse(_message.Message):
     horizon_ms: int
     is_removal_too_large: bool
     now_ms: int
-    def __init__(self, index: _Optional[int] = ..., changes: _Optional[_Iterable[_Union[KeyChange, _Mapping]]] = ..., continuation: _Optional[bytes] = ..., lag_ms: _Optional[int] = ..., horizon_index: _Optional[int] = ..., horizon_ms: _Optional[int] = ..., is_removal_too_large: bool = ..., now_ms: _Optional[int] = ...) -> None: ...
+    def __init__(self, index: _Optional[int] = ..., changes: _Optional[_Iterable[_Union[KeyChange, _Mapping]]] = ..., continuation: _Optional[bytes] = ..., lag_ms: _Optional[int] = ..., horizon_index: _Optional[int] = ..., horizon_ms: _Optional[int] = ..., is_removal_too_large: _Optional[bool] = ..., now_ms: _Optional[int] = ...) -> None: ...
 
 class KeyChange(_message.Message):
     __slots__ = ("key", "index", "time_ms", "author", "reason", "before", "after", "folded")
@@ -770,7 +771,7 @@ class ListAtRequest(_message.Message):
     keys_only: bool
     recursive: bool
     moment: Moment
-    def __init__(self, group_id: _Optional[int] = ..., key: _Optional[bytes] = ..., consistency: _Optional[_Union[Consistency, str]] = ..., limit: _Optional[int] = ..., continuation: _Optional[bytes] = ..., keys_only: bool = ..., recursive: bool = ..., moment: _Optional[_Union[Moment, _Mapping]] = ...) -> None: ...
+    def __init__(self, group_id: _Optional[int] = ..., key: _Optional[bytes] = ..., consistency: _Optional[_Union[Consistency, str]] = ..., limit: _Optional[int] = ..., continuation: _Optional[bytes] = ..., keys_only: _Optional[bool] = ..., recursive: _Optional[bool] = ..., moment: _Optional[_Union[Moment, _Mapping]] = ...) -> None: ...
 
 class DiffRequest(_message.Message):
     __slots__ = ("group_id", "key", "consistency", "limit", "continuation", "keys_only", "to")
@@ -789,7 +790,7 @@ class DiffRequest(_message.Message):
     continuation: bytes
     keys_only: bool
     to: Moment
-    def __init__(self, group_id: _Optional[int] = ..., key: _Optional[bytes] = ..., consistency: _Optional[_Union[Consistency, str]] = ..., limit: _Optional[int] = ..., continuation: _Optional[bytes] = ..., keys_only: bool = ..., to: _Optional[_Union[Moment, _Mapping]] = ..., **kwargs) -> None: ...
+    def __init__(self, group_id: _Optional[int] = ..., key: _Optional[bytes] = ..., consistency: _Optional[_Union[Consistency, str]] = ..., limit: _Optional[int] = ..., continuation: _Optional[bytes] = ..., keys_only: _Optional[bool] = ..., to: _Optional[_Union[Moment, _Mapping]] = ..., **kwargs) -> None: ...
 
 class DiffResponse(_message.Message):
     __slots__ = ("index", "edits", "continuation", "lag_ms")
@@ -811,7 +812,7 @@ class ForgetHistoryRequest(_message.Message):
     group_id: int
     key: bytes
     recursive: bool
-    def __init__(self, group_id: _Optional[int] = ..., key: _Optional[bytes] = ..., recursive: bool = ...) -> None: ...
+    def __init__(self, group_id: _Optional[int] = ..., key: _Optional[bytes] = ..., recursive: _Optional[bool] = ...) -> None: ...
 
 class ForgetHistoryResponse(_message.Message):
     __slots__ = ("count",)
@@ -841,7 +842,7 @@ class Frame(_message.Message):
     generation: int
     shard_stamp: int
     reason: str
-    def __init__(self, id: _Optional[int] = ..., group_id: _Optional[int] = ..., count: _Optional[int] = ..., ops: _Optional[bytes] = ..., consistency: _Optional[_Union[Consistency, str]] = ..., read: bool = ..., timeout_ms: _Optional[int] = ..., generation: _Optional[int] = ..., shard_stamp: _Optional[int] = ..., reason: _Optional[str] = ...) -> None: ...
+    def __init__(self, id: _Optional[int] = ..., group_id: _Optional[int] = ..., count: _Optional[int] = ..., ops: _Optional[bytes] = ..., consistency: _Optional[_Union[Consistency, str]] = ..., read: _Optional[bool] = ..., timeout_ms: _Optional[int] = ..., generation: _Optional[int] = ..., shard_stamp: _Optional[int] = ..., reason: _Optional[str] = ...) -> None: ...
 
 class FrameReply(_message.Message):
     __slots__ = ("id", "index", "results", "failure", "lag_ms", "generation", "lowest_sequence")
@@ -917,7 +918,7 @@ class Failure(_message.Message):
     leader: NodeAddress
     retry_after_ms: int
     field: str
-    def __init__(self, reason: _Optional[_Union[Failure.Reason, str]] = ..., message: _Optional[str] = ..., outcome_unknown: bool = ..., leader: _Optional[_Union[NodeAddress, _Mapping]] = ..., retry_after_ms: _Optional[int] = ..., field: _Optional[str] = ...) -> None: ...
+    def __init__(self, reason: _Optional[_Union[Failure.Reason, str]] = ..., message: _Optional[str] = ..., outcome_unknown: _Optional[bool] = ..., leader: _Optional[_Union[NodeAddress, _Mapping]] = ..., retry_after_ms: _Optional[int] = ..., field: _Optional[str] = ...) -> None: ...
 
 class NodeAddress(_message.Message):
     __slots__ = ("node_id", "client_address", "peer_address")
@@ -959,7 +960,7 @@ class WatchCreate(_message.Message):
     kinds: _containers.RepeatedScalarFieldContainer[EventKind]
     generation: int
     shard_stamp: int
-    def __init__(self, watch_id: _Optional[int] = ..., group_id: _Optional[int] = ..., key: _Optional[bytes] = ..., mode: _Optional[_Union[WatchMode, str]] = ..., index: _Optional[int] = ..., keys_only: bool = ..., kinds: _Optional[_Iterable[_Union[EventKind, str]]] = ..., generation: _Optional[int] = ..., shard_stamp: _Optional[int] = ...) -> None: ...
+    def __init__(self, watch_id: _Optional[int] = ..., group_id: _Optional[int] = ..., key: _Optional[bytes] = ..., mode: _Optional[_Union[WatchMode, str]] = ..., index: _Optional[int] = ..., keys_only: _Optional[bool] = ..., kinds: _Optional[_Iterable[_Union[EventKind, str]]] = ..., generation: _Optional[int] = ..., shard_stamp: _Optional[int] = ...) -> None: ...
 
 class WatchResponse(_message.Message):
     __slots__ = ("bytes", "opened", "created", "deliveries", "ended", "progress", "refused")
@@ -1033,7 +1034,7 @@ class WatchStateRequest(_message.Message):
     keys: _containers.RepeatedCompositeFieldContainer[WatchedKey]
     keys_only: bool
     generation: int
-    def __init__(self, group_id: _Optional[int] = ..., keys: _Optional[_Iterable[_Union[WatchedKey, _Mapping]]] = ..., keys_only: bool = ..., generation: _Optional[int] = ...) -> None: ...
+    def __init__(self, group_id: _Optional[int] = ..., keys: _Optional[_Iterable[_Union[WatchedKey, _Mapping]]] = ..., keys_only: _Optional[bool] = ..., generation: _Optional[int] = ...) -> None: ...
 
 class WatchedKey(_message.Message):
     __slots__ = ("key", "index")
@@ -1069,7 +1070,7 @@ class WatchedState(_message.Message):
     value: bytes
     index: int
     lock: bool
-    def __init__(self, key: _Optional[bytes] = ..., exists: bool = ..., dir: bool = ..., value: _Optional[bytes] = ..., index: _Optional[int] = ..., lock: bool = ...) -> None: ...
+    def __init__(self, key: _Optional[bytes] = ..., exists: _Optional[bool] = ..., dir: _Optional[bool] = ..., value: _Optional[bytes] = ..., index: _Optional[int] = ..., lock: _Optional[bool] = ...) -> None: ...
 
 class WatchEventsRequest(_message.Message):
     __slots__ = ("group_id", "keys", "cursor", "keys_only", "kinds")
@@ -1083,7 +1084,7 @@ class WatchEventsRequest(_message.Message):
     cursor: WatchCursor
     keys_only: bool
     kinds: _containers.RepeatedScalarFieldContainer[EventKind]
-    def __init__(self, group_id: _Optional[int] = ..., keys: _Optional[_Iterable[bytes]] = ..., cursor: _Optional[_Union[WatchCursor, _Mapping]] = ..., keys_only: bool = ..., kinds: _Optional[_Iterable[_Union[EventKind, str]]] = ...) -> None: ...
+    def __init__(self, group_id: _Optional[int] = ..., keys: _Optional[_Iterable[bytes]] = ..., cursor: _Optional[_Union[WatchCursor, _Mapping]] = ..., keys_only: _Optional[bool] = ..., kinds: _Optional[_Iterable[_Union[EventKind, str]]] = ...) -> None: ...
 
 class WatchCursor(_message.Message):
     __slots__ = ("index", "skip", "generation")
@@ -1129,7 +1130,7 @@ class WatchedEvent(_message.Message):
     lock: bool
     more: bool
     temp: bool
-    def __init__(self, kind: _Optional[_Union[EventKind, str]] = ..., key: _Optional[bytes] = ..., value: _Optional[bytes] = ..., dir: bool = ..., index: _Optional[int] = ..., prev_index: _Optional[int] = ..., time_ms: _Optional[int] = ..., lock: bool = ..., more: bool = ..., temp: bool = ...) -> None: ...
+    def __init__(self, kind: _Optional[_Union[EventKind, str]] = ..., key: _Optional[bytes] = ..., value: _Optional[bytes] = ..., dir: _Optional[bool] = ..., index: _Optional[int] = ..., prev_index: _Optional[int] = ..., time_ms: _Optional[int] = ..., lock: _Optional[bool] = ..., more: _Optional[bool] = ..., temp: _Optional[bool] = ...) -> None: ...
 
 class WatchEnd(_message.Message):
     __slots__ = ("code", "oldest_index", "latest_index")
@@ -1151,7 +1152,7 @@ class WatchKeyspaceRequest(_message.Message):
     cursor: bytes
     keys_only: bool
     kinds: _containers.RepeatedScalarFieldContainer[EventKind]
-    def __init__(self, keys: _Optional[_Iterable[bytes]] = ..., cursor: _Optional[bytes] = ..., keys_only: bool = ..., kinds: _Optional[_Iterable[_Union[EventKind, str]]] = ...) -> None: ...
+    def __init__(self, keys: _Optional[_Iterable[bytes]] = ..., cursor: _Optional[bytes] = ..., keys_only: _Optional[bool] = ..., kinds: _Optional[_Iterable[_Union[EventKind, str]]] = ...) -> None: ...
 
 class WatchKeyspaceResponse(_message.Message):
     __slots__ = ("events", "cursor", "progress_interval_ms", "end", "shard", "missing_shards")
