@@ -2,7 +2,7 @@
 # Provides `install_go`, which puts a Go toolchain into PATH. Source this file after setup.sh.
 
 # Installed only if the machine has no Go of this version or newer.
-go_version=1.26.6
+go_version=1.27.5
 
 # Whether `go` is installed and new enough for the go.mod files.
 has_go() {
