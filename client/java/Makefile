@@ -5,12 +5,12 @@ SOURCES := pom.xml spring-boot/pom.xml $(shell find .mvn src spring-boot/src ../
 EXAMPLES := $(wildcard ../examples/java/src/main/java/example/*.java)
 EXAMPLE_TESTS := $(wildcard ../examples/java/src/test/java/example/*.java)
 JUNIT_VERSION = $(shell sed -n 's|.*<junit.version>\(.*\)</junit.version>|\1|p' ../examples/java/pom.xml)
-JAVAC := javac -J-XX:TieredStopAtLevel=1 --release 17 -Xlint:all -Werror
+JAVAC := javac -J-XX:TieredStopAtLevel=1 --release 25 -Xlint:all -Werror
 
 check: target/programs.jar
 	$(MVN) checkstyle:check surefire:test
 	$(MAKE) check-spring BOOT=3.5.16 CLOUD=4.3.3
-	$(MAKE) check-spring BOOT=4.2.0 CLOUD=5.1.0
+	$(MAKE) check-spring BOOT=4.2.1 CLOUD=5.1.1
 
 # Tests the module with one version of Spring Boot and of Spring Cloud.
 check-spring: SPRING = target/spring-$(BOOT)-$(CLOUD)

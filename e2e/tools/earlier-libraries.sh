@@ -15,7 +15,7 @@ earlier=$home/libraries-source/client
 today=$cache/run
 
 apidiff=golang.org/x/exp/cmd/apidiff@v0.0.0-20261211212107-2c960c75c82f
-japicmp_version=0.27.0
+japicmp_version=1.1.0
 copy_dependencies=org.apache.maven.plugins:maven-dependency-plugin:3.11.0:copy-dependencies
 griffe=griffe==2.4.1
 
