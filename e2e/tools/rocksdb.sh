@@ -71,7 +71,20 @@ install_for_trials() {
   mv "$home/patched" "$home/librocksdb.so"
 }
 
-library=$(tool_cache)/rocksdb/$version-$(cksum <<<"${flags[*]}" | cut -d' ' -f1)
+# The linker searches the directory of RocksDB first. With the static C++ runtime there, programs also run on systems
+# whose own runtime is older than the compiler.
+add_static_runtime() {
+  local runtime
+  runtime=$("${CXX:-g++}" -print-file-name=libstdc++.a)
+  if [ -f "$runtime" ]; then
+    cp "$runtime" "$1"
+  else
+    note "the compiler has no libstdc++.a, so dtkv-node will need its libstdc++.so"
+  fi
+}
+
+compiler=$("${CXX:-g++}" -dumpversion)
+library=$(tool_cache)/rocksdb/$version-$(cksum <<<"$compiler ${flags[*]}" | cut -d' ' -f1)
 for_trials=$(tool_cache)/rocksdb/$version-trial
 if [ -n "$trial" ] && [ ! -f "$library/librocksdb.a" ] && install_for_trials "$for_trials" >&2; then
   note "RocksDB: from conda-forge, for trials and tests"
@@ -87,6 +100,7 @@ if [ ! -f "$library/librocksdb.a" ]; then
   trap 'rm -rf "$scratch"' EXIT
   note "building RocksDB ${version#*+}: 4 to 8 minutes on two cores, once"
   compile "$sources" "$scratch" || by_cargo "the faster build of RocksDB failed"
+  add_static_runtime "$library"
   # A concurrent run may have finished first; both libraries are the same.
   mv -f "$scratch/librocksdb.a" "$library/librocksdb.a"
 fi

@@ -65,7 +65,26 @@ fn run(command: &mut Command, package: &str) -> Result<Output> {
     Ok(output)
 }
 
+/// The libraries that the loader finds without `/etc/ld.so.cache`, because an image has none. With that cache, a library
+/// may come from a directory that the loader in the image does not search.
 pub(super) fn libraries(program: &Path) -> Result<Vec<PathBuf>> {
+    let with_cache = ldd(program)?;
+    let Some(loader) = with_cache.iter().find(|path| is_loader(path)) else { return Ok(with_cache) };
+    let mut command = Command::new(loader);
+    command.env("LD_TRACE_LOADED_OBJECTS", "1").arg("--inhibit-cache").arg(std::path::absolute(program)?);
+    let output = run(&mut command, "libc6")?;
+    let context =
+        || format!("{} needs a library outside the system's default directories", program.display());
+    let complaints = String::from_utf8_lossy(&output.stderr);
+    ensure!(!complaints.contains("not found"), "{}: {complaints}", context());
+    parse_ldd(&String::from_utf8_lossy(&output.stdout)).with_context(context)
+}
+
+fn is_loader(library: &Path) -> bool {
+    library.file_name().is_some_and(|name| name.to_string_lossy().starts_with("ld-linux"))
+}
+
+fn ldd(program: &Path) -> Result<Vec<PathBuf>> {
     let output = Command::new("ldd").arg(program).env("LC_ALL", "C").output();
     let output = output.context("could not start ldd: install the package libc-bin")?;
     let text = String::from_utf8_lossy(&output.stdout);
@@ -90,7 +109,8 @@ fn parse_ldd(text: &str) -> Result<Vec<PathBuf>> {
         ensure!(target != "not found", "not found: {}", line.trim());
         let path = target.split(" (").next().unwrap_or(target);
         if path.starts_with('/') {
-            paths.push(PathBuf::from(path));
+            // This drops the `.` segments that a search path may have.
+            paths.push(Path::new(path).components().collect());
         }
     }
     paths.sort();
@@ -103,11 +123,21 @@ mod tests {
 
     #[test]
     fn the_output_of_ldd_is_read() {
-        let text = "\tlinux-vdso.so.1 (0x00007ffc)\n\tlibc.so.6 => /lib/x86_64-linux-gnu/libc.so.6 (0x7f)\n\t/lib64/ld-linux-x86-64.so.2 (0x7f)\n";
-        let expected = ["/lib/x86_64-linux-gnu/libc.so.6", "/lib64/ld-linux-x86-64.so.2"].map(PathBuf::from);
-        assert_eq!(parse_ldd(text).expect("read"), expected);
+        let text = "\tlinux-vdso.so.1 (0x00007ffc)\n\tlibc.so.6 => /lib/x86_64-linux-gnu/./libc.so.6 (0x7f)\n\t/lib64/ld-linux-x86-64.so.2 (0x7f)\n";
+        let expected = ["/lib/x86_64-linux-gnu/libc.so.6", "/lib64/ld-linux-x86-64.so.2"];
+        let paths = parse_ldd(text).expect("read");
+        assert_eq!(Vec::from_iter(paths.iter().map(|path| path.as_os_str())), expected);
         let error = parse_ldd("\tlibx.so.1 => not found\n").expect_err("a missing library");
         assert!(error.to_string().contains("libx.so.1"), "{error}");
+    }
+
+    #[test]
+    fn the_libraries_are_where_the_loader_of_an_image_searches() {
+        let own = std::env::current_exe().expect("this program");
+        let libraries = libraries(&own).expect("libraries");
+        let directory_of =
+            |name: &str| libraries.iter().find(|path| path.ends_with(name)).expect(name).parent();
+        assert_eq!(directory_of("libgcc_s.so.1"), directory_of("libc.so.6"));
     }
 
     #[test]
