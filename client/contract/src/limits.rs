@@ -66,13 +66,12 @@ pub fn check_key(key: &[u8]) -> Result<(), Code> {
     // Checks eight bytes at a time (SWAR).
     let mut found = 0;
     let mut dot_before = DOT_IN_FRONT;
-    let mut words = key.chunks_exact(8);
-    for word in words.by_ref() {
-        let word = word.try_into().map_or(0, u64::from_le_bytes);
+    let (words, rest) = key.as_chunks::<8>();
+    for word in words {
+        let word = u64::from_le_bytes(*word);
         found |= invalid_bytes(word, dot_before);
         dot_before = bytes_equal(word, b'.') >> 56;
     }
-    let rest = words.remainder();
     if !rest.is_empty() {
         let mut word = [b'-'; 8];
         for (place, byte) in word.iter_mut().zip(rest) {

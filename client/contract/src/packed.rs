@@ -378,9 +378,7 @@ impl PackedNode<'_> {
         header[0] = Code::Success as u8;
         header[1] = flags;
         let numbers = [self.create_index, self.create_time_ms, self.update_index, self.update_time_ms];
-        for (place, number) in header[2..34].chunks_exact_mut(8).zip(numbers) {
-            place.copy_from_slice(&number.to_le_bytes());
-        }
+        header[2..34].copy_from_slice(numbers.map(u64::to_le_bytes).as_flattened());
         header[34..38].copy_from_slice(&self.child_count.to_le_bytes());
         header[38..].copy_from_slice(&(self.value.len() as u32).to_le_bytes());
         out.extend_from_slice(&header);

@@ -17,6 +17,7 @@ use std::sync::{Arc, LazyLock};
 use webpki::KeyUsage;
 
 /// An explicit crypto provider. The process-wide default panics unless a program has exactly one provider.
+#[expect(deprecated, reason = "we use ring: see Cargo.toml")]
 static PROVIDER: LazyLock<Arc<CryptoProvider>> = LazyLock::new(|| {
     use ring::cipher_suite::{
         TLS13_AES_128_GCM_SHA256, TLS13_AES_256_GCM_SHA384, TLS13_CHACHA20_POLY1305_SHA256,

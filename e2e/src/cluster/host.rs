@@ -42,15 +42,16 @@ pub fn program_directory() -> Result<PathBuf> {
     }
 }
 
-/// `target/debug` or `target/release`, where cargo puts programs. Test programs are in its subdirectory `deps`.
+/// `target/debug` or `target/release`, where cargo puts programs. Test programs are below it, in
+/// `build/CRATE/HASH/out`.
 ///
 /// # Errors
 /// When the path of this program is unknown.
 pub fn build_directory() -> Result<PathBuf> {
     let own = std::env::current_exe().context("the path of this program")?;
     let parent = own.parent().context("this program has no directory")?;
-    let in_deps = parent.file_name().is_some_and(|name| name == "deps");
-    Ok(if in_deps { parent.parent().unwrap_or(parent) } else { parent }.to_path_buf())
+    let build = parent.ancestors().nth(3).filter(|build| parent.ends_with("out") && build.ends_with("build"));
+    Ok(build.and_then(Path::parent).unwrap_or(parent).to_path_buf())
 }
 
 /// `target/tmp`, for files that tests create.

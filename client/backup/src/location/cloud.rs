@@ -149,6 +149,7 @@ pub(super) fn open(scheme: &str, bucket: &str, access: &Access) -> Result<Arc<dy
     let endpoint = access.endpoint_for(scheme);
     let is_plain = endpoint.map_or(Ok(false), |endpoint| access.check_endpoint(endpoint))?;
     // This fails only if a provider is already installed.
+    #[expect(deprecated, reason = "we use ring: see Cargo.toml")]
     let _ = rustls::crypto::ring::default_provider().install_default();
     let options = ClientOptions::new().with_allow_http(is_plain).with_timeout(TIMEOUT);
     build(scheme, bucket, endpoint, options, access).map_err(|error| {

@@ -250,7 +250,7 @@ fn latest_follows_a_restore_only_if_the_original_has_ended_with_that_backup() {
             storage.back_up();
         }
         storage.next.groups[0].restored_from =
-            Some(format!("{}/g1", storage.first().name())).filter(|_| hours_later > 0);
+            (hours_later > 0).then(|| format!("{}/g1", storage.first().name()));
         storage.next.cluster_id = "drill".into();
         storage.next.restored_from = Some("c".into());
         storage.next.restored_at = Some(restored_at);

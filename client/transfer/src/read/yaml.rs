@@ -221,8 +221,8 @@ impl Reader<'_> {
             let Some(event) = self.events.next() else { return Ok(Token::End) };
             let (event, span) = event.map_err(|error| invalid(&error))?;
             self.line = span.start.line() as u32;
-            if let Event::Alias(anchor) = event {
-                self.expand(anchor)?;
+            if let Event::Alias { anchor_id, .. } = event {
+                self.expand(anchor_id)?;
             } else if let Some(token) = self.token(&event)? {
                 let Some(anchor) = event.anchor_id() else { return Ok(token) };
                 let tokens = self.collect(token)?;
@@ -240,17 +240,17 @@ impl Reader<'_> {
         }
         let tag = tag.flatten();
         Ok(Some(match event {
-            Event::MappingStart(..) => Token::Map,
-            Event::SequenceStart(..) => Token::List,
-            Event::MappingEnd | Event::SequenceEnd => Token::End,
-            Event::Scalar(text, ..) if tag.as_deref() == Some("binary") => {
+            Event::MappingStart { .. } => Token::Map,
+            Event::SequenceStart { .. } => Token::List,
+            Event::MappingEnd { .. } | Event::SequenceEnd { .. } => Token::End,
+            Event::Scalar { value: text, .. } if tag.as_deref() == Some("binary") => {
                 let decoded = BASE64_STANDARD.decode(text.split_whitespace().collect::<String>());
                 let text =
                     decoded.map_err(|_| Error::at(self.line, "a !!binary value is not valid Base64"))?;
                 Token::Scalar { text, is_plain: false, line: self.line }
             }
-            Event::Scalar(text, style, ..) => {
-                let is_plain = *style == ScalarStyle::Plain && tag.as_deref() != Some("str");
+            Event::Scalar { value: text, style, .. } => {
+                let is_plain = matches!(style, ScalarStyle::Plain { .. }) && tag.as_deref() != Some("str");
                 Token::Scalar { text: text.as_bytes().to_vec(), is_plain, line: self.line }
             }
             _ => return Ok(None),

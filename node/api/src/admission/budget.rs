@@ -79,7 +79,7 @@ impl Budget {
         let account = self.account_of(group);
         self.check_share(account.as_deref(), amount)?;
         let fits = |used: usize| used.checked_add(amount).filter(|sum| *sum <= self.limit);
-        if let Err(used) = self.used.fetch_update(Relaxed, Relaxed, fits) {
+        if let Err(used) = self.used.try_update(Relaxed, Relaxed, fits) {
             let Budget { unit, limit, .. } = &**self;
             let message =
                 format!("this node has {used} {unit} and the call needs {amount} more; the limit is {limit}");

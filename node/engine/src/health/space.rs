@@ -205,7 +205,7 @@ impl DiskMonitor {
     pub(crate) fn with_space_for_copy<T>(&self, bytes: u64, copy: impl FnOnce() -> T) -> Option<T> {
         let limit = self.limits[Limit::Growth as usize].load(Ordering::Relaxed);
         let take = |reserved: u64| (reserved + STATE_COPIES * bytes < limit).then_some(reserved + bytes);
-        self.reserved.fetch_update(Ordering::Relaxed, Ordering::Relaxed, take).ok()?;
+        self.reserved.try_update(Ordering::Relaxed, Ordering::Relaxed, take).ok()?;
         self.copied.fetch_add(bytes, Ordering::Relaxed);
         let result = copy();
         self.take(bytes);
@@ -226,7 +226,7 @@ impl DiskMonitor {
         let promise = |checkpoint_bytes: u64| {
             (is_small || checkpoint_bytes + bytes <= headroom_bytes).then_some(checkpoint_bytes + bytes)
         };
-        self.checkpoint_bytes.fetch_update(Ordering::Relaxed, Ordering::Relaxed, promise).ok()?;
+        self.checkpoint_bytes.try_update(Ordering::Relaxed, Ordering::Relaxed, promise).ok()?;
         Some(CheckpointReservation { monitor: self.clone(), bytes })
     }
 

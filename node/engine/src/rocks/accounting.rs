@@ -216,9 +216,7 @@ impl Rocks {
     /// [`Rocks::keep_garbage`] undoes that.
     pub(crate) fn take_garbage(&self, family: Family) -> bool {
         let take = |bytes| (bytes >= WORTHWHILE_BYTES).then_some(0);
-        self.accounts.garbage[family as usize]
-            .fetch_update(Ordering::Relaxed, Ordering::Relaxed, take)
-            .is_ok()
+        self.accounts.garbage[family as usize].try_update(Ordering::Relaxed, Ordering::Relaxed, take).is_ok()
     }
 
     /// Records that the compaction has not happened, so the garbage is still there.

@@ -162,7 +162,7 @@ impl NodeHistory {
     /// Takes bytes from the reserve. False if it has too few.
     fn reserve(&self, bytes: u64) -> bool {
         let add = |reserved| Some(reserved + bytes).filter(|sum| *sum <= self.reserved_max);
-        let fits = self.reserved.fetch_update(Ordering::Relaxed, Ordering::Relaxed, add).is_ok();
+        let fits = self.reserved.try_update(Ordering::Relaxed, Ordering::Relaxed, add).is_ok();
         if fits {
             self.gauge.add(bytes as i64);
         }

@@ -64,7 +64,7 @@ mod tests {
         let configs = configs.iter().map(|voters| voters.iter().copied().map(NodeId).collect()).collect();
         let members = Membership::new_with_defaults(configs, [NodeId(9)]);
         let report = |&(node, records): &(u64, u64)| {
-            let tally = Some(tally(records)).filter(|_| records > 0);
+            let tally = (records > 0).then(|| tally(records));
             (NodeId(node), TallyReport { tally, is_missed: records == 0, ..TallyReport::default() })
         };
         let reports = tallies.iter().map(report).collect();
