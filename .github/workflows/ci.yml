@@ -35,6 +35,12 @@ jobs:
         uses: mamba-org/setup-micromamba@v2
         with:
           init-shell: none
+      - &toolchains
+        name: Install Node.js, Python and Java
+        run: |
+          micromamba create --yes --prefix "$RUNNER_TEMP/toolchains" --channel conda-forge nodejs=26 python=3.15 openjdk=25 maven=3.10
+          printf '%s\n' "$RUNNER_TEMP"/toolchains/{bin,lib/jvm/bin} >>"$GITHUB_PATH"
+          echo "JAVA_HOME=$RUNNER_TEMP/toolchains/lib/jvm" >>"$GITHUB_ENV"
       - &cache-directory
         name: Create the directory of the cache
         run: sudo install -d -o "$USER" "$XDG_CACHE_HOME"
@@ -43,9 +49,7 @@ jobs:
           path: |
             ~/.cargo/registry
             /mnt/cache/dtkv/rocksdb
-            /mnt/cache/dtkv/target/*/.fingerprint
             /mnt/cache/dtkv/target/*/build
-            /mnt/cache/dtkv/target/*/deps
           key: ${{ github.event_name == 'pull_request' && 'quick' || 'all' }}-${{ hashFiles('Cargo.*', 'rust-toolchain.toml', 'e2e/tools/*') }}
           restore-keys: all-
       - name: Quick run
@@ -99,6 +103,7 @@ jobs:
     steps:
       - *checkout
       - *micromamba
+      - *toolchains
       - *cache-directory
       # Only the runs on main save the cache. Each part builds something else, and the first to end would fill it.
       - uses: actions/cache/restore@v4

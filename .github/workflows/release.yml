@@ -39,6 +39,11 @@ jobs:
       - uses: mamba-org/setup-micromamba@v2
         with:
           init-shell: none
+      - name: Install Python and Java
+        run: |
+          micromamba create --yes --prefix "$RUNNER_TEMP/toolchains" --channel conda-forge python=3.15 openjdk=25 maven=3.10
+          printf '%s\n' "$RUNNER_TEMP"/toolchains/{bin,lib/jvm/bin} >>"$GITHUB_PATH"
+          echo "JAVA_HOME=$RUNNER_TEMP/toolchains/lib/jvm" >>"$GITHUB_ENV"
       - name: Install Rust
         run: rustup toolchain install && rustup component add llvm-tools
       - name: Make the files
@@ -138,7 +143,7 @@ jobs:
         uses: actions/setup-java@v4
         with:
           distribution: temurin
-          java-version: 17
+          java-version: 25
           server-id: release
           server-username: MAVEN_USER
           server-password: MAVEN_PASSWORD

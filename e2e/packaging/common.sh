@@ -46,7 +46,7 @@ require_programs() {
 
 # Makes a virtual environment of Python in a directory.
 make_venv() {
-  python3 -c 'import ensurepip' 2>/dev/null || require_packages python3-venv
+  require_python
   python3 -m venv "$1"
   export PIP_QUIET=1 PIP_DISABLE_PIP_VERSION_CHECK=1
 }
@@ -56,7 +56,7 @@ maven_cache() { echo "$(tool_cache)/languages/maven"; }
 
 # Takes the local repository. The builds are too short for the JVM's optimizing compiler to pay off.
 use_maven() {
-  require_programs default-jdk-headless:javac maven:mvn
+  require_java
   export MAVEN_OPTS="${MAVEN_OPTS:-} -XX:TieredStopAtLevel=1 -XX:+UseSerialGC -Dmaven.repo.local=$1"
 }
 

@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # The tools for the console in node/api/console. They live in ~/.cache/dtkv/console, so the clone needs no node_modules.
-#   e2e/tools/console.sh            installs what the tests named `console` need: Node.js, Chromium and the npm packages
+#   e2e/tools/console.sh            installs what the tests named `console` need: Chromium and the npm packages
 #   e2e/tools/console.sh --check    checks types, lints and formatting, and runs the unit tests; needs no Chromium
 #                                   It also checks the example for Node.js, and so does --format.
 #   e2e/tools/console.sh --format   formats the source and the tests
@@ -9,7 +9,6 @@
 
 cache=$(tool_cache)/console
 tools=$cache/node_modules/.bin
-node_version_min=20
 example=$PWD/client/examples/nodejs
 
 # The tests prefer the headless shell, which not every distribution has.
@@ -24,11 +23,8 @@ install_browser() {
 }
 
 install_programs() {
-  command -v npm >/dev/null || require_packages nodejs npm
+  require_version Node.js 26 node --version
   [[ $1 == --check || $1 == --format ]] || install_browser
-  [ "$(node -p 'parseInt(process.versions.node)')" -ge "$node_version_min" ] ||
-    stop "the tests of the console need Node.js $node_version_min or newer, found $(node --version)" \
-      "install it from https://nodejs.org"
 }
 
 install_tools() {

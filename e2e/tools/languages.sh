@@ -29,19 +29,24 @@ sources() {
 runtime_go() { :; }
 
 runtime_java() {
-  jlink --add-modules java.base,java.logging,java.naming,java.sql,jdk.crypto.ec,jdk.unsupported \
+  jlink --add-modules java.base,java.logging,java.naming,java.sql,jdk.unsupported \
     --no-header-files --no-man-pages --output "$1/jre"
 }
 
 runtime_python() {
-  local standard library
+  local executable standard library
+  executable=$(python3 -c 'import sys; print(sys.executable)')
   standard=$(python3 -c 'import sysconfig; print(sysconfig.get_path("stdlib"))')
   library=$1/lib/$(basename "$standard")
   mkdir -p "$1/bin" "$library"
-  cp -L "$(python3 -c 'import sys; print(sys.executable)')" "$1/bin/python3"
+  cp -L "$executable" "$1/bin/python3"
   # Leaves out large parts of the standard library that no service needs.
   tar -ch -C "$standard" --exclude={__pycache__,'config-*',ensurepip,idlelib,site-packages,test,'*tkinter*'} . |
     tar -x -C "$library"
+  # Some builds of Python bring libraries like OpenSSL, and find them by a relative path.
+  find "$standard/lib-dynload" -name '*.so' -not -name '*tkinter*' -exec ldd "$executable" {} + |
+    awk '$3 ~ /\/\.\.\// { print $3 }' | sort -u |
+    xargs --no-run-if-empty -I{} cp -L {} "$1/lib"
 }
 
 # Each of these makes a project in the current, empty directory. Arguments: the sources, and the bundle.

@@ -46,6 +46,25 @@ require_packages() {
   apt_install "$@" || stop "could not install: $*" "$advice"
 }
 
+# Arguments: the name of a toolchain, the version that is needed, and a command that prints its version. Distributions
+# have older ones, so they are not installed here.
+require_version() {
+  local name=$1 wanted=$2 found
+  found=$("${@:3}" 2>/dev/null | grep -oE '[0-9]+(\.[0-9]+)*' | sed -n 1p) || true
+  printf '%s\n' "$wanted" "$found" | sort --version-sort --check=quiet ||
+    stop "$name $wanted or newer is required, found ${found:-none}" "install it: see Tools in e2e/docs/tests.md"
+}
+
+require_python() {
+  require_version Python 3.15 python3 --version
+  python3 -c 'import ensurepip' 2>/dev/null || require_packages python3-venv
+}
+
+require_java() {
+  require_version JDK 25 javac --version
+  require_version Maven 3.10 mvn --batch-mode --version
+}
+
 # Directory of the programs that the scripts build or download. All clones share it.
 tool_cache() { echo "${XDG_CACHE_HOME:-$HOME/.cache}/dtkv"; }
 

@@ -15,9 +15,8 @@ install_toolchains() {
   command -v git >/dev/null || packages+=(git)
   command -v make >/dev/null || packages+=(make)
   command -v protoc >/dev/null || packages+=(protobuf-compiler)
-  command -v jlink >/dev/null || packages+=(default-jdk-headless)
-  command -v mvn >/dev/null || packages+=(maven)
-  python3 -c 'import ensurepip' 2>/dev/null || packages+=(python3-venv)
   [ "${#packages[@]}" = 0 ] || require_packages "${packages[@]}"
+  require_python
+  require_java
   install_go
 }

@@ -1,4 +1,4 @@
-// DtKV over HTTP for Node.js 20.3 or later, without dependencies. Copy this file into your project.
+// DtKV over HTTP for Node.js 26 or later, without dependencies. Copy this file into your project.
 
 import { randomUUID } from "node:crypto";
 import { readFile } from "node:fs/promises";
