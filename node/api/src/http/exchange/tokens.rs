@@ -12,12 +12,21 @@ use dtkv_node_base::disk_format::FORMAT_ANNOTATIONS;
 use dtkv_node_base::ids::NodeId;
 use dtkv_node_net::transport::Feature;
 use dtkv_text::url_token;
+use percent_encoding::{CONTROLS, utf8_percent_encode};
 
 /// By default, nginx has 4 KiB for all headers of a response, and answers 502 beyond that.
 const HEADER_BYTES_MAX: usize = 3_000;
 
 pub fn fits_header(value: &str) -> bool {
     value.len() <= HEADER_BYTES_MAX
+}
+
+/// A link with the same query, but for the position. Callers may send UTF-8 unencoded, and a header takes only ASCII.
+fn next_link(query: &str, next: &str) -> String {
+    let is_kept =
+        |pair: &&str| !["", AFTER.name, SKIP.name].contains(&pair.split('=').next().unwrap_or_default());
+    let kept: String = query.split('&').filter(is_kept).flat_map(|pair| [pair, "&"]).collect();
+    format!("<?{}after={next}>; rel=\"next\"", utf8_percent_encode(&kept, CONTROLS))
 }
 
 impl Exchange {
@@ -65,11 +74,7 @@ impl Exchange {
 
     /// The `Link` header for the next page, unless it is too long together with the header of a cursor.
     pub fn link(&self, next: &str, cursor_bytes: usize) -> Option<String> {
-        let is_kept =
-            |pair: &&str| !["", AFTER.name, SKIP.name].contains(&pair.split('=').next().unwrap_or_default());
-        let kept = self.head.uri.query().unwrap_or_default().split('&').filter(is_kept);
-        let link =
-            format!("<?{}after={next}>; rel=\"next\"", kept.flat_map(|pair| [pair, "&"]).collect::<String>());
+        let link = next_link(self.head.uri.query().unwrap_or_default(), next);
         (link.len() + cursor_bytes <= HEADER_BYTES_MAX).then_some(link)
     }
 
@@ -79,5 +84,16 @@ impl Exchange {
         let to_error = || "<?after=.see.body>; rel=\"next\"".to_owned();
         let cursor_bytes = page.headers().get("dtkv-cursor").map_or(0, |cursor| cursor.len());
         page.with_optional("link", next.map(|next| self.link(next, cursor_bytes).unwrap_or_else(to_error)))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_query_with_unencoded_utf_8_keeps_its_link() {
+        let page = Response::default().with("link", next_link("search=é%20a&after=old&limit=2", "new"));
+        assert_eq!(page.headers()["link"], "<?search=%C3%A9%20a&limit=2&after=new>; rel=\"next\"");
     }
 }
