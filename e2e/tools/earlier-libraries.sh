@@ -28,6 +28,8 @@ harmless=(
   '^dtkv\._(blocking\.(Cache|Store)|watches\.Follower)\.__init__: '
   # Messages of protobuf take only keywords.
   '^dtkv\.v1\..*\.__init__: Positional parameter was moved'
+  # The type hints had this name for the field `self`, though no call could use it. Now it names the message.
+  '^dtkv\.v1\.admin_pb2\.NodeStatus\.__init__: Parameter is now required: .* self_: '
   # These methods were made by a function.
   '^dtkv\._blocking\.(Cache\.snapshots|Store\.cache): .*: attribute -> function$'
   # The messages are now generated for the oldest protobuf. In the newest, their base class extends the earlier one.
@@ -44,7 +46,8 @@ build_libraries() {
   mkdir -p "$new"/{go,java,python} "$home/libraries-source"
   git archive "$commit" LICENSE client/{contract/proto,examples,go,java,python} | tar -xm -C "$home/libraries-source"
   for language in go java python; do
-    make --silent -C "$earlier/$language" bundle OUT="$new/$language"
+    # The generator that those releases pin has no build for today's Python. A bundle installs it, but never runs it.
+    make --silent -C "$earlier/$language" bundle OUT="$new/$language" GENERATOR=grpcio-tools
   done
   cp -R "$today/java/jre" "$new/java"
   cp -R "$today"/python/{bin,lib} "$new/python"
@@ -68,7 +71,7 @@ programs_go() {
 programs_java() {
   cp -R "$today/java" "$1"
   rm "$1/lib/programs.jar"
-  javac -J-XX:TieredStopAtLevel=1 --release 17 -Xlint:all -Werror -cp "$1/lib/*" -d "$work/classes" \
+  javac -J-XX:TieredStopAtLevel=1 --release 25 -Xlint:all -Werror -cp "$1/lib/*" -d "$work/classes" \
     "$earlier"/examples/java/src/main/java/example/*.java "$earlier"/java/src/test/java/driver/*.java
   cp "$home/libraries/java/lib/programs.jar" "$1/lib"
 }
