@@ -1,5 +1,5 @@
 # shellcheck shell=bash disable=SC2034 # e2e/test uses the variables
-# The parts of `e2e/test --long`. Each is sized for an hour at most on two cores, by the estimates in e2e/docs/tests.md.
+# The parts of `e2e/test --long`. Each is sized for an hour at most on two cores, by the times in e2e/docs/tests.md.
 # e2e/test sources this file.
 
 needs_of_all="rust console simulation tests clusters libraries kubernetes"
