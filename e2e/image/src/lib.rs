@@ -4,6 +4,7 @@
 //! reproducible, so two images with the same digest have the same content.
 
 mod archive;
+mod cpp_runtime;
 mod debian;
 mod directory;
 mod layer;

@@ -1,6 +1,7 @@
 //! The software bill of materials: the crates and libraries in an image, in CycloneDX format.
 
 use super::archive::digest;
+use super::cpp_runtime;
 use super::debian::{Distribution, Package};
 use anyhow::{Context, Result, ensure};
 use serde_json::{Value, json};
@@ -20,7 +21,13 @@ type Graph = BTreeMap<Crate, Vec<Crate>>;
 /// # Errors
 /// When the workspace has no such program, or cargo fails.
 pub fn bill(title: &str, version: &str, programs: &[&str], libraries: &[PathBuf]) -> Result<Value> {
-    let mut components: Vec<Value> = crates(programs)?.iter().map(Crate::component).collect();
+    let crates = crates(programs)?;
+    let mut components: Vec<Value> = crates.iter().map(Crate::component).collect();
+    let has_cpp = crates.iter().any(|it| it.name == "librocksdb-sys");
+    let has_shared_runtime = libraries.iter().any(|path| path.ends_with("libstdc++.so.6"));
+    if has_cpp && !has_shared_runtime {
+        components.extend(cpp_runtime::component()?);
+    }
     components.extend(of_libraries(libraries)?);
     Ok(json!({
         "bomFormat": "CycloneDX", "specVersion": "1.6", "version": 1,
@@ -205,6 +212,25 @@ mod tests {
         }
         let error = super::bill("x", "1", &["no-such"], &[]).expect_err("no such program");
         assert!(error.to_string().contains("no-such"), "{error}");
+    }
+
+    #[test]
+    fn the_bill_names_the_cpp_runtime_that_a_program_contains() {
+        let version_of_runtime = |program: &str, libraries: &[PathBuf]| {
+            let bill = bill("x", "1", &[program], libraries).expect("a bill");
+            let components = bill["components"].as_array().expect("components");
+            let runtime = components.iter().find(|it| it["name"] == "libstdc++")?;
+            Some(runtime["version"].as_str().expect("a version").to_owned())
+        };
+        let version = version_of_runtime("dtkv-node", &[]).expect("the runtime of RocksDB");
+        let numbers: Result<Vec<u32>, _> = version.split('.').map(str::parse).collect();
+        assert_eq!(numbers.expect("numbers").len(), 3, "{version}");
+        assert_eq!(version_of_runtime("dtkv-operator", &[]), None, "the operator has no C++");
+
+        let directory = tempfile::tempdir().expect("a directory");
+        let shared = directory.path().join("libstdc++.so.6");
+        std::fs::write(&shared, "").expect("written");
+        assert_eq!(version_of_runtime("dtkv-node", &[shared]), None, "this node loads its runtime");
     }
 
     #[test]
