@@ -416,11 +416,8 @@ impl Managed {
     /// When this is an existing cluster of the user, or an image cannot be built.
     pub async fn without_definitions(namespace: Namespace, name: &str) -> Result<Managed> {
         let cluster = namespace.cluster();
-        ensure!(cluster.is_ours(), "the definitions in an existing cluster must not be deleted");
         let image = cluster.image(Kind::Node).await?;
-        let mut delete = vec!["delete", "crd", "--ignore-not-found", "--timeout=120s"];
-        delete.extend(DEFINITIONS);
-        namespace.kubectl(&delete).await?;
+        cluster.delete_definitions().await?;
         Ok(Managed { namespace, writer: WRITER, name: name.to_owned(), image })
     }
 

@@ -1,11 +1,12 @@
 //! Prepares a cluster for tests, once: loads the images of this workspace and installs the CRDs.
 
-use super::managed::{DEFINITIONS, workspace};
+use super::managed::{DEFINITIONS, LONG, workspace};
 use super::shared::Kubernetes;
 use super::tools;
+use crate::checker::wait::poll_slowly;
 use crate::cluster::host;
 use crate::image::{Kind, Recipe};
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, ensure};
 use futures::future::try_join_all;
 use tokio::sync::{Mutex, OnceCell};
 
@@ -66,6 +67,33 @@ impl Kubernetes {
         self.run("kubectl", &["apply", "--server-side", "-f", "-"], &text).await?.success()?;
         let wait = ["wait", "--for=condition=Established", "--timeout=60s", "crd", "dtkvclusters.dtkv.dev"];
         self.run("kubectl", &wait, "").await?.success().map(drop)
+    }
+
+    /// Deletes the CRDs, and with them all custom resources in the cluster.
+    ///
+    /// # Errors
+    /// When this is an existing cluster of the user, or a CRD remains.
+    pub async fn delete_definitions(&self) -> Result<()> {
+        ensure!(self.is_ours(), "the definitions in an existing cluster must not be deleted");
+        let get = [&["get", "crd", "--ignore-not-found", "--output=name"], &DEFINITIONS[..]].concat();
+        let present = self.run("kubectl", &get, "").await?.success()?;
+        for definition in DEFINITIONS {
+            if present.contains(definition) {
+                self.wait_for_watch_cache(definition).await?;
+            }
+        }
+        let delete = [&["delete", "crd", "--ignore-not-found", "--timeout=120s"], &DEFINITIONS[..]].concat();
+        self.run("kubectl", &delete, "").await?.success().map(drop)
+    }
+
+    /// The API server fills the watch cache of a new CRD on its first use. If that use is the deletion, the finalizer's
+    /// listing fails with "storage is (re)initializing", and Kubernetes 1.34 may not retry it for minutes.
+    async fn wait_for_watch_cache(&self, definition: &str) -> Result<()> {
+        let (plural, group) = definition.split_once('.').context("the name of a CRD lacks its group")?;
+        // A plain `kubectl get` asks for pages, which the server reads from etcd while the cache is not ready.
+        let path = format!("/apis/{group}/{}/{plural}", dtkv_crds::VERSION);
+        let list = async || self.run("kubectl", &["get", "--raw", &path], "").await?.success().map(drop);
+        poll_slowly(&format!("{definition} can be listed"), LONG, list).await
     }
 
     /// Returns the full name of an image. The first call builds the image and loads it into all nodes; an existing

@@ -4,7 +4,7 @@
 use anyhow::{Context, Result, ensure};
 use dtkv_crds::DtKvCluster;
 use dtkv_e2e::checker::wait::{poll_slowly, wait_until};
-use dtkv_e2e::kubernetes::managed::{DEFINITIONS, LONG, Managed};
+use dtkv_e2e::kubernetes::managed::{LONG, Managed};
 use dtkv_e2e::kubernetes::{Kubernetes, Namespace};
 use kube::api::PostParams;
 use kube::{Api, ResourceExt};
@@ -46,7 +46,7 @@ async fn clusters_are_reconciled_soon_after_definitions_or_permissions_are_resto
     let process = operator(&managed).await?;
     let log = async || managed.namespace.pod_log(&process, false).await;
 
-    managed.namespace.kubectl(&[&["delete", "crd"], &DEFINITIONS[..]].concat()).await?;
+    managed.namespace.cluster().delete_definitions().await?;
     let is_noticed = async || Ok(log().await?.contains("cannot read clusters").then_some(()));
     poll_slowly("the operator misses the definitions", LONG, is_noticed).await?;
     managed.helm("upgrade", &["--set", &watched]).await?;
