@@ -47,8 +47,9 @@ impl Teams {
             .namespace
             .kubectl(&["delete", "pod", &self.store.pod(first), &self.store.pod(second)])
             .await?;
-        let is_stopped = async || Ok(self.shards_of(&self.bank, third).await?[shard]["leader"].is_null());
-        poll_slowly("the shard has no leader", LONG, is_stopped).await?;
+        // The shard may still have a leader, because one that reaches no other voter has no reason to resign.
+        let is_stopped = async || Ok(self.shards_of(&self.bank, third).await?[shard]["has_quorum"] == false);
+        poll_slowly("the shard has no quorum", LONG, is_stopped).await?;
         Ok(third)
     }
 }
