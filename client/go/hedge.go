@@ -8,7 +8,19 @@ import (
 	"google.golang.org/protobuf/proto"
 )
 
-const hedgeDelay = time.Second
+const (
+	hedgeDelay = time.Second
+	// This close to its deadline, a renewal has few hedges left, and all of them could reach the node that hangs. So
+	// each is sent twice.
+	doublingTime = 5 * time.Second
+	// A client with this many open streams doubles no hedge. If its link is slow, the copies would take the streams
+	// that other renewals need.
+	doublingStreamsMax = 24
+)
+
+func isHedgeDoubled(timeLeft time.Duration, openStreams int) bool {
+	return timeLeft <= doublingTime && openStreams < doublingStreamsMax
+}
 
 // hedger sends renewals as hedged requests. A proxy may choose a node for each call, and a TTL has time for only two
 // attempts in a row, so one hanging node would often cost a lock.
@@ -47,7 +59,7 @@ func (h *hedger) call(ctx context.Context, r route, o op, method string, request
 	}
 	err := r.retry(ctx, o, request, nil, func(attemptCtx context.Context, timeout time.Duration) *Error {
 		// A hedge uses the call's context, so it outlives the attempt that started it.
-		stop := h.start(func() { send(ctx, timeout) })
+		stop := h.start(ctx, r.client.links, func() { send(ctx, timeout) })
 		defer stop()
 		return send(attemptCtx, timeout)
 	})
@@ -63,11 +75,16 @@ func (h *hedger) call(ctx context.Context, r route, o op, method string, request
 	return winner.sent, o.check(response.GetCode())
 }
 
-// start runs hedge once a second, each time in a new goroutine, until stop is called or a node is overloaded.
-func (h *hedger) start(hedge func()) (stop func()) {
-	ctx, stop := context.WithCancel(context.Background())
+// start runs hedge once a second, each time in a new goroutine, until stop is called or a node is overloaded. Near the
+// deadline of ctx, it may run two at a time.
+func (h *hedger) start(ctx context.Context, ls *links, hedge func()) (stop func()) {
+	deadline, hasDeadline := ctx.Deadline()
+	ctx, stop = context.WithCancel(ctx)
 	go func() {
 		for sleep(ctx, hedgeDelay) && !h.isOverloaded.Load() {
+			if hasDeadline && isHedgeDoubled(time.Until(deadline), ls.openStreams()) {
+				go hedge()
+			}
 			go hedge()
 		}
 	}()

@@ -72,6 +72,17 @@ func newLinks(config Config) (*links, error) {
 	return ls, ls.readCredentials()
 }
 
+// openStreams counts the calls and watches on all links.
+func (ls *links) openStreams() int {
+	ls.mu.Lock()
+	defer ls.mu.Unlock()
+	streams := 0
+	for l := range ls.open {
+		streams += l.users
+	}
+	return streams
+}
+
 func (ls *links) readCredentials() error {
 	ls.readAt = time.Now()
 	next, config, err := ls.secrets.renew(ls.config)

@@ -1,7 +1,10 @@
 package dtkv
 
 import (
+	"context"
+	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"google.golang.org/grpc/codes"
@@ -52,6 +55,23 @@ func TestSlowRenewalStillCountsBesideItsHedge(t *testing.T) {
 	slow.answer(&pb.LockResponse{})
 	awaitRenewed(t, l, began)
 	equal(t, l.term.sent.Load().Before(arrived), true)
+}
+
+func TestHedgeIsSentTwiceNearTheDeadlineUnlessManyStreamsAreOpen(t *testing.T) {
+	for streams, hedgesInFiveSeconds := range map[int]int32{23: 10, 24: 5} {
+		synctest.Test(t, func(t *testing.T) {
+			ctx, cancel := context.WithTimeout(t.Context(), 7500*time.Millisecond)
+			defer cancel()
+			ls := &links{open: map[*link]bool{{users: 20}: true, {users: streams - 20}: true}}
+			var hedges atomic.Int32
+			stop := new(hedger).start(ctx, ls, func() { hedges.Add(1) })
+			defer stop()
+			time.Sleep(2500 * time.Millisecond)
+			equal(t, hedges.Swap(0), 2)
+			<-ctx.Done()
+			equal(t, hedges.Load(), hedgesInFiveSeconds)
+		})
+	}
 }
 
 func TestRenewalIsNotHedgedAfterOverload(t *testing.T) {

@@ -141,6 +141,17 @@ class HedgingTest(FakeNodeTest):
     async def test_an_overloaded_node_gets_no_further_hedge(self) -> None:
         self.assertEqual(await self.count_attempts(None, rpc_error(OVERLOADED)), 2)
 
+    async def test_a_hedge_is_sent_twice_near_the_deadline(self) -> None:
+        self.enterContext(mock.patch("dtkv._hedging.DOUBLING_SECONDS", 600))
+        overloaded = rpc_error(OVERLOADED)
+        self.assertEqual(await self.count_attempts(None, overloaded, overloaded), 3)
+
+    async def test_a_hedge_is_sent_once_if_many_streams_are_open(self) -> None:
+        self.enterContext(mock.patch("dtkv._hedging.DOUBLING_SECONDS", 600))
+        self.enterContext(mock.patch("dtkv._hedging.DOUBLING_STREAMS_MAX", 1))
+        overloaded = rpc_error(OVERLOADED)
+        self.assertEqual(await self.count_attempts(None, overloaded, overloaded), 2)
+
     async def test_the_retry_after_an_overload_is_not_hedged(self) -> None:
         self.assertEqual(await self.count_attempts(rpc_error(OVERLOADED), None), 2)
 

@@ -74,6 +74,7 @@ class Connection:
         self._dials: dict[asyncio.Task[None], float] = {}
         """The pending dials, with their start times."""
         self._last_dialed: Address | None = None
+        self._waiting_attempts = 0
         self._adding_link = asyncio.Lock()
         self._searches_from = -math.inf
         self._known_methods = set(RENEWALS)
@@ -91,6 +92,11 @@ class Connection:
     @property
     def searches_max(self) -> int:
         return self._dialer.count + EXTRA_SEARCHES
+
+    @property
+    def open_streams(self) -> int:
+        """The calls and watches on all links, and those that wait for one."""
+        return self._waiting_attempts + sum(link.users for link in self._links)
 
     def for_child(self) -> Connection:
         """A new connection to the same cluster."""
@@ -116,7 +122,11 @@ class Connection:
         self, method: str, timeout: float, is_last: bool = False, is_watch: bool = False
     ) -> AsyncIterator[Link]:
         """Lends a link, and turns `RpcError` into `FailedAttempt`. A last attempt ends at the deadline."""
-        link = await self._choose(timeout, is_watch)
+        self._waiting_attempts += 1
+        try:
+            link = await self._choose(timeout, is_watch)
+        finally:
+            self._waiting_attempts -= 1
         link.users += 1
         link.watches += is_watch
         try:

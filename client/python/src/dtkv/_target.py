@@ -124,7 +124,7 @@ class Target:
                 on_failure()
             return response
 
-        return await retries.run(partial(hedged, attempt, retries))
+        return await retries.run(partial(hedged, attempt, retries, self.connection))
 
     async def describe_keyspace(self) -> Keyspace:
         """Any node answers this from memory."""

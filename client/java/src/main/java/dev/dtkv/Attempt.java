@@ -83,6 +83,8 @@ final class Attempt<Q, R> extends ClientCall.Listener<R> {
       started.sendMessage(request);
       started.halfClose();
     });
+    connection.openStreams.incrementAndGet();
+    ended.whenComplete((failure, error) -> connection.openStreams.decrementAndGet());
   }
 
   void requestNext() {

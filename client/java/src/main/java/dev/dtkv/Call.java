@@ -90,7 +90,7 @@ final class Call {
     private final MethodDescriptor<Q, R> method;
     private final Kind kind;
     private final Function<Boolean, Q> request;
-    private final Hedging hedging = new Hedging(this::isWanted, () -> transmit(Math.min(ATTEMPT_MS_MAX, timeLeft())));
+    private final Hedging hedging = new Hedging(this::isWanted, this::isHedgeDoubled, this::sendHedge);
     private final AtomicBoolean hasSent = new AtomicBoolean();
     private long attemptTimeout = Math.max(ATTEMPT_MS_MIN, Math.min(ATTEMPT_MS_MAX, timeout / 3));
     private int failures;
@@ -143,6 +143,14 @@ final class Call {
           connection, connection.link(), method, response -> result.complete(new Answer<>(response, sentAt, isRetry)));
       attempt.send(request.apply(isUnknown), headers, CallOptions.DEFAULT.withDeadlineAfter(limit, MILLISECONDS));
       return attempt;
+    }
+
+    private Attempt<Q, R> sendHedge() {
+      return transmit(Math.min(ATTEMPT_MS_MAX, timeLeft()));
+    }
+
+    private boolean isHedgeDoubled() {
+      return Hedging.isDoubled(timeLeft(), connection.openStreams.get());
     }
 
     private boolean isWanted() {

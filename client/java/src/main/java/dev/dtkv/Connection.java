@@ -12,6 +12,7 @@ import java.util.List;
 import java.util.Set;
 import java.util.concurrent.CopyOnWriteArraySet;
 import java.util.concurrent.ThreadLocalRandom;
+import java.util.concurrent.atomic.AtomicInteger;
 import java.util.concurrent.atomic.AtomicReference;
 import java.util.function.Consumer;
 
@@ -26,6 +27,8 @@ final class Connection {
   final boolean gzip;
   final List<Address> addresses;
   final AtomicReference<String> clusterId = new AtomicReference<>();
+  /** The calls and watches on all links. */
+  final AtomicInteger openStreams = new AtomicInteger();
   /**
    * The methods that the nodes are known to have: those that have succeeded, and the renewals, which every release has.
    * For these, UNIMPLEMENTED is transient: it is the 404 of a proxy that has no routes yet.

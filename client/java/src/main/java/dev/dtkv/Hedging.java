@@ -12,14 +12,30 @@ import java.util.function.Supplier;
  */
 final class Hedging {
   private static final long INTERVAL_MS = 1_000;
+  /**
+   * This close to its deadline, a renewal has few hedges left, and all of them could reach the node that hangs. So each
+   * is sent twice.
+   */
+  private static final long DOUBLING_MS = 5_000;
+  /**
+   * A client with this many open streams doubles no hedge. If its link is slow, the copies would take the streams that
+   * other renewals need.
+   */
+  private static final int DOUBLING_STREAMS_MAX = 24;
 
   private final BooleanSupplier isWanted;
+  private final BooleanSupplier isDoubled;
   private final Supplier<Attempt<?, ?>> sendCopy;
   private volatile boolean isOverloaded;
 
-  Hedging(BooleanSupplier isWanted, Supplier<Attempt<?, ?>> sendCopy) {
+  Hedging(BooleanSupplier isWanted, BooleanSupplier isDoubled, Supplier<Attempt<?, ?>> sendCopy) {
     this.isWanted = isWanted;
+    this.isDoubled = isDoubled;
     this.sendCopy = sendCopy;
+  }
+
+  static boolean isDoubled(long timeLeft, int openStreams) {
+    return timeLeft <= DOUBLING_MS && openStreams < DOUBLING_STREAMS_MAX;
   }
 
   /** Hedges an attempt until it ends, or until its retry is due. */
@@ -39,6 +55,9 @@ final class Hedging {
       return;
     }
     schedule(ended, deadline);
+    if (isDoubled.getAsBoolean()) {
+      sendCopy.get().ended.thenAccept(this::observe);
+    }
     sendCopy.get().ended.thenAccept(this::observe);
   }
 

@@ -25,6 +25,7 @@ import java.time.Duration;
 import java.util.concurrent.BlockingQueue;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.LinkedBlockingQueue;
+import java.util.concurrent.Semaphore;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.Timeout;
 
@@ -103,6 +104,37 @@ class ProxyTest extends WithFakeNode {
     waitUntil(() -> renewal.isDone() || !locks.isEmpty());
     assertTrue(renewal.isDone() && Tasks.await(renewal).sentAt() <= arrivedAt);
     assertNull(locks.poll(LONGER_THAN_A_HEDGE_MS, MILLISECONDS));
+  }
+
+  @Test
+  void doubledHedgeSendsTwoCopies() throws InterruptedException {
+    var silent = new Attempt<>(client.connection, client.connection.link(), KvGrpc.getUpdateTtlMethod(), answer -> {});
+    var copies = new Semaphore(0);
+    var hedging = new Hedging(() -> true, () -> true, () -> {
+      copies.release();
+      return silent;
+    });
+    // This leaves time for only one hedge.
+    hedging.cover(silent, 1_999);
+    assertTrue(copies.tryAcquire(2, 30_000, MILLISECONDS));
+  }
+
+  @Test
+  void hedgeIsDoubledNearTheDeadlineUnlessManyStreamsAreOpen() {
+    assertTrue(Hedging.isDoubled(5_000, 23));
+    assertFalse(Hedging.isDoubled(5_001, 23));
+    assertFalse(Hedging.isDoubled(5_000, 24));
+  }
+
+  @Test
+  void streamCountsAsOpenUntilItEnds() throws InterruptedException {
+    var openStreams = client.connection.openStreams;
+    waitUntil(() -> openStreams.get() == 0);
+    client.group(1).async().put("key", "value");
+    var write = writes.take();
+    waitUntil(() -> openStreams.get() == 1);
+    reply(write, WRITTEN);
+    waitUntil(() -> openStreams.get() == 0);
   }
 
   @Test
