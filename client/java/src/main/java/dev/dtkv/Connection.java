@@ -54,6 +54,7 @@ final class Connection {
     this.source = source;
     this.gzip = gzip;
     this.customizer = customizer;
+    GrpcVersions.mismatch(GrpcVersions.JARS).ifPresent(warning -> Tasks.LOG.log(Level.WARNING, warning));
     try {
       var credentials = source.read(Credentials.NONE);
       credentials.check(addresses);
