@@ -19,7 +19,7 @@ japicmp_version=1.1.0
 copy_dependencies=org.apache.maven.plugins:maven-dependency-plugin:3.11.0:copy-dependencies
 griffe=griffe==2.4.1
 
-# Lines of those tools that break no program.
+# Lines of those tools that break no program on a supported toolchain.
 harmless=(
   '^- Version: value changed'
   # gRPC adds each new call to the interface of its generated client, which programs only use.
@@ -35,6 +35,8 @@ harmless=(
   # The messages are now generated for the oldest protobuf. In the newest, their base class extends the earlier one.
   'MODIFIED SUPERCLASS: .* \(<- com\.google\.protobuf\.Generated(Message|File)\)$'
   'MODIFIED CLASS: PUBLIC FINAL dev\.dtkv\.v1\.\S+ +\(\w+ \w+\)$'
+  # The library now needs Java 25 instead of 17, as the "To do" list for upgrades says.
+  'CLASS FILE FORMAT VERSION: 69\.0 <- 61\.0$'
   # The rest of japicmp's report.
   '^(Comparing \w+ compatibility of .*|No changes\.|\s*=== +CLASS FILE FORMAT VERSION: .*)?$'
 )
