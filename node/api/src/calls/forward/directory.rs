@@ -118,15 +118,15 @@ impl PeerClient {
         let mut replicas = Vec::new();
         let mut others = Vec::new();
         let mut obstacle = None;
-        let mut last_resort = None;
+        let mut direct = None;
         while let Some((node, answer)) = answers.next().await {
             match answer {
                 Ok(state) if state.ready && state.leader_id == node.0 => {
-                    let found = GroupLocation { leader: Some(node), replica: node, path: Some(vec![node]) };
+                    let path = Some(vec![node]);
                     if self.transport.can_forward(node) {
-                        return Ok(found);
+                        return Ok(GroupLocation { leader: Some(node), replica: node, path });
                     }
-                    last_resort = Some(found);
+                    direct = path;
                 }
                 Ok(state) => replicas.push((node, state)),
                 Err(failure) if failure.reason == Reason::GroupNotFound => others.push(node),
@@ -134,15 +134,15 @@ impl PeerClient {
                 Err(failure) => obstacle = Some(failure.message),
             }
         }
-        if obstacle.is_some() || last_resort.is_some() {
+        if obstacle.is_some() || direct.is_some() {
             let me = self.store.node_id();
             let with_replica: Vec<_> =
                 replicas.iter().map(|(node, _)| *node).filter(|node| *node != me).collect();
             others.retain(|node| *node != me);
             others.truncate(OTHERS_ASKED_MAX);
             let candidates = if with_replica.is_empty() && askers.is_empty() { others } else { with_replica };
-            let path = self.ask_for_path(group, candidates, askers).await;
-            if let Some(found) = path.and_then(GroupLocation::along).or(last_resort) {
+            let path = self.find_path(group, candidates, direct, askers).await;
+            if let Some(found) = path.and_then(GroupLocation::along) {
                 return Ok(found);
             }
         }

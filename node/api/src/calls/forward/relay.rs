@@ -55,9 +55,21 @@ impl PeerClient {
         self.transport.can_forward(node) || !self.directory.relays(node).is_empty()
     }
 
+    /// The best path to the leader: through one of the `candidates`, or else `direct`, whose lane is avoided. `askers` are
+    /// the nodes whose search has led here.
+    pub(super) async fn find_path(
+        &self,
+        group: GroupId,
+        candidates: Vec<NodeId>,
+        direct: Option<Vec<NodeId>>,
+        askers: &[NodeId],
+    ) -> Option<Vec<NodeId>> {
+        let can_forward = |node: &NodeId| self.transport.can_forward(*node);
+        best_path(candidates, can_forward, direct, |nodes| self.ask_for_path(group, nodes, askers)).await
+    }
+
     /// Asks the `candidates` for a path to the leader. Returns the first answer: its relays, and then the leader.
-    /// `askers` are the nodes whose search has led here.
-    pub(super) async fn ask_for_path(
+    async fn ask_for_path(
         &self,
         group: GroupId,
         mut candidates: Vec<NodeId>,
@@ -65,7 +77,7 @@ impl PeerClient {
     ) -> Option<Vec<NodeId>> {
         let relays_left = RELAYS_MAX.checked_sub(askers.len()).filter(|left| *left > 0)?;
         let askers = [askers, &[self.store.node_id()]].concat();
-        candidates.retain(|node| !askers.contains(node) && self.transport.can_forward(*node));
+        candidates.retain(|node| !askers.contains(node));
         // Each relay may have to wait for a peer that does not answer.
         let timeout = self.transport.options().connect_timeout * (relays_left as u32 + 1);
         let question = &Nodes::of(&askers);
@@ -106,7 +118,10 @@ impl PeerClient {
                 return direct;
             }
         }
-        self.ask_for_path(group, replica.voter_nodes(), askers).await.or(direct)
+        let mut voters = replica.voter_nodes();
+        // A leader behind an avoided lane may hang. Waiting for it a second time would delay the failover.
+        voters.retain(|node| replica.leader() != Some(*node) || self.transport.can_forward(*node));
+        self.find_path(group, voters, direct, askers).await
     }
 
     /// Sends a peer's call to the next node on its path. The node where it entered checks, audits and retries it.
@@ -120,6 +135,21 @@ impl PeerClient {
         let forwarder = self.forwarder_for(next, &call, (!is_watch(&call)).then_some(write));
         send_to_next(forwarder, group, call, true, deadline).await
     }
+}
+
+/// Prefers relays with a usable lane, then the `direct` path, and then relays whose lane is avoided. A lane remembers a
+/// stall long after its cause may have passed, so it must still serve if there is no other way.
+async fn best_path<F: Future<Output = Option<Vec<NodeId>>>>(
+    candidates: Vec<NodeId>,
+    can_forward: impl Fn(&NodeId) -> bool,
+    direct: Option<Vec<NodeId>>,
+    ask: impl Fn(Vec<NodeId>) -> F,
+) -> Option<Vec<NodeId>> {
+    let (usable, avoided) = candidates.into_iter().partition(can_forward);
+    if let Some(path) = ask(usable).await.or(direct) {
+        return Some(path);
+    }
+    ask(avoided).await
 }
 
 fn is_watch(call: &pb::ForwardedCall) -> bool {
@@ -153,6 +183,7 @@ fn next_step(mut call: pb::ForwardedCall) -> Result<(NodeId, pb::ForwardedCall),
 #[cfg(test)]
 mod tests {
     use super::*;
+    use futures::FutureExt;
 
     fn call(onward: &[u64]) -> pb::ForwardedCall {
         pb::ForwardedCall {
@@ -186,6 +217,22 @@ mod tests {
         assert_eq!(propagate_timeout(&mut put, second), second);
         assert_eq!(propagate_timeout(&mut watch, second), 2 * second);
         assert!(put.timeout_us < 1_000_000 && watch.timeout_us == 1_000_000);
+    }
+
+    #[test]
+    fn a_relay_behind_an_avoided_lane_is_the_last_resort() {
+        let [usable, avoided, leader] = [1, 2, 3].map(NodeId);
+        let path = |with_path: &[NodeId], direct| {
+            let ask = |nodes: Vec<NodeId>| {
+                let relay = nodes.into_iter().find(|node| with_path.contains(node));
+                std::future::ready(relay.map(|relay| vec![relay, leader]))
+            };
+            best_path(vec![avoided, usable], |node| *node == usable, direct, ask).now_or_never().unwrap()
+        };
+        assert_eq!(path(&[usable, avoided], Some(vec![leader])), Some(vec![usable, leader]));
+        assert_eq!(path(&[avoided], Some(vec![leader])), Some(vec![leader]));
+        assert_eq!(path(&[avoided], None), Some(vec![avoided, leader]));
+        assert_eq!(path(&[], None), None);
     }
 
     #[test]
