@@ -9,18 +9,23 @@ use crate::trace::{self, conditions};
 /// More keys than a checkpoint writes in one piece.
 const KEYS: usize = 100;
 const VALUE_BYTES: usize = 1_000;
+const BATCH_BYTES: usize = KEYS * VALUE_BYTES;
 const PAUSE: Ms = 500;
 
 pub(super) async fn run(program: Program, group: u32) {
-    let group = program.group_handle(group);
-    let probes = &program.records.probes;
+    let records = &program.records;
+    let probes = &records.probes;
     let value = vec![b's'; VALUE_BYTES];
     while time::now() < WORK_END {
         time::sleep(PAUSE).await;
         if time::now() < probes.borrow().steady_until || probes.borrow().steady_since.is_some() {
             probes.borrow_mut().steady_since.get_or_insert(time::now());
             let items = (0..KEYS).map(|key| (format!("steady{key}"), &value));
-            if trace_failure("a steady write", group.batch_put(items).await).is_ok() {
+            // On a narrow link, the default timeout could end each write just before its answer.
+            let transfer = records.backlog.get() + program.setup().links.allowance(BATCH_BYTES as u64);
+            let group = program.group_handle(group).waiting_longer(transfer);
+            let written = records.with_backlog(BATCH_BYTES, 1, group.batch_put(items)).await;
+            if trace_failure("a steady write", written).is_ok() {
                 trace::count(conditions::STEADY_WRITE);
                 probes.borrow_mut().steady_since = None;
             }
