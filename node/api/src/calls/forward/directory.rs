@@ -141,7 +141,13 @@ impl PeerClient {
             others.retain(|node| *node != me);
             others.truncate(OTHERS_ASKED_MAX);
             let candidates = if with_replica.is_empty() && askers.is_empty() { others } else { with_replica };
-            let path = self.find_path(group, candidates, direct, askers).await;
+            // A search for another node must not wait on a bad lane, because that node may have better paths.
+            let last_resorts = replicas
+                .iter()
+                .filter(|(node, state)| askers.is_empty() && self.is_last_resort(*node, state))
+                .map(|(node, _)| *node)
+                .collect();
+            let path = self.find_path(group, candidates, direct, last_resorts, askers).await;
             if let Some(found) = path.and_then(GroupLocation::along) {
                 return Ok(found);
             }

@@ -50,22 +50,33 @@ impl PeerClient {
         if self.transport.can_forward(node) { Vec::new() } else { self.directory.relays(node) }
     }
 
-    /// Whether `node` is reachable directly or through known relays.
+    /// Whether `node` is reachable directly or through known relays, on a lane that is not avoided.
     pub(super) fn has_path_to(&self, node: NodeId) -> bool {
-        self.transport.can_forward(node) || !self.directory.relays(node).is_empty()
+        let can_forward = |node: &NodeId| self.transport.can_forward(*node);
+        can_forward(&node) || self.directory.relays(node).first().is_some_and(can_forward)
     }
 
-    /// The best path to the leader: through one of the `candidates`, or else `direct`, whose lane is avoided. `askers` are
-    /// the nodes whose search has led here.
+    /// The best path to the leader: through one of the `candidates`, or else `direct`, or else through one of the
+    /// `last_resorts`. `askers` are the nodes whose search has led here.
     pub(super) async fn find_path(
         &self,
         group: GroupId,
-        candidates: Vec<NodeId>,
+        mut candidates: Vec<NodeId>,
         direct: Option<Vec<NodeId>>,
+        last_resorts: Vec<NodeId>,
         askers: &[NodeId],
     ) -> Option<Vec<NodeId>> {
-        let can_forward = |node: &NodeId| self.transport.can_forward(*node);
-        best_path(candidates, can_forward, direct, |nodes| self.ask_for_path(group, nodes, askers)).await
+        candidates.retain(|node| self.transport.can_forward(*node));
+        if let Some(path) = self.ask_for_path(group, candidates, askers).await.or(direct) {
+            return Some(path);
+        }
+        self.ask_for_path(group, last_resorts, askers).await
+    }
+
+    /// Whether to ask a replica for a path although its lane is avoided. A lane remembers a stall long after its cause
+    /// may have passed. But it may still be silent, so the wait is only for a replica that has just said it is ready.
+    pub(super) fn is_last_resort(&self, node: NodeId, state: &pb::ReplicaState) -> bool {
+        state.ready && !self.transport.can_forward(node) && !self.transport.is_forwarding_jammed(node)
     }
 
     /// Asks the `candidates` for a path to the leader. Returns the first answer: its relays, and then the leader.
@@ -118,10 +129,7 @@ impl PeerClient {
                 return direct;
             }
         }
-        let mut voters = replica.voter_nodes();
-        // A leader behind an avoided lane may hang. Waiting for it a second time would delay the failover.
-        voters.retain(|node| replica.leader() != Some(*node) || self.transport.can_forward(*node));
-        self.find_path(group, voters, direct, askers).await
+        self.find_path(group, replica.voter_nodes(), direct, Vec::new(), askers).await
     }
 
     /// Sends a peer's call to the next node on its path. The node where it entered checks, audits and retries it.
@@ -135,21 +143,6 @@ impl PeerClient {
         let forwarder = self.forwarder_for(next, &call, (!is_watch(&call)).then_some(write));
         send_to_next(forwarder, group, call, true, deadline).await
     }
-}
-
-/// Prefers relays with a usable lane, then the `direct` path, and then relays whose lane is avoided. A lane remembers a
-/// stall long after its cause may have passed, so it must still serve if there is no other way.
-async fn best_path<F: Future<Output = Option<Vec<NodeId>>>>(
-    candidates: Vec<NodeId>,
-    can_forward: impl Fn(&NodeId) -> bool,
-    direct: Option<Vec<NodeId>>,
-    ask: impl Fn(Vec<NodeId>) -> F,
-) -> Option<Vec<NodeId>> {
-    let (usable, avoided) = candidates.into_iter().partition(can_forward);
-    if let Some(path) = ask(usable).await.or(direct) {
-        return Some(path);
-    }
-    ask(avoided).await
 }
 
 fn is_watch(call: &pb::ForwardedCall) -> bool {
@@ -183,7 +176,6 @@ fn next_step(mut call: pb::ForwardedCall) -> Result<(NodeId, pb::ForwardedCall),
 #[cfg(test)]
 mod tests {
     use super::*;
-    use futures::FutureExt;
 
     fn call(onward: &[u64]) -> pb::ForwardedCall {
         pb::ForwardedCall {
@@ -217,22 +209,6 @@ mod tests {
         assert_eq!(propagate_timeout(&mut put, second), second);
         assert_eq!(propagate_timeout(&mut watch, second), 2 * second);
         assert!(put.timeout_us < 1_000_000 && watch.timeout_us == 1_000_000);
-    }
-
-    #[test]
-    fn a_relay_behind_an_avoided_lane_is_the_last_resort() {
-        let [usable, avoided, leader] = [1, 2, 3].map(NodeId);
-        let path = |with_path: &[NodeId], direct| {
-            let ask = |nodes: Vec<NodeId>| {
-                let relay = nodes.into_iter().find(|node| with_path.contains(node));
-                std::future::ready(relay.map(|relay| vec![relay, leader]))
-            };
-            best_path(vec![avoided, usable], |node| *node == usable, direct, ask).now_or_never().unwrap()
-        };
-        assert_eq!(path(&[usable, avoided], Some(vec![leader])), Some(vec![usable, leader]));
-        assert_eq!(path(&[avoided], Some(vec![leader])), Some(vec![leader]));
-        assert_eq!(path(&[avoided], None), Some(vec![avoided, leader]));
-        assert_eq!(path(&[], None), None);
     }
 
     #[test]
