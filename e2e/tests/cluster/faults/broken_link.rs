@@ -105,6 +105,34 @@ async fn nodes_relay_calls_around_broken_links_with_the_rights_of_the_caller() -
     stage.cluster.finish()
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_only_relay_is_used_although_its_lane_has_stalled_before() -> Result<()> {
+    let stage = start("stalled-relay").await?;
+    let Stage { leader, followers: [near, far], outsider, .. } = stage;
+    let cuts = stage.cluster.cuts();
+    let leave_one_relay = || [leader, outsider].into_iter().for_each(|node| cuts.sever(far, node));
+    leave_one_relay();
+    stage.let_lanes_idle().await;
+    stage.write(far, "app.before", 1).await?;
+
+    // The relay is still heard. If it counted as lost, its stall would be forgotten.
+    cuts.add(Cut { to: Some(near), dialled_by: Some(far), ..Cut::default() });
+    let mut kv = callers::kv(&stage.cluster, far, "app").await?;
+    let waiting = tokio::spawn(async move { kv.put(put("app.waiting", 1)).await });
+    let is_stall = |line: &str| line.contains("calls has stalled") && line.contains(&format!("n{near}"));
+    wait_until("the lane to the relay to stall", WAIT_TIMEOUT, async || {
+        Ok(stage.cluster.node(far).log().lines().any(is_stall))
+    })
+    .await?;
+    waiting.abort();
+
+    cuts.reconnect();
+    leave_one_relay();
+    stage.let_lanes_idle().await;
+    stage.write(far, "app.after", 1).await?;
+    stage.cluster.finish()
+}
+
 /// Uses pipes, unary calls, a temporary node, a lock and watches.
 async fn use_everything(group: &Group, other: &Group, round: &str) -> Result<()> {
     let key = format!("app.{round}");
