@@ -109,19 +109,34 @@ async fn nodes_relay_calls_around_broken_links_with_the_rights_of_the_caller() -
 async fn the_only_relay_is_used_although_its_lane_has_stalled_before() -> Result<()> {
     let stage = start("stalled-relay").await?;
     let Stage { leader, followers: [near, far], outsider, .. } = stage;
+    write_through_stalled_relay(&stage, far, near, [leader, outsider]).await?;
+    stage.cluster.finish()
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_relay_without_a_replica_is_used_although_its_lane_has_stalled_before() -> Result<()> {
+    let stage = start("stalled-outsider").await?;
+    let Stage { leader, followers: [near, far], outsider, .. } = stage;
+    write_through_stalled_relay(&stage, far, outsider, [leader, near]).await?;
+    stage.cluster.finish()
+}
+
+/// Cuts `node` off from all but its relay, stalls its lane to the relay once, and then writes through `node`.
+async fn write_through_stalled_relay(stage: &Stage, node: u64, relay: u64, cut_off: [u64; 2]) -> Result<()> {
+    const WRITES: u32 = 20;
     let cuts = stage.cluster.cuts();
-    let leave_one_relay = || [leader, outsider].into_iter().for_each(|node| cuts.sever(far, node));
+    let leave_one_relay = || cut_off.into_iter().for_each(|peer| cuts.sever(node, peer));
     leave_one_relay();
     stage.let_lanes_idle().await;
-    stage.write(far, "app.before", 1).await?;
+    stage.write(node, "app.before", 1).await?;
 
     // The relay is still heard. If it counted as lost, its stall would be forgotten.
-    cuts.add(Cut { to: Some(near), dialled_by: Some(far), ..Cut::default() });
-    let mut kv = callers::kv(&stage.cluster, far, "app").await?;
+    cuts.add(Cut { to: Some(relay), dialled_by: Some(node), ..Cut::default() });
+    let mut kv = callers::kv(&stage.cluster, node, "app").await?;
     let waiting = tokio::spawn(async move { kv.put(put("app.waiting", 1)).await });
-    let is_stall = |line: &str| line.contains("calls has stalled") && line.contains(&format!("n{near}"));
+    let is_stall = |line: &str| line.contains("calls has stalled") && line.contains(&format!("n{relay}"));
     wait_until("the lane to the relay to stall", WAIT_TIMEOUT, async || {
-        Ok(stage.cluster.node(far).log().lines().any(is_stall))
+        Ok(stage.cluster.node(node).log().lines().any(is_stall))
     })
     .await?;
     waiting.abort();
@@ -129,8 +144,17 @@ async fn the_only_relay_is_used_although_its_lane_has_stalled_before() -> Result
     cuts.reconnect();
     leave_one_relay();
     stage.let_lanes_idle().await;
-    stage.write(far, "app.after", 1).await?;
-    stage.cluster.finish()
+    stage.write(node, "app.after", 1).await?;
+
+    // The relay is kept, rather than searched for each call.
+    let lookups = || stage.cluster.metric(node, "dtkv_service_group_lookups_total");
+    let before = lookups().await.context("no count of lookups")?;
+    for write in 0..WRITES {
+        stage.write(node, &format!("app.kept{write}"), 1).await?;
+    }
+    let added = lookups().await.context("no count of lookups")? - before;
+    ensure!(added < f64::from(WRITES / 2), "{added} lookups for {WRITES} writes");
+    Ok(())
 }
 
 /// Uses pipes, unary calls, a temporary node, a lock and watches.

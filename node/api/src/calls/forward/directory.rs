@@ -140,13 +140,16 @@ impl PeerClient {
                 replicas.iter().map(|(node, _)| *node).filter(|node| *node != me).collect();
             others.retain(|node| *node != me);
             others.truncate(OTHERS_ASKED_MAX);
-            let candidates = if with_replica.is_empty() && askers.is_empty() { others } else { with_replica };
-            // A search for another node must not wait on a bad lane, because that node may have better paths.
-            let last_resorts = replicas
-                .iter()
-                .filter(|(node, state)| askers.is_empty() && self.is_last_resort(*node, state))
-                .map(|(node, _)| *node)
-                .collect();
+            let (candidates, last_resorts) = if !askers.is_empty() {
+                // A search for another node must not wait on a bad lane, because that node may have better paths.
+                (with_replica, Vec::new())
+            } else if with_replica.is_empty() {
+                (others.clone(), others)
+            } else {
+                // During an election, a wait on a bad lane would only delay the calls.
+                let ready = replicas.iter().filter(|(_, state)| state.ready).map(|(node, _)| *node);
+                (with_replica, ready.collect())
+            };
             let path = self.find_path(group, candidates, direct, last_resorts, askers).await;
             if let Some(found) = path.and_then(GroupLocation::along) {
                 return Ok(found);

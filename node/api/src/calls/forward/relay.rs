@@ -50,33 +50,30 @@ impl PeerClient {
         if self.transport.can_forward(node) { Vec::new() } else { self.directory.relays(node) }
     }
 
-    /// Whether `node` is reachable directly or through known relays, on a lane that is not avoided.
+    /// Whether `node` is reachable directly or through known relays. A relay is kept although its lane has stalled,
+    /// because a search could replace it by a worse path. It is given up once a new connection has not helped.
     pub(super) fn has_path_to(&self, node: NodeId) -> bool {
-        let can_forward = |node: &NodeId| self.transport.can_forward(*node);
-        can_forward(&node) || self.directory.relays(node).first().is_some_and(can_forward)
+        let works = |relay: &NodeId| !self.transport.is_forwarding_jammed(*relay);
+        self.transport.can_forward(node) || self.directory.relays(node).first().is_some_and(works)
     }
 
-    /// The best path to the leader: through one of the `candidates`, or else `direct`, or else through one of the
-    /// `last_resorts`. `askers` are the nodes whose search has led here.
+    /// The best path to the leader: through one of the `candidates` whose lane is not avoided, or else `direct`, or else
+    /// through one of the `last_resorts` whose lane is. A lane remembers a stall long after its cause may have passed.
+    /// `askers` are the nodes whose search has led here.
     pub(super) async fn find_path(
         &self,
         group: GroupId,
         mut candidates: Vec<NodeId>,
         direct: Option<Vec<NodeId>>,
-        last_resorts: Vec<NodeId>,
+        mut last_resorts: Vec<NodeId>,
         askers: &[NodeId],
     ) -> Option<Vec<NodeId>> {
         candidates.retain(|node| self.transport.can_forward(*node));
+        last_resorts.retain(|node| !self.transport.can_forward(*node));
         if let Some(path) = self.ask_for_path(group, candidates, askers).await.or(direct) {
             return Some(path);
         }
         self.ask_for_path(group, last_resorts, askers).await
-    }
-
-    /// Whether to ask a replica for a path although its lane is avoided. A lane remembers a stall long after its cause
-    /// may have passed. But it may still be silent, so the wait is only for a replica that has just said it is ready.
-    pub(super) fn is_last_resort(&self, node: NodeId, state: &pb::ReplicaState) -> bool {
-        state.ready && !self.transport.can_forward(node) && !self.transport.is_forwarding_jammed(node)
     }
 
     /// Asks the `candidates` for a path to the leader. Returns the first answer: its relays, and then the leader.
