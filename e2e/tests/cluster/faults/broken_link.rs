@@ -109,7 +109,8 @@ async fn nodes_relay_calls_around_broken_links_with_the_rights_of_the_caller() -
 async fn the_only_relay_is_used_although_its_lane_has_stalled_before() -> Result<()> {
     let stage = start("stalled-relay").await?;
     let Stage { leader, followers: [near, far], outsider, .. } = stage;
-    write_through_stalled_relay(&stage, far, near, [leader, outsider]).await?;
+    stall_lane(&stage, far, leader).await?;
+    write_through_relay(&stage, far, near, outsider).await?;
     stage.cluster.finish()
 }
 
@@ -117,37 +118,46 @@ async fn the_only_relay_is_used_although_its_lane_has_stalled_before() -> Result
 async fn a_relay_without_a_replica_is_used_although_its_lane_has_stalled_before() -> Result<()> {
     let stage = start("stalled-outsider").await?;
     let Stage { leader, followers: [near, far], outsider, .. } = stage;
-    write_through_stalled_relay(&stage, far, outsider, [leader, near]).await?;
+    stage.cluster.cuts().sever(far, leader);
+    stage.cluster.cuts().sever(far, near);
+    stall_lane(&stage, far, outsider).await?;
+    write_through_relay(&stage, far, near, leader).await?;
     stage.cluster.finish()
 }
 
-/// Cuts `node` off from all but its relay, stalls its lane to the relay once, and then writes through `node`.
-async fn write_through_stalled_relay(stage: &Stage, node: u64, relay: u64, cut_off: [u64; 2]) -> Result<()> {
-    const WRITES: u32 = 20;
+/// Stalls the lane from `node` to `peer`, which its writes must take. Then repairs all links.
+async fn stall_lane(stage: &Stage, node: u64, peer: u64) -> Result<()> {
     let cuts = stage.cluster.cuts();
-    let leave_one_relay = || cut_off.into_iter().for_each(|peer| cuts.sever(node, peer));
-    leave_one_relay();
     stage.let_lanes_idle().await;
     stage.write(node, "app.before", 1).await?;
 
-    // The relay is still heard. If it counted as lost, its stall would be forgotten.
-    cuts.add(Cut { to: Some(relay), dialled_by: Some(node), ..Cut::default() });
+    // The peer is still heard. If it counted as lost, its stall would be forgotten.
+    cuts.add(Cut { to: Some(peer), dialled_by: Some(node), ..Cut::default() });
     let mut kv = callers::kv(&stage.cluster, node, "app").await?;
     let waiting = tokio::spawn(async move { kv.put(put("app.waiting", 1)).await });
-    let is_stall = |line: &str| line.contains("calls has stalled") && line.contains(&format!("n{relay}"));
-    wait_until("the lane to the relay to stall", WAIT_TIMEOUT, async || {
+    let is_stall = |line: &str| line.contains("calls has stalled") && line.contains(&format!("n{peer}"));
+    wait_until("the lane to stall", WAIT_TIMEOUT, async || {
         Ok(stage.cluster.node(node).log().lines().any(is_stall))
     })
     .await?;
     waiting.abort();
-
     cuts.reconnect();
-    leave_one_relay();
+    Ok(())
+}
+
+/// Writes through `node` after cutting it off from `new_leader` and `other`, which leaves it one relay. The leader
+/// changes first, so that `node` knows no relay to it yet.
+async fn write_through_relay(stage: &Stage, node: u64, new_leader: u64, other: u64) -> Result<()> {
+    const WRITES: u32 = 20;
+    let cluster = &stage.cluster;
+    cluster.client().admin().transfer_leader(cluster.group(), Some(new_leader)).await?;
+    cluster.cuts().sever(node, new_leader);
+    cluster.cuts().sever(node, other);
     stage.let_lanes_idle().await;
     stage.write(node, "app.after", 1).await?;
 
     // The relay is kept, rather than searched for each call.
-    let lookups = || stage.cluster.metric(node, "dtkv_service_group_lookups_total");
+    let lookups = || cluster.metric(node, "dtkv_service_group_lookups_total");
     let before = lookups().await.context("no count of lookups")?;
     for write in 0..WRITES {
         stage.write(node, &format!("app.kept{write}"), 1).await?;

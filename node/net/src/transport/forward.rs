@@ -169,6 +169,17 @@ impl Transport {
             .is_none_or(|peer| !peer.is_lost() && peer.is_usable(&peer.forward) && peer.is_usable(&peer.bulk))
     }
 
+    /// Stops avoiding the stalled lane to this peer, for a caller that has no other route. That happens only if the new
+    /// connection has answered a call, and a large one if a large call may have caused the stall.
+    pub fn forgive_stall(&self, peer: NodeId) {
+        let Some(peer) = self.0.peer(peer) else { return };
+        let lane = &peer.forward;
+        let Some(link) = lane.link.get().filter(|link| link.stalls() > 0) else { return };
+        if lane.delivered(0).is_some() && !lane.may_drop_large() {
+            link.forgive_stall();
+        }
+    }
+
     /// Whether the lane to this peer cannot be opened, or has stalled and a new connection has not helped.
     pub fn is_forwarding_jammed(&self, peer: NodeId) -> bool {
         let Some(peer) = self.0.peer(peer) else { return false };

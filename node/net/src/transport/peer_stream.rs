@@ -71,6 +71,8 @@ struct LinkState {
     silent_pings: u32,
     /// When the lane last stalled, and how often in a row.
     stalled: Option<(Instant, u32)>,
+    /// When a stall was last forgiven.
+    forgiven: Option<Instant>,
     /// Set while the lane needs a tunnel: the time of the last answer on a direct connection, and why there is none.
     undialled: Option<(Instant, String)>,
     /// When the last connection ended, and with it all its messages.
@@ -126,6 +128,7 @@ impl Link {
             moved: None,
             silent_pings: 0,
             stalled: None,
+            forgiven: None,
             undialled: None,
             ended: None,
             is_answered: false,
@@ -223,6 +226,16 @@ impl Link {
     /// Forgets the stalls when the whole peer is lost, which is no fault of this lane.
     pub fn forget_stalls(&self) {
         self.state.lock().stalled = None;
+    }
+
+    /// Forgets a stall early. This works only once in [`STALL_REMEMBERED`], so that a fault that persists cannot block
+    /// the lane over and over.
+    pub fn forgive_stall(&self) {
+        let mut state = self.state.lock();
+        if state.forgiven.is_none_or(|at| at.elapsed() >= STALL_REMEMBERED) {
+            state.forgiven = Some(clock::now());
+            state.stalled = None;
+        }
     }
 
     /// Whether the lane has been stuck for this long, now or just before.

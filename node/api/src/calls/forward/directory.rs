@@ -140,17 +140,16 @@ impl PeerClient {
                 replicas.iter().map(|(node, _)| *node).filter(|node| *node != me).collect();
             others.retain(|node| *node != me);
             others.truncate(OTHERS_ASKED_MAX);
-            let (candidates, last_resorts) = if !askers.is_empty() {
-                // A search for another node must not wait on a bad lane, because that node may have better paths.
-                (with_replica, Vec::new())
-            } else if with_replica.is_empty() {
-                (others.clone(), others)
-            } else {
-                // During an election, a wait on a bad lane would only delay the calls.
-                let ready = replicas.iter().filter(|(_, state)| state.ready).map(|(node, _)| *node);
-                (with_replica, ready.collect())
-            };
-            let path = self.find_path(group, candidates, direct, last_resorts, askers).await;
+            let candidates = if with_replica.is_empty() && askers.is_empty() { others } else { with_replica };
+            // A replica that is not ready is probably in an election, and knows no path.
+            let is_unready = |node: NodeId| replicas.iter().any(|(id, state)| *id == node && !state.ready);
+            let mut avoided = candidates.clone();
+            avoided.retain(|node| !self.transport.can_forward(*node) && !is_unready(*node));
+            let mut path = self.ask_for_path(group, candidates, askers).await.or(direct);
+            // A search for another node leaves avoided lanes alone, because that node may have better paths.
+            if path.is_none() && askers.is_empty() {
+                path = self.ask_avoided_peers(group, avoided).await;
+            }
             if let Some(found) = path.and_then(GroupLocation::along) {
                 return Ok(found);
             }

@@ -50,34 +50,27 @@ impl PeerClient {
         if self.transport.can_forward(node) { Vec::new() } else { self.directory.relays(node) }
     }
 
-    /// Whether `node` is reachable directly or through known relays. A relay is kept although its lane has stalled,
-    /// because a search could replace it by a worse path. It is given up once a new connection has not helped.
+    /// Whether `node` is reachable directly or through known relays.
     pub(super) fn has_path_to(&self, node: NodeId) -> bool {
-        let works = |relay: &NodeId| !self.transport.is_forwarding_jammed(*relay);
-        self.transport.can_forward(node) || self.directory.relays(node).first().is_some_and(works)
+        self.transport.can_forward(node) || !self.directory.relays(node).is_empty()
     }
 
-    /// The best path to the leader: through one of the `candidates` whose lane is not avoided, or else `direct`, or else
-    /// through one of the `last_resorts` whose lane is. A lane remembers a stall long after its cause may have passed.
-    /// `askers` are the nodes whose search has led here.
-    pub(super) async fn find_path(
+    /// Asks peers for a path although their lanes are avoided, if those lanes work again. A lane remembers a stall long
+    /// after its cause may have passed.
+    pub(super) async fn ask_avoided_peers(
         &self,
         group: GroupId,
-        mut candidates: Vec<NodeId>,
-        direct: Option<Vec<NodeId>>,
-        mut last_resorts: Vec<NodeId>,
-        askers: &[NodeId],
+        avoided: Vec<NodeId>,
     ) -> Option<Vec<NodeId>> {
-        candidates.retain(|node| self.transport.can_forward(*node));
-        last_resorts.retain(|node| !self.transport.can_forward(*node));
-        if let Some(path) = self.ask_for_path(group, candidates, askers).await.or(direct) {
-            return Some(path);
+        for node in &avoided {
+            self.transport.forgive_stall(*node);
         }
-        self.ask_for_path(group, last_resorts, askers).await
+        self.ask_for_path(group, avoided, &[]).await
     }
 
     /// Asks the `candidates` for a path to the leader. Returns the first answer: its relays, and then the leader.
-    async fn ask_for_path(
+    /// `askers` are the nodes whose search has led here.
+    pub(super) async fn ask_for_path(
         &self,
         group: GroupId,
         mut candidates: Vec<NodeId>,
@@ -85,7 +78,7 @@ impl PeerClient {
     ) -> Option<Vec<NodeId>> {
         let relays_left = RELAYS_MAX.checked_sub(askers.len()).filter(|left| *left > 0)?;
         let askers = [askers, &[self.store.node_id()]].concat();
-        candidates.retain(|node| !askers.contains(node));
+        candidates.retain(|node| !askers.contains(node) && self.transport.can_forward(*node));
         // Each relay may have to wait for a peer that does not answer.
         let timeout = self.transport.options().connect_timeout * (relays_left as u32 + 1);
         let question = &Nodes::of(&askers);
@@ -126,7 +119,7 @@ impl PeerClient {
                 return direct;
             }
         }
-        self.find_path(group, replica.voter_nodes(), direct, Vec::new(), askers).await
+        self.ask_for_path(group, replica.voter_nodes(), askers).await.or(direct)
     }
 
     /// Sends a peer's call to the next node on its path. The node where it entered checks, audits and retries it.

@@ -153,6 +153,39 @@ async fn stalled() -> (Node, Node, Received) {
     (a, b, received)
 }
 
+#[tokio::test]
+async fn a_stall_is_forgiven_once_and_only_after_a_large_call_has_passed() {
+    let (a, b, _received) = stalled().await;
+    let is_forgiven = || {
+        a.transport.forgive_stall(NodeId(2));
+        a.transport.can_forward(NodeId(2))
+    };
+    let check_large = || a.transport.check_lane(NodeId(2), 2_000, clock::now() + WAIT_TIMEOUT);
+    b.transport.set_forward_handler(Arc::new(|mut calls: Vec<pb::Message>, reply| {
+        calls.retain(|call| !is_large(call));
+        answer_all(calls, reply);
+    }));
+    eventually("a small call passes", || forward(&a)).await;
+    assert!(!is_forgiven());
+
+    b.transport.set_forward_handler(Arc::new(answer_all));
+    eventually("a large call passes", check_large).await;
+    eventually("the stall is forgiven", || ready(is_forgiven())).await;
+
+    b.transport.set_forward_handler(Arc::new(|_, _| {}));
+    let stall = async {
+        while a.transport.can_forward(NodeId(2)) {
+            check_for_stall(&a);
+            tokio::task::yield_now().await;
+        }
+    };
+    let (answer, ()) = tokio::join!(forward(&a), stall);
+    assert!(answer.is_err());
+    b.transport.set_forward_handler(Arc::new(answer_all));
+    eventually("a large call passes", check_large).await;
+    assert!(!is_forgiven());
+}
+
 /// Skips the small probes, which have no call id.
 async fn next_call(received: &mut Received) -> (pb::Message, ReplySender) {
     loop {
