@@ -4,7 +4,7 @@ use crate::cluster::plain_client::{events_through, in_keyspace, outsider};
 use crate::cluster::security::callers::{self, refused, rules};
 use anyhow::{Context, Result, ensure};
 use dtkv_client::v1::failure::Reason;
-use dtkv_client::v1::{Code, PutRequest, WatchEventsRequest};
+use dtkv_client::v1::{Code, GetRequest, PutRequest, WatchEventsRequest};
 use dtkv_client::{Change, Group};
 use dtkv_e2e::checker::promise;
 use dtkv_e2e::checker::wait::{WAIT_TIMEOUT, wait_until};
@@ -125,6 +125,37 @@ async fn a_relay_without_a_replica_is_used_although_its_lane_has_stalled_before(
     stage.cluster.finish()
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_relay_is_given_up_when_its_forgiven_lane_stalls_again() -> Result<()> {
+    let stage = start("relapse").await?;
+    let Stage { leader: relay, followers: [near, far], outsider, .. } = stage;
+    stage.write(relay, "app.large", 100_000).await?;
+    stall_lane(&stage, far, relay).await?;
+    write_through_relay(&stage, far, near, outsider).await?;
+
+    stage.cluster.cuts().add(Cut { from: Some(relay), to: Some(far), bytes_min: 4_000, ..Cut::default() });
+    let kv = callers::kv(&stage.cluster, far, "app").await?;
+    let read_large = async |timeout_ms| {
+        let mut request = in_keyspace(GetRequest { key: "app.large".into(), ..Default::default() });
+        request.set_timeout(Duration::from_millis(timeout_ms));
+        kv.clone().get(request).await
+    };
+    // This read ends before the lane stalls, so no retry looks for another route.
+    ensure!(read_large(1_400).await.is_err(), "the large answer has arrived");
+    wait_for_stalls(&stage, far, relay, 2).await?;
+    // Its answer would block the lane, which is not closed again.
+    refused(read_large(3_000).await, Reason::GroupNotReady, "")?;
+    stage.cluster.finish()
+}
+
+async fn wait_for_stalls(stage: &Stage, node: u64, peer: u64, stalls: usize) -> Result<()> {
+    let is_stall = |line: &&str| line.contains("calls has stalled") && line.contains(&format!("n{peer}"));
+    wait_until("the lane to stall", WAIT_TIMEOUT, async || {
+        Ok(stage.cluster.node(node).log().lines().filter(is_stall).count() >= stalls)
+    })
+    .await
+}
+
 /// Stalls the lane from `node` to `peer`, which its writes must take. Then repairs all links.
 async fn stall_lane(stage: &Stage, node: u64, peer: u64) -> Result<()> {
     let cuts = stage.cluster.cuts();
@@ -135,11 +166,7 @@ async fn stall_lane(stage: &Stage, node: u64, peer: u64) -> Result<()> {
     cuts.add(Cut { to: Some(peer), dialled_by: Some(node), ..Cut::default() });
     let mut kv = callers::kv(&stage.cluster, node, "app").await?;
     let waiting = tokio::spawn(async move { kv.put(put("app.waiting", 1)).await });
-    let is_stall = |line: &str| line.contains("calls has stalled") && line.contains(&format!("n{peer}"));
-    wait_until("the lane to stall", WAIT_TIMEOUT, async || {
-        Ok(stage.cluster.node(node).log().lines().any(is_stall))
-    })
-    .await?;
+    wait_for_stalls(stage, node, peer, 1).await?;
     waiting.abort();
     cuts.reconnect();
     Ok(())

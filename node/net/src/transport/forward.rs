@@ -169,15 +169,33 @@ impl Transport {
             .is_none_or(|peer| !peer.is_lost() && peer.is_usable(&peer.forward) && peer.is_usable(&peer.bulk))
     }
 
-    /// Stops avoiding the stalled lane to this peer, for a caller that has no other route. That happens only if the new
-    /// connection has answered a call, and a large one if a large call may have caused the stall.
-    pub fn forgive_stall(&self, peer: NodeId) {
-        let Some(peer) = self.0.peer(peer) else { return };
+    /// Whether only a stall keeps calls from this peer, and its cause seems to have passed: the new connection has
+    /// answered a call, and a large request if one may have caused the stall.
+    pub fn has_recovered(&self, to: NodeId) -> bool {
+        let Some(peer) = self.0.peer(to) else { return false };
         let lane = &peer.forward;
-        let Some(link) = lane.link.get().filter(|link| link.stalls() > 0) else { return };
-        if lane.delivered(0).is_some() && !lane.may_drop_large() {
-            link.forgive_stall();
+        let has_answered = lane.delivered(0).is_some() && !lane.health.lock().suspects_large;
+        let has_other_fault = peer.is_lost() || !peer.is_usable(&peer.bulk) || self.is_forwarding_jammed(to);
+        lane.has_stalled() && has_answered && !has_other_fault && !self.has_relapsed(to)
+    }
+
+    /// Stops avoiding the lane to this peer if it [has recovered](Transport::has_recovered).
+    pub fn forgive_stall(&self, to: NodeId) {
+        if self.has_recovered(to)
+            && let Some(link) = self.opened_forward_link(to)
+        {
+            link.forgive_stalls();
         }
+    }
+
+    /// Whether the lane to this peer has stalled again after a stall was forgiven. Its fault persists then, so this
+    /// stall is not forgiven.
+    pub fn has_relapsed(&self, to: NodeId) -> bool {
+        self.opened_forward_link(to).is_some_and(|link| link.has_relapsed())
+    }
+
+    fn opened_forward_link(&self, to: NodeId) -> Option<Arc<Link>> {
+        self.0.peer(to)?.forward.link.get().cloned()
     }
 
     /// Whether the lane to this peer cannot be opened, or has stalled and a new connection has not helped.

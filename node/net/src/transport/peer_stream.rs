@@ -228,14 +228,18 @@ impl Link {
         self.state.lock().stalled = None;
     }
 
-    /// Forgets a stall early. This works only once in [`STALL_REMEMBERED`], so that a fault that persists cannot block
-    /// the lane over and over.
-    pub fn forgive_stall(&self) {
+    /// Forgets the stalls early, and records that.
+    pub fn forgive_stalls(&self) {
         let mut state = self.state.lock();
-        if state.forgiven.is_none_or(|at| at.elapsed() >= STALL_REMEMBERED) {
-            state.forgiven = Some(clock::now());
-            state.stalled = None;
-        }
+        state.stalled = None;
+        state.forgiven = Some(clock::now());
+    }
+
+    /// Whether the lane remembers a stall that came soon after an earlier one was forgiven.
+    pub fn has_relapsed(&self) -> bool {
+        let state = self.state.lock();
+        let (Some((stalled, _)), Some(forgiven)) = (state.stalled, state.forgiven) else { return false };
+        stalled.elapsed() < STALL_REMEMBERED && stalled < forgiven + STALL_REMEMBERED
     }
 
     /// Whether the lane has been stuck for this long, now or just before.

@@ -141,14 +141,14 @@ impl PeerClient {
             others.retain(|node| *node != me);
             others.truncate(OTHERS_ASKED_MAX);
             let candidates = if with_replica.is_empty() && askers.is_empty() { others } else { with_replica };
-            // A replica that is not ready is probably in an election, and knows no path.
-            let is_unready = |node: NodeId| replicas.iter().any(|(id, state)| *id == node && !state.ready);
-            let mut avoided = candidates.clone();
-            avoided.retain(|node| !self.transport.can_forward(*node) && !is_unready(*node));
-            let mut path = self.ask_for_path(group, candidates, askers).await.or(direct);
+            let mut path = self.ask_for_path(group, candidates.clone(), askers).await.or(direct);
             // A search for another node leaves avoided lanes alone, because that node may have better paths.
             if path.is_none() && askers.is_empty() {
-                path = self.ask_avoided_peers(group, avoided).await;
+                // A replica that is not ready is probably in an election, and knows no path.
+                let is_unready =
+                    |node: &NodeId| replicas.iter().any(|(id, state)| id == node && !state.ready);
+                let candidates = candidates.into_iter().filter(|node| !is_unready(node)).collect();
+                path = self.ask_recovered_peers(group, candidates).await;
             }
             if let Some(found) = path.and_then(GroupLocation::along) {
                 return Ok(found);

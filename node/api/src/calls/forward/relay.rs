@@ -47,30 +47,49 @@ impl Nodes {
 impl PeerClient {
     /// The relays through which calls go to `node`. Empty while the direct link works.
     pub(super) fn relays_to(&self, node: NodeId) -> Vec<NodeId> {
-        if self.transport.can_forward(node) { Vec::new() } else { self.directory.relays(node) }
+        if self.transport.can_forward(node) { Vec::new() } else { self.known_relays(node) }
     }
 
     /// Whether `node` is reachable directly or through known relays.
     pub(super) fn has_path_to(&self, node: NodeId) -> bool {
-        self.transport.can_forward(node) || !self.directory.relays(node).is_empty()
+        self.transport.can_forward(node) || !self.known_relays(node).is_empty()
     }
 
-    /// Asks peers for a path although their lanes are avoided, if those lanes work again. A lane remembers a stall long
-    /// after its cause may have passed.
-    pub(super) async fn ask_avoided_peers(
+    /// The relays that the last lookup has found, unless the lane to the first one has relapsed. A stalled lane is not
+    /// closed again, so a large call that keeps getting lost there would block the calls of other groups.
+    fn known_relays(&self, to: NodeId) -> Vec<NodeId> {
+        let relays = self.directory.relays(to);
+        let has_relapsed = relays.first().is_some_and(|relay| self.transport.has_relapsed(*relay));
+        if has_relapsed { Vec::new() } else { relays }
+    }
+
+    /// Asks those `candidates` for a path whose lanes are not avoided. `askers` are the nodes whose search has led here.
+    pub(super) async fn ask_for_path(
         &self,
         group: GroupId,
-        avoided: Vec<NodeId>,
+        mut candidates: Vec<NodeId>,
+        askers: &[NodeId],
     ) -> Option<Vec<NodeId>> {
-        for node in &avoided {
-            self.transport.forgive_stall(*node);
-        }
-        self.ask_for_path(group, avoided, &[]).await
+        candidates.retain(|node| self.transport.can_forward(*node));
+        self.first_path(group, candidates, askers).await
+    }
+
+    /// The last resort: asks those `candidates` for a path whose lanes have recovered from a stall, and forgives the
+    /// stall of the one that has a path. Otherwise a node could be without a route for as long as it remembers a stall.
+    pub(super) async fn ask_recovered_peers(
+        &self,
+        group: GroupId,
+        mut candidates: Vec<NodeId>,
+    ) -> Option<Vec<NodeId>> {
+        candidates.retain(|node| self.transport.has_recovered(*node));
+        let path = self.first_path(group, candidates, &[]).await?;
+        let relay = *path.first()?;
+        self.transport.forgive_stall(relay);
+        self.transport.can_forward(relay).then_some(path)
     }
 
     /// Asks the `candidates` for a path to the leader. Returns the first answer: its relays, and then the leader.
-    /// `askers` are the nodes whose search has led here.
-    pub(super) async fn ask_for_path(
+    async fn first_path(
         &self,
         group: GroupId,
         mut candidates: Vec<NodeId>,
@@ -78,7 +97,7 @@ impl PeerClient {
     ) -> Option<Vec<NodeId>> {
         let relays_left = RELAYS_MAX.checked_sub(askers.len()).filter(|left| *left > 0)?;
         let askers = [askers, &[self.store.node_id()]].concat();
-        candidates.retain(|node| !askers.contains(node) && self.transport.can_forward(*node));
+        candidates.retain(|node| !askers.contains(node));
         // Each relay may have to wait for a peer that does not answer.
         let timeout = self.transport.options().connect_timeout * (relays_left as u32 + 1);
         let question = &Nodes::of(&askers);

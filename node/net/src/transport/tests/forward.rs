@@ -179,8 +179,9 @@ async fn a_stall_is_forgiven_once_and_only_after_a_large_call_has_passed() {
             tokio::task::yield_now().await;
         }
     };
+    assert!(!a.transport.has_relapsed(NodeId(2)));
     let (answer, ()) = tokio::join!(forward(&a), stall);
-    assert!(answer.is_err());
+    assert!(answer.is_err() && a.transport.has_relapsed(NodeId(2)));
     b.transport.set_forward_handler(Arc::new(answer_all));
     eventually("a large call passes", check_large).await;
     assert!(!is_forgiven());
