@@ -188,8 +188,8 @@ impl Transport {
         }
     }
 
-    /// Whether the lane to this peer has stalled again after a stall was forgiven. Its fault persists then, so this
-    /// stall is not forgiven.
+    /// Whether the lane to this peer has stalled again soon after a forgiven stall. Its fault probably persists, so
+    /// the new stall is not forgiven meanwhile.
     pub fn has_relapsed(&self, to: NodeId) -> bool {
         self.opened_forward_link(to).is_some_and(|link| link.has_relapsed())
     }

@@ -71,7 +71,7 @@ struct LinkState {
     silent_pings: u32,
     /// When the lane last stalled, and how often in a row.
     stalled: Option<(Instant, u32)>,
-    /// When a stall was last forgiven.
+    /// When the stall happened that was forgiven last.
     forgiven: Option<Instant>,
     /// Set while the lane needs a tunnel: the time of the last answer on a direct connection, and why there is none.
     undialled: Option<(Instant, String)>,
@@ -228,18 +228,19 @@ impl Link {
         self.state.lock().stalled = None;
     }
 
-    /// Forgets the stalls early, and records that.
+    /// Forgets the stalls early, except to detect a relapse.
     pub fn forgive_stalls(&self) {
         let mut state = self.state.lock();
-        state.stalled = None;
-        state.forgiven = Some(clock::now());
+        if let Some((at, _)) = state.stalled.take() {
+            state.forgiven = Some(at);
+        }
     }
 
-    /// Whether the lane remembers a stall that came soon after an earlier one was forgiven.
+    /// Whether the lane has stalled again while a forgiven stall would still be remembered. A relapse ends with that
+    /// time, so forgiving never keeps calls away for longer than the first stall would have.
     pub fn has_relapsed(&self) -> bool {
         let state = self.state.lock();
-        let (Some((stalled, _)), Some(forgiven)) = (state.stalled, state.forgiven) else { return false };
-        stalled.elapsed() < STALL_REMEMBERED && stalled < forgiven + STALL_REMEMBERED
+        state.stalled.is_some() && state.forgiven.is_some_and(|at| at.elapsed() < STALL_REMEMBERED)
     }
 
     /// Whether the lane has been stuck for this long, now or just before.
