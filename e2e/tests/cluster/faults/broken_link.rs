@@ -178,6 +178,11 @@ async fn write_through_relay(stage: &Stage, node: u64, new_leader: u64, other: u
     const WRITES: u32 = 20;
     let cluster = &stage.cluster;
     cluster.client().admin().transfer_leader(cluster.group(), Some(new_leader)).await?;
+    // A replica that missed the change would try the old leader first, and then search, for each call.
+    wait_until("the node to know the new leader", WAIT_TIMEOUT, async || {
+        Ok(cluster.status(node, cluster.group()).await?.leader_id == new_leader)
+    })
+    .await?;
     cluster.cuts().sever(node, new_leader);
     cluster.cuts().sever(node, other);
     stage.let_lanes_idle().await;
