@@ -12,7 +12,7 @@ pub(crate) mod keyspaces;
 mod leases;
 mod locks;
 pub(crate) mod probes;
-mod quiet;
+pub(crate) mod quiet;
 mod rebalancing;
 mod recovery;
 mod registers;

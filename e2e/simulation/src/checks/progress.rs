@@ -4,6 +4,7 @@
 use super::INTERVAL;
 use super::allowances::Allowances;
 use super::replicas::{Replicas, describe};
+use crate::clients::quiet::EXPIRY;
 use crate::cluster::{Cluster, Machine};
 use crate::machine::disk::{DiskFault, Part};
 use crate::machine::network::{self, ProcessSet};
@@ -74,6 +75,10 @@ fn sync_delay_max(cluster: &Cluster) -> Ms {
     let has_bad_disks =
         cluster.nodes().any(|(_, machine)| machine.is_running() && machine.disk.has(is_other));
     if has_bad_links || has_bad_disks { PROMPT_SYNC_MAX } else { Ms::MAX }
+}
+
+fn has_prompt_syncs(cluster: &Cluster, nodes: ProcessSet) -> bool {
+    nodes.iter().all(|node| cluster.machines[&node].disk.sync_delay() <= PROMPT_SYNC_MAX)
 }
 
 /// The quorums of fault-free nodes with fault-free links between them that the prober can reach.
@@ -167,11 +172,15 @@ impl Progress {
         for (&group, &began) in probes {
             let before = self.working.remove(&group).unwrap_or_default();
             let since = |nodes| (nodes, Working::now(nodes, before.get(&nodes), began));
-            let working: BTreeMap<_, _> =
-                working_majorities(cluster, replicas, group).into_iter().map(since).collect();
+            let is_quiet = cluster.records.setup.quiet_group() == Some(group);
+            let awaited = if is_quiet { cluster.records.probes.borrow().on_quiet_group } else { "write" };
+            let mut majorities = working_majorities(cluster, replicas, group);
+            if awaited == EXPIRY {
+                // Slower syncs keep owners from renewing, so nodes treat them as an outage, which holds up expiries.
+                majorities.retain(|nodes| has_prompt_syncs(cluster, *nodes));
+            }
+            let working: BTreeMap<_, _> = majorities.into_iter().map(since).collect();
             if let Some((nodes, Working { since, .. })) = working.iter().min_by_key(|(_, it)| it.since) {
-                let is_quiet = cluster.records.setup.quiet_group() == Some(group);
-                let awaited = if is_quiet { cluster.records.probes.borrow().on_quiet_group } else { "write" };
                 self.longest_wait = self.longest_wait.max(now - since);
                 require!(
                     now - since < WRITE_WITHIN + allowances.allowance_for_write(group, *since),

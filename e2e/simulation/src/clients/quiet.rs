@@ -12,6 +12,8 @@ use futures::future::select_all;
 use tokio::task::spawn_local;
 
 pub(super) const VOTERS: [u64; 3] = [1, 2, 3];
+/// The name of the probe that waits for a TTL to expire.
+pub(crate) const EXPIRY: &str = "expiry";
 const KEY: &str = "probe";
 /// Often long enough for the group to become quiescent.
 const PAUSE_MAX: Ms = 15_000;
@@ -82,7 +84,7 @@ async fn expire(program: &Program, group: &GroupHandle) {
         }
     };
     let gone = async { drop(select_all(VOTERS.map(|node| Box::pin(gone_on(node)))).await) };
-    watched(program, group, "expiry", gone).await;
+    watched(program, group, EXPIRY, gone).await;
 }
 
 async fn get(
