@@ -143,6 +143,13 @@ async fn a_relay_is_given_up_when_its_forgiven_lane_stalls_again() -> Result<()>
     // This read ends before the lane stalls, so no retry looks for another route.
     ensure!(read_large(1_400).await.is_err(), "the large answer has arrived");
     wait_for_stalls(&stage, far, relay, 2).await?;
+    // Without a connection, the next read would fail at once and look for another route.
+    let connected = format!("connected peer=n{relay} lane=Forward");
+    wait_until("a new connection", WAIT_TIMEOUT, async || {
+        let log = stage.cluster.node(far).log();
+        Ok(log.rsplit_once("calls has stalled").is_some_and(|(_, since)| since.contains(&connected)))
+    })
+    .await?;
     // Its answer would block the lane, which is not closed again.
     refused(read_large(3_000).await, Reason::GroupNotReady, "")?;
     stage.cluster.finish()
