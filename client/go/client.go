@@ -21,7 +21,7 @@ import (
 )
 
 // Version is the release of DtKV that this library belongs to.
-const Version = "0.26.0"
+const Version = "0.27.0"
 
 // A group forgets an idle client's session after an hour, and would then apply a retried write twice.
 const timeoutMax = 30 * time.Minute

@@ -3,7 +3,7 @@
   <modelVersion>4.0.0</modelVersion>
   <groupId>dev.dtkv</groupId>
   <artifactId>dtkv-client</artifactId>
-  <version>0.26.0</version>
+  <version>0.27.0</version>
   <name>DtKV client</name>
   <description>Keys, transactions, registrations, locks and watches of a DtKV cluster.</description>
   <licenses>

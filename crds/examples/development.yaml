@@ -4,7 +4,7 @@ kind: DtKvCluster
 metadata:
   name: playground
 spec:
-  version: 0.26.0
+  version: 0.27.0
   nodes: 1
   groups:
     count: 4

@@ -4,7 +4,7 @@ kind: DtKvCluster
 metadata:
   name: everything
 spec:
-  version: 0.26.0
+  version: 0.27.0
   image: registry.example/dtkv/node
   imagePullPolicy: IfNotPresent
   imagePullSecrets:

@@ -3,7 +3,7 @@ apiVersion: dtkv.dev/v1alpha1
 kind: DtKvCluster
 metadata: {name: growing}
 spec:
-  version: 0.26.0
+  version: 0.27.0
   autoscale: {maxNodes: 24}
   groups: {count: 1}
   resources:

@@ -19,7 +19,7 @@ spec:
   securityContext: {runAsNonRoot: true, runAsUser: 65532, seccompProfile: {type: RuntimeDefault}}
   containers:
     - name: writer
-      image: localhost/dtkv/node:0.26.0    # or that of your application
+      image: localhost/dtkv/node:0.27.0    # or that of your application
       command: [dtkv, put, -p, cart.alice.book, Emma]
       envFrom: [{configMapRef: {name: carts-dtkv}}]
       volumeMounts: [{name: dtkv, mountPath: /var/run/secrets/dtkv}]

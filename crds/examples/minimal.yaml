@@ -3,7 +3,7 @@ apiVersion: dtkv.dev/v1alpha1
 kind: DtKvCluster
 metadata: {name: orders}
 spec:
-  version: 0.26.0
+  version: 0.27.0
   keyspaces: [{namespace: dtkv}]    # the namespace in which you apply this file
 ---
 apiVersion: dtkv.dev/v1alpha1

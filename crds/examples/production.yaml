@@ -4,7 +4,7 @@ kind: DtKvCluster
 metadata:
   name: catalogue
 spec:
-  version: 0.26.0
+  version: 0.27.0
   nodes: 6
   groups:
     count: 1 # numbered groups; this is the minimum

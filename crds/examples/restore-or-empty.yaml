@@ -4,7 +4,7 @@ kind: DtKvCluster
 metadata:
   name: orders
 spec:
-  version: 0.26.0
+  version: 0.27.0
   bootstrap:
     backup:
       # The same as spec.to below.

@@ -3,7 +3,7 @@ apiVersion: dtkv.dev/v1alpha1
 kind: DtKvCluster
 metadata: {name: orders}
 spec:
-  version: 0.26.0
+  version: 0.27.0
   tls: {mode: Required}
   access: {mode: Enforce}
   keyspaces: [{namespace: default}]

@@ -4,7 +4,7 @@
 name: dtkv
 
 x-container: &container
-  image: localhost/dtkv/node:0.26.0
+  image: localhost/dtkv/node:0.27.0
   read_only: true
   cap_drop: [ALL]
   security_opt: ["no-new-privileges:true"]

@@ -51,7 +51,7 @@ spec:
             matchLabels: {app.kubernetes.io/name: dtkv-mirror}
       containers:
         - name: mirror
-          image: localhost/dtkv/node:0.26.0
+          image: localhost/dtkv/node:0.27.0
           command: [dtkv]
           args:
             - mirror

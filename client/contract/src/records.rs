@@ -17,7 +17,7 @@ use std::{fmt, io};
 use xxhash_rust::xxh3::Xxh3;
 
 /// The newest data format whose records this release can read.
-pub const DATA_FORMAT: u32 = 10;
+pub const DATA_FORMAT: u32 = 11;
 
 /// The size of the two lengths before each record.
 pub const HEAD_BYTES: usize = 8;

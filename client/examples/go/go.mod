@@ -2,7 +2,7 @@ module dtkv.dev/examples
 
 go 1.27.0
 
-require dtkv.dev/dtkv.git/client/go v0.26.0
+require dtkv.dev/dtkv.git/client/go v0.27.0
 
 require (
 	golang.org/x/net v0.65.0 // indirect

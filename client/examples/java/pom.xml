@@ -15,7 +15,7 @@
     <dependency>
       <groupId>dev.dtkv</groupId>
       <artifactId>dtkv-client</artifactId>
-      <version>0.26.0</version>
+      <version>0.27.0</version>
     </dependency>
     <dependency>
       <groupId>org.junit.jupiter</groupId>

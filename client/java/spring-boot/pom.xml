@@ -3,7 +3,7 @@
   <modelVersion>4.0.0</modelVersion>
   <groupId>dev.dtkv</groupId>
   <artifactId>dtkv-spring-boot</artifactId>
-  <version>0.26.0</version>
+  <version>0.27.0</version>
   <name>DtKV for Spring Boot</name>
   <description>Imports a directory of DtKV as properties, and follows its changes.</description>
   <licenses>

@@ -110,7 +110,7 @@ async fn opens_whole_and_moves_on(format: &[u8]) -> Result<()> {
             let files = std::fs::read_dir(data.join("state"))?.filter_map(Result::ok);
             let is_table = |path: PathBuf| path.extension().is_some_and(|extension| extension == "sst");
             let has_tables = files.map(|file| file.path()).any(is_table);
-            Ok(if format == "dtkv data format 10\n" && has_tables { Ok(()) } else { Err(format) })
+            Ok(if format == "dtkv data format 11\n" && has_tables { Ok(()) } else { Err(format) })
         })
         .await?;
         node.terminate(Duration::from_secs(15)).await?;

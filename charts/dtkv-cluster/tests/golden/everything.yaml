@@ -9,7 +9,7 @@ metadata:
     app.kubernetes.io/name: dtkv
     app.kubernetes.io/instance: orders
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: dtkv-cluster-0.26.0
+    helm.sh/chart: dtkv-cluster-0.27.0
 spec:
   podSelector:
     matchLabels:
@@ -74,7 +74,7 @@ metadata:
     app.kubernetes.io/name: dtkv
     app.kubernetes.io/instance: orders
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: dtkv-cluster-0.26.0
+    helm.sh/chart: dtkv-cluster-0.27.0
 rules:
   - apiGroups: [""]
     resources: [secrets]
@@ -101,7 +101,7 @@ metadata:
     app.kubernetes.io/name: dtkv
     app.kubernetes.io/instance: orders
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: dtkv-cluster-0.26.0
+    helm.sh/chart: dtkv-cluster-0.27.0
 roleRef: {apiGroup: rbac.authorization.k8s.io, kind: Role, name: orders-dtkv-secrets}
 subjects:
   - kind: ServiceAccount
@@ -119,7 +119,7 @@ metadata:
     app.kubernetes.io/name: dtkv
     app.kubernetes.io/instance: orders
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: dtkv-cluster-0.26.0
+    helm.sh/chart: dtkv-cluster-0.27.0
   annotations:
     note: orders of the shop
 spec:

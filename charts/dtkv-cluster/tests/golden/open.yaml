@@ -9,9 +9,9 @@ metadata:
     app.kubernetes.io/name: dtkv
     app.kubernetes.io/instance: stores
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: dtkv-cluster-0.26.0
+    helm.sh/chart: dtkv-cluster-0.27.0
 spec:
   groups:
     replicas: 1
   nodes: 1
-  version: 0.26.0
+  version: 0.27.0

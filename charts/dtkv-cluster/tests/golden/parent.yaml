@@ -9,7 +9,7 @@ metadata:
     app.kubernetes.io/name: dtkv
     app.kubernetes.io/instance: stores
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: dtkv-cluster-0.26.0
+    helm.sh/chart: dtkv-cluster-0.27.0
 spec:
   podSelector:
     matchLabels:
@@ -49,10 +49,10 @@ metadata:
     app.kubernetes.io/name: dtkv
     app.kubernetes.io/instance: stores
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: dtkv-cluster-0.26.0
+    helm.sh/chart: dtkv-cluster-0.27.0
 spec:
   image: mirror.example/dtkv/node
   imagePullSecrets:
   - name: registry
   - name: mirror
-  version: 0.26.0
+  version: 0.27.0

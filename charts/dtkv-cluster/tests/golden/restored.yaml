@@ -9,7 +9,7 @@ metadata:
     app.kubernetes.io/name: dtkv
     app.kubernetes.io/instance: stores
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: dtkv-cluster-0.26.0
+    helm.sh/chart: dtkv-cluster-0.27.0
 spec:
   podSelector:
     matchLabels:
@@ -58,7 +58,7 @@ metadata:
     app.kubernetes.io/name: dtkv
     app.kubernetes.io/instance: stores
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: dtkv-cluster-0.26.0
+    helm.sh/chart: dtkv-cluster-0.27.0
 spec:
   podSelector:
     matchLabels: {dtkv.dev/cluster: stores-restore-test}
@@ -84,7 +84,7 @@ metadata:
     app.kubernetes.io/name: dtkv
     app.kubernetes.io/instance: stores
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: dtkv-cluster-0.26.0
+    helm.sh/chart: dtkv-cluster-0.27.0
 spec:
   clusterRef: {name: stores}
   keep:
@@ -107,7 +107,7 @@ metadata:
     app.kubernetes.io/name: dtkv
     app.kubernetes.io/instance: stores
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: dtkv-cluster-0.26.0
+    helm.sh/chart: dtkv-cluster-0.27.0
 spec:
   bootstrap:
     backup:
@@ -115,4 +115,4 @@ spec:
         credentialsSecretName: bucket
         url: s3://backups/orders
       id: latest
-  version: 0.26.0
+  version: 0.27.0

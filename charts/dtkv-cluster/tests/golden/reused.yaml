@@ -9,7 +9,7 @@ metadata:
     app.kubernetes.io/name: dtkv
     app.kubernetes.io/instance: stores
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: dtkv-cluster-0.26.0
+    helm.sh/chart: dtkv-cluster-0.27.0
 spec:
   podSelector:
     matchLabels:
@@ -43,7 +43,7 @@ metadata:
     app.kubernetes.io/name: dtkv
     app.kubernetes.io/instance: stores
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: dtkv-cluster-0.26.0
+    helm.sh/chart: dtkv-cluster-0.27.0
 spec:
   groups:
     count: 16
@@ -51,4 +51,4 @@ spec:
   nodes: 3
   storage:
     size: 10Gi
-  version: 0.26.0
+  version: 0.27.0

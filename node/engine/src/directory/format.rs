@@ -60,7 +60,7 @@ mod tests {
             write(dir.path(), format).unwrap();
             assert_eq!(read(dir.path()).unwrap(), Some(format));
         }
-        assert_eq!(fs::read_to_string(dir.path().join(FILE)).unwrap(), "dtkv data format 10\n");
+        assert_eq!(fs::read_to_string(dir.path().join(FILE)).unwrap(), "dtkv data format 11\n");
     }
 
     #[test]

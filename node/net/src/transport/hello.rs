@@ -14,8 +14,8 @@
 
 use super::book::{AddressBook, NodeAddress};
 use dtkv_node_base::disk_format::{
-    FORMAT_ANNOTATIONS, FORMAT_EMPTY_VALUES, FORMAT_JOURNAL, FORMAT_KEYSPACES, FORMAT_PINNED_SESSIONS,
-    FORMAT_RULES_IN_ENTRY, FORMAT_SEPARATE_OWNER, FORMAT_VERSION,
+    FORMAT_ANNOTATIONS, FORMAT_CLOCK_PERIODS, FORMAT_EMPTY_VALUES, FORMAT_JOURNAL, FORMAT_KEYSPACES,
+    FORMAT_PINNED_SESSIONS, FORMAT_RULES_IN_ENTRY, FORMAT_SEPARATE_OWNER, FORMAT_VERSION,
 };
 use dtkv_node_base::failure::Failure;
 use dtkv_node_base::ids::NodeId;
@@ -157,7 +157,8 @@ pub(super) fn knows_format(own: u32, hello: &pb::Hello) -> Result<(), Refusal> {
         FORMAT_KEYSPACES => "0.22.0",
         FORMAT_EMPTY_VALUES => "0.23.0",
         FORMAT_JOURNAL => "0.25.0",
-        _ => "0.26.0",
+        FORMAT_CLOCK_PERIODS => "0.26.0",
+        _ => "0.27.0",
     };
     let text = format!(
         "n{} does not know data format {own} of this cluster; run {release} or later on it",
@@ -271,13 +272,14 @@ mod tests {
             (8, "0.23.0"),
             (9, "0.25.0"),
             (10, "0.26.0"),
+            (11, "0.27.0"),
         ] {
             let old = knowing(format - 1);
             assert_eq!((knows_format(format - 1, &old), knows_format(format, &new)), (Ok(()), Ok(())));
             let refusal = knows_format(format, &old).unwrap_err().message;
             assert!(refusal.contains(&format!("format {format} of this cluster; run {release} or later")));
         }
-        assert_eq!(FORMAT_VERSION, 10, "name the first release of the new format in the refusal");
+        assert_eq!(FORMAT_VERSION, 11, "name the first release of the new format in the refusal");
     }
 
     #[test]

@@ -27,7 +27,7 @@
     <dependency>
       <groupId>dev.dtkv</groupId>
       <artifactId>dtkv-spring-boot</artifactId>
-      <version>0.26.0</version>
+      <version>0.27.0</version>
     </dependency>
     <dependency>
       <groupId>org.springframework.boot</groupId>
