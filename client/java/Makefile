@@ -9,10 +9,11 @@ JAVAC := javac -J-XX:TieredStopAtLevel=1 --release 25 -Xlint:all -Werror
 
 check: target/programs.jar
 	$(MVN) checkstyle:check surefire:test
-	$(MAKE) check-spring BOOT=3.5.16 CLOUD=4.3.3
-	$(MAKE) check-spring BOOT=4.2.1 CLOUD=5.1.1
+	$(MAKE) check-spring BOOT=4.2.1 CLOUD=5.1.1 TAGS=--exclude-tag=outdated
+	$(MAKE) check-spring BOOT=4.0.0 CLOUD=5.0.3 TAGS=--include-tag=outdated
+	$(MAKE) check-spring BOOT=3.5.16 CLOUD=4.3.3 TAGS=--include-tag=outdated
 
-# Tests the module with one version of Spring Boot and of Spring Cloud.
+# Tests the module with one version of Spring Boot and of Spring Cloud. It must refuse outdated ones.
 check-spring: SPRING = target/spring-$(BOOT)-$(CLOUD)
 check-spring: JARS = spring-boot/target/classes:target/classes:target/dependency/*:target/junit/*:$(SPRING)/lib/*
 check-spring: target/packaged target/junit
@@ -21,8 +22,8 @@ check-spring: target/packaged target/junit
 	  -Dboot.version=$(BOOT) -Dcloud.version=$(CLOUD)
 	$(JAVAC) -proc:none -cp '$(JARS)' -d $(SPRING)/classes spring-boot/tests/example/*.java
 	java -XX:TieredStopAtLevel=1 -XX:+UseSerialGC -cp '$(SPRING)/classes:$(JARS)' org.junit.platform.console.ConsoleLauncher \
-	  execute --select-package=example --fail-if-no-tests --details=summary --disable-banner >$(SPRING)/log 2>&1 \
-	  || { cat $(SPRING)/log; false; }
+	  execute --select-package=example $(TAGS) --fail-if-no-tests --details=summary --disable-banner \
+	  >$(SPRING)/log 2>&1 || { cat $(SPRING)/log; false; }
 
 # Puts the library and its module for Spring Boot into the local Maven repository.
 install:

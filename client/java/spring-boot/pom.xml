@@ -24,14 +24,7 @@
     <dependency>
       <groupId>org.springframework.boot</groupId>
       <artifactId>spring-boot-autoconfigure</artifactId>
-      <version>3.5.16</version>
-      <scope>provided</scope>
-    </dependency>
-    <!-- Health indicators have one package in Spring Boot 3, and another in 4. -->
-    <dependency>
-      <groupId>org.springframework.boot</groupId>
-      <artifactId>spring-boot-actuator</artifactId>
-      <version>3.5.16</version>
+      <version>4.2.1</version>
       <scope>provided</scope>
     </dependency>
     <dependency>
@@ -39,9 +32,6 @@
       <artifactId>spring-boot-health</artifactId>
       <version>4.2.1</version>
       <scope>provided</scope>
-      <exclusions>
-        <exclusion><groupId>*</groupId><artifactId>*</artifactId></exclusion>
-      </exclusions>
     </dependency>
     <!-- Without the annotations of the classes for health, the compiler warns. -->
     <dependency>

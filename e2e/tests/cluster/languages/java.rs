@@ -63,7 +63,7 @@ async fn beans_follow_changes(cluster: &Cluster, token: &str) -> Result<()> {
     Ok(())
 }
 
-/// With Spring Boot 3 alone, and the oldest gRPC and protobuf.
+/// With Spring Boot 4.0 alone, and the oldest gRPC and protobuf.
 async fn only_an_optional_import_may_be_missing(cluster: &Cluster) -> Result<()> {
     let balancer = Balancer::start(cluster.endpoints()).await?;
     let start = |arguments: &[&str]| shop(cluster, "oldest/java/lib", balancer.address(), arguments);

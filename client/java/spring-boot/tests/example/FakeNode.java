@@ -34,6 +34,9 @@ import java.util.function.Predicate;
 
 /** A node with numbered groups in memory, which serves listings and watches. */
 final class FakeNode implements AutoCloseable {
+  // Stands for a removal in the log.
+  private static final String REMOVED = "\0";
+
   private final Server server;
   // The index of a write is its position plus one.
   private final List<Write> log = new ArrayList<>();
@@ -56,6 +59,10 @@ final class FakeNode implements AutoCloseable {
   synchronized void write(int group, Map<String, String> values) {
     log.add(new Write(group, values));
     watches.forEach((stream, request) -> stream.onNext(changes(request, log.size())));
+  }
+
+  void remove(int group, String key) {
+    write(group, Map.of(key, REMOVED));
   }
 
   /** Refuses to read the directories that match, and ends their watches. */
@@ -87,7 +94,8 @@ final class FakeNode implements AutoCloseable {
       var values = valuesBelow(log.get((int) index - 1), request.getGroupId(), request.getKeysList());
       int left = values.size();
       for (var value : values.entrySet()) {
-        response.addEvents(WatchedEvent.newBuilder().setKind(EventKind.EVENT_PUT).setIndex(index).setMore(--left > 0)
+        var kind = value.getValue().equals(REMOVED) ? EventKind.EVENT_REMOVE : EventKind.EVENT_PUT;
+        response.addEvents(WatchedEvent.newBuilder().setKind(kind).setIndex(index).setMore(--left > 0)
             .setKey(ByteString.copyFromUtf8(value.getKey())).setValue(ByteString.copyFromUtf8(value.getValue())));
       }
     }
@@ -107,6 +115,7 @@ final class FakeNode implements AutoCloseable {
     }
     var values = new TreeMap<String, String>();
     log.forEach(write -> values.putAll(valuesBelow(write, request.getGroupId(), keys)));
+    values.values().removeIf(REMOVED::equals);
     var response = ListResponse.newBuilder().setIndex(log.size());
     values.forEach((key, value) -> response.addNodes(
         Node.newBuilder().setKey(ByteString.copyFromUtf8(key)).setValue(ByteString.copyFromUtf8(value))));

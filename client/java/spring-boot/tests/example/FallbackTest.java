@@ -70,6 +70,18 @@ class FallbackTest extends WithApplication {
   }
 
   @Test
+  void profileWithItsOwnStoreStartsFromTheFile() throws Exception {
+    node.write(2, Map.of("app.mode", "prod"));
+    imports("dtkv:app");
+    file("application-prod.properties", "dtkv.group=2", "spring.config.import=dtkv:app");
+    start("--spring.profiles.active=prod");
+    context.close();
+    beginOutage();
+    start("--spring.profiles.active=prod", "--dtkv.timeout=1s");
+    assertEquals("prod none", property("mode") + " " + property("db"));
+  }
+
+  @Test
   void refusalIsNoOutage() throws Exception {
     save("dtkv:app");
     for (var reason : List.of(Reason.FORBIDDEN, Reason.UNAUTHENTICATED, Reason.KEYSPACE_NOT_FOUND)) {

@@ -2,6 +2,7 @@ package example;
 
 import static org.junit.jupiter.api.Assertions.assertEquals;
 import static org.junit.jupiter.api.Assertions.assertFalse;
+import static org.junit.jupiter.api.Assertions.assertThrows;
 import static org.junit.jupiter.api.Assertions.assertTrue;
 
 import dev.dtkv.spring.DtkvChangeEvent;
@@ -12,21 +13,67 @@ import java.util.concurrent.CopyOnWriteArrayList;
 import java.util.concurrent.LinkedBlockingQueue;
 import org.junit.jupiter.api.Test;
 import org.springframework.cloud.context.environment.EnvironmentChangeEvent;
+import org.springframework.cloud.context.refresh.ContextRefresher;
 
 /** Which store an import reads, and how the changes of several imports arrive. */
 class ImportsTest extends WithApplication {
   @Test
   void profileImportsTheSameDirectoryFromItsOwnStore() throws Exception {
-    node.write(1, Map.of("app.db", "dev"));
+    node.write(1, Map.of("app.db", "dev", "app.shop.prices.tea", "0"));
     node.write(2, Map.of("app.db", "prod"));
     file("application.properties", "dtkv.group=1", "spring.config.import=dtkv:app");
     file("application-prod.properties", "dtkv.group=2", "spring.config.import=dtkv:app");
     start("--spring.profiles.active=prod");
     assertEquals("prod", property("db"));
-    assertTrue(hasWarned("has the properties of dtkv:app in group 1"), warnings.toString());
+    assertEquals(Map.of(), context.getBean(Shop.class).getPrices());
 
     node.write(2, Map.of("app.db", "new"));
     waitUntil(() -> property("db").equals("new"));
+    assertEquals("none", property("shop.prices.tea"));
+  }
+
+  @Test
+  void refreshBringsNoPropertiesOfAnotherStore() throws Exception {
+    node.write(1, Map.of("app.debug", "true"));
+    node.write(2, Map.of("app.db", "prod"));
+    file("application.properties", "dtkv.follow=false", "spring.config.import=dtkv:app");
+    file("application-prod.properties", "dtkv.group=2", "spring.config.import=dtkv:app");
+    start("--spring.profiles.active=prod");
+    assertEquals(Set.of(), context.getBean(ContextRefresher.class).refresh());
+    assertEquals("prod none", property("db") + " " + property("debug"));
+  }
+
+  @Test
+  void profileNeverStartsOnThePropertiesOfAnotherStore() throws Exception {
+    node.write(1, Map.of("app.db", "dev"));
+    node.write(2, Map.of("app.db", "prod", "other.db", "prod"));
+    file("application.properties", "spring.config.import=optional:dtkv:app");
+    for (String line : List.of("", "spring.config.import=dtkv:other")) {
+      file("application-prod.properties", "dtkv.group=2", line);
+      var error = assertThrows(IllegalStateException.class, () -> start("--spring.profiles.active=prod"));
+      assertTrue(error.getMessage().contains("although a later source names group 2"), error.getMessage());
+    }
+  }
+
+  @Test
+  void importNeedsAKeyspaceOrGroupEvenIfItIsOptional() throws Exception {
+    node.write(1, Map.of("app.db", "of another team"));
+    file("application.properties", "dtkv.group=", "spring.config.import=optional:dtkv:app");
+    String message = assertThrows(IllegalStateException.class, this::start).getMessage();
+    assertTrue(message.contains("DTKV_KEYSPACE") && message.contains("DTKV_GROUP"), message);
+  }
+
+  @Test
+  void beanRefusesAnInvalidValueAndLosesARemovedOne() throws Exception {
+    node.write(1, Map.of("app.db", "real", "app.shop.max-items", "5"));
+    file("application.properties", "spring.config.import=dtkv:app");
+    start();
+    var shop = context.getBean(Shop.class);
+    node.write(1, Map.of("app.shop.max-items", "0"));
+    waitUntil(() -> hasWarned("has failed to take a change"));
+    assertEquals(5, shop.getMaxItems());
+    node.remove(1, "app.shop.max-items");
+    waitUntil(() -> shop.getMaxItems() == 10);
   }
 
   @Test

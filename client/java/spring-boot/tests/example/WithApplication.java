@@ -29,6 +29,8 @@ import org.springframework.context.ConfigurableApplicationContext;
 import org.springframework.context.PayloadApplicationEvent;
 import org.springframework.util.ClassUtils;
 import org.springframework.util.ReflectionUtils;
+import org.springframework.validation.Errors;
+import org.springframework.validation.Validator;
 
 /** Gives each test a node, and starts an application with Spring Cloud and Actuator on the files that it writes. */
 @Timeout(60)
@@ -44,11 +46,32 @@ abstract class WithApplication {
   static final class Application {}
 
   @ConfigurationProperties("shop")
-  static final class Shop {
+  static final class Shop implements Validator {
     private final Map<String, String> prices = new ConcurrentHashMap<>();
+    private volatile int maxItems = 10;
 
     public Map<String, String> getPrices() {
       return prices;
+    }
+
+    public int getMaxItems() {
+      return maxItems;
+    }
+
+    public void setMaxItems(int maxItems) {
+      this.maxItems = maxItems;
+    }
+
+    @Override
+    public boolean supports(Class<?> type) {
+      return type == Shop.class;
+    }
+
+    @Override
+    public void validate(Object shop, Errors errors) {
+      if (((Shop) shop).maxItems < 1) {
+        errors.reject("at least one item");
+      }
     }
   }
 
@@ -65,8 +88,9 @@ abstract class WithApplication {
     node.close();
   }
 
+  /** Writes a file that names group 1, unless its lines name another. */
   void file(String name, String... lines) throws IOException {
-    Files.write(config.resolve(name), List.of(lines));
+    Files.writeString(config.resolve(name), "dtkv.group=1\n" + String.join("\n", lines));
   }
 
   void start(String... arguments) {
@@ -95,7 +119,7 @@ abstract class WithApplication {
     return (DtkvPropertySource) context.getEnvironment().getPropertySources().get(name);
   }
 
-  /** By reflection, because the two versions of Spring Boot have the interface in different packages. */
+  /** By reflection, because these tests are also compiled for Spring Boot 3, which lacks the interface. */
   String health() {
     Object indicator = context.getBean("dtkvHealthIndicator");
     var method = ClassUtils.getMethod(indicator.getClass().getInterfaces()[0], "health", new Class<?>[0]);

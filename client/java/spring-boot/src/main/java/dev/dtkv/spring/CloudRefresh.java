@@ -29,6 +29,12 @@ final class CloudRefresh {
     return ClassUtils.isPresent(EVENT, context.getClassLoader());
   }
 
+  void checkVersion() {
+    if (isPresent()) {
+      Versions.checkCloud(type(EVENT));
+    }
+  }
+
   /** Finds Spring Cloud's ContextRefresher, to share its monitor. Call this once the context has its beans. */
   void findRefresher() {
     if (isPresent()) {

@@ -8,12 +8,14 @@ import org.springframework.core.env.EnumerablePropertySource;
 
 /**
  * The values below one imported directory. Its name is that of the import, like {@code dtkv:app}. If the same directory
- * is also imported from another store, the name of that later import includes its store.
+ * is also imported from another store, the name of that later import includes its store, and only the import from the
+ * store that the settings name has properties.
  */
 public final class DtkvPropertySource extends EnumerablePropertySource<String> {
   final Directory directory;
   private volatile Loaded loaded;
   private volatile Optional<Follower> follower = Optional.empty();
+  private volatile boolean isHidden;
 
   DtkvPropertySource(String name, Directory directory, Loaded loaded) {
     super(name, directory.key);
@@ -28,7 +30,7 @@ public final class DtkvPropertySource extends EnumerablePropertySource<String> {
 
   /** All properties at one moment, whereas a write may come between two calls of {@link #getProperty}. */
   public Map<String, String> snapshot() {
-    return followed().orElse(loaded.values());
+    return isHidden ? Map.of() : values();
   }
 
   /** Whether the properties follow the store now. If not, they keep their last values. */
@@ -57,6 +59,24 @@ public final class DtkvPropertySource extends EnumerablePropertySource<String> {
   @Override
   public String[] getPropertyNames() {
     return snapshot().keySet().toArray(String[]::new);
+  }
+
+  /** The values of the directory, even if they are hidden. */
+  Map<String, String> values() {
+    return followed().orElse(loaded.values());
+  }
+
+  boolean isFrom(Origin origin) {
+    return directory.options.origin().identity().equals(origin.identity());
+  }
+
+  boolean isHidden() {
+    return isHidden;
+  }
+
+  /** Hides the properties. The import stays, because the next start loads it again, perhaps from the fallback file. */
+  void setHidden(boolean isHidden) {
+    this.isHidden = isHidden;
   }
 
   Loaded loaded() {

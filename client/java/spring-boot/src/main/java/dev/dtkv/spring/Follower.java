@@ -180,7 +180,7 @@ final class Follower implements SmartLifecycle, ApplicationListener<ApplicationE
       var latest = readCaches();
       var changes = new LinkedHashMap<DtkvPropertySource, Set<String>>();
       for (var source : DtkvPropertySource.allIn(context.getEnvironment())) {
-        if (latest.containsKey(source)) {
+        if (latest.containsKey(source) && !source.isHidden()) {
           changes.put(source, Names.differences(source.snapshot(), latest.get(source).values));
         }
       }

@@ -6,15 +6,17 @@ import org.springframework.boot.autoconfigure.AutoConfiguration;
 import org.springframework.boot.autoconfigure.condition.ConditionalOnBooleanProperty;
 import org.springframework.boot.autoconfigure.condition.ConditionalOnClass;
 import org.springframework.boot.autoconfigure.condition.ConditionalOnMissingBean;
+import org.springframework.boot.health.contributor.Health;
+import org.springframework.boot.health.contributor.HealthIndicator;
 import org.springframework.context.annotation.Bean;
-import org.springframework.context.annotation.Configuration;
 import org.springframework.core.env.ConfigurableEnvironment;
 
 /**
- * The health indicator, for the packages of both versions of Spring Boot. It is off by default, because an outage of
- * the store would otherwise take all instances of an application out of service, although they have their values.
+ * The health indicator. It is off by default, because an outage of the store would otherwise take all instances of an
+ * application out of service, although they have their values.
  */
 @AutoConfiguration
+@ConditionalOnClass(HealthIndicator.class)
 @ConditionalOnBooleanProperty(name = "dtkv.enabled", matchIfMissing = true)
 @ConditionalOnBooleanProperty("management.health.dtkv.enabled")
 final class HealthConfiguration {
@@ -31,31 +33,12 @@ final class HealthConfiguration {
     return problems;
   }
 
-  @Configuration(proxyBeanMethods = false)
-  @ConditionalOnClass(name = "org.springframework.boot.actuate.health.HealthIndicator")
-  static final class Boot3 {
-    @Bean(BEAN)
-    @ConditionalOnMissingBean(name = BEAN)
-    org.springframework.boot.actuate.health.HealthIndicator indicator(ConfigurableEnvironment environment) {
-      return () -> {
-        var problems = problems(environment);
-        String status = problems.isEmpty() ? "UP" : "DOWN";
-        return org.springframework.boot.actuate.health.Health.status(status).withDetails(problems).build();
-      };
-    }
-  }
-
-  @Configuration(proxyBeanMethods = false)
-  @ConditionalOnClass(name = "org.springframework.boot.health.contributor.HealthIndicator")
-  static final class Boot4 {
-    @Bean(BEAN)
-    @ConditionalOnMissingBean(name = BEAN)
-    org.springframework.boot.health.contributor.HealthIndicator indicator(ConfigurableEnvironment environment) {
-      return () -> {
-        var problems = problems(environment);
-        String status = problems.isEmpty() ? "UP" : "DOWN";
-        return org.springframework.boot.health.contributor.Health.status(status).withDetails(problems).build();
-      };
-    }
+  @Bean(BEAN)
+  @ConditionalOnMissingBean(name = BEAN)
+  HealthIndicator indicator(ConfigurableEnvironment environment) {
+    return () -> {
+      var problems = problems(environment);
+      return Health.status(problems.isEmpty() ? "UP" : "DOWN").withDetails(problems).build();
+    };
   }
 }

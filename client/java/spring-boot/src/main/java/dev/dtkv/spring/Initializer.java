@@ -12,12 +12,16 @@ final class Initializer implements ApplicationContextInitializer<ConfigurableApp
 
   @Override
   public void initialize(ConfigurableApplicationContext context) {
+    Versions.checkBoot();
     var sources = DtkvPropertySource.allIn(context.getEnvironment());
     if (sources.isEmpty()) {
       return;
     }
+    new CloudRefresh(context).checkVersion();
+    // Again, because other post-processors and tests may have added sources since.
+    ProfileCheck.apply(context.getEnvironment());
     var effective = Options.bind(Binder.get(context.getEnvironment()));
-    sources.forEach(source -> warnIfOverruled(source.directory, effective));
+    sources.forEach(source -> warnIfDisabled(source.directory, effective));
     sources.forEach(source -> warnIfWithoutFile(source.directory, effective));
     Fallback.rejectForOtherImports(sources, LOG);
     context.getBeanFactory().registerSingleton(Follower.class.getName(), new Follower(context));
@@ -30,13 +34,10 @@ final class Initializer implements ApplicationContextInitializer<ConfigurableApp
     }
   }
 
-  /** Spring loads a file's imports before it reads the files of profiles, so their settings come too late. */
-  private static void warnIfOverruled(Directory directory, Options effective) {
-    if (effective.enabled() && effective.origin().equals(directory.options.origin())) {
-      return;
+  private static void warnIfDisabled(Directory directory, Options effective) {
+    if (!effective.enabled()) {
+      LOG.warn("the application has the properties of " + directory + ", although a later source sets "
+          + "dtkv.enabled=false; set it in the file of the import, on the command line or in a variable");
     }
-    String setting = effective.enabled() ? "names " + effective.origin() : "sets dtkv.enabled=false";
-    LOG.warn("the application has the properties of " + directory + ", although a later source " + setting
-        + "; to apply that to this import, set it in the file of the import, on the command line or in a variable");
   }
 }

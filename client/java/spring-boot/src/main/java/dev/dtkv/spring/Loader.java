@@ -31,6 +31,12 @@ final class Loader implements ConfigDataLoader<Directory> {
       log.info("not importing " + directory.location() + ", because dtkv.enabled is false");
       return ConfigData.EMPTY;
     }
+    // Also for an optional import, because waiting would never bring its properties.
+    if (!directory.options.origin().isNamed()) {
+      throw new IllegalStateException("no keyspace or group is named for " + directory.location()
+          + "; set dtkv.keyspace in the file of the import, or DTKV_KEYSPACE. For a numbered group, set dtkv.group or "
+          + "DTKV_GROUP (up to 0.26.0, the default was group 1)");
+    }
     // Imports and profiles cannot follow changes, so they stay with the files of the application.
     return new ConfigData(
         List.of(source(directory)), ConfigData.Option.IGNORE_IMPORTS, ConfigData.Option.IGNORE_PROFILES);

@@ -16,7 +16,7 @@ record Options(boolean enabled, Origin origin, String credentials, Duration time
     var origin = new Origin(
         binder.bind("dtkv.endpoints", Bindable.listOf(String.class)).orElse(List.of()),
         binder.bind("dtkv.keyspace", String.class).orElse("").strip(),
-        binder.bind("dtkv.group", Integer.class).orElse(1));
+        binder.bind("dtkv.group", Integer.class).orElse(0));
     String file = binder.bind("dtkv.fallback-file", String.class).orElse("").strip();
     var maxAge = Optional.ofNullable(binder.bind("dtkv.fallback-max-age", Duration.class).orElse(null));
     if (maxAge.filter(age -> age.isNegative() || age.isZero()).isPresent()) {

@@ -5,10 +5,17 @@ import dev.dtkv.Store;
 import java.util.List;
 import java.util.Objects;
 
-/** The keyspace or numbered group that an import reads. Without endpoints, the library chooses them. */
+/**
+ * The keyspace or numbered group that an import reads; an empty keyspace and the group 0 are not set. Without
+ * endpoints, the library chooses them.
+ */
 record Origin(List<String> endpoints, String keyspace, int group) {
   Origin {
     group = keyspace.isEmpty() ? group : 0;
+  }
+
+  boolean isNamed() {
+    return !keyspace.isEmpty() || group != 0;
   }
 
   Store store(Client client) {
@@ -28,7 +35,7 @@ record Origin(List<String> endpoints, String keyspace, int group) {
 
   @Override
   public String toString() {
-    String store = keyspace.isEmpty() ? "group " + group + " (dtkv.keyspace is not set)" : "the keyspace " + keyspace;
+    String store = keyspace.isEmpty() ? "group " + group : "the keyspace " + keyspace;
     return endpoints.isEmpty() ? store : store + " at " + String.join(",", endpoints);
   }
 }

@@ -26,7 +26,7 @@ record Snapshot(Map<String, Map<String, String>> imports, Instant confirmedAt) {
     var times = new ArrayList<Instant>();
     for (var source : sources) {
       var time = confirmedAt.apply(source);
-      var values = source.snapshot();
+      var values = source.values();
       if (time.isEmpty() && !(source.directory.mayBeMissing && values.isEmpty())) {
         return Optional.empty();
       }
