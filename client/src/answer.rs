@@ -1,5 +1,6 @@
 //! Results and options of operations.
 
+use crate::error::Error;
 use crate::packed::{Kind, Op};
 use crate::v1::Code;
 use bytes::Bytes;
@@ -90,6 +91,19 @@ pub struct BatchWritten {
 }
 
 impl BatchWritten {
+    /// Recovers the codes of a batch that failed only because items were refused. For programs that handle each code
+    /// themselves: `group.batch_put(items).await.or_else(BatchWritten::from_error)?`.
+    ///
+    /// # Errors
+    /// The same error, unless it has a code for every item.
+    pub fn from_error(error: Error) -> Result<BatchWritten, Error> {
+        let codes: Result<Vec<Code>, Error> = error.item_results().iter().cloned().collect();
+        match codes {
+            Ok(codes) if !codes.is_empty() => Ok(BatchWritten { index: error.batch_index(), codes }),
+            _ => Err(error),
+        }
+    }
+
     /// Returns whether every item was written or removed.
     pub fn is_all_done(&self) -> bool {
         self.codes.iter().all(|code| matches!(code, Code::Success | Code::SuccessOverwrite))

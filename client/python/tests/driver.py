@@ -6,7 +6,7 @@ import json
 import sys
 import threading
 import traceback
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from datetime import UTC, datetime, timedelta
 from pathlib import Path
 from typing import Any
@@ -47,6 +47,15 @@ def failure(error: Exception) -> Json:
     if isinstance(error, ValueError):
         return {"name": "INVALID_ARGUMENT", "unknown": False, "message": str(error)}
     return {"name": "DRIVER", "unknown": False, "message": traceback.format_exc()}
+
+
+def codes(batch: Callable[[], list[str]]) -> Json:
+    try:
+        return {"codes": batch(), "failed": None}
+    except dtkv.Error as error:
+        if error.results and all(isinstance(result, str) for result in error.results):
+            return {"codes": error.results, "failed": failure(error)}
+        raise
 
 
 def condition(given: Json) -> txn.Condition:
@@ -161,11 +170,11 @@ def run(request: Json) -> Json:
         case "list":
             return {"nodes": [*map(node, store.list(key, **options))]}
         case "batch_put":
-            return {"codes": store.batch_put(request["items"], create_parents=True, **options)}
+            return codes(lambda: store.batch_put(request["items"], create_parents=True, **options))
         case "batch_get":
             return {"nodes": [*map(node, store.batch_get(request["keys"]))]}
         case "batch_remove":
-            return {"codes": store.batch_remove(request["keys"])}
+            return codes(lambda: store.batch_remove(request["keys"]))
         case "txn":
             then, otherwise = map(operation, request["then"]), map(operation, request["else"])
             result = store.txn(when=map(condition, request["if"]), then=then, otherwise=otherwise)

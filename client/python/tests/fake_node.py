@@ -66,6 +66,7 @@ class FakeNodeTest(unittest.IsolatedAsyncioTestCase):
             "Get",
             "Remove",
             "BatchPut",
+            "BatchRemove",
             "List",
             "TryLock",
             "UpdateLease",

@@ -14,12 +14,13 @@ use bytes::Bytes;
 use dtkv_contract::check::{check_batch_size, check_item, check_rules};
 
 impl Group {
-    /// Puts many values, in order and in one step. Each item has its own code; one that fails does not affect the
-    /// others. In a keyspace, each shard takes its items in a step of its own.
+    /// Puts many values, in order and in one step, without rollback. In a keyspace, each shard takes its items in a
+    /// step of its own.
     ///
     /// # Errors
-    /// `InvalidRequest` if the batch is empty or exceeds 1,024 items or 4 MiB. If only some shards of a keyspace fail,
-    /// `OutcomeUnknown` with the reason of one of them. See also [`Group`](Group#errors).
+    /// The batch fails if any item does, and [`Error::item_results`] has the result of each. The kind is
+    /// `OutcomeUnknown` unless no item was applied. `InvalidRequest` if the batch is empty or exceeds 1,024 items or
+    /// 4 MiB. See also [`Group`](Group#errors).
     pub async fn batch_put<K, V>(
         &self,
         items: impl IntoIterator<Item = (K, V)>,
@@ -51,8 +52,7 @@ impl Group {
         write(self, packer).await
     }
 
-    /// Removes many keys, in order and in one step. Each item has its own code; one that fails does not affect the
-    /// others.
+    /// Removes many keys, in order and in one step, without rollback. A missing key is no failure.
     ///
     /// # Errors
     /// See [`Group::batch_put`].
@@ -127,12 +127,21 @@ async fn write(group: &Group, batch: Packer) -> Result<BatchWritten, Error> {
 }
 
 fn written(index: u64, codes: impl Iterator<Item = i32>) -> Result<BatchWritten, Error> {
-    let codes: Result<Vec<Code>, _> = codes.map(Code::try_from).collect();
-    let codes = codes.map_err(|error| {
+    let codes: Vec<Code> = codes.map(known_code).collect::<Result<_, _>>()?;
+    let is_refusal = |code: &Code| !matches!(code, Code::Success | Code::SuccessOverwrite | Code::NotFound);
+    let Some(first) = codes.iter().position(is_refusal) else { return Ok(BatchWritten { index, codes }) };
+    let refused = codes.iter().filter(|code| is_refusal(code)).count();
+    let summary = format!("{refused} of {} items were refused, first item {first}", codes.len());
+    let cause = Error::refused(codes[first]);
+    let error = if refused == codes.len() { cause.context(summary) } else { cause.after(summary) };
+    Err(error.with_item_results(index, codes.into_iter().map(Ok).collect()))
+}
+
+pub(super) fn known_code(number: i32) -> Result<Code, Error> {
+    Code::try_from(number).map_err(|error| {
         let message = format!("the store returned a code that this client does not know; update it: {error}");
         Error::outcome_unknown(v1::failure::Reason::Internal, message)
-    })?;
-    Ok(BatchWritten { index, codes })
+    })
 }
 
 async fn write_large(group: &Group, ops: Bytes) -> Result<OpResult, Error> {

@@ -172,11 +172,18 @@ impl Shards {
                     answered += own.len();
                     positions.into_iter().zip(own).for_each(|(at, code)| codes[at] = code);
                 }
-                Err(error) => failures.push(error),
+                Err(error) => failures.push((positions, error)),
             }
         }
         let done = format!("{answered} of the {} items of the batch were carried out", codes.len());
-        fail_in_part(failures, (answered > 0).then_some(done))?;
+        let errors = failures.iter().map(|(_, error)| error.clone()).collect();
+        fail_in_part(errors, (answered > 0).then_some(done)).map_err(|error| {
+            // A batch on one shard has failed as a whole.
+            if answered == 0 && failures.len() == 1 {
+                return error;
+            }
+            error.with_item_results(0, item_results(&codes, failures))
+        })?;
         Ok(OpResult { index, lag_ms: None, answer: OpAnswer::Batch(Code::Success, codes.into()) })
     }
 
@@ -351,6 +358,15 @@ fn item_codes(result: OpResult, count: usize) -> Result<(u64, Bytes), Error> {
         OpAnswer::Batch(Code::Success, codes) => Ok((result.index, codes)),
         answer => Err(Error::refused(answer.code())),
     }
+}
+
+/// The code of each item of a batch, or the error of its shard. `failures` has the positions of those items.
+fn item_results(codes: &[u8], failures: Vec<(Vec<usize>, Error)>) -> Vec<Result<Code, Error>> {
+    let mut results = Vec::from_iter(codes.iter().map(|code| super::batch::known_code((*code).into())));
+    for (positions, error) in failures {
+        positions.into_iter().for_each(|at| results[at] = Err(error.clone()));
+    }
+    results
 }
 
 /// Fails a write if any shard has failed. The failure is definite only if nothing was `done`, and no other shard may

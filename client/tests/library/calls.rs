@@ -2,7 +2,9 @@
 
 use dtkv_client::v1::Code;
 use dtkv_client::v1::failure::Reason;
-use dtkv_client::{CasOutcome, Client, Consistency, ErrorKind, Expect, Group, ListOptions, New};
+use dtkv_client::{
+    BatchWritten, CasOutcome, Client, Consistency, ErrorKind, Expect, Group, ListOptions, New,
+};
 use dtkv_fake_node::{FakeNode, World};
 use futures::TryStreamExt;
 use std::sync::Arc;
@@ -81,6 +83,25 @@ async fn small_batch_is_sent_in_a_frame_and_a_large_one_alone() {
     assert_eq!(nodes[0].unary_batches(), 1);
     let removed = group.batch_remove(["a", "nothing"]).await.unwrap();
     assert_eq!(removed.codes, [Code::Success, Code::NotFound]);
+}
+
+#[tokio::test]
+async fn batch_with_a_refused_item_fails_with_the_code_of_each() {
+    let (_world, _nodes, group) = one_node().await;
+    // One batch fits into a frame, and the other does not.
+    for (key, value) in [("small", vec![1]), ("large", vec![1; 50_000])] {
+        let error = group.batch_put([(key, &value), ("no.parent", &value)]).await.unwrap_err();
+        assert_eq!((error.kind(), error.code()), (ErrorKind::OutcomeUnknown, None));
+        assert!(error.message().contains("item 1: PARENT_DIR_NOT_EXISTS"), "{error}");
+        let written = BatchWritten::from_error(error).unwrap();
+        assert_eq!(written.codes, [Code::Success, Code::ParentDirNotExists]);
+        assert_eq!(written.index, group.get(key).await.unwrap().unwrap().update_index);
+    }
+    group.mkdir("dir").await.unwrap();
+    group.put("dir.a", "1").await.unwrap();
+    let error = group.batch_remove(["dir"]).await.unwrap_err();
+    assert_eq!(error.kind(), ErrorKind::Refused(Code::HasChildren));
+    assert!(matches!(error.item_results(), [Ok(Code::HasChildren)]), "{error}");
 }
 
 #[tokio::test]

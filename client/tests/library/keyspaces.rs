@@ -141,6 +141,8 @@ async fn batches_keep_their_order_and_admit_a_partial_outcome() {
     let error = store.batch_put([(&a, "5"), (&b, "5")]).await.unwrap_err();
     assert_eq!((error.kind(), error.reason()), (ErrorKind::OutcomeUnknown, Reason::QuotaExceeded));
     assert!(error.message().starts_with("1 of the 2 items"), "{error}");
+    assert!(matches!(error.item_results(), [Ok(Code::SuccessOverwrite), Err(shard)] if shard.is_definite()));
+    assert!(dtkv_client::BatchWritten::from_error(error).is_err());
     nodes[0].fail_writes(full());
     assert!(store.batch_put([(&a, "6"), (&b, "6")]).await.unwrap_err().is_definite());
 }

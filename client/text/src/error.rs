@@ -18,7 +18,9 @@ pub enum ErrorKind {
     InvalidRequest,
     /// A definite failure: the request had no effect. It is safe to send it again.
     DidNotHappen,
-    /// An unknown outcome: the request may have taken effect. Read before you write again.
+    /// An unknown outcome: the request may have taken effect, or may still do so, even after a later read. Write again
+    /// only under a condition, such as an expected index. A batch that was applied in part has this kind too; see
+    /// [`Error::item_results`].
     OutcomeUnknown,
 }
 
@@ -34,14 +36,22 @@ struct Inner {
     leader: Option<NodeAddress>,
     retry_after: Option<Duration>,
     has_unusable_credentials: bool,
+    batch_index: u64,
+    item_results: Vec<Result<Code, Error>>,
 }
 
 impl Error {
     fn new(kind: ErrorKind, reason: Reason, message: impl Into<String>) -> Error {
-        let message = message.into();
-        let leader = None;
-        let retry_after = None;
-        Error(Arc::new(Inner { kind, reason, message, leader, retry_after, has_unusable_credentials: false }))
+        Error(Arc::new(Inner {
+            kind,
+            reason,
+            message: message.into(),
+            leader: None,
+            retry_after: None,
+            has_unusable_credentials: false,
+            batch_index: 0,
+            item_results: Vec::new(),
+        }))
     }
 
     /// Creates an error for an operation that the store refused.
@@ -120,6 +130,23 @@ impl Error {
     pub fn unusable_credentials(message: String) -> Error {
         let inner = Arc::unwrap_or_clone(Error::invalid(message).0);
         Error(Arc::new(Inner { has_unusable_credentials: true, ..inner }))
+    }
+
+    /// Returns the result of each item of a batch of writes, in order: its code, or the failure of its shard. Empty for
+    /// other calls, and for a batch that failed as a whole, so that this error applies to every item.
+    pub fn item_results(&self) -> &[Result<Code, Error>] {
+        &self.0.item_results
+    }
+
+    #[doc(hidden)]
+    pub fn batch_index(&self) -> u64 {
+        self.0.batch_index
+    }
+
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_item_results(self, batch_index: u64, item_results: Vec<Result<Code, Error>>) -> Error {
+        Error(Arc::new(Inner { batch_index, item_results, ..Arc::unwrap_or_clone(self.0) }))
     }
 
     /// Returns the same error with `place` in front of its message.
@@ -217,14 +244,8 @@ impl From<Failure> for Error {
             (failure.retry_after_ms > 0).then(|| Duration::from_millis(failure.retry_after_ms.into()));
         let message =
             if failure.message.is_empty() { reason.as_str_name().to_string() } else { failure.message };
-        Error(Arc::new(Inner {
-            kind,
-            reason,
-            message,
-            leader: failure.leader,
-            retry_after,
-            has_unusable_credentials: false,
-        }))
+        let inner = Arc::unwrap_or_clone(Error::new(kind, reason, message).0);
+        Error(Arc::new(Inner { leader: failure.leader, retry_after, ..inner }))
     }
 }
 
@@ -283,7 +304,12 @@ impl fmt::Display for Error {
                 "it did not happen"
             }
             ErrorKind::DidNotHappen => "it did not happen; it is safe to try again",
-            ErrorKind::OutcomeUnknown => "the outcome is unknown; read before you write again",
+            ErrorKind::OutcomeUnknown if !self.0.item_results.is_empty() => {
+                "the batch may be applied in part"
+            }
+            ErrorKind::OutcomeUnknown => {
+                "the outcome is unknown, and the write can still arrive; write again only under a condition"
+            }
         };
         write!(f, "{} ({advice})", self.0.message)
     }
@@ -358,7 +384,7 @@ mod tests {
     #[test]
     fn messages_end_with_advice() {
         let unknown = Error::outcome_unknown(Reason::Timeout, "no answer from n1 within 5 s");
-        assert!(unknown.to_string().contains("read before you write again"));
+        assert!(unknown.to_string().contains("write again only under a condition"));
         let definite = Error::did_not_happen(Reason::NotLeader, "g1 has no leader");
         assert!(definite.to_string().contains("safe to try again"));
         assert!(definite.context("put").message().starts_with("put: "));

@@ -199,11 +199,13 @@ impl Program {
 
 /// Traces a failure. The calls are valid, so a refusal by the store is a violation.
 fn trace_failure<T>(what: &str, result: Result<T, Error>) -> Result<T, Error> {
-    result.inspect_err(|error| match error.kind() {
-        ErrorKind::Refused(_) | ErrorKind::InvalidRequest => {
+    result.inspect_err(|error| {
+        let has_refused_item = dtkv_client::BatchWritten::from_error(error.clone()).is_ok();
+        if has_refused_item || matches!(error.kind(), ErrorKind::Refused(_) | ErrorKind::InvalidRequest) {
             trace::violation("valid calls are not refused", format!("{what}: {error}"));
+        } else {
+            trace::event(&format!("{what} failed: {error:?}"));
         }
-        _ => trace::event(&format!("{what} failed: {error:?}")),
     })
 }
 

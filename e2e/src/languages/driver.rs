@@ -16,6 +16,8 @@
 //! | a cache | `cached`; if it was made with `report`, each change is an event that counts its keys and values |
 //! | any object | `close` |
 //!
+//! A batch of writes whose items all have a code returns these `codes`, and in `failed` the library's error, or null.
+//!
 //! In requests and expected results, `~` stands for the [directory of the language](Driver::key).
 
 use super::{Language, WAIT_TIMEOUT};

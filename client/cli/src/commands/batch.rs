@@ -10,7 +10,7 @@ use dtkv_cli::exit::Exit;
 use dtkv_client::input::{Lines, Unreadable};
 use dtkv_client::limits::{BATCH_BYTES_MAX, check_key, check_value_with};
 use dtkv_client::v1::Code;
-use dtkv_client::{Group, PutOptions};
+use dtkv_client::{BatchWritten, Group, PutOptions};
 use serde::Serialize;
 
 const WITHOUT_PARENT: &str = "PARENT_DIR_NOT_EXISTS";
@@ -185,6 +185,7 @@ async fn send(group: &Group, entry: Vec<Item>, args: &BatchArgs) -> Result<Entry
     let mut index = None;
     if !valid.is_empty() {
         let written = write(group, valid.iter().map(|&at| &entry[at]), args).await;
+        let written = written.or_else(BatchWritten::from_error);
         let written = written.map_err(|e| CommandError::from(e).at(place(&entry)))?;
         index = Some(written.index);
         for (&at, code) in valid.iter().zip(written.codes) {
@@ -199,7 +200,7 @@ async fn write<'a>(
     group: &Group,
     items: impl Iterator<Item = &'a Item> + Clone,
     args: &BatchArgs,
-) -> Result<dtkv_client::BatchWritten, dtkv_client::Error> {
+) -> Result<BatchWritten, dtkv_client::Error> {
     if items.clone().any(|item| item.value.is_none()) {
         return group.batch_remove(items.map(|item| &item.key)).await;
     }

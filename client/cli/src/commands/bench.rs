@@ -23,7 +23,7 @@ use crate::context::{self, Context};
 use crate::output::count;
 use dtkv_cli::error::CommandError;
 use dtkv_cli::exit::Exit;
-use dtkv_client::{Client, Group};
+use dtkv_client::{BatchWritten, Client, Group};
 use futures::stream::{self, StreamExt, TryStreamExt};
 use issue::{Awaited, Connection, Submitted, Unary};
 use report::{BenchReport, Run};
@@ -144,7 +144,7 @@ async fn prepare(groups: &[Group], work: &Work, args: &BenchArgs) -> Result<(), 
     let writes = batches.map(|(group, first)| async move {
         let numbers = first..work.key_count.min(first + items);
         let written = group.batch_put(numbers.map(|number| (work.key(number), &work.value))).await;
-        match written.map_err(|e| CommandError::from(e).at(place(group)))? {
+        match written.or_else(BatchWritten::from_error).map_err(|e| CommandError::from(e).at(place(group)))? {
             written if written.is_all_done() => Ok(()),
             written => Err(refused(group, &written.codes)),
         }

@@ -56,7 +56,10 @@ func codes(results []dtkv.ItemResult, err error) (object, error) {
 	if slices.Contains(list, "") {
 		return nil, err
 	}
-	return object{"codes": list}, nil
+	if err != nil {
+		return object{"codes": list, "failed": describe(err)}, nil
+	}
+	return object{"codes": list, "failed": nil}, nil
 }
 
 func condition(r request) dtkv.Condition {

@@ -6,7 +6,7 @@ from contextlib import asynccontextmanager
 
 from google.protobuf.message import Message
 
-from dtkv._errors import DidNotHappen, Error, PartialBatch, check, code_name
+from dtkv._errors import DidNotHappen, Error, OutcomeUnknown, PartialBatch, check, code_name, refusal
 from dtkv._target import Target
 from dtkv._values import Node, decode, encode, found_node
 from dtkv.v1 import kv_pb2 as pb
@@ -19,6 +19,8 @@ PARTS_AT_ONCE = 16
 BYTES_AT_ONCE = 4 << 20
 
 ABOVE = "ABOVE_PARTITION"
+# A remove that finds nothing has reached its goal.
+DONE = ("SUCCESS", "SUCCESS_OVERWRITE", "NOT_FOUND")
 
 Items = Sequence[tuple[bytes, bytes]]
 
@@ -119,15 +121,23 @@ async def write(target: Target, method: str, items: Items, request: Callable[[It
             results = [result if isinstance(result, str) else not_sent for result in results]
     queue = ([at for at in positions if results[at] is not_sent] for positions in partitions)
     await asyncio.gather(*(work(queue) for _ in partitions[:PARTS_AT_ONCE]))
-    codes = [result for result in results if isinstance(result, str)]
-    if not errors:
-        return codes
-    if all(isinstance(results[at], DidNotHappen) for at in within):
-        raise errors[0]
-    detail = f"{errors[0].detail}; {len(codes)} of {len(items)} items have an answer"
-    partial = PartialBatch(errors[0].name, detail, errors[0].transient)
-    partial.results = results
-    raise partial
+    if any(result not in DONE for result in results):
+        raise _failure(items, results, errors)
+    return [result for result in results if isinstance(result, str)]
+
+
+def _failure(items: Items, results: Sequence[str | Error], errors: Sequence[Error]) -> Error:
+    """The error of a whole batch: that of the part that stopped it, or else that of the first failed item."""
+    failed = [(key, result) for (key, _), result in zip(items, results, strict=True) if result not in DONE]
+    key, first = failed[0]
+    cause = errors[0] if errors else first
+    if isinstance(cause, str):
+        cause = refusal(cause, f"write {decode(key)!r}")
+    is_untouched = all(result not in DONE and not isinstance(result, OutcomeUnknown) for result in results)
+    kind = type(cause) if is_untouched else PartialBatch
+    error = kind(cause.name, f"{cause.detail}; {len(failed)} of {len(items)} items failed", cause.transient)
+    error.results = results
+    return error
 
 
 async def _depth(target: Target) -> int:

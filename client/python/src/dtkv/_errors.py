@@ -13,6 +13,9 @@ from dtkv.v1 import kv_pb2 as pb
 class Error(Exception):
     """A failed call: either `DidNotHappen` or `OutcomeUnknown`."""
 
+    results: Sequence[str | Error] = ()
+    """After a batch of writes: for each item its code, or the error of its part."""
+
     def __init__(self, name: str, detail: str, transient: bool = False) -> None:
         super().__init__(name, detail, transient)
         self.name = name
@@ -50,17 +53,18 @@ class NoHistory(DidNotHappen):
 
 
 class OutcomeUnknown(Error):
-    """The write may have been applied, or may still be."""
+    """The write may have been applied, or may still be, even after a later read."""
 
     def __str__(self) -> str:
-        return f"{self.name}: {self.detail} (the outcome is unknown; read before you write again)"
+        advice = "the outcome is unknown, and the write can still arrive; write again only under a condition"
+        return f"{self.name}: {self.detail} ({advice})"
 
 
 class PartialBatch(OutcomeUnknown):
-    """Only some parts of a batch are known to have been applied."""
+    """Some items of a batch have failed, and others were applied or may have been. See `results`."""
 
-    results: Sequence[str | Error] = ()
-    """For each item its code, or the error of its part."""
+    def __str__(self) -> str:
+        return f"{self.name}: {self.detail} (the batch may be applied in part; see results)"
 
 
 class Unexpected(DidNotHappen):
@@ -119,9 +123,12 @@ def code_name(code: int) -> str:
 def check(code: int, what: str, *accepted: int) -> None:
     """Raises `Refused` unless the code is `SUCCESS` or accepted."""
     if code != pb.SUCCESS and code not in accepted:
-        name = code_name(code)
-        advice = _ADVICE.get(name, "the store has refused it")
-        raise _TYPES.get(name, Refused)(name, f"cannot {what[:200]}: {advice}")
+        raise refusal(code_name(code), what)
+
+
+def refusal(name: str, what: str) -> Refused:
+    advice = _ADVICE.get(name, "the store has refused it")
+    return _TYPES.get(name, Refused)(name, f"cannot {what[:200]}: {advice}")
 
 
 def closed(what: str) -> DidNotHappen:

@@ -182,7 +182,11 @@ class Store:
         create_parents: bool = False,
         allow_empty: bool = False,
     ) -> builtins.list[str]:
-        """Returns a code for each item, in order: `SUCCESS`, `SUCCESS_OVERWRITE`, or why it was refused."""
+        """Returns `SUCCESS` or `SUCCESS_OVERWRITE` for each item, in order.
+
+        There is no rollback. If any item fails, the error has the `results` of all. It is a `PartialBatch`
+        unless no item was written.
+        """
 
         def request(part: _batches.Items) -> pb.BatchPutRequest:
             pairs = (pb.KeyValue(key=key, value=value) for key, value in part)
@@ -194,7 +198,7 @@ class Store:
         )
 
     async def batch_remove(self, keys: Iterable[str]) -> builtins.list[str]:
-        """Returns a code for each key, in order: `SUCCESS`, `NOT_FOUND`, or why it was refused."""
+        """Returns `SUCCESS` or `NOT_FOUND` for each key, in order. Fails as `batch_put` does."""
 
         def request(part: _batches.Items) -> pb.BatchRemoveRequest:
             return pb.BatchRemoveRequest(keys=(key for key, _ in part))

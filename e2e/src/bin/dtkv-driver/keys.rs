@@ -50,8 +50,8 @@ pub async fn run(request: &Request, store: &Group) -> Result<Value> {
             let nodes: Vec<Node> = listing.try_collect().await?;
             json!({ "nodes": Vec::from_iter(nodes.iter().map(node)) })
         }
-        "batch_put" => codes(&store.batch_put_with(request.items.clone(), put_options).await?),
-        "batch_remove" => codes(&store.batch_remove(&request.keys).await?),
+        "batch_put" => codes(store.batch_put_with(request.items.clone(), put_options).await)?,
+        "batch_remove" => codes(store.batch_remove(&request.keys).await)?,
         "batch_get" => {
             let nodes = store.batch_get(&request.keys).await?.nodes;
             json!({ "nodes": Vec::from_iter(nodes.iter().map(|it| it.as_ref().map(node))) })

@@ -48,8 +48,10 @@ pub fn node(node: &Node) -> Value {
     })
 }
 
-pub fn codes(written: &BatchWritten) -> Value {
-    json!({ "codes": Vec::from_iter(written.codes.iter().map(Code::as_str_name)) })
+pub fn codes(result: Result<BatchWritten, Error>) -> Result<Value, Error> {
+    let failed = result.as_ref().err().map(|error| json!({ "unknown": !error.is_definite() }));
+    let codes = result.or_else(BatchWritten::from_error)?.codes;
+    Ok(json!({ "codes": Vec::from_iter(codes.iter().map(Code::as_str_name)), "failed": failed }))
 }
 
 pub fn failure(error: &anyhow::Error) -> Value {

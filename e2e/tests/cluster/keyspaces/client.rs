@@ -76,7 +76,9 @@ async fn batches_listings_owners_and_locks_work_across_shards() -> Result<()> {
     );
     ensure!(store.get("cart").await?.is_some_and(|node| node.dir) && !store.mkdir("none").await?.created);
     ensure!(store.get("none").await?.is_none());
-    let codes = store.batch_remove([&all[0], "cart", "cart.none"]).await?.codes;
+    let refused = store.batch_remove([&all[0], "cart", "cart.none"]).await.err();
+    let refused = refused.ok_or_else(|| anyhow::anyhow!("a batch with a refused item has succeeded"))?;
+    let codes = dtkv_client::BatchWritten::from_error(refused)?.codes;
     ensure!(codes == [Code::Success, Code::AbovePartition, Code::NotFound], "{codes:?}");
 
     let temporary = keys("session.s", 20);

@@ -66,8 +66,8 @@ async fn batches_and_pages(store: &Object<'_>) -> Result<()> {
     for _ in 0..2 {
         store.call("mkdir", json!({ "key": "~.b.dir" })).await?;
     }
-    let items = [["~.b.x", "1"], ["~.c.x", ""], ["~.b.dir", "3"], ["~.d.x", "4"], ["~.b.x", "5"]];
-    let codes = ["SUCCESS", "SUCCESS", "DIR_EXISTS", "SUCCESS", "SUCCESS_OVERWRITE"];
+    let items = [["~.b.x", "1"], ["~.c.x", ""], ["~.d.x", "4"], ["~.b.x", "5"]];
+    let codes = ["SUCCESS", "SUCCESS", "SUCCESS", "SUCCESS_OVERWRITE"];
     store
         .check("batch_put", json!({ "items": items, "allow_empty": true }), json!({ "codes": codes }))
         .await?;
@@ -80,9 +80,8 @@ async fn batches_and_pages(store: &Object<'_>) -> Result<()> {
     let keys = json!({ "keys": ["~.c.x", "~.b.none", "~.d.x", "~.b.x"] });
     let nodes = json!([{ "value": "" }, null, { "value": "4" }, { "value": "5" }]);
     store.check("batch_get", keys.clone(), json!({ "nodes": nodes })).await?;
-    store
-        .check("batch_remove", keys, json!({ "codes": ["SUCCESS", "NOT_FOUND", "SUCCESS", "SUCCESS"] }))
-        .await
+    let removed = json!({ "codes": ["SUCCESS", "NOT_FOUND", "SUCCESS", "SUCCESS"], "failed": null });
+    store.check("batch_remove", keys, removed).await
 }
 
 /// One request takes 1,024 items.
@@ -111,13 +110,6 @@ async fn large_values(app: &App, cluster: &Cluster) -> Result<()> {
     store.check("batch_get", json!({ "keys": keys }), json!({ "nodes": nodes })).await?;
     let sent = follower.request_bytes();
     ensure!(sent < value.len(), "the client sent {sent} bytes, so it did not compress");
-    store.close().await
-}
-
-async fn a_key_above_the_partitions(app: &App) -> Result<()> {
-    let store = app.connect(json!({ "keyspace": PARTS })).await?;
-    let items = json!({ "items": [["~.e.x", "1"], ["~", "2"], ["~.f.x", "3"]] });
-    store.check("batch_put", items, json!({ "codes": ["SUCCESS", "ABOVE_PARTITION", "SUCCESS"] })).await?;
     store.close().await
 }
 
@@ -194,7 +186,6 @@ async fn reads_writes_and_errors_are_the_same_in_every_language() -> Result<()> 
             }
             store.close().await?;
         }
-        a_key_above_the_partitions(app).await?;
         permanent_failures(app).await
     })
     .await?;

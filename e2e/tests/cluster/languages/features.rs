@@ -1,4 +1,4 @@
-//! Options of a client, new values of owners, stored cursors, and the past.
+//! Options of a client, new values of owners, stored cursors, refused items of batches, and the past.
 
 use super::scenario::{self, App, PARTS, TREE, each, wait_stored};
 use anyhow::{Context, Result, ensure};
@@ -139,12 +139,26 @@ async fn the_past(app: &App) -> Result<()> {
     store.close().await
 }
 
+async fn refused_items(app: &App) -> Result<()> {
+    let store = app.connect(json!({ "keyspace": PARTS })).await?;
+    store.call("mkdir", json!({ "key": "~.e.dir" })).await?;
+    // The key `~` is above the partitions.
+    let items = [["~.e.x", "1"], ["~", "2"], ["~.e.dir", "3"], ["~.f.x", "4"]];
+    let codes = ["SUCCESS", "ABOVE_PARTITION", "DIR_EXISTS", "SUCCESS"];
+    let in_part = json!({ "codes": codes, "failed": { "unknown": true } });
+    store.check("batch_put", json!({ "items": items }), in_part).await?;
+    let nothing = json!({ "codes": ["HAS_CHILDREN"], "failed": { "unknown": false } });
+    store.check("batch_remove", json!({ "keys": ["~.e"] }), nothing).await?;
+    store.close().await
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn options_new_values_cursors_and_the_past_are_the_same_in_every_language() -> Result<()> {
     let cluster = scenario::cluster("features", 1).await?;
     let apps = App::start_all(&cluster).await?;
     cursors(&apps, &cluster).await?;
     each(&apps, async |app| tokio::try_join!(options(app), new_values(app, &cluster))).await?;
+    each(&apps, refused_items).await?;
     cluster.dtkv(&["keyspace", "create", PAST, "--replicas", "1", "--history", "1h"]).await?.success()?;
     each(&apps, the_past).await?;
     scenario::finish(apps, cluster).await

@@ -33,7 +33,8 @@ async fn temporary_nodes_expire_after_their_ttl_and_never_before() -> Result<()>
         let began = Instant::now();
         mortal.make_temp_dir(format!("{key}_dir"), TTL).await?;
         let below = (0..20).map(|number| (format!("{key}_dir.{number}"), "value"));
-        let is_filled = mortal.batch_put(below).await?.is_all_done();
+        let is_filled =
+            mortal.batch_put(below).await.or_else(dtkv_client::BatchWritten::from_error)?.is_all_done();
         promise!(is_filled || began.elapsed() >= TTL, "{key}_dir expired after {:?}", began.elapsed());
         // Renewed only once: it must not expire before the TTL has passed since the renewal.
         let mut sent = Instant::now();

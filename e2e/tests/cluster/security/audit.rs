@@ -92,7 +92,8 @@ async fn each_line_has_the_kind_and_the_outcome_of_its_own_operation() -> Result
     cluster.set_rules(&text.replace(r#"["write"]"#, r#"["read", "write"]"#)).await?;
     let group = client(&cluster, "app").await?.group(1);
     group.mkdir("secret").await?;
-    group.batch_put([("secret.a", "v"), ("secret.no.parent", "v")]).await?;
+    let partial = group.batch_put([("secret.a", "v"), ("secret.no.parent", "v")]).await;
+    ensure!(partial.is_err_and(|error| error.item_results().len() == 2));
     let never = group.txn().when(Compare::value("secret.a", Relation::Equal, "other"));
     never.then(TxnOp::put("secret.approved", "v")).or_else(TxnOp::remove("secret.a")).commit().await?;
     let failing = group.txn().then(TxnOp::put("secret.undone", "v")).then(TxnOp::put("secret", "v"));

@@ -7,7 +7,7 @@ use crate::output::show;
 use dtkv_cli::error::CommandError;
 use dtkv_cli::exit::Exit;
 use dtkv_client::v1::{Code, failure::Reason};
-use dtkv_client::{Error, Group, MkdirOptions, PutOptions, RemoveOptions, TxnOp};
+use dtkv_client::{BatchWritten, Error, Group, MkdirOptions, PutOptions, RemoveOptions, TxnOp};
 use dtkv_transfer::{Change, Counts, Move, Plan, Stage, own_value};
 use futures::future::join_all;
 use futures::{StreamExt, TryStreamExt, stream};
@@ -139,7 +139,8 @@ impl Run<'_> {
             batch.iter().partition(|change| if_absent || change.value.is_none());
         if !items.is_empty() {
             let pairs = || items.iter().map(|item| (&item.key, item.value.as_deref().unwrap_or_default()));
-            let codes = self.with_quota_retries(|| group.batch_put_with(pairs(), options)).await?.codes;
+            let written = self.with_quota_retries(|| group.batch_put_with(pairs(), options)).await;
+            let codes = written.or_else(BatchWritten::from_error)?.codes;
             for (item, code) in items.iter().zip(codes) {
                 if !matches!(code, Code::Success | Code::SuccessOverwrite) {
                     return Err(Error::refused(code).context(show(&item.key)));
@@ -167,7 +168,8 @@ impl Run<'_> {
         // Send one batch at a time, because a directory must be removed after its children.
         for batch in self.batching.batches(self.plan.removals_of(stage)) {
             let batch = batch?;
-            let codes = self.group.batch_remove(batch.iter().map(|item| &item.key)).await?.codes;
+            let removed = self.group.batch_remove(batch.iter().map(|item| &item.key)).await;
+            let codes = removed.or_else(BatchWritten::from_error)?.codes;
             for (item, code) in batch.iter().zip(codes) {
                 match code {
                     Code::Success | Code::NotFound => {}

@@ -10,7 +10,7 @@ use dtkv_client::packed::{Kind, Op};
 use dtkv_client::plan::Plan;
 use dtkv_client::v1::failure::Reason;
 use dtkv_client::v1::{Code, Edit, KeyState, Keyspace};
-use dtkv_client::{Error, Group, Node, PutOptions, TxnOp};
+use dtkv_client::{BatchWritten, Error, Group, Node, PutOptions, TxnOp};
 use dtkv_transfer::{Action, Change};
 use futures::future::try_join_all;
 use futures::{StreamExt, TryStreamExt, stream};
@@ -183,7 +183,11 @@ impl<'a> Writer<'a> {
             let items =
                 || batch.iter().map(|change| (&change.key, change.value.as_deref().unwrap_or_default()));
             let options = PutOptions { create_parents: true, ..PutOptions::default() };
-            let written = self.side.retry(|| self.group.batch_put_with(items(), options)).await?;
+            // A refused item is a conflict to resolve, which no retry would.
+            let put = || async {
+                self.group.batch_put_with(items(), options).await.or_else(BatchWritten::from_error)
+            };
+            let written = self.side.retry(put).await?;
             // The index is 0 if the batch has no single Raft index, as when it spanned shards.
             if written.index == 0 {
                 self.map.take();

@@ -50,6 +50,7 @@ import java.util.concurrent.CompletionException;
 import java.util.concurrent.ConcurrentHashMap;
 import java.util.concurrent.Executors;
 import java.util.concurrent.atomic.AtomicLong;
+import java.util.function.Supplier;
 
 /** Lets the scenario in e2e/tests/cluster/languages call the library: one JSON object on each line. */
 public final class Driver {
@@ -180,10 +181,10 @@ public final class Driver {
       case "cas" -> fields("swapped", store.compareAndSet(key, request.expect, request.replacement));
       case "list" -> list(store, request);
       case "history" -> history(store, request);
-      case "batch_put" -> fields("codes", store.batchPut(
+      case "batch_put" -> codes(() -> store.batchPut(
           request.items.stream().map(item -> Map.entry(item.get(0), ByteString.copyFromUtf8(item.get(1)))).toList()));
       case "batch_get" -> fields("nodes", store.batchGet(request.keys).stream().map(Driver::node).toList());
-      case "batch_remove" -> fields("codes", store.batchRemove(request.keys));
+      case "batch_remove" -> codes(() -> store.batchRemove(request.keys));
       case "txn" -> txn(store, request);
       case "register" -> {
         var registration = store.register(key, request.value, ttl);
@@ -306,6 +307,15 @@ public final class Driver {
     }
     var nodes = ((Event.Resync) event).nodes().stream().map(Driver::node).toList();
     return fields("kind", "RESYNC", "nodes", nodes, "cursor", cursor);
+  }
+
+  private static Object codes(Supplier<Object> batch) {
+    try {
+      return fields("codes", batch.get(), "failed", null);
+    } catch (DtkvException error) {
+      var codes = error.results().stream().map(result -> result.code().orElseThrow(() -> error)).toList();
+      return fields("codes", codes, "failed", describe(error));
+    }
   }
 
   private static Object describe(Throwable thrown) {

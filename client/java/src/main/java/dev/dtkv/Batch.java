@@ -15,6 +15,7 @@ import dev.dtkv.v1.Session;
 import io.grpc.MethodDescriptor;
 import java.util.ArrayDeque;
 import java.util.ArrayList;
+import java.util.Arrays;
 import java.util.Collection;
 import java.util.Collections;
 import java.util.List;
@@ -38,7 +39,7 @@ final class Batch {
   private final Target target;
   private final List<KeyValue> items;
   private final Code[] codes;
-  private volatile boolean mayHaveHappened;
+  private final DtkvException[] failures;
 
   Batch(Settings settings, Stream<? extends Map.Entry<String, ByteString>> entries) {
     this.settings = settings;
@@ -46,6 +47,7 @@ final class Batch {
     items = entries.map(
         entry -> KeyValue.newBuilder().setKey(Keys.encode(entry.getKey())).setValue(entry.getValue()).build()).toList();
     codes = new Code[items.size()];
+    failures = new DtkvException[items.size()];
   }
 
   Batch(Settings settings, List<String> keys) {
@@ -93,33 +95,54 @@ final class Batch {
             BatchWriteResponse::getLowestSequence)
         .handle((response, error) -> recordResult(part, response, Tasks.unwrap(error)));
     return target.depth(call).thenCompose(depth -> sendParts(depth, send)).handle((sent, error) -> {
-      if (error == null) {
+      if (error == null && Arrays.stream(codes).allMatch(ItemResult::isDone)) {
         return List.of(codes);
       }
       target.forgetDepth();
-      if (mayHaveHappened && Tasks.unwrap(error) instanceof DidNotHappenException cause) {
-        throw new UnknownOutcomeException(cause.reason(), "a part of the batch failed: " + cause.problem, cause);
+      var cause = Tasks.unwrap(error);
+      if (cause == null || cause instanceof DtkvException) {
+        throw failure(Optional.ofNullable((DtkvException) cause));
       }
-      throw new CompletionException(Tasks.unwrap(error));
+      throw new CompletionException(cause);
     });
   }
 
-  /** Stores the codes of a part, or throws its failure. */
+  /** Stores the codes of a part, or stores and throws its failure. */
   private Void recordResult(List<Integer> part, BatchWriteResponse response, Throwable error) {
-    if (error == null) {
-      RefusedException.check(response.getCode(), "the batch");
-      mayHaveHappened = true;
-      IntStream.range(0, part.size()).forEach(at -> codes[part.get(at)] = response.getCodes(at));
-    } else if (!(error instanceof DidNotHappenException failure)) {
-      mayHaveHappened = true;
-      throw new CompletionException(error);
-    } else if (failure.reason() == Reason.ABOVE_PARTITION) {
+    if (error instanceof DidNotHappenException failure && failure.reason() == Reason.ABOVE_PARTITION) {
       // A key that is too short is a part by itself, and must not fail the other items.
       part.forEach(at -> codes[at] = Code.ABOVE_PARTITION);
+    } else if (error instanceof DtkvException failure) {
+      throw recordFailure(part, failure);
+    } else if (error != null) {
+      recordFailure(part, new UnknownOutcomeException(Reason.UNSPECIFIED, error.toString(), error));
+      throw new CompletionException(error);
+    } else if (response.getCode() != Code.SUCCESS) {
+      throw recordFailure(part, new RefusedException(response.getCode(), "the batch"));
     } else {
-      throw failure;
+      IntStream.range(0, part.size()).forEach(at -> codes[part.get(at)] = response.getCodes(at));
     }
     return null;
+  }
+
+  private DtkvException recordFailure(List<Integer> part, DtkvException failure) {
+    part.forEach(at -> failures[at] = failure);
+    return failure;
+  }
+
+  /** The failure of the whole batch: that of the request that stopped it, or else that of the first refused item. */
+  private DtkvException failure(Optional<DtkvException> ofRequest) {
+    var notSent = new DidNotHappenException(Reason.UNSPECIFIED, "not sent, because another request has failed", null);
+    var results = IntStream.range(0, items.size())
+        .mapToObj(at -> codes[at] != null ? ItemResult.answered(codes[at], key(at))
+            : ItemResult.unanswered(failures[at] != null ? failures[at] : notSent))
+        .toList();
+    var failed = results.stream().flatMap(result -> result.failure().stream()).toList();
+    var cause = ofRequest.orElseGet(failed::getFirst);
+    if (results.stream().allMatch(ItemResult::didNotHappen)) {
+      return cause.withResults(results);
+    }
+    return new UnknownOutcomeException(failed.size(), results.size(), cause).withResults(results);
   }
 
   private CompletableFuture<Void> sendParts(int depth, Function<List<Integer>, CompletableFuture<Void>> send) {

@@ -178,12 +178,15 @@ public final class Store {
     return Tasks.await(async.batchGet(keys));
   }
 
-  /** Writes any number of values. Check the code of each: there is no rollback. */
+  /**
+   * Writes any number of values, without rollback. If any item fails, it throws an exception that has the
+   * {@link DtkvException#results() results} of all. That is a {@link DidNotHappenException} only if none was written.
+   */
   public List<Code> batchPut(List<? extends Map.Entry<String, ByteString>> items) {
     return awaitWrite(async.batchPut(items));
   }
 
-  /** Removes any number of nodes. Check the code of each: there is no rollback. */
+  /** Removes any number of nodes in the way of {@link #batchPut}. A missing key is no failure. */
   public List<Code> batchRemove(List<String> keys) {
     return awaitWrite(async.batchRemove(keys));
   }
