@@ -15,7 +15,7 @@ import (
 // The error of a call matches exactly one of these two with [errors.Is].
 var (
 	ErrDidNotHappen   = errors.New("did not happen")
-	ErrOutcomeUnknown = errors.New("outcome unknown; read before you write again")
+	ErrOutcomeUnknown = errors.New("outcome unknown: the write can still arrive, so write again only under a condition")
 )
 
 var (

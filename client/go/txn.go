@@ -41,7 +41,7 @@ func condition(key string, r Relation, c *pb.Compare) Condition {
 	return Condition{c}
 }
 
-// Value compares the value of a key. No value equals that of a missing key.
+// Value compares the value of a key as bytes, so "10" is less than "9". No value equals that of a missing key.
 func Value(key string, r Relation, value []byte) Condition {
 	return condition(key, r, &pb.Compare{Target: &pb.Compare_Value{Value: value}})
 }

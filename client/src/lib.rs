@@ -66,7 +66,7 @@
 //!         ErrorKind::InvalidRequest => println!("invalid: {error}"),
 //!         // The write was not applied. It is safe to try again.
 //!         ErrorKind::DidNotHappen => println!("not written: {error}"),
-//!         // The write may have been applied. Read before you write again.
+//!         // The write may have been applied, or may still be. Write again only under a condition.
 //!         ErrorKind::OutcomeUnknown => println!("perhaps written: {error}"),
 //!     },
 //! }

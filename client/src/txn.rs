@@ -14,7 +14,7 @@ use dtkv_contract::check::txn::check_items;
 use std::time::Duration;
 
 /// A condition of a transaction. A key that does not exist has the indexes 0 and no value. A missing value is not equal
-/// to any value, and neither less nor greater.
+/// to any value, and neither less nor greater. Values are compared as bytes, so `"10"` is less than `"9"`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Compare {
     key: Bytes,

@@ -33,7 +33,7 @@ Exit codes:
   1  refused, or status has warnings
   2  the command line is not valid; nothing was done
   3  definite failure: it did not happen, so it is safe to retry
-  4  unknown outcome: it may have happened, so check before you retry
+  4  unknown outcome: it may have happened or still happen, so check before you retry
 
 Examples:
   kubectl dtkv keyspaces

@@ -41,7 +41,7 @@ pub fn explain(code: Code) -> &'static str {
         Code::LockByOther => "another client holds the lock; wait for it or try again later",
         Code::Fenced => "the lock is no longer held with this token; acquire it again before writing",
         Code::SessionExpired => {
-            "the store no longer knows whether this write happened; read before you write again"
+            "the store no longer knows whether this write happened; write again only under a condition"
         }
         Code::Compacted => "the requested history is gone; start again from the current state",
         Code::Forbidden => {

@@ -19,7 +19,7 @@ def _relation(sign: Relation) -> str:
 
 
 def value(key: str, relation: Relation, value: str | bytes) -> Condition:
-    """Compares the value of a key. No value equals that of a missing key."""
+    """Compares the value of a key as bytes, so "10" < "9". No value equals that of a missing key."""
     return Condition(key=encode(key), relation=_relation(relation), value=encode(value))
 
 

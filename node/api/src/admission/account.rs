@@ -195,7 +195,7 @@ impl Account {
             Access::Write => {
                 let state = self.state();
                 let message =
-                    format!("{state}, so it dropped an answer of {bytes} bytes; read before you write again");
+                    format!("{state}, so it dropped an answer of {bytes} bytes; a read shows the result");
                 Err(Failure::internal(message).unknown())
             }
         }

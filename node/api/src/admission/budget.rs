@@ -172,7 +172,7 @@ impl BudgetPermit {
         Err(match access {
             Access::Read => Failure::overloaded(self.budget.name, message, RETRY_AFTER_MS),
             Access::Write => Failure::internal(format!(
-                "{message}, so it dropped an answer of {bytes} bytes; read before you write again"
+                "{message}, so it dropped an answer of {bytes} bytes; a read shows the result"
             ))
             .unknown(),
         })

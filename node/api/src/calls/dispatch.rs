@@ -149,7 +149,7 @@ impl Service {
 pub(super) fn deadline_exceeded((group, needs): (GroupId, Needs)) -> Failure {
     let (what, advice) = match needs {
         Needs::Write => {
-            ("commit the write", "retry it with its sequence or idempotency key, or read before you retry")
+            ("commit the write", "retry it with its sequence or idempotency key, or under a condition")
         }
         Needs::FreshRead | Needs::AnyReplica => ("answer the read", "try again"),
     };

@@ -34,7 +34,8 @@ const TYPING_PAUSE_MS = 250;
 const KEPT_NAMED = 3;
 /** The order of rows: actions that lose data come first. */
 const ORDER = ["removed", "changed", "created"];
-const UNKNOWN = "The outcome is unknown: all of it has happened, or nothing. Check the keys before you try again.";
+const UNKNOWN =
+  "The outcome is unknown: all of it has happened, or nothing, and it can still arrive. Preview it again.";
 
 /** @param {Store} store @param {Action} action @param {AbortSignal} signal */
 export function askToApply(store, action, signal) {

@@ -7,7 +7,7 @@ import { icon } from "./icons.js";
 
 /** @typedef {"ok" | "busy" | "warning" | "error"} Severity */
 
-export const UNKNOWN_OUTCOME = "The outcome is unknown: check the key before you try again.";
+export const UNKNOWN_OUTCOME = "The outcome is unknown: the change may have happened, or may still arrive.";
 /** The codes of a write that has lost a race. The node's messages for them are meant for programs. */
 const RACE_CODES = ["CAS_MISMATCH", "FENCED", "NOT_FOUND", "PARENT_DIR_NOT_EXISTS"];
 /** The node's advice to retry, which is removed because a poll retries by itself. */

@@ -46,6 +46,7 @@ struct Condition {
     fencing_token: Option<u64>,
 }
 
+/// Values are compared as bytes, so "10" is less than "9".
 #[derive(Deserialize, JsonSchema)]
 #[schemars(extend("x-enum-varnames" = ["EQUAL", "NOT_EQUAL", "LESS", "GREATER"]))]
 enum Relation {

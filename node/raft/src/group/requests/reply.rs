@@ -77,7 +77,7 @@ impl Deadlines {
         });
         for slot in &late {
             let message =
-                format!("{group} did not commit the write before its deadline; read before you retry");
+                format!("{group} did not commit the write before its deadline; it can still be applied");
             slot.send(Err(Failure::new(Reason::Timeout, message).unknown()));
         }
         late.len()

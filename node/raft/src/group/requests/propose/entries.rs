@@ -138,11 +138,11 @@ fn first_result(repeat: Repeat) -> FrameResult {
 }
 
 fn too_large(index: u64) -> String {
-    format!("the results of entry {index} exceed {ANSWER_BYTES_MAX} bytes; read before you write again")
+    format!("the results of entry {index} exceed {ANSWER_BYTES_MAX} bytes; a read shows the result")
 }
 
 fn mismatch(index: u64) -> String {
-    format!("the results of entry {index} do not match its operations; read before you write again")
+    format!("the results of entry {index} do not match its operations; a read shows the result")
 }
 
 /// Slices `results`, or copies the range if they are large. Otherwise a small answer that waits for its reader would

@@ -19,7 +19,7 @@ public final class Txn {
   /** Starts without conditions or operations. */
   public Txn() {}
 
-  /** Compares a value with text. No value equals that of a missing key. */
+  /** Compares a value with text, byte by byte, so "10" is less than "9". No value equals that of a missing key. */
   public Txn ifValue(String key, Relation relation, String value) {
     return ifValue(key, relation, ByteString.copyFromUtf8(value));
   }
