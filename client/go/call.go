@@ -36,7 +36,11 @@ type target struct {
 	named    bool
 	keyspace string
 	group    uint32
+	isUnset  bool // The default store, if no variable names one.
 }
+
+const unsetTarget = "no keyspace or group is named; set DTKV_KEYSPACE, or DTKV_GROUP for a numbered group " +
+	"(up to 0.26.0, the default was group 1)"
 
 // route says where calls go.
 type route struct {
@@ -77,6 +81,9 @@ func (r route) call(ctx context.Context, o op, method string, request, response 
 // retry repeats attempt with backoff until it succeeds, fails permanently, or the call's deadline passes. It chooses
 // the timeout of each attempt.
 func (r route) retry(ctx context.Context, o op, request proto.Message, numbered *pb.Session, attempt func(context.Context, time.Duration) *Error) error {
+	if r.isUnset {
+		return o.error(ErrInvalidArgument, unsetTarget)
+	}
 	size := proto.Size(request)
 	if size > requestBytesMax {
 		return o.error(ErrInvalidArgument, fmt.Sprintf("the request has %d bytes, the limit is 5 MiB, and 1 MiB for a value", size))
@@ -176,6 +183,9 @@ func stream[R any, P interface {
 	*R
 	GetProgressIntervalMs() uint32
 }](ctx context.Context, r route, o op, method string, request any, p *silentStreams, handle func(P) bool) error {
+	if r.isUnset {
+		return o.error(ErrInvalidArgument, unsetTarget)
+	}
 	ls := r.client.links
 	// The node does not get the caller's deadline, because it would report it as a failure.
 	l, streamCtx, err := ls.acquire(context.WithoutCancel(ctx), 1, r.headers())

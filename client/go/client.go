@@ -110,7 +110,11 @@ func targetFromEnv() (target, error) {
 	if keyspace := os.Getenv("DTKV_KEYSPACE"); keyspace != "" {
 		return target{named: true, keyspace: keyspace}, nil
 	}
-	group, err := strconv.ParseUint(cmp.Or(os.Getenv("DTKV_GROUP"), "1"), 10, 32)
+	text := os.Getenv("DTKV_GROUP")
+	if text == "" {
+		return target{isUnset: true}, nil
+	}
+	group, err := strconv.ParseUint(text, 10, 32)
 	if err != nil {
 		return target{}, fmt.Errorf("DTKV_GROUP must be the number of a group: %w", err)
 	}
@@ -123,7 +127,8 @@ func (c *Client) Keyspace(name string) *Store { return c.store(target{named: tru
 // Group returns a numbered group.
 func (c *Client) Group(id uint32) *Store { return c.store(target{group: id}) }
 
-// DefaultStore returns the keyspace DTKV_KEYSPACE, or else the group DTKV_GROUP, or else group 1.
+// DefaultStore returns the keyspace DTKV_KEYSPACE, or else the group DTKV_GROUP. If neither is set, its calls fail
+// with [ErrInvalidArgument] before they are sent.
 func (c *Client) DefaultStore() *Store { return c.store(c.defaultTarget) }
 
 func (c *Client) store(t target) *Store {

@@ -334,6 +334,9 @@ fn announce(configs: &[Config], keyspace: Option<&String>, credentials: Option<&
     say!("\nIn another terminal, run:\n");
     credentials.iter().for_each(|directory| say!("  export DTKV_CREDENTIALS={}", directory.display()));
     keyspace.iter().for_each(|name| say!("  export DTKV_KEYSPACE={name}"));
+    if keyspace.is_none() {
+        say!("  export DTKV_GROUP=1");
+    }
     say!("  dtkv -e {first} put hello world");
     say!("  dtkv -e {first} get hello");
     say!("  dtkv -e {first} console\n");

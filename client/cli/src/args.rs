@@ -16,6 +16,7 @@ mod owners;
 mod programs;
 mod rebalance;
 mod restore;
+mod scope;
 mod suite;
 mod transfer;
 mod values;
@@ -59,7 +60,7 @@ Exit codes:
   1  refused by the store: key not found, compare-and-set mismatch, a missing right ...
   2  the command line or the request is not valid; nothing was sent
   3  definite failure: it did not happen, so it is safe to retry
-  4  unknown outcome: it may have happened, so read before you write again
+  4  unknown outcome: it may have happened or still arrive, so write again only under a condition
 
 With --owner or DTKV_OWNER, a write whose outcome is unknown is retried until --timeout and
 happens once. Without an owner it is not retried, because the store would have to remember every
@@ -116,11 +117,11 @@ pub struct Global {
     /// Command that prints your token, or an ExecCredential as for kubectl; it runs without a shell
     #[arg(long, global = true, env = "DTKV_TOKEN_COMMAND", hide_env_values = true, value_name = "COMMAND")]
     pub token_command: Option<TokenCommand>,
-    /// Keyspace of the keys
+    /// Keyspace of the keys; commands on keys need it, or a group
     #[arg(short = 'K', long, global = true, env = "DTKV_KEYSPACE", hide_env_values = true)]
     #[arg(value_parser = parse_keyspace, value_name = "NAME")]
     pub keyspace: Option<String>,
-    /// Numbered group of the keys, instead of a keyspace; 1 if neither is given
+    /// Numbered group of the keys, instead of a keyspace
     #[arg(short, long, global = true, env = "DTKV_GROUP", hide_env_values = true, value_name = "ID")]
     pub group: Option<u32>,
     /// Deadline of each request: 500ms, 5s, 1m; default: 5s, or 1m for changes to the cluster
@@ -335,7 +336,7 @@ Environment of the command:
   DTKV_FENCING_TOKEN  the number of this grant, higher than all before
   DTKV_GUARD          both, for --guard: the store refuses writes once the lock is lost
   DTKV_KEYSPACE       the keyspace of the lock, if it is in one
-  DTKV_GROUP          otherwise its group, in place of an inherited DTKV_KEYSPACE
+  DTKV_GROUP          otherwise its group
   DTKV_CREDENTIALS    the directory of credentials, if one was named
   DTKV_TOKEN_COMMAND  the command that prints the token, if one was named
   DTKV_REASON         the text of --reason, if there is one
@@ -359,7 +360,7 @@ Examples:
     #[command(after_help = "\
 Reads FILE or standard input, with a condition or an operation on each line and words quoted as in
 dtkv batch:
-  when value KEY == VALUE        (also !=, <, >)
+  when value KEY == VALUE        (also !=, <, >); compares bytes, so 10 < 9
   when index KEY == N            index of the last change; created KEY: index of the creation
   when token LOCK == N           fencing token of the lock's holder, 0 = free
   when exists KEY                when absent KEY

@@ -78,7 +78,7 @@ impl Context {
     pub fn group_of(&self, client: &Client) -> Group {
         let keyspace = self.settings.keyspace.as_ref().map(|name| client.keyspace(name));
         keyspace
-            .unwrap_or_else(|| client.group(self.settings.group))
+            .unwrap_or_else(|| client.group(self.settings.group_id()))
             .with_consistency(self.settings.freshness.into())
             .with_timeout(self.settings.timeout)
             .with_reason(&self.settings.reason)

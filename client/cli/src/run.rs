@@ -48,6 +48,7 @@ fn run(cli: Cli) -> Result<Exit, CommandError> {
     }
     let file = File::load(cli.global.config.as_deref(), home().as_deref())?;
     let settings = Settings::resolve(&cli.global, file);
+    settings.check_for(&cli.command)?;
     let mut runtime = tokio::runtime::Builder::new_multi_thread();
     if matches!(cli.command, Command::Backup(_)) {
         // Use few threads, because the allocator caches freed backup parts per thread.

@@ -1,6 +1,6 @@
 //! Settings of a command. Flags override the environment, which overrides the configuration file.
 
-use crate::args::{Freshness, Global, Layout, write_duration};
+use crate::args::{Command, Freshness, Global, Layout, write_duration};
 use crate::token_command::TokenCommand;
 use dtkv_cli::error::CommandError;
 use dtkv_client::input::{self, Unreadable};
@@ -154,7 +154,7 @@ pub struct Settings {
     pub credentials: Credentials,
     /// If there is one, commands use it instead of `group`.
     pub keyspace: Option<String>,
-    pub group: u32,
+    pub group: Option<u32>,
     pub timeout: Duration,
     /// Timeout of changes to the cluster, and other requests that may take long: a minute unless the user set a timeout.
     pub change_timeout: Duration,
@@ -176,7 +176,7 @@ impl Settings {
             address_map: Vec::new(),
             credentials: Credentials::Default.with(file.credentials, file.token_command),
             keyspace: file.keyspace,
-            group: file.group.unwrap_or(1),
+            group: file.group,
             timeout: file.timeout.unwrap_or(Duration::from_secs(5)),
             change_timeout: file.timeout.unwrap_or(Duration::from_secs(60)),
             has_timeout: file.timeout.is_some(),
@@ -201,7 +201,7 @@ impl Settings {
                 (None, Some(_)) => None,
                 (None, None) => self.keyspace.clone(),
             },
-            group: global.group.unwrap_or(self.group),
+            group: global.group.or(self.group),
             timeout: global.timeout.unwrap_or(self.timeout),
             change_timeout: global.timeout.unwrap_or(self.change_timeout),
             has_timeout: global.timeout.is_some() || self.has_timeout,
@@ -212,13 +212,31 @@ impl Settings {
         }
     }
 
+    /// Refuses a command on keys unless a keyspace or group is named. With a default, a job that lost its variable would
+    /// silently use other keys and locks.
+    pub fn check_for(&self, command: &Command) -> Result<(), CommandError> {
+        if self.keyspace.is_some() || self.group.is_some() || !command.needs_keyspace_or_group() {
+            return Ok(());
+        }
+        Err(CommandError::usage("no keyspace or group is named; add -K NAME or set DTKV_KEYSPACE")
+            .with_advice(
+                "For a numbered group, add -g ID or set DTKV_GROUP. Up to 0.26.0, the default was group 1.",
+            ))
+    }
+
+    /// The group of a command that has passed [`Settings::check_for`] without a keyspace. For other commands it is 0,
+    /// which no group has.
+    pub fn group_id(&self) -> u32 {
+        self.group.unwrap_or_default()
+    }
+
     /// Flags that give another process the same settings, except owner, reason and credentials.
     pub fn flags(&self) -> Vec<String> {
         let mut flags = vec![
             format!("--endpoints={}", self.endpoints.join(",")),
             match &self.keyspace {
                 Some(name) => format!("--keyspace={name}"),
-                None => format!("--group={}", self.group),
+                None => format!("--group={}", self.group_id()),
             },
             format!("--timeout={}", write_duration(self.timeout)),
             format!("--consistency={}", self.freshness.word()),
@@ -252,7 +270,7 @@ mod tests {
     fn file_overrides_defaults() {
         let settings = Settings::resolve(&Global::default(), file());
         assert_eq!(settings.endpoints, ["a:1", "b:1"]);
-        assert_eq!((settings.group, settings.timeout), (4, Duration::from_secs(2)));
+        assert_eq!((settings.group, settings.timeout), (Some(4), Duration::from_secs(2)));
         assert_eq!((settings.freshness, settings.layout), (Freshness::Stale, Layout::Json));
     }
 
@@ -260,7 +278,7 @@ mod tests {
     fn flags_override_file() {
         let global = Global { endpoints: vec!["c:1".into()], group: Some(9), ..Global::default() };
         let settings = Settings::resolve(&global, file());
-        assert_eq!((settings.endpoints, settings.group), (vec!["c:1".to_string()], 9));
+        assert_eq!((settings.endpoints, settings.group), (vec!["c:1".to_string()], Some(9)));
         assert_eq!(settings.timeout, Duration::from_secs(2));
     }
 

@@ -15,13 +15,15 @@ const SILENCE_MS = 12_000;
 const RETRIED_STATUSES = [408, 429, 502, 503, 504];
 
 export class DtkvError extends Error {
-  /** @param {{code?: string, detail: string, outcome: string, status?: number}} problem */
-  constructor({ code = "UNAVAILABLE", detail, outcome, status }) {
+  /** @param {{code?: string, detail: string, outcome: string, status?: number, codes?: string[]}} problem */
+  constructor({ code = "UNAVAILABLE", detail, outcome, status, codes }) {
     super(`${code}: ${detail} (outcome: ${outcome})`);
     this.code = code;
     this.detail = detail;
     /** `did_not_happen`, `unknown` or `partial`. */
     this.outcome = outcome;
+    /** After a batch with a refused item: the code of each item. */
+    this.codes = codes;
     this.status = status;
     this.mayPass = status === undefined || RETRIED_STATUSES.includes(status);
   }
@@ -30,13 +32,15 @@ export class DtkvError extends Error {
 export class Store {
   /** @type {URL[]} */
   #endpoints;
-  #keyspace;
+  #path;
   #credentials;
   #current = 0;
 
+  /** @param {{endpoints?: string, keyspace?: string, group?: number, credentials?: string}} [options] */
   constructor({
     endpoints = process.env.DTKV_ENDPOINTS || "127.0.0.1:9332",
-    keyspace = process.env.DTKV_KEYSPACE || "config",
+    keyspace,
+    group,
     credentials = process.env.DTKV_CREDENTIALS || "",
   } = {}) {
     const hosts = endpoints.split(",").map((it) => it.trim());
@@ -46,7 +50,9 @@ export class Store {
     if (credentials && this.#endpoints.some((it) => it.protocol !== "https:")) {
       throw new Error("a token needs TLS; remove http:// from the endpoints");
     }
-    this.#keyspace = keyspace;
+    const path = pathOf(keyspace, group) ?? pathOf(process.env.DTKV_KEYSPACE, process.env.DTKV_GROUP);
+    if (!path) throw new Error("no keyspace or group is named; set DTKV_KEYSPACE, or DTKV_GROUP for a numbered group");
+    this.#path = path;
     this.#credentials = credentials;
   }
 
@@ -182,7 +188,9 @@ export class Store {
     for (;;) {
       const endpoint = this.#current;
       try {
-        return await (await this.#send(method, kind, key, json, AbortSignal.timeout(ATTEMPT_MS))).json();
+        const response = await this.#send(method, kind, key, json, AbortSignal.timeout(ATTEMPT_MS));
+        const answer = await response.json();
+        return kind === "batch/get" ? checkReads(answer, response.status) : answer;
       } catch (/** @type {any} */ cause) {
         const detail = String(cause.cause?.message || cause.message);
         const error = cause instanceof DtkvError ? cause : new DtkvError({ detail, outcome: "unknown" });
@@ -218,7 +226,7 @@ export class Store {
     const given = Object.entries(query).filter(([, value]) => value !== undefined);
     const pairs = given.map(([name, value]) => (value === true ? name : `${name}=${encodeURIComponent(`${value}`)}`));
     const route = key === undefined ? kind : `${kind}/${encodeURIComponent(key)}`;
-    const path = `/v1/keyspaces/${this.#keyspace}/${route}?${pairs.join("&")}`;
+    const path = `${this.#path}/${route}?${pairs.join("&")}`;
     const all = new Headers(headers);
     if (this.#credentials) {
       // Read each time, because the token is renewed.
@@ -238,6 +246,12 @@ export class Store {
   }
 }
 
+/** @param {string | undefined} keyspace @param {string | number | undefined} group */
+function pathOf(keyspace, group) {
+  if (keyspace) return `/v1/keyspaces/${keyspace}`;
+  return group ? `/v1/groups/${group}` : undefined;
+}
+
 /** A bare UUID would be taken for a client id, which an identity may not choose freely. */
 function newOwner() {
   return `nodejs-${randomUUID()}`;
@@ -249,6 +263,23 @@ async function readToken(directory) {
   // The error of fetch would show it.
   if (!/^[!-~]+$/.test(token)) throw new Error(`${directory}/token must be one word of printable ASCII`);
   return token;
+}
+
+/**
+ * HTTP fails a batch of writes that has a refused item, but not one of reads, whose item would then look missing.
+ * @param {{results: {code: string}[]}} answer @param {number} status
+ */
+function checkReads(answer, status) {
+  const codes = answer.results.map((it) => it.code);
+  const at = codes.findIndex((it) => it !== "SUCCESS" && it !== "NOT_FOUND");
+  if (at < 0) return answer;
+  throw new DtkvError({
+    code: codes[at],
+    detail: `items[${at}] was refused`,
+    outcome: "did_not_happen",
+    status,
+    codes,
+  });
 }
 
 /** @param {Node & {directory?: Node}} answer */

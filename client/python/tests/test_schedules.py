@@ -71,6 +71,25 @@ class ScheduleTest(FakeNodeTest):
         names = [r if isinstance(r, str) else r.name for r in caught.exception.results[::1024]]
         self.assertEqual(names, ["SUCCESS", "FORBIDDEN", "NOT_SENT"])
 
+    async def test_a_batch_with_a_refused_item_fails(self) -> None:
+        self.answers = [pb.BatchWriteResponse(codes=[pb.SUCCESS, pb.DIR_EXISTS])]
+        with self.assertRaisesRegex(dtkv.PartialBatch, "DIR_EXISTS: cannot write 'b'") as in_part:
+            await self.store.batch_put({"a": "1", "b": "2"})
+        self.assertEqual(in_part.exception.results, ["SUCCESS", "DIR_EXISTS"])
+
+        self.answers = [pb.BatchWriteResponse(codes=[pb.HAS_CHILDREN, pb.NOT_OWNER])]
+        with self.assertRaisesRegex(dtkv.Refused, "2 of 2 items") as nothing:
+            await self.store.batch_remove(["a", "b"])
+        self.assertEqual(nothing.exception.results, ["HAS_CHILDREN", "NOT_OWNER"])
+
+        self.answers = [pb.BatchWriteResponse(codes=[pb.SUCCESS, pb.NOT_FOUND])]
+        self.assertEqual(await self.store.batch_remove(["a", "b"]), ["SUCCESS", "NOT_FOUND"])
+
+    async def test_there_is_no_default_store(self) -> None:
+        unset = mock.patch.dict("os.environ", DTKV_KEYSPACE="", DTKV_GROUP="")
+        with unset, self.assertRaisesRegex(ValueError, "DTKV_KEYSPACE, or DTKV_GROUP"):
+            self.client.store()
+
     async def test_a_cancelled_waiter_leaves_and_disowns_its_request(self) -> None:
         self.answers = [SILENCE, pb.OwnedResponse()]
         waiter = asyncio.ensure_future(self.store.lock("a", ttl=600))
@@ -194,8 +213,9 @@ class ScheduleTest(FakeNodeTest):
 
         self.answers = [pb.Failure(reason="CROSS_PARTITION"), *[slowly] * 8]
         items = [("above", b"1"), *((f"a.{number}", bytes(1_000_000)) for number in range(8))]
-        codes = await self.client.keyspace("parts").batch_put(items)
-        self.assertEqual(codes, ["ABOVE_PARTITION", *["SUCCESS"] * 8])
+        with self.assertRaises(dtkv.PartialBatch) as caught:
+            await self.client.keyspace("parts").batch_put(items)
+        self.assertEqual(caught.exception.results, ["ABOVE_PARTITION", *["SUCCESS"] * 8])
         self.assertLessEqual(max(in_flight), 4)
 
     async def test_a_stopping_node_answers_the_calls_under_way(self) -> None:

@@ -5,7 +5,8 @@ use crate::error::Error;
 use crate::group::Group;
 
 const DEFAULT_ENDPOINT: &str = "127.0.0.1:9332";
-const DEFAULT_GROUP: u32 = 1;
+const UNNAMED: &str = "no keyspace or group is named; set DTKV_KEYSPACE, or DTKV_GROUP for a numbered group \
+                       (up to 0.26.0, the default was group 1)";
 
 impl Client {
     /// Connects with the default options to the endpoints of the environment; see [`ClientBuilder::connect_from_env`].
@@ -16,10 +17,10 @@ impl Client {
         Client::builder().connect_from_env().await
     }
 
-    /// Returns the keyspace that `DTKV_KEYSPACE` names. Without one, it returns the numbered group in `DTKV_GROUP`, or group 1.
+    /// Returns the keyspace that `DTKV_KEYSPACE` names. Without one, it returns the numbered group in `DTKV_GROUP`.
     ///
     /// # Errors
-    /// `InvalidRequest` if `DTKV_GROUP` is not a number.
+    /// `InvalidRequest` if neither is set, or if `DTKV_GROUP` is not a number.
     pub fn store_from_env(&self) -> Result<Group, Error> {
         match variable("DTKV_KEYSPACE") {
             Some(name) => Ok(self.keyspace(name)),
@@ -52,7 +53,7 @@ fn endpoints(list: Option<String>) -> Vec<String> {
 }
 
 fn group_id(text: Option<String>) -> Result<u32, Error> {
-    let Some(text) = text else { return Ok(DEFAULT_GROUP) };
+    let text = text.ok_or_else(|| Error::invalid(UNNAMED))?;
     let invalid =
         |_| Error::invalid(format!("DTKV_GROUP is {text:?}; set it to a number, or set DTKV_KEYSPACE"));
     text.parse().map_err(invalid)
@@ -63,10 +64,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn lists_may_have_blanks_and_a_last_comma_and_unset_variables_have_defaults() {
+    fn lists_may_have_blanks_and_a_last_comma_and_only_the_endpoints_have_a_default() {
         assert_eq!(endpoints(Some("a:1, b:2,".into())), ["a:1", "b:2"]);
         assert_eq!(endpoints(None), [DEFAULT_ENDPOINT]);
-        assert_eq!([None, Some("7".into())].map(|text| group_id(text).unwrap()), [1, 7]);
+        assert_eq!(group_id(Some("7".into())).unwrap(), 7);
+        assert!(group_id(None).unwrap_err().message().contains("DTKV_KEYSPACE, or DTKV_GROUP"));
         assert!(group_id(Some("config".into())).unwrap_err().message().contains("DTKV_KEYSPACE"));
     }
 }

@@ -69,8 +69,9 @@ async fn clients_outside_reach_every_group_through_ports_of_machines() -> Result
     std::fs::write(directory.path().join("ca.crt"), &trust.data.context("a CA")?["ca.crt"])?;
     let credentials = directory.path().display().to_string();
     for address in &addresses {
-        let get =
-            async || outside(cluster, address, &["--credentials", &credentials, "get", "outside"]).map(Some);
+        let get = async || {
+            outside(cluster, address, &["--credentials", &credentials, "-g", "1", "get", "outside"]).map(Some)
+        };
         poll_slowly("a client outside connects with TLS", LONG, get).await?;
     }
 

@@ -148,8 +148,8 @@ fn start(context: &Context, token: &LockToken, args: &LockArgs) -> Result<Proces
     // The guard is valid only where the lock is.
     if let Some(keyspace) = &context.settings.keyspace {
         command.env("DTKV_KEYSPACE", keyspace).env_remove("DTKV_GROUP");
-    } else if std::env::var_os("DTKV_KEYSPACE").is_some_and(|name| !name.is_empty()) {
-        command.env("DTKV_GROUP", context.settings.group.to_string()).env_remove("DTKV_KEYSPACE");
+    } else {
+        command.env("DTKV_GROUP", context.settings.group_id().to_string()).env_remove("DTKV_KEYSPACE");
     }
     ProcessTree::start(&mut command)
 }

@@ -44,7 +44,7 @@ pub fn run(runtime: &Runtime, settings: Settings) -> Result<Exit, CommandError> 
         match parse(&line) {
             Line::Nothing => {}
             Line::Exit => break,
-            Line::Use(group) => (context.settings.keyspace, context.settings.group) = (None, group),
+            Line::Use(group) => (context.settings.keyspace, context.settings.group) = (None, Some(group)),
             Line::UseKeyspace(name) => context.settings.keyspace = Some(name),
             Line::Help => eprint!("{}", help()),
             Line::Print(text) => eprint!("{text}"),
@@ -59,9 +59,10 @@ pub fn run(runtime: &Runtime, settings: Settings) -> Result<Exit, CommandError> 
 }
 
 fn prompt(settings: &Settings) -> String {
-    match &settings.keyspace {
-        Some(name) => format!("dtkv {name}> "),
-        None => format!("dtkv g{}> ", settings.group),
+    match (&settings.keyspace, settings.group) {
+        (Some(name), _) => format!("dtkv {name}> "),
+        (None, Some(id)) => format!("dtkv g{id}> "),
+        (None, None) => "dtkv> ".to_owned(),
     }
 }
 
@@ -77,6 +78,9 @@ fn execute(runtime: &Runtime, context: &Context, cli: Cli) -> Result<Exit, Comma
         return Err(CommandError::usage(advice));
     }
     let line = context.with(context.settings.with(&cli.global));
+    line.settings
+        .check_for(&cli.command)
+        .map_err(|error| error.with_advice("In this shell, `use NAME` selects one."))?;
     if let Command::Lock(args) = &cli.command {
         return runtime.block_on(lock::run_in_subprocess(&line.settings, args));
     }

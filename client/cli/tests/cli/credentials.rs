@@ -30,7 +30,7 @@ fn the_command_under_a_lock_gets_the_credentials_of_flag_or_file() {
     user.done("token b etc/b");
     fs::write(user.path("etc/near.toml"), "credentials = 'b'").unwrap();
     fs::write(user.path("etc/home.toml"), "credentials = '~/a'").unwrap();
-    let line = "lock l -- printenv DTKV_CREDENTIALS";
+    let line = "-g 1 lock l -- printenv DTKV_CREDENTIALS";
     let is = |printed: String, name: &str| {
         assert_eq!(fs::canonicalize(printed.trim()).unwrap(), user.path(name).canonicalize().unwrap())
     };

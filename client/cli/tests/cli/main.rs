@@ -29,8 +29,9 @@ use std::process::{Child, Command, Output, Stdio};
 use std::sync::Arc;
 
 const CLUSTER_ID: &str = "cluster-of-tests";
+const SETTINGS_FILE: &str = ".config/dtkv/config.toml";
 
-/// A home directory, and a cluster with the groups 1 and 2 on one fake node.
+/// A home directory whose settings name group 1, and a cluster with the groups 1 and 2 on one fake node.
 struct User {
     world: Arc<World>,
     fake: FakeNode,
@@ -65,7 +66,10 @@ impl User {
         world.cluster_ids.lock().insert(1, CLUSTER_ID.into());
         let fake = nodes.remove(0);
         fake.settings().page_max = Some(3);
-        User { world, fake, home: tempfile::tempdir().unwrap() }
+        let user = User { world, fake, home: tempfile::tempdir().unwrap() };
+        std::fs::create_dir_all(user.path(".config/dtkv")).unwrap();
+        std::fs::write(user.path(SETTINGS_FILE), "group = 1").unwrap();
+        user
     }
 
     /// Starts another member of every group.

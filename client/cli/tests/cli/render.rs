@@ -22,7 +22,7 @@ fn render(user: &User, template: &str, words: &[&str]) -> Finished {
 fn hidden_files(user: &User) -> Vec<String> {
     let names =
         fs::read_dir(user.path("")).unwrap().map(|entry| entry.unwrap().file_name().into_string().unwrap());
-    names.filter(|name| name.starts_with('.')).collect()
+    names.filter(|name| name.starts_with('.') && name != ".config").collect()
 }
 
 #[test]

@@ -1,6 +1,6 @@
 //! Where settings come from, and completions.
 
-use super::{User, finish};
+use super::{SETTINGS_FILE, User, finish};
 
 #[test]
 fn flags_override_the_environment_which_overrides_the_file() {
@@ -60,10 +60,8 @@ fn nodes_are_reached_where_the_address_map_says() {
 #[test]
 fn file_in_the_home_directory_is_found() {
     let user = User::new();
-    let folder = user.home.path().join(".config/dtkv");
-    std::fs::create_dir_all(&folder).unwrap();
-    let text = format!("endpoints = ['{}']\noutput = 'json'\n", user.fake.address);
-    std::fs::write(folder.join("config.toml"), text).unwrap();
+    let text = format!("endpoints = ['{}']\ngroup = 1\noutput = 'json'\n", user.fake.address);
+    std::fs::write(user.path(SETTINGS_FILE), text).unwrap();
     let ran = finish(user.bare(&["put", "k", "v"]), b"");
     assert_eq!(ran.json()["code"], "SUCCESS");
 }
@@ -122,4 +120,35 @@ fn keyspace_and_group_are_one_setting() {
             "{line} {variables:?}: {ran:?}"
         );
     }
+}
+
+#[test]
+fn commands_on_keys_need_a_keyspace_or_group() {
+    let user = User::new();
+    std::fs::remove_file(user.path(SETTINGS_FILE)).unwrap();
+    let names_both =
+        |ran: &super::Finished| ran.err.contains("DTKV_KEYSPACE") && ran.err.contains("DTKV_GROUP");
+    for line in [
+        "put k v",
+        "get k",
+        "lock l -- true",
+        "run --env app -- true",
+        "render template",
+        "export",
+        "bench get",
+        "bench watch --groups all",
+        "backup get b/latest k",
+        "backup put-back b/latest --prefix k --from-group 1",
+    ] {
+        let ran = user.run(line);
+        assert!(ran.code == 2 && names_both(&ran), "{line}: {ran:?}");
+    }
+    assert!(user.fake.seen().is_empty());
+    user.done("groups");
+
+    let ran = user.run_with_input(&["shell"], b"put k early\nuse 2\nput k late\n");
+    assert!(names_both(&ran) && ran.out.matches("k created").count() == 1, "{ran:?}");
+    user.fails("-g 1 get k", 1, "NOT_FOUND");
+    // The command of a lock works where the lock is.
+    assert_eq!(user.done(&format!("-g 2 lock l -- {} get k", env!("CARGO_BIN_EXE_dtkv"))), "late\n");
 }

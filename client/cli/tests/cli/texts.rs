@@ -54,7 +54,7 @@ fn text_is_read_in_all_common_encodings() {
         let refused = user.run(&format!("{command} {}", file.display()));
         assert!(refused.code == 2 && refused.err.contains("text: line 1 is not UTF-8"), "{refused:?}");
     }
-    let settings = format!("endpoints = ['{}']\r\n", user.fake.address);
+    let settings = format!("endpoints = ['{}']\r\ngroup = 1\r\n", user.fake.address);
     std::fs::write(&file, utf16(&settings, u16::to_le_bytes)).unwrap();
     let ran = finish(user.bare(&["get", "a", "--config", file.to_str().unwrap()]), b"");
     assert_eq!((ran.code, ran.out.as_str()), (0, "caf\u{e9}\n"), "{ran:?}");
@@ -94,7 +94,10 @@ fn pipes_get_the_exact_values() {
 fn at_a_terminal(user: &User, line: &str) -> Finished {
     let mut terminal = Command::new("script");
     terminal.args(["-qec", &format!("{} {line}", env!("CARGO_BIN_EXE_dtkv")), "/dev/null"]).env_clear();
-    terminal.env("DTKV_ENDPOINTS", &user.fake.address).stdin(std::process::Stdio::piped());
+    terminal
+        .env("DTKV_ENDPOINTS", &user.fake.address)
+        .env("DTKV_GROUP", "1")
+        .stdin(std::process::Stdio::piped());
     terminal.stdout(std::process::Stdio::piped());
     finish(terminal, b"")
 }

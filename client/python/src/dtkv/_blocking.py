@@ -336,5 +336,5 @@ class Client(_Closing[aio.Client]):
         return Store(lambda: self._inner.group(id))
 
     def store(self) -> Store:
-        """The keyspace `DTKV_KEYSPACE`, or else the group `DTKV_GROUP`, by default 1."""
+        """The keyspace `DTKV_KEYSPACE`, or else the group `DTKV_GROUP`. Without both, a `ValueError`."""
         return Store(lambda: self._inner.store())

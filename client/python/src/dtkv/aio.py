@@ -70,10 +70,15 @@ class Client:
         return self._store("", id)
 
     def store(self) -> Store:
-        """The keyspace `DTKV_KEYSPACE`, or else the group `DTKV_GROUP`, by default 1."""
+        """The keyspace `DTKV_KEYSPACE`, or else the group `DTKV_GROUP`. Without both, a `ValueError`."""
         if name := os.environ.get("DTKV_KEYSPACE"):
             return self.keyspace(name)
-        group = os.environ.get("DTKV_GROUP") or "1"
+        group = os.environ.get("DTKV_GROUP")
+        if not group:
+            raise ValueError(
+                "no keyspace or group is named; set DTKV_KEYSPACE, or DTKV_GROUP for a numbered group"
+                " (up to 0.26.0, the default was group 1)"
+            )
         if not group.isdecimal():
             raise ValueError(f"DTKV_GROUP is a number, not {group!r}; for a name, set DTKV_KEYSPACE")
         return self.group(int(group))

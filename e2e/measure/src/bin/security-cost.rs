@@ -71,7 +71,7 @@ fn is_single(load: &str) -> bool {
 }
 
 async fn measure(cluster: &Cluster, load: &str, options: &[&str]) -> Result<f64> {
-    let line = format!("-o json bench {load} -w 500ms -d 1500ms");
+    let line = format!("-g 1 -o json bench {load} -w 500ms -d 1500ms");
     let arguments: Vec<&str> = options.iter().copied().chain(line.split(' ')).collect();
     let report: Value = serde_json::from_str(&cluster.dtkv(&arguments).await?.success()?)?;
     let field = if is_single(load) { "/runs/0/latency/p99_us" } else { "/ops_per_second/median" };

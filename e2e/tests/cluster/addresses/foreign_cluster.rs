@@ -62,7 +62,7 @@ async fn connect(cluster: &Cluster) -> Result<Client> {
 /// Starts a shell, waits until it has printed the value of `key`, and returns it with the rest of its output.
 async fn start_shell(cluster: &Cluster) -> Result<(Child, Lines<BufReader<ChildStdout>>)> {
     let mut shell = Command::new(host::program("dtkv")?);
-    shell.args(["-e", &cluster.endpoints().join(","), "shell"]).kill_on_drop(true);
+    shell.args(["-e", &cluster.endpoints().join(","), "-g", "1", "shell"]).kill_on_drop(true);
     // The shell writes its history to the home directory.
     shell.env("HOME", cluster.node(1).directory());
     shell.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
@@ -112,7 +112,8 @@ async fn a_client_never_works_on_the_cluster_that_took_over_its_only_address() -
     cluster.restart(1).await?;
     let endpoints = [cluster.endpoints(), other.endpoints()].concat().join(",");
     wait_until("the endpoints to be refused", WAIT_TIMEOUT, async || {
-        let output = run_program(&host::program("dtkv")?, &["-e", &endpoints, "get", "key"], "").await?;
+        let output =
+            run_program(&host::program("dtkv")?, &["-e", &endpoints, "-g", "1", "get", "key"], "").await?;
         let is_told = output.code == Some(2) && output.stderr.contains("belong to different clusters");
         Ok(if is_told { Ok(()) } else { Err(output) })
     })

@@ -113,7 +113,7 @@ async fn a_backup_needs_the_right_to_read_all_keys_and_is_in_the_audit_and_the_s
     ensure!(status().await?.contains("ago, never restored"));
     shell.fails(&by("reader", "backup restore b/latest -g 1 --as 9"), 1, "operates").await?;
     shell
-        .fails(&by("app", "backup put-back b/latest --prefix secret --overwrite"), 1, "may not write")
+        .fails(&by("app", "backup put-back b/latest -g 1 --prefix secret --overwrite"), 1, "may not write")
         .await?;
     shell.run(&by("admin", "backup restore b/latest -g 1 --as 9")).await?;
     ensure!(shell.run(&by("reader", "get -g 9 secret")).await? == "hidden\n");

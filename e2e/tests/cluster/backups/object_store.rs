@@ -150,7 +150,9 @@ async fn without_credentials_nobody_is_asked_for_any() -> Result<()> {
 async fn the_page_about_recovery_brings_everything_back() -> Result<()> {
     let (cluster, s3, shell) = start("recovery-page").await?;
     shell.run("dtkv keyspace create config; dtkv -K config put -p user.alice hi").await?;
-    shell.run("dtkv put -p user.alice hello; dtkv -g 2 put other world; dtkv backup create $ROOT").await?;
+    shell
+        .run("dtkv -g 1 put -p user.alice hello; dtkv -g 2 put other world; dtkv backup create $ROOT")
+        .await?;
     cluster.finish()?;
     let typed: String = PAGE.split("```sh\n").skip(1).filter_map(|rest| rest.split("```").next()).collect();
     let ports = [9331, 9332, 9333, 9341, 9342, 9343, 9351, 9352, 9353].into_iter().zip(free_ports(9)?);
@@ -158,8 +160,7 @@ async fn the_page_about_recovery_brings_everything_back() -> Result<()> {
         ports.fold(typed, |text, (shown, free)| text.replace(&format!(":{shown}"), &format!(":{free}")));
     let typed = typed.replace("s3://bucket/dtkv", &s3.url());
     let nodes_end_with_it = "dtkv-node() { exec setpriv --pdeathsig KILL dtkv-node \"$@\"; }";
-    let reads =
-        "dtkv get user.alice; dtkv get -g 2 other; dtkv get -g 9 user.alice; dtkv get -K config old.alice";
+    let reads = "dtkv get -g 1 user.alice; dtkv get -g 2 other; dtkv get -g 9 user.alice; dtkv get -K config old.alice";
     let read = shell.run(&format!("{nodes_end_with_it}\n{{ {typed} }} >&2\n{reads}")).await?;
     promise!(read == "hello\nworld\nhello\nhi\n", "{read}");
     Ok(())

@@ -245,7 +245,8 @@ const SECOND: &str = "6deba4e58efda69f502175fade817630";
 async fn backups_of_format_1_are_restored_and_put_back_and_bad_ones_change_nothing() -> Result<()> {
     let mut cluster =
         Cluster::start("restore-fixture", "it needs an empty node", ClusterOptions::new(1, 0)).await?;
-    let shell = Shell::new(&cluster)?;
+    let mut shell = Shell::new(&cluster)?;
+    shell.set("DTKV_GROUP", "1");
     std::fs::write(shell.path("fixture"), include_bytes!("../../data/backup-1.tar.gz"))?;
     shell.run("tar -xzf fixture; cp -r plain cut; truncate -s -1 cut/*/*/g2/*; tr a c <key >wrong").await?;
     for (arguments, words) in [

@@ -31,8 +31,10 @@ impl User {
 
     /// Runs `dtkv` in the home directory, with the credentials in `who`; empty means none.
     async fn run(&self, who: &str, line: &str) -> Result<Output> {
-        let script =
-            format!("cd && DTKV_ENDPOINTS={} DTKV_TIMEOUT=30s exec \"$PROGRAM\" {line}", self.endpoints);
+        let script = format!(
+            "cd && DTKV_ENDPOINTS={} DTKV_GROUP=1 DTKV_TIMEOUT=30s exec \"$PROGRAM\" {line}",
+            self.endpoints
+        );
         let program = host::program("dtkv")?.canonicalize()?;
         let variables =
             [("HOME", self.home.path()), ("PROGRAM", &program), ("DTKV_CREDENTIALS", Path::new(who))];

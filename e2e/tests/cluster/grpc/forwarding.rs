@@ -216,7 +216,8 @@ async fn is_measured_by_bench(cluster: &Cluster) -> Result<()> {
         let before = puts().await;
         cluster
             .dtkv(&[
-                "bench", "put", "--api", api, "-c", "2", "-p", "2", "--rate", "200", "-w", "0s", "-d", "2s",
+                "-g", "1", "bench", "put", "--api", api, "-c", "2", "-p", "2", "--rate", "200", "-w", "0s",
+                "-d", "2s",
             ])
             .await?
             .success()?;

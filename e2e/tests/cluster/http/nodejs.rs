@@ -34,6 +34,13 @@ await store.withLock("jobs.lock", async ({ guard, signal }) => {
   await lost;
   await assert.rejects(store.put("jobs.count", "4", { guard }), { code: "FENCED" });
 }, { holdMs: 4000 });
+
+const body = JSON.stringify({ items: [{ key: "app.greeting" }, { key: "bad..key" }] });
+await assert.rejects(store.call("POST", "batch/get", undefined, { body }), { codes: ["SUCCESS", "INVALID_KEY"] });
+
+await assert.rejects(new Store({ group: 1 }).get("app"), { code: "FORBIDDEN" });
+Object.assign(process.env, { DTKV_KEYSPACE: "", DTKV_GROUP: "" });
+assert.throws(() => new Store(), /DTKV_KEYSPACE, or DTKV_GROUP/);
 "#;
 
 #[tokio::test]

@@ -69,6 +69,11 @@ async fn fail(language: Language, address: &str) -> Result<()> {
     let cause = if language == Language::Rust { "group 999 does not exist" } else { "GROUP_NOT_FOUND" };
     let is_reported = [cause, "did not happen"].iter().all(|it| output.stderr.contains(it));
     ensure!(output.code == Some(1) && is_reported, "{language}: {output:?}");
+
+    let unnamed = [("DTKV_ENDPOINTS", address), ("DTKV_KEYSPACE", ""), ("DTKV_GROUP", "")];
+    let output = language.start(&bundles()?, "register key web:80", &unnamed)?.exit().await?;
+    let names_both = output.stderr.contains("DTKV_KEYSPACE, or DTKV_GROUP");
+    ensure!(output.code == Some(1) && names_both, "{language}: {output:?}");
     Ok(())
 }
 

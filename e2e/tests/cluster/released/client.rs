@@ -58,7 +58,7 @@ async fn the_released_client_follows_leaders_after_an_upgrade_of_the_nodes() -> 
     // One process for the whole test, so that it has to leave the leader that it knows.
     let start = |dtkv| {
         let mut command = Command::new(dtkv);
-        command.args(["-e", &cluster.endpoints().join(","), "--timeout", "30s", "shell"]);
+        command.args(["-e", &cluster.endpoints().join(","), "--timeout", "30s", "-g", "1", "shell"]);
         command.stdin(Stdio::piped()).stdout(Stdio::null()).stderr(Stdio::piped()).kill_on_drop(true).spawn()
     };
     let mut shell = earlier("dtkv").map(start).transpose()?;

@@ -87,7 +87,10 @@ async fn print(
     fields: &mut Fields,
     (name, arguments, input): (&str, &[&[&str]], &str),
 ) -> Result<()> {
-    let words: Vec<&str> = name.split(' ').chain(arguments.concat()).chain(["-o", "json"]).collect();
+    // Other backup commands would take the group for a selection.
+    let group = (!name.starts_with("backup") || name == "backup put-back").then_some("--group=1");
+    let words: Vec<&str> =
+        name.split(' ').chain(arguments.concat()).chain(group).chain(["-o", "json"]).collect();
     let output = cluster.dtkv_with_input(&words, input).await?;
     let values = serde_json::Deserializer::from_str(&output.stdout).into_iter::<Value>();
     let values =

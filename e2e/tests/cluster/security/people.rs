@@ -145,13 +145,24 @@ async fn the_command_line_gets_its_token_from_a_command_and_renews_it() -> Resul
     let credentials = format!("--credentials={}", cluster.keys().path("anyone").display());
     let dtkv = dtkv_e2e::cluster::host::program("dtkv")?.display().to_string();
     let nested = cluster
-        .dtkv(&[&credentials, &command, "lock", "shop", "--", &dtkv, "-e", &cluster.endpoints()[0], "whoami"])
+        .dtkv(&[
+            &credentials,
+            &command,
+            "-g1",
+            "lock",
+            "shop",
+            "--",
+            &dtkv,
+            "-e",
+            &cluster.endpoints()[0],
+            "whoami",
+        ])
         .await?;
     ensure!(nested.stdout.contains("user:corp/ann@example.com"), "{nested:?}");
 
     issue(corp.token(json!({})))?;
     std::fs::remove_file(&runs)?;
-    let arguments = [&credentials, &command, "watch", "shop"];
+    let arguments = [&credentials, &command, "-g1", "watch", "shop"];
     let renew = async {
         wait_until("the first run", WAIT_TIMEOUT, async || Ok(runs.exists())).await?;
         // Only the new token lacks the right, so the end of the watch shows that it is in use.

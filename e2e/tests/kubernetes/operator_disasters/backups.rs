@@ -64,7 +64,7 @@ async fn the_first_backup_is_made_once_and_tested(managed: &Managed, bucket: &Bu
     let shows = async || Ok(plugin(managed, "status orders").await?.contains(" ago, restored "));
     poll_slowly("the status shows backup and test", LONG, shows).await?;
     refused(
-        plugin(managed, "connect orders --secret orders-dtkv-backup -- dtkv put k v").await,
+        plugin(managed, "connect orders --secret orders-dtkv-backup -- dtkv -g 1 put k v").await,
         "may not write",
     )?;
     namespace.wait_gone::<PersistentVolumeClaim>("data-nightly-restore-test-1", LONG).await?;
@@ -83,7 +83,7 @@ async fn a_missing_backup_makes_no_group(managed: &Managed) -> Result<()> {
     let status = namespace.wait_for("missing", LONG, is("RestoreFailed")).await?.status.unwrap_or_default();
     ensure!(status.conditions.iter().any(|it| it.message.contains("nobody")), "{status:?}");
     promise!(status.groups_made.is_none() && status.layout.is_none(), "{status:?}");
-    promise!(dtkv(managed, "missing-1", "put k v --timeout 1s").await.is_err(), "an empty group serves");
+    promise!(dtkv(managed, "missing-1", "-g 1 put k v --timeout 1s").await.is_err(), "an empty group serves");
     namespace.kubectl(&["delete", "dtkv", "missing"]).await.map(drop)
 }
 
@@ -204,7 +204,7 @@ mod long {
 
         managed.create(spec.clone()).await?;
         let first = managed.wait_converged().await?.status.and_then(|status| status.cluster_id);
-        dtkv(&managed, "orders-1", "put k precious").await?;
+        dtkv(&managed, "orders-1", "-g 1 put k precious").await?;
         manual.run("kubectl dtkv backup create last --wait").await?;
         managed.delete().await?;
         namespace.wait_gone::<PersistentVolumeClaim>("data-orders-1", LONG).await?;
@@ -212,7 +212,7 @@ mod long {
         managed.create(spec).await?;
         let second = managed.wait_converged().await?.status.and_then(|status| status.cluster_id);
         promise!(first != second, "the restored cluster has the id {first:?}");
-        promise!(dtkv(&managed, "orders-1", "get k").await?.contains("precious"), "the key is lost");
+        promise!(dtkv(&managed, "orders-1", "-g 1 get k").await?.contains("precious"), "the key is lost");
         managed.namespace.finish().await
     }
 }

@@ -65,7 +65,7 @@ async fn groups_without_a_quorum_continue_after_an_approval_and_lose_what_was_na
     )?;
     // This takes longer than any grace period of this operator.
     promise!(
-        dtkv(&managed, "orders-1", "put early v --timeout 5s").await.is_err(),
+        dtkv(&managed, "orders-1", "-g 1 put early v --timeout 5s").await.is_err(),
         "revived without an approval"
     );
     promise!(managed.ids().await? == [1, 2, 3], "nodes were replaced without an approval");

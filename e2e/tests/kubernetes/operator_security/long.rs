@@ -81,7 +81,7 @@ async fn while_clients_connect(
     is_reached: impl AsyncFn() -> Result<bool>,
 ) -> Result<()> {
     let ask = async || {
-        let connected = dtkv(managed, WRITER, "--timeout 20s ls").await;
+        let connected = dtkv(managed, WRITER, "--timeout 20s -g 1 ls").await;
         Ok((connected.is_err() || is_reached().await?).then_some(connected))
     };
     let connected = poll_slowly(what, LONG, ask).await?;
@@ -115,7 +115,7 @@ async fn a_ca_that_renews_itself_interrupts_no_client_with_a_certificate() -> Re
     let is_alone = async || Ok(file(&namespace.get(&names::trust("kv")).await?, CA) == ca);
     while_clients_connect(&managed, "the old CA is no longer trusted", is_alone).await?;
     wait_tls(&managed, "Encrypted", "").await?;
-    dtkv(&managed, WRITER, "ls").await?;
+    dtkv(&managed, WRITER, "-g 1 ls").await?;
     managed.more_writes(5).await?;
     managed.verify().await?;
     managed.namespace.finish().await
@@ -176,7 +176,7 @@ async fn a_failed_renewal_is_reported_at_once() -> Result<()> {
     }
     let has_failed = |access: &DtKvAccess| json!(access.status).to_string().contains("RenewalFailed");
     namespace.wait_for(ALICE, LONG, has_failed).await?;
-    dtkv(&managed, WRITER, "ls").await?;
+    dtkv(&managed, WRITER, "-g 1 ls").await?;
 
     cert_manager::issuer_with_ca(namespace, "company", ca.pair()).await?;
     for name in [ALICE, NODE] {

@@ -62,7 +62,7 @@ impl Both {
         let leaked = format!("--from-literal={TOKEN}={}", secret_file(namespace, "legacy", TOKEN).await?);
         namespace.kubectl(&["create", "secret", "generic", "leaked", &leaked]).await?;
         let list_with =
-            async |secret| plugin(&self.store, &format!("connect --secret {secret} -- dtkv ls")).await;
+            async |secret| plugin(&self.store, &format!("connect --secret {secret} -- dtkv -g 1 ls")).await;
         list_with("leaked").await?;
 
         self.grant(&["leaked"], "SecretTaken").await?;
@@ -70,7 +70,7 @@ impl Both {
         let warned =
             self.store.wait(LONG, |it| json!(it.status).to_string().contains("RulesLeftOut")).await?;
         ensure!(has_condition(&warned, ACCESS_READY, "False"));
-        dtkv(&self.shop, WRITER, "ls").await?;
+        dtkv(&self.shop, WRITER, "-g 1 ls").await?;
 
         self.grant(&["legacy"], "InForce").await?;
         list_with("legacy").await?;
@@ -86,8 +86,10 @@ impl Both {
             .await?;
         // Otherwise the kubelet takes a minute to update the volume.
         self.shop.namespace.kubectl(&["annotate", "pod", WRITER, "refresh=now"]).await?;
-        poll_slowly("a new connection", LONG, async || dtkv(&self.shop, WRITER, "ls").await.map(|_| Some(())))
-            .await
+        poll_slowly("a new connection", LONG, async || {
+            dtkv(&self.shop, WRITER, "-g 1 ls").await.map(|_| Some(()))
+        })
+        .await
     }
 
     async fn ca_and_tokens_outlive_the_cluster(&self) -> Result<()> {

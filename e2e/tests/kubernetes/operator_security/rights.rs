@@ -66,14 +66,15 @@ async fn enforce(managed: &Managed) -> Result<()> {
 
 async fn everybody_has_only_their_rights(managed: &Managed) -> Result<()> {
     let account = format!("sa:{}/default may not write", managed.namespace.name());
-    refused(dtkv(managed, SECURE, "put order x").await, &account)?;
+    refused(dtkv(managed, SECURE, "-g 1 put order x").await, &account)?;
     for secret in ["alice", "legacy"] {
-        let run = async |line| plugin(managed, &format!("connect --secret {secret} -- dtkv {line}")).await;
+        let run =
+            async |line| plugin(managed, &format!("connect --secret {secret} -- dtkv -g 1 {line}")).await;
         run("put order x").await?;
         refused(run("put price 0").await, "may not write")?;
     }
-    refused(plugin(managed, "connect -- dtkv get order").await, "credentials")?;
-    dtkv(managed, "orders-1", "get order").await?;
+    refused(plugin(managed, "connect -- dtkv -g 1 get order").await, "credentials")?;
+    dtkv(managed, "orders-1", "-g 1 get order").await?;
     poll_slowly("a status without warnings", LONG, async || plugin(managed, "status").await.map(Some))
         .await
         .map(drop)

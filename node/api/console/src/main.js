@@ -10,6 +10,7 @@ import { clusterPage } from "./cluster/page.js";
 import { comparePage } from "./compare/page.js";
 import { createHeader } from "./header.js";
 import { keysPage } from "./keys/page.js";
+import { rememberSpace } from "./lib/space.js";
 import { latestOnly, poll } from "./lib/tasks.js";
 import { locksPage } from "./locks/page.js";
 import { currentRoute } from "./route.js";
@@ -51,6 +52,7 @@ function createPage(route, caller, signal) {
 function render() {
   const route = currentRoute();
   const accepted = caller instanceof ApiError ? undefined : caller;
+  rememberSpace(route.space);
   header.show(route, accepted);
   if (!caller) return;
   // A page lives as long as these stay the same, so that it keeps its scroll position and focus.

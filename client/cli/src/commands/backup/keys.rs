@@ -13,7 +13,7 @@ use std::io::{self, BufWriter, IsTerminal, Write};
 
 impl Run<'_> {
     fn source(&self) -> Source {
-        self.settings.keyspace.clone().map_or(Source::Group(self.settings.group), Source::Keyspace)
+        self.settings.keyspace.clone().map_or(Source::Group(self.settings.group_id()), Source::Keyspace)
     }
 
     pub(super) async fn ls_keys(&self, args: &LsKeysArgs) -> Outcome {

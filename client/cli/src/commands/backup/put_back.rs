@@ -3,7 +3,6 @@
 use super::{Outcome, Run, interrupted};
 use crate::args::PutBackArgs;
 use crate::output::{count_of, show};
-use crate::settings::Settings;
 use dtkv_backup::put_back::{self, Options};
 use dtkv_cli::exit::Exit;
 use dtkv_cli::report::Confirmation;
@@ -14,15 +13,14 @@ use serde_json::{Value, json};
 impl Run<'_> {
     pub(super) async fn put_back(&self, args: &PutBackArgs) -> Outcome {
         let backup = self.open(&args.url, None).await?;
-        let Settings { group, keyspace, .. } = self.settings;
         let [prefix, to] =
             [&args.prefix, args.to.as_ref().unwrap_or(&args.prefix)].map(|key| key.0.clone().into_bytes());
         let options = Options {
-            group: args.from_group.unwrap_or(*group),
+            group: args.from_group.unwrap_or(self.settings.group_id()),
             keyspace: if args.from_group.is_some() {
                 None
             } else {
-                args.from_keyspace.clone().or(keyspace.clone())
+                args.from_keyspace.clone().or(self.settings.keyspace.clone())
             },
             prefix,
             to,

@@ -18,7 +18,7 @@ impl Store {
         match &args.groups {
             None => {
                 let keyspace = context.group().keyspace().await?.map(Box::new);
-                Ok(keyspace.map_or_else(|| Store::Groups(vec![context.settings.group]), Store::Keyspace))
+                Ok(keyspace.map_or_else(|| Store::Groups(vec![context.settings.group_id()]), Store::Keyspace))
             }
             Some(GroupChoice::List(groups)) => Ok(Store::Groups(groups.clone())),
             Some(GroupChoice::All) => {

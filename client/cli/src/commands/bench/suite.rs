@@ -161,7 +161,7 @@ fn settings_for(cluster: &Cluster, settings: &Settings) -> Settings {
         address_map: Vec::new(),
         credentials: Credentials::None,
         keyspace: None,
-        group: GROUP,
+        group: Some(GROUP),
         timeout: settings.change_timeout.min(TIMEOUT_MAX),
         owner: None,
         ..settings.clone()

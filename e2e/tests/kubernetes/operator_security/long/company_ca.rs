@@ -84,7 +84,7 @@ async fn clients_get_the_root_and_nodes_do_not(managed: &Managed) -> Result<()> 
     namespace.kubectl(&["patch", "secret", given.trim(), "-p", &damage]).await?;
     namespace.kubectl(&["delete", "pod", "kv-1"]).await?;
     namespace.wait_ready("kv-1", LONG).await?;
-    dtkv(managed, "kv-1", "put order 1").await?;
+    dtkv(managed, "kv-1", "-g 1 put order 1").await?;
     ensure!(
         secret_file(namespace, "kv-1-tls", CERTIFICATE).await? == certificate,
         "renewed without a reason"
@@ -106,7 +106,7 @@ async fn an_operator_without_secrets_reports_no_lost_quorum(managed: &Managed) -
     ensure!(blind.await?.status.and_then(|it| it.serving_groups).as_deref() == Some("?/2"));
     let events = managed.namespace.events().await?;
     ensure!(events.contains("SecretsForbidden") && !events.contains("QuorumLost"), "{events}");
-    plugin(managed, "connect -- dtkv get order").await.map(drop)
+    plugin(managed, "connect -- dtkv -g 1 get order").await.map(drop)
 }
 
 #[tokio::test]

@@ -47,10 +47,10 @@ async fn a_cluster_goes_from_plaintext_to_required_and_back_while_it_is_written_
     managed.writer = SECURE;
     managed.start_writer_with(&[trust(&managed)]).await?;
     second_roll(&managed, names::ANNOTATION_REFUSE_PLAINTEXT, "Encrypted").await?;
-    refused(dtkv(&managed, WRITER, "ls").await, "TLS")?;
+    refused(dtkv(&managed, WRITER, "-g 1 ls").await, "TLS")?;
     poll_slowly("a status without warnings", LONG, async || plugin(&managed, "status").await.map(Some))
         .await?;
-    ensure!(plugin(&managed, "connect -- dtkv ls").await?.contains("sample"));
+    ensure!(plugin(&managed, "connect -- dtkv -g 1 ls").await?.contains("sample"));
 
     first_roll(&managed, TlsMode::Disabled, "TlsClients").await?;
     managed.writer = WRITER;

@@ -8,7 +8,7 @@ import { readStatus } from "../api/cluster.js";
 import { Store } from "../api/store.js";
 import { parseKey, showKey } from "../lib/key.js";
 import { readableSpaces } from "../lib/rights.js";
-import { titleOf, uniqueName } from "../lib/space.js";
+import { preselectedSpace, titleOf, uniqueName } from "../lib/space.js";
 import { latestOnly } from "../lib/tasks.js";
 import { currentRoute, go, href, parseSpace } from "../route.js";
 import { choice, fill, form, h, textInput } from "../ui/dom.js";
@@ -31,9 +31,11 @@ export function comparePage(caller, signal) {
     notice.clear();
     fill(result, empty("Choose two directories. An empty name means all keys. Comparing changes nothing."));
     try {
-      const spaces = readableSpaces(caller.rights, await readStatus(view)).map(({ id }) => id);
-      left.set(spaces, space, key);
-      right.set(spaces, otherSpace ?? spaces.find((id) => id !== (space ?? spaces[0])), other ? otherKey : key);
+      const spaces = readableSpaces(caller.rights, await readStatus(view));
+      const ids = spaces.map(({ id }) => id);
+      const own = space ?? preselectedSpace(spaces);
+      left.set(ids, own, key);
+      right.set(ids, otherSpace ?? own, other ? otherKey : key);
       if (other && !otherSpace) throw new Error(`"${showKey(name)}" in the link names no keyspace or group.`);
       if (!space || !otherSpace) return;
       const directory = (/** @type {Space} */ space, /** @type {Key} */ key) => ({

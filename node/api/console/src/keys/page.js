@@ -8,6 +8,7 @@ import { askToCreate } from "../edit/create.js";
 import { focusFirstRestore } from "../history/view.js";
 import { parentOf } from "../lib/key.js";
 import { readableSpaces } from "../lib/rights.js";
+import { preselectedSpace } from "../lib/space.js";
 import { latestOnly, poll } from "../lib/tasks.js";
 import { href } from "../route.js";
 import { button, h, patch } from "../ui/dom.js";
@@ -19,13 +20,9 @@ import { Detail } from "./detail.js";
 import { SearchView } from "./search-view.js";
 import { Tree } from "./tree.js";
 
-/** @type {Route["space"]} */
-let lastSpace;
-
 /** @param {Route} route @param {Caller} caller @param {AbortSignal} signal @returns {Page} */
 export function keysPage(route, caller, signal) {
   if (!route.space) return openDefaultSpace(caller, signal);
-  lastSpace = route.space;
   // Poll the status for the clock, the usage, and the cluster's name, which changes if a tunnel is redirected.
   poll(async () => refreshStatus(), { everyMs: 15_000, signal, report() {} });
   return new KeysPage(new Store(route.space, caller), spaceChooser(route, caller, signal), signal);
@@ -36,10 +33,8 @@ function openDefaultSpace(caller, signal) {
   const notice = new Notice();
   const message = empty("Loading…");
   async function load() {
-    const spaces = readableSpaces(caller.rights, await readStatus(signal));
-    const first = spaces.find(({ id, keys }) => typeof id === "string" || keys) ?? spaces[0];
-    const space = spaces.find(({ id }) => id === lastSpace) ?? first;
-    if (space) location.replace(href({ page: "keys", space: space.id }));
+    const space = preselectedSpace(readableSpaces(caller.rights, await readStatus(signal)));
+    if (space) location.replace(href({ page: "keys", space }));
     else patch(message, "There is no keyspace or group with keys that you may read.");
   }
   poll(load, { everyMs: 3000, signal, report: notice.report });

@@ -73,3 +73,20 @@ export const partitionRule = (depth) =>
 /** @param {Keyspace} keyspace */
 export const usageOf = ({ used_bytes, quota_bytes }) =>
   quota_bytes ? `${size(used_bytes)} of ${size(quota_bytes)}` : `${size(used_bytes)}, no quota`;
+
+/** @type {Space | undefined} */
+let lastSpace;
+
+/** @param {Space | undefined} space The space of the page that is shown, if it has one. */
+export function rememberSpace(space) {
+  lastSpace = space ?? lastSpace;
+}
+
+/**
+ * The space that a page preselects: the one that the user was last in, or else the first that seems to be in use.
+ * @param {Pick<SpaceStatus, "id" | "keys">[]} spaces
+ */
+export function preselectedSpace(spaces) {
+  const first = spaces.find(({ id, keys }) => typeof id === "string" || keys) ?? spaces[0];
+  return (spaces.find(({ id }) => id === lastSpace) ?? first)?.id;
+}

@@ -47,7 +47,6 @@ test("a comparison shows what differs, across pages, and leaves out what is temp
   await change("POST", "locks/old.job?hold=1h");
   await openKey(page, "old");
   await region(page, "Chosen key").getByRole("link", { name: "Compare" }).click();
-  await page.getByLabel("Right keyspace or group").selectOption(group);
   await page.getByLabel("Right directory").fill("nwe");
   await button(page, "Compare").click();
   await sees(page.getByRole("alert"), "There is no directory nwe");

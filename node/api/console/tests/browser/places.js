@@ -97,6 +97,9 @@ test("two keyspaces can be compared, also across shards", async (page) => {
     assert.ok((await fetch(`${origin}/v1/keyspaces/staging/keys/shop.${name}.x?parents`, write)).ok);
   }
   await open(page, "/compare/@config/shop");
+  await page.locator('option[value="@staging"]').last().waitFor({ state: "attached" });
+  assert.equal(await page.getByLabel("Right keyspace or group").inputValue(), "@config");
+  await page.getByLabel("Right keyspace or group").selectOption("@staging");
   await button(page, "Compare").click();
   await sees(region(page, "Differences"), /1 different, 0 only left, 0 only right, 5 same.*keyspace staging.*d.xvw/);
 });

@@ -5,7 +5,7 @@ import { shardsInRange, shardsOf, toShardColumns } from "../../src/cluster/colum
 import { TreeLoader } from "../../src/keys/tree-loader.js";
 import { range } from "../../src/lib/numbers.js";
 import { readableRoots } from "../../src/lib/rights.js";
-import { findSpaces, partitionOf, spacesOf } from "../../src/lib/space.js";
+import { findSpaces, partitionOf, preselectedSpace, rememberSpace, spacesOf } from "../../src/lib/space.js";
 import { toQueues } from "../../src/locks/queues.js";
 import { href, parseRoute } from "../../src/route.js";
 import { largeStatus, manyKeyspaces } from "../large-status.js";
@@ -86,4 +86,12 @@ test("a directory without a count grows, shrinks, and is refreshed without skipp
   keys = keys.slice(0, 3);
   for (const _ of range(0, 2)) await loadEnd();
   assert.deepEqual([root.size, root.itemAt(2)?.key], [3, "1002"]);
+});
+
+test("a page preselects the space that the user was last in, and no empty group before a keyspace", () => {
+  const spaces = [{ id: 1, keys: 0 }, { id: "config" }, { id: "shop" }];
+  assert.equal(preselectedSpace(spaces), "config");
+  rememberSpace("shop");
+  rememberSpace(undefined);
+  assert.equal(preselectedSpace(spaces), "shop");
 });

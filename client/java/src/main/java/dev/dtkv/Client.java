@@ -53,10 +53,16 @@ public final class Client implements AutoCloseable {
     return new Builder();
   }
 
-  /** The keyspace {@code DTKV_KEYSPACE}, or else the group {@code DTKV_GROUP}, or else group 1. */
+  /**
+   * The keyspace {@code DTKV_KEYSPACE}, or else the group {@code DTKV_GROUP}.
+   *
+   * @throws IllegalStateException if neither is set
+   */
   public Store store() {
     return variable("DTKV_KEYSPACE").map(this::keyspace)
-        .orElseGet(() -> group(variable("DTKV_GROUP").map(Integer::parseUnsignedInt).orElse(1)));
+        .or(() -> variable("DTKV_GROUP").map(Integer::parseUnsignedInt).map(this::group))
+        .orElseThrow(() -> new IllegalStateException("no keyspace or group is named; set DTKV_KEYSPACE, or DTKV_GROUP "
+            + "for a numbered group (up to 0.26.0, the default was group 1)"));
   }
 
   /** The keyspace with this name. The first call finds out whether it exists. */

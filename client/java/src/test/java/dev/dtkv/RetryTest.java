@@ -6,6 +6,7 @@ import static org.junit.jupiter.api.Assertions.assertNotSame;
 import static org.junit.jupiter.api.Assertions.assertSame;
 import static org.junit.jupiter.api.Assertions.assertThrows;
 import static org.junit.jupiter.api.Assertions.assertTrue;
+import static org.junit.jupiter.api.Assumptions.assumeTrue;
 
 import com.google.protobuf.ByteString;
 import dev.dtkv.v1.BatchPutRequest;
@@ -39,6 +40,7 @@ import java.time.Duration;
 import java.util.Collections;
 import java.util.List;
 import java.util.Map;
+import java.util.Optional;
 import java.util.Queue;
 import java.util.Set;
 import java.util.concurrent.CompletableFuture;
@@ -114,12 +116,30 @@ class RetryTest extends WithFakeNode {
   @Test
   void batchThatIsAppliedInPartIsUnknown() {
     assertThrows(RefusedException.class, () -> put(1_025, Code.FENCED));
-    assertThrows(UnknownOutcomeException.class, () -> put(1_025, Code.SUCCESS, Code.FENCED));
+    var results = assertThrows(UnknownOutcomeException.class, () -> put(2_049, Code.SUCCESS, Code.FENCED)).results();
+    assertEquals(new ItemResult(Optional.of(Code.SUCCESS), Optional.empty()), results.get(1_023));
+    assertTrue(results.get(1_024).failure().orElseThrow() instanceof RefusedException);
+    assertTrue(results.get(2_048).failure().orElseThrow().getMessage().startsWith("not sent"));
+  }
+
+  @Test
+  void batchWithARefusedItemFails() {
+    var inPart = assertThrows(UnknownOutcomeException.class, () -> put(2, answer(Code.SUCCESS, Code.DIR_EXISTS)));
+    assertEquals(List.of(Code.SUCCESS, Code.DIR_EXISTS), codesOf(inPart));
+    var nothing = assertThrows(RefusedException.class, () -> put(2, answer(Code.NOT_OWNER, Code.DIR_EXISTS)));
+    assertEquals(List.of(Code.NOT_OWNER, Code.DIR_EXISTS), codesOf(nothing));
+  }
+
+  @Test
+  void thereIsNoDefaultStore() {
+    assumeTrue(System.getenv("DTKV_KEYSPACE") == null && System.getenv("DTKV_GROUP") == null);
+    String message = assertThrows(IllegalStateException.class, client::store).getMessage();
+    assertTrue(message.contains("DTKV_KEYSPACE, or DTKV_GROUP"), message);
   }
 
   @Test
   void keyAboveThePartitionsFailsOnlyItsItem() {
-    var codes = put(1_025, Code.SUCCESS, Reason.ABOVE_PARTITION);
+    var codes = codesOf(assertThrows(DtkvException.class, () -> put(1_025, Code.SUCCESS, Reason.ABOVE_PARTITION)));
     assertEquals(List.of(Code.SUCCESS, Code.ABOVE_PARTITION), codes.subList(1_023, 1_025));
   }
 
@@ -295,6 +315,14 @@ class RetryTest extends WithFakeNode {
   private List<Code> put(int items, Object... answers) {
     script.addAll(List.of(answers));
     return client.group(1).batchPut(Collections.nCopies(items, Map.entry("key", ByteString.copyFromUtf8("value"))));
+  }
+
+  private static BatchWriteResponse answer(Code... codes) {
+    return BatchWriteResponse.newBuilder().addAllCodes(List.of(codes)).build();
+  }
+
+  private static List<Code> codesOf(DtkvException error) {
+    return error.results().stream().map(result -> result.code().orElseThrow()).toList();
   }
 
   private Set<Long> numbers() {
