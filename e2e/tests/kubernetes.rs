@@ -21,6 +21,7 @@ mod kubernetes {
         mod storage_class;
     }
     mod operator_day_two;
+    mod operator_deleted_claims;
     mod operator_disasters;
     mod operator_external;
     mod operator_faults;

@@ -19,6 +19,7 @@ use phase::Phase::{self, Bootstrap, Leaderless, Normal, Recovery};
 #[rustfmt::skip]
 const OPERATIONS: &[Operation] = &[
     // operation                         phases                            runs
+    (report_deleted_claims::run,         ALL,                              Always),
     (pause::run,                         ALL,                              First),
     (record_identity::run,               ALL,                              First),
 
@@ -30,6 +31,7 @@ const OPERATIONS: &[Operation] = &[
     (advance_moves::run,                 ALL,                              Always),
 
     (adopt_nodes::run,                   ALL,                              Concurrent),
+    (evacuate_nodes::run,                &[Bootstrap, Normal],             Concurrent),
     (replace_lost_nodes::run,            &[Bootstrap, Normal],             Concurrent),
     (keep_needed_nodes::run,             &[Bootstrap, Normal],             Exclusive),
     (drain_on_request::run,              &[Bootstrap, Normal],             Exclusive),

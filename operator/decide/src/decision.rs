@@ -136,7 +136,7 @@ pub enum ProblemKind {
     StorageChangeBlocked,
     /// The storage class does not let a volume grow.
     VolumeCannotGrow,
-    /// All volume claims are being deleted, but pods still use them.
+    /// Volume claims with data were deleted, and last only as long as their pods.
     VolumesDeleted,
 }
 

@@ -9,7 +9,7 @@ mod storage;
 pub use group::{GroupFacts, Health, majority};
 
 use crate::keyspace::Catalog;
-use crate::observed::{Cluster, Config, GroupId, Node, NodeId, Process};
+use crate::observed::{Cluster, Config, GroupId, Node, NodeId, Pod, Process};
 use crate::placement::PlacementInput;
 use crate::planted::{Mistake, has};
 use dtkv_client::keyspace::CATALOG_GROUP;
@@ -39,6 +39,8 @@ pub struct NodeFacts {
     pub serving: bool,
     /// The node's disk is lost, or is not the recorded one.
     pub lost: bool,
+    /// The node's volume claim was deleted. The node is not lost, because it has its disk for as long as its pod stays.
+    pub claim_deleted: bool,
     /// The node was never a member of a group, and its disk is not recorded.
     pub blank: bool,
     /// The node has never joined, so no group waits for it. Unlike `blank`, this trusts a record that may be out of
@@ -53,6 +55,11 @@ pub struct NodeFacts {
 }
 
 impl NodeFacts {
+    /// Whether the node serves from a disk that will last. Otherwise its departure calls for a repair, not a drain.
+    pub fn is_sound(&self) -> bool {
+        self.serving && !self.claim_deleted
+    }
+
     /// Whether the node should serve and does not. A node that has never joined does not count.
     pub fn is_down(&self) -> bool {
         !self.serving && !self.new
@@ -209,7 +216,9 @@ fn node_facts(cluster: &Cluster, id: NodeId, node: &Node, is_member: bool) -> No
     // Other nodes know a node only after it has joined. If such a node has no cluster id, it has lost its data.
     let has_lost_data = store.is_some_and(|store| store.cluster_id.is_none())
         && (is_known_to_others(cluster, id) || is_expected_to_have_data(node));
-    let lost = other_disk || has_lost_data || is_volume_lost(node);
+    let is_terminating = node.is_claim_terminating();
+    let is_released = is_terminating && !keeps_deleted_claim(node);
+    let lost = other_disk || has_lost_data || is_released || is_volume_lost(node);
     let joined = !lost
         && cluster.identity.cluster_id.is_some()
         && recorded.incarnation.is_some()
@@ -226,10 +235,11 @@ fn node_facts(cluster: &Cluster, id: NodeId, node: &Node, is_member: bool) -> No
         joined,
         serving: joined && ready,
         lost,
+        claim_deleted: is_terminating && !lost,
         blank,
-        new: blank || seems_empty && !has_joined,
+        new: blank || seems_empty && !has_joined && !is_terminating,
         offline: object.offline,
-        departing: object.offline && (lost || !object.drain_requested),
+        departing: object.offline && (lost || is_terminating || !object.drain_requested),
         cordoned: node.pod.as_ref().is_some_and(|pod| pod.cordoned),
     }
 }
@@ -248,10 +258,14 @@ fn is_volume_lost(node: &Node) -> bool {
     let recorded = node.object.as_ref().and_then(|object| object.recorded.volume.as_ref());
     match (&node.volume, recorded) {
         (None, recorded) => recorded.is_some() || node.object.as_ref().is_some_and(|object| object.adopted),
-        (Some(volume), recorded) => {
-            volume.lost || volume.terminating || recorded.is_some_and(|recorded| *recorded != volume.uid)
-        }
+        (Some(volume), recorded) => volume.lost || recorded.is_some_and(|recorded| *recorded != volume.uid),
     }
+}
+
+/// Whether a node whose claim is being deleted may have data on it, and a pod that keeps the claim.
+fn keeps_deleted_claim(node: &Node) -> bool {
+    let was_used = node.object.as_ref().is_some_and(|it| it.adopted || it.recorded.incarnation.is_some());
+    was_used && node.pod.as_ref().is_some_and(Pod::keeps_its_volume) && !has(Mistake::DeletedClaimIsLost)
 }
 
 /// All members of a configuration.

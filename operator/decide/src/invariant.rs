@@ -124,7 +124,8 @@ pub enum Invariant {
     /// There is one catalog, and no empty catalog or keyspace takes the place of an existing one or of a backup.
     I20,
     /// Nothing removes or hides what may be the last copy of a group: no empty group takes the place of one on a volume
-    /// that does not answer, and neither a lost volume nor a replica of another generation is deleted.
+    /// that does not answer, and neither a lost volume nor a replica of another generation is deleted. A pod whose claim is
+    /// being deleted stays until its node is removed.
     I21,
 }
 

@@ -167,6 +167,11 @@ impl Node {
         let is_ready = self.pod.as_ref().is_some_and(|pod| pod.ready_since.is_some() && !pod.terminating);
         is_ready && self.store.answer().is_none()
     }
+
+    /// Whether the node's volume claim is being deleted, so that deleting its pod destroys its disk.
+    pub fn is_claim_terminating(&self) -> bool {
+        self.volume.as_ref().is_some_and(|volume| volume.terminating)
+    }
 }
 
 /// The `DtKvNode` object.
@@ -240,6 +245,13 @@ pub struct Pod {
     pub successor_refusal: Option<String>,
 }
 
+impl Pod {
+    /// Whether the pod stays on a machine, where a process that crashes starts again with the same volume.
+    pub fn keeps_its_volume(&self) -> bool {
+        !self.terminating && !self.finished && !self.machine_gone && self.unplaced_since.is_none()
+    }
+}
+
 /// The state of a pod's process, as its machine reports it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Process {
@@ -269,7 +281,7 @@ pub struct Volume {
     pub retired: bool,
     /// The claim is lost, or its disk belongs to a machine that no longer exists.
     pub lost: bool,
-    /// The claim is being deleted.
+    /// The claim is being deleted. Kubernetes keeps it as long as its pod, and starts no other pod with it.
     pub terminating: bool,
     /// The size in bytes; 0 while unknown.
     pub capacity: u64,

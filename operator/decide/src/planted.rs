@@ -58,6 +58,10 @@ pub enum Mistake {
     RestartCostsZone,
     /// A node that was added for the headroom of one zone moves to another.
     AddedNodesRelocated,
+    /// A deleted claim counts as a lost disk, although its pod still runs.
+    DeletedClaimIsLost,
+    /// A rollout restarts a pod whose claim was deleted.
+    DeletedClaimRestarted,
 }
 
 pub use plot::has;

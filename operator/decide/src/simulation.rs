@@ -3,6 +3,7 @@
 //! against the operator's observations.
 
 mod conditions;
+mod deleted_claims;
 mod disasters;
 mod evictions;
 mod execute;

@@ -22,7 +22,7 @@ use crate::failure::Failure;
 use dtkv_crds::{DtKvCluster, DtKvNode, Placement, names};
 use dtkv_operator_decide::observed::NodeId;
 use dtkv_operator_decide::quantity;
-use dtkv_operator_decide::step::{Step, Subject};
+use dtkv_operator_decide::step::{PodDeletion, Step, Subject};
 use futures::{StreamExt, stream};
 use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Pod};
 use kube::ResourceExt;
@@ -189,6 +189,9 @@ impl<'a> Executor<'a> {
                 self.record_incarnation(*node, incarnation).await
             }
             Step::CreatePod { node } => self.create_pod(*node).await,
+            Step::DeletePod { node, uid, why: PodDeletion::Restart } => {
+                self.restart_pod(&cluster.name_any(), *node, uid).await
+            }
             Step::DeletePod { node, uid, .. } => {
                 self.api.delete::<Pod>(&names::node(&cluster.name_any(), *node), Some(uid)).await
             }

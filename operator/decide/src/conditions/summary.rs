@@ -41,8 +41,10 @@ impl Summary {
             operation.waiting_for = format!("{}; {pods}", operation.waiting_for);
         }
         let refusals = obstacles.refusals.iter().map(|message| Cause::new(REFUSED, message));
-        let faults = fault(draft, counts)
+        // Deleted claims hide no other fault, which may be the reason why their groups are not copied.
+        let faults = problem(draft, ProblemKind::VolumesDeleted)
             .into_iter()
+            .chain(fault(draft, counts))
             .chain(refusals)
             .chain(obstacles.faults.iter().cloned())
             .collect();
@@ -115,13 +117,16 @@ fn with_obstacles(draft: &Draft, ready: Condition) -> Condition {
     condition(ready.kind, status, reason, messages.join("; "))
 }
 
+fn problem(draft: &Draft, kind: ProblemKind) -> Option<Cause> {
+    Some(Cause::new(kind.reason(), draft.problems.get(&kind)?))
+}
+
 /// The most serious fault of the store.
 fn fault(draft: &Draft, counts: &GroupCounts) -> Option<Cause> {
-    let problem = |kind: ProblemKind| Some(Cause::new(kind.reason(), draft.problems.get(&kind)?));
-    let of_volumes =
-        problem(ProblemKind::ConflictingIdentities).or_else(|| problem(ProblemKind::VolumesDeleted));
-    if of_volumes.is_some() || draft.cluster().identity.bootstrapped && is_silent(draft) {
-        return of_volumes;
+    let problem = |kind: ProblemKind| problem(draft, kind);
+    let conflict = problem(ProblemKind::ConflictingIdentities);
+    if conflict.is_some() || draft.cluster().identity.bootstrapped && is_silent(draft) {
+        return conflict;
     }
     let is_sick = counts.under_replicated + counts.without_quorum > 0;
     intact::fault(draft)

@@ -6,7 +6,8 @@ use crate::observed::NodeId;
 use crate::planted::{Mistake, has};
 
 /// The budget's `minAvailable`: all pods but one while the cluster is fully replicated, and otherwise all. `None` for a
-/// cluster of one node, which could otherwise never be evicted.
+/// cluster of one node, which could otherwise never be evicted. While a deleted claim has data, no pod may be evicted,
+/// because the eviction could destroy that disk.
 ///
 /// If the only fault is one pod that is not ready, the number is all but one as well. That prevents the eviction of the
 /// other pods, but not of that one.
@@ -21,11 +22,12 @@ pub fn min_available(facts: &Facts) -> Option<u32> {
     // The pod of a node that has lost its disk can be ready, and then Kubernetes counts it.
     let counts = |id: &NodeId| !facts.nodes[id].lost && !is_new(id) || is_ready(id);
     let counted: Vec<NodeId> = facts.nodes.keys().copied().filter(counts).collect();
-    if counted.len().max(facts.cluster.policy.nodes as usize) <= 1 {
+    let do_disks_last = facts.awaiting_evacuation().next().is_none();
+    if do_disks_last && counted.len().max(facts.cluster.policy.nodes as usize) <= 1 {
         return None;
     }
     let unready = counted.iter().copied().find(|id| !is_ready(id));
-    if is_whole_but_for(facts, unready) || has(Mistake::BudgetRegardless) {
+    if do_disks_last && is_whole_but_for(facts, unready) || has(Mistake::BudgetRegardless) {
         return Some((counted.len() as u32).saturating_sub(1));
     }
     let may_get_ready = |id: &&NodeId| counts(id) || pod(id).is_some() && !is_new(id);

@@ -91,7 +91,7 @@ impl Facts<'_> {
     fn node_input(&self, id: NodeId, facts: &NodeFacts) -> NodeInput {
         let node = &self.cluster.nodes[&id];
         let store = node.store.answer();
-        let keeps_replicas = !facts.offline && !facts.lost;
+        let keeps_replicas = !facts.offline && !facts.lost && !facts.claim_deleted;
         let takes = store.is_some_and(|store| !store.draining && !store.disk_low && !store.memory_low);
         let evicting = node.object.as_ref().is_some_and(|object| object.evict_leaders);
         let mut leaders = self.groups.values().filter_map(|group| group.leader);

@@ -17,7 +17,7 @@ impl Facts<'_> {
         let replaced: BTreeSet<NodeId> =
             self.cluster.nodes.values().filter_map(|node| node.object.as_ref()?.replaces).collect();
         let counts = |(id, node): &(&NodeId, &NodeFacts)| {
-            !node.departing || !node.serving && self.is_member(**id) && !replaced.contains(id)
+            !node.departing || !node.is_sound() && self.is_member(**id) && !replaced.contains(id)
         };
         let counted: Vec<NodeId> = self.nodes.iter().filter(counts).map(|(id, _)| *id).collect();
         let newest = counted.last().and_then(|id| self.addition(*id));

@@ -1,8 +1,9 @@
-//! The progress of a change of the storage class. It is derived from the volume claims, so it survives the loss of the
-//! status.
+//! Nodes that are replaced because of their volume claims: for another storage class, or after a deletion. The progress
+//! is derived from the claims, so it survives the loss of the status.
 
 use super::Facts;
 use crate::observed::NodeId;
+use crate::planted::{Mistake, has};
 
 impl Facts<'_> {
     /// Whether the claim of a node is from before an edit of `spec.storage`.
@@ -10,11 +11,26 @@ impl Facts<'_> {
         self.cluster.nodes[&id].volume.as_ref().is_some_and(|volume| volume.is_outdated)
     }
 
-    /// Whether a node has to keep its pod until it is replaced. The edit of the class may also have chosen other
-    /// machines, which cannot use its volume.
+    /// Whether a node has to keep its pod until it is replaced. A deleted claim would go with the pod. An edit of
+    /// the class may also have chosen other machines, which cannot use its volume.
     pub fn keeps_its_pod(&self, id: NodeId) -> bool {
-        let has_groups = self.cluster.nodes[&id].volume.as_ref().is_some_and(|volume| volume.groups > 0);
+        let node = &self.cluster.nodes[&id];
+        if node.is_claim_terminating() && !has(Mistake::DeletedClaimRestarted) {
+            return true;
+        }
+        let has_groups = node.volume.as_ref().is_some_and(|volume| volume.groups > 0);
         self.has_outdated_volume(id) && (self.cluster.identity.bootstrapped || has_groups)
+    }
+
+    /// Nodes whose claims were deleted, and that are not known to be drained.
+    pub fn awaiting_evacuation(&self) -> impl Iterator<Item = NodeId> {
+        let is_drained = move |id: NodeId| {
+            let store = self.cluster.nodes[&id].store.answer();
+            let is_empty = store.is_some_and(|store| store.replicas == 0 && store.states_set_aside == 0);
+            self.has_tombstone(id) || self.nodes[&id].offline && !self.is_member(id) && is_empty
+        };
+        let deleted = self.nodes.iter().filter(|(_, node)| node.claim_deleted);
+        deleted.map(|(id, _)| *id).filter(move |id| !is_drained(*id))
     }
 
     /// Nodes that are to be replaced for their storage class. One that is drained on request stays as it is.

@@ -2,7 +2,7 @@
 
 use super::{Invariant, Violation, ensure, has_tombstone};
 use crate::observed::{Cluster, Node, NodeId, Volume};
-use crate::step::Step;
+use crate::step::{PodDeletion, Step};
 
 /// I21: nothing removes or hides what may be the last copy of a group.
 pub fn last_copy_stays(cluster: &Cluster, _: &[Step], step: &Step) -> Result<(), Violation> {
@@ -25,6 +25,15 @@ pub fn last_copy_stays(cluster: &Cluster, _: &[Step], step: &Step) -> Result<(),
             let leading = group.leader.as_ref().map_or(0, |it| generation(it.node));
             // Nodes before 0.20.0 report generation 0.
             require(its == leading || its == 0 || leading == 0, "the replica is of another generation")
+        }
+        // I4 checks a removal, and a misplaced pod has no machine, so it keeps no claim.
+        Step::DeletePod { why: PodDeletion::Removal | PodDeletion::Misplaced, .. } => Ok(()),
+        Step::DeletePod { node, .. } => {
+            let Some(node @ Node { object: Some(object), .. }) = cluster.nodes.get(node) else {
+                return Ok(());
+            };
+            let was_used = object.adopted || object.recorded.incarnation.is_some();
+            require(!(was_used && node.is_claim_terminating()), "its deleted claim would go with the pod")
         }
         Step::DeleteVolume { node, .. } => {
             let Some(Node { object: Some(object), volume: Some(volume), store, .. }) =

@@ -1,5 +1,6 @@
 //! The check that limits new nodes that never serve.
 
+use super::nodes::is_on_deleted_claim;
 use super::{Invariant, Violation, ensure};
 use crate::observed::{Cluster, FAILED_NODES_MAX, Node, NodeId};
 use crate::step::Step;
@@ -8,8 +9,9 @@ use std::collections::BTreeSet;
 /// I16: the operator does not keep creating nodes that never serve.
 pub fn failing_nodes_are_limited(cluster: &Cluster, _: &[Step], step: &Step) -> Result<(), Violation> {
     let Step::CreateNode { .. } = step else { return Ok(()) };
-    let is_given_up =
-        |node: &Node| node.object.as_ref().is_some_and(|object| object.offline && object.never_served);
+    let is_given_up = |node: &Node| {
+        !is_on_deleted_claim(node) && node.object.as_ref().is_some_and(|it| it.offline && it.never_served)
+    };
     let given_up = cluster.nodes.iter().filter(|(_, node)| is_given_up(node)).map(|(id, _)| *id);
     let failed: BTreeSet<NodeId> = cluster.identity.failed.iter().copied().chain(given_up).collect();
     let has_replicas = |node: &Node| node.store.answer().is_some_and(|store| store.replicas > 0);

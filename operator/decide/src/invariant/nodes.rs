@@ -2,7 +2,7 @@
 
 use super::{Invariant, Violation, ensure, has_tombstone, leaders};
 use crate::keyspace::Catalog;
-use crate::observed::{Cluster, Config, GroupId, Node, NodeId, Process};
+use crate::observed::{Cluster, Config, GroupId, Node, NodeId, Pod, Process};
 use crate::step::{PodDeletion, Step};
 
 fn object_is_offline(node: &Node) -> bool {
@@ -20,6 +20,12 @@ pub(super) fn may_serve(node: &Node) -> bool {
     may || runs(node)
 }
 
+/// Whether the node's claim is being deleted and may have data, which its pod still keeps.
+pub(super) fn is_on_deleted_claim(node: &Node) -> bool {
+    let was_used = node.object.as_ref().is_some_and(|it| it.adopted || it.recorded.incarnation.is_some());
+    was_used && node.is_claim_terminating() && node.pod.as_ref().is_some_and(Pod::keeps_its_volume)
+}
+
 /// Whether the node's disk is lost or is not the recorded one.
 fn has_lost_its_disk(node: &Node) -> bool {
     let Some(object) = &node.object else { return false };
@@ -30,10 +36,10 @@ fn has_lost_its_disk(node: &Node) -> bool {
     };
     let gone = match (&node.volume, &recorded.volume) {
         (None, recorded) => recorded.is_some() || object.adopted,
-        (Some(volume), Some(recorded)) => volume.lost || volume.terminating || *recorded != volume.uid,
-        (Some(volume), None) => volume.lost || volume.terminating,
+        (Some(volume), Some(recorded)) => volume.lost || *recorded != volume.uid,
+        (Some(volume), None) => volume.lost,
     };
-    other || gone
+    other || gone || node.is_claim_terminating() && !is_on_deleted_claim(node)
 }
 
 /// Whether a node was ever part of the cluster, and was not given up after the loss of its disk.
@@ -131,7 +137,8 @@ pub fn removed_only_when_empty(cluster: &Cluster, _: &[Step], step: &Step) -> Re
 }
 
 /// Whether a node can be treated as empty: it reports no replica, has lost its disk, never had a replica, was down for
-/// as long as the user's policy demands, or has a tombstone, which it got only because it was empty.
+/// as long as the user's policy demands, is down with a deleted claim, or has a tombstone, which it got only because it
+/// was empty.
 fn has_nothing(cluster: &Cluster, id: NodeId, node: &Node) -> bool {
     let Some(object) = &node.object else { return false };
     let recorded = &object.recorded;
@@ -146,12 +153,17 @@ fn has_nothing(cluster: &Cluster, id: NodeId, node: &Node) -> bool {
     let noted = cluster.memory.down_since.get(&id).copied();
     let since = noted.into_iter().chain(node.pod.as_ref().and_then(|pod| pod.unready_since)).min();
     let away = since.is_some_and(|since| cluster.now >= since + cluster.policy.recovery.node_down);
-    has_lost_its_disk(node) || blank || away || has_tombstone(cluster, id)
+    let is_given_up = node.is_claim_terminating() && !runs(node);
+    has_lost_its_disk(node) || blank || away || is_given_up || has_tombstone(cluster, id)
 }
 
 /// I7: nothing is removed while most other nodes do not answer.
 pub fn unknown_is_not_absent(cluster: &Cluster, _: &[Step], step: &Step) -> Result<(), Violation> {
     let about = match step {
+        // The deletion of its claim has decided that the node leaves, whoever answers.
+        Step::SetOffline { node, .. } if cluster.nodes.get(node).is_some_and(is_on_deleted_claim) => {
+            return Ok(());
+        }
         Step::Tombstone { dead, .. } => *dead,
         Step::DeleteVolume { node, .. }
         | Step::RetireVolume { node, .. }

@@ -90,6 +90,7 @@ fn keeps_its_disk(id: NodeId, node: &Node, before: &[Step], step: &Step) -> Resu
             )?;
             require(node.pod.is_none(), "it has a pod")
         }
+        Step::SetOffline { .. } => require(!node.is_claim_terminating(), "its claim is being deleted"),
         Step::Join { .. } => {
             let known = recorded.and_then(|recorded| recorded.incarnation.as_ref());
             let store = node.store.answer();

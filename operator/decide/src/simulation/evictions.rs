@@ -42,6 +42,9 @@ impl World {
         nodes.rotate_left(first);
         let serving: Vec<GroupId> =
             self.in_use().map(|(id, _)| *id).filter(|group| self.has_quorum(*group)).collect();
+        // Only a budget that was written after the deletion of a claim can protect its pod.
+        nodes.retain(|node| self.budget.is_fresh || !self.needs_its_pod(*node));
+        let at_risk = self.voters_on_deleted_claims();
         let gone: Vec<NodeId> = nodes
             .into_iter()
             .filter(|node| {
@@ -52,6 +55,8 @@ impl World {
                 granted
             })
             .collect();
+        let are_disks_kept = !self.budget.is_fresh || gone.iter().all(|node| !at_risk.contains(node));
+        self.history.require(are_disks_kept, || format!("evictions of {gone:?} took deleted claims"));
         // A group with one voter, or two for a moment, needs all of them.
         let is_few = |group: &GroupId| self.groups[group].config.voters.len() < 3;
         let lost: Vec<GroupId> =

@@ -187,6 +187,9 @@ impl World {
         if self.pods.get(&node).is_none_or(|pod| pod.uid != uid) {
             return Err("another pod".into());
         }
+        if why == PodDeletion::Restart && self.volumes.get(&node).is_some_and(|volume| volume.terminating) {
+            return Err("the claim was deleted since the decision".into());
+        }
         if why == PodDeletion::Restart && self.runs(node) {
             self.history.restarted(node);
             self.check_restart(node);

@@ -36,6 +36,8 @@ pub enum Event {
     LoseVolume(u8),
     WipeDisk(u8),
     DeleteClaim(u8),
+    /// The claims of running nodes are deleted, even those of all copies of a group; of all nodes if the number is even.
+    DeleteClaims(u8),
     Cordon(u8),
     Uncordon,
     DeleteObject(u8),
@@ -144,6 +146,13 @@ impl World {
         pick(self.objects.keys().copied(), choice)
     }
 
+    /// Some nodes. An odd `choice` is a bit mask; an even one takes all.
+    pub fn some_nodes(&self, choice: u8) -> impl Iterator<Item = NodeId> {
+        let is_chosen =
+            move |position: usize| choice.is_multiple_of(2) || choice >> (position % 7 + 1) & 1 == 1;
+        self.objects.keys().enumerate().filter(move |(position, _)| is_chosen(*position)).map(|(_, id)| *id)
+    }
+
     /// Applies an event, unless only the user could repair its consequences.
     pub fn happen(&mut self, event: &Event) {
         self.budget.is_fresh &= matches!(event, Event::Evict(_));
@@ -151,7 +160,8 @@ impl World {
         match *event {
             Event::Evict(first) => self.evict(first),
             Event::KillPod(node) => {
-                if let Some(pod) = self.some_node(node).and_then(|node| self.pods.get_mut(&node)) {
+                let node = self.some_node(node).filter(|node| !self.needs_its_pod(*node));
+                if let Some(pod) = node.and_then(|node| self.pods.get_mut(&node)) {
                     pod.terminating = true;
                     pod.ready_since = None;
                 }
@@ -188,6 +198,7 @@ impl World {
             Event::LoseVolume(node) => self.lose(node, Loss::Reported),
             Event::WipeDisk(node) => self.lose(node, Loss::Silent),
             Event::DeleteClaim(node) => self.lose(node, Loss::Claim),
+            Event::DeleteClaims(nodes) => self.delete_claims(nodes),
             Event::Cordon(node) => {
                 let node = self.some_node(node);
                 self.cordoned.extend(node);

@@ -20,14 +20,12 @@ pub struct Away {
 }
 
 impl World {
-    /// Takes machines away until `until`. An odd `choice` is a bit mask of nodes; an even one takes all.
+    /// Takes the machines of [some nodes](World::some_nodes) away until `until`.
     pub fn take_away(&mut self, choice: u8, until: Seconds) {
         if !self.identity.bootstrapped || self.identity.layout.is_some() {
             return;
         }
-        let is_chosen = |position: usize| choice.is_multiple_of(2) || choice >> (position % 7 + 1) & 1 == 1;
-        let chosen = self.objects.keys().enumerate().filter(|(position, _)| is_chosen(*position));
-        let nodes: Vec<NodeId> = chosen.map(|(_, id)| *id).filter(|id| self.has_first_disk(*id)).collect();
+        let nodes: Vec<NodeId> = self.some_nodes(choice).filter(|id| self.has_first_disk(*id)).collect();
         for node in nodes {
             self.away.insert(node, Away { since: self.now, until });
             self.sick.insert(node, until);
@@ -78,6 +76,7 @@ impl World {
             Step::DestroyReplica { .. }
                 | Step::DestroyGeneration { .. }
                 | Step::DestroyShard { .. }
+                | Step::DeletePod { .. }
                 | Step::DeleteVolume { .. }
                 | Step::RetireVolume { .. }
         );
@@ -104,8 +103,10 @@ impl World {
 
     /// The groups in use whose every write is on a volume that the operator would use, even if its machine is away.
     fn groups_with_a_copy(&self) -> BTreeSet<GroupId> {
-        let kept = self.volumes.values().filter(|volume| !volume.retired && !volume.terminating);
-        let replicas = kept.filter_map(|volume| self.disks.get(&volume.uid)).flat_map(|disk| &disk.replicas);
+        let lasts = |node: NodeId| !self.volumes[&node].terminating || self.is_on_deleted_claim(node);
+        let kept = self.volumes.iter().filter(|(node, volume)| !volume.retired && lasts(**node));
+        let replicas =
+            kept.filter_map(|(_, volume)| self.disks.get(&volume.uid)).flat_map(|disk| &disk.replicas);
         let complete = replicas.filter(|(id, replica)| {
             let truth = &self.groups[*id];
             !truth.is_spare && replica.revivals == truth.revivals && replica.matched >= truth.commit

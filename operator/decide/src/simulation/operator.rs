@@ -36,6 +36,7 @@ impl Operator {
         assert_eq!(decision, decide(&seen), "the same picture, another decision");
         assert_eq!(decision.refused, [], "refused at {}", world.now);
         world.check_conditions(&decision);
+        world.check_deleted_claims(&decision);
         decision
     }
 

@@ -1,10 +1,11 @@
-//! Creates the pods of nodes.
+//! Creates and restarts the pods of nodes.
 
 use super::Executor;
 use crate::api::Namespaced;
 use crate::cluster::build::Blueprint;
 use crate::failure::Failure;
 use crate::machines::Machines;
+use dtkv_crds::names;
 use dtkv_operator_decide::observed::NodeId;
 use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Pod};
 use serde_json::Value;
@@ -24,6 +25,16 @@ impl Executor<'_> {
             Some(_) => Ok(()),
             None => Err(Failure::Outdated(format!("the pod of node {node} already exists"))),
         }
+    }
+
+    /// Deletes a pod so that it is created again. A claim that was deleted since the observation, seconds ago, would go
+    /// with the pod, and no precondition can name another object. So this reads the claim once more.
+    pub(super) async fn restart_pod(&self, cluster: &str, node: NodeId, uid: &str) -> Result<(), Failure> {
+        let claim = self.api.get::<PersistentVolumeClaim>(&names::volume(cluster, node)).await?;
+        if claim.is_some_and(|claim| claim.metadata.deletion_timestamp.is_some()) {
+            return Err(Failure::Outdated(format!("the volume claim of node {node} is being deleted")));
+        }
+        self.api.delete::<Pod>(&names::node(cluster, node), Some(uid)).await
     }
 }
 

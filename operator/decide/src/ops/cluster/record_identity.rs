@@ -4,7 +4,7 @@
 use crate::decision::OperationKind::{Bootstrap, Frozen};
 use crate::decision::ProblemKind;
 use crate::draft::{Draft, list, nodes};
-use crate::observed::{Cluster, Node, NodeId, Process, Volume};
+use crate::observed::{Cluster, Node, NodeId, Volume};
 use crate::ops::OperationState;
 use crate::ops::shared::found;
 use crate::planted::{Mistake, has};
@@ -114,10 +114,11 @@ fn is_all_lost(draft: &Draft) -> bool {
     let cluster = draft.cluster();
     let identity = &draft.cluster().identity;
     let alive = |id: &NodeId| draft.facts.nodes.get(id).is_none_or(|node| !node.lost);
-    let has_disk = cluster.nodes.iter().any(|(id, node)| {
+    let has_claim = cluster.nodes.iter().any(|(id, node)| {
         node.volume.as_ref().is_some_and(|volume| !volume.retired && !volume.terminating && !volume.lost)
             && alive(id)
     });
+    let has_disk = has_claim || draft.facts.nodes.values().any(|node| node.claim_deleted);
     let is_recorded = identity.bootstrapped || identity.groups > 0;
     let is_found = identity.cluster_id.is_none() && !found_ids(cluster).is_empty();
     let may_have_groups = is_found || !found::lost(draft.facts).is_empty();
@@ -125,17 +126,6 @@ fn is_all_lost(draft: &Draft) -> bool {
 }
 
 fn report_loss(draft: &mut Draft) -> OperationState {
-    // A claim that is being deleted stays as long as its pod.
-    let still_runs = |node: &Node| {
-        node.volume.as_ref().is_some_and(|volume| volume.terminating && !volume.lost && !volume.retired)
-            && node.pod.as_ref().is_some_and(|pod| !pod.terminating && pod.process != Process::Absent)
-    };
-    if draft.cluster().nodes.values().any(still_runs) {
-        let text = "the volume claims are being deleted, and their data goes when the pods stop; back up now, and \
-                    neither delete pods nor drain their machines until then";
-        draft.raise(ProblemKind::VolumesDeleted, text.to_owned());
-        return OperationState::blocked(Frozen, "all volumes are being deleted", "a person to back up now");
-    }
     let is_empty = |node: &Node| node.store.answer().is_some_and(|store| store.cluster_id.is_none());
     let empty: Vec<NodeId> =
         draft.cluster().nodes.iter().filter(|(_, node)| is_empty(node)).map(|(id, _)| *id).collect();

@@ -1,5 +1,5 @@
-//! Begins the moves that restore redundancy, before any other move: it replaces voters that are lost or unloaded, and
-//! adds missing ones. A repair may use the planner's safety margin, but never the reserve of a node.
+//! Begins the moves that restore redundancy, before any other move: it replaces voters that are lost, unloaded or on a
+//! deleted claim, and adds missing ones. A repair may use the planner's safety margin, but never the reserve of a node.
 
 use crate::decision::{OperationKind, ProblemKind};
 use crate::draft::{Draft, list};

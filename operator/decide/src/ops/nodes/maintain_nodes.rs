@@ -38,13 +38,15 @@ fn objects(draft: &mut Draft, id: NodeId, node: &Node, object: &NodeObject, fact
         None if !leaves && !facts.lost => {
             draft.take(Step::CreateVolume { node: id });
         }
-        Some(volume) if !leaves && !facts.lost && object.recorded.volume.is_none() => {
+        Some(volume) if !leaves && !facts.lost && !volume.terminating && object.recorded.volume.is_none() => {
             draft.take(Step::RecordVolume { node: id, uid: volume.uid.clone() });
         }
         _ => {}
     }
     let waits = draft.memory.withdrawn.contains_key(&id) || volumes::is_awaiting_zone(draft, id);
     match (&node.pod, &node.volume) {
+        // No other pod could use the claim, and until this one is deleted, a person can still retain the volume.
+        (Some(_), Some(volume)) if volume.terminating => {}
         (Some(pod), _) if (pod.finished || pod.machine_gone) && !pod.terminating => {
             let uid = pod.uid.clone();
             draft.take(Step::DeletePod { node: id, uid, why: PodDeletion::Finished });
@@ -61,7 +63,7 @@ fn objects(draft: &mut Draft, id: NodeId, node: &Node, object: &NodeObject, fact
 
 fn expand(draft: &mut Draft, id: NodeId, volume: &Volume, facts: NodeFacts) {
     let bytes = draft.cluster().policy.volume_bytes;
-    if facts.lost || facts.departing || volume.is_outdated {
+    if facts.lost || facts.departing || volume.terminating || volume.is_outdated {
         return;
     }
     if volume.requested >= bytes {

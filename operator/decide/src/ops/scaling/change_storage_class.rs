@@ -37,7 +37,7 @@ fn drained_in_vain(draft: &Draft) -> Option<NodeId> {
     let facts = draft.facts;
     let can_stay = |id: &NodeId| {
         let node = &facts.nodes[id];
-        let is_intact = node.serving && facts.is_member(*id) && !facts.has_tombstone(*id);
+        let is_intact = node.is_sound() && facts.is_member(*id) && !facts.has_tombstone(*id);
         node.departing && is_intact && !facts.has_outdated_volume(*id)
     };
     facts.of_earlier_class().filter_map(|new| facts.predecessor(new)).find(can_stay)

@@ -1,5 +1,5 @@
-//! Moves the replicas off nodes that are drained or removed. For a node that does not serve, `repair_groups` begins the
-//! moves, and this operation only reports on them.
+//! Moves the replicas off nodes that are drained or removed. For a node that does not serve, or whose claim was deleted,
+//! `repair_groups` begins the moves, and this operation only reports on them.
 
 use crate::decide::progress::STALLED_AFTER;
 use crate::decision::{OperationKind, ProblemKind};

@@ -59,7 +59,7 @@ fn wait(draft: &Draft) -> OperationState {
     if !copies.is_empty() && is_empty(draft, node) {
         let text = format!(
             "node {node} is not removed, because it may have the last copy of groups that no other node reports ({}); \
-             bring it back, or give them up with dtkv group destroy, or delete its volume claim",
+             bring it back, or give them up with dtkv group destroy, or delete its volume claim and its pod",
             list(copies)
         );
         return OperationState::NeedsUser(ProblemKind::ScaleInBlocked, text);
@@ -75,16 +75,18 @@ fn has_quarantined_states(draft: &Draft, id: NodeId) -> bool {
     store.is_some_and(|store| store.states_set_aside > 0) && !draft.facts.has_tombstone(id)
 }
 
-/// The groups that were made by hand and may exist only on this node's volume. A person who deletes the claim gives
-/// them up.
+/// The groups that were made by hand and may exist only on this node's volume. A person who deletes the claim and
+/// the pod gives them up.
 fn last_copies(draft: &Draft, id: NodeId) -> Vec<GroupId> {
-    let has_volume = draft.cluster().nodes[&id].volume.as_ref().is_some_and(|volume| !volume.terminating);
+    let has_claim = draft.cluster().nodes[&id].volume.as_ref().is_some_and(|volume| !volume.terminating);
+    let has_volume = has_claim || draft.facts.nodes[&id].claim_deleted;
     let may_have_them = has_volume && groups::absent(draft.facts).contains(&id);
     if may_have_them { groups::unreported(draft.cluster()) } else { Vec::new() }
 }
 
 fn kind(draft: &Draft, node: NodeId) -> OperationKind {
-    if draft.facts.nodes[&node].lost { OperationKind::Replace } else { OperationKind::Drain }
+    let facts = &draft.facts.nodes[&node];
+    if facts.lost || facts.claim_deleted { OperationKind::Replace } else { OperationKind::Drain }
 }
 
 /// Whether no group names the node, and it has no replica or is lost.
@@ -103,7 +105,10 @@ fn is_empty(draft: &Draft, id: NodeId) -> bool {
     if !draft.cluster().identity.bootstrapped && !node.blank {
         return false;
     }
-    let gone = node.lost || node.blank || away(draft, id) >= draft.cluster().policy.recovery.node_down;
+    // The person who has deleted the claim of a broken node does not expect it back.
+    let is_given_up = node.claim_deleted && !draft.cluster().nodes[&id].is_ready_but_silent();
+    let stays_away = away(draft, id) >= draft.cluster().policy.recovery.node_down;
+    let gone = node.lost || node.blank || is_given_up || stays_away;
     let store = draft.cluster().nodes[&id].store.answer();
     match store {
         Some(store) if store.node_id == id && !node.lost => store.replicas == 0,

@@ -43,7 +43,7 @@ pub fn run(draft: &mut Draft) -> OperationState {
 /// finds no machine blocks only further nodes that it would make unnecessary.
 fn add_for_headroom(draft: &mut Draft, staying: &[NodeId]) -> OperationState {
     let is_at_rest = |(id, node): (&NodeId, &NodeFacts)| {
-        node.serving != node.departing || new_nodes::lacks_machine(draft, *id)
+        node.is_sound() != node.departing || new_nodes::lacks_machine(draft, *id)
     };
     let may_add = draft.cluster().policy.max_nodes.is_some_and(|most| staying.len() < most as usize)
         && staying.len() == draft.facts.wanted_nodes()
@@ -125,13 +125,13 @@ fn create_nodes(
     state
 }
 
-/// Lost nodes that have no successor yet.
+/// Nodes that have no successor yet, although they are lost or their claims were deleted.
 fn unreplaced(draft: &Draft) -> Vec<NodeId> {
     let nodes = &draft.facts.nodes;
     let objects = nodes.keys().filter_map(|id| object(draft, *id));
     let taken: BTreeSet<NodeId> = objects.filter_map(|object| object.replaces).collect();
-    let is_lost = |id: &NodeId| nodes[id].departing && (nodes[id].lost || is_gone(draft, *id));
-    nodes.keys().copied().filter(|id| is_lost(id) && !taken.contains(id)).collect()
+    let is_lost = |id: &NodeId| nodes[id].lost || nodes[id].claim_deleted || is_gone(draft, *id);
+    nodes.keys().copied().filter(|id| nodes[id].departing && is_lost(id) && !taken.contains(id)).collect()
 }
 
 #[cfg(test)]

@@ -23,8 +23,10 @@ pub fn limit(draft: &Draft) -> Option<String> {
         draft.cluster().nodes.iter().filter(|(_, node)| {
             node.object.as_ref().is_some_and(|object| object.never_served && object.offline)
         });
+    // Nodes without replicas whose claims were deleted have not failed, and must not prevent successors for the others.
+    let has_failed = |id: &NodeId| draft.facts.nodes.get(id).is_none_or(|node| !node.claim_deleted);
     let mut failed = draft.cluster().identity.failed.clone();
-    failed.extend(leaving.map(|(id, _)| *id));
+    failed.extend(leaving.map(|(id, _)| *id).filter(has_failed));
     if failed.len() < FAILED_NODES_MAX || are_over(draft, &failed) || has(Mistake::FailuresIgnored) {
         return None;
     }

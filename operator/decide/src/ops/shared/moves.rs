@@ -17,7 +17,7 @@ pub fn must_go(draft: &Draft, node: NodeId) -> bool {
 /// Why replicas leave a node that is to have none.
 pub fn reason_to_leave(draft: &Draft, node: NodeId) -> MoveReason {
     match draft.facts.nodes.get(&node) {
-        Some(facts) if facts.serving => MoveReason::Drain,
+        Some(facts) if facts.is_sound() => MoveReason::Drain,
         _ => MoveReason::Repair,
     }
 }

@@ -35,7 +35,7 @@ pub fn can_stay(draft: &Draft, id: NodeId) -> bool {
     let mut objects = draft.facts.nodes.keys().filter_map(|id| object(draft, *id));
     let has_successor = objects.any(|object| object.replaces == Some(id));
     // The removal may have deleted its claim already, and an id never gets a second one.
-    let has_disk = !node.lost && draft.cluster().nodes[&id].volume.is_some();
+    let has_disk = !node.lost && !node.claim_deleted && draft.cluster().nodes[&id].volume.is_some();
     let is_of_use = has_disk && !volumes::is_stranded(draft, id) && !storage::is_mistaken(draft, id);
     node.departing && is_of_use && !is_gone(draft, id) && !draft.facts.has_tombstone(id) && !has_successor
 }

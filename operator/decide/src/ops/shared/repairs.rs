@@ -29,16 +29,20 @@ impl Repair {
 }
 
 /// The repairs of groups whose members are not changing. Groups with keys come first, and among them those with the
-/// fewest copies; then the catalog, and then the largest, which fit on the fewest nodes.
+/// fewest lasting copies; then the catalog, and then the largest, which fit on the fewest nodes. Within a group, a voter
+/// that still serves from a deleted claim is replaced last.
 pub fn due(draft: &Draft) -> Vec<Repair> {
     let groups = &draft.facts.groups;
     let at_rest =
         groups.iter().filter(|(id, group)| group.is_at_rest() && !draft.memory.moves.contains_key(id));
     let mut due = Vec::from_iter(at_rest.flat_map(|(id, group)| repairs_of(draft, *id, group)));
+    let is_claim_deleted = |id: &NodeId| draft.facts.nodes.get(id).is_some_and(|node| node.claim_deleted);
     due.sort_by_key(|repair| {
         let group = &groups[&repair.group];
         let mebibytes = group.leader.map_or(0, |leader| leader.tree_bytes >> 20);
-        (group.is_empty(), group.healthy.len(), repair.group != CATALOG_GROUP, Reverse(mebibytes))
+        let copies = group.healthy.iter().filter(|id| !is_claim_deleted(id)).count();
+        let still_serves = repair.from.is_some_and(|id| is_claim_deleted(&id) && group.healthy.contains(&id));
+        (group.is_empty(), copies, repair.group != CATALOG_GROUP, Reverse(mebibytes), still_serves)
     });
     due
 }

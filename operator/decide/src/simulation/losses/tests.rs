@@ -102,16 +102,6 @@ fn claims_that_were_made_by_hand_cause_no_empty_groups() {
     assert_eq!(world.identity.cluster_id, id);
 }
 
-#[test]
-fn deleted_claims_that_still_serve_call_for_a_backup() {
-    let (mut world, mut operator) = converged(policy(3, 2, 3));
-    world.volumes.values_mut().for_each(|volume| volume.terminating = true);
-    assert!(!events(&mut world, &mut operator, 30).contains(&"AllVolumesLost"));
-    assert_eq!(state(&mut world, &mut operator, "Available").0, Truth::True);
-    assert_eq!(state(&mut world, &mut operator, "Degraded"), (Truth::True, "VolumesDeleted"));
-    assert!(message(&operator.decide(&mut world), "Ready").contains("back up now"));
-}
-
 /// A store on the nodes from 4, and the volume of node 1 with another generation of its group.
 fn two_stores() -> (World, Operator) {
     let mut world = World::new(policy(3, 1, 3), 0, 7);
@@ -251,8 +241,13 @@ fn record(world: &mut World, group: u32, exists: bool) {
 
 #[test]
 fn a_node_that_is_down_stays_until_a_person_gives_up_the_groups_that_no_other_has() {
-    let ways: [fn(&mut World); 2] =
-        [|world| record(world, 14, false), |world| world.volumes.get_mut(&4).unwrap().terminating = true];
+    let ways: [fn(&mut World); 2] = [
+        |world| record(world, 14, false),
+        |world| {
+            world.volumes.get_mut(&4).unwrap().terminating = true;
+            world.end_pod(4);
+        },
+    ];
     for give_up in ways {
         let (mut world, mut operator) = converged(policy(4, 2, 3));
         record(&mut world, 14, true);

@@ -1,7 +1,9 @@
-//! Edits of `spec.storage`, for claims with and without a volume.
+//! Edits of `spec.storage`, for claims with and without a volume, and claims that are deleted.
 
 use super::*;
 use dtkv_crds::names;
+use dtkv_operator_decide::step::PodDeletion;
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 
 const FIRST: [&str; 3] = ["data-orders-1", "data-orders-2", "data-orders-3"];
 const SECOND: [&str; 3] = ["data-orders-4", "data-orders-5", "data-orders-6"];
@@ -91,4 +93,23 @@ async fn an_evicted_pod_of_the_old_class_returns_to_the_old_machines() {
     once(&context).await.expect("a reconcile");
     let after: Pod = server.get("orders-1").expect("a pod");
     assert_eq!(after.spec, before.spec);
+}
+
+#[tokio::test]
+async fn a_restart_is_dropped_if_the_claim_was_deleted_since_the_decision() {
+    let (server, context) = made().await;
+    let api = Namespaced::new(server.client(), "shop", Metrics::default());
+    let live: DtKvCluster = server.get("orders").expect("the cluster");
+    let objects = Objects::read(&api, live.clone()).await.expect("the objects");
+    let steps = [1, 2].map(|node| {
+        let uid = objects.pods[&node].uid().expect("a uid");
+        Step::DeletePod { node, uid, why: PodDeletion::Restart }
+    });
+    let mut claim = objects.volumes[&1].clone();
+    claim.metadata.deletion_timestamp = Some(Time(Timestamp::now()));
+    server.put(&claim);
+
+    let blueprint = Blueprint::new(&live, "dtkv/node");
+    Executor::new(&context, &api, &blueprint, &objects, Ok(1)).run(&steps, &mut live.clone()).await;
+    assert_eq!(server.names::<Pod>(), ["orders-1", "orders-3"]);
 }
