@@ -45,7 +45,8 @@ Templates are Jinja. They cannot read files or run commands, and they read keys 
 {{ get_bytes(KEY) }}, alone in its template, makes a binary file.
 A missing key is an error, unless get, ls or tree has a default as its second argument. Values are
 text. The filters bool, int, fromjson and b64decode read them; tojson, toyaml, b64encode and nginx
-write them.
+write them. A use with two meanings, like off in a condition, is an error until you apply bool, int
+or text. So is printing a null.
 
 FILE is replaced in one step, with its mode and owner, and only after --check has passed. After any
 failure, the last good file stays. A file that is already right causes no reload; a failed reload

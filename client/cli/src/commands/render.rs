@@ -2,6 +2,7 @@
 
 mod access;
 mod adapt;
+mod ambiguity;
 mod binary;
 mod diff;
 mod file;
@@ -10,10 +11,11 @@ mod files;
 mod filters;
 mod functions;
 mod hook;
+mod leaves;
 mod list;
 mod mask;
-mod notes;
 mod order;
+mod printing;
 mod source;
 mod stage;
 mod status;
@@ -49,15 +51,8 @@ pub async fn run(settings: Settings, args: &RenderArgs) -> Result<Exit, CommandE
         signal = signals.fatal() => return Ok(process::exit_of_signal(signal)),
     };
     let reloading = &Mutex::new(());
-    let mut job = Job {
-        args,
-        layout: settings.layout,
-        texts,
-        access,
-        wanted: Selection::default(),
-        logged_notes: Vec::new(),
-        reloading,
-    };
+    let mut job =
+        Job { args, layout: settings.layout, texts, access, wanted: Selection::default(), reloading };
     let mut watcher = KeyWatcher::new(Settings { owner: None, ..settings }, args.pace);
     // Fail at once on invalid file names, even with `--follow` or `--wait`.
     Files::find(args, &job.access)?;
@@ -112,8 +107,6 @@ struct Job<'a> {
     access: Vec<Access>,
     /// The keys that the templates read last time.
     wanted: Selection,
-    /// The notes of the last result, which are not logged again.
-    logged_notes: Vec<String>,
     /// Locked while a reload runs.
     reloading: &'a Mutex<()>,
 }
@@ -239,9 +232,10 @@ impl Job<'_> {
         if args.follow || !args.pace.wait.is_zero() {
             watcher.watch(&self.wanted);
         }
-        if let Ok(Rendered { notes, .. }) = &rendered {
-            notes.iter().filter(|note| !self.logged_notes.contains(note)).for_each(|note| log(note));
-            self.logged_notes.clone_from(notes);
+        if args.dry_run
+            && let Ok(Rendered { risks, .. }) = &rendered
+        {
+            risks.iter().for_each(|risk| log(risk));
         }
         rendered
     }

@@ -46,6 +46,9 @@ fn templates_read_keys_and_values_stay_text() {
             "{{ ls('app.list') | map(attribute='value') | join }} {{ tree('app.list') | last }}",
             "012345678910 10\n",
         ),
+        ("{{ (tree('app.list') | text).values() | sort | join(' ') }}", "0 1 10 2 3 4 5 6 7 8 9\n"),
+        ("{{ ls('hosts') | text | sort(attribute='name') | join(attribute='name') }}", "a.orgbinarycdf\n"),
+        ("{{ tree('app.list') | text | last }}", "10\n"),
         ("{{ tree('app.list') | dictsort | map('last') | join }}", "012345678910\n"),
         ("{{ (ls('app.list') | sort(attribute='name', reverse=true))[0].value }}", "10\n"),
         ("{% for k, v in tree('app.db').items() %}{{ k }}={{ v }}{% endfor -%}", "port=5432"),
@@ -55,8 +58,8 @@ fn templates_read_keys_and_values_stay_text() {
         ("{{ tree('app.db') | toyaml }}", "\"port\": \"5432\"\n"),
         ("{{ get('app.text') }}", "{{ 1 + 1 }} <a> \"b\"\nc\0\n"),
         ("{{ get(get('app.next')) | int + 1 -}}", "5433"),
-        ("{{ get('no', 'x') }} {{ get('no', none) is none }} {{ ls('no', []) | length }}", "x True 0\n"),
-        ("{{ exists('app.db') }} {{ exists('app.no') }} {{ zone }}", "True False a=b\n"),
+        ("{{ get('no', 'x') }} {{ get('no', none) is none }} {{ ls('no', []) | length }}", "x true 0\n"),
+        ("{{ exists('app.db') }} {{ exists('app.no') }} {{ zone }}", "true false a=b\n"),
         ("{{ ls('hosts') | rejectattr('dir') | map(attribute='name') | join(' ') }}", "a.org binary c f\n"),
         ("{{ (ls('hosts')[0].value | fromjson).port }} {{ tree('app').db.port }}", "80 5432\n"),
         (
@@ -121,17 +124,38 @@ fn every_failure_leaves_the_file_and_names_its_cause_without_values() {
 }
 
 #[test]
-fn a_doubtful_use_of_a_value_is_logged_once() {
+fn an_ambiguous_value_keeps_the_last_file_and_a_dry_run_foresees_it() {
     let user = User::new();
-    put(&user, "tls", b"off");
+    put(&user, "tls", b"on");
     fs::write(user.path("t.j2"), "{{ get('tls') }}\n{{ 'secure' if get('tls') }}").unwrap();
+    let ran = user.run("render t.j2 out --dry-run");
+    assert!(ran.code == 0 && ran.err.contains("t.j2, line 2 can fail with other values"), "{ran:?}");
     let _render = Background::start(&user, &["render", "t.j2", "out", "--follow"]);
-    wait_for(&user, "out", "off\nsecure");
-    put(&user, "tls", b"no");
-    wait_for(&user, "out", "no\nsecure");
-    put(&user, "tls", b"\xff");
-    wait_for(&user, "log", "tls is not UTF-8");
-    assert_eq!(read(&user, "log").matches("note: t.j2, line 2: a text like no, off or 0").count(), 1);
+    wait_for(&user, "out", "on\nsecure");
+    put(&user, "tls", b"off");
+    wait_for(&user, "log", "t.j2, line 2: invalid operation: a text like no, off or 0");
+    assert_eq!(read(&user, "out"), "on\nsecure\n");
+    assert!(!read(&user, "log").contains("note:"));
+}
+
+#[test]
+fn a_missing_path_fails_if_it_exists_with_dots() {
+    let user = User::new();
+    for key in ["app.debug", "hosts.a%2Eorg", "%.etcd.key", "routes./api/v1"] {
+        put(&user, key, b"yes");
+    }
+    for (expression, key) in [
+        ("get('app/debug', 'no')", "app.debug"),
+        ("exists('/app/debug')", "app.debug"),
+        ("ls('app/', [])", "app"),
+        ("tree('/etcd/', {})", "%.etcd"),
+        ("get_bytes('hosts/a.org')", "hosts.a%2Eorg"),
+    ] {
+        let ran = render(&user, &format!("{{{{ {expression} }}}}"), &[]);
+        assert!(ran.code == 1 && ran.err.contains(&format!("but {key} does;")), "{expression}: {ran:?}");
+    }
+    let others = "{{ get('routes./api/v1') }} {{ get('routes./api/v2', 'no') }} {{ exists('app/debug/x') }}";
+    assert_eq!(render(&user, others, &[]).out, "yes no false\n");
 }
 
 #[test]

@@ -1,9 +1,11 @@
-//! Rewrites a template so that its comparisons and conditions go through the functions of [`typed`](super::typed).
+//! Rewrites a template so that its comparisons and conditions go through the functions of [`typed`](super::typed), and
+//! its conversions to text through those of [`printing`](super::printing).
 //!
 //! The engine has no hook for its operators, so this edits the source: on line 1, `a > b` becomes `_compare(1, a, ">", b)`,
-//! `if a` becomes `if _condition(1, a)`, and `a * b` becomes `a|_left * b|_right(1, "*")`. No line moves, so errors still
+//! `if a` becomes `if _condition(1, a)`, and `a * b` becomes `a|_left * b|_right("*")`. No line moves, so errors still
 //! name the right one.
 
+use super::printing::{PRINTABLE, WRAPPER_PREFIX, has_wrapper};
 use super::typed::{BEFORE_OR, COMPARE, CONDITION, LEFT, RIGHT};
 use minijinja::Error;
 use minijinja::machinery::{Span, Token, tokenize};
@@ -109,6 +111,10 @@ impl Editor<'_> {
                 self.arithmetic(tokens, at, &mut pending);
             } else if opens(&tokens[at].0) {
                 self.expressions(&tokens[at + 1..*next], false);
+            } else if let [(Token::Pipe, _), (Token::Ident(filter), span), ..] = &tokens[at..]
+                && has_wrapper(filter)
+            {
+                self.insert(span.start_offset, WRAPPER_PREFIX);
             } else if let Some(start) = operator_ending_at(tokens, at) {
                 self.insert(tokens[start].1.start_offset, &(pending.take().unwrap_or_default() + ", '"));
                 self.insert(tokens[at].1.end_offset, "', ");
@@ -120,21 +126,22 @@ impl Editor<'_> {
         }
     }
 
-    /// Adds the filters around a `+` or `*`. A filter binds more tightly than any operator, so it gets just the operand
+    /// Adds the filters around a `+`, `*` or `~`. A filter binds more tightly than any operator, so it gets just the operand
     /// that it follows.
     fn arithmetic(&mut self, tokens: &Tokens, at: usize, pending: &mut Option<String>) {
         let (token, span) = &tokens[at];
         self.insert(span.start_offset, &pending.take().unwrap_or_default());
         // A string literal is meant as a string, as in `"0" * 8`.
         let is_quoted = |(token, _): &(Token, Span)| matches!(token, Token::Str(_) | Token::String(_));
-        let operator = match token {
+        let (left, right) = match token {
+            Token::Tilde => (PRINTABLE, PRINTABLE.to_owned()),
             _ if is_quoted(&tokens[at - 1]) || is_quoted(&tokens[at + 1]) => return,
-            Token::Plus => '+',
-            Token::Mul => '*',
+            Token::Plus => (LEFT, format!("{RIGHT}('+')")),
+            Token::Mul => (LEFT, format!("{RIGHT}('*')")),
             _ => return,
         };
-        self.insert(span.start_offset, &format!("|{LEFT} "));
-        *pending = Some(format!("|{RIGHT}({}, '{operator}') ", span.start_line));
+        self.insert(span.start_offset, &format!("|{left} "));
+        *pending = Some(format!("|{right} "));
     }
 }
 
@@ -188,7 +195,7 @@ fn opens(token: &Token) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use super::super::{notes, order, typed};
+    use super::super::{ambiguity, order, printing, typed};
     use super::*;
     use minijinja::{Environment, UndefinedBehavior, context};
 
@@ -198,6 +205,7 @@ mod tests {
         environment.set_debug(true);
         typed::add(&mut environment);
         order::add(&mut environment);
+        printing::add(&mut environment);
         environment.render_str(source, context! { port => "80", off => "false", name => "no", n => 3 })
     }
 
@@ -214,14 +222,14 @@ mod tests {
             "1 < port <= 80.0",
             "(port ~ '0') >= n * (200 + 1)",
             "not off",
-            "not (name and off) and (off or port)",
-            "off == false and name != false and port != true",
+            "not (port and off) and (off or port)",
+            "off == false and name | bool == false and port != true",
             "port in [80, 443] and port not\n in range(1, 80) and port is in([80]) and '8' in port",
             "(off and 'a' or 'b') == 'b'",
             "' 80\\n' | int == 80",
             "[port > 1024, {'a': port < 100}] == [false, {'a': true}]",
             "port is lt(1024) and [port] | select('>', 100) | list == []",
-            "(off or 'other') == 'false'",
+            "(off | text or 'other') == 'false'",
             "off in ['false'] and not off not in ['false']",
             "(1 if off else 2) == 2",
             "[port, 1] < [1024, 0] and [port] == [80] and [name] != [80] and [port, 1] > [80]",
@@ -242,7 +250,7 @@ mod tests {
             "a < b {# if a < b #} {% raw %}{{ a < b }}{% endraw %} é{{ 'é<' }}{{ 'é' < 'ü' }}",
             "{{-n==3-}} {%if'a'%}b{%endif%} {%if(n)%}c{%endif%} {{ () }} {{ (n,) }}",
             "{{ '' and 1 }} {{ 0 and 1 }} {{ 'a' in {'a': 1} }} {{ n is not in([1]) }}",
-            "{{ off or 'other' }} {{ off if name else 1 }} {{ port < '1024' }} {{ port[0:1] }}",
+            "{{ port or 'other' }} {{ off if port else 1 }} {{ port < '90' }} {{ port[0:1] }}",
             "{% set a, b = n > 1, n < 1 %}{{ a }} {{ b }} {% set c %}x{% endset %}{{ c }}",
             "{% macro m(a, b=n > 2) %}{{ a }}{{ b }}{% endmacro %}{{ m(a=n == 3) }}",
             "{% for a, b in [[1, 2]] if a < b recursive %}{{ loop.index == 1 }}{% endfor %}",
@@ -251,9 +259,12 @@ mod tests {
             "{% with a = n >= 3, b = not n %}{{ a }} {{ b }}{% endwith %}",
             "{{ missing is defined and missing > 1 }} {{ missing is not defined }} {{ 1 < 2 in [2] }}",
             "{{ -n < 0 }} {{ none == none }} {{ n is in([3]) }} {{ (1 if false) | default(2) == 2 }}",
-            "{{ '0' * n }} {{ name * 2 }} {{ port + port }} {{ 2 * -n + n ** 2 * (n + 1) // 2 - 'a' | length }}",
+            "{{ '0' * n }} {{ name * 2 }} {{ port + name }} {{ 2 * -n + n ** 2 * (n + 1) // 2 - 'a' | length }}",
             "{{ range(*[1, n + 1]) | list }} {{ 1+n*2>-n*1 }} {{ n + 1 not in [n * 2] }} {{ n is odd * 2 }}",
             "{{ n is gt -1 }} {{ 2 * n is not lt -1 }} {{ [1] + [n] }} {{ n + 1 if n * 2 else n }}",
+            "{{ 'a\nb' | indent(1, true) | replace('a', 'c', count=1) | upper ~ n * 2 ~ -n }} {{ 'a b' | split(none, 1) }}",
+            "{{ [{'a': 1, 'b': none}] | join(d=',', attribute='a') }} {{ {'a': none} | join }} {{ '%s' | format(n) }}",
+            "{% autoescape true %}{{ ['<', '>' | safe] | join }} {{ '<' | e | e ~ '<' }}{% endautoescape %}",
             "{% if missing | default(false) %}a{% endif %}{% if (1 if false) %}b{% endif %}",
         ] {
             assert_eq!(adapted(source).unwrap(), render(source).unwrap(), "{source}");
@@ -287,30 +298,83 @@ mod tests {
     }
 
     #[test]
-    fn doubtful_uses_keep_their_results_and_get_a_note() {
-        for (expression, result, line, note) in [
-            ("1 if name else 2", "1", Some(2), "counts as true"),
-            ("off or 1", "false", Some(2), "before or"),
-            ("name == false", "False", Some(2), "neither true nor false"),
-            ("port < port ~ '0' and port < '100'", "False", Some(2), "10 comes before 9"),
-            ("port + port", "8080", Some(2), "joins two numbers"),
-            ("[port, '100'] | max", "80", None, "10 comes before 9"),
-            ("[port, '100'] | sort | first", "100", None, "10 comes before 9"),
-            ("[off, ''] | select | join", "false", None, "select and reject"),
-            ("[{'on': off}] | rejectattr('on') | length", "0", None, "select and reject"),
-            ("off is false", "False", None, "no text passes"),
+    fn an_ambiguous_use_fails_unless_text_is_applied() {
+        // `@` stands for the filter.
+        for (expression, cause, as_text) in [
+            ("1 if name@ else 2", "count as true", "1"),
+            ("not name@", "count as true", "false"),
+            ("off@ or 1", "before or", "false"),
+            ("name@ == false", "neither true nor false", "false"),
+            ("name@ in [false]", "neither true nor false", "false"),
+            ("port@ < '100'", "10 before 9", "false"),
+            ("['1', port]@ < ['1', '100']", "10 before 9", "false"),
+            ("port@ + port", "join two numbers", "8080"),
+            ("port@ * 2", "repeat a number", "8080"),
+            ("[port, '100']@ | max", "10 before 9", "80"),
+            ("[{'a': port}, {'a': '100'}]@ | sort(attribute='a') | join(' ', 'a')", "10 before 9", "100 80"),
+            ("{port: 1, '100': 2}@ | dictsort | first | last", "10 before 9", "2"),
+            ("[off, '']@ | select | join", "select and reject", "false"),
+            ("[{'on': off}]@ | rejectattr('on') | length", "select and reject", "0"),
+            ("off@ is false", "no text passes", "false"),
         ] {
-            let (output, notes) = notes::capture(|| adapted(&format!("\n{{{{ {expression} }}}}")));
-            assert_eq!(output.unwrap().trim(), result, "{expression}");
-            let notes = Vec::from_iter(notes);
-            assert!(
-                matches!(notes[..], [(at, text)] if at == line && text.contains(note)),
-                "{expression}: {notes:?}"
-            );
+            let source = format!("\n{{{{ {expression} }}}}");
+            let error = ambiguity::capture(|| adapted(&source.replace('@', ""))).0.unwrap_err();
+            assert!(error.line() == Some(2) && error.to_string().contains(cause), "{expression}: {error}");
+            let (output, risks) = ambiguity::capture(|| adapted(&source.replace('@', " | text")));
+            assert_eq!((output.unwrap().trim(), risks.len()), (as_text, 0), "{expression}");
         }
-        let clear = "{{ 1 if name | bool or off or name != '' }} {{ port ~ port }} {{ port + ':' + port }} \
-                     {{ port < '90' }} {{ [port, name] | sort }} {{ [port, ''] | select | list }} {{ port or 1 }}";
-        let (output, notes) = notes::capture(|| adapted(clear));
-        assert!(output.is_ok() && notes.is_empty(), "{output:?} {notes:?}");
+    }
+
+    #[test]
+    fn text_applies_to_its_result_wherever_that_goes_and_to_nothing_else() {
+        let source = "{% macro m(a) %}{{ 1 if a }}{% endmacro %}{% set t = off | text %}{{ m(t) }},{{ m(off) }},\
+                      {{ t == off }},{{ port | text == 80 }},{{ n | text + port }},{{ '<' | text | e }}";
+        assert_eq!(adapted(source).unwrap(), "1,,true,false,380,&lt;");
+        let source = "{{ [{'on': name}, {'on': 'yes'}] | selectattr('on', 'bool') | join(attribute='on') }}";
+        assert_eq!(adapted(source).unwrap(), "yes");
+    }
+
+    #[test]
+    fn a_use_that_other_values_would_make_ambiguous_is_a_risk() {
+        for expression in
+            ["1 if port", "port or 1", "off == true", "port < '90'", "[port] | max", "[port] | select"]
+        {
+            let (output, risks) = ambiguity::capture(|| adapted(&format!("{{{{ {expression} }}}}")));
+            assert!(output.is_ok() && risks.len() == 1, "{expression}: {output:?} {risks:?}");
+        }
+        let clear = "{{ 1 if name | bool or name != '' }} {{ port ~ port }} {{ port + ':' + port }} {{ port < 90 }} \
+                     {{ [port, name] | sort }}";
+        let (output, risks) = ambiguity::capture(|| adapted(clear));
+        assert!(output.is_ok() && risks.is_empty(), "{output:?} {risks:?}");
+    }
+
+    #[test]
+    fn booleans_print_in_lower_case_and_a_null_fails() {
+        for (expression, printed) in [
+            ("@", "true"),
+            ("'a' ~ @ ~ 'b'", "atrueb"),
+            ("@ ~ ''", "true"),
+            ("[@, 1] | join(',')", "true,1"),
+            ("[{'a': @}] | join(attribute='a')", "true"),
+            ("@ | string", "true"),
+            ("@ | text", "true"),
+            ("@ | trim", "true"),
+            ("@ | indent(2)", "true"),
+            ("{'a': @} | urlencode", "a=true"),
+            ("'%s' | format(@)", "true"),
+            ("'x' | replace('x', @)", "true"),
+            ("[@] | map('string') | first", "true"),
+            ("[1, (@, [@])]", "[1, (true, [true])]"),
+            ("{1: @}", "{1: true}"),
+        ] {
+            let source = format!("{{{{ {expression} }}}}");
+            assert_eq!(adapted(&source.replace('@', "(n > 1)")).unwrap(), printed, "{expression}");
+            let error = adapted(&source.replace('@', "none")).unwrap_err();
+            assert!(error.to_string().contains("a null has no text"), "{expression}: {error}");
+        }
+        assert_eq!(
+            adapted("{{ none | default('', true) }}{{ [none] | tojson }}{{ 1 if false }}").unwrap(),
+            "[null]"
+        );
     }
 }

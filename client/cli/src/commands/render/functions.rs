@@ -4,13 +4,15 @@ use super::binary::Binary;
 use super::list;
 use crate::commands::follow::{name_of, read_failure};
 use dtkv_cli::error::CommandError;
+use dtkv_cli::exit::Exit;
 use dtkv_client::Node;
 use dtkv_client::limits::check_key_or_root;
-use dtkv_client::names::unescape;
+use dtkv_client::names::{path_to_key, unescape};
 use dtkv_client::selection::{Nodes, Reach, Selection};
 use minijinja::value::Rest;
 use minijinja::{Environment, Error, ErrorKind, Value};
 use parking_lot::Mutex;
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use tokio::sync::{mpsc, oneshot};
 
@@ -88,7 +90,37 @@ impl Keys {
         if !self.known.covers(key, reach) {
             self.read(key, reach).inspect_err(|_| self.has_failed_to_read = true)?;
         }
+        if self.snapshot.get(key).is_none() && key.contains(&b'/') {
+            self.check_path(key)?;
+        }
         Ok(self.snapshot.get(key))
+    }
+
+    /// Fails if a missing key is a path, as in a template for Consul or etcd, and exists with dots. The template would
+    /// otherwise take its default for ever.
+    fn check_path(&mut self, path: &[u8]) -> Result<(), CommandError> {
+        for key in dotted_keys(&String::from_utf8_lossy(path)) {
+            if self.probe(key.as_bytes())? {
+                let path = name_of(path);
+                let key = name_of(key.as_bytes());
+                return Err(CommandError::refused(format!(
+                    "{path} does not exist, but {key} does; dots make levels, and a slash is part of a name"
+                )));
+            }
+        }
+        Ok(())
+    }
+
+    /// Whether a key exists that the template has not named. One that the caller may not read counts as missing.
+    fn probe(&mut self, key: &[u8]) -> Result<bool, CommandError> {
+        if !self.known.covers(key, Reach::Node) {
+            match self.read(key, Reach::Node) {
+                Err(error) if error.exit == Exit::Refused => return Ok(false),
+                read => read.inspect_err(|_| self.has_failed_to_read = true)?,
+            }
+        }
+        self.wanted.add(key, Reach::Node);
+        Ok(self.snapshot.get(key).is_some())
     }
 
     fn read(&mut self, key: &[u8], reach: Reach) -> Result<(), CommandError> {
@@ -113,6 +145,14 @@ impl Keys {
             node => Ok(node.is_some()),
         }
     }
+}
+
+/// The keys that a path may stand for: as an import stores it, with or without its outer slashes, and with plain dots.
+fn dotted_keys(path: &str) -> BTreeSet<String> {
+    let inner = path.trim_matches('/');
+    let keys =
+        [path_to_key(path.trim_end_matches('/'), "/"), path_to_key(inner, "/"), inner.replace('/', ".")];
+    keys.into_iter().filter(|key| check_key_or_root(key.as_bytes()).is_ok()).collect()
 }
 
 fn get(keys: &mut Keys, key: &[u8], default: Option<Value>) -> Result<Value, CommandError> {

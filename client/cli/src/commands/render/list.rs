@@ -20,6 +20,14 @@ pub fn map(mut children: Vec<(String, Value)>) -> Value {
     if sort(&mut children) { Value::from_object(Items(children)) } else { Value::from_pairs(children) }
 }
 
+/// A map with these pairs, which keeps the numeric order if `original` has it.
+pub fn map_like(original: &Value, pairs: Vec<(Value, Value)>) -> Value {
+    if original.downcast_object_ref::<Items>().is_none() {
+        return Value::from_pairs(pairs);
+    }
+    Value::from_object(Items(pairs.into_iter().map(|(name, item)| (name.to_string(), item)).collect()))
+}
+
 fn position(name: &str) -> Option<usize> {
     name.parse().ok().filter(|at: &usize| at.to_string() == name)
 }

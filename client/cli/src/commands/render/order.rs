@@ -1,7 +1,8 @@
 //! The filters that order items. The engine's own put every text after every number, and the name 10 before 2.
 
+use super::ambiguity::{self, untyped};
+use super::list;
 use super::typed::{TEXT_ORDER, invalid, number};
-use super::{list, notes};
 use minijinja::value::Kwargs;
 use minijinja::{Environment, Error, State, Value, filters};
 
@@ -41,7 +42,7 @@ fn dictsort(state: &State, map: &Value, named: Kwargs) -> Result<Value, Error> {
 /// Sorts numerically if the sort keys are the names 0 to n of a list. Any other order is only checked.
 fn correct(sorted: Value, path: Option<&str>, named: &Kwargs) -> Result<Value, Error> {
     let keys = keys(&sorted, path)?;
-    let names: Option<Vec<String>> = keys.iter().map(|key| key.as_str().map(str::to_owned)).collect();
+    let names: Option<Vec<String>> = keys.iter().map(|key| untyped(key).map(str::to_owned)).collect();
     if let Some(names) = names.filter(|names| names.windows(2).all(|pair| pair[0] != pair[1])) {
         let mut children = Vec::from_iter(names.into_iter().zip(sorted.try_iter()?));
         if list::sort(&mut children) {
@@ -70,9 +71,10 @@ fn check(keys: &[Value]) -> Result<(), Error> {
         return Err(invalid(r#"texts and numbers cannot be ordered together; apply int, or map("int")"#));
     }
     texts.sort_unstable();
+    let is_untyped = !keys.is_empty() && keys.iter().all(|key| untyped(key).is_some());
     let numbers: Option<Vec<Value>> = texts.into_iter().map(number).collect();
-    if numbers.is_some_and(|numbers| !numbers.is_sorted()) {
-        notes::add(None, TEXT_ORDER);
+    match numbers {
+        Some(numbers) if is_untyped => ambiguity::check(None, !numbers.is_sorted(), TEXT_ORDER),
+        _ => Ok(()),
     }
-    Ok(())
 }

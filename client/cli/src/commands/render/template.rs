@@ -4,12 +4,12 @@
 //! reads them one by one, and its result is discarded. The next pass starts with one snapshot of all of them.
 
 use super::adapt::adapt;
+use super::ambiguity::{self, Line, Risks};
 use super::binary::{self, Content};
 use super::functions::{self, Keys, Request};
 use super::mask::mask;
-use super::notes::{self, Line, Notes};
 use super::store::Store;
-use super::{filters, order, typed};
+use super::{filters, order, printing, typed};
 use crate::args::RenderArgs;
 use dtkv_cli::error::CommandError;
 use dtkv_cli::exit::Exit;
@@ -36,8 +36,8 @@ pub struct Rendered {
     /// The result of each template.
     pub contents: Vec<Vec<u8>>,
     pub snapshot: Nodes,
-    /// Warnings for the log.
-    pub notes: Vec<String>,
+    /// The uses of texts that would fail with other values, for the log.
+    pub risks: Vec<String>,
 }
 
 pub fn compile(path: &Path, text: &str, args: &RenderArgs) -> Result<Template, CommandError> {
@@ -60,6 +60,7 @@ pub fn compile(path: &Path, text: &str, args: &RenderArgs) -> Result<Template, C
     filters::add(&mut environment);
     typed::add(&mut environment);
     order::add(&mut environment);
+    printing::add(&mut environment);
     // Compile the original first, so that syntax errors describe the text as it was written.
     environment.template_from_named_str(&name, text).map_err(explained)?;
     let adapted = adapt(text, syntax).map_err(explained)?;
@@ -84,13 +85,13 @@ pub async fn render(
         let (requester, mut requests) = mpsc::unbounded_channel::<Request>();
         let keys = Arc::new(Mutex::new(Keys::new(known, snapshot, requester)));
         let mut results = Vec::new();
-        let mut notes = Vec::new();
+        let mut risks = Vec::new();
         for template in templates {
             let (result, own) = run(template, store, &keys, &mut requests).await?;
             results.push(result);
-            notes.extend(
-                own.into_iter().map(|(line, text)| format!("note: {}: {text}", place(&template.name, line))),
-            );
+            risks.extend(own.into_iter().map(|(line, advice)| {
+                format!("note: {} can fail with other values: {advice}", place(&template.name, line))
+            }));
             if results.last().is_some_and(Result::is_err) {
                 break;
             }
@@ -105,7 +106,7 @@ pub async fn render(
         return Ok(Rendered {
             contents: contents.collect::<Result<_, _>>()?,
             snapshot: keys.snapshot,
-            notes,
+            risks,
         });
     }
     // If the keys exceed a limit only when read together, this read reports that.
@@ -121,12 +122,12 @@ async fn run(
     store: &Store,
     keys: &Arc<Mutex<Keys>>,
     requests: &mut mpsc::UnboundedReceiver<Request>,
-) -> Result<(Result<Content, Error>, Notes), CommandError> {
+) -> Result<(Result<Content, Error>, Risks), CommandError> {
     let name = template.name.clone();
     let mut environment = template.environment.clone();
     functions::add(&mut environment, keys);
     let render = move || binary::capture(|| environment.get_template(&name)?.render(()));
-    let mut thread = tokio::task::spawn_blocking(|| notes::capture(render));
+    let mut thread = tokio::task::spawn_blocking(|| ambiguity::capture(render));
     let result = loop {
         tokio::select! {
             result = &mut thread => break result,

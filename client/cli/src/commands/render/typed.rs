@@ -1,11 +1,11 @@
 //! Type coercion in templates. All values are text, so this module reads them as numbers or booleans where a template
-//! uses them as such, and fails or warns where that is ambiguous.
+//! uses them as such, and fails where that is [ambiguous](super::ambiguity).
 
-use super::notes::{self, Line};
+use super::ambiguity::{self, Line, untyped};
 use minijinja::value::{Kwargs, Rest, ValueKind, ValueOrKwargs};
 use minijinja::{Environment, Error, ErrorKind, State, Value, filters, tests};
 
-/// The functions that [`adapt`](super::adapt) puts into a template. Their first argument is the line.
+/// The functions that [`adapt`](super::adapt) puts into a template. Their first argument is the line, for the notes of a dry run.
 pub const COMPARE: &str = "_compare";
 pub const CONDITION: &str = "_condition";
 pub const BEFORE_OR: &str = "_before_or";
@@ -15,15 +15,16 @@ pub const RIGHT: &str = "_right";
 /// The test for `select` and its relatives, if they name none.
 const SELECTED: &str = "_selected";
 
-pub const TEXT_ORDER: &str = "numbers are ordered as texts, so 10 comes before 9; apply int first";
-const WORD_IS_TRUE: &str = r#"a text like no, off or 0 counts as true; apply bool, or write != """#;
-const WORD_IS_UNEQUAL: &str = "a text like yes, off or 1 equals neither true nor false; apply bool";
-const FALSE_BEFORE_OR: &str =
-    "the text false counts as true before or; apply bool, or use default(TEXT, true)";
-const FALSE_IS_SELECTED: &str =
-    r#"select and reject count a text like false as true; apply bool, or add a test like "eq", true"#;
-const TEXT_IS_NO_BOOLEAN: &str = "no text passes the tests true and false; apply bool";
-const TEXTS_ARE_JOINED: &str = "+ joins two numbers as texts; apply int to add them, or join them with ~";
+pub const TEXT_ORDER: &str =
+    "numbers would be ordered as texts, with 10 before 9; apply int or float first, or text if you mean that";
+const WORD_IS_TRUE: &str =
+    "a text like no, off or 0 would count as true; apply bool, or text if only an empty one is false";
+const WORD_IS_UNEQUAL: &str =
+    "a text like yes, off or 1 would equal neither true nor false; apply bool, or text if you mean that";
+const FALSE_BEFORE_OR: &str = "false would count as true before or; apply bool, or text to keep it";
+const FALSE_IS_SELECTED: &str = r#"select and reject would count a text like false as true; name the test "bool", or apply text to the items"#;
+const TEXT_IS_NO_BOOLEAN: &str =
+    "no text passes the tests true and false; apply bool, or text if you mean that";
 
 const INT_MAX: f64 = i128::MAX as f64;
 
@@ -45,6 +46,7 @@ pub fn add(environment: &mut Environment<'static>) {
     environment.add_filter(RIGHT, right_operand);
     environment.add_filter("bool", to_bool);
     environment.add_filter("int", to_int);
+    environment.add_filter("text", ambiguity::text);
     add_tests(environment);
     add_selections(environment);
 }
@@ -54,12 +56,13 @@ fn add_tests(environment: &mut Environment<'static>) {
     environment.add_test("odd", |value: &Value| as_number(value).map(tests::is_odd));
     environment.add_test("even", |value: &Value| as_number(value).map(tests::is_even));
     environment.add_test("divisibleby", is_divisible);
+    environment.add_test("bool", to_bool);
     for (name, wanted) in [("true", true), ("false", false)] {
-        environment.add_test(name, move |value: &Value| {
-            if value.as_str().and_then(boolean) == Some(wanted) {
-                notes::add(None, TEXT_IS_NO_BOOLEAN);
+        environment.add_test(name, move |value: &Value| -> Result<bool, Error> {
+            if let Some(text) = untyped(value) {
+                ambiguity::check(None, boolean(text) == Some(wanted), TEXT_IS_NO_BOOLEAN)?;
             }
-            value.kind() == ValueKind::Bool && value.is_true() == wanted
+            Ok(value.kind() == ValueKind::Bool && value.is_true() == wanted)
         });
     }
     for names in OPERATORS {
@@ -72,11 +75,11 @@ fn add_tests(environment: &mut Environment<'static>) {
 fn add_selections(environment: &mut Environment<'static>) {
     type Arguments = Rest<ValueOrKwargs>;
     let or_default = |test: Option<String>| Some(test.unwrap_or_else(|| SELECTED.to_owned()).into());
-    environment.add_test(SELECTED, |value: &Value| {
-        if is_false_word(value) {
-            notes::add(None, FALSE_IS_SELECTED);
+    environment.add_test(SELECTED, |value: &Value| -> Result<bool, Error> {
+        if let Some(text) = untyped(value) {
+            ambiguity::check(None, boolean(text) == Some(false), FALSE_IS_SELECTED)?;
         }
-        value.is_true()
+        Ok(value.is_true())
     });
     for (name, keeps) in [("select", true), ("reject", false)] {
         let of_items = if keeps { filters::select } else { filters::reject };
@@ -131,12 +134,8 @@ fn is_in(state: &State, line: Line, value: &Value, container: &Value) -> Result<
 }
 
 fn compare(line: Line, left: &Value, operator: &str, right: &Value) -> Result<bool, Error> {
-    if let (Some(left), Some(right), false) = (left.as_str(), right.as_str(), matches!(operator, "==" | "!="))
-        && number(left).zip(number(right)).is_some_and(|(a, b)| a.cmp(&b) != left.cmp(right))
-    {
-        notes::add(line, TEXT_ORDER);
-    }
-    let (Some(left), Some(right)) = (read_like(line, left, right), read_like(line, right, left)) else {
+    check_comparison(line, left, operator, right)?;
+    let (Some(left), Some(right)) = (read_like(left, right), read_like(right, left)) else {
         return match operator {
             "==" => Ok(false),
             "!=" => Ok(true),
@@ -155,69 +154,88 @@ fn compare(line: Line, left: &Value, operator: &str, right: &Value) -> Result<bo
     })
 }
 
+/// Fails if the result of a comparison depends on whether its texts are meant as texts.
+fn check_comparison(line: Line, left: &Value, operator: &str, right: &Value) -> Result<(), Error> {
+    if (left.kind(), right.kind()) != (ValueKind::Seq, ValueKind::Seq) {
+        return check_pair(line, left, operator, right);
+    }
+    for (left, right) in left.try_iter()?.zip(right.try_iter()?) {
+        check_pair(line, &left, operator, &right)?;
+        // Later items have no influence.
+        if read_one_like(&left, &right) != read_one_like(&right, &left) {
+            break;
+        }
+    }
+    Ok(())
+}
+
+fn check_pair(line: Line, left: &Value, operator: &str, right: &Value) -> Result<(), Error> {
+    let has_boolean = left.kind() == ValueKind::Bool || right.kind() == ValueKind::Bool;
+    match (untyped(left), untyped(right)) {
+        (Some(left), Some(right)) if !matches!(operator, "==" | "!=") => {
+            match number(left).zip(number(right)) {
+                Some((a, b)) => ambiguity::check(line, a.cmp(&b) != left.cmp(right), TEXT_ORDER),
+                None => Ok(()),
+            }
+        }
+        (Some(text), None) | (None, Some(text)) if has_boolean => {
+            ambiguity::check(line, strict_boolean(text) != boolean(text), WORD_IS_UNEQUAL)
+        }
+        _ => Ok(()),
+    }
+}
+
 /// Coerces `value` to the kind of `other`. Returns `None` for a text that cannot be read as that kind.
-fn read_like(line: Line, value: &Value, other: &Value) -> Option<Value> {
+fn read_like(value: &Value, other: &Value) -> Option<Value> {
     if (value.kind(), other.kind()) != (ValueKind::Seq, ValueKind::Seq) {
-        return read_one_like(line, value, other);
+        return read_one_like(value, other);
     }
     // As in `[major, minor] >= [1, 2]`.
     let others = other.try_iter().ok()?.chain(std::iter::repeat(Value::UNDEFINED));
-    value.try_iter().ok()?.zip(others).map(|(item, other)| read_one_like(line, &item, &other)).collect()
+    value.try_iter().ok()?.zip(others).map(|(item, other)| read_one_like(&item, &other)).collect()
 }
 
-fn read_one_like(line: Line, value: &Value, other: &Value) -> Option<Value> {
-    match (value.as_str(), other.kind()) {
-        (Some(text), ValueKind::Number) => number(text),
-        (Some(text), ValueKind::Bool) => {
-            if strict_boolean(text) != boolean(text) {
-                notes::add(line, WORD_IS_UNEQUAL);
-            }
-            strict_boolean(text).map(Value::from)
-        }
+fn read_one_like(value: &Value, other: &Value) -> Option<Value> {
+    match (value.kind(), other.kind()) {
+        (ValueKind::String, ValueKind::Number) => untyped(value).and_then(number),
+        (ValueKind::String, ValueKind::Bool) => untyped(value).and_then(strict_boolean).map(Value::from),
         _ => Some(value.clone()),
     }
 }
 
 /// Turns the text `false` into the boolean, and leaves other values unchanged.
-fn condition(line: Line, value: Value) -> Value {
-    if value.as_str().and_then(strict_boolean) == Some(false) {
-        return false.into();
-    }
-    if is_false_word(&value) {
-        notes::add(line, WORD_IS_TRUE);
-    }
-    value
+fn condition(line: Line, value: Value) -> Result<Value, Error> {
+    let Some(text) = untyped(&value) else { return Ok(value) };
+    let is_false = strict_boolean(text) == Some(false);
+    ambiguity::check(line, !is_false && boolean(text) == Some(false), WORD_IS_TRUE)?;
+    Ok(if is_false { false.into() } else { value })
 }
 
-/// Only warns about the text `false`. Outside a condition, `or` also supplies a default for an empty text, so the text
-/// must stay a text.
-fn before_or(line: Line, value: Value) -> Value {
-    if value.as_str().and_then(strict_boolean) == Some(false) {
-        notes::add(line, FALSE_BEFORE_OR);
+/// Refuses the text `false`. Outside a condition, `or` also supplies a default for an empty text, so it may be meant as
+/// a text.
+fn before_or(line: Line, value: Value) -> Result<Value, Error> {
+    if let Some(text) = untyped(&value) {
+        ambiguity::check(line, strict_boolean(text) == Some(false), FALSE_BEFORE_OR)?;
     }
-    value
-}
-
-fn is_false_word(value: &Value) -> bool {
-    value.as_str().and_then(boolean) == Some(false)
+    Ok(value)
 }
 
 /// A stack with an entry for each operator that awaits its right operand: whether its left operand is a numeric text.
 struct Operands(Vec<bool>);
 
 fn left_operand(state: &mut State, value: Value) -> Value {
-    state.get_or_insert_extension(Operands(Vec::new())).0.push(value.as_str().and_then(number).is_some());
+    state.get_or_insert_extension(Operands(Vec::new())).0.push(untyped(&value).and_then(number).is_some());
     value
 }
 
-fn right_operand(state: &mut State, value: Value, line: Line, operator: &str) -> Result<Value, Error> {
+fn right_operand(state: &mut State, value: Value, operator: &str) -> Result<Value, Error> {
     let left = state.get_extension_mut::<Operands>().and_then(|operands| operands.0.pop()) == Some(true);
-    let right = value.as_str().and_then(number).is_some();
+    let right = untyped(&value).and_then(number).is_some();
     if operator == "*" && (left || right) {
-        return Err(invalid("* would repeat a number as a text; apply int to it"));
+        return Err(invalid("* would repeat a number as a text; apply int to it, or text if you mean that"));
     }
     if left && right {
-        notes::add(line, TEXTS_ARE_JOINED);
+        return Err(invalid("+ would join two numbers as texts; apply int to add them, or join them with ~"));
     }
     Ok(value)
 }
