@@ -104,7 +104,7 @@ pub fn read_with_profiles(
     }
     let named = detect::by_name(&options.file_name);
     let text = &mut Text::new(&mut from, options, options.format.or(named) == Some(Format::Properties))?;
-    let format = options.format.map_or_else(|| detect::format(named, text.rest()), Ok);
+    let format = options.format.map_or_else(|| detect::format(&options.file_name, text.rest()), Ok);
     let format = format.map_err(|error| text.name_no_break_space(error))?;
     check_choice(format, options, profiles)?;
     if matches!(format, Format::Json | Format::Jsonl | Format::Consul | Format::Etcd) {
@@ -131,7 +131,7 @@ fn read_format(format: Format, text: &mut Text, sink: &mut Sink, is_guess: bool)
         Format::Consul => records::read_list(text, sink),
         Format::Etcd => records::read_etcd(text, sink),
         Format::Yaml => yaml::read(text, sink),
-        Format::Toml => toml::read(text, sink),
+        Format::Toml => toml::read(text, sink, is_guess),
         Format::Env => env::read(text, sink, is_guess),
         Format::Properties => properties::read(text, sink, is_guess),
         Format::Csv => csv::read(text, sink),

@@ -9,10 +9,13 @@ use json_event_parser::{JsonEvent, SliceJsonParser};
 /// Enough for etcd's header and its first key.
 const EVENTS_MAX: usize = 64;
 
+pub const INI: &str = "INI files are not read, because their dialects differ; convert one to TOML, and name that with --format toml";
+pub const ETCD_2: &str = "dumps of etcd's version 2 are not read; convert it with jq '[.. | objects | \
+    select(.value and (.ttl | not)) | {key, value}]', and import that with --format json --separator /";
+
 /// Detects the format from any extension of the name, so `.env.local` and `app.yaml.example` work too.
 pub fn by_name(path: &str) -> Option<Format> {
-    let name = path.rsplit('/').next()?.to_ascii_lowercase();
-    name.split_once('.')?.1.rsplit('.').find_map(|extension| match extension {
+    extensions(path).find_map(|extension| match extension.as_str() {
         "yml" => Some(Format::Yaml),
         "jsonc" => Some(Format::Json),
         "ndjson" => Some(Format::Jsonl),
@@ -22,13 +25,21 @@ pub fn by_name(path: &str) -> Option<Format> {
     })
 }
 
-pub fn format(named: Option<Format>, head: &str) -> Result<Format> {
-    match named {
+/// The extensions of a file's name in lower case, the last one first.
+fn extensions(path: &str) -> impl Iterator<Item = String> {
+    let name = path.rsplit('/').next().unwrap_or_default();
+    name.split_once('.').into_iter().flat_map(|(_, all)| all.rsplit('.')).map(str::to_ascii_lowercase)
+}
+
+pub fn format(path: &str, head: &str) -> Result<Format> {
+    match by_name(path) {
         // Our export marker overrides the name. Read as another format, a truncated export would pass for a complete
         // file.
         _ if head.starts_with(r#"{"dtkv_export":1"#) => Ok(Format::Jsonl),
         Some(Format::Json) => kind_of_json(head, Format::Json),
         Some(format) => Ok(format),
+        // An INI file can be valid in another format, in which its quotes, comments and backslashes mean other things.
+        None if extensions(path).any(|extension| extension == "ini") => Err(Error::new(INI)),
         None => by_content(head),
     }
 }
@@ -60,6 +71,7 @@ fn by_content(head: &str) -> Result<Format> {
     });
     Ok(match first {
         _ if is_table(first) => Format::Toml,
+        _ if first.starts_with(';') && head.lines().any(is_table) => return Err(Error::at(line, INI)),
         _ if first.starts_with(['{', '[']) => return kind_of_json(head, Format::Jsonl),
         _ if has_header == Some(line) || (has_header.is_some() && first.starts_with("sep=")) => Format::Csv,
         _ if is_yaml => Format::Yaml,
@@ -103,6 +115,20 @@ fn is_of_gateway(events: &[JsonEvent]) -> bool {
     (has("cluster_id") && has("raft_term")) || (has("kvs") && has("mod_revision"))
 }
 
+/// Whether it is a tree of etcd's version 2, with or without the answer around it. Our own JSON exports have only
+/// strings, so they never match.
+fn is_of_etcd_2(events: &[JsonEvent]) -> bool {
+    let is_sign = |pair: &[JsonEvent]| match pair[1] {
+        JsonEvent::Number(_) => is_name(&pair[0], &["modifiedIndex"]),
+        JsonEvent::Boolean(true) => {
+            is_name(&pair[0], &["dir"]) && events.iter().any(|it| is_name(it, &["nodes"]))
+        }
+        _ => false,
+    };
+    let is_top = |name| is_name(name, &["action", "node", "key", "dir", "nodes"]);
+    matches!(events, [JsonEvent::StartObject, name, ..] if is_top(name)) && events.windows(2).any(is_sign)
+}
+
 /// Whether the JSON is a list of objects with a key and a value.
 pub fn has_records(head: &str) -> bool {
     matches!(&events(head)[..], [JsonEvent::StartArray, first @ ..] if has_field(first, "key") && has_field(first, "value"))
@@ -137,6 +163,7 @@ fn kind_of_json(head: &str, of_one_record: Format) -> Result<Format> {
         }
         _ if has_number(&["dtkv_export", "dtkv_end"]) => Format::Jsonl,
         _ if is_one_line && rest.trim_start().starts_with('{') => Format::Jsonl,
+        _ if is_of_etcd_2(&events) => return Err(Error::new(ETCD_2)),
         first if is_one_line && has_field(first, "key") && has_field(first, "value") => of_one_record,
         _ => Format::Json,
     })

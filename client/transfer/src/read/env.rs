@@ -1,5 +1,7 @@
-//! Reads `.env` files. It does not use the crate `dotenvy`, which would expand `$NAME` from the environment of the
-//! importing process.
+//! Reads `.env` files. They have no standard: shells, Docker Compose, python-dotenv and Node.js each have a dialect. A
+//! value that one of them would expand or run is refused, because its text is not what the file means.
+//!
+//! This does not use the crate `dotenvy`, which would expand `$NAME` from the environment of the importing process.
 
 use super::sink::Sink;
 use super::text::{Text, check_item, unindent};
@@ -24,18 +26,13 @@ pub fn read(text: &mut Text, sink: &mut Sink, is_guess: bool) -> Result<()> {
             return Err(super::detect::ambiguous(line));
         } else {
             let comment = rest.match_indices('#').find(|(at, _)| rest[..*at].ends_with([' ', '\t']));
-            if rest.contains(';') {
-                sink.note("a semicolon is part of the value", line);
-            }
             let value = rest[..comment.map_or(rest.len(), |(at, _)| at)].trim_ascii();
-            if value.ends_with('\\') || value.split_whitespace().skip(1).any(|word| word.contains('=')) {
-                sink.note("unlike in a shell, a value without quotes is exactly the rest of its line", line);
+            check_unquoted(value, without_export(content) != content, line)?;
+            if value.contains(';') {
+                sink.note("a semicolon is part of the value", line);
             }
             value.to_owned()
         };
-        if !start.starts_with('\'') && value.contains(['$', '`']) {
-            sink.note("variables and commands are not expanded", line);
-        }
         sink.pair(name, value, line)?;
     }
     Ok(())
@@ -44,11 +41,50 @@ pub fn read(text: &mut Text, sink: &mut Sink, is_guess: bool) -> Result<()> {
 /// The name, and what follows the equals sign.
 pub fn assignment(line: &str) -> Option<(&str, &str)> {
     let (name, rest) = line.split_once('=')?;
-    let name = name.trim_end();
-    let name =
-        name.strip_prefix("export").filter(|name| name.starts_with([' ', '\t'])).unwrap_or(name).trim_start();
+    let name = without_export(name.trim_end()).trim_start();
     let is_name = !name.is_empty() && name.chars().all(|c| c.is_alphanumeric() || "_.-".contains(c));
     is_name.then_some((name, rest))
+}
+
+fn without_export(line: &str) -> &str {
+    line.strip_prefix("export").filter(|rest| rest.starts_with([' ', '\t'])).unwrap_or(line)
+}
+
+/// Refuses a value without quotes that the dialects read differently. A line with `export` is written for shells too, so
+/// their syntax counts there.
+fn check_unquoted(value: &str, is_exported: bool, line: u32) -> Result<()> {
+    value.char_indices().try_for_each(|(at, _)| check_expansion(&value[at..], line))?;
+    let is_assignment = |word| assignment(word).is_some_and(|(name, _)| is_upper_case_name(name));
+    let cause = if value.ends_with('\\') {
+        "shells continue a line after a backslash, and other programs keep it; quote the value"
+    } else if value.split_whitespace().skip(1).any(is_assignment) {
+        "shells read several variables here, and other programs one; give each a line, or quote the value"
+    } else if is_exported && (value.starts_with('~') || value.contains([' ', '\t', ';', '\\', '\'', '"'])) {
+        "shells read a blank, ~, semicolon, backslash or quote differently from other programs; quote the whole value"
+    } else {
+        return Ok(());
+    };
+    Err(Error::at(line, cause))
+}
+
+fn is_upper_case_name(name: &str) -> bool {
+    !name.starts_with(|c: char| c.is_ascii_digit())
+        && name.chars().all(|c| c.is_ascii_uppercase() || c.is_ascii_digit() || c == '_')
+}
+
+/// Refuses a text that begins with a variable or a command.
+fn check_expansion(text: &str, line: u32) -> Result<()> {
+    let is_variable =
+        |after: &str| after.starts_with(|c: char| c.is_ascii_alphanumeric() || "_{($'".contains(c));
+    let cause = if text.starts_with('`') {
+        "backticks are quotes for Node.js, and run a command in a shell; write the value itself in single quotes"
+    } else if text.strip_prefix('$').is_some_and(is_variable) {
+        "shells and Compose expand the $ in this value, and an import cannot; write the result, or keep the text with \
+         single quotes"
+    } else {
+        return Ok(());
+    };
+    Err(Error::at(line, cause))
 }
 
 /// Reads adjacent quoted parts, like `'it'\''s'`, which can continue on the next lines.
@@ -64,6 +100,7 @@ fn quoted(mut content: String, line: u32, text: &mut Text, sink: &mut Sink) -> R
                 (None, '\'' | '"') => quote = Some(c),
                 (None, '\\') if chars.as_str().starts_with(['\'', '"']) => value.extend(chars.next()),
                 (None, ' ' | '\t' | '\n') if is_end(chars.as_str()) => return Ok(value),
+                (None, '#') => return Ok(value),
                 (None, _) => {
                     return Err(Error::at(line, "text follows the closing quote; quote the whole value"));
                 }
@@ -76,14 +113,22 @@ fn quoted(mut content: String, line: u32, text: &mut Text, sink: &mut Sink) -> R
                 (Some('"'), '\\') => match chars.next() {
                     Some('\n') | None => {}
                     Some(c @ ('"' | '\\' | '$' | '`')) => value.push(c),
-                    Some(c) => match super::properties::control(c) {
-                        Some(control) => {
-                            sink.note(r"in double quotes, \n, \r, \t and \f are control characters", line);
-                            value.push(control);
-                        }
-                        None => value.extend(['\\', c]),
-                    },
+                    Some(c @ ('n' | 'r')) => {
+                        sink.note(r"in double quotes, \n and \r are line ends", line);
+                        value.push(if c == 'n' { '\n' } else { '\r' });
+                    }
+                    Some(c @ ('a' | 'b' | 'f' | 't' | 'v' | '\'')) => {
+                        let cause = format!(
+                            r"python-dotenv decodes \{c} in double quotes, and shells and Node.js keep it; write the character itself, or a backslash as \\"
+                        );
+                        return Err(Error::at(line, cause));
+                    }
+                    Some(c) => value.extend(['\\', c]),
                 },
+                (Some('"'), '$' | '`') => {
+                    check_expansion(&content[content.len() - chars.as_str().len() - 1..], line)?;
+                    value.push(c);
+                }
                 (Some(_), _) => value.push(c),
             }
         }

@@ -168,10 +168,15 @@ fn applies(part: &Part, active: &BTreeSet<String>, notes: &mut Notes) -> Result<
     }
     if !is_met {
         notes.line("documents of other profiles are left out", part.line);
-    } else if let Some(setting) = part.settings.iter().find(|setting| setting.kind != Kind::OnProfile) {
-        notes.line("the document of a profile activates no others; add them to --profile", setting.line);
+        return Ok(false);
     }
-    Ok(is_met)
+    let mut activating =
+        part.settings.iter().filter(|setting| matches!(setting.kind, Kind::Active | Kind::Include));
+    if let Some(setting) = activating.find(|setting| setting.items().any(|name| !active.contains(name))) {
+        let cause = "the document of a profile activates others, which Spring refuses since 2.4; add them to --profile";
+        return Err(Error::at(setting.line, cause));
+    }
+    Ok(true)
 }
 
 fn is_any_met(setting: &Setting, active: &BTreeSet<String>) -> Result<bool> {

@@ -39,6 +39,11 @@ pub fn read(text: &mut Text, sink: &mut Sink, is_guess: bool) -> Result<()> {
             return Err(Error::at(line, cause));
         }
         let value = assigned.unwrap_or(rest).trim_start_matches(BLANKS);
+        // Only a dotted name shows that `${NAME}` is Spring's placeholder, and not a variable of an `.env` file.
+        let is_expanded = value.starts_with('`') || (value.contains("${") && !name.contains('.'));
+        if is_guess && (is_expanded || value.ends_with(BLANKS)) {
+            return Err(super::detect::ambiguous(line));
+        }
         if value.starts_with(['"', '\'']) || value.contains(" #") || value.ends_with(';') {
             if is_guess {
                 return Err(super::detect::ambiguous(line));
@@ -56,8 +61,8 @@ pub fn read(text: &mut Text, sink: &mut Sink, is_guess: bool) -> Result<()> {
         if value.ends_with(BLANKS) {
             sink.note("blanks at the end of a line are part of the value, as in Java", line);
         }
-        let name = unescape(name, line, sink)?;
-        let value = unescape(value, line, sink)?;
+        let name = unescape(name, line, sink, is_guess)?;
+        let value = unescape(value, line, sink, is_guess)?;
         if let Some(ignored) = separators.ignored
             && Kind::of(&name).is_some_and(|kind| kind.is_condition())
         {
@@ -110,7 +115,7 @@ fn ends_with_escape(text: &str) -> bool {
 }
 
 /// The character that a letter stands for after a backslash.
-pub fn control(letter: char) -> Option<char> {
+fn control(letter: char) -> Option<char> {
     match letter {
         'n' => Some('\n'),
         'r' => Some('\r'),
@@ -120,7 +125,7 @@ pub fn control(letter: char) -> Option<char> {
     }
 }
 
-fn unescape(text: &str, line: u32, sink: &mut Sink) -> Result<String> {
+fn unescape(text: &str, line: u32, sink: &mut Sink, is_guess: bool) -> Result<String> {
     if !text.contains('\\') {
         return Ok(text.to_owned());
     }
@@ -138,6 +143,9 @@ fn unescape(text: &str, line: u32, sink: &mut Sink) -> Result<String> {
             }
             c = control(escaped).unwrap_or(escaped);
             if c.is_alphanumeric() {
+                if is_guess {
+                    return Err(super::detect::ambiguous(line));
+                }
                 sink.note(r"a single backslash is dropped, as in Java; write it as \\", line);
             }
         }

@@ -1,5 +1,6 @@
 //! The formats that have a JSON object for each key: JSON Lines, Consul's and etcd's.
 
+use super::detect::ETCD_2;
 use super::json::{Token, Tokens, has_more};
 use super::sink::Sink;
 use super::text::{Text, check_item};
@@ -66,15 +67,29 @@ impl Record {
         Error::at(self.line, format!("an entry has no field \"{name}\""))
     }
 
-    fn add_plain(mut self, sink: &mut Sink) -> Result<()> {
-        let has_flags = self.take("flags").is_some();
-        if has_flags && sink.options.format.is_none() {
-            let cause = "the entry seems to be Consul's, with a value in Base64; import the whole list, or name --format";
+    /// Refuses an entry that was taken out of etcd's answer, because its key and value would stay in Base64.
+    fn refuse_etcd(&mut self) -> Result<()> {
+        if self.take("mod_revision").is_some() {
+            let cause =
+                "the entry seems to be etcd's, in Base64; import the whole output of etcdctl get -w json";
             return Err(Error::at(self.line, cause));
         }
-        if has_flags {
-            sink.note("Consul's values stay in Base64; only --format consul decodes them", self.line);
+        Ok(())
+    }
+
+    /// The admin partition and the namespace of Consul Enterprise, each of which has keys of its own.
+    fn scope(&mut self) -> [Option<String>; 2] {
+        ["partition", "namespace"]
+            .map(|name| self.take(name).filter(|it| !matches!(it.as_str(), "" | "default")))
+    }
+
+    fn add_plain(mut self, sink: &mut Sink) -> Result<()> {
+        if self.take("flags").is_some() {
+            let cause = "the entry seems to be Consul's, with a value in Base64; import the whole list with --format \
+                         consul, or remove the field \"flags\"";
+            return Err(Error::at(self.line, cause));
         }
+        self.refuse_etcd()?;
         let path = sink.child(&sink.root(self.line), self.bytes("key")?, self.line)?;
         if self.is_set("dir") {
             sink.dir(&path)?
@@ -157,13 +172,26 @@ pub fn read_list(text: &mut Text, sink: &mut Sink) -> Result<()> {
         return Err(tokens.error("expected a list, as consul kv export prints it"));
     }
     sink.has_keys = true;
+    let mut first_scope = None;
     while let Some(first) = tokens.item()? {
-        let record = Record::read(&first, &mut tokens)?;
-        if sink.document.format == Format::Consul {
-            record.add_foreign(sink)?;
-        } else {
+        let mut record = Record::read(&first, &mut tokens)?;
+        if sink.document.format != Format::Consul {
             record.add_plain(sink)?;
+            continue;
         }
+        record.refuse_etcd()?;
+        let scope = record.scope();
+        if *first_scope.get_or_insert_with(|| scope.clone()) != scope {
+            let cause = "the keys are from several namespaces or partitions of Consul, and would be mixed; export each \
+                         separately, and import it with its own --under";
+            return Err(Error::at(record.line, cause));
+        }
+        for name in scope.iter().flatten() {
+            sink.document
+                .notes
+                .key("Consul's namespace and partition are no part of the keys", name.as_bytes());
+        }
+        record.add_foreign(sink)?;
     }
     tokens.finish()
 }
@@ -186,6 +214,7 @@ pub fn read_etcd(text: &mut Text, sink: &mut Sink) -> Result<()> {
                 sink.document.incomplete = Some(tokens.error("etcd has more keys than --limit let it print"));
             }
             ("more" | "count" | "kvs", Token::Text(_)) => {}
+            ("action" | "node", _) => return Err(Error::new(ETCD_2)),
             _ => {
                 let name = key::show(name.as_bytes());
                 return Err(tokens

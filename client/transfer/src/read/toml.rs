@@ -1,5 +1,6 @@
 //! Reads TOML. Its parser needs the whole file, and many times the file's size in memory, so the limits are low.
 
+use super::detect::INI;
 use super::sink::{Path, Sink};
 use super::text::Text;
 use crate::error::{Error, Result};
@@ -17,7 +18,7 @@ struct Source<'a> {
     line_ends: Vec<usize>,
 }
 
-pub fn read(text: &mut Text, sink: &mut Sink) -> Result<()> {
+pub fn read(text: &mut Text, sink: &mut Sink, is_guess: bool) -> Result<()> {
     let too_large =
         |limit: String| Error::new(format!("TOML is limited to {limit}; split the file, or use JSON"));
     let bytes_max = BYTES_MAX.min(sink.options.bytes_max / LIMIT_DIVISOR);
@@ -30,9 +31,10 @@ pub fn read(text: &mut Text, sink: &mut Sink) -> Result<()> {
         return Err(too_large(format!("{TABLES_MAX} dots and opening brackets")));
     }
     let source = Source { text, line_ends: text.match_indices('\n').map(|(at, _)| at).collect() };
+    let advice = if is_guess { format!(". {INI}") } else { String::new() };
     let table = DeTable::parse(text).map_err(|error| Error {
         line: error.span().map(|span| source.line_number(span.start)),
-        cause: format!("not valid TOML: {}", error.message()),
+        cause: format!("not valid TOML: {}{advice}", error.message()),
     })?;
     source.table(table.get_ref(), &sink.root(1), sink)
 }

@@ -7,7 +7,7 @@ use super::text::{Text, check_item};
 use crate::error::{Error, Result};
 use crate::{NESTING_MAX, key};
 use base64::prelude::{BASE64_STANDARD, Engine};
-use granit_parser::{ErrorKind, Event, ParseResult, Parser, ScalarStyle, ScanError};
+use granit_parser::{ErrorKind, Event, ParseResult, Parser, ScalarStyle, ScanError, Tag};
 use std::cell::Cell;
 use std::collections::HashMap;
 
@@ -15,6 +15,21 @@ use std::collections::HashMap;
 const COPIED_BYTES_MAX: usize = 32 << 20;
 /// The memory overhead of a copied token, besides its text.
 const TOKEN_BYTES: usize = 64;
+const STANDARD_TAGS: [&str; 13] = [
+    "binary",
+    "bool",
+    "float",
+    "int",
+    "map",
+    "merge",
+    "null",
+    "omap",
+    "pairs",
+    "seq",
+    "set",
+    "str",
+    "timestamp",
+];
 
 #[derive(Clone)]
 enum Token {
@@ -48,8 +63,8 @@ struct Reader<'a> {
     /// A stack of tokens to return before the next parser event.
     pending: Vec<Token>,
     copied_bytes: usize,
-    /// The first line with an application-specific tag.
-    tagged: Option<u32>,
+    /// Whether the current document is imported. The others may have any tags.
+    is_importing: bool,
 }
 
 pub fn read(text: &mut Text, sink: &mut Sink) -> Result<()> {
@@ -72,7 +87,7 @@ pub fn read(text: &mut Text, sink: &mut Sink) -> Result<()> {
         anchors: HashMap::new(),
         pending: Vec::new(),
         copied_bytes: 0,
-        tagged: None,
+        is_importing: true,
     }
     .documents(sink);
     // Prefer a decoding error, which the parser sees only as the end of the input.
@@ -89,6 +104,21 @@ fn invalid(error: &ScanError) -> Error {
         ),
         _ => Error::at(line, format!("not valid YAML: {}", error.info())),
     }
+}
+
+/// The name of a tag of YAML itself. Any other tag is refused: it makes the file's program compute the value, as
+/// `!ENV` or `!vault` do.
+fn standard_tag(tag: &Tag, line: u32) -> Result<&'static str> {
+    if tag.original() == "!" {
+        return Ok("str");
+    }
+    let name = tag.suffix_in_namespace("tag:yaml.org,2002:");
+    STANDARD_TAGS.into_iter().find(|standard| name.as_deref() == Some(standard)).ok_or_else(|| {
+        // Do not quote the tag: it may be a password that begins with `!`.
+        let cause = "only the file's own program knows what a tag like !ENV means; write the value itself, or keep the \
+                     tag as text by quoting it";
+        Error::at(line, cause)
+    })
 }
 
 fn is_null(text: &[u8]) -> bool {
@@ -130,23 +160,21 @@ fn check_merges(earlier: &mut Names, maps: &[Token], line: u32) -> Result<()> {
 impl Reader<'_> {
     fn documents(mut self, sink: &mut Sink) -> Result<()> {
         let mut count = 0;
-        while let Some(first) = self.item()? {
+        loop {
+            self.is_importing = sink.options.document.is_none_or(|wanted| wanted == count + 1);
+            let Some(first) = self.item()? else { break };
             if matches!(&first, Token::Scalar { text, is_plain: true, .. } if is_null(text)) {
                 continue;
             }
             count += 1;
-            if sink.options.document.is_some_and(|wanted| wanted != count) {
-                self.skip(&first)?;
-            } else {
+            if self.is_importing {
                 sink.begin_document(self.line);
                 self.node(first, &sink.root(self.line), sink)?;
+            } else {
+                self.skip(&first)?;
             }
         }
-        sink.check_document(count)?;
-        if let Some(line) = self.tagged {
-            sink.note("tags like !name are dropped from here on, and their values imported", line);
-        }
-        Ok(())
+        sink.check_document(count)
     }
 
     fn node(&mut self, first: Token, path: &Path, sink: &mut Sink) -> Result<()> {
@@ -234,23 +262,20 @@ impl Reader<'_> {
     }
 
     fn token(&mut self, event: &Event) -> Result<Option<Token>> {
-        let tag = event.tag().map(|tag| tag.suffix_in_namespace("tag:yaml.org,2002:"));
-        if tag == Some(None) {
-            self.tagged.get_or_insert(self.line);
-        }
-        let tag = tag.flatten();
+        let tag =
+            event.tag().filter(|_| self.is_importing).map(|tag| standard_tag(tag, self.line)).transpose()?;
         Ok(Some(match event {
             Event::MappingStart { .. } => Token::Map,
             Event::SequenceStart { .. } => Token::List,
             Event::MappingEnd { .. } | Event::SequenceEnd { .. } => Token::End,
-            Event::Scalar { value: text, .. } if tag.as_deref() == Some("binary") => {
+            Event::Scalar { value: text, .. } if tag == Some("binary") => {
                 let decoded = BASE64_STANDARD.decode(text.split_whitespace().collect::<String>());
                 let text =
                     decoded.map_err(|_| Error::at(self.line, "a !!binary value is not valid Base64"))?;
                 Token::Scalar { text, is_plain: false, line: self.line }
             }
             Event::Scalar { value: text, style, .. } => {
-                let is_plain = matches!(style, ScalarStyle::Plain { .. }) && tag.as_deref() != Some("str");
+                let is_plain = matches!(style, ScalarStyle::Plain { .. }) && tag != Some("str");
                 Token::Scalar { text: text.as_bytes().to_vec(), is_plain, line: self.line }
             }
             _ => return Ok(None),

@@ -70,6 +70,13 @@ fn the_file_activates_profiles_unless_the_user_does() {
 }
 
 #[test]
+fn a_profile_that_activates_another_needs_both_named() {
+    let file = "a: 1\n---\nspring.profiles: p\nspring.profiles.include: q\n---\nspring.profiles: q\na: 2";
+    refused("a.yaml", file, "p", "line 4: the document of a profile activates others");
+    check("a.yaml", file, "p,q", "a=2 spring.profiles.include=q");
+}
+
+#[test]
 fn options_for_names_do_not_hide_a_condition() {
     let file = "spring.a: 1\n---\nspring.config.activate.on-profile: dev\nspring.a: 2";
     let options = ReadOptions {

@@ -29,7 +29,7 @@ const FILES: &[(&str, &str, &str)] = &[
     ),
     (
         ".env.local",
-        "export A=0\nA=007 # c\nB=\nC=\"$HOME\\\"\" # c\nD=a#b\nE='\\n'\n",
+        "export A=0\nA=007 # c\nB=\nC=\"\\$HOME\\\"\" # c\nD=a#b\nE='\\n'\n",
         "A=007 B= C=$HOME\" D=a#b E=\\n",
     ),
     (
@@ -47,6 +47,8 @@ const FILES: &[(&str, &str, &str)] = &[
         "a=http://x/*\"// l.0=1 l.1=2 m.n=1",
     ),
     (".env", "A='it\\'s'\nB='\\'x\\''\nC='C:\\' # c\nD='a\\'\\''b'\n", "A=it's B='x' C=C:\\ D=a\\'b"),
+    (".env", "A=\"x\"#c\nB='`$y`'#c\nC=5$\nD=\"5$\"\nE=a=1;B=2\n", "A=x B=`$y` C=5$ D=5$ E=a=1;B=2"),
+    ("a.yaml", "a: !!str null\nb: ! ~\nc: !!int 1\nd: !!set {x}\n", "a=null b=~ c=1 d.x="),
     (
         "gateway.json",
         r#"{"header":{"cluster_id":"7","raft_term":"2"},"kvs":[{"key":"YQ==","mod_revision":"2","value":"MQ=="},{"key":"bA==","lease":"7"}],"count":"2"}"#,
@@ -115,8 +117,11 @@ fn notes_point_at_what_may_be_unintended() {
         ("a.properties", "spring.profiles.include=prod", "are not read"),
         ("a.json", "", "no keys"),
         ("a.properties", "a=C:\\temp", "control characters"),
-        ("a.env", "export A=1 B=2", "rest of its line"),
-        ("a.env", "A=1\\\nB=2", "rest of its line"),
+        (
+            "a.json",
+            r#"[{"key": "a", "flags": 0, "value": "", "namespace": "shop"}]"#,
+            "no part of the keys (shop)",
+        ),
         ("a.csv", "key,value\n#a,1", "no comments"),
         ("a.csv", "key, value\na, 1", "all rows lose theirs"),
         ("a.yaml", "level:\n  org.hibernate: debug", "--separator ."),
@@ -129,11 +134,72 @@ fn notes_point_at_what_may_be_unintended() {
 }
 
 #[test]
-fn consul_read_as_json_gets_a_note() {
-    let file = r#"[{"key": "a", "flags": 0, "value": "MQ=="}]"#;
-    let options = ReadOptions { format: Some(Format::Json), ..named("") };
-    let notes = Tree::default().plan(file, &options, DiffOptions::default()).unwrap().notes();
-    assert!(notes.concat().contains("--format consul"), "{notes:?}");
+fn base64_of_other_stores_is_never_imported_as_text() {
+    let consul = r#"[{"key": "a", "flags": 0, "value": "MQ=="}]"#;
+    let etcd = r#"[{"key": "YQ==", "mod_revision": 2, "value": "MQ=="}]"#;
+    for (file, format, cause) in [
+        (consul, Format::Json, "--format consul"),
+        (etcd, Format::Json, "etcdctl get"),
+        (etcd, Format::Consul, "etcdctl get"),
+    ] {
+        let error = import(file, &ReadOptions { format: Some(format), ..named("") }).unwrap_err();
+        assert!(error.cause.contains(cause), "{error}");
+    }
+}
+
+#[test]
+fn variables_that_their_programs_read_differently_are_refused() {
+    for (line, cause) in [
+        ("ROOM=`room #4`", "backticks are quotes"),
+        ("KEY=`a\nb`", "backticks are quotes"),
+        ("A=\"at `date`\"", "backticks are quotes"),
+        ("URL=http://${HOST}/", "shells and Compose expand"),
+        ("A=\"é\n$B\"", "shells and Compose expand"),
+        ("A=$(date)", "shells and Compose expand"),
+        ("A=pa$$", "shells and Compose expand"),
+        ("A=1 B=2", "shells read several"),
+        ("A=1\\\nB=2", "shells continue"),
+        ("export A=1;", "shells read a blank"),
+        ("export A=~/x", "shells read a blank"),
+        (r"export A=a\ b", "shells read a blank"),
+        (r#"DIR="C:\temp""#, r"python-dotenv decodes \t"),
+    ] {
+        refused(".env", format!("FIRST=1\n{line}"), &format!("line 2: {cause}"));
+    }
+    let tree = import("OPTS=-Xmx1g -Da=b\nDSN=host=a user=b\nexport C=x # y", &named(".env")).unwrap();
+    assert!(tree.0.into_values().flatten().eq([&b"x"[..], b"host=a user=b", b"-Xmx1g -Da=b"]));
+    for line in ["room=`a`", "url=${HOST}", r"dir=C:\data", "a=1 "] {
+        refused("-", line, "name the format with --format");
+    }
+}
+
+#[test]
+fn tags_of_applications_are_refused() {
+    for value in
+        ["!ENV DB_PASSWORD", "!Join [a, b]", "!!python/name:os.name", "!<tag:example.org,2026:x> {a: 1}"]
+    {
+        refused("a.yaml", format!("a: 1\nb: {value}"), "line 2: only the file's own program knows");
+    }
+    let document = |number| {
+        import(
+            "!A {a: 1}\n---\nb: 2\n---\nc: !C 3",
+            &ReadOptions { document: Some(number), ..named("a.yaml") },
+        )
+    };
+    assert_eq!(document(2), Ok(Tree::of("b=2")));
+    assert!(document(1).is_err() && document(3).is_err());
+}
+
+#[test]
+fn formats_that_are_not_read_are_named() {
+    refused("app.ini", "[db]\nhost = \"primary\" # main", "INI files are not read");
+    refused("my.cnf", "[db]\nhost = primary", "INI files are not read");
+    refused("-", "; settings\n[db]\nhost = primary", "INI files are not read");
+    let tree = r#"{"key":"/a","dir":true,"nodes":[{"key":"/a/b","value":"1","modifiedIndex":4}]}"#;
+    refused("dump.json", tree, "etcd's version 2");
+    refused("-", format!(r#"{{"action":"get","node":{tree}}}"#), "etcd's version 2");
+    let mixed = r#"[{"key":"a","flags":0,"value":"","namespace":"shop"},{"key":"b","flags":0,"value":""}]"#;
+    refused("a.json", mixed, "several namespaces");
 }
 
 #[track_caller]
