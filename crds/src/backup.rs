@@ -57,7 +57,7 @@ pub(crate) const RATE: &str = "^[1-9][0-9]*[KMG]iB$";
 
 /// A place in an object store, and what a pod needs to reach it.
 #[derive(KubeSchema, Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
-#[x_kube(validation = names_a_bucket(), validation = is_encrypted())]
+#[x_kube(validation = names_a_bucket(), validation = is_encrypted(), validation = has_a_key_or_none())]
 #[serde(rename_all = "camelCase")]
 #[non_exhaustive]
 pub struct BackupLocation {
@@ -92,6 +92,10 @@ pub struct BackupLocation {
     #[schemars(length(min = 1, max = 253))]
     #[serde(skip_serializing_if = "Option::is_none")]
     pub key_secret_name: Option<String>,
+    /// Allows a backup without keySecretName after an encrypted one. Otherwise it fails, because the key may have been
+    /// left out by mistake. A restore ignores this.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub unencrypted: bool,
     /// Labels and annotations of the pod.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub pod_metadata: Option<Metadata>,
@@ -201,6 +205,12 @@ fn prunes_only_if_whole() -> Rule {
 fn names_a_bucket() -> Rule {
     Rule::new("self.url.matches('^(s3|gs|az)://[^/@?#][^@?#]*$')")
         .message("url must be like s3://bucket/folder, gs://bucket/folder or az://container/folder, without credentials")
+}
+
+/// Keeps `unencrypted` from staying behind when a key is added, and hiding its later removal.
+fn has_a_key_or_none() -> Rule {
+    Rule::new("!has(self.keySecretName) || !has(self.unencrypted) || !self.unencrypted")
+        .message("keySecretName and unencrypted exclude each other; remove one")
 }
 
 fn is_encrypted() -> Rule {

@@ -3,6 +3,7 @@
 
 pub(crate) mod compare;
 mod contents;
+pub(crate) mod encryption;
 pub(crate) mod select;
 
 use crate::catalog::{self, Catalog};
@@ -59,6 +60,8 @@ pub struct Options {
     pub rate: u64,
     /// The key to encrypt with.
     pub key: Option<Key>,
+    /// Whether a backup without a key may follow an encrypted one.
+    pub allows_unencrypted: bool,
 }
 
 impl Options {
@@ -205,6 +208,9 @@ impl Run<'_> {
         let catalog = Catalog::read(&self.folder.parent()).await?;
         let earlier =
             Vec::from_iter(catalog.backups.iter().filter(|it| it.manifest.cluster_id == self.cluster_id));
+        if manifest.key_id.is_none() && !self.options.allows_unencrypted {
+            encryption::check_downgrade(&self.folder.parent().parent(), &earlier, manifest).await?;
+        }
         let selection = if self.options.is_whole() {
             self.select_all(manifest.silent_nodes.len(), &earlier).await?
         } else {

@@ -11,7 +11,7 @@ use crate::{Error, Progress, Result, blocking};
 use futures::{StreamExt, TryStreamExt, stream};
 use object_store::local::LocalFileSystem;
 use object_store::path::Path;
-use object_store::{ObjectMeta, ObjectStore, ObjectStoreExt, PutPayload};
+use object_store::{ObjectMeta, ObjectStore, ObjectStoreExt, PutPayload, RetryError};
 use retry::Retrier;
 use std::fmt;
 use std::path::{Component, PathBuf};
@@ -20,6 +20,8 @@ use std::time::Duration;
 
 /// Error messages are truncated to this length, because object stores may answer with entire web pages.
 const CAUSE_CHARS_MAX: usize = 700;
+/// The error codes of S3 and Google Cloud Storage, and of Azure.
+const MISSING_BUCKET_CODES: [&str; 2] = ["NoSuchBucket", "ContainerNotFound"];
 
 /// A file or folder in a directory or an object store.
 #[derive(Clone)]
@@ -144,7 +146,7 @@ impl Location {
         match self.retrier.retry(read).await {
             Ok(Ok(content)) => Ok(Some(content.into())),
             Ok(Err(size)) => Err(damaged(self, format!("it has {size} bytes, but the limit is {bytes_max}"))),
-            Err(object_store::Error::NotFound { .. }) => Ok(None),
+            Err(error) if is_missing_file(&error) => Ok(None),
             Err(error) => Err(self.failed("read", error)),
         }
     }
@@ -167,8 +169,8 @@ impl Location {
 
     pub(crate) async fn delete_file(&self) -> Result<()> {
         match self.retrier.retry(|| self.store.delete(&self.path)).await {
-            Ok(()) | Err(object_store::Error::NotFound { .. }) => Ok(()),
-            Err(error) => Err(self.failed("delete", error)),
+            Err(error) if !is_missing_file(&error) => Err(self.failed("delete", error)),
+            _ => Ok(()),
         }
     }
 
@@ -205,6 +207,14 @@ impl Location {
         };
         Error::Failed(format!("cannot {verb} {self}: {cause}; check {suspects}"))
     }
+}
+
+/// Whether only the file is missing. Object stores answer 404 for a missing bucket too, which must not look like an empty
+/// location.
+fn is_missing_file(error: &object_store::Error) -> bool {
+    let body = retry::cause::<RetryError>(error).and_then(RetryError::body).unwrap_or_default();
+    let lacks_bucket = MISSING_BUCKET_CODES.iter().any(|code| body.contains(&format!("<Code>{code}</Code>")));
+    matches!(error, object_store::Error::NotFound { .. }) && !lacks_bucket
 }
 
 /// Makes a path absolute and resolves `..`, which the store rejects. The path need not exist.

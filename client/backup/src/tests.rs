@@ -125,6 +125,29 @@ async fn an_encrypted_backup_shows_nothing_and_cannot_be_changed_without_its_key
 }
 
 #[tokio::test]
+async fn a_backup_without_a_key_does_not_follow_an_encrypted_one() {
+    let (_directory, root) = directory();
+    let check = async |new: Manifest| {
+        let catalog = Catalog::read(&root).await?;
+        let own =
+            Vec::from_iter(catalog.backups.iter().filter(|it| it.manifest.cluster_id == new.cluster_id));
+        create::encryption::check_downgrade(&root, &own, &new).await
+    };
+    write(&root, of("open", 9), &["a"], None).await;
+    write(&root, of("c", 8), &["a"], Some(&key(1))).await;
+    refused(check(of("c", 0)).await, "--unencrypted");
+    refused(check(of("new", 0)).await, "--key-file");
+    check(of("open", 0)).await.unwrap();
+
+    write(&root, of("open", 7), &["a"], None).await;
+    refused(check(Manifest { restored_from: Some("c".into()), ..of("new", 0) }).await, "is encrypted");
+    write(&root, Manifest { whole: false, ..of("c", 6) }, &["a"], None).await;
+    refused(check(of("c", 0)).await, "is encrypted");
+    write(&root, of("c", 5), &["a"], None).await;
+    check(of("c", 0)).await.unwrap();
+}
+
+#[tokio::test]
 async fn unknown_fields_are_ignored_but_newer_foreign_and_inconsistent_backups_are_refused() {
     let (_directory, root) = directory();
     let changed = async |from, to| {

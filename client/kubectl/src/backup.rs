@@ -82,7 +82,10 @@ fn specification(
     spec.to.url = args.to.clone().unwrap_or(spec.to.url);
     spec.to.endpoint = args.endpoint.clone().or(spec.to.endpoint);
     spec.to.credentials_secret_name = args.credentials_secret.clone().or(spec.to.credentials_secret_name);
-    spec.to.key_secret_name = args.key_secret.clone().or(spec.to.key_secret_name);
+    if args.key_secret.is_some() || args.unencrypted {
+        spec.to.key_secret_name.clone_from(&args.key_secret);
+        spec.to.unencrypted = args.unencrypted;
+    }
     Ok(spec)
 }
 
@@ -172,6 +175,9 @@ mod tests {
             (&*spec.to.url, spec.to.key_secret_name.as_deref(), spec.keep),
             ("s3://b", Some("a"), None)
         );
+        let plain = BackupArgs { unencrypted: true, ..BackupArgs::default() };
+        let plain = specification("orders", all(), &plain).expect("one schedule").to;
+        assert_eq!((plain.key_secret_name, plain.unencrypted), (None, true));
         assert!(specification("users", all(), &elsewhere).is_err());
         assert!(specification("other", all(), &elsewhere).is_ok());
         assert!(specification("other", all(), &BackupArgs::default()).is_err());

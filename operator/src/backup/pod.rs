@@ -51,6 +51,9 @@ impl Pods<'_> {
             self.pod(name, backup, Purpose::Backup, &spec.to, arguments("create", &spec.to.url, options));
         pod["spec"]["restartPolicy"] = json!("Never");
         pod["spec"]["activeDeadlineSeconds"] = json!(BACKUP_SECONDS_MAX);
+        if spec.to.unencrypted {
+            set_variable(&mut pod, "DTKV_BACKUP_UNENCRYPTED", "true");
+        }
         // The status shows an error only after a pod has ended. So early attempts fail fast, and only the last one
         // waits minutes for the bucket.
         let earlier = backup.status.as_ref().and_then(|status| status.attempts).unwrap_or_default();
@@ -263,6 +266,16 @@ mod tests {
         assert_eq!(pod["spec"]["containers"][0]["args"], json!(expected));
         assert_eq!(pod["metadata"]["labels"], json!(names::backup_labels("orders")));
         assert_eq!(pod["spec"]["volumes"], json!([]));
+    }
+
+    #[test]
+    fn only_a_backup_that_says_so_may_drop_the_encryption() {
+        let cluster = DtKvCluster::new("orders", DtKvClusterSpec::new("0.27.0"));
+        let pods = Pods { cluster: &cluster, node_image: "node", are_users_assigned: false };
+        let mut backup = DtKvBackup::new("now", Default::default());
+        assert_eq!(variable(&pods.backup("now-1", &backup), "DTKV_BACKUP_UNENCRYPTED"), Value::Null);
+        backup.spec.to.unencrypted = true;
+        assert_eq!(variable(&pods.backup("now-1", &backup), "DTKV_BACKUP_UNENCRYPTED"), "true");
     }
 
     #[test]

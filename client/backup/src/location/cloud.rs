@@ -19,6 +19,7 @@ const RETRIES: usize = 2;
 const RETRY_TIME: Duration = Duration::from_secs(3);
 /// The environment variable with additional CA certificates, in PEM.
 const CA_VARIABLE: &str = "DTKV_BACKUP_CA";
+const VIRTUAL_HOSTED_VARIABLE: &str = "AWS_VIRTUAL_HOSTED_STYLE_REQUEST";
 
 /// The sets of environment variables that make up complete credentials, by URL scheme.
 const CREDENTIALS: &[(&str, &[&str])] = &[
@@ -127,6 +128,22 @@ impl Access {
         }
     }
 
+    /// With virtual-hosted requests, the S3 client does not add the bucket to an endpoint. It would then take the
+    /// server's list of buckets for an empty listing.
+    fn check_names_bucket(&self, endpoint: &str, bucket: &str) -> Result<()> {
+        let setting = self.variable(VIRTUAL_HOSTED_VARIABLE).unwrap_or_default().to_ascii_lowercase();
+        let is_virtual_hosted = matches!(setting.as_str(), "1" | "true" | "on" | "yes" | "y");
+        let url = endpoint.parse::<http::Uri>().unwrap_or_default();
+        let is_in_host = format!("{}.", url.host().unwrap_or_default()).starts_with(&format!("{bucket}."));
+        if is_virtual_hosted && !is_in_host && url.path().trim_matches('/') != bucket {
+            return Err(Error::Invalid(format!(
+                "with {VIRTUAL_HOSTED_VARIABLE}, the endpoint {endpoint} must name the bucket, like \
+                 https://{bucket}.HOST; add it, or remove the variable"
+            )));
+        }
+        Ok(())
+    }
+
     fn authorities(&self) -> object_store::Result<Vec<Certificate>> {
         let mut all =
             Certificate::from_pem_bundle(self.variable(CA_VARIABLE).unwrap_or_default().as_bytes())?;
@@ -148,6 +165,9 @@ pub(super) fn open(scheme: &str, bucket: &str, access: &Access) -> Result<Arc<dy
     }
     let endpoint = access.endpoint_for(scheme);
     let is_plain = endpoint.map_or(Ok(false), |endpoint| access.check_endpoint(endpoint))?;
+    if let ("s3", Some(endpoint)) = (scheme, endpoint) {
+        access.check_names_bucket(endpoint, bucket)?;
+    }
     // This fails only if a provider is already installed.
     #[expect(deprecated, reason = "we use ring: see Cargo.toml")]
     let _ = rustls::crypto::ring::default_provider().install_default();

@@ -108,7 +108,7 @@ fn root_cause(error: &Error) -> String {
     without_secrets(&root.to_string()).chars().filter(|c| !c.is_control()).take(CAUSE_CHARS_MAX).collect()
 }
 
-fn cause<T: std::error::Error + 'static>(error: &Error) -> Option<&T> {
+pub(super) fn cause<T: std::error::Error + 'static>(error: &Error) -> Option<&T> {
     let first: &(dyn std::error::Error + 'static) = error;
     std::iter::successors(Some(first), |error| error.source()).find_map(|error| error.downcast_ref())
 }

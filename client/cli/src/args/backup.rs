@@ -19,7 +19,7 @@ pub struct BackupArgs {
     #[command(flatten, next_help_heading = SHARED)]
     pub storage: StorageArgs,
     /// File with the key of encrypted backups: 32 bytes, as they are, in hex or in base64
-    #[arg(long, global = true, value_name = "FILE", help_heading = SHARED)]
+    #[arg(long, global = true, env = "DTKV_BACKUP_KEY_FILE", value_name = "FILE", help_heading = SHARED)]
     pub key_file: Option<PathBuf>,
     /// Also write the result or the error to this file, as JSON
     #[arg(long, global = true, value_name = "FILE", help_heading = SHARED)]
@@ -64,7 +64,8 @@ pub enum BackupCommand {
     #[command(after_help = "\
 The backup has every write that was acknowledged before the command began. It needs the right to
 read all keys, also those of keyspaces. With --keep-last or --keep-days, the backups of this
-cluster are pruned afterwards.
+cluster are pruned afterwards. After an encrypted backup, the next one needs --key-file too, or
+--unencrypted.
 
 Exit code 5 means that there is a new backup, but pruning has failed, or the backup is not whole: a
 keyspace could not be copied, or the cluster has lost something that the previous backup has.
@@ -179,6 +180,9 @@ pub struct CreateArgs {
     /// Bytes per second, before compression; 0: as fast as the nodes send
     #[arg(long, default_value = "10MiB", value_name = "SIZE")]
     pub rate: ByteSize,
+    /// Allow a backup without a key, although the newest one at this location is encrypted
+    #[arg(long, env = "DTKV_BACKUP_UNENCRYPTED")]
+    pub unencrypted: bool,
     #[command(flatten)]
     pub keep: KeepArgs,
 }

@@ -69,8 +69,14 @@ fn check_reason(reason: &str, matches: &ArgMatches) -> Result<(), Error> {
 
 /// The clap grammar, with empty variables treated as unset, because Compose files and CI systems often set empty ones.
 fn grammar() -> Command {
+    without_empty_variables(Cli::command())
+}
+
+fn without_empty_variables(command: Command) -> Command {
     let is_empty = |arg: &Arg| arg.get_env().and_then(std::env::var_os).is_some_and(|value| value.is_empty());
-    Cli::command().mut_args(|arg| if is_empty(&arg) { arg.env(Resettable::Reset) } else { arg })
+    command
+        .mut_args(|arg| if is_empty(&arg) { arg.env(Resettable::Reset) } else { arg })
+        .mut_subcommands(without_empty_variables)
 }
 
 /// Replaces the usage line of an error with the one from `--help`. Clap's own line lists every option that has a value,

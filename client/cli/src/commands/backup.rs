@@ -179,6 +179,7 @@ impl Run<'_> {
             accepted_losses: args.accept_loss.iter().cloned().collect(),
             rate: args.rate.0 as u64,
             key: self.key.clone(),
+            allows_unencrypted: args.unencrypted,
         };
         // A node that pauses for a few seconds must not fail the backup.
         let admin = self.connect().await?.admin().with_change_timeout(self.settings.change_timeout);

@@ -52,6 +52,9 @@ pub struct BackupArgs {
     /// Secret whose entry "key" encrypts the backup
     #[arg(long, value_name = "SECRET")]
     pub key_secret: Option<String>,
+    /// Use no key, even if the schedule has one or the newest backup is encrypted
+    #[arg(long, conflicts_with = "key_secret")]
+    pub unencrypted: bool,
     /// Wait until the backup has completed or failed
     #[arg(short, long)]
     pub wait: bool,

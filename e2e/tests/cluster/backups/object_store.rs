@@ -99,6 +99,7 @@ async fn a_bucket_that_fails_sometimes_is_used_and_one_that_always_fails_is_name
     shell.set("AWS_ENDPOINT_URL", endpoint);
     shell.run("head -c 32 /dev/urandom | base64 >key; dtkv backup create $ROOT").await?;
     let second = shell.json("dtkv backup create $ROOT --key-file key").await?;
+    shell.fails("dtkv backup create $ROOT", 1, "is encrypted, and this backup would not be").await?;
     for (option, left) in [("--dry-run", 2), ("", 1)] {
         shell.run(&format!("dtkv backup prune $ROOT --keep-last 1 {option}")).await?;
         let listed = shell.json("dtkv backup ls $ROOT").await?;
@@ -109,6 +110,9 @@ async fn a_bucket_that_fails_sometimes_is_used_and_one_that_always_fails_is_name
         cluster.same_digest(3, &[1]).await?.digest == cluster.same_digest(1, &[1]).await?.digest,
         "g3 differs"
     );
+    shell.set("AWS_ENDPOINT_URL", s3.endpoint());
+    shell.run("DTKV_BACKUP_KEY_FILE=key dtkv backup create $ROOT").await?;
+    shell.run("DTKV_BACKUP_UNENCRYPTED=true dtkv backup create $ROOT; dtkv backup create $ROOT").await?;
     ensure!(counts.requests.load(Ordering::Relaxed) > 30);
     ensure!(counts.downloads.load(Ordering::Relaxed) > BROKEN_DOWNLOADS);
     cluster.finish()

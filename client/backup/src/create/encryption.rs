@@ -1,0 +1,31 @@
+//! Keeps a forgotten key from continuing encrypted backups in plaintext.
+
+use crate::catalog::{Catalog, Listed};
+use crate::manifest::Manifest;
+use crate::{Error, Location, Result};
+
+/// Refuses the unencrypted backup `new` if the one that it follows is encrypted. `own` are the earlier backups of its
+/// cluster. A cluster without any follows the one that it was restored from, or else the newest in `root`.
+pub async fn check_downgrade(root: &Location, own: &[&Listed], new: &Manifest) -> Result<()> {
+    if !own.is_empty() {
+        return check_newest(own, new);
+    }
+    let catalog = Catalog::read(root).await?;
+    let is_former = |backup: &&Listed| new.restored_from.as_ref() == Some(&backup.manifest.cluster_id);
+    let (former, others): (Vec<&Listed>, Vec<&Listed>) = catalog.backups.iter().partition(is_former);
+    check_newest(if former.is_empty() { &others } else { &former }, new)
+}
+
+/// `earlier` is sorted by time.
+fn check_newest(earlier: &[&Listed], new: &Manifest) -> Result<()> {
+    // An unencrypted backup of one keyspace does not show that the others may be unencrypted too.
+    let of_cluster = earlier.iter().rfind(|backup| new.whole && backup.manifest.is_of_cluster());
+    match earlier.last().into_iter().chain(of_cluster).find(|backup| backup.manifest.key_id.is_some()) {
+        Some(encrypted) => Err(Error::Refused(format!(
+            "{} is encrypted, and this backup would not be; name the key with --key-file, or confirm with \
+             --unencrypted (on Kubernetes: to.keySecretName or to.unencrypted)",
+            encrypted.location
+        ))),
+        None => Ok(()),
+    }
+}
