@@ -179,8 +179,9 @@ again. It moves what can move, and removes the nodes only if no group needs them
 it says what is missing, and the exit code is 1. A node that was removed can only join again with a
 new id and an empty disk.
 
-No group goes below its replica count unless you give --replicas. If that number is all the nodes
-that remain, the counts stay, and groups grow again with new nodes. A lower one is the new count.
+No group ends with fewer voters unless you give --replicas, or have set a lower replica count. If
+--replicas is all the nodes that remain, the counts stay, and groups grow again with new nodes. A
+lower number is the new count.
 
 Examples:
   dtkv node remove 3

@@ -16,7 +16,8 @@ pub(super) struct Request {
     /// The number of remaining nodes, if groups may shrink to that many voters. Their replica counts stay, so that they
     /// grow again when nodes are added.
     remaining: Option<usize>,
-    /// The groups that move to the only node that remains.
+    /// The groups with one voter that move to the only node that remains. They have two voters in between. A later run
+    /// cannot tell those from a second copy that is wanted, so it needs the count to go on.
     moving_to_single_node: BTreeSet<u32>,
 }
 
@@ -29,20 +30,7 @@ impl Request {
             )));
         }
         let remaining = replicas.filter(|replicas| *replicas == keeping && !leaving.is_empty());
-        // A sole voter moves in two steps, with two voters in between. In that state, an earlier run has drained its
-        // node.
-        let is_drained = |id: &u64| {
-            leaving.contains(id) && survey.nodes.iter().any(|node| node.node_id == *id && node.draining)
-        };
-        let has_requested_copies = |group: &GroupInfo| {
-            let replicas = survey.known.replica_count(group);
-            replicas.is_requested && replicas.count >= 2
-        };
-        let moves_alone = |group: &&GroupInfo| match group.voters.len() {
-            1 => leaving.contains(&group.voters[0]),
-            2 => group.voters.iter().any(is_drained) && !has_requested_copies(group),
-            _ => false,
-        };
+        let moves_alone = |group: &&GroupInfo| matches!(group.voters[..], [only] if leaving.contains(&only));
         let mut moving_to_single_node = BTreeSet::new();
         if keeping == 1 {
             let moving = survey.report.groups.iter().filter(moves_alone);
@@ -67,10 +55,12 @@ impl Request {
 
     /// The fewest voters that a group with this count may be left with, if a leaving one finds no replacement.
     pub fn voters_min(&self, group: &GroupInfo, count: ReplicaCount) -> usize {
+        // Voters beyond a default count may be there on purpose.
+        let wanted = count.target(group.voters.len());
         match self.remaining {
             _ if self.moving_to_single_node.contains(&group.group_id) => 1,
-            Some(remaining) => remaining.min(count.count),
-            None => count.count,
+            Some(remaining) => remaining.min(wanted),
+            None => wanted,
         }
     }
 

@@ -66,14 +66,15 @@ async fn only_a_request_changes_a_replica_count() -> Result<()> {
     let shell = Shell::new(&cluster)?;
     shell.run("dtkv keyspace create carts --partition-depth 1 --shards 2; dtkv -K carts put key v").await?;
 
-    // An interrupted removal leaves a draining node, and two voters.
+    // A drain is no request for fewer copies.
     add(&mut cluster, &shell, &[2]).await?;
     shell.run("dtkv cluster rebalance -y").await?;
     wait_for_copies(&cluster, 1, 2).await?;
     shell.fails("dtkv node remove 2 -y", 1, "nothing was changed").await?;
     shell.run("dtkv node drain 2").await?;
     shell.fails("dtkv cluster rebalance -y", 1, "cannot leave n2").await?;
-    shell.run("dtkv node remove 2 -y").await?;
+    shell.fails("dtkv node remove 2 -y", 1, "--replicas").await?;
+    shell.run("dtkv node remove 2 --replicas 1 -y").await?;
 
     // The requested count is recorded, although it equals the number of nodes.
     shell.run("dtkv cluster rebalance --replicas 1 -y").await?;
@@ -83,7 +84,7 @@ async fn only_a_request_changes_a_replica_count() -> Result<()> {
     wait_for_copies(&cluster, 1, 1).await?;
     ensure!(groups(&cluster).await?.iter().any(|group| group.voters == [3]), "no only voter has moved");
 
-    // A second voter that was requested is not from an interrupted removal.
+    // A second voter that was requested stays too.
     shell.run("dtkv cluster rebalance --replicas 2 -y; dtkv node drain 3").await?;
     shell.fails("dtkv node remove 3 -y", 1, "nothing was changed").await?;
     shell.run("dtkv node undrain 3").await?;
@@ -170,6 +171,22 @@ async fn zones_apply_to_each_group_and_two_drivers_leave_no_extra_voter() -> Res
     }
     wait_for_copies(&cluster, 9, 3).await?;
     service.kill().await?;
+    cluster.finish()
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_voter_beyond_the_default_count_is_removed_only_on_request() -> Result<()> {
+    let mut cluster =
+        Cluster::start("extra-voter", "the test adds and removes a node", ClusterOptions::new(1, 1)).await?;
+    let shell = Shell::new(&cluster)?;
+    add(&mut cluster, &shell, &[2, 3]).await?;
+    shell.run("dtkv cluster rebalance -y").await?;
+    add(&mut cluster, &shell, &[4]).await?;
+    shell.run("dtkv group add-learner 1 4; dtkv group change 1 --voters 1,2,3,4").await?;
+    wait_for_copies(&cluster, 1, 4).await?;
+    shell.fails("dtkv node remove 4 -y", 1, "--replicas").await?;
+    shell.run("dtkv node remove 4 --replicas 3 -y").await?;
+    wait_for_copies(&cluster, 1, 3).await?;
     cluster.finish()
 }
 
