@@ -138,8 +138,8 @@ Examples:
     #[command(after_help = "\
 A catalog without any replica is rebuilt from the copies that the nodes keep. One that has only lost
 its quorum needs dtkv group revive instead. Shards that the catalog does not list get their entry
-back, with their history but without a quota. The command never deletes a key, and also works under
-an operator.
+back, with their history but without a quota. The command never deletes a key or shortens a
+history, and also works under an operator.
 
 With --accept-loss, the shards of that keyspace that have no replica left start again without keys,
 and its other shards stay as they are. If a backup has them, use dtkv backup restore --keyspaces

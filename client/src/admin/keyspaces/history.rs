@@ -6,7 +6,7 @@ use crate::admin::{Admin, GroupInfo, POLL_INTERVAL};
 use crate::error::Error;
 use crate::keyspace::SHARDS_MAX;
 use crate::v1::{HistoryLimits, IdentityResponse, Keyspace};
-use dtkv_contract::history::{DATA_FORMAT, SIZE_BYTES_DEFAULT, SIZE_BYTES_MIN};
+use dtkv_contract::history::{DATA_FORMAT, QUOTA_PART, SIZE_BYTES_DEFAULT, SIZE_BYTES_MIN};
 use dtkv_health::widest_limits;
 use tokio::time::Instant;
 
@@ -96,13 +96,55 @@ impl Catalog {
         })
     }
 
-    /// Derives the limits for an entry that has none from those that its shards have applied, if they keep a history.
-    pub(super) fn implied_history(&self, entry: &Keyspace) -> Option<HistoryLimits> {
+    /// The entry with at least the limits that its shards have applied. An entry that was lost or is outdated would
+    /// otherwise make them erase changes.
+    pub(super) fn keeping_history(&self, entry: &Keyspace) -> Keyspace {
         let newest = |shard: &GroupInfo| shard.replicas.iter().max_by_key(|it| it.applied_index)?.history;
         let applied = Vec::from_iter(shards_of(entry, &self.groups).iter().filter_map(newest));
-        let HistoryLimits { age_ms, size_bytes } = widest_limits(&applied)?;
-        // A quota may have made it smaller than can be set.
-        let size_bytes = if size_bytes == SIZE_BYTES_DEFAULT { 0 } else { size_bytes.max(SIZE_BYTES_MIN) };
-        Some(HistoryLimits { age_ms, size_bytes })
+        widest_limits(&applied).map_or_else(|| entry.clone(), |applied| widened(entry, applied))
+    }
+}
+
+/// Raises the limits of an entry to the applied ones, and its quota as far as these need.
+fn widened(entry: &Keyspace, applied: HistoryLimits) -> Keyspace {
+    let mut limits = entry.history.filter(HistoryLimits::is_on).unwrap_or(applied);
+    limits.age_ms = limits.age_ms.max(applied.age_ms);
+    let own_size = if limits.size_bytes == 0 { SIZE_BYTES_DEFAULT } else { limits.size_bytes };
+    if own_size < applied.size_bytes || !entry.keeps_history() {
+        // A quota may have made the size smaller than can be set.
+        let is_default = applied.size_bytes == SIZE_BYTES_DEFAULT;
+        limits.size_bytes = if is_default { 0 } else { applied.size_bytes.max(SIZE_BYTES_MIN) };
+    }
+    let quota_bytes = match entry.quota_bytes {
+        0 => 0,
+        quota => quota.max(applied.size_bytes * QUOTA_PART),
+    };
+    Keyspace { history: Some(limits), quota_bytes, ..entry.clone() }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_entry_is_widened_only_as_far_as_its_shards_need() {
+        const MIB: u64 = 1 << 20;
+        let limits = |(age_ms, size)| HistoryLimits { age_ms, size_bytes: size * MIB };
+        let entry = |(history, quota): (Option<(u64, u64)>, u64)| Keyspace {
+            history: history.map(limits),
+            quota_bytes: quota * MIB,
+            ..Keyspace::default()
+        };
+        for (before, applied, after) in [
+            ((Some((9, 0)), 40), (9, 10), (Some((9, 0)), 40)),
+            ((Some((9, 100)), 0), (5, 10), (Some((9, 100)), 0)),
+            ((Some((5, 100)), 0), (9, 10), (Some((9, 100)), 0)),
+            ((Some((9, 0)), 0), (5, 100), (Some((9, 100)), 0)),
+            ((Some((9, 0)), 8), (9, 10), (Some((9, 0)), 40)),
+            ((Some((0, 0)), 0), (9, 10), (Some((9, 10)), 0)),
+            ((None, 8), (9, 64), (Some((9, 0)), 256)),
+        ] {
+            assert_eq!(widened(&entry(before), limits(applied)), entry(after), "{before:?}");
+        }
     }
 }

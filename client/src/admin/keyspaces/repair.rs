@@ -15,8 +15,8 @@ const ENTRIES_AT_ONCE: usize = 128;
 
 impl Admin {
     /// Rebuilds a catalog that has no replica left from the copies of the nodes. Also gives shards without an entry a new one,
-    /// without a quota, and takes the limits of a history that an entry lacks from its shards. Returns the entries that it
-    /// has written. It never deletes a key.
+    /// without a quota, and raises the limits of a history to those that its shards have. Returns the entries that it has
+    /// written. It never deletes a key, or a change from a history.
     ///
     /// # Errors
     /// `Precondition` if a node does not answer, or two keyspaces with shards have one name; in that case it repairs the
@@ -76,7 +76,7 @@ impl Admin {
                 conflict.get_or_insert_with(|| name_conflict(name, shards));
                 continue;
             }
-            let lost = Keyspace { history: catalog.implied_history(&lost), ..lost.clone() };
+            let lost = catalog.keeping_history(&lost);
             catalog.write(Change::default().if_entry(name, other).set_entry(name, Some(&lost))).await?;
             written.push(lost);
         }
@@ -117,11 +117,10 @@ impl Catalog {
         Err(not_yet(twice.message()))
     }
 
-    /// Restores the history limits of an entry from its shards, if the entry has lost them. Returns the resulting
-    /// entry.
+    /// Restores the history limits of an entry from its shards, if the entry has none or lower ones. Returns the
+    /// resulting entry.
     async fn recover_history(&self, entry: &Keyspace) -> Result<Keyspace, Error> {
-        let history = entry.history.or_else(|| self.implied_history(entry));
-        let recovered = Keyspace { history, ..entry.clone() };
+        let recovered = self.keeping_history(entry);
         if recovered != *entry {
             self.swap(Some(entry), Some(&recovered)).await?;
         }
@@ -131,7 +130,9 @@ impl Catalog {
     /// Writes the newest of the nodes' copies into a new catalog. Nodes keep their copies until the catalog has its
     /// last keyspace number, so that is written last.
     async fn refill(&self) -> Result<Vec<Keyspace>, Error> {
-        let (_, copy) = self.admin.keyspaces_at(&self.nodes, false).await?;
+        let (_, mut copy) = self.admin.keyspaces_at(&self.nodes, false).await?;
+        // The copy may be outdated, and leaders apply the limits of an entry as soon as it is written.
+        copy.keyspaces = copy.keyspaces.iter().map(|entry| self.keeping_history(entry)).collect();
         let if_new = || Change::default().if_last_number(0);
         for entries in copy.keyspaces.chunks(ENTRIES_AT_ONCE) {
             let mut change = if_new();

@@ -5,7 +5,7 @@ use crate::cluster::backups::command::Shell;
 use anyhow::{Result, ensure};
 use dtkv_client::admin::Catalog;
 use dtkv_client::keyspace::CATALOG_GROUP;
-use dtkv_client::v1::Keyspace;
+use dtkv_client::v1::{HistoryLimits, Keyspace};
 use dtkv_e2e::checker::promise;
 use dtkv_e2e::checker::wait::{WAIT_TIMEOUT, wait_until};
 use dtkv_e2e::cluster::{Cluster, ClusterOptions};
@@ -89,5 +89,54 @@ async fn a_catalog_is_never_used_twice_or_started_empty_and_is_repaired_from_cop
     shell.run(&format!("dtkv group grow{ids} --replicas 1")).await?;
     wait_healthy(&shell).await?;
     ensure!(shell.json("dtkv backup create backups").await?["keyspaces"] == 3);
+    cluster.finish()
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_catalog_that_has_lost_a_higher_limit_erases_no_history() -> Result<()> {
+    let mut cluster =
+        Cluster::start("catalog-history", "the test loses nodes", ClusterOptions::new(4, 1)).await?;
+    let admin = admin(&cluster);
+    let shell = Shell::new(&cluster)?;
+    let limits = |age_ms| HistoryLimits { age_ms, ..HistoryLimits::default() };
+    let (short, long) = (limits(1_000), limits(86_400_000));
+    begin_group(&cluster, CATALOG_GROUP, &[1, 2, 3]).await?;
+    shell.run("dtkv keyspace create first").await?;
+    let shard = begin_create(&cluster, "kept", &[4]).await?.group_id(0);
+    shell.run("dtkv keyspace create kept").await?;
+    begin_create(&cluster, "control", &[4]).await?;
+    shell.run("dtkv keyspace create control").await?;
+    admin.keyspace_set_history("kept", short).await?;
+    cluster.same_digest(CATALOG_GROUP, &[1, 2, 3]).await?;
+
+    cluster.node_mut(1).kill()?;
+    admin.keyspace_set_history("kept", long).await?;
+    shell.run("dtkv -K kept put key old; dtkv -K kept put key new").await?;
+    cluster.node_mut(2).kill()?;
+    cluster.node_mut(3).kill()?;
+    cluster.restart(1).await?;
+    wait_until("the revival", WAIT_TIMEOUT, async || {
+        let proposal = admin.propose_revival(&[2, 3], &[CATALOG_GROUP]).await?;
+        ensure!(!proposal.revivals.is_empty(), "there is nothing to revive");
+        Ok(Some(admin.revive(&proposal).await?))
+    })
+    .await?;
+    let applied_age = async || {
+        let history = cluster.status(4, shard).await?.history;
+        anyhow::Ok(history.and_then(|history| history.limits).map(|limits| limits.age_ms))
+    };
+    // n4 goes through all its shards in each round, so the second change is applied after a whole one.
+    for limits in [short, long] {
+        admin.keyspace_set_history("control", limits).await?;
+    }
+    let revived = Catalog::open(&admin).await?.entry("kept").and_then(|entry| entry.history);
+    ensure!(revived == Some(short), "the catalog has lost nothing");
+    promise!(applied_age().await? == Some(long.age_ms), "the revival has lowered the limit");
+
+    admin.remove_lost(&[2, 3]).await?;
+    shell.run("dtkv keyspace repair | grep 'kept .* history of 1d'").await?;
+    shell.run("dtkv -K kept history key | grep old").await?;
+    admin.keyspace_set_history("kept", short).await?;
+    promise!(applied_age().await? == Some(short.age_ms), "the limit cannot be lowered");
     cluster.finish()
 }

@@ -37,7 +37,8 @@ impl JournalUpkeep {
             }
             let mut shards = self.store.groups();
             shards.retain(|group| {
-                (group.has_journal() || self.wanted_limits(group).is_some()) && group.is_leader()
+                (group.has_journal() || self.wanted_limits(group, &HistoryLimits::default()).is_some())
+                    && group.is_leader()
             });
             let maintain = |group: Group| async move {
                 // After a failure, the next round tries again.
@@ -48,11 +49,12 @@ impl JournalUpkeep {
         }
     }
 
-    /// The history limits in this node's copy of the catalog. `None` if the shard should keep its own.
-    fn wanted_limits(&self, group: &Group) -> Option<HistoryLimits> {
+    /// The history limits in this node's copy of the catalog. `None` if the shard should keep its `present` ones.
+    fn wanted_limits(&self, group: &Group, present: &HistoryLimits) -> Option<HistoryLimits> {
         let name = &group.shard()?.shard.keyspace;
         let catalog = self.store.catalog();
-        catalog.of_group(group.id().0).filter(|entry| entry.name == *name)?.history_in_effect()
+        let entry = catalog.of_group(group.id().0).filter(|entry| entry.name == *name)?;
+        entry.history_in_effect().filter(|_| !self.catalog.would_erase_history(entry, present))
     }
 
     /// Commits new limits, if they differ. Lower limits drop changes for good, so they must not come from a stale copy
@@ -60,7 +62,7 @@ impl JournalUpkeep {
     /// read, and fails if another leader has set newer ones since.
     async fn set_journal_limits(&self, group: &Group) -> Result<(), Failure> {
         let ((present, replaces), _) = group.with_tree(|tree| tree.journal().limits())?;
-        let other_limits = || self.wanted_limits(group).filter(|wanted| *wanted != present);
+        let other_limits = || self.wanted_limits(group, &present).filter(|wanted| *wanted != present);
         if other_limits().is_none() {
             return Ok(());
         }
