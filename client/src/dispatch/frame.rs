@@ -127,13 +127,18 @@ struct GrowthClasses {
     of: Vec<u8>,
     least: u8,
     most: u8,
+    /// For each write, whether it has a guard. Operations on locks do not count.
+    is_guarded: Vec<bool>,
 }
 
 impl GrowthClasses {
-    fn new(of: Vec<u8>) -> GrowthClasses {
+    fn new(writes: &[Op<'_>]) -> GrowthClasses {
+        let of = Vec::from_iter(writes.iter().map(growth_class));
         let least = of.iter().copied().min().unwrap_or(0);
         let most = of.iter().copied().max().unwrap_or(0);
-        GrowthClasses { of, least, most }
+        let is_guarded =
+            writes.iter().map(|op| op.guard.is_some() && op.kind.operation().is_guarded).collect();
+        GrowthClasses { of, least, most, is_guarded }
     }
 }
 
@@ -281,11 +286,18 @@ impl Frame {
         (self, Some(rest))
     }
 
-    /// Splits off the writes that a full node is most likely to accept, because it refuses a frame as a whole. Splits
-    /// off nothing if all are in one growth class. The frame must not have been applied; it loses its sequence number,
-    /// which is returned.
+    /// Splits off the writes that a node is most likely to accept, because it refuses a frame as a whole: those of the
+    /// lowest growth class or, if all have the same, those that cannot be waiting for the renewal of an inherited lock.
+    /// Splits off nothing if all are alike. The frame must not have been applied; it loses its sequence number, which is
+    /// returned.
     pub fn take_urgent(&mut self) -> (Option<Frame>, Option<u64>) {
-        self.take_where(|classes, at| classes.of[at] <= classes.least)
+        self.take_where(|classes, at| {
+            if classes.least < classes.most {
+                classes.of[at] == classes.least
+            } else {
+                !classes.is_guarded[at]
+            }
+        })
     }
 
     /// Like [`Frame::take_urgent`], but splits off all except the writes of the highest growth class. At a quota, those
@@ -304,15 +316,15 @@ impl Frame {
         let sequence = self.unnumber();
         let bytes = self.ops();
         let (scope, mut rest) = bytes.split_at(if sequence.is_some() { Scope::PACKED_BYTES } else { 0 });
-        let writes: Vec<_> =
-            packed::ops(rest).flatten().map(|op| (growth_class(&op), op.packed_len())).collect();
-        let classes = GrowthClasses::new(writes.iter().map(|(need, _)| *need).collect());
+        let writes = Vec::from_iter(packed::ops(rest).flatten());
+        let classes = GrowthClasses::new(&writes);
         let taken = (0..writes.len()).filter(|at| is_taken(&classes, *at)).count();
         if writes.len() != self.entries.len() || taken == 0 || taken == writes.len() {
             return (None, sequence);
         }
         let mut parts = [(); 2].map(|()| (scope.to_vec(), Vec::new()));
-        for ((at, (_, length)), entry) in writes.into_iter().enumerate().zip(self.entries.drain(..)) {
+        for ((at, length), entry) in writes.iter().map(Op::packed_len).enumerate().zip(self.entries.drain(..))
+        {
             let (ops, entries) = &mut parts[usize::from(is_taken(&classes, at))];
             ops.extend_from_slice(rest.split_off(..length).unwrap_or_default());
             entries.push(entry);

@@ -37,6 +37,7 @@ pub use shard::sample::{PartitionSizes, Sample};
 pub use ttl::annotation::Annotation;
 pub(crate) use ttl::inherited::{INHERITED, NOT_STARTED_MS};
 pub use ttl::owner::OwnedQuery;
+pub use ttl::unrenewed::grants_relied_on;
 pub use ttl::{ClientId, Due, Ttl};
 
 use crate::journal::Journal;

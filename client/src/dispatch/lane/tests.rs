@@ -115,6 +115,16 @@ fn a_refused_frame_gives_up_its_renewals_first_and_then_its_locks() {
     assert_eq!(answers.each_mut().map(|answer| answer.try_recv().is_ok()), [false, true, false, true]);
 }
 
+#[test]
+fn the_renewal_of_a_lock_does_not_wait_with_guarded_writes() {
+    let (lane, pipe) = lane_and_pipe(4);
+    let guarded = |kind, key| Op { guard: Some((7, &b"lock"[..])), ..Op::new(kind, key, b"") };
+    let ops_of_frame = [guarded(Kind::Remove, b"a"), guarded(Kind::UpdateLease, b"b")];
+    let _answers = ops_of_frame.map(|op| push(&lane, TIMEOUT, op));
+    let urgent = dequeue(&lane, &pipe).unwrap().take_urgent().0.unwrap();
+    assert_eq!(Vec::from_iter(ops(&urgent.ops()).flatten().map(|op| op.kind)), [Kind::UpdateLease]);
+}
+
 #[tokio::test(start_paused = true)]
 async fn a_frame_that_is_set_aside_holds_up_no_other_and_keeps_its_deadline() {
     let (lane, pipe) = lane_and_pipe(1);

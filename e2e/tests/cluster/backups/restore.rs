@@ -5,7 +5,7 @@ use crate::cluster::http::curl::Curl;
 use anyhow::{Context, Result, ensure};
 use dtkv_client::v1::failure::Reason;
 use dtkv_client::v1::{self, Code};
-use dtkv_client::{Change, EventWatch, ListOptions, LockToken};
+use dtkv_client::{Change, EventWatch, Group, ListOptions, LockToken};
 use dtkv_e2e::checker::promise;
 use dtkv_e2e::checker::wait::{WAIT_TIMEOUT, wait_until};
 use dtkv_e2e::cluster::{Cluster, ClusterOptions};
@@ -73,6 +73,12 @@ async fn heartbeats_leave_out_what_is_inherited(cluster: &Cluster) -> Result<()>
     Ok(())
 }
 
+/// Whether a write with this token is retried until its timeout, because the lock is inherited.
+async fn waits_for_renewal(group: &Group, token: &LockToken) -> bool {
+    let written = group.guarded(token).with_timeout(Duration::from_secs(2)).put("guarded", "v").await;
+    written.is_err_and(|error| error.is_definite() && error.message().contains("[limit: inherited_lock]"))
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn running_clients_go_on_in_a_restored_cluster() -> Result<()> {
     let options = ClusterOptions::new(3, 2).in_plaintext().with("node.awaits_restore", true);
@@ -90,7 +96,7 @@ async fn running_clients_go_on_in_a_restored_cluster() -> Result<()> {
     let service = cluster.builder().client_id(SERVICE).connect(cluster.endpoints()).await?.group(2);
     service.put_temp("service", "up", HOUR).await?;
     let released = service.lock("released")?;
-    released.try_lock(HOUR, Duration::ZERO).await?.context("the lock is free")?;
+    let released_token = released.try_lock(HOUR, Duration::ZERO).await?.context("the lock is free")?;
 
     // Pause the workload: writes after the backup will be lost, which would break its history for the checker.
     let pause = workload.pause().await;
@@ -123,7 +129,11 @@ async fn running_clients_go_on_in_a_restored_cluster() -> Result<()> {
         "{resync:?}"
     );
     while timeout(WAIT_TIMEOUT, state.next()).await??.value() != Some(&"kept".into()) {}
-    let index = group.guarded(&token).put("key", "new").await?.index;
+    for inherited in [&released_token, &token] {
+        promise!(waits_for_renewal(&group, inherited).await, "{inherited:?} guards a write");
+    }
+    let guarded = group.guarded(&token);
+    let index = tokio::try_join!(guarded.put("key", "new"), held.update_lease(HOUR))?.0.index;
     promise!(
         index > lost && matches!(next(&mut events).await?, Change::Event(event) if event.index == index),
         "no event"
@@ -293,7 +303,7 @@ async fn backups_of_format_1_are_restored_and_put_back_and_bad_ones_change_nothi
         let found = nodes.iter().map(|node| (&node.key[..], node.update_index));
         promise!(found.eq(FIRST.map(|(key, index)| (key.as_bytes(), index))), "{nodes:?}");
         promise!(nodes[3].value == Some("hello".into()) && nodes[4].temp, "{nodes:?}");
-        group.guarded(&LockToken::new("job", 6)).put("guarded", "v").await?;
+        promise!(waits_for_renewal(&group, &LockToken::new("job", 6)).await, "the lock has lost its token");
     }
     promise!(cluster.same_digest(2, &[1]).await?.digest == SECOND, "g2 differs");
     shell.fails("dtkv backup restore encrypted/latest --key-file key", 1, "has another g1").await?;

@@ -86,6 +86,12 @@ impl Service {
                 let results = admission::refuse_all(&submission.ops, Code::SessionExpired);
                 reply(Ok(FrameResult { results, ..FrameResult::default() }), None);
             }
+            Ok(Admitted { checked, group, .. })
+                if submission.access == Access::Write
+                    && let Err(failure) = group.check_inherited_tokens(proceeding(&submission, &checked)) =>
+            {
+                reply(Err(failure), None);
+            }
             Ok(Admitted { checked, group, note, permit, mut reservation, forbidden }) => {
                 let until_queued = reservation.take_if(|reservation| reservation.ends_when_queued());
                 let is_audited =
@@ -171,10 +177,7 @@ impl Service {
         if submission.access == Access::Read {
             return Ok((self.0.budget.take(group.id(), bytes)?, None));
         }
-        let proceeding = match checked {
-            Checked::All => &submission.ops,
-            Checked::Partly(partly) => &partly.ops,
-        };
+        let proceeding = proceeding(submission, checked);
         self.0.store.check_format(proceeding).map_err(|failure| group.refuse_write(failure))?;
         // Neither a keep-alive that becomes a read nor a frame from before a split adds to the deduplication cache.
         let becomes_read = !submission.follows_write && EmptyKeepAlive::find(group, proceeding).is_some();
@@ -231,6 +234,14 @@ pub(crate) fn unknown_consistency(number: i32) -> Failure {
         "unknown consistency {number}; this node supports 0 (linearizable) to 2 (stale)"
     ))
     .in_field("consistency")
+}
+
+/// The operations that have passed the checks.
+fn proceeding<'a>(submission: &'a Submission, checked: &'a Checked) -> &'a Bytes {
+    match checked {
+        Checked::All => &submission.ops,
+        Checked::Partly(partly) => &partly.ops,
+    }
 }
 
 /// Whether the sequence belongs to a destroyed group, or its client is done with it. The outcome is then unknown.

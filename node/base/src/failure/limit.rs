@@ -64,6 +64,8 @@ limits! {
     DiskHeadroom = "disk_headroom",
     /// The bytes that wait for the disk.
     DiskQueue = "disk_queue",
+    /// The fencing token is from before a restore or a revival, and its holder has not renewed the lock since.
+    InheritedLock = "inherited_lock",
     /// A follower has no disk space for the entries of its leader.
     FollowerDisk = "follower_disk",
     /// A follower has no memory for the entries of its leader.

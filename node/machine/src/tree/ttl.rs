@@ -4,6 +4,7 @@
 pub(super) mod annotation;
 pub(super) mod inherited;
 pub(super) mod owner;
+pub(super) mod unrenewed;
 
 use super::layout::slab::Slot;
 use super::layout::walk::Walk;

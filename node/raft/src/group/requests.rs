@@ -2,6 +2,7 @@
 
 pub(super) mod cost;
 pub mod fair_share;
+mod fencing;
 mod pipelining;
 pub mod propose;
 pub mod read;

@@ -4,6 +4,8 @@ use crate::machine::{Inheritance, Machine};
 use crate::tree::ApplyContext;
 use crate::tree::tests::{Fixture, ME, OTHER, by, expiry, op, with_ttl};
 use dtkv_contract::packed::lock::entry_key;
+use dtkv_contract::packed::scope::Scope;
+use dtkv_contract::packed::txn::{Compare, Relation, Target, Txn};
 use dtkv_contract::packed::{Kind, Op};
 use dtkv_contract::v1::Code;
 use dtkv_node_base::disk_format::{FORMAT_INHERITED_TTLS, FORMAT_VERSION};
@@ -106,6 +108,44 @@ fn what_its_owner_has_named_counts_again() {
     assert_eq!((keep_alive(&mut f, true), f.tree.lock_token(b"held")), (1, token));
     f.apply(&by(ME, with_ttl(HOLD_MS, op(Kind::UpdateTtl, "temp", ""))));
     assert_eq!(keep_alive(&mut f, true), 2);
+}
+
+/// Whether a leader would hold back a frame of this client with these operations.
+fn waits(f: &Fixture, client_id: [u8; 16], ops: &[Op<'_>]) -> bool {
+    let mut frame = Vec::new();
+    let operations = ops.len() as u16;
+    Scope { client_id, sequence: 1, acknowledged_below: 0, operations, is_retry: false }.pack(&mut frame);
+    ops.iter().for_each(|op| op.pack(&mut frame));
+    f.tree.unrenewed_lock(&frame).is_some()
+}
+
+#[test]
+fn an_inherited_token_passes_only_for_its_lock_until_the_holder_has_renewed_it() {
+    let mut f = restored(FORMAT_VERSION);
+    let token = f.tree.lock_token(b"held");
+    let guarded = |op| Op { guard: Some((token, &b"held"[..])), ..op };
+    let put = guarded(op(Kind::Put, "key", "v"));
+    let renewal = guarded(with_ttl(HOLD_MS, op(Kind::UpdateLease, "held", "")));
+    let operand = token.to_le_bytes();
+    let compare =
+        Compare { target: Target::LockToken, relation: Relation::Equal, key: b"held", operand: &operand };
+    let mut txn = Vec::new();
+    Txn { compares: vec![compare], then_ops: b"", else_ops: b"" }.pack(&mut txn);
+    let relying = [put, guarded(op(Kind::Unlock, "queue", "")), Op::new(Kind::Txn, b"", &txn)];
+
+    start(&mut f);
+    keep_alive(&mut f, false);
+    f.apply_all(&[by(OTHER, renewal)]);
+    assert!(relying.iter().all(|op| waits(&f, ME, &[*op])));
+    let outdated = Op { guard: Some((token + 1, b"held")), ..put };
+    for passing in [renewal, guarded(op(Kind::Unlock, "held", "")), outdated] {
+        assert!(!waits(&f, ME, &[passing]), "{passing:?}");
+    }
+    assert_eq!([ME, OTHER].map(|client| waits(&f, client, &[put, renewal])), [false, true]);
+    assert!(waits(&f, ME, &[put, Op { guard: outdated.guard, ..renewal }]));
+
+    f.apply_all(&[by(ME, renewal)]);
+    assert!(!waits(&f, OTHER, &relying));
 }
 
 #[test]

@@ -31,7 +31,7 @@ impl Tree {
         token != 0 && self.lock_token(lock) == token || planted::has(Mistake::FencingIgnored)
     }
 
-    fn holder(&self, lock: Slot) -> Option<Slot> {
+    pub(in crate::tree) fn holder(&self, lock: Slot) -> Option<Slot> {
         let from = (lock, 0, Slot(0));
         self.ttls.queues.range(from..).next().filter(|(of, _, _)| *of == lock).map(|(_, _, slot)| *slot)
     }

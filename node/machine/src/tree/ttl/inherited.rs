@@ -10,6 +10,8 @@
 //! | try-lock of the holder | is a new grant, because the holder may have had a higher token since |
 //! | grant to a waiter | stays inherited |
 //! | expire | starts a TTL that has not started |
+//!
+//! The fencing token of an inherited lock guards no write; see `unrenewed`.
 
 use super::{Due, Ttl};
 use crate::tree::layout::slab::Slot;
