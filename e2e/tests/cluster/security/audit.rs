@@ -119,7 +119,9 @@ async fn each_line_has_the_kind_and_the_outcome_of_its_own_operation() -> Result
     let operator = cluster.client().group(1);
     operator.put("plain", "v").await?;
     operator.remove_with("secret", RemoveOptions { recursive: true, expect_index: None }).await?;
+    operator.remove_with("plain", RemoveOptions { recursive: true, expect_index: None }).await?;
     cluster.set_rules("mode = 'off'").await?;
+    operator.txn().then(TxnOp::put("open", "v")).then(TxnOp::remove("open").recursive()).commit().await?;
     cluster.node_mut(1).terminate(WAIT_TIMEOUT).await?;
 
     let text = std::fs::read_to_string(file.path())?;
@@ -140,6 +142,8 @@ async fn each_line_has_the_kind_and_the_outcome_of_its_own_operation() -> Result
         "lock secret.lock ok SUCCESS",
         &format!("drop_owner {owner} ok SUCCESS"),
         "remove_recursive secret ok SUCCESS",
+        "remove_recursive plain ok SUCCESS",
+        "remove_recursive open ok SUCCESS",
     ];
     let expected = [&["mkdir secret ok SUCCESS"], &by_each_client[..], &by_each_client, &last].concat();
     ensure!(

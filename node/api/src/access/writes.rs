@@ -52,12 +52,13 @@ impl Outcome {
 }
 
 impl<E: Effects> Writes<E> {
-    /// Pass `None` to record nothing: for a request that only reads, or that another node audits.
+    /// Pass `None` to record nothing: for a request that only reads, or that another node audits. Without rules, only
+    /// recursive removes and changes of the catalog are recorded.
     pub fn new(auth: Option<&AuthContext>, group: u32, request: impl FnOnce() -> E) -> Writes<E> {
-        Writes(
-            auth.filter(|auth| auth.mode != Mode::Off || auth.is_catalog(group))
-                .map(|auth| Box::new((auth.clone(), auth.realm(group), request()))),
-        )
+        let Some(auth) = auth else { return Writes(None) };
+        let request = request();
+        let is_audited = auth.mode != Mode::Off || auth.is_catalog(group) || has_recursive_remove(&request);
+        Writes(is_audited.then(|| Box::new((auth.clone(), auth.realm(group), request))))
     }
 
     /// Records the writes, unless the request has definitely failed.
@@ -80,6 +81,12 @@ impl<E: Effects> Writes<E> {
             auth.control.entrance.audit.summarize(sum);
         }
     }
+}
+
+fn has_recursive_remove(request: &impl Effects) -> bool {
+    let mut is_found = false;
+    request.effects(None, &mut |op: &Op<'_>, _, _| is_found |= op.is_recursive_remove());
+    is_found
 }
 
 impl<E: Effects> Drop for Writes<E> {
@@ -116,24 +123,36 @@ struct Lines<'p> {
 impl Lines<'_> {
     #[inline]
     fn add(&mut self, op: &Op<'_>, code: Option<Code>, count: u32) {
+        let write_single = || {
+            let line = || Line { key: Some(shortened(op.key)), ..self.single(op, code) };
+            self.auth.control.entrance.audit.single_write(line);
+        };
         match op.kind {
             Kind::Get => return,
-            Kind::KeepAlive | Kind::DropOwner => return self.add_owner(op, code, count),
+            Kind::KeepAlive | Kind::DropOwner
+                if self.auth.mode != Mode::Off || self.realm == Realm::Catalog =>
+            {
+                return self.add_owner(op, code, count);
+            }
             _ if self.realm == Realm::Catalog => {
                 let line = Line { verb: "operate", key: Some(shortened(op.key)), ..self.single(op, code) };
                 return self.auth.control.entrance.audit.write(line);
             }
+            _ if op.is_recursive_remove() => write_single(),
             _ => {}
+        }
+        if self.auth.mode == Mode::Off {
+            return;
         }
         let grantee = &self.auth.grantee;
         let outcome = Outcome::of(op, code);
         // Without a rule, the write has been logged as a refusal.
         let Some(grant) = grantee.grants.find(Verb::Write, &self.realm, op.key) else { return };
-        let is_far_reaching = || op.is_recursive_remove() || grantee.grants.may_operate();
         let is_audited_for_others = |other: &Arc<Grant>| other.is_touched(&self.realm, op.key);
-        if grant.audits_each || is_far_reaching() && self.policy.audited.iter().any(is_audited_for_others) {
-            let line = || Line { key: Some(shortened(op.key)), ..self.single(op, code) };
-            self.auth.control.entrance.audit.single_write(line);
+        let is_single = grant.audits_each
+            || grantee.grants.may_operate() && self.policy.audited.iter().any(is_audited_for_others);
+        if is_single && !op.is_recursive_remove() {
+            write_single();
         }
         match self.sums.iter_mut().find(|sum| Arc::ptr_eq(sum.0, grant) && sum.1 == outcome) {
             Some((.., sum)) => *sum += 1,
