@@ -74,6 +74,14 @@ pub const FORMAT_DEEP_SHEDDING: u32 = 10;
 /// Since this format, the machine's record has the expiry delays that entries have named. Earlier releases cannot load it.
 pub const FORMAT_STORED_DELAYS: u32 = 10;
 
+/// Since this format, a journal can refuse the recursive removes that it cannot hold, and a new one does. Earlier releases
+/// would apply them, and cannot load its head.
+pub const FORMAT_UNRECOVERABLE_REMOVES: u32 = dtkv_contract::history::UNRECOVERABLE_DATA_FORMAT;
+
+/// Since this format, an entry says if no other node has confirmed its time. Earlier releases would store the entry
+/// without that, and record other periods.
+pub const FORMAT_UNCONFIRMED_TIMES: u32 = 11;
+
 /// The format that entries and snapshots name if their node writes `format`; 0 for the formats before that field
 /// existed.
 #[inline]

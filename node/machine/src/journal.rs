@@ -65,9 +65,10 @@ pub struct Journal {
     added_bytes: u64,
     /// This shard's share of the size limit, during the current entry.
     share_bytes: u64,
-    /// The term and the group clock of the current entry.
+    /// The term and the group clock of the current entry, and whether its time lacks a confirmation.
     term: u64,
     clock_ms: u64,
+    is_time_unconfirmed: bool,
     /// The number that the next block had when the current entry began.
     first_new_block: u64,
     /// The bytes of previous values that the current operation may still record.
@@ -193,6 +194,16 @@ impl Journal {
         self.term = term;
     }
 
+    /// Sets whether no other node has confirmed the time of the next entry.
+    #[inline]
+    pub(crate) fn set_time_unconfirmed(&mut self, is_unconfirmed: bool) {
+        self.is_time_unconfirmed = is_unconfirmed;
+    }
+
+    pub(crate) fn is_time_unconfirmed(&self) -> bool {
+        self.is_time_unconfirmed
+    }
+
     /// Whether the rules of format 10 apply. They stay in force if a later leader still writes format 9.
     fn has_periods(&self) -> bool {
         !self.head.periods.is_empty()
@@ -205,7 +216,7 @@ impl Journal {
     /// Begins an entry of a shard with this level. `previous_clock_ms` is the group clock of the entry before it.
     pub(crate) fn begin_entry(&mut self, index: u64, now: Clocks, previous_clock_ms: u64, level: u32) {
         if self.needs_first_period(now.format) {
-            periods::begin(&mut self.head, index, now, previous_clock_ms);
+            periods::begin(&mut self.head, index, now, previous_clock_ms, self.term);
         }
         let time_ms = if self.has_periods() {
             periods::observe(&mut self.head, index, now, self.term)
@@ -274,7 +285,7 @@ impl Journal {
         self.head.lapses.retain(|lapse| lapse.to.is_none_or(|end| end.index > horizon.index));
     }
 
-    /// Whether an entry now would drop a block, end a lapse, or record a clock that must not be lost. If so, the leader
+    /// Whether an entry now would drop a block, end a lapse, or record or confirm a clock. If so, the leader
     /// of an idle shard must propose one. `previous_clock_ms` is the group clock of the last entry.
     pub(crate) fn needs_entry(&self, now: Clocks, previous_clock_ms: u64, level: u32) -> bool {
         let is_lapse_open = self.head.lapses.last().is_some_and(|lapse| lapse.to.is_none());
@@ -284,6 +295,7 @@ impl Journal {
         is_lapse_open
             || self.needs_first_period(now.format)
             || periods::has_jumped(&self.head, now)
+            || periods::is_unconfirmed(&self.head) && !now.is_unconfirmed
             || is_tick_due && self.has_periods() && !self.blocks.is_empty()
             || self.bytes > self.share_at(level)
             || self.blocks.values().next().is_some_and(is_outdated)

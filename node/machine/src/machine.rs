@@ -215,6 +215,12 @@ impl Machine {
         self.tree.journal.set_term(term);
     }
 
+    /// Sets whether no other node has confirmed the time of the next entry.
+    #[inline]
+    pub fn set_time_unconfirmed(&mut self, is_unconfirmed: bool) {
+        self.tree.journal.set_time_unconfirmed(is_unconfirmed);
+    }
+
     /// Keeps the expiry delays that an entry names, for a replica that gets this entry only as part of a checkpoint or a
     /// snapshot. An entry names all delays of its leader, so they replace the earlier ones.
     #[inline]

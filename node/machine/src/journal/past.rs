@@ -37,6 +37,8 @@ pub enum Unreadable {
     /// Because of a wrong clock, it is unknown which writes after the first index, up to the second, came before the
     /// time.
     Misdated([u64; 2]),
+    /// Like [`Unreadable::Misdated`], but the clock may have been right: no other node has confirmed it.
+    Unconfirmed([u64; 2]),
     /// The journal lacks a value or the contents of a directory. The text says why.
     Gap(String),
 }

@@ -3,6 +3,9 @@
 //! Their difference is the *skew*. With correct clocks the skew is constant, except that it rises when the group clock
 //! loses time in a restart or an outage. Each jump of the skew begins a [`Period`]. Changes keep the times that their
 //! leaders gave them, and `timeline` decides from the periods which times can be trusted.
+//!
+//! Across a change of the term, the skew proves nothing: a clock that is behind hides as much of an outage. So a period
+//! also records whether another node has confirmed its clock, and a confirmation counts only within its term.
 
 use dtkv_node_base::peer_v1::period::Kind;
 use dtkv_node_base::peer_v1::{JournalHead, Period, Point};
@@ -22,6 +25,8 @@ pub struct Clocks {
     pub clock_ms: u64,
     /// The data format whose rules apply to the entry.
     pub format: u32,
+    /// Whether the wall clock should have been confirmed by other nodes, but was not.
+    pub is_unconfirmed: bool,
 }
 
 impl Clocks {
@@ -45,7 +50,23 @@ pub(super) fn clock_of(period: &Period) -> i64 {
 }
 
 pub(super) fn new_period(kind: Kind, first: Point, skew_ms: i64) -> Period {
-    Period { kind: kind.into(), first: Some(first), skew_min_ms: skew_ms, skew_max_ms: skew_ms }
+    Period {
+        kind: kind.into(),
+        first: Some(first),
+        skew_min_ms: skew_ms,
+        skew_max_ms: skew_ms,
+        is_unconfirmed: false,
+    }
+}
+
+fn period_from(kind: Kind, index: u64, now: Clocks) -> Period {
+    let period = new_period(kind, Point { index, time_ms: now.time_ms }, now.skew_ms());
+    Period { is_unconfirmed: now.is_unconfirmed, ..period }
+}
+
+/// Whether no other node has confirmed the clock of the last period.
+pub(super) fn is_unconfirmed(head: &JournalHead) -> bool {
+    head.periods.last().is_some_and(|period| period.is_unconfirmed)
 }
 
 /// The position of the period that has the entry with this index.
@@ -55,14 +76,15 @@ fn position_of(periods: &[Period], index: u64) -> usize {
 
 /// Begins the first period with the entry at `index`. Changes that were recorded in format 9 get an unmeasured period
 /// before it.
-pub(super) fn begin(head: &mut JournalHead, index: u64, now: Clocks, previous_clock_ms: u64) {
+pub(super) fn begin(head: &mut JournalHead, index: u64, now: Clocks, previous_clock_ms: u64, term: u64) {
     let horizon = head.horizon.unwrap_or_default();
     let latest = head.latest.unwrap_or_default();
     if horizon.index < index {
         let skew_ms = signed(latest.time_ms) - signed(previous_clock_ms);
         head.periods.push(new_period(Kind::Unmeasured, horizon, skew_ms));
     }
-    head.periods.push(new_period(Kind::Resumed, Point { index, time_ms: now.time_ms }, now.skew_ms()));
+    head.periods.push(period_from(Kind::Resumed, index, now));
+    head.term = term;
 }
 
 /// Whether an entry with these clocks would begin another period.
@@ -75,14 +97,15 @@ pub(super) fn has_jumped(head: &JournalHead, now: Clocks) -> bool {
 /// Records the clocks of an entry, and returns the time of its changes.
 pub(super) fn observe(head: &mut JournalHead, index: u64, now: Clocks, term: u64) -> u64 {
     let is_same_term = std::mem::replace(&mut head.term, term) == term;
-    if has_jumped(head, now) {
+    if has_jumped(head, now) || !is_same_term && (now.is_unconfirmed || is_unconfirmed(head)) {
         let kind = if is_same_term { Kind::Stepped } else { Kind::Resumed };
-        head.periods.push(new_period(kind, Point { index, time_ms: now.time_ms }, now.skew_ms()));
+        head.periods.push(period_from(kind, index, now));
         limit_count(&mut head.periods, head.horizon.unwrap_or_default());
     }
     let Some(period) = head.periods.last_mut().filter(|period| first_of(period).index < index) else {
         return now.time_ms;
     };
+    period.is_unconfirmed &= now.is_unconfirmed;
     period.skew_min_ms = period.skew_min_ms.min(now.skew_ms());
     period.skew_max_ms = period.skew_max_ms.max(now.skew_ms());
     now.time_ms.max(head.latest.unwrap_or_default().time_ms)
@@ -116,6 +139,7 @@ fn shortest_restart(periods: &[Period]) -> Option<usize> {
         let [before, after] = [&periods[later - 1], &periods[*later]];
         matches!(before.kind(), Kind::Resumed | Kind::Stepped)
             && after.kind() == Kind::Resumed
+            && !(before.is_unconfirmed || after.is_unconfirmed)
             && before.skew_max_ms <= after.skew_min_ms
     };
     let merged_range = |later: &usize| periods[*later].skew_max_ms - periods[later - 1].skew_min_ms;

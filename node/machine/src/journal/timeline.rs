@@ -9,9 +9,12 @@
 //! A rise alone looks like a restart. Only within a term is it a step of the clock, and the times that it skips are unusable.
 //! Soon after a restart or the start of the history, steps may correct a clock that was behind. Their sum counts.
 //!
+//! The clock of a period that no other node has confirmed may be wrong without any trace in the skew. Its true skew lies
+//! between those of the confirmed periods around it.
+//!
 //! None of this is stored, so each verdict is revised when the clock is corrected.
 
-use super::periods::{SKEW_RANGE_MS, clock_of, first_of, new_period, signed};
+use super::periods::{SKEW_RANGE_MS, clock_of, first_of, is_unconfirmed, new_period, signed};
 use dtkv_contract::history::CLOCK_TOLERANCE_MS;
 use dtkv_node_base::peer_v1::period::Kind;
 use dtkv_node_base::peer_v1::{JournalHead, Period, Point};
@@ -56,6 +59,7 @@ enum Verdict {
 pub(super) struct Span {
     pub indexes: Range<u64>,
     pub kind: Kind,
+    pub is_unconfirmed: bool,
     /// Upper bounds for how far a recorded time is ahead of the true time, and (below) behind it.
     pub ahead_ms: i64,
     pub behind_ms: i64,
@@ -71,10 +75,11 @@ pub(super) struct Span {
 }
 
 impl Span {
-    fn exact(indexes: Range<u64>, kind: Kind) -> Span {
+    fn exact(period: &Period) -> Span {
         Span {
-            indexes,
-            kind,
+            indexes: first_of(period).index..u64::MAX,
+            kind: period.kind(),
+            is_unconfirmed: period.is_unconfirmed,
             ahead_ms: 0,
             behind_ms: 0,
             floor_ms: -UNBOUNDED_MS,
@@ -120,7 +125,11 @@ impl Timeline {
         let latest = head.latest.unwrap_or_default();
         if let Some(skew_ms) = periods.last().and_then(|last| skew_after_jump(last, latest, present)) {
             let first = Point { index: latest.index + 1, time_ms: present.time_ms };
-            periods.push(new_period(Kind::Resumed, first, skew_ms));
+            // Only the log confirms a clock.
+            periods.push(Period {
+                is_unconfirmed: is_unconfirmed(head),
+                ..new_period(Kind::Resumed, first, skew_ms)
+            });
         }
         Timeline::new(&periods, present.is_disputed)
     }
@@ -137,8 +146,7 @@ impl Timeline {
         }
         for (position, period) in periods.iter().enumerate().filter(|(_, period)| !is_measured(period)) {
             let earlier = measured.partition_point(|other| first_of(other).index < first_of(period).index);
-            let trusted = (0..earlier).rfind(|at| verdicts[*at] == Verdict::Trusted);
-            spans.insert(position, unmeasured_span(period, trusted.map(|at| &measured[at])));
+            spans.insert(position, unmeasured_span(period, reference_before(measured, &verdicts, earlier)));
         }
         bound_by_later(periods, &mut spans);
         Timeline { spans }
@@ -277,7 +285,7 @@ fn find_other_falls(periods: &[Period], verdicts: &mut [Verdict]) {
 }
 
 fn unmeasured_span(period: &Period, trusted_before: Option<&Period>) -> Span {
-    let span = Span::exact(first_of(period).index..u64::MAX, period.kind());
+    let span = Span::exact(period);
     match period.kind() {
         // All changes of the period are shown at the start of the next one.
         Kind::Unsorted => Span {
@@ -291,15 +299,17 @@ fn unmeasured_span(period: &Period, trusted_before: Option<&Period>) -> Span {
     }
 }
 
-/// Computes the error bounds of a measured period. If it is not trusted, its true skew lies between those of the
-/// trusted periods around it. The bounds also include the recorded times, in case the verdict is wrong.
+/// Computes the error bounds of a measured period. If it is not trusted or not confirmed, its true skew lies between those
+/// of the periods around it that are. The bounds also include the recorded times, in case the verdict is wrong.
 fn measured_span(periods: &[Period], verdicts: &[Verdict], at: usize) -> Span {
     let own = &periods[at];
-    let is_trusted = |other: &usize| verdicts[*other] == Verdict::Trusted;
-    let mut span = Span::exact(first_of(own).index..u64::MAX, own.kind());
-    let before = (0..at).rfind(is_trusted);
-    let after = (at..periods.len()).find(is_trusted).unwrap_or(at);
-    if after == at {
+    let mut span = Span::exact(own);
+    let before = reference_before(periods, verdicts, at);
+    // Only the fall to a later period makes a confirmed one suspect, so that one bounds it even if it is unconfirmed.
+    let after = (at..periods.len()).find(|other| {
+        verdicts[*other] == Verdict::Trusted && !(own.is_unconfirmed && periods[*other].is_unconfirmed)
+    });
+    if after == Some(at) {
         if let Some(step_ms) = lasting_step_at(periods, verdicts, at) {
             let first_ms = signed(first_of(own).time_ms);
             span.skipped = first_ms - step_ms..first_ms;
@@ -307,18 +317,29 @@ fn measured_span(periods: &[Period], verdicts: &[Verdict], at: usize) -> Span {
         span.behind_ms = corrected_after_restart(periods, verdicts, at);
         return span;
     }
+    let later_skew_ms = periods[after.unwrap_or(at)].skew_min_ms;
     let lowest_skew_ms = match before {
-        _ if has_lost_no_time(periods, at, after) => periods[after].skew_min_ms,
-        Some(before) => periods[before].skew_min_ms.min(periods[after].skew_min_ms),
+        _ if after.is_some_and(|after| has_lost_no_time(periods, at, after)) => later_skew_ms,
+        Some(before) => before.skew_min_ms.min(later_skew_ms),
         None => -UNBOUNDED_MS,
     };
+    let highest_skew_ms = after.map_or(UNBOUNDED_MS, |after| {
+        periods[after].skew_max_ms + corrected_after_restart(periods, verdicts, after)
+    });
     span.floor_ms = clock_of(own) + lowest_skew_ms;
     span.ahead_ms = (own.skew_max_ms - lowest_skew_ms).max(0);
-    span.behind_ms = (periods[after].skew_max_ms - own.skew_min_ms).max(0);
+    span.behind_ms = (highest_skew_ms - own.skew_min_ms).max(0);
     if verdicts[at] == Verdict::Wrong {
-        span.error_ms = own.skew_min_ms - periods[after].skew_min_ms;
+        span.error_ms = own.skew_min_ms - later_skew_ms;
     }
     span
+}
+
+/// The last period before this position that is trusted and confirmed. No later true skew is below its own.
+fn reference_before<'a>(periods: &'a [Period], verdicts: &[Verdict], at: usize) -> Option<&'a Period> {
+    let earlier = periods[..at].iter().zip(verdicts).rev();
+    let mut trusted = earlier.filter(|(_, verdict)| **verdict == Verdict::Trusted).map(|(period, _)| period);
+    trusted.find(|period| !period.is_unconfirmed)
 }
 
 /// The step forward with which a period begins, unless it starts or ends a wrong period.

@@ -6,7 +6,7 @@
 
 use dtkv_contract::history::CLOCK_TOLERANCE_MS;
 use dtkv_node_base::clock;
-use std::sync::atomic::Ordering::Relaxed;
+use std::sync::atomic::Ordering::{Acquire, Relaxed, Release};
 use std::sync::atomic::{AtomicBool, AtomicI64};
 use std::time::Instant;
 
@@ -37,6 +37,7 @@ pub struct ClusterTime {
     /// When the bounds were last updated, in ms since `origin`.
     updated_ms: AtomicI64,
     is_disputed: AtomicBool,
+    has_measurements: AtomicBool,
 }
 
 impl Default for ClusterTime {
@@ -47,6 +48,7 @@ impl Default for ClusterTime {
             latest_ms: AtomicI64::new(i64::MAX),
             updated_ms: AtomicI64::new(0),
             is_disputed: AtomicBool::new(false),
+            has_measurements: AtomicBool::new(false),
         }
     }
 }
@@ -61,6 +63,11 @@ impl ClusterTime {
     /// Whether at least half of the measured clocks differ from the agreed time, so that it may be wrong.
     pub fn is_disputed(&self) -> bool {
         self.is_disputed.load(Relaxed)
+    }
+
+    /// Whether the clock of a peer was measured recently. If not, the agreed time is this node's own, unchecked.
+    pub fn has_measurements(&self) -> bool {
+        self.has_measurements.load(Acquire)
     }
 
     /// Recomputes the bounds from the recent measurements, one for each peer.
@@ -89,6 +96,8 @@ impl ClusterTime {
         };
         let agreeing = peers.iter().map(range_of).chain([(own_ms, own_ms)]).filter(agrees).count();
         self.is_disputed.store(agreeing < majority, Relaxed);
+        // Stored last, so that a reader of the first measurement also sees its verdict.
+        self.has_measurements.store(!peers.is_empty(), Release);
     }
 
     #[inline]
@@ -144,5 +153,16 @@ mod tests {
         assert_eq!([outcome(HOUR, &[]), outcome(HOUR, &[0])], [(HOUR, false), (HOUR, true)]);
         assert_eq!([outcome(0, &[HOUR, HOUR, 0]), outcome(0, &[HOUR, -HOUR])], [(0, true); 2]);
         assert_eq!(outcome(200, &[0, 0]), (200, false));
+    }
+
+    #[test]
+    fn a_clock_is_unchecked_while_no_peer_is_measured() {
+        let time = ClusterTime::default();
+        let peer = PeerClock { wall_ms: TRUE_MS, asked_at: time.origin, answered_at: time.origin };
+        assert!(!time.has_measurements());
+        for peers in [&[peer][..], &[]] {
+            time.update_at(peers, TRUE_MS, time.origin);
+            assert_eq!(time.has_measurements(), !peers.is_empty());
+        }
     }
 }

@@ -73,9 +73,12 @@ pub(super) async fn run(shared: Arc<Shared>, task: Task) {
         if tick.is_multiple_of(PINGS_PER_ACCESS_REPORT) {
             report_access(&shared);
         }
-        if tick.is_multiple_of(PINGS_PER_CLOCK_MEASUREMENT) {
-            shared.peers().into_iter().for_each(|peer| clock_offset::measure(&shared, peer));
-        }
+        // The times of a leader's entries are unconfirmed until its first measurement, so that one is due at once.
+        let is_due = |peer: &Arc<Peer>| {
+            tick.is_multiple_of(PINGS_PER_CLOCK_MEASUREMENT)
+                || peer.recent_clock(shared.options.ping_interval).is_none()
+        };
+        shared.peers().into_iter().filter(is_due).for_each(|peer| clock_offset::measure(&shared, peer));
         clock_offset::update_cluster_time(&shared);
         refresh_lookups(&shared, tick.is_multiple_of(PINGS_PER_LOOKUP));
         task.succeeded();

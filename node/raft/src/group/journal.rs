@@ -38,6 +38,7 @@ impl Group {
             time_ms: self.0.transport.cluster_time().now_ms(),
             clock_ms: self.0.replica.clock_ms(),
             format: self.0.replica.entry_format(),
+            is_unconfirmed: self.0.proposals.is_time_unconfirmed(),
         }
     }
 

@@ -27,6 +27,8 @@ const ERASED: &str = "a forgotten value never comes back";
 const KEPT: &str = "the history keeps what its limits allow";
 const WHOLE: &str = "a reader sees all of a write, or nothing";
 pub(super) const REFUSALS: &str = "the history refuses only for a cause that holds";
+/// A part of the refusal of a moment around which a leader had not measured or convinced the other clocks.
+const UNCONFIRMED: &str = "no other node has confirmed";
 
 /// A moment, and an index at which the diary had the same state.
 type Known = (Moment, u64);
@@ -292,9 +294,17 @@ impl<'a> Reader<'a> {
         }
     }
 
-    /// Checks a refusal that no gap explains: the history must have been off, or must begin after one of the moments.
-    /// The horizon never moves back, so it can be read afterwards.
+    /// Checks a refusal that no gap explains: the history must have been off or begin after one of the moments, or a
+    /// fault must have kept a leader from confirming its clock. The horizon never moves back, so it can be read afterwards.
     async fn check_refusal(&self, key: &str, moments: &[Moment], refusal: &Error) -> Option<()> {
+        if refusal.to_string().contains(UNCONFIRMED) {
+            let calm_from =
+                UNIX_EPOCH + time::ms(WALL_CLOCK_MS + self.program.records.disturbed.get().calm_from());
+            let is_disturbed =
+                moments.iter().any(|moment| matches!(moment, Moment::Time(at) if *at < calm_from));
+            require!(is_disturbed, REFUSALS, "{key} at {moments:?}: {refusal}");
+            return Some(());
+        }
         let page = match self.group.history(key, HistoryOptions::default().keys_only(true).limit(1)).await {
             Err(error) if error.reason() == Reason::NoHistory => ListChangesResponse::default(),
             page => self.program.answered("a read of the horizon", page).ok()?,

@@ -69,20 +69,22 @@ pub(super) fn explain(group: &Group, unreadable: &Unreadable) -> Failure {
             shown(from.unwrap_or_default()),
             to.map_or_else(|| "now".to_owned(), shown)
         ),
-        Unreadable::Misdated([before, after]) => {
-            let near = if before == after {
-                format!("index {before}")
-            } else {
-                format!("indexes {before} to {after}")
-            };
-            format!(
-                "a clock was wrong or has jumped around that time, so the state of {name} then is uncertain, near {near}; \
-                 use an index that dtkv history shows, or another time"
-            )
+        Unreadable::Misdated(near) => uncertain("a clock was wrong or has jumped", name, *near),
+        Unreadable::Unconfirmed(near) => {
+            uncertain("no other node has confirmed the leader's clock", name, *near)
         }
         Unreadable::Gap(what) => format!("{what}; choose a later moment, or other keys"),
     };
     Failure::new(Reason::NoHistory, message)
+}
+
+fn uncertain(cause: &str, keyspace: &str, [before, after]: [u64; 2]) -> String {
+    let near =
+        if before == after { format!("index {before}") } else { format!("indexes {before} to {after}") };
+    format!(
+        "{cause} around that time, so the state of {keyspace} then is uncertain, near {near}; use an index that dtkv history \
+         shows, or another time"
+    )
 }
 
 fn shown(Point { index, time_ms }: Point) -> String {

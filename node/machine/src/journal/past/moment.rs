@@ -59,6 +59,8 @@ impl Past {
         let is_skipped = spans().any(|span| span.skipped.contains(&time_ms));
         if surely == possibly && is_horizon_passed && !is_skipped {
             Ok(surely)
+        } else if timeline.span_of(possibly).is_unconfirmed {
+            Err(Unreadable::Unconfirmed([surely, possibly]))
         } else {
             Err(Unreadable::Misdated([surely, possibly]))
         }

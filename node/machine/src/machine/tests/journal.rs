@@ -31,7 +31,8 @@ fn apply(machine: &mut Machine, index: u64, ops: &[u8]) -> EntryResult {
 }
 
 fn needs_entry(machine: &Machine, now_ms: u64) -> bool {
-    machine.tree.journal_needs_entry(Clocks { time_ms: now_ms, clock_ms: now_ms, format: at(0).format })
+    let clocks = Clocks { time_ms: now_ms, clock_ms: now_ms, format: at(0).format, is_unconfirmed: false };
+    machine.tree.journal_needs_entry(clocks)
 }
 
 fn take_step(machine: &mut Machine, at: ApplyContext, step: Option<JournalAction>) {

@@ -31,7 +31,8 @@ impl Tree {
     /// To be called before the group clock advances to that of the entry.
     pub(in crate::tree) fn begin_journal_entry(&mut self, at: ApplyContext) {
         let clock_ms = at.clock_ms.max(self.counters.clock_ms);
-        let now = Clocks { time_ms: at.time_ms, clock_ms, format: at.format };
+        let is_unconfirmed = self.journal.is_time_unconfirmed();
+        let now = Clocks { time_ms: at.time_ms, clock_ms, format: at.format, is_unconfirmed };
         self.journal.begin_entry(at.index, now, self.counters.clock_ms, self.journal_level());
     }
 

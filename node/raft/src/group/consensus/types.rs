@@ -28,6 +28,8 @@ pub type SnapshotMeta = openraft::type_config::alias::SnapshotMetaOf<TypeConfig>
 pub struct Commands {
     /// Wall clock of the leader when it accepted the operations, ms since the Unix epoch.
     pub time_ms: u64,
+    /// Whether other nodes should have confirmed that time, but have not.
+    pub is_time_unconfirmed: bool,
     /// Group clock when the leader accepted the operations, in ms.
     pub clock_ms: u64,
     /// Number of operations.
@@ -192,6 +194,7 @@ pub fn entry_to_pb(entry: &Entry) -> pb::Entry {
         EntryPayload::Blank => pb::entry::Payload::Blank(true),
         EntryPayload::Normal(commands) => pb::entry::Payload::Commands(pb::Commands {
             time_ms: commands.time_ms,
+            is_time_unconfirmed: commands.is_time_unconfirmed,
             clock_ms: commands.clock_ms,
             count: commands.count,
             ops: commands.ops.clone(),
@@ -232,6 +235,7 @@ pub fn entry_from_pb(entry: pb::Entry) -> Result<Entry, std::io::Error> {
         pb::entry::Payload::Blank(_) => EntryPayload::Blank,
         pb::entry::Payload::Commands(c) => EntryPayload::Normal(Commands {
             time_ms: c.time_ms,
+            is_time_unconfirmed: c.is_time_unconfirmed,
             clock_ms: c.clock_ms,
             count: c.count,
             ops: c.ops,

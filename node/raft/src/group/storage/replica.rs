@@ -728,6 +728,7 @@ fn apply_commands(
     let index = log_id.index();
     let at = ApplyContext { index, time_ms, clock_ms, format };
     machine.set_term(term_of(Some(log_id)));
+    machine.set_time_unconfirmed(commands.is_time_unconfirmed);
     if commands.is_split_step() {
         let applied = shard::apply_step(machine, at, &commands.ops);
         return outcome.results.push(applied.is_some().into());

@@ -12,12 +12,14 @@ const START_MS: u64 = 50 * YEAR;
 /// How often a leader checks whether its journal needs an entry.
 const POLL_MS: u64 = 500;
 
-/// A shard on a single node, which has no other clock to compare with.
+/// A shard whose leader no majority outvotes, as on a single node.
 struct Lone {
     machine: Machine,
     true_ms: u64,
     error_ms: i64,
     clock_ms: u64,
+    /// Whether the leader has peers, but none has confirmed its clock.
+    is_unconfirmed: bool,
     format: u32,
     index: u64,
     term: u64,
@@ -37,13 +39,14 @@ impl Lone {
             true_ms: START_MS,
             error_ms,
             clock_ms: 0,
+            is_unconfirmed: false,
             format,
             index: 0,
             term: 1,
             writes: vec![],
         };
         let at = lone.next_entry();
-        let limits = NewLimits { age_ms, size_bytes: 1 << 20, replaces: 0 };
+        let limits = NewLimits { age_ms, size_bytes: 1 << 20, ..NewLimits::default() };
         take_step(&mut lone.machine, at, Some(JournalAction::Limits(limits)));
         lone.write();
         lone
@@ -51,13 +54,14 @@ impl Lone {
 
     fn clocks(&self) -> Clocks {
         let time_ms = self.true_ms.saturating_add_signed(self.error_ms);
-        Clocks { time_ms, clock_ms: self.clock_ms, format: self.format }
+        Clocks { time_ms, clock_ms: self.clock_ms, format: self.format, is_unconfirmed: self.is_unconfirmed }
     }
 
     fn next_entry(&mut self) -> ApplyContext {
         self.index += 1;
         self.machine.set_term(self.term);
-        let Clocks { time_ms, clock_ms, format } = self.clocks();
+        let Clocks { time_ms, clock_ms, format, is_unconfirmed } = self.clocks();
+        self.machine.set_time_unconfirmed(is_unconfirmed);
         ApplyContext { index: self.index, time_ms, clock_ms, format }
     }
 
@@ -102,6 +106,27 @@ impl Lone {
         let at = self.next_entry();
         take_step(&mut self.machine, at, None);
         self.crash(SECOND, error_ms);
+    }
+
+    /// After an outage, a node with this error leads while the clocks are in dispute.
+    fn lead_in_dispute(&mut self, down_ms: u64, error_ms: i64) {
+        self.is_unconfirmed = true;
+        self.crash(down_ms, error_ms);
+    }
+
+    /// A node whose clock is right and confirmed leads from now on.
+    fn hand_over(&mut self) {
+        self.is_unconfirmed = false;
+        self.term += 1;
+        self.error_ms = 0;
+        self.pass(POLL_MS);
+    }
+
+    fn check_all_times(&self) -> Result<(), TestCaseError> {
+        for time_ms in self.writes.iter().flat_map(|ms| [ms - 3 * SECOND, ms + 3 * SECOND]) {
+            prop_assert!(self.is_right_or_refused(time_ms), "{time_ms}: {:?}", self.read(time_ms));
+        }
+        Ok(())
     }
 
     /// The position of the write that a read at this time returns.
@@ -255,6 +280,52 @@ fn while_nodes_dispute_the_time_all_moments_since_the_last_jump_are_refused() {
         assert!(matches!(lone.read_with(affected, disputed), Err(Unreadable::Misdated(_))), "{error_ms}");
         assert_eq!(lone.read_with(before + HOUR / 2, disputed), Ok(lone.truth(before)), "{error_ms}");
     }
+}
+
+#[test]
+fn a_wrong_clock_that_has_led_in_a_dispute_gives_no_wrong_answer() {
+    // A clock that is behind by the length of the outage leaves no trace in the skew.
+    for error_ms in [-15_000, -60_000, -600_000, 15_000] {
+        let mut lone = Lone::new(30 * DAY);
+        lone.pass(2 * HOUR);
+        lone.write();
+        lone.lead_in_dispute(60 * SECOND, error_ms);
+        let affected = [(); 4].map(|()| lone.write());
+        lone.check_all_times().unwrap();
+        lone.hand_over();
+        let after = lone.write();
+        lone.check_all_times().unwrap();
+        assert!(matches!(lone.read(affected[0]), Err(Unreadable::Unconfirmed(_))), "{error_ms}");
+        assert!(lone.is_exact(lone.writes[0] + HOUR) && lone.is_exact(after), "{error_ms}");
+    }
+}
+
+#[test]
+fn a_right_clock_that_has_led_in_a_dispute_costs_no_moment_once_it_is_confirmed() {
+    for (down_ms, is_confirmed_in_its_term) in [(HOUR, true), (0, false)] {
+        let mut lone = Lone::new(30 * DAY);
+        let before = lone.write();
+        lone.lead_in_dispute(down_ms, 0);
+        let during = [lone.write(), lone.write()];
+        assert!(lone.is_exact(before - SECOND) && lone.read(during[0]).is_err());
+        if is_confirmed_in_its_term {
+            lone.is_unconfirmed = false;
+            lone.pass(POLL_MS);
+            lone.crash(DAY, 0);
+        } else {
+            lone.hand_over();
+        }
+        assert!(during.iter().all(|ms| lone.is_exact(*ms)), "{down_ms}");
+    }
+}
+
+#[test]
+fn a_dispute_that_begins_within_a_term_costs_no_moment() {
+    let mut lone = Lone::new(30 * DAY);
+    lone.is_unconfirmed = true;
+    let during = lone.write();
+    lone.write();
+    assert!(lone.is_exact(during));
 }
 
 #[test]
@@ -503,6 +574,22 @@ proptest! {
     #[test]
     fn jumping_clocks_erase_nothing_and_give_no_wrong_answer(events in events()) {
         times_are_right_or_refused(events)?;
+    }
+
+    #[test]
+    fn leaders_in_disputes_give_no_wrong_answer(
+        terms in prop::collection::vec((0..100 * SECOND, prop::option::of(-100_000..100_000_i64), 0..4), 1..10)
+    ) {
+        let mut lone = Lone::new(30 * DAY);
+        for (down_ms, error_ms, writes) in terms {
+            lone.is_unconfirmed = error_ms.is_some();
+            lone.crash(down_ms, error_ms.unwrap_or(0));
+            (0..writes).for_each(|_| _ = lone.write());
+            lone.check_all_times()?;
+        }
+        lone.hand_over();
+        lone.check_all_times()?;
+        prop_assert_eq!(lone.listed().len(), lone.writes.len());
     }
 }
 

@@ -320,6 +320,7 @@ fn replicas_agree(case: Case) -> Result<(), TestCaseError> {
             let time_ms = step.clock_ms + u64::from(dice / 200) * 3_600_000;
             let at = ApplyContext { time_ms, clock_ms: step.clock_ms, ..at(index) };
             machine.set_term(index / 16);
+            machine.set_time_unconfirmed(dice % 5 == 0);
             machine.apply(at, &step.pack(&machine.tree).into(), &mut EntryResult::default()).unwrap();
             if let Some(key) = case.forgotten.as_ref().filter(|_| dice % 4 == 0) {
                 forget(machine, ApplyContext { index: index + 1, ..at }, key.as_bytes(), true);
