@@ -38,6 +38,7 @@ const (
 	ErrNoParent         Code = "PARENT_DIR_NOT_EXISTS"
 	ErrNotDir           Code = "PARENT_NOT_DIR"
 	ErrHasChildren      Code = "HAS_CHILDREN"
+	ErrUnrecoverable    Code = "UNRECOVERABLE"
 	ErrCrossPartition   Code = "CROSS_PARTITION"
 	ErrKeyspaceNotFound Code = "KEYSPACE_NOT_FOUND"
 	ErrQuotaExceeded    Code = "QUOTA_EXCEEDED"
@@ -161,6 +162,7 @@ var advice = map[pb.Code]string{
 	pb.Code_PARENT_DIR_NOT_EXISTS: "create the parent directory, or pass CreateParents",
 	pb.Code_PARENT_NOT_DIR:        "there is a value where a directory is needed",
 	pb.Code_HAS_CHILDREN:          "empty the directory first, or pass Recursive",
+	pb.Code_UNRECOVERABLE:         "the history cannot hold these keys; if that is meant, pass Unrecoverable",
 	pb.Code_CAS_MISMATCH:          "the node is not as expected; read it again",
 	pb.Code_NOT_OWNER:             "another owner has this temporary node; wait until it expires, or use another key",
 	pb.Code_FENCED:                "the lock is no longer held with this token; acquire it again before writing",

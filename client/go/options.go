@@ -13,7 +13,7 @@ type (
 	BatchPutOption interface{ batchPut(*pb.BatchPutRequest) }
 	// MkdirOption is [CreateParents] or [TTL].
 	MkdirOption interface{ mkdir(*pb.MkdirRequest) }
-	// RemoveOption is [Recursive] or [IfIndex].
+	// RemoveOption is [Recursive], [Unrecoverable] or [IfIndex].
 	RemoveOption interface{ remove(*pb.RemoveRequest) }
 	// ListOption is [Recursive], [KeysOnly], [PageSize] or [Continuation].
 	ListOption interface{ list(*pb.ListRequest) }
@@ -24,6 +24,8 @@ const (
 	CreateParents createParents = true
 	// Recursive lists or removes everything below a directory.
 	Recursive recursive = true
+	// Unrecoverable lets a [Recursive] remove take keys that the history cannot hold, so that no rollback brings them back.
+	Unrecoverable unrecoverable = true
 	// KeysOnly lists without values.
 	KeysOnly keysOnly = true
 )
@@ -40,6 +42,7 @@ type (
 
 	createParents bool
 	recursive     bool
+	unrecoverable bool
 	keysOnly      bool
 )
 
@@ -48,6 +51,7 @@ func (o createParents) batchPut(r *pb.BatchPutRequest) { r.CreateParents = bool(
 func (o createParents) mkdir(r *pb.MkdirRequest)       { r.CreateParents = bool(o) }
 func (o recursive) remove(r *pb.RemoveRequest)         { r.Recursive = bool(o) }
 func (o recursive) list(r *pb.ListRequest)             { r.Recursive = bool(o) }
+func (o unrecoverable) remove(r *pb.RemoveRequest)     { r.Unrecoverable = bool(o) }
 func (o keysOnly) list(r *pb.ListRequest)              { r.KeysOnly = bool(o) }
 func (o IfIndex) put(r *pb.PutRequest)                 { r.ExpectIndex = new(uint64(o)) }
 func (o IfIndex) remove(r *pb.RemoveRequest)           { r.ExpectIndex = new(uint64(o)) }

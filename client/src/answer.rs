@@ -170,6 +170,13 @@ pub struct RemoveOptions {
     pub expect_index: Option<u64>,
 }
 
+impl RemoveOptions {
+    pub(crate) fn op(self, key: &[u8]) -> Op<'_> {
+        let RemoveOptions { recursive, expect_index } = self;
+        Op { recursive, expect_index, ..Op::new(Kind::Remove, key, b"") }
+    }
+}
+
 /// Options of a listing.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ListOptions {

@@ -284,10 +284,25 @@ impl Group {
     /// Like [`Group::remove`], with options.
     ///
     /// # Errors
-    /// See [`Group::remove`]; also refused with `CasMismatch` if the expected index differs.
+    /// See [`Group::remove`]; also refused with `CasMismatch` if the expected index differs, and with `Unrecoverable` if the
+    /// history cannot hold what a recursive remove would take.
     pub async fn remove_with(&self, key: impl AsRef<[u8]>, options: RemoveOptions) -> Result<Removed, Error> {
-        let RemoveOptions { recursive, expect_index } = options;
-        let op = Op { recursive, expect_index, ..Op::new(Kind::Remove, key.as_ref(), b"") };
+        self.send_remove(options.op(key.as_ref())).await
+    }
+
+    /// Like [`Group::remove_with`], even if the history cannot hold the keys, so that no rollback brings them back.
+    ///
+    /// # Errors
+    /// See [`Group::remove_with`]. Invalid for nodes up to release 0.26.0.
+    pub async fn remove_unrecoverable(
+        &self,
+        key: impl AsRef<[u8]>,
+        options: RemoveOptions,
+    ) -> Result<Removed, Error> {
+        self.send_remove(options.op(key.as_ref()).allow_unrecoverable(true)).await
+    }
+
+    async fn send_remove(&self, op: Op<'_>) -> Result<Removed, Error> {
         let result = self.call(&op).await?;
         match result.code() {
             Code::Success | Code::SuccessOverwrite => Ok(Removed { index: result.index, existed: true }),

@@ -38,7 +38,7 @@ use tonic::{Request, Response, Status};
 #[doc(inline)]
 pub use dtkv_contract::history::{
     AGE_MS_MIN, CLOCK_TOLERANCE_MS, REASON_BYTES_MAX, REMOVED_NODES_MAX, SIZE_BYTES_DEFAULT, SIZE_BYTES_MAX,
-    SIZE_BYTES_MIN,
+    SIZE_BYTES_MIN, UNRECOVERABLE_DATA_FORMAT,
 };
 
 /// A moment in the life of a keyspace.
@@ -78,6 +78,16 @@ fn unix_ms(time: SystemTime) -> u64 {
 pub struct HistoryOptions(v1::ListChangesRequest);
 
 impl HistoryOptions {
+    /// Asks only for `is_removal_too_large` and `refuses_unrecoverable` of the page.
+    pub fn check_removal() -> HistoryOptions {
+        HistoryOptions(v1::ListChangesRequest {
+            limit: 1,
+            keys_only: true,
+            check_removal: true,
+            ..Default::default()
+        })
+    }
+
     /// Includes the changes of everything below the key.
     #[must_use]
     pub fn recursive(self, recursive: bool) -> HistoryOptions {
@@ -276,15 +286,13 @@ impl Group {
         self.read_past(&key, request, |mut kv, request| async move { kv.diff(request).await }).await
     }
 
-    /// Whether the history could keep all that is below a key, if that were removed now. Otherwise the removal cannot be
-    /// rolled back.
+    /// Whether the history could keep a key with all that is below it, if that were removed now. Otherwise the removal
+    /// cannot be rolled back.
     ///
     /// # Errors
     /// See [the module](self) and [`Group`](Group#errors).
     pub async fn history_holds_removal(&self, key: impl AsRef<[u8]>) -> Result<bool, Error> {
-        let request =
-            v1::ListChangesRequest { limit: 1, keys_only: true, check_removal: true, ..Default::default() };
-        Ok(!self.history(key, HistoryOptions(request)).await?.is_removal_too_large)
+        Ok(!self.history(key, HistoryOptions::check_removal()).await?.is_removal_too_large)
     }
 
     /// Erases the earlier values of a key from the history, with `recursive` also those of everything below it. Who has

@@ -83,6 +83,7 @@ pub struct TxnOp {
     has_new_value: bool,
     create_parents: bool,
     recursive: bool,
+    unrecoverable: bool,
 }
 
 impl TxnOp {
@@ -97,6 +98,7 @@ impl TxnOp {
             has_new_value: false,
             create_parents: false,
             recursive: false,
+            unrecoverable: false,
         }
     }
 
@@ -156,6 +158,12 @@ impl TxnOp {
         TxnOp { recursive: true, ..self }
     }
 
+    /// For a recursive remove: removes even what the history cannot hold; see [`Group::remove_unrecoverable`].
+    #[must_use]
+    pub fn unrecoverable(self) -> TxnOp {
+        TxnOp { unrecoverable: true, ..self }
+    }
+
     /// For put and remove: requires that the node has this update index; 0 means that it must not exist.
     #[must_use]
     pub fn expect_index(self, index: u64) -> TxnOp {
@@ -172,7 +180,8 @@ impl TxnOp {
             recursive: self.recursive,
             ..Op::new(self.kind, &self.key, &self.value)
         }
-        .allow_empty(allow_empty);
+        .allow_empty(allow_empty)
+        .allow_unrecoverable(self.unrecoverable);
         crate::check::check(&op)?;
         op.pack(out);
         Ok(())

@@ -156,6 +156,7 @@ pub struct KeyspaceClusterRef {
 
 /// How much of its past a keyspace keeps. Old changes give way at either limit.
 #[derive(KubeSchema, Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
 #[x_kube(validation = history_age_fits(), validation = history_size_fits())]
 #[non_exhaustive]
 pub struct KeyspaceHistory {
@@ -167,6 +168,10 @@ pub struct KeyspaceHistory {
     #[schemars(extend("maxLength" = 32))]
     #[serde(skip_serializing_if = "Option::is_none")]
     pub size: Option<Quantity>,
+    /// Whether a recursive remove that the history cannot hold is refused, unless the call says `unrecoverable`. A new
+    /// history refuses them. Removing the field changes nothing.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub refuse_unrecoverable_removes: Option<bool>,
 }
 
 /// The history that a keyspace keeps.

@@ -76,6 +76,7 @@ mod cluster {
         mod calls;
         mod commands;
         mod settings;
+        mod unrecoverable;
         mod way_back;
     }
     /// The HTTP API.

@@ -119,6 +119,9 @@ pub struct Keyspace {
     /// The retention of the history, if it was ever set.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub history: Option<HistoryLimits>,
+    /// Whether the history refuses unrecoverable removes, if that was ever set. Otherwise the shards know.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub refuses_unrecoverable: Option<bool>,
     /// The rate limits, if any. Releases up to 0.25.0 restore the keyspace without them.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub rate_limits: Option<RateLimits>,
@@ -253,6 +256,7 @@ impl Keyspace {
             quota_bytes,
             max_shards,
             history: self.history.map(Into::into),
+            refuses_unrecoverable: self.refuses_unrecoverable,
             shards,
             ..Default::default()
         }

@@ -199,7 +199,8 @@ A directory must be empty, unless -r removes everything below it. A missing key 
 0 with -f. Above the partitions of a keyspace, -r removes partition by partition, not in one step.
 It skips the partitions that the store refuses, so it can fail after it has removed others.
 
-If the keyspace keeps a history that cannot hold a directory, -r warns, and asks at a terminal.
+If the keyspace keeps a history that cannot hold one of the directories, -r removes nothing unless
+you add --unrecoverable. Where the keyspace allows such removes, it warns, and asks at a terminal.
 
 Examples:
   dtkv rm user.alice
@@ -368,7 +369,7 @@ dtkv batch:
   else OPERATION                 when one does not
 Operations:
   put KEY VALUE [-p] [--ttl TIME] [--if-index N]      mkdir KEY [-p] [--ttl TIME]
-  rm KEY [-r] [--if-index N]     ttl KEY TIME         get KEY
+  rm KEY [-r [--unrecoverable]] [--if-index N]        ttl KEY TIME        get KEY
   cas KEY EXPECTED|--absent NEW|--delete
 JSON works too: {\"when\": [\"absent a\"], \"then\": [\"put a 1\"], \"else\": [\"get a\"]}, or words in
 arrays: [\"put\", \"a\", \"1\"]. The exit code is 1 if the conditions did not hold, or if an operation

@@ -9,6 +9,7 @@ use crate::limits::{
 };
 use crate::operation::option::{
     CREATE_PARENTS, EMPTY_VALUE, EXPECT_INDEX, EXPECT_VALUE, GUARD, NEW_VALUE, RECURSIVE, SESSION, TTL,
+    UNRECOVERABLE,
 };
 use crate::operation::{KeyRule, Owner, ValueRule};
 use crate::packed::{Kind, Op};
@@ -48,8 +49,9 @@ pub fn check_options(op: &Op<'_>) -> Result<(), String> {
     if !op.key.is_empty() && operation.key == KeyRule::None {
         return Err(format!("{kind:?} does not take a key"));
     }
-    let takes = operation.takes | if op.uses_empty_value() { EMPTY_VALUE } else { 0 };
-    let wrong = op.options() & !takes;
+    let empty_value = if op.uses_empty_value() { EMPTY_VALUE } else { 0 };
+    let unrecoverable = if op.is_unrecoverable() { UNRECOVERABLE } else { 0 };
+    let wrong = op.options() & !(operation.takes | empty_value | unrecoverable);
     if wrong != 0 {
         let name = NAMES.iter().find(|(option, _)| wrong & option != 0).map_or("an option", |(_, name)| name);
         return Err(format!("{kind:?} does not take {name}"));

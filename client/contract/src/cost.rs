@@ -59,7 +59,8 @@ impl Cost {
     #[inline]
     fn of_single(op: &Op<'_>, counted: &[u8]) -> Cost {
         let node = if op.kind.operation().growth == Growth::None { 0 } else { CREATED_NODE_BYTES };
-        let parents = if op.create_parents { parent_bytes(op.key, shared_len(op.key, counted)) } else { 0 };
+        let parents =
+            if op.creates_parents() { parent_bytes(op.key, shared_len(op.key, counted)) } else { 0 };
         Cost { created_bytes: node + parents, read_bytes: 0, removes: usize::from(op.is_recursive_remove()) }
     }
 
@@ -69,7 +70,7 @@ impl Cost {
         for item in packed::ops(items).flatten() {
             sum = sum + Cost::of_single(&item, counted);
             // A batch of puts removes nothing, so it creates no parent twice.
-            counted = if item.create_parents { item.key } else { counted };
+            counted = if item.creates_parents() { item.key } else { counted };
         }
         sum
     }

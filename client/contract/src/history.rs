@@ -4,11 +4,14 @@ use crate::key::shown;
 use crate::limits::TTL_MS_MAX;
 use crate::owner_label::printable;
 use crate::v1::key_state::{Gap, Kind};
-use crate::v1::{HistoryLimits, KeyState, Keyspace};
+use crate::v1::{HistoryLimits, HistoryStatus, KeyState, Keyspace};
 use bytes::Bytes;
+use std::collections::BTreeMap;
 
 /// All nodes must know this data format before a keyspace keeps a history.
 pub const DATA_FORMAT: u32 = 9;
+/// Since this data format, a history can refuse the recursive removes that it cannot hold.
+pub const UNRECOVERABLE_DATA_FORMAT: u32 = 11;
 /// Shortest age, in ms.
 pub const AGE_MS_MIN: u64 = 1_000;
 /// Clocks that differ by at most this many ms count as equal, so a read by time is right within that.
@@ -68,6 +71,33 @@ impl Keyspace {
         let wanted = if size_bytes == 0 { SIZE_BYTES_DEFAULT } else { size_bytes.min(SIZE_BYTES_MAX) };
         let allowed = if self.quota_bytes == 0 { u64::MAX } else { self.quota_bytes / QUOTA_PART };
         Some(HistoryLimits { age_ms, size_bytes: if age_ms == 0 { 0 } else { wanted.min(allowed) } })
+    }
+
+    /// Whether a shard that reports this status has yet to apply the settings of the history.
+    pub fn is_history_pending(&self, applied: Option<HistoryStatus>) -> bool {
+        let Some(limits) = self.history_in_effect() else { return false };
+        let Some(applied) = applied else { return limits.is_on() };
+        applied.limits != Some(limits)
+            || self.refuses_unrecoverable.is_some_and(|wanted| wanted != applied.refuses_unrecoverable)
+    }
+
+    /// Checks changes, each a key with the length of its earlier value, against what the history records for one call.
+    /// If they exceed that in a shard, returns the bytes that they need there, and the bytes that a call gets.
+    pub fn history_shortfall<K: AsRef<[u8]>>(
+        &self,
+        changes: impl IntoIterator<Item = (K, usize)>,
+    ) -> Option<(u64, u64)> {
+        let size_bytes = self.history_in_effect().filter(HistoryLimits::is_on)?.size_bytes;
+        let mut by_shard = BTreeMap::<u32, usize>::new();
+        for (key, value_bytes) in changes {
+            let key = key.as_ref();
+            let shard = self.shard_of(key).unwrap_or_default();
+            *by_shard.entry(shard).or_default() += CHANGE_BYTES + key.len() + value_bytes;
+        }
+        by_shard.into_iter().find_map(|(shard, bytes)| {
+            let allowed_bytes = (size_bytes >> self.level(shard)) / CALL_PART;
+            (bytes as u64 > allowed_bytes).then_some((bytes as u64, allowed_bytes))
+        })
     }
 }
 

@@ -17,6 +17,9 @@ pub mod option {
     pub const NEW_VALUE: u8 = 0x10;
     /// Create missing parent directories.
     pub const CREATE_PARENTS: u8 = 0x20;
+    /// A recursive remove may take what the history cannot hold. This option shares the bit of [`CREATE_PARENTS`], which
+    /// removes do not accept.
+    pub const UNRECOVERABLE: u8 = CREATE_PARENTS;
     /// Remove the whole subtree.
     pub const RECURSIVE: u8 = 0x40;
     /// The value of a put or a compare-and-set is empty on purpose. No bit was free, so this option shares the bit of

@@ -67,7 +67,7 @@ pub struct Op<'a> {
     pub expect: Option<&'a [u8]>,
     /// Compare-and-set: store `value`; otherwise delete the node.
     pub has_new_value: bool,
-    /// Create missing parent directories.
+    /// Create missing parent directories. For a remove, see [`Op::allow_unrecoverable`].
     pub create_parents: bool,
     /// Remove: the whole subtree. For put and compare-and-set, see [`Op::allow_empty`].
     pub recursive: bool,
@@ -122,6 +122,25 @@ impl<'a> Op<'a> {
     #[inline]
     pub fn is_recursive_remove(&self) -> bool {
         self.recursive && self.kind == Kind::Remove
+    }
+
+    /// Sets whether a recursive remove may take keys that the history cannot hold. Other operations do not change.
+    #[inline]
+    #[must_use]
+    pub fn allow_unrecoverable(self, is_allowed: bool) -> Op<'a> {
+        if self.is_recursive_remove() { Op { create_parents: is_allowed, ..self } } else { self }
+    }
+
+    /// Whether it is a recursive remove that [may take](Op::allow_unrecoverable) what the history cannot hold.
+    #[inline]
+    pub fn is_unrecoverable(&self) -> bool {
+        self.create_parents && self.is_recursive_remove()
+    }
+
+    /// Whether it creates missing parent directories.
+    #[inline]
+    pub fn creates_parents(&self) -> bool {
+        self.create_parents && self.kind != Kind::Remove
     }
 
     /// The flags of the packed form: which options are set.

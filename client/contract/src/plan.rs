@@ -16,13 +16,12 @@ pub use copy::{CopyOptions, Existing};
 pub use exceptions::{EXCEPTIONS_MAX, Exceptions};
 
 use crate::Node;
-use crate::history::{CALL_PART, CHANGE_BYTES};
-use crate::key::{by_segment, parent, shown};
+use crate::key::{by_segment, covers, parent, shown};
 use crate::keyspace::partition;
 use crate::v1::key_state::Kind;
 use crate::v1::{Code, Edit, KeyState, Keyspace};
 use bytes::Bytes;
-use std::collections::{BTreeMap, HashMap};
+use std::collections::HashMap;
 use xxhash_rust::xxh3::Xxh3;
 
 /// Maximum number of keys that one step creates or overwrites.
@@ -130,23 +129,20 @@ impl Plan {
 
     /// Returns a warning if the keyspace keeps a history that is too small for the changes of this plan.
     pub fn history_warning(&self, keyspace: &Keyspace) -> Option<String> {
-        let size_bytes = keyspace.history_in_effect().filter(|limits| limits.is_on())?.size_bytes;
-        let mut by_shard = BTreeMap::<u32, usize>::new();
-        for edit in self.changes() {
-            let value_bytes = edit.before.as_ref().map_or(0, |before| before.value.len());
-            let shard = keyspace.shard_of(&edit.key).unwrap_or_default();
-            *by_shard.entry(shard).or_default() += CHANGE_BYTES + edit.key.len() + value_bytes;
-        }
-        by_shard.into_iter().find_map(|(shard, bytes)| {
-            let allowed_bytes = (size_bytes >> keyspace.level(shard)) / CALL_PART;
-            (bytes as u64 > allowed_bytes).then(|| {
-                format!(
-                    "The history may not hold this change, so it may be impossible to roll back, and may push out all \
-                     earlier changes: it needs {bytes} bytes in one shard, and one step gets {allowed_bytes}. A larger \
-                     history size gives it more."
-                )
-            })
-        })
+        let (bytes, allowed_bytes) = keyspace.history_shortfall(self.changes().map(Edit::earlier_size))?;
+        Some(format!(
+            "The history may not hold this change, so it may be impossible to roll back, and may push out all earlier \
+             changes: it needs {bytes} bytes in one shard, and one step gets {allowed_bytes}. A larger history size gives \
+             it more."
+        ))
+    }
+
+    /// Whether the keyspace keeps a history that cannot hold the keys that this plan removes. A move that removes only
+    /// its source loses nothing.
+    pub fn is_removal_too_large(&self, keyspace: &Keyspace) -> bool {
+        let removals = || self.changes().filter(|edit| edit.removes());
+        let is_moved = |edit: &Edit| self.moved.as_ref().is_some_and(|source| covers(source, &edit.key));
+        !removals().all(is_moved) && keyspace.history_shortfall(removals().map(Edit::earlier_size)).is_some()
     }
 
     /// The edits for the call `Apply`.
@@ -202,6 +198,11 @@ impl Edit {
     fn removes(&self) -> bool {
         let (before, after) = self.kinds();
         before != Kind::Absent && before != after
+    }
+
+    /// The key, and the length of its value before the edit.
+    fn earlier_size(&self) -> (&Bytes, usize) {
+        (&self.key, self.before.as_ref().map_or(0, |before| before.value.len()))
     }
 
     fn for_request(&self) -> Edit {

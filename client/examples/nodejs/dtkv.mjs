@@ -73,10 +73,14 @@ export class Store {
     return this.call("PUT", "keys", key, { query: { parents: true, guard }, headers, body: value });
   }
 
-  /** @param {string} key */
-  remove(key) {
+  /**
+   * `unrecoverable` lets a recursive remove take keys that the history cannot hold.
+   * @param {string} key @param {{recursive?: boolean, unrecoverable?: boolean}} [options]
+   */
+  remove(key, { recursive, unrecoverable } = {}) {
+    const query = { recursive: recursive || undefined, unrecoverable: unrecoverable || undefined };
     const headers = { "Idempotency-Key": randomUUID() };
-    return this.call("DELETE", "keys", key, { headers }).catch(ignore("NOT_FOUND"));
+    return this.call("DELETE", "keys", key, { query, headers }).catch(ignore("NOT_FOUND"));
   }
 
   /** Everything below a directory. @param {string} key @returns {AsyncGenerator<Node>} */

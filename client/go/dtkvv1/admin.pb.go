@@ -6192,9 +6192,12 @@ type Keyspace struct {
 	// Only in ListKeyspaces, and only once the keyspace has split, or should.
 	Growth *Growth `protobuf:"bytes,12,opt,name=growth,proto3" json:"growth,omitempty"`
 	// Absent if it was never set. The shards then stay as they are.
-	History       *HistoryLimits `protobuf:"bytes,13,opt,name=history,proto3" json:"history,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	History *HistoryLimits `protobuf:"bytes,13,opt,name=history,proto3" json:"history,omitempty"`
+	// Whether a recursive remove that the history cannot hold is refused, unless it says `unrecoverable`. If absent, the
+	// shards stay as they are; a history that begins in data format 11 or later refuses.
+	RefusesUnrecoverable *bool `protobuf:"varint,14,opt,name=refuses_unrecoverable,json=refusesUnrecoverable,proto3,oneof" json:"refuses_unrecoverable,omitempty"`
+	unknownFields        protoimpl.UnknownFields
+	sizeCache            protoimpl.SizeCache
 }
 
 func (x *Keyspace) Reset() {
@@ -6318,6 +6321,13 @@ func (x *Keyspace) GetHistory() *HistoryLimits {
 	return nil
 }
 
+func (x *Keyspace) GetRefusesUnrecoverable() bool {
+	if x != nil && x.RefusesUnrecoverable != nil {
+		return *x.RefusesUnrecoverable
+	}
+	return false
+}
+
 // How much of its past a keyspace keeps. Old changes give way at either limit.
 type HistoryLimits struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -6384,9 +6394,11 @@ type HistoryStatus struct {
 	HorizonIndex uint64 `protobuf:"varint,3,opt,name=horizon_index,json=horizonIndex,proto3" json:"horizon_index,omitempty"`
 	HorizonMs    uint64 `protobuf:"varint,4,opt,name=horizon_ms,json=horizonMs,proto3" json:"horizon_ms,omitempty"`
 	// The size ends the history before half of its age.
-	IsCutShort    bool `protobuf:"varint,5,opt,name=is_cut_short,json=isCutShort,proto3" json:"is_cut_short,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	IsCutShort bool `protobuf:"varint,5,opt,name=is_cut_short,json=isCutShort,proto3" json:"is_cut_short,omitempty"`
+	// As in `Keyspace`.
+	RefusesUnrecoverable bool `protobuf:"varint,6,opt,name=refuses_unrecoverable,json=refusesUnrecoverable,proto3" json:"refuses_unrecoverable,omitempty"`
+	unknownFields        protoimpl.UnknownFields
+	sizeCache            protoimpl.SizeCache
 }
 
 func (x *HistoryStatus) Reset() {
@@ -6450,6 +6462,13 @@ func (x *HistoryStatus) GetHorizonMs() uint64 {
 func (x *HistoryStatus) GetIsCutShort() bool {
 	if x != nil {
 		return x.IsCutShort
+	}
+	return false
+}
+
+func (x *HistoryStatus) GetRefusesUnrecoverable() bool {
+	if x != nil {
+		return x.RefusesUnrecoverable
 	}
 	return false
 }
@@ -7600,7 +7619,7 @@ const file_dtkv_v1_admin_proto_rawDesc = "" +
 	"\x05at_ms\x18\x02 \x01(\x04R\x04atMs\"P\n" +
 	"\x14RecordRestoreRequest\x12\x13\n" +
 	"\x05at_ms\x18\x01 \x01(\x04R\x04atMs\x12#\n" +
-	"\rrestored_from\x18\x02 \x01(\tR\frestoredFrom\"\xa6\x04\n" +
+	"\rrestored_from\x18\x02 \x01(\tR\frestoredFrom\"\xfa\x04\n" +
 	"\bKeyspace\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x16\n" +
 	"\x06number\x18\x02 \x01(\rR\x06number\x12*\n" +
@@ -7618,18 +7637,20 @@ const file_dtkv_v1_admin_proto_rawDesc = "" +
 	"\n" +
 	"max_shards\x18\v \x01(\rR\tmaxShards\x12'\n" +
 	"\x06growth\x18\f \x01(\v2\x0f.dtkv.v1.GrowthR\x06growth\x120\n" +
-	"\ahistory\x18\r \x01(\v2\x16.dtkv.v1.HistoryLimitsR\ahistory\"\x10\n" +
+	"\ahistory\x18\r \x01(\v2\x16.dtkv.v1.HistoryLimitsR\ahistory\x128\n" +
+	"\x15refuses_unrecoverable\x18\x0e \x01(\bH\x00R\x14refusesUnrecoverable\x88\x01\x01\"\x10\n" +
 	"\x04Kind\x12\b\n" +
 	"\x04TREE\x10\x00\"0\n" +
 	"\x05State\x12\f\n" +
 	"\bCREATING\x10\x00\x12\t\n" +
 	"\x05READY\x10\x01\x12\x0e\n" +
 	"\n" +
-	"DESTROYING\x10\x02\"E\n" +
+	"DESTROYING\x10\x02B\x18\n" +
+	"\x16_refuses_unrecoverable\"E\n" +
 	"\rHistoryLimits\x12\x15\n" +
 	"\x06age_ms\x18\x01 \x01(\x04R\x05ageMs\x12\x1d\n" +
 	"\n" +
-	"size_bytes\x18\x02 \x01(\x04R\tsizeBytes\"\xc4\x01\n" +
+	"size_bytes\x18\x02 \x01(\x04R\tsizeBytes\"\xf9\x01\n" +
 	"\rHistoryStatus\x12.\n" +
 	"\x06limits\x18\x01 \x01(\v2\x16.dtkv.v1.HistoryLimitsR\x06limits\x12\x1d\n" +
 	"\n" +
@@ -7638,7 +7659,8 @@ const file_dtkv_v1_admin_proto_rawDesc = "" +
 	"\n" +
 	"horizon_ms\x18\x04 \x01(\x04R\thorizonMs\x12 \n" +
 	"\fis_cut_short\x18\x05 \x01(\bR\n" +
-	"isCutShort\"\x9a\x01\n" +
+	"isCutShort\x123\n" +
+	"\x15refuses_unrecoverable\x18\x06 \x01(\bR\x14refusesUnrecoverable\"\x9a\x01\n" +
 	"\x06Growth\x12$\n" +
 	"\x05split\x18\x01 \x01(\v2\x0e.dtkv.v1.SplitR\x05split\x12\x12\n" +
 	"\x04note\x18\x02 \x01(\tR\x04note\x12\x18\n" +
@@ -8009,6 +8031,7 @@ func file_dtkv_v1_admin_proto_init() {
 		(*BackupChunk_Records)(nil),
 		(*BackupChunk_End)(nil),
 	}
+	file_dtkv_v1_admin_proto_msgTypes[84].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{

@@ -94,6 +94,8 @@ const (
 	Code_ABOVE_PARTITION Code = 34
 	// The key belongs to another shard, or the write assumes a lower level. No copy of this operation is applied here.
 	Code_WRONG_SHARD Code = 35
+	// The history of the keyspace cannot hold what a recursive remove would take; see `RemoveRequest.unrecoverable`.
+	Code_UNRECOVERABLE Code = 36
 )
 
 // Enum value maps for Code.
@@ -135,6 +137,7 @@ var (
 		33: "CROSS_PARTITION",
 		34: "ABOVE_PARTITION",
 		35: "WRONG_SHARD",
+		36: "UNRECOVERABLE",
 	}
 	Code_value = map[string]int32{
 		"SUCCESS":               0,
@@ -173,6 +176,7 @@ var (
 		"CROSS_PARTITION":       33,
 		"ABOVE_PARTITION":       34,
 		"WRONG_SHARD":           35,
+		"UNRECOVERABLE":         36,
 	}
 )
 
@@ -733,6 +737,8 @@ func (x *Session) GetGeneration() uint64 {
 }
 
 // The store refuses the write with FENCED unless the lock is still held with this grant.
+// After a restore or a revival, a token from before it passes only for renewing or releasing its lock. Other
+// writes with it fail with OVERLOADED until the holder has renewed the lock; so do those that compare it.
 type Guard struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Lock          []byte                 `protobuf:"bytes,1,opt,name=lock,proto3" json:"lock,omitempty"`
@@ -1501,7 +1507,10 @@ type RemoveRequest struct {
 	Session   *Session               `protobuf:"bytes,4,opt,name=session,proto3" json:"session,omitempty"`
 	Guard     *Guard                 `protobuf:"bytes,5,opt,name=guard,proto3" json:"guard,omitempty"`
 	// Remove only if the node has this update index.
-	ExpectIndex   *uint64 `protobuf:"varint,6,opt,name=expect_index,json=expectIndex,proto3,oneof" json:"expect_index,omitempty"`
+	ExpectIndex *uint64 `protobuf:"varint,6,opt,name=expect_index,json=expectIndex,proto3,oneof" json:"expect_index,omitempty"`
+	// With `recursive`: remove even if the history of the keyspace cannot hold the keys, so that no rollback brings
+	// them back.
+	Unrecoverable bool `protobuf:"varint,7,opt,name=unrecoverable,proto3" json:"unrecoverable,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1576,6 +1585,13 @@ func (x *RemoveRequest) GetExpectIndex() uint64 {
 		return *x.ExpectIndex
 	}
 	return 0
+}
+
+func (x *RemoveRequest) GetUnrecoverable() bool {
+	if x != nil {
+		return x.Unrecoverable
+	}
+	return false
 }
 
 type MkdirRequest struct {
@@ -3901,8 +3917,11 @@ type ListChangesResponse struct {
 	// The horizon: the earliest moment that can be read. Across partitions, the index is 0.
 	HorizonIndex uint64 `protobuf:"varint,5,opt,name=horizon_index,json=horizonIndex,proto3" json:"horizon_index,omitempty"`
 	HorizonMs    uint64 `protobuf:"varint,6,opt,name=horizon_ms,json=horizonMs,proto3" json:"horizon_ms,omitempty"`
-	// If the key were removed now, the history could not keep all that it contains.
+	// If the key were removed now, the history could not keep all of it. Above the partitions, that is if they were
+	// removed one after the other.
 	IsRemovalTooLarge bool `protobuf:"varint,7,opt,name=is_removal_too_large,json=isRemovalTooLarge,proto3" json:"is_removal_too_large,omitempty"`
+	// The setting of this name in `Keyspace`, as it is in force.
+	RefusesUnrecoverable bool `protobuf:"varint,9,opt,name=refuses_unrecoverable,json=refusesUnrecoverable,proto3" json:"refuses_unrecoverable,omitempty"`
 	// The present by the clock that dates changes, in ms since the Unix epoch. 0 up to release 0.25.0.
 	NowMs         uint64 `protobuf:"varint,8,opt,name=now_ms,json=nowMs,proto3" json:"now_ms,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -3984,6 +4003,13 @@ func (x *ListChangesResponse) GetHorizonMs() uint64 {
 func (x *ListChangesResponse) GetIsRemovalTooLarge() bool {
 	if x != nil {
 		return x.IsRemovalTooLarge
+	}
+	return false
+}
+
+func (x *ListChangesResponse) GetRefusesUnrecoverable() bool {
+	if x != nil {
+		return x.RefusesUnrecoverable
 	}
 	return false
 }
@@ -6525,14 +6551,15 @@ const file_dtkv_v1_kv_proto_rawDesc = "" +
 	"\fcontinuation\x18\x04 \x01(\fR\fcontinuation\x12\x1a\n" +
 	"\x06lag_ms\x18\x05 \x01(\x04H\x00R\x05lagMs\x88\x01\x01\x12!\n" +
 	"\fwatch_cursor\x18\x06 \x01(\fR\vwatchCursorB\t\n" +
-	"\a_lag_ms\"\xe5\x01\n" +
+	"\a_lag_ms\"\x8b\x02\n" +
 	"\rRemoveRequest\x12\x19\n" +
 	"\bgroup_id\x18\x01 \x01(\rR\agroupId\x12\x10\n" +
 	"\x03key\x18\x02 \x01(\fR\x03key\x12\x1c\n" +
 	"\trecursive\x18\x03 \x01(\bR\trecursive\x12*\n" +
 	"\asession\x18\x04 \x01(\v2\x10.dtkv.v1.SessionR\asession\x12$\n" +
 	"\x05guard\x18\x05 \x01(\v2\x0e.dtkv.v1.GuardR\x05guard\x12&\n" +
-	"\fexpect_index\x18\x06 \x01(\x04H\x00R\vexpectIndex\x88\x01\x01B\x0f\n" +
+	"\fexpect_index\x18\x06 \x01(\x04H\x00R\vexpectIndex\x88\x01\x01\x12$\n" +
+	"\runrecoverable\x18\a \x01(\bR\runrecoverableB\x0f\n" +
 	"\r_expect_index\"\xdb\x01\n" +
 	"\fMkdirRequest\x12\x19\n" +
 	"\bgroup_id\x18\x01 \x01(\rR\agroupId\x12\x10\n" +
@@ -6734,7 +6761,7 @@ const file_dtkv_v1_kv_proto_rawDesc = "" +
 	"fold_above\x18\n" +
 	" \x01(\rR\tfoldAbove\x12\x1b\n" +
 	"\tindex_min\x18\v \x01(\x04R\bindexMin\x12\x1b\n" +
-	"\tindex_max\x18\f \x01(\x04R\bindexMax\"\xb0\x02\n" +
+	"\tindex_max\x18\f \x01(\x04R\bindexMax\"\xe5\x02\n" +
 	"\x13ListChangesResponse\x12\x14\n" +
 	"\x05index\x18\x01 \x01(\x04R\x05index\x12,\n" +
 	"\achanges\x18\x02 \x03(\v2\x12.dtkv.v1.KeyChangeR\achanges\x12\"\n" +
@@ -6743,7 +6770,8 @@ const file_dtkv_v1_kv_proto_rawDesc = "" +
 	"\rhorizon_index\x18\x05 \x01(\x04R\fhorizonIndex\x12\x1d\n" +
 	"\n" +
 	"horizon_ms\x18\x06 \x01(\x04R\thorizonMs\x12/\n" +
-	"\x14is_removal_too_large\x18\a \x01(\bR\x11isRemovalTooLarge\x12\x15\n" +
+	"\x14is_removal_too_large\x18\a \x01(\bR\x11isRemovalTooLarge\x123\n" +
+	"\x15refuses_unrecoverable\x18\t \x01(\bR\x14refusesUnrecoverable\x12\x15\n" +
 	"\x06now_ms\x18\b \x01(\x04R\x05nowMsB\t\n" +
 	"\a_lag_ms\"\x93\x02\n" +
 	"\tKeyChange\x12\x10\n" +
@@ -6982,7 +7010,7 @@ const file_dtkv_v1_kv_proto_rawDesc = "" +
 	"\x14progress_interval_ms\x18\x03 \x01(\rR\x12progressIntervalMs\x12#\n" +
 	"\x03end\x18\x04 \x01(\v2\x11.dtkv.v1.WatchEndR\x03end\x12\x14\n" +
 	"\x05shard\x18\x05 \x01(\rR\x05shard\x12%\n" +
-	"\x0emissing_shards\x18\x06 \x03(\rR\rmissingShards*\xa6\x05\n" +
+	"\x0emissing_shards\x18\x06 \x03(\rR\rmissingShards*\xb9\x05\n" +
 	"\x04Code\x12\v\n" +
 	"\aSUCCESS\x10\x00\x12\r\n" +
 	"\tNOT_FOUND\x10\x01\x12\x15\n" +
@@ -7022,7 +7050,8 @@ const file_dtkv_v1_kv_proto_rawDesc = "" +
 	"\vINDEX_AHEAD\x10 \x12\x13\n" +
 	"\x0fCROSS_PARTITION\x10!\x12\x13\n" +
 	"\x0fABOVE_PARTITION\x10\"\x12\x0f\n" +
-	"\vWRONG_SHARD\x10#*5\n" +
+	"\vWRONG_SHARD\x10#\x12\x11\n" +
+	"\rUNRECOVERABLE\x10$*5\n" +
 	"\vConsistency\x12\x10\n" +
 	"\fLINEARIZABLE\x10\x00\x12\t\n" +
 	"\x05LEASE\x10\x01\x12\t\n" +

@@ -128,7 +128,7 @@ type KvClient interface {
 	List(ctx context.Context, in *ListRequest, opts ...grpc.CallOption) (*ListResponse, error)
 	// Removes a value, an empty directory or, if `recursive`, a whole subtree. Returns the index of the write.
 	//
-	// Codes: SUCCESS; NOT_FOUND, HAS_CHILDREN, NOT_OWNER, IS_LOCK_NODE, CAS_MISMATCH (`expect_index`).
+	// Codes: SUCCESS; NOT_FOUND, HAS_CHILDREN, NOT_OWNER, IS_LOCK_NODE, CAS_MISMATCH (`expect_index`), UNRECOVERABLE.
 	// Repeated: NOT_FOUND, or it removes what another client has created since.
 	Remove(ctx context.Context, in *RemoveRequest, opts ...grpc.CallOption) (*WriteResponse, error)
 	// Creates a directory, and returns the index of the write.
@@ -671,7 +671,7 @@ type KvServer interface {
 	List(context.Context, *ListRequest) (*ListResponse, error)
 	// Removes a value, an empty directory or, if `recursive`, a whole subtree. Returns the index of the write.
 	//
-	// Codes: SUCCESS; NOT_FOUND, HAS_CHILDREN, NOT_OWNER, IS_LOCK_NODE, CAS_MISMATCH (`expect_index`).
+	// Codes: SUCCESS; NOT_FOUND, HAS_CHILDREN, NOT_OWNER, IS_LOCK_NODE, CAS_MISMATCH (`expect_index`), UNRECOVERABLE.
 	// Repeated: NOT_FOUND, or it removes what another client has created since.
 	Remove(context.Context, *RemoveRequest) (*WriteResponse, error)
 	// Creates a directory, and returns the index of the write.

@@ -57,6 +57,10 @@ pub fn explain(code: Code) -> &'static str {
              use a longer key. `dtkv keyspace show` has the partition depth"
         }
         Code::WrongShard => "another shard has this key; name the keyspace instead of the group of a shard",
+        Code::Unrecoverable => {
+            "the history cannot hold these keys, so no rollback could bring them back; if that is meant, use the option \
+             `unrecoverable`"
+        }
         Code::InstallSnapshot | Code::RemoveWatch | Code::RemoveAllWatch | Code::TtlIndexMismatch => {
             "an internal code that clients should never see; please report it"
         }

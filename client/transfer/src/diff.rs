@@ -262,8 +262,12 @@ impl Diff {
         }
         let moved = Node { key: key::own_value(&node.key).into(), ..node.clone() };
         check_length(&moved.key, entries[wanted.start].line)?;
-        let stored =
-            Stored { key: spool.push(&node.key)?, value: Some(spool.push(value(node))?), frees_space: false };
+        let stored = Stored {
+            key: spool.push(&node.key)?,
+            value: Some(spool.push(value(node))?),
+            value_bytes: value(node).len() as u32,
+            frees_space: false,
+        };
         self.plan.moves.push((stored, node.update_index));
         self.is_moved = true;
         self.see(&moved)?;
@@ -283,7 +287,8 @@ impl Diff {
             }
             let old = spool.push(beginning(value(node)))?;
             let frees_space = !self.is_moved;
-            self.plan.removals.push(Stored { key, value: Some(old), frees_space });
+            let value_bytes = value(node).len() as u32;
+            self.plan.removals.push(Stored { key, value: Some(old), value_bytes, frees_space });
             if frees_space {
                 self.plan.sizes.freed += size(&node.key, value(node).len());
             }
@@ -297,7 +302,7 @@ impl Diff {
         while let Some((dir, fate)) = self.pending_dirs.pop_if(|(dir, _)| !key::is_below(next, dir)) {
             match fate {
                 DirAction::Removed(key) => {
-                    self.plan.removals.push(Stored { key, value: None, frees_space: true });
+                    self.plan.removals.push(Stored { key, value: None, value_bytes: 0, frees_space: true });
                     self.plan.sizes.freed += size(&dir, 0);
                 }
                 DirAction::Replaced(at) => {

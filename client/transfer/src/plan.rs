@@ -4,6 +4,7 @@ use crate::difference::Spooled;
 use crate::document::{Document, Entry};
 use crate::spool::SpoolRef;
 use crate::{Difference, key};
+use dtkv_contract::v1::Keyspace;
 use serde::Serialize;
 use std::io;
 
@@ -28,6 +29,8 @@ pub struct Plan {
 pub struct Stored {
     pub key: SpoolRef,
     pub value: Option<SpoolRef>,
+    /// The length of the whole value, of which a removal keeps only the beginning.
+    pub value_bytes: u32,
     /// Whether the node is removed in [`Stage::FreeSpace`].
     pub frees_space: bool,
 }
@@ -195,6 +198,20 @@ impl Plan {
                 Ok(Change { action: Action::Removed, key: self.get(*key)?, value: None, old })
             },
         )
+    }
+
+    /// Whether the keyspace keeps a history that cannot hold the [`Plan::removals`].
+    ///
+    /// # Errors
+    /// The temporary file cannot be read.
+    pub fn is_removal_too_large(&self, keyspace: &Keyspace) -> io::Result<bool> {
+        let mut failure = Ok(());
+        let sizes = self.removals.iter().map_while(|node| {
+            let key = self.get(node.key).map_err(|error| failure = Err(error)).ok()?;
+            Some((key, node.value_bytes as usize))
+        });
+        let is_too_large = keyspace.history_shortfall(sizes).is_some();
+        failure.map(|()| is_too_large)
     }
 
     /// The directories that become values. In one transaction, remove [`own_value`](crate::own_value) and the key, and

@@ -24,10 +24,10 @@ pub use timeline::Present;
 
 use block::{Block, Change};
 use bytes::Bytes;
-use dtkv_contract::history::CALL_PART;
+use dtkv_contract::history::{CALL_PART, CHANGE_BYTES};
 use dtkv_contract::key::covers;
 use dtkv_contract::v1::{HistoryLimits, HistoryStatus, Shard};
-use dtkv_node_base::disk_format::FORMAT_CLOCK_PERIODS;
+use dtkv_node_base::disk_format::{FORMAT_CLOCK_PERIODS, FORMAT_UNRECOVERABLE_REMOVES};
 use dtkv_node_base::peer_v1::{Authorship, Forget, JournalHead, NewLimits, Point};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -73,6 +73,8 @@ pub struct Journal {
     first_new_block: u64,
     /// The bytes of previous values that the current operation may still record.
     op_bytes_left: u64,
+    /// The size of the changes that the current operation has recorded, with their keys.
+    op_recorded_bytes: u64,
     /// The author of the current operation. `later_authors` has those of the rest of the entry, in reverse order.
     author: Bytes,
     later_authors: Vec<Authorship>,
@@ -114,6 +116,12 @@ impl Journal {
         (HistoryLimits { age_ms, size_bytes }, limits_index)
     }
 
+    /// Whether a recursive remove that the journal cannot hold is refused, unless it allows that.
+    #[inline]
+    pub fn refuses_unrecoverable(&self) -> bool {
+        self.head.refuses_unrecoverable
+    }
+
     /// The limits, size and horizon of the journal, if it is on.
     pub fn status(&self, now_ms: u64) -> Option<HistoryStatus> {
         let horizon = Timeline::of(&self.head).shown(self.horizon());
@@ -124,6 +132,7 @@ impl Journal {
             horizon_index: horizon.index,
             horizon_ms: horizon.time_ms,
             is_cut_short: self.head.is_cut_by_size && kept_ms < self.head.age_ms / 2,
+            refuses_unrecoverable: self.refuses_unrecoverable(),
         })
     }
 
@@ -152,12 +161,24 @@ impl Journal {
         self.share_at(level) / CALL_PART
     }
 
+    /// The bytes of further changes that the current operation can record whole.
+    pub(crate) fn op_headroom_bytes(&self) -> u64 {
+        (self.share_bytes / CALL_PART).saturating_sub(self.op_recorded_bytes)
+    }
+
     /// Sets the limits, unless they have changed since the index `replaces`. Turning the journal on starts a new
     /// history, even if blocks of an earlier one are left.
-    pub(crate) fn set_limits(&mut self, at: Point, NewLimits { age_ms, size_bytes, replaces }: NewLimits) {
+    pub(crate) fn set_limits(&mut self, at: Point, format: u32, limits: NewLimits) {
+        let NewLimits { age_ms, size_bytes, replaces, refuses_unrecoverable } = limits;
         if replaces != self.head.limits_index {
             return;
         }
+        if format >= FORMAT_UNRECOVERABLE_REMOVES {
+            let is_new = !self.is_on();
+            self.head.refuses_unrecoverable =
+                refuses_unrecoverable.unwrap_or(is_new || self.refuses_unrecoverable());
+        }
+        self.head.refuses_unrecoverable &= age_ms > 0;
         if !self.is_on() || age_ms == 0 {
             self.head.horizon = Some(at);
             self.head.latest = Some(at);
@@ -238,6 +259,7 @@ impl Journal {
     #[inline]
     pub(crate) fn begin_op(&mut self) {
         self.op_bytes_left = self.share_bytes / CALL_PART;
+        self.op_recorded_bytes = 0;
     }
 
     /// Ends the entry, and drops the blocks that are past a limit.
@@ -308,10 +330,12 @@ impl Journal {
             Before::Value(value) if value.len() as u64 > self.op_bytes_left => Before::OversizedValue,
             Before::Value(value) => {
                 self.op_bytes_left -= value.len() as u64;
+                self.op_recorded_bytes += value.len() as u64;
                 before
             }
             _ => before,
         };
+        self.op_recorded_bytes += (CHANGE_BYTES + key.len()) as u64;
         let at = self.latest();
         let author = std::mem::take(&mut self.author);
         let change = Change { at, author: &author, key, before, is_removal };

@@ -243,7 +243,9 @@ impl Machine {
     /// Applies an entry's command for the journal. [`Machine::apply`] must follow, and trims the journal.
     pub fn apply_journal_step(&mut self, at: ApplyContext, JournalStep { step }: JournalStep) {
         match step {
-            Some(journal_step::Step::Limits(limits)) => self.tree.journal.set_limits(at.point(), limits),
+            Some(journal_step::Step::Limits(limits)) => {
+                self.tree.journal.set_limits(at.point(), at.format, limits)
+            }
             Some(journal_step::Step::Forget(forget)) => self.tree.journal.forget(&forget),
             None => {}
         }

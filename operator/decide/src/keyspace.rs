@@ -89,8 +89,20 @@ pub struct Wanted {
     pub quota_bytes: u64,
     /// None leaves the history as it is; an age of 0 turns it off.
     pub history: Option<HistoryLimits>,
+    /// Whether the history refuses the recursive removes that it cannot hold; None leaves that as it is.
+    pub refuses_unrecoverable: Option<bool>,
     /// Whether `spec.destroy` names the keyspace.
     pub destroy: bool,
+}
+
+impl Wanted {
+    /// Whether the entry lacks a setting of the history that is wanted.
+    pub fn lacks_history(&self, entry: &Keyspace) -> bool {
+        let lacks_limits = self.history.is_some() && self.history != entry.history;
+        lacks_limits
+            || self.refuses_unrecoverable.is_some()
+                && self.refuses_unrecoverable != entry.refuses_unrecoverable
+    }
 }
 
 /// The rate limits of a keyspace on each node.
@@ -139,7 +151,9 @@ impl Change {
     /// The name of the step that makes this change.
     pub(crate) fn verb(&self) -> &'static str {
         let quota = |entry: &Option<Keyspace>| entry.as_ref().map(|entry| entry.quota_bytes);
-        let history = |entry: &Option<Keyspace>| entry.as_ref().map(|entry| entry.history);
+        let history = |entry: &Option<Keyspace>| {
+            entry.as_ref().map(|entry| (entry.history, entry.refuses_unrecoverable))
+        };
         match (self.before.as_ref().map(Keyspace::state), self.after.as_ref().map(Keyspace::state)) {
             (_, None) => "FreeKeyspace",
             (_, Some(State::Creating)) => "AddKeyspace",

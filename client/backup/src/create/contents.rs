@@ -183,6 +183,7 @@ fn keyspace(
         quota_bytes,
         max_shards,
         history,
+        refuses_unrecoverable: entry.refuses_unrecoverable,
         rate_limits,
         shards,
     };

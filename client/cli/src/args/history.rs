@@ -231,6 +231,9 @@ pub struct StepArgs {
     /// If one step is not enough, take several; readers can then see a part of the change
     #[arg(long)]
     pub in_batches: bool,
+    /// Remove keys even if the history cannot hold them, so that no rollback brings them back
+    #[arg(long)]
+    pub unrecoverable: bool,
     #[command(flatten)]
     pub guarded: Guarded,
 }

@@ -86,7 +86,10 @@ pub struct RmArgs {
     /// Ignore missing keys
     #[arg(short, long)]
     pub force: bool,
-    /// Do not ask if the history cannot hold what -r removes
+    /// Remove even what the history cannot hold, so that no rollback brings it back
+    #[arg(long, requires = "recursive")]
+    pub unrecoverable: bool,
+    /// Do not ask if the keyspace allows removing what its history cannot hold
     #[arg(short, long)]
     pub yes: bool,
     /// Only if the last change of the node was at this index

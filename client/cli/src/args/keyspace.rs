@@ -44,6 +44,9 @@ Examples:
         /// Limit for the size of the history, which takes at most a quarter of the quota; default: 64MiB
         #[arg(long, value_parser = parse_history_size, value_name = "SIZE")]
         history_size: Option<u64>,
+        /// Whether to refuse or allow the recursive removes that the history cannot hold; a new history refuses
+        #[arg(long, value_parser = parse_refusal, value_name = "refuse|allow")]
+        unrecoverable_removes: Option<bool>,
         #[command(flatten)]
         rate_limits: RateLimitArgs,
         /// Number of voters of each shard; default: 3, or all nodes if there are fewer
@@ -83,6 +86,7 @@ Examples:
   dtkv keyspace set carts --operations-per-second none
   dtkv keyspace set config --history 90d --history-size 256MiB
   dtkv keyspace set config --history off
+  dtkv keyspace set config --unrecoverable-removes refuse
   dtkv keyspace set carts --replicas 5
   dtkv keyspace set carts --shards 8
   dtkv keyspace set carts --max-shards 64")]
@@ -90,7 +94,7 @@ Examples:
         /// Name of the keyspace
         name: String,
         /// Limit for the size of all shards together, like 8GiB, 8Gi or 1G (which is 1000 MB), or none
-        #[arg(long, value_parser = parse_size_limit, value_name = "SIZE", required_unless_present_any = ["shards", "max_shards", "partition_depth", "history", "history_size", "operations_per_second", "bytes_per_second", "replicas"])]
+        #[arg(long, value_parser = parse_size_limit, value_name = "SIZE", required_unless_present_any = ["shards", "max_shards", "partition_depth", "history", "history_size", "unrecoverable_removes", "operations_per_second", "bytes_per_second", "replicas"])]
         quota: Option<u64>,
         /// Keep who has changed what, and the earlier values, for this long, like 90d or 12h; or off
         #[arg(long, value_parser = parse_history_age, value_name = "AGE")]
@@ -98,6 +102,9 @@ Examples:
         /// Limit for the size of the history, which takes at most a quarter of the quota; at first 64MiB
         #[arg(long, value_parser = parse_history_size, value_name = "SIZE")]
         history_size: Option<u64>,
+        /// Whether to refuse or allow the recursive removes that the history cannot hold; a new history refuses
+        #[arg(long, value_parser = parse_refusal, value_name = "refuse|allow")]
+        unrecoverable_removes: Option<bool>,
         #[command(flatten)]
         rate_limits: RateLimitArgs,
         /// Number of voters that each shard should have
@@ -194,6 +201,14 @@ fn parse_history_age(text: &str) -> Result<u64, &'static str> {
 fn parse_history_size(text: &str) -> Result<u64, &'static str> {
     let bytes = parse_size(text).filter(|bytes| (SIZE_BYTES_MIN..=SIZE_BYTES_MAX).contains(bytes));
     bytes.ok_or("expected a size from 64KiB to 1GiB, like 256MiB")
+}
+
+fn parse_refusal(text: &str) -> Result<bool, &'static str> {
+    match text {
+        "refuse" => Ok(true),
+        "allow" => Ok(false),
+        _ => Err("expected refuse or allow"),
+    }
 }
 
 fn parse_maximum(text: &str) -> Result<u32, &'static str> {

@@ -50,6 +50,9 @@ pub struct ImportArgs {
     /// Remove the permanent keys below --under that the file does not have
     #[arg(long)]
     pub prune: bool,
+    /// Prune even if the history cannot hold the removed keys, so that no rollback brings them back
+    #[arg(long, requires = "prune")]
+    pub unrecoverable: bool,
     /// Write everything in one step, so that readers never see a part of it
     #[arg(long)]
     pub atomic: bool,

@@ -8,6 +8,7 @@ pub mod report;
 
 use super::admin::confirm::confirm;
 use super::export::{print_notes, tree};
+use super::history::removal;
 use super::step::Step;
 use crate::args::{ImportArgs, StepArgs};
 use crate::context::Context;
@@ -65,6 +66,9 @@ pub async fn run(context: &Context, args: ImportArgs) -> Result<Exit, CommandErr
         report.print_changes()?;
     }
     print_notes(&report.notes);
+    if !args.unrecoverable && plan.is_removal_too_large(&keyspace)? {
+        removal::allow_too_large(&group, args.under.0.as_bytes()).await?;
+    }
     if args.dry_run {
         if let Some(step) = one_step {
             group.check_plan(step).await?;
@@ -75,7 +79,7 @@ pub async fn run(context: &Context, args: ImportArgs) -> Result<Exit, CommandErr
     let order = order?;
     if let Some((plan, file)) = one_step.as_ref().zip(file.as_ref()) {
         let title = format!("import of {}", show(args.file.as_bytes()));
-        let flags = StepArgs { yes: args.yes, ..StepArgs::default() };
+        let flags = StepArgs { yes: args.yes, unrecoverable: args.unrecoverable, ..StepArgs::default() };
         let step = Step { context, group: &group, args: &flags, title, plan };
         report.index = step.run(atomic::plan_again(&group, file, depth, &args)).await?.index;
     } else {

@@ -155,14 +155,15 @@ pub async fn rm(context: &Context, args: RmArgs) -> Result<Exit, CommandError> {
     let options = RemoveOptions { recursive: args.recursive, expect_index: args.if_index };
     // Only an unconditional removal may span partitions, because no condition can cover them all.
     let may_span = args.recursive && args.if_index.is_none() && args.guarded.guard.is_none();
-    if args.recursive {
-        removal::warn(&group, &args.keys, args.yes).await?;
+    if args.recursive && !args.unrecoverable {
+        removal::check(&group, &args.keys, args.yes).await?;
     }
     let mut exit = Exit::Done;
     for key in &args.keys {
-        let (removed, partitions) = match group.remove_with(key, options).await {
+        let (removed, partitions) = match remove(&group, key.as_bytes(), options, args.unrecoverable).await {
             Err(error) if may_span && error.code() == Some(Code::AbovePartition) => {
-                let partitions = remove_partitions(&group, key).await.map_err(|e| e.at(key))?;
+                let partitions =
+                    remove_partitions(&group, key, args.unrecoverable).await.map_err(|e| e.at(key))?;
                 (Removed { index: 0, existed: partitions > 0 }, Some(partitions))
             }
             removed => (removed.map_err(|e| CommandError::from(e).at(key))?, None),
@@ -177,13 +178,27 @@ pub async fn rm(context: &Context, args: RmArgs) -> Result<Exit, CommandError> {
     Ok(exit)
 }
 
+async fn remove(
+    group: &Group,
+    key: &[u8],
+    options: RemoveOptions,
+    unrecoverable: bool,
+) -> Result<Removed, Error> {
+    if unrecoverable {
+        group.remove_unrecoverable(key, options).await
+    } else {
+        group.remove_with(key, options).await
+    }
+}
+
 /// Removes the partitions below a directory, each in a step of its own. Returns their number.
-async fn remove_partitions(group: &Group, key: &str) -> Result<usize, CommandError> {
+async fn remove_partitions(group: &Group, key: &str, unrecoverable: bool) -> Result<usize, CommandError> {
     // A stale listing could miss some.
     let group = group.clone().with_consistency(dtkv_client::Consistency::Linearizable);
     let keyspace = group.keyspace().await?.ok_or_else(|| Error::refused(Code::AbovePartition))?;
     let mut tally = Tally::default();
-    let outcome = remove_below(&group, key.as_bytes(), keyspace.partition_depth, &mut tally).await;
+    let outcome =
+        remove_below(&group, key.as_bytes(), keyspace.partition_depth, unrecoverable, &mut tally).await;
     let Tally { removed, refused, first_refusal } = tally;
     let done = output::count(removed, "partition");
     match (outcome.map_err(CommandError::from), first_refusal) {
@@ -220,7 +235,13 @@ impl Tally {
     }
 }
 
-async fn remove_below(group: &Group, dir: &[u8], depth: u32, tally: &mut Tally) -> Result<(), Error> {
+async fn remove_below(
+    group: &Group,
+    dir: &[u8],
+    depth: u32,
+    unrecoverable: bool,
+    tally: &mut Tally,
+) -> Result<(), Error> {
     let mut options = ListOptions { limit: PARTITIONS_AT_ONCE, keys_only: true, ..ListOptions::default() };
     let whole = RemoveOptions { recursive: true, expect_index: None };
     loop {
@@ -232,10 +253,11 @@ async fn remove_below(group: &Group, dir: &[u8], depth: u32, tally: &mut Tally) 
         let keys = page.nodes.iter().map(|node| &node.key);
         let (partitions, above): (Vec<_>, Vec<_>) = keys.partition(|key| partition::of(key, depth).is_some());
         for key in above {
-            Box::pin(remove_below(group, key, depth, tally)).await?;
+            Box::pin(remove_below(group, key, depth, unrecoverable, tally)).await?;
         }
-        let remove =
-            async |key: &Bytes| group.remove_with(key, whole).await.map_err(|e| e.context(output::show(key)));
+        let remove = async |key: &Bytes| {
+            remove(group, key, whole, unrecoverable).await.map_err(|e| e.context(output::show(key)))
+        };
         let results = join_all(partitions.into_iter().map(remove)).await;
         tally.removed += results.iter().flatten().filter(|result| result.existed).count();
         let errors = results.into_iter().filter_map(Result::err);

@@ -2,6 +2,7 @@
 //! atomically.
 
 use super::admin::confirm::confirm;
+use super::history::removal;
 use super::import::quota;
 use crate::args::StepArgs;
 use crate::context::Context;
@@ -56,8 +57,15 @@ impl<'a> Step<'a> {
     ) -> Result<Outcome<'a>, CommandError> {
         let Step { args, plan, .. } = self;
         let in_batches = self.needs_batches()?;
-        let warning = self.group.keyspace().await?.and_then(|keyspace| plan.history_warning(&keyspace));
+        let keyspace = self.group.keyspace().await?.unwrap_or_default();
+        let warning = plan.history_warning(&keyspace);
         self.show()?;
+        if !args.unrecoverable
+            && plan.is_removal_too_large(&keyspace)
+            && let Some(edit) = plan.changes().next()
+        {
+            removal::allow_too_large(self.group, &edit.key).await.map_err(|error| error.at(&self.title))?;
+        }
         // The store checks a single step by itself.
         let ordered = if args.dry_run || in_batches { Some(self.check(in_batches).await?) } else { None };
         if let Some(warning) = &warning {

@@ -129,6 +129,7 @@ struct Options<'a> {
     words: Vec<&'a str>,
     create_parents: bool,
     recursive: bool,
+    unrecoverable: bool,
     absent: bool,
     delete: bool,
     ttl: Option<&'a str>,
@@ -147,6 +148,7 @@ impl<'a> Options<'a> {
                 "--" => takes_options = false,
                 "-p" | "--create-parents" => options.create_parents = true,
                 "-r" | "--recursive" => options.recursive = true,
+                "--unrecoverable" => options.unrecoverable = true,
                 "--absent" => options.absent = true,
                 "--delete" => options.delete = true,
                 "--ttl" => options.ttl = Some(value()?),
@@ -172,6 +174,9 @@ impl<'a> Options<'a> {
         if self.create_parents {
             op = op.create_parents();
         }
+        if self.unrecoverable {
+            op = op.unrecoverable();
+        }
         Ok(if self.recursive { op.recursive() } else { op })
     }
 }
@@ -187,6 +192,7 @@ fn operation(verb: &str, options: &Options<'_>) -> Result<TxnOp, String> {
     let usage = |what: &str| Err(format!("use {what}"));
     let no_cas = !options.absent && !options.delete;
     match (verb, options.words.as_slice()) {
+        _ if options.unrecoverable && !options.recursive => usage("--unrecoverable only with rm -r"),
         ("put", [key, value]) if no_cas && !options.recursive => options.apply(TxnOp::put(key, value)),
         ("put", _) => usage("put KEY VALUE [-p] [--ttl TIME] [--if-index N]"),
         ("mkdir", [key]) if no_cas && !options.recursive && options.if_index.is_none() => {
@@ -196,7 +202,7 @@ fn operation(verb: &str, options: &Options<'_>) -> Result<TxnOp, String> {
         ("rm", [key]) if no_cas && !options.create_parents && options.ttl.is_none() => {
             options.apply(TxnOp::remove(key))
         }
-        ("rm", _) => usage("rm KEY [-r] [--if-index N]"),
+        ("rm", _) => usage("rm KEY [-r [--unrecoverable]] [--if-index N]"),
         ("get", [key]) if options.is_plain() => Ok(TxnOp::get(key)),
         ("get", _) => usage("get KEY"),
         ("ttl", [key, ttl]) if options.is_plain() => Ok(TxnOp::update_ttl(key, parse_duration(ttl)?)),

@@ -81,6 +81,7 @@ impl From<Error> for CommandError {
             Some(Code::InvalidValue) => {
                 format!("{error}\nIf a value is meant to be empty, add --allow-empty.")
             }
+            Some(Code::Unrecoverable) => format!("{error}\nTo remove them for good, add --unrecoverable."),
             // Omit the generic advice to retry, which would not help.
             _ if error.reason() == Reason::NoHistory && error.is_definite() => {
                 with_local_times(error.message())

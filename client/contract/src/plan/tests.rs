@@ -115,6 +115,20 @@ fn a_plan_warns_if_it_takes_over_half_of_a_shards_history() {
 }
 
 #[test]
+fn only_a_removal_that_loses_keys_is_too_large_for_the_history() {
+    let history = Some(crate::v1::HistoryLimits { age_ms: 1_000, size_bytes: 64 << 10 });
+    let keyspace = Keyspace { history, shards: 1, ..Keyspace::default() };
+    let large = |key| format!("{key}={}", "v".repeat(40 << 10));
+    let moving = CopyOptions::new("a", "b").moving(true).if_existing(Existing::Replace);
+    let is_too_large = |source: &str, target: &str| {
+        copy(&moving, source, target, 0).unwrap().is_removal_too_large(&keyspace)
+    };
+    assert!(!is_too_large(&format!("a {}", large("a.x")), ""));
+    assert!(!is_too_large("a a.x=1", "b b.y=2"));
+    assert!(is_too_large("a a.x=1", &format!("b {}", large("b.y"))));
+}
+
+#[test]
 fn past_a_limit_only_batches_work() {
     let plan = |count: usize, bytes: usize| {
         let after = Some(KeyState::new(Some(vec![1; bytes].into())));

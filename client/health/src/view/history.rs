@@ -24,6 +24,8 @@ pub struct HistoryView {
     pub horizon_ms: u64,
     /// Whether the size limit evicts changes of some shard before they reach half of `age_ms`.
     pub is_cut_short: bool,
+    /// Whether a recursive remove that the history cannot hold is refused, unless it says that it is meant.
+    pub refuses_unrecoverable: bool,
 }
 
 impl HistoryView {
@@ -40,6 +42,9 @@ impl HistoryView {
             used_bytes: shards.iter().map(|shard| shard.used_bytes).sum(),
             horizon_ms: shards.iter().map(|shard| shard.horizon_ms).max().unwrap_or(0),
             is_cut_short: shards.iter().any(|shard| shard.is_cut_short),
+            refuses_unrecoverable: entry
+                .refuses_unrecoverable
+                .unwrap_or_else(|| shards.iter().any(|shard| shard.refuses_unrecoverable)),
         })
     }
 

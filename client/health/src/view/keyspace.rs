@@ -171,7 +171,12 @@ impl KeyspaceView {
             }
             _ => None,
         };
-        format!("{}, outside the quota{}", history.usage(), reach.unwrap_or_default())
+        let removes = if history.refuses_unrecoverable { "refused" } else { "allowed" };
+        format!(
+            "{}, outside the quota{}; unrecoverable removes are {removes}",
+            history.usage(),
+            reach.unwrap_or_default()
+        )
     }
 
     fn shards_with_growth(&self) -> String {

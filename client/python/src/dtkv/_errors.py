@@ -97,6 +97,7 @@ _ADVICE = {
     "PARENT_IS_LOCK": "the key is below a lock; put it beside the lock",
     "PARENT_NOT_DIR": "there is a value in place of a directory",
     "UNDER_TEMP_DIR": "a temporary directory cannot contain locks or temporary nodes",
+    "UNRECOVERABLE": "the history cannot hold these keys; if that is meant, pass unrecoverable=True",
     "VALUE_EXISTS": "the key is a value; remove it first",
     "VALUE_TOO_LONG": "a value has at most 1 MiB, and a transaction reads at most 4 MiB",
 }

@@ -87,9 +87,16 @@ class Store:
         check(response.code, f"put {key!r}", pb.SUCCESS_OVERWRITE)
         return Written(response.index, response.code == pb.SUCCESS)
 
-    async def remove(self, key: str, *, recursive: bool = False, expect_index: int | None = None) -> bool:
-        """Returns whether the key existed."""
-        op = ops.remove(key, recursive=recursive, expect_index=expect_index)
+    async def remove(
+        self,
+        key: str,
+        *,
+        recursive: bool = False,
+        unrecoverable: bool = False,
+        expect_index: int | None = None,
+    ) -> bool:
+        """Returns whether the key existed. `unrecoverable` removes even what the history cannot hold."""
+        op = ops.remove(key, recursive=recursive, unrecoverable=unrecoverable, expect_index=expect_index)
         response = await self._target.write("Remove", op.remove, pb.WriteResponse)
         check(response.code, f"remove {key!r}", pb.NOT_FOUND)
         return response.code == pb.SUCCESS

@@ -58,8 +58,13 @@ def put(
     return Operation(put=request)
 
 
-def remove(key: str, *, recursive: bool = False, expect_index: int | None = None) -> Operation:
-    return Operation(remove=pb.RemoveRequest(key=encode(key), recursive=recursive, expect_index=expect_index))
+def remove(
+    key: str, *, recursive: bool = False, unrecoverable: bool = False, expect_index: int | None = None
+) -> Operation:
+    request = pb.RemoveRequest(
+        key=encode(key), recursive=recursive, unrecoverable=unrecoverable, expect_index=expect_index
+    )
+    return Operation(remove=request)
 
 
 def mkdir(key: str, *, create_parents: bool = False, ttl: float | None = None) -> Operation:

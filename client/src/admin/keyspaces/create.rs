@@ -73,7 +73,8 @@ impl NewKeyspace {
         let settings = |it: &Keyspace| (it.kind, it.partition_depth, it.quota_bytes);
         let has_shards =
             found.shards >= self.entry.shards && [0, found.max_shards].contains(&self.entry.max_shards);
-        let history = |it: &Keyspace| HistoryView::new(it, &[]);
+        let history =
+            |it: &Keyspace| HistoryView::new(&Keyspace { refuses_unrecoverable: None, ..it.clone() }, &[]);
         let has_history = self.entry.history.is_none() || history(found) == history(&self.entry);
         let why = match found.state() {
             State::Destroying => "is being destroyed; finish that with dtkv keyspace destroy".to_owned(),

@@ -6,7 +6,9 @@ use crate::admin::{Admin, GroupInfo, POLL_INTERVAL};
 use crate::error::Error;
 use crate::keyspace::SHARDS_MAX;
 use crate::v1::{HistoryLimits, IdentityResponse, Keyspace};
-use dtkv_contract::history::{DATA_FORMAT, QUOTA_PART, SIZE_BYTES_DEFAULT, SIZE_BYTES_MIN};
+use dtkv_contract::history::{
+    DATA_FORMAT, QUOTA_PART, SIZE_BYTES_DEFAULT, SIZE_BYTES_MIN, UNRECOVERABLE_DATA_FORMAT,
+};
 use dtkv_health::widest_limits;
 use tokio::time::Instant;
 
@@ -24,10 +26,36 @@ impl Admin {
         limits.check().map_err(Error::invalid)?;
         let change = |catalog: &Catalog, before: &Keyspace| {
             check_ready(before)?;
-            let after = Keyspace { history: Some(limits), ..before.clone() };
+            // The next history begins with the default again.
+            let refuses_unrecoverable = before.refuses_unrecoverable.filter(|_| limits.is_on());
+            let after = Keyspace { history: Some(limits), refuses_unrecoverable, ..before.clone() };
             catalog.check_history_format(&after).map(|()| after)
         };
         let entry = self.change_keyspace(name, "history", change).await?;
+        Box::pin(self.await_history(&entry)).await.map(|()| entry)
+    }
+
+    /// Sets whether a recursive remove that the history cannot hold is refused, unless it says that it is meant. A new
+    /// history refuses them. It returns once every shard has applied the setting.
+    ///
+    /// # Errors
+    /// `Precondition` if the keyspace keeps no history. See also [`Admin::keyspace_set_history`].
+    pub async fn keyspace_set_refuses_unrecoverable(
+        &self,
+        name: &str,
+        refuses: bool,
+    ) -> Result<Keyspace, Error> {
+        let change = |catalog: &Catalog, before: &Keyspace| {
+            check_ready(before)?;
+            if !before.keeps_history() {
+                return Err(refused(format!(
+                    "keyspace {name} keeps no history, so it holds no removal; turn one on first"
+                )));
+            }
+            catalog.check_unrecoverable_format()?;
+            Ok(Keyspace { refuses_unrecoverable: Some(refuses), ..before.clone() })
+        };
+        let entry = self.change_keyspace(name, "setting for unrecoverable removes", change).await?;
         Box::pin(self.await_history(&entry)).await.map(|()| entry)
     }
 
@@ -80,16 +108,25 @@ impl Catalog {
         Err(not_yet(&format!("{rule}; start all nodes, upgrade them to 0.25.0 or later, and try again")))
     }
 
+    /// Upgrade from 0.26.0: such a node would drop the setting from its copy of the entry.
+    fn check_unrecoverable_format(&self) -> Result<(), Error> {
+        if self.nodes.iter().any(|node| node.disk_format_version >= UNRECOVERABLE_DATA_FORMAT) {
+            return Ok(());
+        }
+        Err(not_yet(&format!(
+            "this setting needs data format {UNRECOVERABLE_DATA_FORMAT}; start all nodes, upgrade them to 0.27.0 or later, and \
+             try again"
+        )))
+    }
+
     /// A shard whose leader does not report the limits of the entry.
     fn lagging_shard(&self, entry: &Keyspace) -> Option<u32> {
-        let wanted = Some(entry.history_in_effect()?).filter(HistoryLimits::is_on);
+        entry.history?;
         let shards = shards_of(&entry.grown_to(SHARDS_MAX), &self.groups);
         (0..entry.shards_with_split()).find(|shard| {
             let group = shards.iter().find(|group| group.group_id == entry.group_id(*shard));
             match group.filter(|group| group.shard().is_some()) {
-                Some(group) => {
-                    leader_of(group).is_none_or(|it| it.history.and_then(|it| it.limits) != wanted)
-                }
+                Some(group) => leader_of(group).is_none_or(|it| entry.is_history_pending(it.history)),
                 // The child of a split begins with the limits of its parent.
                 None => *shard < entry.shards,
             }

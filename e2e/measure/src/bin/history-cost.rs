@@ -128,8 +128,12 @@ async fn measure_steps(store: &Group, round: usize) -> Result<()> {
     beside_writes(store, "forgetting a key", store.forget_history(format!("app.key{round}"), false)).await?;
     for count in [REMOVED_NODES_MAX, 10 * REMOVED_NODES_MAX] {
         fill(store, "removed", count).await?;
-        beside_writes(store, &format!("removing {count} keys"), store.remove_with("removed", recursive))
-            .await?;
+        beside_writes(
+            store,
+            &format!("removing {count} keys"),
+            store.remove_unrecoverable("removed", recursive),
+        )
+        .await?;
     }
     for count in [WRITES_MAX / 10, WRITES_MAX] {
         fill(store, "from", count - 1).await?;

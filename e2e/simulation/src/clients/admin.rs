@@ -288,7 +288,7 @@ impl Program {
         for group in self.setup().groups().map(|id| self.group_handle(id)) {
             while trace_failure(
                 "the removal of imports",
-                group.remove_with(group.key(imports::DIRECTORY), recursive).await,
+                group.remove_unrecoverable(group.key(imports::DIRECTORY), recursive).await,
             )
             .is_err()
             {

@@ -71,7 +71,7 @@ async fn empty(group: &GroupHandle) {
     let options = RemoveOptions { recursive: true, ..RemoveOptions::default() };
     loop {
         let removed =
-            trace_failure("the removal of the filling", group.remove_with(DIRECTORY, options).await);
+            trace_failure("the removal of the filling", group.remove_unrecoverable(DIRECTORY, options).await);
         if removed.is_ok() && put(group).await.is_ok() {
             return trace::event("the cluster has been emptied");
         }

@@ -51,7 +51,10 @@ pub(super) async fn import(
         require!(found == keys || time::now() >= FAULTS_END, RULE, "{directory} has {found} of {keys}");
     }
     group
-        .remove_with(group.key(&directory), RemoveOptions { recursive: true, ..RemoveOptions::default() })
+        .remove_unrecoverable(
+            group.key(&directory),
+            RemoveOptions { recursive: true, ..RemoveOptions::default() },
+        )
         .await?;
     // If the fill has failed, its write may still take effect after the removal, so skip the check.
     filled?;
@@ -86,7 +89,9 @@ pub(super) async fn write_at_once(
         trace::count(conditions::LARGE_BATCH_WRITTEN);
     }
     time::sleep(lasts).await;
-    group.remove_with(&directory, RemoveOptions { recursive: true, ..RemoveOptions::default() }).await?;
+    group
+        .remove_unrecoverable(&directory, RemoveOptions { recursive: true, ..RemoveOptions::default() })
+        .await?;
     written.map(drop)
 }
 

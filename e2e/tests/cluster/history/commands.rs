@@ -190,7 +190,11 @@ async fn the_past_is_read_compared_and_restored() -> Result<()> {
 
 #[tokio::test]
 async fn a_step_or_a_split_that_is_too_much_for_the_history_warns_first() -> Result<()> {
-    let (cluster, shell) = person("small", "--history 1d --history-size 64KiB --partition-depth 1").await?;
+    let (cluster, shell) = person(
+        "small",
+        "--history 1d --history-size 64KiB --unrecoverable-removes allow --partition-depth 1",
+    )
+    .await?;
     shell.run("dtkv put -p a.url 1").await?;
     let then = last_time(&shell).await?;
     shell.run("for n in $(seq 100); do echo put a.k$n $(printf '%01000d' 7); done | dtkv batch").await?;
@@ -270,6 +274,7 @@ async fn values_that_the_history_lacks_are_named() -> Result<()> {
     shell.fails(&format!("dtkv rollback forget.key --to {then} --yes"), 1, "was erased").await?;
 
     shell.run("for n in $(seq 100); do echo put big.dir.k$n $(seq -s - 300); done | dtkv batch -p").await?;
+    shell.run("dtkv keyspace set $DTKV_KEYSPACE --unrecoverable-removes allow").await?;
     for key in ["big.dir", "big"] {
         let asked = answering(&format!("dtkv rm -r {key}"), "true", "n");
         shell.fails(&asked, 1, &format!("The history cannot hold all of {key},")).await?;

@@ -5,6 +5,7 @@ use crate::cluster::backups::command::random_value;
 use anyhow::{Result, bail, ensure};
 use bytes::Bytes;
 use dtkv_client::plan::CopyOptions;
+use dtkv_client::v1::HistoryLimits;
 use dtkv_client::{Group, RemoveOptions, TxnOp, Update, WriteWatch};
 use dtkv_e2e::checker::promise;
 use dtkv_e2e::checker::wait::{WAIT_TIMEOUT, wait_until};
@@ -219,4 +220,28 @@ mod long {
         promise!(large < small + 40, "{small} MiB for 20 MiB of data, and {large} MiB for 160");
         cluster.finish()
     }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_removal_arrives_although_the_history_of_the_target_cannot_hold_it() -> Result<()> {
+    let cluster = Cluster::share("mirror-unrecoverable", 1).await?;
+    let (names, [source, target]) = pair(&cluster, 0, [1, 1]).await?;
+    let history = HistoryLimits { age_ms: 86_400_000, size_bytes: 64 << 10 };
+    cluster.client().admin().keyspace_set_history(&names[1], history).await?;
+    let recursive = RemoveOptions { recursive: true, ..RemoveOptions::default() };
+    let shell = shell(&cluster, &names[0], &cluster, &names[1])?;
+    for key in ["early.value", "late.value"] {
+        source.put_with(key, random_value()?, with_parents()).await?;
+    }
+    // One removal arrives as events, and the other one by a comparison or after a restart.
+    let mirror = Mirror::start(&shell, "")?;
+    wait_equal(&source, &target, "").await?;
+    source.remove_with("early", recursive).await?;
+    wait_equal(&source, &target, "").await?;
+    mirror.stop().await?;
+    source.remove_with("late", recursive).await?;
+    let mirror = Mirror::start(&shell, "")?;
+    wait_equal(&source, &target, "").await?;
+    mirror.stop().await?;
+    finish(cluster, names).await
 }

@@ -241,8 +241,12 @@ impl Service {
         check_named_key(&query.key)?;
         let _permit = self.reserve_page(reading.group.id())?;
 
-        let read = |tree: &Tree| (tree.past(), check_removal && tree.is_removal_too_large(&query.key));
-        let (past, is_removal_too_large) = reading.take(&[], read).await?;
+        let read = |tree: &Tree| {
+            let is_too_large =
+                check_removal && tree.journal().is_on() && tree.is_removal_too_large(&query.key);
+            (tree.past(), is_too_large, tree.journal().refuses_unrecoverable())
+        };
+        let (past, is_removal_too_large, refuses_unrecoverable) = reading.take(&[], read).await?;
         let picking = query.clone();
         let picked = reading.search(past, move |past| past.pick_changes(&picking, filter)).await?;
         let (past, present) = reading.take_again(picked.items.iter().map(|change| &change.key))?;
@@ -258,6 +262,7 @@ impl Service {
             horizon_index: horizon.index,
             horizon_ms: horizon.time_ms,
             is_removal_too_large,
+            refuses_unrecoverable,
             now_ms: self.now_ms(),
         })
     }

@@ -18,6 +18,7 @@ pub(crate) fn remove_op(request: &v1::RemoveRequest) -> Op<'_> {
         expect_index: request.expect_index,
         ..Op::new(Kind::Remove, &request.key, b"")
     }
+    .allow_unrecoverable(request.unrecoverable)
 }
 
 pub(crate) fn mkdir_op(request: &v1::MkdirRequest) -> Op<'_> {

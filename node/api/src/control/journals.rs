@@ -4,7 +4,7 @@
 use super::catalog::CatalogFollower;
 use dtkv_contract::v1::HistoryLimits;
 use dtkv_node_base::clock;
-use dtkv_node_base::disk_format::FORMAT_JOURNAL;
+use dtkv_node_base::disk_format::{FORMAT_JOURNAL, FORMAT_UNRECOVERABLE_REMOVES};
 use dtkv_node_base::failure::Failure;
 use dtkv_node_base::peer_v1::NewLimits;
 use dtkv_node_base::peer_v1::journal_step::Step;
@@ -49,26 +49,36 @@ impl JournalUpkeep {
         }
     }
 
-    /// The history limits in this node's copy of the catalog. `None` if the shard should keep its `present` ones.
-    fn wanted_limits(&self, group: &Group, present: &HistoryLimits) -> Option<HistoryLimits> {
+    /// The history limits in this node's copy of the catalog, and its setting for unrecoverable removes. `None` where the
+    /// shard should keep its `present` ones.
+    fn wanted_limits(&self, group: &Group, present: &HistoryLimits) -> Option<(HistoryLimits, Option<bool>)> {
         let name = &group.shard()?.shard.keyspace;
         let catalog = self.store.catalog();
         let entry = catalog.of_group(group.id().0).filter(|entry| entry.name == *name)?;
-        entry.history_in_effect().filter(|_| !self.catalog.would_erase_history(entry, present))
+        let limits =
+            entry.history_in_effect().filter(|_| !self.catalog.would_erase_history(entry, present))?;
+        let can_refuse = entry.keeps_history() && self.engine.format() >= FORMAT_UNRECOVERABLE_REMOVES;
+        Some((limits, entry.refuses_unrecoverable.filter(|_| can_refuse)))
     }
 
     /// Commits new limits, if they differ. Lower limits drop changes for good, so they must not come from a stale copy
     /// of the catalog. The step is a compare-and-set: it names the limits that the shard had before the catalog was
     /// read, and fails if another leader has set newer ones since.
     async fn set_journal_limits(&self, group: &Group) -> Result<(), Failure> {
-        let ((present, replaces), _) = group.with_tree(|tree| tree.journal().limits())?;
-        let other_limits = || self.wanted_limits(group, &present).filter(|wanted| *wanted != present);
+        let (((present, replaces), refuses), _) =
+            group.with_tree(|tree| (tree.journal().limits(), tree.journal().refuses_unrecoverable()))?;
+        let differs = |(limits, setting): &(HistoryLimits, Option<bool>)| {
+            *limits != present || *setting == Some(!refuses)
+        };
+        let other_limits = || self.wanted_limits(group, &present).filter(differs);
         if other_limits().is_none() {
             return Ok(());
         }
         self.catalog.refresh(clock::now() + TIMEOUT).await?;
-        let Some(HistoryLimits { age_ms, size_bytes }) = other_limits() else { return Ok(()) };
-        let step = Step::Limits(NewLimits { age_ms, size_bytes, replaces });
+        let Some((HistoryLimits { age_ms, size_bytes }, refuses_unrecoverable)) = other_limits() else {
+            return Ok(());
+        };
+        let step = Step::Limits(NewLimits { age_ms, size_bytes, replaces, refuses_unrecoverable });
         group.commit_journal_step(Some(step), clock::now() + TIMEOUT).await
     }
 }

@@ -9,6 +9,7 @@ pub(super) mod locks;
 pub(super) mod owners;
 mod partitions;
 pub(super) mod read;
+mod removal;
 pub(super) mod transfer;
 pub(super) mod txn;
 pub(super) mod write_key;

@@ -54,6 +54,8 @@ parameters! {
     KEYS_ONLY = "keys_only", Kind::Flag;
     /// Everything below the directory.
     RECURSIVE = "recursive", Kind::Flag;
+    /// Removes keys even if the history cannot hold them, so that no rollback brings them back.
+    UNRECOVERABLE = "unrecoverable", Kind::Flag;
     /// Maximum number of nodes or changes in a page. Default: 1,000.
     LIMIT = "limit", Kind::Number(1, 10_000);
     /// The page begins after this: `next` of the previous page or, in a directory of the present, any key below it.
@@ -80,7 +82,7 @@ parameters! {
     FOLD_ABOVE = "fold_above", Kind::Number(1, 10_000);
     /// Only the changes with this index, which unfolds a write.
     WRITE_INDEX = "index", Kind::Number(1, u64::MAX);
-    /// Asks for `removal_too_large`.
+    /// Asks for `removal_too_large` and `refuses_unrecoverable`.
     CHECK_REMOVAL = "check_removal", Kind::Flag;
     /// A full key that is left out, with everything below it. It can be given up to 1,000 times.
     EXCEPT = "except", Kind::Texts;

@@ -154,6 +154,10 @@ impl From<Code> for ProblemDetails {
                 "the parent directory is missing; create it first or, for a key, add ?parents"
             }
             Code::HasChildren => "the directory is not empty; remove its children first, or add ?recursive",
+            Code::Unrecoverable => {
+                "the history cannot hold these keys, so no rollback could bring them back; if that is meant, add ?unrecoverable, \
+                 or in a transaction `\"unrecoverable\": true`"
+            }
             Code::IsTempNode => "the node is temporary; add ?ttl, or remove it first",
             Code::InvalidValue => {
                 "values have at least 1 byte unless you add ?allow_empty; send one as the body, or add ?dir for a directory"

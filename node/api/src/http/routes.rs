@@ -77,7 +77,7 @@ routes! {
         write_key::renew, BodyKind::Nothing => write_key::Written;
     /// Removes a value or a directory.
     Remove: DELETE "/v1/groups/{group}/keys/{key}"
-        [RECURSIVE, OWNER, GUARD, IF_MATCH, IF_NONE_MATCH, IDEMPOTENCY_KEY, AS_OWNER]
+        [RECURSIVE, UNRECOVERABLE, OWNER, GUARD, IF_MATCH, IF_NONE_MATCH, IDEMPOTENCY_KEY, AS_OWNER]
         write_key::remove, BodyKind::Nothing => write_key::Written;
 
     /// Reads many nodes at the same index.
@@ -99,15 +99,15 @@ routes! {
     /// Writes the keys of a file into a directory. Without `atomic`, a failure can leave a part. It can be repeated.
     Import: POST "/v1/groups/{group}/import/{key}"
         [FILE_FORMAT, FILE_NAME, SEPARATOR, STRIP_PREFIX, DOCUMENT, PROFILE, DRY_RUN, WHOLE_VALUES, IF_ABSENT, PRUNE, PLAN,
-         ATOMIC, IDEMPOTENCY_KEY]
+         ATOMIC, UNRECOVERABLE, IDEMPOTENCY_KEY]
         import::run, BodyKind::File => import::ImportResult;
     /// Copies a value or a directory in one step.
     Copy: POST "/v1/groups/{group}/copy/{key}"
-        [TO_KEY.required(), EXISTING, DRY_RUN, WHOLE_VALUES, PLAN, GUARD, IDEMPOTENCY_KEY]
+        [TO_KEY.required(), EXISTING, DRY_RUN, WHOLE_VALUES, PLAN, UNRECOVERABLE, GUARD, IDEMPOTENCY_KEY]
         plan::copy, BodyKind::Nothing => plan::PlanResult;
     /// Moves a value or a directory in one step.
     Move: POST "/v1/groups/{group}/move/{key}"
-        [TO_KEY.required(), EXISTING, DRY_RUN, WHOLE_VALUES, PLAN, GUARD, IDEMPOTENCY_KEY]
+        [TO_KEY.required(), EXISTING, DRY_RUN, WHOLE_VALUES, PLAN, UNRECOVERABLE, GUARD, IDEMPOTENCY_KEY]
         plan::move_keys, BodyKind::Nothing => plan::PlanResult;
 
     /// Lists who has changed a key, when, why and how, the newest change first. Only a keyspace can keep a history.
@@ -119,7 +119,7 @@ routes! {
         history::diff, BodyKind::Nothing => history::DiffPage;
     /// Makes a key, and everything below it, what it was at a moment of the history, in one step.
     Rollback: POST "/v1/groups/{group}/rollback/{key}"
-        [TO_MOMENT.required(), EXCEPT, DRY_RUN, WHOLE_VALUES, PLAN, GUARD, IDEMPOTENCY_KEY]
+        [TO_MOMENT.required(), EXCEPT, DRY_RUN, WHOLE_VALUES, PLAN, UNRECOVERABLE, GUARD, IDEMPOTENCY_KEY]
         plan::roll_back, BodyKind::Nothing => plan::PlanResult;
     /// Erases the earlier values of a key from the history. It needs the right to operate, and can be repeated.
     ForgetHistory: POST "/v1/groups/{group}/forget/{key}" [RECURSIVE]

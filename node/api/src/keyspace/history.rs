@@ -90,14 +90,11 @@ impl Router<'_> {
             all.lag_ms = worst_lag([all.lag_ms, part.lag_ms]);
             all.now_ms = all.now_ms.max(part.now_ms);
             all.horizon_ms = all.horizon_ms.max(part.horizon_ms);
+            all.is_removal_too_large |= part.is_removal_too_large;
+            all.refuses_unrecoverable |= part.refuses_unrecoverable;
             Page { items: part.changes, next: part.continuation }
         };
-        // A directory above the partitions is never removed in one step, so there is no removal to check.
-        let part = v1::ListChangesRequest {
-            limit: self.share_of(request.limit),
-            check_removal: false,
-            ..request.clone()
-        };
+        let part = v1::ListChangesRequest { limit: self.share_of(request.limit), ..request.clone() };
         let Page { items, next } =
             self.merge_pages::<calls::ListChanges, _>(&part, request.limit, page_of).await?;
         Ok(v1::ListChangesResponse { changes: items, continuation: next, ..all })

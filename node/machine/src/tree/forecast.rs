@@ -147,7 +147,7 @@ impl Tree {
     /// The key whose missing parents an operation creates, if any. Directories above a partition are created even
     /// without `create_parents`.
     fn key_needing_parents<'k>(&self, op: &Op<'k>) -> Option<&'k [u8]> {
-        if op.create_parents {
+        if op.creates_parents() {
             return Some(op.key);
         }
         let depth = self.shard()?.partition_depth;

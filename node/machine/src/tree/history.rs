@@ -3,3 +3,4 @@
 
 mod present;
 mod recording;
+mod unrecoverable;

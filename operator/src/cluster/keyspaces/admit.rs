@@ -137,6 +137,7 @@ fn parse_spec(object: &DtKvKeyspace) -> Result<Wanted, Finding> {
         quota_bytes,
         max_shards,
         history: history::parse_spec(object)?,
+        refuses_unrecoverable: history::refuses_unrecoverable(object),
         is_allowance_spent: false,
         destroy: object.asks_to_destroy(),
     })

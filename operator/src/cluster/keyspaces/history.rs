@@ -25,6 +25,11 @@ pub fn parse_spec(object: &DtKvKeyspace) -> Result<Option<HistoryLimits>, Findin
     object.spec.history.as_ref().map(|history| limits(history).ok_or_else(invalid)).transpose()
 }
 
+/// The setting for unrecoverable removes that an object specifies. It means nothing without a history.
+pub fn refuses_unrecoverable(object: &DtKvKeyspace) -> Option<bool> {
+    object.spec.history.as_ref().filter(|history| history.age != "off")?.refuse_unrecoverable_removes
+}
+
 fn limits(history: &KeyspaceHistory) -> Option<HistoryLimits> {
     if history.age == "off" {
         return Some(HistoryLimits::default());
@@ -55,9 +60,7 @@ impl Histories {
 
     /// Whether a shard with a leader has yet to apply the limits of its entry.
     pub fn lag_behind(&self, entry: &Keyspace) -> bool {
-        let Some(limits) = entry.history_in_effect() else { return false };
-        let wanted = Some(limits).filter(HistoryLimits::is_on);
-        self.0.range(entry.group_ids()).any(|(_, history)| history.and_then(|it| it.limits) != wanted)
+        self.0.range(entry.group_ids()).any(|(_, history)| entry.is_history_pending(*history))
     }
 
     /// The next history status. To avoid constant writes, the figures ignore small changes, and once set they change

@@ -147,8 +147,10 @@ impl Report<'_> {
     /// Whether the catalog or a shard has yet to apply the object's history limits. Pods wait for that, so that every
     /// write is recorded.
     fn lacks_history(&self, entry: &Keyspace) -> bool {
-        let wanted = self.observed.keyspaces.get(&entry.name).and_then(|wanted| wanted.history);
-        wanted.is_some() && (wanted != entry.history || self.objects.keyspaces.histories.lag_behind(entry))
+        let wanted = self.observed.keyspaces.get(&entry.name).filter(|wanted| wanted.history.is_some());
+        wanted.is_some_and(|wanted| {
+            wanted.lacks_history(entry) || self.objects.keyspaces.histories.lag_behind(entry)
+        })
     }
 
     fn check_store(&self, object: &DtKvKeyspace) -> Result<(), Finding> {

@@ -40,6 +40,7 @@ pub async fn keyspace(context: &Context, command: KeyspaceCommand) -> Result<Exi
             quota,
             history,
             history_size,
+            unrecoverable_removes,
             rate_limits,
             replicas,
         } => {
@@ -55,7 +56,12 @@ pub async fn keyspace(context: &Context, command: KeyspaceCommand) -> Result<Exi
             if let Some(replicas) = replicas {
                 new = new.replicas(usize::from(replicas));
             }
-            create(context, new, rate_limits).await?
+            if unrecoverable_removes.is_some() && history.is_none_or(|age_ms| age_ms == 0) {
+                return Err(CommandError::usage(
+                    "--unrecoverable-removes needs a history; add an age, like --history 90d",
+                ));
+            }
+            create(context, new, rate_limits, unrecoverable_removes).await?
         }
         KeyspaceCommand::Ls => ls(context).await?,
         KeyspaceCommand::Show { name } => {
@@ -69,6 +75,7 @@ pub async fn keyspace(context: &Context, command: KeyspaceCommand) -> Result<Exi
             quota,
             history,
             history_size,
+            unrecoverable_removes,
             rate_limits,
             replicas,
             shards,
@@ -78,7 +85,15 @@ pub async fn keyspace(context: &Context, command: KeyspaceCommand) -> Result<Exi
         } => {
             let options = history::Options { age_ms: history, size_bytes: history_size };
             let history = confirmed_history(context, &name, quota, shards, options, yes).await?;
-            let changes = Changes { quota, rates: rate_limits, history, replicas, shards, max_shards };
+            let changes = Changes {
+                quota,
+                rates: rate_limits,
+                history,
+                refuses_unrecoverable: unrecoverable_removes,
+                replicas,
+                shards,
+                max_shards,
+            };
             set(context, &name, changes).await?
         }
         KeyspaceCommand::Set { .. } => return Err(CommandError::usage(FIXED)),
@@ -93,13 +108,21 @@ pub async fn keyspace(context: &Context, command: KeyspaceCommand) -> Result<Exi
     Ok(Exit::Done)
 }
 
-async fn create(context: &Context, new: NewKeyspace, rates: RateLimitArgs) -> Outcome {
+async fn create(
+    context: &Context,
+    new: NewKeyspace,
+    rates: RateLimitArgs,
+    refuses_unrecoverable: Option<bool>,
+) -> Outcome {
     let admin = admin_for_changes(context);
-    let (entry, is_new) = admin.keyspace_create(&new).await.map_err(explained)?;
+    let (mut entry, is_new) = admin.keyspace_create(&new).await.map_err(explained)?;
     warn_of_small_quota(&entry);
-    let limits = rate_limits::set(&admin, &entry.name, rates).await;
-    let limits =
-        limits.map_err(|error| explained(error.after(format!("keyspace {} is ready", entry.name))))?;
+    let name = entry.name.clone();
+    let unfinished = |error: Error| explained(error.after(format!("keyspace {name} is ready")));
+    if let Some(refuses) = refuses_unrecoverable {
+        entry = admin.keyspace_set_refuses_unrecoverable(&name, refuses).await.map_err(unfinished)?;
+    }
+    let limits = rate_limits::set(&admin, &name, rates).await.map_err(unfinished)?;
     let depth = entry.partition_depth;
     let rule = "its partition; a transaction or lock stays within one";
     let meaning = match depth {
@@ -155,13 +178,14 @@ struct Changes {
     quota: Option<u64>,
     rates: RateLimitArgs,
     history: Option<HistoryLimits>,
+    refuses_unrecoverable: Option<bool>,
     replicas: Option<u8>,
     shards: Option<u32>,
     max_shards: Option<u32>,
 }
 
 async fn set(context: &Context, name: &str, changes: Changes) -> Outcome {
-    let Changes { quota, rates, history, replicas, shards, max_shards } = changes;
+    let Changes { quota, rates, history, refuses_unrecoverable, replicas, shards, max_shards } = changes;
     let admin = admin_for_changes(context);
     let mut entry = Keyspace::default();
     // `entry` has a name once a step has succeeded.
@@ -184,6 +208,12 @@ async fn set(context: &Context, name: &str, changes: Changes) -> Outcome {
     }
     if let Some(limits) = history {
         entry = admin.keyspace_set_history(name, limits).await.map_err(|error| failed(error, &entry))?;
+    }
+    if let Some(refuses) = refuses_unrecoverable {
+        entry = admin
+            .keyspace_set_refuses_unrecoverable(name, refuses)
+            .await
+            .map_err(|error| failed(error, &entry))?;
     }
     let limits = rate_limits::set(&admin, name, rates).await.map_err(|error| failed(error, &entry))?;
     if entry.name.is_empty() && limits.is_some() {
@@ -226,7 +256,14 @@ fn history_line(entry: &Keyspace) -> String {
     match (entry.history, HistoryView::new(entry, &[])) {
         (None, _) => String::new(),
         (_, None) => "\nit keeps no history".into(),
-        (_, Some(history)) => format!("\nit keeps a history of {}", history.limits()),
+        (_, Some(history)) => {
+            let removes = match entry.refuses_unrecoverable {
+                None => "",
+                Some(true) => ", and refuses unrecoverable removes",
+                Some(false) => ", and allows unrecoverable removes",
+            };
+            format!("\nit keeps a history of {}{removes}", history.limits())
+        }
     }
 }
 

@@ -63,8 +63,12 @@ impl<'a> Writer<'a> {
     }
 
     async fn commit(&self, changes: &[Change]) -> Result<(), Error> {
-        let commit = || changes.iter().map(txn_op).fold(self.group.txn(), |txn, op| txn.then(op)).commit();
-        match self.side.retry(commit).await {
+        let commit = async |is_unrecoverable| {
+            let ops =
+                changes.iter().map(txn_op).map(|op| if is_unrecoverable { op.unrecoverable() } else { op });
+            ops.fold(self.group.txn(), |txn, op| txn.then(op)).commit().await
+        };
+        match self.side.retry(|| despite_history(commit)).await {
             Ok(done) => {
                 let codes = done.results.iter().map(|result| result.code());
                 changes
@@ -249,21 +253,21 @@ impl<'a> Writer<'a> {
             (_, Some(value)) => Op { create_parents: true, ..Op::new(Kind::Put, &change.key, value) },
             (_, None) => Op { create_parents: true, ..Op::new(Kind::Mkdir, &change.key, b"") },
         };
-        let send = || async {
-            let result = self.group.call(&op).await?;
+        let send = async |is_unrecoverable| {
+            let result = self.group.call(&op.allow_unrecoverable(is_unrecoverable)).await?;
             match result.code() {
                 Code::IsTempNode | Code::IsLockNode | Code::NotOwner | Code::ParentIsLock => {
                     let message =
                         format!("a temporary node or a lock is in the way of {}", show(&change.key));
                     Err(Error::did_not_happen(Reason::Unspecified, message))
                 }
-                code @ (Code::Fenced | Code::Forbidden) => {
+                code @ (Code::Fenced | Code::Forbidden | Code::Unrecoverable) => {
                     Err(Error::refused(code).context(show(&change.key)))
                 }
                 code => Ok((code, result.index)),
             }
         };
-        self.side.retry(send).await
+        self.side.retry(|| despite_history(send)).await
     }
 
     /// Stores a receipt and returns true if the key now has the wanted state.
@@ -276,6 +280,16 @@ impl<'a> Writer<'a> {
         };
         self.receipts.borrow_mut().push(Receipt { key: change.key.clone(), index });
         true
+    }
+}
+
+/// Writes even what the history of the target cannot hold: the source has already removed those keys.
+///
+/// Upgrade from 0.26.0: such a target rejects the option, so a write gets it only after a refusal.
+async fn despite_history<T>(write: impl AsyncFn(bool) -> Result<T, Error>) -> Result<T, Error> {
+    match write(false).await {
+        Err(error) if error.code() == Some(Code::Unrecoverable) => write(true).await,
+        written => written,
     }
 }
 

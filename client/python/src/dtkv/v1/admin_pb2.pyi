@@ -1033,7 +1033,7 @@ class RecordRestoreRequest(_message.Message):
     def __init__(self, at_ms: _Optional[int] = ..., restored_from: _Optional[str] = ...) -> None: ...
 
 class Keyspace(_message.Message):
-    __slots__ = ("name", "number", "kind", "partition_depth", "shards", "quota_bytes", "state", "first_members", "backup", "first_index", "max_shards", "growth", "history")
+    __slots__ = ("name", "number", "kind", "partition_depth", "shards", "quota_bytes", "state", "first_members", "backup", "first_index", "max_shards", "growth", "history", "refuses_unrecoverable")
     class Kind(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
         __slots__ = ()
         TREE: _ClassVar[Keyspace.Kind]
@@ -1059,6 +1059,7 @@ class Keyspace(_message.Message):
     MAX_SHARDS_FIELD_NUMBER: _ClassVar[int]
     GROWTH_FIELD_NUMBER: _ClassVar[int]
     HISTORY_FIELD_NUMBER: _ClassVar[int]
+    REFUSES_UNRECOVERABLE_FIELD_NUMBER: _ClassVar[int]
     name: str
     number: int
     kind: Keyspace.Kind
@@ -1072,7 +1073,8 @@ class Keyspace(_message.Message):
     max_shards: int
     growth: Growth
     history: HistoryLimits
-    def __init__(self, name: _Optional[str] = ..., number: _Optional[int] = ..., kind: _Optional[_Union[Keyspace.Kind, str]] = ..., partition_depth: _Optional[int] = ..., shards: _Optional[int] = ..., quota_bytes: _Optional[int] = ..., state: _Optional[_Union[Keyspace.State, str]] = ..., first_members: _Optional[_Iterable[_Union[FirstMembers, _Mapping]]] = ..., backup: _Optional[str] = ..., first_index: _Optional[int] = ..., max_shards: _Optional[int] = ..., growth: _Optional[_Union[Growth, _Mapping]] = ..., history: _Optional[_Union[HistoryLimits, _Mapping]] = ...) -> None: ...
+    refuses_unrecoverable: bool
+    def __init__(self, name: _Optional[str] = ..., number: _Optional[int] = ..., kind: _Optional[_Union[Keyspace.Kind, str]] = ..., partition_depth: _Optional[int] = ..., shards: _Optional[int] = ..., quota_bytes: _Optional[int] = ..., state: _Optional[_Union[Keyspace.State, str]] = ..., first_members: _Optional[_Iterable[_Union[FirstMembers, _Mapping]]] = ..., backup: _Optional[str] = ..., first_index: _Optional[int] = ..., max_shards: _Optional[int] = ..., growth: _Optional[_Union[Growth, _Mapping]] = ..., history: _Optional[_Union[HistoryLimits, _Mapping]] = ..., refuses_unrecoverable: _Optional[bool] = ...) -> None: ...
 
 class HistoryLimits(_message.Message):
     __slots__ = ("age_ms", "size_bytes")
@@ -1083,18 +1085,20 @@ class HistoryLimits(_message.Message):
     def __init__(self, age_ms: _Optional[int] = ..., size_bytes: _Optional[int] = ...) -> None: ...
 
 class HistoryStatus(_message.Message):
-    __slots__ = ("limits", "used_bytes", "horizon_index", "horizon_ms", "is_cut_short")
+    __slots__ = ("limits", "used_bytes", "horizon_index", "horizon_ms", "is_cut_short", "refuses_unrecoverable")
     LIMITS_FIELD_NUMBER: _ClassVar[int]
     USED_BYTES_FIELD_NUMBER: _ClassVar[int]
     HORIZON_INDEX_FIELD_NUMBER: _ClassVar[int]
     HORIZON_MS_FIELD_NUMBER: _ClassVar[int]
     IS_CUT_SHORT_FIELD_NUMBER: _ClassVar[int]
+    REFUSES_UNRECOVERABLE_FIELD_NUMBER: _ClassVar[int]
     limits: HistoryLimits
     used_bytes: int
     horizon_index: int
     horizon_ms: int
     is_cut_short: bool
-    def __init__(self, limits: _Optional[_Union[HistoryLimits, _Mapping]] = ..., used_bytes: _Optional[int] = ..., horizon_index: _Optional[int] = ..., horizon_ms: _Optional[int] = ..., is_cut_short: _Optional[bool] = ...) -> None: ...
+    refuses_unrecoverable: bool
+    def __init__(self, limits: _Optional[_Union[HistoryLimits, _Mapping]] = ..., used_bytes: _Optional[int] = ..., horizon_index: _Optional[int] = ..., horizon_ms: _Optional[int] = ..., is_cut_short: _Optional[bool] = ..., refuses_unrecoverable: _Optional[bool] = ...) -> None: ...
 
 class Growth(_message.Message):
     __slots__ = ("split", "note", "failure", "ended_at_ms", "partition")

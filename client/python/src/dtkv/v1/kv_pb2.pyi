@@ -45,6 +45,7 @@ class Code(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
     CROSS_PARTITION: _ClassVar[Code]
     ABOVE_PARTITION: _ClassVar[Code]
     WRONG_SHARD: _ClassVar[Code]
+    UNRECOVERABLE: _ClassVar[Code]
 
 class Consistency(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
     __slots__ = ()
@@ -100,6 +101,7 @@ INDEX_AHEAD: Code
 CROSS_PARTITION: Code
 ABOVE_PARTITION: Code
 WRONG_SHARD: Code
+UNRECOVERABLE: Code
 LINEARIZABLE: Consistency
 LEASE: Consistency
 STALE: Consistency
@@ -262,20 +264,22 @@ class ListResponse(_message.Message):
     def __init__(self, code: _Optional[_Union[Code, str]] = ..., index: _Optional[int] = ..., nodes: _Optional[_Iterable[_Union[Node, _Mapping]]] = ..., continuation: _Optional[bytes] = ..., lag_ms: _Optional[int] = ..., watch_cursor: _Optional[bytes] = ...) -> None: ...
 
 class RemoveRequest(_message.Message):
-    __slots__ = ("group_id", "key", "recursive", "session", "guard", "expect_index")
+    __slots__ = ("group_id", "key", "recursive", "session", "guard", "expect_index", "unrecoverable")
     GROUP_ID_FIELD_NUMBER: _ClassVar[int]
     KEY_FIELD_NUMBER: _ClassVar[int]
     RECURSIVE_FIELD_NUMBER: _ClassVar[int]
     SESSION_FIELD_NUMBER: _ClassVar[int]
     GUARD_FIELD_NUMBER: _ClassVar[int]
     EXPECT_INDEX_FIELD_NUMBER: _ClassVar[int]
+    UNRECOVERABLE_FIELD_NUMBER: _ClassVar[int]
     group_id: int
     key: bytes
     recursive: bool
     session: Session
     guard: Guard
     expect_index: int
-    def __init__(self, group_id: _Optional[int] = ..., key: _Optional[bytes] = ..., recursive: _Optional[bool] = ..., session: _Optional[_Union[Session, _Mapping]] = ..., guard: _Optional[_Union[Guard, _Mapping]] = ..., expect_index: _Optional[int] = ...) -> None: ...
+    unrecoverable: bool
+    def __init__(self, group_id: _Optional[int] = ..., key: _Optional[bytes] = ..., recursive: _Optional[bool] = ..., session: _Optional[_Union[Session, _Mapping]] = ..., guard: _Optional[_Union[Guard, _Mapping]] = ..., expect_index: _Optional[int] = ..., unrecoverable: _Optional[bool] = ...) -> None: ...
 
 class MkdirRequest(_message.Message):
     __slots__ = ("group_id", "key", "create_parents", "session", "guard", "ttl_ms")
@@ -690,7 +694,7 @@ class ListChangesRequest(_message.Message):
     def __init__(self, group_id: _Optional[int] = ..., key: _Optional[bytes] = ..., consistency: _Optional[_Union[Consistency, str]] = ..., limit: _Optional[int] = ..., continuation: _Optional[bytes] = ..., keys_only: _Optional[bool] = ..., recursive: _Optional[bool] = ..., removals_only: _Optional[bool] = ..., check_removal: _Optional[bool] = ..., fold_above: _Optional[int] = ..., index_min: _Optional[int] = ..., index_max: _Optional[int] = ...) -> None: ...
 
 class ListChangesResponse(_message.Message):
-    __slots__ = ("index", "changes", "continuation", "lag_ms", "horizon_index", "horizon_ms", "is_removal_too_large", "now_ms")
+    __slots__ = ("index", "changes", "continuation", "lag_ms", "horizon_index", "horizon_ms", "is_removal_too_large", "refuses_unrecoverable", "now_ms")
     INDEX_FIELD_NUMBER: _ClassVar[int]
     CHANGES_FIELD_NUMBER: _ClassVar[int]
     CONTINUATION_FIELD_NUMBER: _ClassVar[int]
@@ -698,6 +702,7 @@ class ListChangesResponse(_message.Message):
     HORIZON_INDEX_FIELD_NUMBER: _ClassVar[int]
     HORIZON_MS_FIELD_NUMBER: _ClassVar[int]
     IS_REMOVAL_TOO_LARGE_FIELD_NUMBER: _ClassVar[int]
+    REFUSES_UNRECOVERABLE_FIELD_NUMBER: _ClassVar[int]
     NOW_MS_FIELD_NUMBER: _ClassVar[int]
     index: int
     changes: _containers.RepeatedCompositeFieldContainer[KeyChange]
@@ -706,8 +711,9 @@ class ListChangesResponse(_message.Message):
     horizon_index: int
     horizon_ms: int
     is_removal_too_large: bool
+    refuses_unrecoverable: bool
     now_ms: int
-    def __init__(self, index: _Optional[int] = ..., changes: _Optional[_Iterable[_Union[KeyChange, _Mapping]]] = ..., continuation: _Optional[bytes] = ..., lag_ms: _Optional[int] = ..., horizon_index: _Optional[int] = ..., horizon_ms: _Optional[int] = ..., is_removal_too_large: _Optional[bool] = ..., now_ms: _Optional[int] = ...) -> None: ...
+    def __init__(self, index: _Optional[int] = ..., changes: _Optional[_Iterable[_Union[KeyChange, _Mapping]]] = ..., continuation: _Optional[bytes] = ..., lag_ms: _Optional[int] = ..., horizon_index: _Optional[int] = ..., horizon_ms: _Optional[int] = ..., is_removal_too_large: _Optional[bool] = ..., refuses_unrecoverable: _Optional[bool] = ..., now_ms: _Optional[int] = ...) -> None: ...
 
 class KeyChange(_message.Message):
     __slots__ = ("key", "index", "time_ms", "author", "reason", "before", "after", "folded")

@@ -1,7 +1,7 @@
 //! The writer of a diary. Each write has a reason of its own, and each value is new unless a plan has copied it.
 
 use super::diary::{Diary, Forget, KEPT_VALUE_BYTES, State, covers};
-use super::reads::Reader;
+use super::reads::{REFUSALS, Reader};
 use super::{Program, Shared};
 use crate::plan::{Addition, log_uniform, pick};
 use crate::time::{self, Ms};
@@ -66,6 +66,7 @@ impl Writer {
             16..18 => self.put_and_remove().await,
             18..21 => self.copy().await,
             21..25 => self.roll_back().await,
+            25 if rand::random_bool(0.3) => self.remove_large().await,
             25 => self.put_large().await,
             26 => self.forget().await,
             27 => self.apply_outdated_plan().await,
@@ -115,6 +116,23 @@ impl Writer {
             log_uniform(&mut rand::rng(), KEPT_VALUE_BYTES as u64 / 2, SIZE_BYTES_MIN * 3 / 4) as usize;
         let value = new_value();
         self.put(self.any(&[LARGE]), value.repeat(bytes / value.len()).into()).await
+    }
+
+    /// Only a small history may refuse this, and none once the remove says that it is meant.
+    async fn remove_large(&self) -> Option<()> {
+        let mut state = self.state();
+        let key = self.any(&[LARGE]);
+        let options = RemoveOptions { recursive: true, ..RemoveOptions::default() };
+        state.remove(&key)?;
+        let remove = async |group: Group| match group.remove_with(&key, options).await {
+            Err(error) if error.code() == Some(Code::Unrecoverable) => {
+                let may_be_small = self.diary.borrow().limits.borrow().may_have_been_small(0);
+                require!(may_be_small, REFUSALS, "the removal of {key}: {error}");
+                Ok(group.remove_unrecoverable(&key, options).await?.index)
+            }
+            removed => Ok(removed?.index),
+        };
+        self.write(state, remove).await
     }
 
     /// Writes a batch, which may contain a key twice.

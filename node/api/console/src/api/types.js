@@ -28,7 +28,8 @@
  * @typedef {KeyValue & { action: string, old?: KeyValue }} ImportChange
  * @typedef {Record<"created" | "changed" | "same" | "kept" | "moved" | "removed", number>} ImportCounts
  * @typedef {ImportCounts & Record<"growth_bytes" | "freed_bytes", number>} ImportTotals
- * @typedef {ImportTotals & { file_format: string, changes: ImportChange[], notes: string[], plan: string }} ImportResult
+ * @typedef {{ plan: string, unrecoverable?: boolean }} Planned
+ * @typedef {ImportTotals & { file_format: string, changes: ImportChange[], notes: string[] } & Planned} ImportResult
  */
 
 /**
@@ -40,9 +41,10 @@
  * @typedef {KeyName & Record<"created" | "changed" | "removed", number>} FoldedWrite
  * @typedef {{ index: number, time_ms: number, author?: Label, reason?: string }} Write
  * @typedef {KeyEdit & Write & { folded?: FoldedWrite }} KeyChange
- * @typedef {{ changes: KeyChange[], next?: string, horizon: { time_ms: number }, removal_too_large?: boolean }} ChangePage
+ * @typedef {{ removal_too_large?: boolean, refuses_unrecoverable?: boolean }} RemovalCheck
+ * @typedef {RemovalCheck & { changes: KeyChange[], next?: string, horizon: { time_ms: number } }} ChangePage
  * @typedef {Record<"created" | "changed" | "removed" | "kept", number> & { excepted?: number }} PlanCounts
- * @typedef {PlanCounts & { changes: KeyEdit[], left_alone: KeyName[], warning?: string, plan: string }} PlanResult
+ * @typedef {PlanCounts & { changes: KeyEdit[], left_alone: KeyName[], warning?: string } & Planned} PlanResult
  */
 
 /**

@@ -17,6 +17,7 @@ import { track } from "../ui/outcomes.js";
 import { changeList } from "./change-list.js";
 import { LeftOut } from "./left-out.js";
 import { reasonField } from "./reason.js";
+import { consentToLoss } from "./unrecoverable.js";
 
 /**
  * @typedef {object} Action
@@ -90,14 +91,14 @@ export function askToApply(store, action, signal) {
   /** @param {Query} query @param {PlanResult} result */
   function show(query, result) {
     const isEmpty = result.changes.length === 0;
-    shown = { ...query, plan: result.plan };
+    shown = { ...query, plan: result.plan, unrecoverable: result.unrecoverable };
     patch(
       status,
       isEmpty ? "There is nothing to change." : `${changeCounts(result)}.`,
       Boolean(result.excepted) && ` ${plural(result.excepted ?? 0, "difference is", "differences are")} left out.`,
       !isInDoubt && " Nothing is written yet.",
     );
-    const warning = result.warning && banner("warning", result.warning);
+    const warning = [result.warning && banner("warning", result.warning), result.unrecoverable && consentToLoss()];
     refill(changes, warning, leftOut?.missingNote(), keptNote(result), changesCard(action, query, result, leftOut));
     confirm.disabled = isEmpty;
   }

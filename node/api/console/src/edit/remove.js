@@ -10,10 +10,11 @@ import { actingFor } from "../lib/rights.js";
 import { ownerName } from "../locks/owners.js";
 import { go, href } from "../route.js";
 import { createDialog } from "../ui/dialog.js";
-import { form, h, patch } from "../ui/dom.js";
+import { fill, form, h, patch } from "../ui/dom.js";
 import { banner, Notice } from "../ui/notice.js";
 import { track } from "../ui/outcomes.js";
 import { reasonField } from "./reason.js";
+import { consentToLoss } from "./unrecoverable.js";
 
 const TOO_LARGE =
   "This is too large for the history, which will record only that it was removed. To keep a copy, export or download it first.";
@@ -29,6 +30,7 @@ export function askToRemove(store, key, signal) {
   let counted;
   /** @type {Entry | undefined} One of the temporary nodes, which all have the same owner. */
   let owned;
+  let unrecoverable = false;
 
   async function count() {
     confirm.disabled = true;
@@ -43,7 +45,9 @@ export function askToRemove(store, key, signal) {
     const found = await findOwned(store, key, dialog.signal);
     const fate = await fateInHistory(store, key, dialog.signal);
     owned = found.owned;
-    patch(warning, fate === "too large" && !found.obstacle && banner("warning", TOO_LARGE));
+    unrecoverable = fate === "refused";
+    const isTooLarge = (unrecoverable || fate === "too large") && !found.obstacle;
+    fill(warning, isTooLarge && [banner("warning", TOO_LARGE), unrecoverable && consentToLoss()]);
     if (found.obstacle) patch(summary, refusal(space, key, found.obstacle));
     else patch(summary, counted ? consequences(key, below, fate === "kept", owned) : "This key no longer exists.");
     confirm.disabled = !counted || Boolean(found.obstacle);
@@ -55,7 +59,8 @@ export function askToRemove(store, key, signal) {
     if (!counted) return;
     try {
       const task = { space, key, doing: "Removing", done: "Removed" };
-      await dialog.waitFor(track(task, store.remove(counted, reason.query(), owned?.owner), dialog.signal));
+      const query = { ...reason.query(), unrecoverable };
+      await dialog.waitFor(track(task, store.remove(counted, query, owned?.owner), dialog.signal));
       const parent = store.may("read", parentOf(key)) ? parentOf(key) : "";
       if (!dialog.signal.aborted) go({ page: "keys", space, key: parent });
       dialog.close();
@@ -102,7 +107,8 @@ async function fateInHistory(store, key, signal) {
   if (typeof store.space === "number") return "not kept";
   try {
     const page = await store.history(key, { check_removal: true, keys_only: true, limit: 1 }, signal);
-    return page.removal_too_large ? "too large" : "kept";
+    if (!page.removal_too_large) return "kept";
+    return page.refuses_unrecoverable ? "refused" : "too large";
   } catch (error) {
     // A node of an earlier release has no such call, and as the leader it fails a precondition.
     if (["NO_HISTORY", "NO_SUCH_CALL", "PRECONDITION"].some((code) => hasCode(error, code))) return "not kept";

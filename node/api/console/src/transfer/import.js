@@ -5,6 +5,7 @@
 import { readStatus } from "../api/cluster.js";
 import { ApiError } from "../api/http.js";
 import { reasonField } from "../edit/reason.js";
+import { consentToLoss, hasConsent } from "../edit/unrecoverable.js";
 import { plural, size } from "../lib/format.js";
 import { keyOfText, showKey } from "../lib/key.js";
 import { sleep } from "../lib/tasks.js";
@@ -84,12 +85,14 @@ export function askToImport(store, key, signal) {
     const warning = quotaWarning(store.keyspace, result);
     const written = isPartial ? "This is what is left after the last try." : "Nothing is written yet.";
     if (obstacle) atomic.checked = false;
-    shown = { body, query: { ...query, atomic: atomic.checked, plan: result.plan } };
+    const { plan, unrecoverable } = result;
+    shown = { body, query: { ...query, atomic: atomic.checked, plan, unrecoverable } };
     patch(status, `Read as ${IMPORTED[result.file_format]}: ${summary(result)}. ${written}`);
     fill(
       changes,
       obstacle && banner("warning", SEVERAL_STEPS, prose(sentence(obstacle))),
       warning,
+      unrecoverable && consentToLoss(),
       preview(key, result),
     );
     patch(
@@ -103,7 +106,7 @@ export function askToImport(store, key, signal) {
   }
 
   async function apply() {
-    if (!shown) return;
+    if (!shown || !hasConsent(changes)) return;
     notice.clear();
     patch(status, "Importing…");
     confirm.disabled = true;

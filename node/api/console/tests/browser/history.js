@@ -214,6 +214,9 @@ test("a removal warns if the history cannot hold it, or there is none", async (p
   await openPresent(page, "large");
   await button(page, "Remove").click();
   await sees(page.getByRole("dialog"), /cannot undo this.*too large for the history/);
+  await button(page.getByRole("dialog"), "Remove").click();
+  await page.getByLabel("Remove these keys for good").check();
+  await answer(page, "Remove");
   await fetch(`${origin}/v1/keyspaces/config/keys/plain`, { method: "PUT", body: "v" });
   await open(page, "/keys/@config/plain");
   await seesValue(page, "v");

@@ -27,9 +27,12 @@ pub struct ChangePage {
     #[serde(skip_serializing_if = "Option::is_none")]
     next: Option<String>,
     horizon: Horizon,
-    /// With `check_removal`: if the key were removed now, the history could not keep all that it contains.
+    /// With `check_removal`: if the key were removed now, the history could not keep all of it.
     #[serde(skip_serializing_if = "Option::is_none")]
     removal_too_large: Option<bool>,
+    /// With `check_removal`: such a removal is refused without `unrecoverable`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    refuses_unrecoverable: Option<bool>,
 }
 
 /// What one write has done to one key.
@@ -140,6 +143,7 @@ pub async fn list(exchange: Exchange) -> HttpResult {
             time_ms: found.horizon_ms,
         },
         removal_too_large: request.check_removal.then_some(found.is_removal_too_large),
+        refuses_unrecoverable: request.check_removal.then_some(found.refuses_unrecoverable),
     };
     let response =
         reply::json(&page).with("dtkv-index", found.index).with_optional("dtkv-lag-ms", found.lag_ms);

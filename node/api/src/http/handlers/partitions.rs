@@ -1,8 +1,9 @@
 //! Removes a directory above the partitions, one partition in each step.
 
+use super::removal;
 use crate::calls;
 use crate::http::exchange::Exchange;
-use crate::http::parameters::{GUARD, IDEMPOTENCY_KEY, IF_MATCH, IF_NONE_MATCH};
+use crate::http::parameters::{GUARD, IDEMPOTENCY_KEY, IF_MATCH, IF_NONE_MATCH, UNRECOVERABLE};
 use crate::http::problem::{ProblemDetails, accepted};
 use bytes::Bytes;
 use dtkv_contract::v1::{self, Code};
@@ -18,7 +19,7 @@ struct Removal<'a> {
     first_refusal: Option<ProblemDetails>,
 }
 
-/// Skips the partitions that the store refuses, and returns the first refusal at the end.
+/// Removes nothing if the history cannot hold all partitions. Otherwise skips those that the store refuses, and returns the first refusal at the end.
 pub async fn remove(exchange: &Exchange, keyspace: &v1::Keyspace) -> Result<(), ProblemDetails> {
     let has_header =
         [IF_MATCH, IF_NONE_MATCH, IDEMPOTENCY_KEY].iter().any(|header| exchange.header(*header).is_some());
@@ -26,6 +27,12 @@ pub async fn remove(exchange: &Exchange, keyspace: &v1::Keyspace) -> Result<(), 
         return Err(ProblemDetails::from(Code::AbovePartition).because(
             "this directory is removed partition by partition; leave out guard, conditions and Idempotency-Key",
         ));
+    }
+    if !exchange.query.flag(UNRECOVERABLE) {
+        let checked = removal::check(exchange, &exchange.key).await?;
+        if checked.is_removal_too_large && checked.refuses_unrecoverable {
+            return accepted(Code::Unrecoverable, &exchange.key);
+        }
     }
     let session = exchange.owner()?.session();
     let mut removal = Removal { exchange, keyspace, session, removed: 0, first_refusal: None };
@@ -70,6 +77,7 @@ impl Removal<'_> {
         let request = |key| v1::RemoveRequest {
             key,
             recursive: true,
+            unrecoverable: self.exchange.query.flag(UNRECOVERABLE),
             session: self.session.clone(),
             ..Default::default()
         };

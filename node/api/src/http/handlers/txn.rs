@@ -78,6 +78,9 @@ struct Operation {
     /// For remove.
     #[serde(default)]
     recursive: bool,
+    /// For a recursive remove: even if the history cannot hold the keys.
+    #[serde(default)]
+    unrecoverable: bool,
 }
 
 #[derive(Deserialize, JsonSchema)]
@@ -137,6 +140,9 @@ impl Operation {
             .map(milliseconds)
             .transpose()
             .map_err(|advice| ProblemDetails::invalid(advice).at("ttl"))?;
+        if self.unrecoverable && !self.recursive {
+            return Err(ProblemDetails::invalid(self.op.usage()));
+        }
         let op = match (self.op, value, ttl_ms, self.parents, self.recursive) {
             (Verb::Get, None, None, false, false) => Op::Get(v1::GetRequest { key, ..Default::default() }),
             (Verb::Put, Some(value), ttl_ms, create_parents, false) => Op::Put(v1::PutRequest {
@@ -150,9 +156,12 @@ impl Operation {
             (Verb::Mkdir, None, ttl_ms, create_parents, false) => {
                 Op::Mkdir(v1::MkdirRequest { key, ttl_ms, create_parents, ..Default::default() })
             }
-            (Verb::Remove, None, None, false, recursive) => {
-                Op::Remove(v1::RemoveRequest { key, recursive, ..Default::default() })
-            }
+            (Verb::Remove, None, None, false, recursive) => Op::Remove(v1::RemoveRequest {
+                key,
+                recursive,
+                unrecoverable: self.unrecoverable,
+                ..Default::default()
+            }),
             (Verb::Renew, None, Some(ttl_ms), false, false) => {
                 Op::UpdateTtl(v1::UpdateTtlRequest { key, ttl_ms, ..Default::default() })
             }
@@ -168,7 +177,7 @@ impl Verb {
             Verb::Get => "get takes only a key",
             Verb::Put => "put takes a key and a value, and optionally ttl and parents",
             Verb::Mkdir => "mkdir takes a key, and optionally ttl and parents",
-            Verb::Remove => "remove takes a key, and optionally recursive",
+            Verb::Remove => "remove takes a key, and optionally recursive, and with that unrecoverable",
             Verb::Renew => "renew takes a key and a ttl",
         }
     }

@@ -4,7 +4,7 @@ use super::partitions;
 use crate::calls;
 use crate::http::conditions::{Conditions, compare};
 use crate::http::exchange::Exchange;
-use crate::http::parameters::{ALLOW_EMPTY, DIR, OWNER, PARENTS, RECURSIVE, TTL};
+use crate::http::parameters::{ALLOW_EMPTY, DIR, OWNER, PARENTS, RECURSIVE, TTL, UNRECOVERABLE};
 use crate::http::problem::{ProblemDetails, accepted};
 use crate::http::reply::{self, Headers, HttpResult};
 use crate::http::write_options::Owner;
@@ -83,7 +83,8 @@ pub async fn remove(exchange: Exchange) -> HttpResult {
         partitions::remove(&exchange, &keyspace).await?;
         return Ok(written(v1::WriteResponse::default(), None));
     }
-    let op = Op::Remove(v1::RemoveRequest { key, recursive, ..Default::default() });
+    let unrecoverable = exchange.query.flag(UNRECOVERABLE);
+    let op = Op::Remove(v1::RemoveRequest { key, recursive, unrecoverable, ..Default::default() });
     let done = apply(&exchange, op, Some(exchange.owner()?)).await?;
     let obstacle = match done.code() {
         Code::NotOwner if recursive => "another client owns this node or one below it",

@@ -3,6 +3,7 @@
 mod changes;
 mod clocks;
 mod model;
+mod unrecoverable;
 
 use super::shards::{map, shard};
 use super::*;
@@ -41,8 +42,12 @@ fn take_step(machine: &mut Machine, at: ApplyContext, step: Option<JournalAction
 }
 
 fn set_limits(machine: &mut Machine, index: u64, age_ms: u64, size_bytes: u64) {
+    change_limits(machine, at(index), NewLimits { age_ms, size_bytes, ..NewLimits::default() });
+}
+
+fn change_limits(machine: &mut Machine, at: ApplyContext, limits: NewLimits) {
     let replaces = machine.tree.journal().limits().1;
-    take_step(machine, at(index), Some(JournalAction::Limits(NewLimits { age_ms, size_bytes, replaces })));
+    take_step(machine, at, Some(JournalAction::Limits(NewLimits { replaces, ..limits })));
 }
 
 fn forget(machine: &mut Machine, at: ApplyContext, key: &[u8], recursive: bool) {
@@ -67,7 +72,7 @@ fn put(machine: &mut Machine, index: u64, key: &str, value: &[u8]) {
 }
 
 fn remove_all(machine: &mut Machine, index: u64, key: &str) {
-    let op = Op { recursive: true, ..Op::new(Kind::Remove, key.as_bytes(), b"") };
+    let op = Op { recursive: true, ..Op::new(Kind::Remove, key.as_bytes(), b"") }.allow_unrecoverable(true);
     assert_eq!(apply(machine, index, &frame(None, &[op])).results, [OK]);
 }
 
@@ -147,7 +152,7 @@ fn an_idle_journal_is_trimmed_by_age_and_a_busy_one_reports_its_size() {
 fn turning_it_off_erases_it_and_a_late_entry_cannot_do_that() {
     let mut machine = recording(LONG_MS, 1 << 20);
     put(&mut machine, 2, "a", b"1");
-    let late = JournalAction::Limits(NewLimits { age_ms: 0, size_bytes: 0, replaces: 0 });
+    let late = JournalAction::Limits(NewLimits::default());
     take_step(&mut machine, at(3), Some(late));
     assert_eq!(value_at(&machine, "a", 1), Ok(None));
     set_limits(&mut machine, 4, 0, 0);

@@ -37,8 +37,10 @@ impl Tree {
             Some((_, lock)) if self.allows_inner_locks(at) => self.find(lock),
             _ => None,
         };
-        let checked =
-            self.check_removable(nodes, caller, guard).and_then(|()| self.check_expected(op, Some(slot)));
+        let checked = self
+            .check_removable(nodes, caller, guard)
+            .and_then(|()| self.check_expected(op, Some(slot)))
+            .and_then(|()| self.check_recoverable(op, slot));
         // A transaction can still fail later, so it is charged when it ends.
         if !self.undo.is_open() {
             self.work_budget.end_operation(checked.is_err());

@@ -5,7 +5,7 @@ use crate::journal::{Before, Clocks, Journal, Value};
 use crate::tree::layout::node::{Body, NewNode, Node};
 use crate::tree::layout::slab::Slot;
 use crate::tree::{ApplyContext, Tree};
-use dtkv_contract::history::{CHANGE_BYTES, REMOVED_NODES_MAX};
+use dtkv_contract::history::CHANGE_BYTES;
 use dtkv_node_base::peer_v1::Point;
 use dtkv_node_base::planted::{self, Mistake};
 use dtkv_node_base::work;
@@ -40,12 +40,6 @@ impl Tree {
     /// changes of other shards, because trimming to the real share would drop the shard's own changes.
     pub(in crate::tree) fn journal_level(&self) -> u32 {
         if self.has_foreign { 0 } else { self.shard().map_or(0, |shard| shard.level) }
-    }
-
-    /// Whether the contents of a directory would be too large for the journal, if it were removed now.
-    pub fn is_removal_too_large(&self, key: &[u8]) -> bool {
-        let slot = self.find_own(key).filter(|slot| self.is_permanent(&self.slab[*slot]));
-        slot.is_some_and(|slot| self.removed_with(slot, &mut { REMOVED_NODES_MAX }).is_none())
     }
 
     /// Whether a node is neither temporary nor part of a lock, nor below a temporary directory.
@@ -87,7 +81,8 @@ impl Tree {
             return;
         }
         let mut nodes_left = self.recordable_nodes;
-        let below = self.removed_with(slot, &mut nodes_left);
+        let mut bytes_left = self.journal.call_bytes_max(self.journal_level());
+        let below = self.removed_with(slot, &mut nodes_left, &mut bytes_left);
         self.recordable_nodes = nodes_left;
         let node = &self.slab[slot];
         let Some(below) = below else {
@@ -103,8 +98,12 @@ impl Tree {
 
     /// The permanent nodes below a permanent one; None if they are too many or too large. All replicas must agree, so this
     /// cannot use [`Tree::below`].
-    fn removed_with(&self, slot: Slot, nodes_left: &mut usize) -> Option<Vec<Slot>> {
-        let mut bytes_left = self.journal.call_bytes_max(self.journal_level());
+    pub(super) fn removed_with(
+        &self,
+        slot: Slot,
+        nodes_left: &mut usize,
+        bytes_left: &mut u64,
+    ) -> Option<Vec<Slot>> {
         let mut below = Vec::new();
         let mut next = Some(slot);
         let mut visited = 0;
@@ -115,7 +114,7 @@ impl Tree {
                 let node = &self.slab[child];
                 if !node.lock && node.ttl.is_none() {
                     let bytes = CHANGE_BYTES + node.key.len() + node.body.value_len();
-                    bytes_left = bytes_left.checked_sub(bytes as u64)?;
+                    *bytes_left = bytes_left.checked_sub(bytes as u64)?;
                     below.push(child);
                 }
             }

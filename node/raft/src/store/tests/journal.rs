@@ -28,7 +28,7 @@ async fn new_shard(cluster: &Cluster, members: &[u64]) -> Group {
 }
 
 async fn turn_on_journal(shard: &Group) {
-    let limits = NewLimits { age_ms: 86_400_000, size_bytes: 1 << 20, replaces: 0 };
+    let limits = NewLimits { age_ms: 86_400_000, size_bytes: 1 << 20, ..NewLimits::default() };
     shard.commit_journal_step(Some(Step::Limits(limits)), clock::now() + WAIT_TIMEOUT).await.unwrap();
 }
 

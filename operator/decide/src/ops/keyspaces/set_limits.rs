@@ -13,9 +13,9 @@ pub fn run(draft: &mut Draft) -> OperationState {
             continue;
         };
         let after = with_limits(draft.facts, entry, wanted);
-        if wanted.history.is_some_and(|history| after.history != Some(history)) {
-            let nodes =
-                "all nodes to confirm that they can keep a history; that needs spec.version 0.25.0 or later";
+        if wanted.lacks_history(&after) {
+            let nodes = "all nodes to confirm that they can keep a history; that needs spec.version 0.25.0 or later, and \
+                         0.27.0 for refuseUnrecoverableRemoves";
             draft.keyspace_waits(&entry.name, nodes);
         }
         if after != *entry && changes < CHANGES_AT_ONCE {

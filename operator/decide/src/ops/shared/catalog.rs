@@ -6,6 +6,7 @@ use crate::keyspace::{Change, Wanted};
 use crate::observed::{Cluster, GroupId, Node, NodeId};
 use crate::step::Step;
 use dtkv_client::admin::HISTORY_DATA_FORMAT;
+use dtkv_client::history::UNRECOVERABLE_DATA_FORMAT;
 use dtkv_client::keyspace::CATALOG_GROUP;
 use dtkv_client::placement::first_index::beginning_at;
 use dtkv_client::placement::{GroupPlacement, keyspace_layout_hash};
@@ -53,10 +54,14 @@ pub fn change(draft: &mut Draft, before: Option<&Keyspace>, after: Option<Keyspa
 /// release would drop the history limits from their copies of the entry.
 pub fn with_limits(facts: &Facts, entry: &Keyspace, wanted: &Wanted) -> Keyspace {
     let joined = facts.nodes.iter().filter(|(_, node)| node.joined);
-    let mut stores = joined.filter_map(|(id, _)| facts.cluster.nodes[id].store.answer());
-    let supports_history = stores.all(|store| store.usage.data_format >= HISTORY_DATA_FORMAT);
-    let history = if supports_history { wanted.history } else { None };
-    Keyspace { quota_bytes: wanted.quota_bytes, history: history.or(entry.history), ..entry.clone() }
+    let stores = joined.filter_map(|(id, _)| facts.cluster.nodes[id].store.answer());
+    let format = stores.map(|store| store.usage.data_format).min().unwrap_or(u32::MAX);
+    let history = wanted.history.filter(|_| format >= HISTORY_DATA_FORMAT).or(entry.history);
+    let refuses = wanted.refuses_unrecoverable.filter(|_| format >= UNRECOVERABLE_DATA_FORMAT);
+    // A history that is turned on again begins with the default.
+    let refuses_unrecoverable =
+        refuses.or(entry.refuses_unrecoverable).filter(|_| history.is_some_and(|it| it.is_on()));
+    Keyspace { quota_bytes: wanted.quota_bytes, history, refuses_unrecoverable, ..entry.clone() }
 }
 
 /// Whether a node should hold replicas in the long run.

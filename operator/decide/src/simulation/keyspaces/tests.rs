@@ -253,6 +253,19 @@ fn a_history_waits_for_the_data_format_of_every_node_and_a_quota_does_not() {
     assert!(decision.keyspaces["carts"].contains("spec.version"), "{decision:?}");
 }
 
+#[test]
+fn the_setting_for_unrecoverable_removes_stays_until_the_object_or_its_history_changes_it() {
+    let (mut world, mut operator) = with_carts(3, 1);
+    for (age_ms, specified, kept) in
+        [(9_000, Some(false), Some(false)), (8_000, None, Some(false)), (0, None, None)]
+    {
+        world.want_history("carts", Some(age_ms));
+        world.keyspaces.wanted.get_mut("carts").unwrap().refuses_unrecoverable = specified;
+        ends_as_wanted(&mut world, &mut operator);
+        assert_eq!(world.keyspaces.entries["carts"].refuses_unrecoverable, kept);
+    }
+}
+
 fn rates_of_carts(world: &World) -> (u64, u64) {
     world.rate_limits_of("carts").map_or((0, 0), |it| (it.operations_per_second, it.bytes_per_second))
 }

@@ -5,6 +5,7 @@ use super::old_values::OldValues;
 use super::step::{self, PlanHistory};
 use super::{BYTES_MAX, KEYS_MAX, SHOWN_MAX, Transfer, check_plan, file_format, shown_values, text};
 use crate::http::exchange::Exchange;
+use crate::http::handlers::removal;
 use crate::http::key_edit::Values;
 use crate::http::parameters::{
     ATOMIC, DOCUMENT, DRY_RUN, FILE_NAME, IF_ABSENT, PLAN, PROFILE, PRUNE, SEPARATOR, STRIP_PREFIX,
@@ -48,6 +49,9 @@ pub struct ImportResult {
     changes: Vec<ImportChange>,
     /// For people: what was left out or interpreted.
     notes: Vec<String>,
+    /// Of a dry run: the write needs the parameter of this name, because the history cannot hold the removed keys.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    unrecoverable: Option<bool>,
     /// Identifies these changes, for the parameter of this name.
     plan: String,
     /// Of an atomic import that has written: the index of that write.
@@ -108,8 +112,16 @@ pub async fn run(exchange: Exchange) -> HttpResult {
     let comparison = compare(&mut transfer).await?;
     let values = shown_values(&exchange);
     let sizes = comparison.plan.sizes();
-    let (mut result, steps) = transfer.compute(move || Ok(comparison.report(values)?)).await?;
+    let keyspace = exchange.find_keyspace().await?.unwrap_or_default();
+    let work = move || {
+        let is_too_large = comparison.plan.is_removal_too_large(&keyspace).map_err(Error::from)?;
+        Ok((comparison.report(values)?, is_too_large))
+    };
+    let ((mut result, steps), is_too_large) = transfer.compute(work).await?;
     check_plan(&exchange, &result.plan)?;
+    if is_too_large {
+        result.unrecoverable = removal::allow_too_large(&exchange, &exchange.key).await?;
+    }
     let removes_first =
         needs_headroom(&transfer, sizes, result.created + result.changed + result.moved).await?;
     if removes_first && result.removed > 0 {
@@ -174,14 +186,19 @@ async fn prepare_step(transfer: &mut Transfer<'_>) -> Result<(ImportResult, Vec<
             };
             let plan = comparison.plan.atomic(&comparison.nodes, depth).map_err(refused)?;
             let (mut result, _) = comparison.report(values)?;
-            result.notes.extend(keyspace.and_then(|keyspace| plan.history_warning(&keyspace)));
-            Ok((result, plan.digest(), step::edits_of(&plan)?, plan))
+            result.notes.extend(keyspace.as_ref().and_then(|keyspace| plan.history_warning(keyspace)));
+            let is_too_large = keyspace.is_some_and(|keyspace| plan.is_removal_too_large(&keyspace));
+            Ok((result, plan.digest(), step::edits_of(&plan)?, plan, is_too_large))
         };
-        let (result, digest, edits, plan) = transfer.compute(work).await?;
+        let (mut result, digest, edits, plan, is_too_large) = transfer.compute(work).await?;
         if !plans.is_stable(digest)? {
             continue;
         }
         check_plan(transfer.exchange, &result.plan)?;
+        if is_too_large {
+            result.unrecoverable =
+                removal::allow_too_large(transfer.exchange, &transfer.exchange.key).await?;
+        }
         if transfer.exchange.query.flag(DRY_RUN) {
             transfer.check_step(plan).await?;
         }
@@ -272,6 +289,7 @@ impl Comparison {
             freed_bytes: plan.sizes().freed,
             changes,
             notes: plan.notes(),
+            unrecoverable: None,
             plan: steps.digest(),
             index: None,
             repeated: None,

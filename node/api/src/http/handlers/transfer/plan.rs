@@ -4,6 +4,7 @@ use super::step::{self, PlanHistory};
 use super::{SHOWN_MAX, Transfer, admitted, check_plan, check_rights, exceptions, shown_values};
 use crate::calls;
 use crate::http::exchange::Exchange;
+use crate::http::handlers::removal;
 use crate::http::key_edit::{self, KeyEdit, Values};
 use crate::http::moment::{self, PastRead};
 use crate::http::parameters::{DRY_RUN, EXISTING, TO_KEY, TO_MOMENT};
@@ -40,6 +41,9 @@ pub struct PlanResult {
     /// For people: that the history is too small for these changes.
     #[serde(skip_serializing_if = "Option::is_none")]
     warning: Option<String>,
+    /// Of a dry run: the write needs the parameter of this name, because the history cannot hold the removed keys.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    unrecoverable: Option<bool>,
     /// Identifies these changes, for the parameter of this name.
     plan: String,
     /// Of the write. Absent for a dry run, and if there was nothing to change.
@@ -97,7 +101,7 @@ fn answer(result: &PlanResult) -> axum::response::Response {
 
 async fn run(mut transfer: Transfer<'_>, task: &Task, written: &Bytes) -> Result<PlanResult, ProblemDetails> {
     let exchange = transfer.exchange;
-    match prepare(&mut transfer, task).await {
+    match prepare(&mut transfer, task, written).await {
         Ok((result, edits)) => Ok(PlanResult { index: step::write(exchange, edits).await?, ..result }),
         Err(refusal) => {
             let index = step::find_earlier(exchange, written, refusal).await?;
@@ -109,6 +113,7 @@ async fn run(mut transfer: Transfer<'_>, task: &Task, written: &Bytes) -> Result
 async fn prepare(
     transfer: &mut Transfer<'_>,
     task: &Task,
+    written: &Bytes,
 ) -> Result<(PlanResult, Vec<v1::Edit>), ProblemDetails> {
     let mut plans = PlanHistory::default();
     loop {
@@ -120,14 +125,19 @@ async fn prepare(
         let values = shown_values(transfer.exchange);
         let keyspace = transfer.exchange.find_keyspace().await?;
         let work = move || {
-            let warning = keyspace.and_then(|keyspace| plan.history_warning(&keyspace));
-            Ok((PlanResult { warning, ..report(&plan, &source, values) }, step::edits_of(&plan)?, plan))
+            let warning = keyspace.as_ref().and_then(|keyspace| plan.history_warning(keyspace));
+            let is_too_large = keyspace.is_some_and(|keyspace| plan.is_removal_too_large(&keyspace));
+            let result = PlanResult { warning, ..report(&plan, &source, values) };
+            Ok((result, step::edits_of(&plan)?, plan, is_too_large))
         };
-        let (mut result, edits, plan) = transfer.compute(work).await?;
+        let (mut result, edits, plan, is_too_large) = transfer.compute(work).await?;
         if !plans.is_stable(result.plan.clone())? {
             continue;
         }
         check_plan(transfer.exchange, &result.plan)?;
+        if is_too_large {
+            result.unrecoverable = removal::allow_too_large(transfer.exchange, written).await?;
+        }
         if let Task::Rollback(_, exceptions) = task {
             check_known(transfer, exceptions.unused(&plan).cloned().collect()).await?;
             result.excepted = exceptions.keys().next().map(|_| plan.excepted().len());

@@ -59,7 +59,10 @@ fn the_removal_of_an_oversized_directory_is_listed_as_that_of_the_key_below_it()
     apply(
         &mut machine,
         4,
-        &frame(None, &[remove_op("app"), Op::new(Kind::Put, b"app", b"not-for-the-team")]),
+        &frame(
+            None,
+            &[remove_op("app").allow_unrecoverable(true), Op::new(Kind::Put, b"app", b"not-for-the-team")],
+        ),
     );
     for (recursive, removals_only) in [(false, false), (true, false), (true, true)] {
         let query = Query { recursive, limit: 1, ..below("app.team") };

@@ -25,6 +25,7 @@ struct Case {
     depth: u32,
     age_ms: u64,
     size_bytes: u64,
+    refuses_unrecoverable: bool,
     /// The key whose old values are erased now and then.
     forgotten: Option<String>,
     /// The keys to read and to roll back.
@@ -37,13 +38,14 @@ fn cases() -> impl Strategy<Value = Case> {
     let forgotten = prop::option::weighted(0.2, "[ab](\\.[ab])?");
     let probes = prop::collection::vec(key().prop_filter("valid", |key| is_valid(key)), 3);
     let dice = prop::collection::vec(any::<u8>(), 80);
-    (steps(), dice, 0..=2_u32, ages, sizes, forgotten, probes).prop_map(
-        |(steps, dice, depth, age_ms, size_bytes, forgotten, probes)| Case {
+    (steps(), dice, 0..=2_u32, ages, sizes, any::<bool>(), forgotten, probes).prop_map(
+        |(steps, dice, depth, age_ms, size_bytes, refuses_unrecoverable, forgotten, probes)| Case {
             steps,
             dice,
             depth,
             age_ms,
             size_bytes,
+            refuses_unrecoverable,
             forgotten,
             probes,
         },
@@ -64,12 +66,19 @@ struct World {
 impl World {
     fn after(case: Case) -> World {
         let mut first = shard(&map(case.depth, 1), 0);
-        set_limits(&mut first, 1, case.age_ms, case.size_bytes);
+        let Case { age_ms, size_bytes, .. } = case;
+        let refuses_unrecoverable = Some(case.refuses_unrecoverable);
+        change_limits(
+            &mut first,
+            at(1),
+            NewLimits { age_ms, size_bytes, replaces: 0, refuses_unrecoverable },
+        );
         let keyspace = Growing::new(case.depth, first);
         let mut world = World { case: case.clone(), keyspace, copies: vec![(at(1).point(), Keys::new())] };
         for (step, dice) in case.steps.iter().zip(case.dice) {
             // These times sometimes go back.
             let index = world.write(step.clock_ms, |tree| step.pack(tree));
+            assert!(!(case.refuses_unrecoverable && world.has_lost_a_directory()));
             if let Some(key) = case.forgotten.as_ref().filter(|_| dice % 16 == 0) {
                 let now_ms = world.last().0.time_ms;
                 let at = ApplyContext { time_ms: now_ms, clock_ms: now_ms, ..at(index + 1) };
@@ -135,6 +144,13 @@ impl World {
             }
             query.after = merged.next;
         }
+    }
+
+    /// Whether a journal lacks the contents of a removed directory.
+    fn has_lost_a_directory(&self) -> bool {
+        let changes = self.read(Query { recursive: true, ..Query::default() }, changes_page).unwrap();
+        let mut states = changes.into_iter().filter_map(|change| change.before);
+        states.any(|state| state.kind() == key_state::Kind::Directory && state.gap() == Gap::TooLarge)
     }
 
     fn may_have_gaps(&self) -> bool {

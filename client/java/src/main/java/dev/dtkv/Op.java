@@ -73,5 +73,10 @@ public sealed class Op {
     public Remove recursive() {
       return new Remove(wire.getRemove().toBuilder().setRecursive(true));
     }
+
+    /** Lets a recursive remove take keys that the history cannot hold, so that no rollback brings them back. */
+    public Remove unrecoverable() {
+      return new Remove(wire.getRemove().toBuilder().setUnrecoverable(true));
+    }
   }
 }

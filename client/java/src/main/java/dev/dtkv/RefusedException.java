@@ -35,6 +35,7 @@ public final class RefusedException extends DidNotHappenException {
       case VALUE_TOO_LONG -> ": the limit is 1 MiB for a value, and 4 MiB for the gets of a transaction";
       case PARENT_DIR_NOT_EXISTS -> ": call mkdir first, or put with withCreateParents()";
       case HAS_CHILDREN -> ": use Op.remove(key).recursive()";
+      case UNRECOVERABLE -> ": the history cannot hold these keys; if that is meant, add unrecoverable()";
       case CAS_MISMATCH -> ": the node has changed; read it again";
       case NOT_OWNER -> ": another client owns this temporary node";
       case FENCED -> ": the lock is lost; acquire it again before writing";

@@ -128,7 +128,7 @@ fn shard_with_history() -> Machine {
     let note = ShardNote { definition: keyspace.shard(0).encode_to_vec().into(), ..ShardNote::default() };
     let mut machine = Machine::default();
     machine.set_shard_note(Some(&note));
-    let limits = NewLimits { age_ms: 1 << 40, size_bytes: 1 << 30, replaces: 0 };
+    let limits = NewLimits { age_ms: 1 << 40, size_bytes: 1 << 30, ..NewLimits::default() };
     machine.apply_journal_step(at(1), JournalStep { step: Some(journal_step::Step::Limits(limits)) });
     let acknowledging = scope(EXPIRED_CLIENT, ACKNOWLEDGED_BELOW, false);
     let acknowledging = Scope { acknowledged_below: ACKNOWLEDGED_BELOW, ..acknowledging };
