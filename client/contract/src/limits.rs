@@ -37,8 +37,8 @@ pub const GET_PAGE_BYTES_MAX: usize = 3 << 20;
 pub const WATCH_KEYS_MAX: usize = 1024;
 /// Maximum size of these keys together, in bytes.
 pub const WATCH_KEYS_BYTES_MAX: usize = 256 << 10;
-/// Maximum number of sessions in a group, that is, of clients whose writes it deduplicates. Sessions with a retry
-/// applied within the last hour may exceed this limit, by up to three quarters of it.
+/// Maximum number of sessions in a group, that is, of clients whose answers it keeps. Of further clients, it keeps
+/// only a marker, by which it refuses their retries.
 pub const SESSIONS_MAX: usize = 65_536;
 /// Maximum number of answers in one session.
 pub const SESSION_ANSWERS_MAX: usize = 1024;
@@ -48,6 +48,11 @@ pub const SESSION_BYTES_MAX: usize = 256 << 10;
 pub const SESSIONS_BYTES_MAX: usize = 64 << 20;
 /// A group forgets a session after this time without a write, in ms.
 pub const SESSION_IDLE_MS: u64 = 3_600_000;
+/// The limit for the markers of a group, in bytes, unless it is a shard of a keyspace with a quota. It is enough for
+/// 1,000 new clients or idempotency keys a second.
+pub const MARKERS_BYTES_MAX: u64 = 256 << 20;
+/// The deduplication cache of a keyspace may be as large as its quota, and at least this many bytes.
+pub const DEDUPLICATION_BYTES_MIN: u64 = 16 << 20;
 /// Longest TTL, in ms: 36,500 days.
 pub const TTL_MS_MAX: u64 = 3_153_600_000_000;
 

@@ -53,9 +53,6 @@ struct Usage {
     refreshed_at: Option<Instant>,
     /// The state of the reserve, while the keyspace is full.
     reserve: Option<Reserve>,
-    /// Rate limiters for new sessions: one for writes that cannot grow the data, and one for the others, which must not
-    /// crowd them out.
-    new_sessions: [answers::SessionRateLimiter; 2],
 }
 
 /// The sizes of shards, by group id. In a request, all sizes are 0.
@@ -67,6 +64,8 @@ pub(crate) struct Sizes {
     answers: BTreeMap<u32, u64>,
     #[prost(btree_map = "uint32, uint32", tag = "3")]
     levels: BTreeMap<u32, u32>,
+    #[prost(btree_map = "uint32, uint64", tag = "4")]
+    markers: BTreeMap<u32, u64>,
 }
 
 impl Sizes {
@@ -74,16 +73,18 @@ impl Sizes {
         self.keys.is_empty()
     }
 
-    fn set(&mut self, id: u32, Used { keys, answers, level }: Used) {
+    fn set(&mut self, id: u32, Used { keys, answers, markers, level }: Used) {
         self.levels.extend(level.map(|level| (id, level)));
         self.keys.insert(id, keys);
         self.answers.insert(id, answers);
+        self.markers.insert(id, markers);
     }
 
     fn iter(&self) -> impl Iterator<Item = (u32, Used)> {
-        let answers = |id| self.answers.get(id).copied().unwrap_or(0);
-        self.keys.iter().map(move |(id, keys)| {
-            (*id, Used { keys: *keys, answers: answers(id), level: self.levels.get(id).copied() })
+        self.keys.iter().map(|(id, keys)| {
+            let size = |sizes: &BTreeMap<u32, u64>| sizes.get(id).copied().unwrap_or(0);
+            let level = self.levels.get(id).copied();
+            (*id, Used { keys: *keys, answers: size(&self.answers), markers: size(&self.markers), level })
         })
     }
 
@@ -99,6 +100,8 @@ impl Sizes {
 struct Used {
     keys: u64,
     answers: u64,
+    /// The part of `answers` that cannot be evicted.
+    markers: u64,
     /// The split level of a shard. Nodes up to 0.24.0 report none.
     level: Option<u32>,
 }
@@ -107,11 +110,16 @@ impl Used {
     fn by(group: &Group) -> Used {
         // Read the level first, because a size from before a split must not be paired with the level after it.
         let level = group.shard().map(|defined| defined.shard.level);
-        Used { keys: group.used_bytes(), answers: group.answers_bytes(), level }
+        Used {
+            keys: group.used_bytes(),
+            answers: group.answers_bytes(),
+            markers: group.marker_bytes(),
+            level,
+        }
     }
 
     fn is_within_limits(self, keyspace: &Keyspace) -> bool {
-        self.keys < keyspace.quota_bytes && self.answers < answers::limit(keyspace)
+        self.keys < keyspace.quota_bytes && !self.is_cache_full(keyspace)
     }
 }
 
@@ -123,7 +131,8 @@ impl Usage {
         let sum = |sizes: &BTreeMap<u32, u64>| {
             sizes.range(keyspace.group_ids()).filter(|(id, _)| counts(**id)).map(|(_, bytes)| bytes).sum()
         };
-        Used { keys: sum(&self.sizes.keys), answers: sum(&self.sizes.answers), level: None }
+        let Sizes { keys, answers, markers, .. } = &self.sizes;
+        Used { keys: sum(keys), answers: sum(answers), markers: sum(markers), level: None }
     }
 
     fn drop_outdated_reserve(&mut self, keyspace: &Keyspace) {
@@ -160,25 +169,22 @@ impl Quotas {
     /// Checks well-formed writes to any group.
     #[inline]
     pub fn check(&self, group: &Group, ops: &[u8]) -> Result<Option<Reservation>, Failure> {
-        if !group.is_of_keyspaces() {
-            return Ok(None);
-        }
-        let catalog = self.store.catalog();
-        let Some(keyspace) = catalog.of_group(group.id().0).filter(|keyspace| keyspace.quota_bytes > 0)
-        else {
-            return Ok(None);
+        let catalog = group.is_of_keyspaces().then(|| self.store.catalog());
+        let keyspace = catalog.as_ref().and_then(|catalog| catalog.of_group(group.id().0));
+        let Some(keyspace) = keyspace.filter(|keyspace| keyspace.quota_bytes > 0) else {
+            return self.check_group_cache(group, ops).map(|()| None);
         };
         let keyspace = &*self.store.current_map(keyspace);
         let used = self.usage(keyspace, group);
+        self.check_keyspace_cache(keyspace, used, group, ops)?;
         // A follower redirects the write to the leader, which checks it.
-        if used.is_within_limits(keyspace) || !group.is_leader() {
+        if used.keys < keyspace.quota_bytes || !group.is_leader() {
             return Ok(None);
         }
         // A retry of the write that filled the keyspace must get its cached answer, not a definite failure.
         if scope::first(ops).is_some_and(|scope| group.remembers(&scope)) {
             return Ok(None);
         }
-        self.check_answers(keyspace, used.answers, group, ops)?;
         self.check_keys(keyspace, used.keys, group, ops)
     }
 
@@ -190,7 +196,7 @@ impl Quotas {
         ops: &[u8],
     ) -> Result<Option<Reservation>, Failure> {
         let Keyspace { name, quota_bytes, .. } = keyspace;
-        if used < *quota_bytes || !admission::grows(ops) || planted::has(Mistake::QuotaIgnored) {
+        if !admission::grows(ops) || planted::has(Mistake::QuotaIgnored) {
             return Ok(None);
         }
         // Check the demand before reserving, so that a writer that keeps being refused cannot block the step that
@@ -315,6 +321,7 @@ impl Quotas {
             usage.sizes.levels.retain(|id, _| keyspace.group_ids().contains(id));
             usage.sizes.keys.retain(|id, _| keyspace.group_ids().contains(id));
             usage.sizes.answers.retain(|id, _| keyspace.group_ids().contains(id));
+            usage.sizes.markers.retain(|id, _| keyspace.group_ids().contains(id));
             usage.drop_outdated_reserve(keyspace);
             if usage.refreshed_at.is_some_and(|at| at.elapsed() < IN_USE)
                 || !usage.of(keyspace).is_within_limits(keyspace)

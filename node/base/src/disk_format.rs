@@ -27,7 +27,8 @@ pub const FORMAT_SEPARATE_OWNER: u32 = 3;
 /// reach another state.
 pub const FORMAT_RULES_IN_ENTRY: u32 = 4;
 
-/// Since this format, a session in which a retry was applied is pinned. Earlier releases would evict it.
+/// From this format until [`FORMAT_MARKERS`], a session in which a retry was applied is pinned. Earlier releases would
+/// evict it.
 pub const FORMAT_PINNED_SESSIONS: u32 = 5;
 
 /// Since this format, an entry says by how much expiries are delayed. Earlier releases would store it without that,
@@ -81,6 +82,13 @@ pub const FORMAT_UNRECOVERABLE_REMOVES: u32 = dtkv_contract::history::UNRECOVERA
 /// Since this format, an entry says if no other node has confirmed its time. Earlier releases would store the entry
 /// without that, and record other periods.
 pub const FORMAT_UNCONFIRMED_TIMES: u32 = 11;
+
+/// Since this format, an evicted session leaves a marker, and no session is pinned. Earlier releases would forget the
+/// client, and cannot load a marker.
+pub const FORMAT_MARKERS: u32 = 11;
+
+/// Since this format, a forwarded HTTP write can have a sequence. Earlier releases would take each for the first one.
+pub const FORMAT_HTTP_SEQUENCES: u32 = 11;
 
 /// The format that entries and snapshots name if their node writes `format`; 0 for the formats before that field
 /// existed.

@@ -205,8 +205,8 @@ mistakes! {
     DoubtEndsEarly,
     /// A session is evicted although the first attempt of one of its writes may still arrive.
     SessionNotPinned,
-    /// A request that its client has given up is applied, although the client has taken a lock since.
-    DisplacedOwnerForgotten,
+    /// An evicted session leaves no marker.
+    MarkerNotKept,
     /// A replica that gets its first TTL late counts the time before as time with a quorum.
     LateTtlTrusted,
     /// Whole sessions are evicted to fit large answers.

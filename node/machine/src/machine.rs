@@ -2,12 +2,11 @@
 //! client sessions. It is deterministic: it does no I/O, reads no clock, and is the same on every replica at the same
 //! index.
 //!
-//! It is stored as one record for the machine itself, one for each session and tree node, and those of the journal.
+//! It is stored as one record for the machine itself, one for each session, marker and tree node, and those of the journal.
 //! Checkpoints are incremental. The dirty records of all parts are frozen in the same instant, so a checkpoint or a
 //! snapshot is consistent at exactly one index.
 
 mod digest;
-mod evicted;
 mod inheritance;
 mod record;
 mod split;
@@ -19,7 +18,7 @@ pub use inheritance::{Inheritance, is_foreign_record};
 pub use record::BadState;
 
 use crate::journal::Drained;
-use crate::session::{Bounds, Changed, ClientId, Moment, Sessions, Verdict};
+use crate::session::{Bounds, Changed, Moment, Sessions, Verdict};
 use crate::tree::{ApplyContext, Dirty, Lookahead, Meta, Tree};
 use bytes::Bytes;
 use dtkv_contract::limits::{ANSWER_BYTES_MAX, SESSION_BYTES_MAX};
@@ -30,7 +29,6 @@ use dtkv_node_base::disk_format::{self, StateKey};
 use dtkv_node_base::peer_v1::{CopiedHistory, ExpiryDelay, JournalStep, ShardNote, SplitState, journal_step};
 use dtkv_node_base::planted::{self, Mistake};
 use dtkv_node_base::tally::Tally;
-use evicted::EvictedOwners;
 use record::MachineRecord;
 use std::sync::Arc;
 
@@ -115,7 +113,6 @@ impl Changes {
 pub struct Machine {
     pub tree: Tree,
     sessions: Sessions,
-    evicted: EvictedOwners,
     /// The machine's own record when the changes were frozen, or as it was loaded.
     frozen: Vec<u8>,
     split: SplitState,
@@ -138,7 +135,6 @@ impl Machine {
         Machine {
             tree: Tree::new(),
             sessions: Sessions::new(bounds),
-            evicted: EvictedOwners::default(),
             frozen: Vec::new(),
             split: SplitState::default(),
             expiry_delays: Vec::new(),
@@ -170,29 +166,36 @@ impl Machine {
     fn apply_ops(
         &mut self,
         at: ApplyContext,
-        ops: &[u8],
+        entry: &[u8],
         outcome: &mut EntryResult,
     ) -> Result<(), Malformed> {
-        let mut ahead = Lookahead::new(ops);
-        let mut ops = packed::ops(ops);
+        let mut ahead = Lookahead::new(entry);
+        let mut ops = packed::ops(entry);
         while let (offset, Some(op)) = (ops.offset(), ops.next()) {
             self.tree.journal.reach_offset(offset);
             ahead.step(&self.tree);
             let op = op?;
             if op.kind == Kind::Scope {
-                self.apply_scope(at, &op, &mut ops, &mut ahead, outcome)?;
+                self.apply_scope(at, &op, entry, &mut ops, &mut ahead, outcome)?;
             } else {
                 // An expiry can request a trim of the sessions. The size limit is in the field for the expected index.
                 if let (Kind::Expire, Some(memory_bytes_max)) = (op.kind, op.expect_index)
                     && at.format >= disk_format::FORMAT_TRIMMED_SESSIONS
                 {
-                    self.sessions.trim(at.clock_ms, memory_bytes_max);
+                    self.trim_sessions(at, memory_bytes_max);
                 }
                 self.tree.apply_op(at, &op, &mut outcome.results);
             }
             outcome.cut_to(0);
         }
         Ok(())
+    }
+
+    fn trim_sessions(&mut self, at: ApplyContext, bytes_max: u64) {
+        // The leader's limit leaves out the sessions that a split has copied.
+        let copied_bytes =
+            if at.format >= disk_format::FORMAT_MARKERS { self.copied_session_bytes() } else { 0 };
+        self.sessions.trim(at.clock_ms, bytes_max.saturating_add(copied_bytes));
     }
 
     /// Sets the shard definition, level and authors of the next entry. To be called before every [`Machine::apply`] of
@@ -268,6 +271,7 @@ impl Machine {
         &mut self,
         at: ApplyContext,
         op: &Op<'_>,
+        entry: &[u8],
         ops: &mut Ops<'_>,
         ahead: &mut Lookahead<'_>,
         outcome: &mut EntryResult,
@@ -285,6 +289,7 @@ impl Machine {
         match verdict {
             Verdict::Fresh => {
                 let session = Some((scope.client_id, scope.sequence));
+                let first_op = ops.offset();
                 for _ in 0..scope.operations {
                     ahead.step(&self.tree);
                     let mut op = next_covered(ops)?;
@@ -295,13 +300,11 @@ impl Machine {
                 }
                 // Do not cache a refusal for the wrong level: the client retries with the same sequence at the right
                 // one.
-                let evicted = if self.wrong_level.is_some() && !planted::has(Mistake::WrongShardRemembered) {
-                    self.sessions.evict_over_limit()
+                if self.wrong_level.is_some() && !planted::has(Mistake::WrongShardRemembered) {
+                    self.sessions.evict_over_limit();
                 } else {
-                    self.sessions.record(moment, &scope, &outcome.results[offset..])
-                };
-                for (id, session) in evicted {
-                    self.evicted.add(id, session, &self.tree);
+                    let covered = &entry[first_op..ops.offset()];
+                    self.sessions.record(moment, &scope, covered, &outcome.results[offset..]);
                 }
             }
             Verdict::Repeated(index, results) => {
@@ -327,26 +330,9 @@ impl Machine {
         &self.sessions
     }
 
-    /// Whether sessions of owners may be evicted. [`Machine::is_given_up`] may then recognize a frame that its session
-    /// would no longer refuse when it is applied.
-    pub fn may_evict_owners(&self) -> bool {
-        self.tree.ttl_count() > 0 && self.sessions.is_crowded(self.tree.counters().clock_ms)
-    }
-
-    /// Whether the client is known to have completed or abandoned this frame. Replicas may differ in what they know.
-    pub fn is_given_up(&self, scope: &Scope) -> bool {
-        let evicted = self.evicted.acknowledged_below(&scope.client_id, &self.tree).unwrap_or(0);
-        scope.sequence < evicted.max(self.sessions.acknowledged_below(&scope.client_id))
-    }
-
     /// Whether the deduplication cache knows that this frame was applied, so that it will not be applied again.
     pub fn remembers(&self, scope: &Scope) -> bool {
-        self.sessions.remembers(scope)
-    }
-
-    /// The lowest sequence of the client that is not refused for being too low, or `None` if there is no such bound.
-    pub fn lowest_sequence(&self, id: &ClientId) -> Option<u64> {
-        self.sessions.lowest_sequence(id).max(self.evicted.acknowledged_below(id, &self.tree))
+        self.sessions.remembers(scope, self.tree.counters().clock_ms)
     }
 
     /// Approximate heap bytes. A split copies all sessions, so the size of the child must not understate them.

@@ -5,43 +5,53 @@
 //! A repeated frame gets its first answer and is not applied again. If the table no longer knows whether a frame was
 //! applied, the frame is refused: it is never applied twice.
 //!
-//! The table is limited in clients, answers and bytes. Its decisions depend only on its input: indexes, the group clock
+//! The table is limited in sessions, answers and bytes. Its decisions depend only on its input: indexes, the group clock
 //! and the scopes (the client id and sequence in front of a frame). So it is the same on every replica.
 //!
 //! | the frame's sequence | answer |
 //! |---|---|
 //! | acknowledged | expired |
 //! | cached | its first answer |
-//! | below an evicted answer | expired |
-//! | a retry that an evicted session of the client may have applied | expired |
+//! | at or below that of an evicted answer | expired |
 //! | any other | the frame is applied |
 //!
-//! Eviction is LRU. When bytes are short, sessions that take more than an equal share lose answers. Whole sessions are
-//! evicted if there are too many. A session also expires when its client has written nothing for [`Bounds::idle_ms`].
-//! Clients must not repeat a frame after that time, so an idle client needs no trace.
+//! An evicted session leaves a *marker* with its highest sequence, from which the client's next session continues. So no
+//! client is forgotten before it has written nothing for [`Bounds::idle_ms`], and clients must not repeat a frame after
+//! that time. A session that has only renewed TTLs leaves no marker, because a renewal may be applied again. Markers have
+//! no limit here: the leader refuses new clients when there are too many.
 //!
-//! If a retry is applied, its first attempt may still be in flight, and nothing in that attempt shows its age. So the
-//! session is *pinned* for the idle time, which exempts it from eviction. While too many sessions are pinned, such a
-//! retry of another client is refused.
+//! Entries before [`FORMAT_MARKERS`] keep their rules. There, an eviction leaves no marker, and makes the retries of all
+//! unknown clients *suspect* for the idle time. A session in which a retry was applied is *pinned* for that time, which
+//! exempts it from eviction, because its first attempt may still arrive. While too many sessions are pinned, such a retry
+//! of another client is refused.
 
 mod changes;
 mod client;
 mod copy;
+mod eviction;
 mod lru;
+mod markers;
 mod record;
 #[cfg(test)]
 mod tests;
 
 pub use changes::Changed;
+pub use markers::MARKER_BYTES;
 pub use record::BadSession;
 
 use changes::SessionChanges;
 use client::Client;
+use copy::Outgoing;
 use dtkv_contract::limits;
 use dtkv_contract::packed::scope::Scope;
-use dtkv_node_base::disk_format::{FORMAT_PINNED_SESSIONS, FORMAT_RULES_IN_ENTRY, FORMAT_VERSION};
+use dtkv_contract::packed::{Kind, single_ops};
+use dtkv_node_base::disk_format::{
+    FORMAT_MARKERS, FORMAT_PINNED_SESSIONS, FORMAT_RULES_IN_ENTRY, FORMAT_VERSION,
+};
 use dtkv_node_base::planted::{self, Mistake};
 use lru::LruOrder;
+use markers::{Markers, Position};
+use record::Entry;
 use std::collections::{BTreeSet, HashMap};
 use std::hash::{BuildHasher, Hasher, RandomState};
 use std::sync::Arc;
@@ -52,13 +62,13 @@ pub type ClientId = [u8; 16];
 /// Limits of the table.
 #[derive(Clone, Copy, Debug)]
 pub struct Bounds {
-    /// Maximum clients whose sessions are not pinned.
+    /// Maximum sessions that are not pinned.
     pub clients: usize,
     /// Maximum answers of one client.
     pub answers: usize,
     /// Maximum bytes of one client's answers.
     pub client_bytes: usize,
-    /// Maximum bytes of the whole table.
+    /// Maximum bytes of all sessions.
     pub bytes: usize,
     /// A client that writes nothing for this long is dropped, in ms of the group clock.
     pub idle_ms: u64,
@@ -106,13 +116,12 @@ pub enum Verdict<'a> {
     Expired,
 }
 
-/// What remains known of an evicted session.
-#[derive(Clone, Copy, Debug)]
-pub struct EvictedSession {
-    /// The client is done with all lower sequences.
-    pub acknowledged_below: u64,
-    /// The group clock at which the session would have expired as idle.
-    pub idle_at_ms: u64,
+/// Whether these packed operations do nothing but renew TTLs and locks.
+#[inline]
+pub fn only_renews(ops: &[u8]) -> bool {
+    let mut kinds = single_ops(ops).map(|op| op.kind).filter(|kind| *kind != Kind::Scope).peekable();
+    kinds.peek().is_some()
+        && kinds.all(|kind| matches!(kind, Kind::KeepAlive | Kind::UpdateTtl | Kind::UpdateLease))
 }
 
 /// Hashes client ids with a random seed, against hash flooding: clients choose their ids.
@@ -141,10 +150,8 @@ impl Hasher for IdHasher {
     }
 }
 
-/// The most idle sessions that one scope drops, so that a mass expiry does not block the group.
+/// The most idle sessions and markers that one scope drops, so that a mass expiry does not block the group.
 const FORGOTTEN_AT_ONCE: usize = 16;
-/// The most idle sessions that one trim drops.
-const TRIMMED_AT_ONCE: usize = 4_096;
 /// Memory of a session that [`Bounds::bytes`] does not count: slack in its containers, and its checksum.
 const UNCOUNTED_BYTES: u64 = 512;
 
@@ -152,6 +159,8 @@ const UNCOUNTED_BYTES: u64 = 512;
 pub struct Sessions {
     bounds: Bounds,
     clients: HashMap<ClientId, Client, IdHashes>,
+    /// A client has either a session or a marker, never both.
+    markers: Markers,
     lru: LruOrder,
     /// Every session that takes more than its share, and some that no longer do, ordered by the index of their last
     /// use.
@@ -161,11 +170,11 @@ pub struct Sessions {
     added_bytes: u64,
     /// The data format whose rules apply to scopes.
     format: u32,
-    /// Until the group clock reaches this value, an unknown client may be one whose session was evicted.
+    /// Until the group clock reaches this value, an unknown client may be one that was evicted without a marker.
     suspect_until_ms: u64,
     changes: SessionChanges,
-    /// The sessions that a leader has yet to copy to a child.
-    outgoing: Option<BTreeSet<ClientId>>,
+    /// The records that a leader has yet to copy to a child.
+    outgoing: Option<Outgoing>,
 }
 
 impl Sessions {
@@ -173,6 +182,7 @@ impl Sessions {
         Sessions {
             bounds,
             clients: HashMap::with_hasher(IdHashes(RandomState::new().hash_one(()))),
+            markers: Markers::new(bounds.idle_ms),
             lru: LruOrder::default(),
             added_bytes: 0,
             large: BTreeSet::new(),
@@ -199,31 +209,14 @@ impl Sessions {
         let lacks_pin = |lru: &LruOrder| needs_pin && lru.pinned() >= pinned_max;
         // Nearly all scopes come from clients that have written recently.
         if self.clients.get(&scope.client_id).is_none_or(|client| client.generation != generation) {
-            let is_suspect = at.clock_ms < self.suspect_until_ms;
-            if !self.clients.contains_key(&scope.client_id)
-                && scope.is_retry
-                && (is_suspect || lacks_pin(&self.lru))
-            {
+            if self.clients.contains_key(&scope.client_id) {
+                self.mark_changed(&scope.client_id);
+            } else if lacks_pin(&self.lru) || self.open(at, scope).is_none() {
                 return Verdict::Expired;
             }
-            self.mark_changed(&scope.client_id);
-            let client = self.clients.entry(scope.client_id).or_insert_with(|| {
-                self.bytes += client::OVERHEAD_BYTES;
-                // An earlier session of this client may have been dropped, with answers below this sequence, and with
-                // answers above it if frames overtook each other.
-                let mut client = Client::new(at, if is_suspect { scope.sequence } else { 0 });
-                if is_suspect
-                    && self.format >= FORMAT_RULES_IN_ENTRY
-                    && !planted::has(Mistake::DoubtEndsEarly)
-                {
-                    client.doubtful_until_ms = self.suspect_until_ms;
-                }
-                self.lru.add(scope.client_id, &client);
-                client
-            });
-            client.generation = generation;
         }
         let Some(client) = self.clients.get_mut(&scope.client_id) else { return Verdict::Expired };
+        client.generation = generation;
         if client.used != at {
             debug_assert!(
                 client.used.index <= at.index && client.used.clock_ms <= at.clock_ms,
@@ -245,29 +238,51 @@ impl Sessions {
         }
     }
 
-    fn needs_pin(&self, scope: &Scope) -> bool {
-        scope.is_retry && self.format >= FORMAT_PINNED_SESSIONS && !planted::has(Mistake::SessionNotPinned)
+    /// Opens a session for a client without one. Returns `None` instead if an evicted session may have applied the scope.
+    fn open(&mut self, at: Moment, scope: &Scope) -> Option<()> {
+        let marker = self.markers.get_valid(&scope.client_id, at.clock_ms);
+        let evicted_below = marker.map_or(0, |marker| marker.evicted_below);
+        let is_suspect = at.clock_ms < self.suspect_until_ms;
+        if scope.sequence < evicted_below || (is_suspect && scope.is_retry) {
+            return None;
+        }
+        self.forget(&scope.client_id);
+        // An earlier session may have been dropped without a marker, with answers below this sequence, and with answers
+        // above it if frames overtook each other.
+        let mut client = Client::new(at, if is_suspect { scope.sequence } else { 0 });
+        if is_suspect && self.format >= FORMAT_RULES_IN_ENTRY && !planted::has(Mistake::DoubtEndsEarly) {
+            client.doubtful_until_ms = self.suspect_until_ms;
+        }
+        client.evicted_below = evicted_below;
+        client.needs_marker = marker.is_some() || self.format < FORMAT_MARKERS;
+        self.add_session(scope.client_id, client);
+        Some(())
     }
 
-    /// Stores the results of operations that were [`Verdict::Fresh`]. Returns the sessions that this evicted.
-    pub fn record(&mut self, at: Moment, scope: &Scope, results: &[u8]) -> Vec<(ClientId, EvictedSession)> {
+    fn needs_pin(&self, scope: &Scope) -> bool {
+        scope.is_retry
+            && (FORMAT_PINNED_SESSIONS..FORMAT_MARKERS).contains(&self.format)
+            && !planted::has(Mistake::SessionNotPinned)
+    }
+
+    /// Stores the results of the packed operations `ops`, which were [`Verdict::Fresh`].
+    pub fn record(&mut self, at: Moment, scope: &Scope, ops: &[u8], results: &[u8]) {
         let needs_pin = self.needs_pin(scope);
-        let Some(client) = self.clients.get_mut(&scope.client_id) else { return Vec::new() };
+        let Some(client) = self.clients.get_mut(&scope.client_id) else { return };
         if needs_pin {
             self.lru.remove(scope.client_id, client);
             client.pinned_until_ms = Some(at.clock_ms + self.bounds.idle_ms);
             self.lru.add(scope.client_id, client);
         }
+        client.needs_marker = client.needs_marker || self.format < FORMAT_MARKERS || !only_renews(ops);
         let before = client.bytes();
         self.added_bytes += client.remember(scope.sequence, at.index, results, &self.bounds) as u64;
         self.bytes = self.bytes - before + client.bytes();
         if client.bytes() > self.bounds.share() {
             self.large.insert((at.index, scope.client_id));
         }
-        if self.format >= FORMAT_RULES_IN_ENTRY && !planted::has(Mistake::SessionDroppedForBytes) {
-            self.drop_answers(|all| all.bytes > all.bounds.bytes);
-        }
-        self.evict_over_limit()
+        self.drop_answers_over_limit();
+        self.evict_over_limit();
     }
 
     /// The size of the results that were stored since the last call. A checkpoint will write them.
@@ -276,101 +291,32 @@ impl Sessions {
         std::mem::take(&mut self.added_bytes)
     }
 
-    /// Drops some idle sessions, then evicts large answers until the table takes at most `memory_bytes_max`. Active
-    /// sessions stay, because a repeated idempotency key would otherwise be applied again.
-    pub fn trim(&mut self, clock_ms: u64, memory_bytes_max: u64) {
-        self.forget_idle(clock_ms, TRIMMED_AT_ONCE);
-        self.drop_answers(|all| all.memory_bytes() > memory_bytes_max);
-        self.clients.shrink_to(2 * self.clients.len());
-    }
-
-    /// Whether a trim may find answers to drop. Replicas can differ in this.
-    pub fn has_large_answers(&self) -> bool {
-        !self.large.is_empty()
-    }
-
-    /// Whether a session is idle at this value of the group clock.
-    pub fn has_idle(&self, clock_ms: u64) -> bool {
-        self.first_idle(clock_ms).is_some()
-    }
-
-    fn first_idle(&self, clock_ms: u64) -> Option<ClientId> {
-        let (id, used_ms) = self.lru.oldest()?;
-        (used_ms + self.bounds.idle_ms <= clock_ms).then_some(id)
-    }
-
-    /// Frees bytes without forgetting a client, so that its repeated frames are still recognized.
-    fn drop_answers(&mut self, is_too_large: impl Fn(&Sessions) -> bool) {
-        while is_too_large(self) {
-            let Some((_, id)) = self.large.pop_first() else { return };
-            self.mark_changed(&id);
-            if let Some(client) = self.clients.get_mut(&id) {
-                self.bytes -= client.shrink_to(self.bounds.share());
-            }
-        }
-    }
-
-    /// Evicts the least recently used sessions until the table is within its limits, and returns them.
-    pub(crate) fn evict_over_limit(&mut self) -> Vec<(ClientId, EvictedSession)> {
-        let mut evicted = Vec::new();
-        debug_assert_eq!(self.lru.count(), self.clients.len(), "each session must have one last use");
-        while self.clients.len() - self.lru.pinned() > self.bounds.clients || self.bytes > self.bounds.bytes {
-            let Some((id, clock_ms)) = self.lru.oldest_unpinned() else { break };
-            let idle_at_ms = clock_ms + self.bounds.idle_ms;
-            self.suspect_until_ms = self.suspect_until_ms.max(idle_at_ms);
-            evicted
-                .push((id, EvictedSession { acknowledged_below: self.acknowledged_below(&id), idle_at_ms }));
-            self.forget(&id);
-        }
-        evicted
-    }
-
-    fn forget_idle(&mut self, clock_ms: u64, limit: usize) {
-        for _ in 0..limit {
-            let Some(id) = self.first_idle(clock_ms) else { return };
-            self.forget(&id);
-        }
-    }
-
-    fn forget(&mut self, id: &ClientId) {
-        self.mark_changed(id);
-        if let Some(client) = self.clients.remove(id) {
-            self.bytes -= client.bytes();
-            self.lru.remove(*id, &client);
-            self.large.remove(&(client.used.index, *id));
-        }
-    }
-
-    /// The lowest sequence that is not refused for being too low, if the client has a session. Clients skip only a
+    /// The lowest sequence that is not refused for being too low, if the client is known. Clients skip only a
     /// limited number of sequences from there. So if a cached answer lies far above, this returns the sequence after
     /// that answer instead.
     pub fn lowest_sequence(&self, id: &ClientId) -> Option<u64> {
-        let client = self.clients.get(id)?;
+        let Some(client) = self.clients.get(id) else { return Some(self.markers.get(id)?.evicted_below) };
         let lowest = client.acknowledged_below.max(client.evicted_below);
         let unused = client.answers.back().map_or(0, |answer| answer.sequence.saturating_add(1));
         Some(if unused.saturating_sub(lowest) > limits::SESSION_ANSWERS_MAX as u64 { unused } else { lowest })
     }
 
-    /// The sequence below which the client has acknowledged everything; 0 if it has no session.
-    pub fn acknowledged_below(&self, id: &ClientId) -> u64 {
-        self.clients.get(id).map_or(0, |client| client.acknowledged_below)
+    /// Whether the operations of this scope were applied, or may have been before their answer was evicted. They will
+    /// not be applied again at this value of the group clock.
+    pub fn remembers(&self, scope: &Scope, clock_ms: u64) -> bool {
+        let Some(client) = self.clients.get(&scope.client_id) else {
+            let marker = self.markers.get_valid(&scope.client_id, clock_ms);
+            return marker.is_some_and(|marker| scope.sequence < marker.evicted_below);
+        };
+        scope.sequence < client.evicted_below || client.find(scope.sequence).is_some()
     }
 
-    /// Whether the operations of this scope were applied, or may have been before their answer was dropped. They will
-    /// not be applied again.
-    pub fn remembers(&self, scope: &Scope) -> bool {
-        let knows =
-            |client: &Client| scope.sequence < client.evicted_below || client.find(scope.sequence).is_some();
-        self.clients.get(&scope.client_id).is_some_and(knows)
+    /// Whether the client has a marker, or a session that will leave one. Its further writes then add no marker.
+    pub fn is_marked(&self, id: &ClientId) -> bool {
+        self.clients.get(id).map_or_else(|| self.markers.get(id).is_some(), |client| client.needs_marker)
     }
 
-    /// Whether a session was evicted within the idle time, or one may be soon.
-    pub fn is_crowded(&self, clock_ms: u64) -> bool {
-        clock_ms < self.suspect_until_ms
-            || 2 * self.len() >= self.bounds.clients
-            || 2 * self.bytes >= self.bounds.bytes
-    }
-
+    /// The number of sessions, without markers.
     #[inline]
     pub fn len(&self) -> usize {
         self.clients.len()
@@ -381,20 +327,32 @@ impl Sessions {
         self.clients.is_empty()
     }
 
-    /// Approximate heap bytes.
+    /// The size of the sessions, as [`Bounds::bytes`] counts it.
     #[inline]
     pub fn bytes(&self) -> u64 {
         self.bytes as u64
     }
 
-    /// A closer estimate than [`Sessions::bytes`]. This one counts against the keyspace's limit.
+    /// The memory of the sessions: a closer estimate than [`Sessions::bytes`].
     #[inline]
-    pub fn memory_bytes(&self) -> u64 {
+    pub fn session_bytes(&self) -> u64 {
         self.bytes() + self.len() as u64 * UNCOUNTED_BYTES
     }
 
-    /// The group clock, in ms, until which an unknown client may be one whose session was evicted. It must be stored
-    /// with the sessions' records.
+    /// The memory of the markers.
+    #[inline]
+    pub fn marker_bytes(&self) -> u64 {
+        self.markers.bytes()
+    }
+
+    /// The memory of the sessions and the markers.
+    #[inline]
+    pub fn memory_bytes(&self) -> u64 {
+        self.session_bytes() + self.marker_bytes()
+    }
+
+    /// The group clock, in ms, until which an unknown client may be one that was evicted without a marker. It must be
+    /// stored with the sessions' records.
     pub fn suspect_until_ms(&self) -> u64 {
         self.suspect_until_ms
     }
@@ -406,12 +364,26 @@ impl Sessions {
 
     /// Every client with its record, sorted by client.
     pub fn records(&self) -> impl Iterator<Item = (ClientId, Vec<u8>)> {
-        let mut clients: Vec<_> = self.clients.iter().collect();
-        clients.sort_by_key(|(id, _)| **id);
-        clients.into_iter().map(|(id, client)| (*id, record::encode(client)))
+        let sessions = self.clients.iter().map(|(id, client)| (*id, Entry::Session(client)));
+        let markers = self.markers.iter_from(Position::default());
+        let markers = markers.map(|((_, id), marker)| (id, Entry::Marker(marker)));
+        let mut entries = Vec::from_iter(sessions.chain(markers));
+        entries.sort_by_key(|(id, _)| *id);
+        entries.into_iter().map(|(id, entry)| (id, record::encode(entry)))
     }
 
-    fn add(&mut self, id: ClientId, client: Client) {
+    fn entry(&self, id: &ClientId) -> Option<Entry<&Client>> {
+        self.clients.get(id).map(Entry::Session).or_else(|| self.markers.get(id).map(Entry::Marker))
+    }
+
+    fn add(&mut self, id: ClientId, entry: Entry<Client>) {
+        match entry {
+            Entry::Session(client) => self.add_session(id, client),
+            Entry::Marker(marker) => self.markers.insert(id, marker),
+        }
+    }
+
+    fn add_session(&mut self, id: ClientId, client: Client) {
         self.bytes += client.bytes();
         self.lru.add(id, &client);
         if client.bytes() > self.bounds.share() {
@@ -420,16 +392,16 @@ impl Sessions {
         self.clients.insert(id, client);
     }
 
-    /// Restores one session.
+    /// Restores one session or marker.
     ///
     /// # Errors
-    /// When the record is damaged or the client already has a session.
+    /// When the record is damaged or the client is already known.
     pub fn load(&mut self, id: ClientId, record: &[u8]) -> Result<(), BadSession> {
-        let client = record::decode(record).map_err(|what| BadSession { client: id, what })?;
-        if self.clients.contains_key(&id) {
+        let entry = record::decode(record).map_err(|what| BadSession { client: id, what })?;
+        if self.entry(&id).is_some() {
             return Err(BadSession { client: id, what: "the client already has a session" });
         }
-        self.add(id, client);
+        self.add(id, entry);
         self.changes.update_checksum(id, Some(record));
         Ok(())
     }

@@ -8,10 +8,12 @@ use dtkv_client::v1::failure::Reason;
 use dtkv_client::v1::kv_client::KvClient;
 use dtkv_client::v1::*;
 use dtkv_contract::keyspace::cursor::Cursor;
-use futures::{StreamExt, TryStreamExt};
+use dtkv_contract::packed::scope::Scope;
+use futures::TryStreamExt;
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 use std::iter::repeat;
+use std::ops::Range;
 use tonic::Request;
 use tonic::transport::Channel;
 
@@ -268,7 +270,8 @@ async fn each_item_of_a_numbered_batch_across_partitions_happens_once() -> Resul
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn remembered_answers_have_a_limit_that_removes_and_known_clients_pass() -> Result<(), tonic::Status> {
+async fn at_the_limit_of_a_keyspace_answers_are_evicted_and_no_client_is_refused() -> Result<(), tonic::Status>
+{
     let node = Running::start().await;
     let place = Place::new(&node, 2).await;
     let admin = node.client().await.admin().with_shards();
@@ -283,54 +286,88 @@ async fn remembered_answers_have_a_limit_that_removes_and_known_clients_pass() -
         read(client).await?;
     }
     admin.keyspace_set_quota("of-2", 1 << 20).await.expect("a quota");
-    let is_refused = |status: tonic::Status| failure(&status).reason() == Reason::QuotaExceeded;
-    let write =
-        async |session| call!(place, put, PutRequest { key: "a.b".into(), value: "v".into(), session });
-    eventually("the largest answers make room", || async {
-        write(None).await.expect("it needs no answer");
+    eventually("the oldest answers are evicted", || async {
+        let session = numbered(200, 1, 0);
+        call!(place, put, PutRequest { key: "a.b".into(), value: "v".into(), session })
+            .expect("a new client");
         let groups = admin.groups().await.expect("the groups").groups;
-        groups.iter().all(|group| group.replicas[0].answers_bytes <= 24 << 20)
+        groups.iter().all(|group| group.replicas[0].answers_bytes <= 16 << 20)
     })
     .await;
+    let codes = [read(0).await?.code(), read(149).await?.code(), read(201).await?.code()];
+    assert_eq!(codes, [Code::SessionExpired, Code::Success, Code::Success]);
+    Ok(())
+}
 
-    assert!(
-        read(200).await.is_err_and(is_refused) && write(numbered(200, 1, 0)).await.is_err_and(is_refused)
-    );
-    assert_eq!((read(0).await?.code(), read(149).await?.code()), (Code::SessionExpired, Code::Success));
-    call!(place, remove, RemoveRequest { key: "a.b".into(), session: numbered(200, 1, 0) })?;
-    assert_eq!(write(numbered(200, 2, 2)).await?.code(), Code::Success);
+/// Makes one write for each of these clients. Returns the first refusal.
+async fn fill_with_clients(node: &Running, keyspace: &Keyspace, clients: Range<u128>) -> Option<Failure> {
+    let (group_id, shard_stamp) = (keyspace.group_id(0), keyspace.stamp(0));
+    let frames = clients.map(move |client| {
+        let client_id = client.to_be_bytes();
+        let scope = Scope { client_id, sequence: 1, acknowledged_below: 0, operations: 1, is_retry: false };
+        let key = format!("a.{}", client % 1_000);
+        let write = frame(client as u64, &[put(key.as_bytes(), b"v")]);
+        Frame { group_id, shard_stamp, ops: [&scope.to_bytes()[..], &write.ops].concat().into(), ..write }
+    });
+    let replies = node.kv().await.pipe(futures::stream::iter(frames)).await.expect("a stream").into_inner();
+    let replies: Vec<FrameReply> = replies.try_collect().await.expect("the replies");
+    replies.into_iter().find_map(|reply| reply.failure)
+}
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn new_clients_are_refused_only_when_markers_fill_the_limit() -> Result<(), tonic::Status> {
+    let node = Running::start().await;
+    let place = Place::new(&node, 1).await;
+    let admin = node.client().await.admin();
+    admin.keyspace_set_quota("of-1", 16 << 20).await.expect("a quota");
+    let write = async |key: &'static str, ttl_ms, session| {
+        call!(
+            place,
+            put,
+            PutRequest { key: key.into(), value: "v".into(), create_parents: true, ttl_ms, session }
+        )
+    };
+    write("a.first", None, numbered(1, 1, 0)).await?;
+
+    let mut clients = 0;
+    let refusal = loop {
+        let keyspace = place.keyspace.as_ref().expect("a keyspace");
+        if let Some(refusal) = fill_with_clients(&node, keyspace, clients..clients + 2_000).await {
+            break refusal;
+        }
+        clients += 2_000;
+        assert!(clients < 400_000, "the markers must have a limit");
+    };
+    assert!(clients >= 298_000 && refusal.message.contains("deduplication cache"), "{clients}: {refusal:?}");
+    let (_, status) = node.get_as_client("/v1/status").await;
+    assert!(status.contains("deduplication_full"), "{status}");
+
+    let is_refused = |status: tonic::Status| failure(&status).reason() == Reason::Overloaded;
+    assert!(write("a.new", None, numbered(2, 1, 0)).await.is_err_and(is_refused));
+    assert_eq!(write("a.new", None, None).await?.code(), Code::Success);
+    assert_eq!(write("a.first", None, numbered(1, 1, 0)).await?.code(), Code::SessionExpired);
+    assert_eq!(write("a.first", None, numbered(1, 2, 2)).await?.code(), Code::SuccessOverwrite);
+    assert_eq!(write("a.temporary", Some(3_600_000), numbered(3, 1, 0)).await?.code(), Code::Success);
+    call!(place, remove, RemoveRequest { key: "a.new".into(), session: numbered(4, 1, 0) })?;
     let overwrite = async |client, bytes| {
         let put = PutRequest { key: "a.large".into(), value: vec![1; bytes].into(), ..Default::default() };
         let then_ops = vec![TxnOp { op: Some(txn_op::Op::Put(put)) }];
         call!(place, txn, TxnRequest { then_ops, session: numbered(client, 1, 0) })
     };
-    assert!(overwrite(201, 200_000).await.is_err_and(is_refused));
-    assert_eq!(overwrite(202, 1).await?.code(), Code::Success);
-    Ok(())
-}
+    call!(place, put, PutRequest { key: "a.large".into(), value: vec![1; 1_000].into() })?;
+    assert!(overwrite(5, 1_000).await.is_err_and(is_refused));
+    assert_eq!(overwrite(6, 1).await?.code(), Code::Success);
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn heartbeats_for_empty_shards_need_no_ration_of_sessions() -> Result<(), tonic::Status> {
-    let node = Running::start().await;
-    let place = Place::new(&node, 2).await;
-    let admin = node.client().await.admin();
-    admin.keyspace_set_quota("of-2", 1 << 20).await.expect("a quota");
-    // Small answers are never dropped, so they add up on a slow machine too.
-    call!(place, put, PutRequest { key: "a.b".into(), value: vec![1; 580].into() })?;
-    let get = TxnOp { op: Some(txn_op::Op::Get(GetRequest { key: "a.b".into(), ..Default::default() })) };
-    let session = |client: u128| {
-        Some(Session { client_id: client.to_be_bytes().to_vec().into(), sequence: 1, ..Default::default() })
-    };
-    let read = async |client| {
-        call!(place, txn, TxnRequest { then_ops: vec![get.clone()], session: session(client) })
-    };
-    let reads = futures::stream::iter(1..40_000).map(read).buffer_unordered(100);
-    let refusal = reads.try_for_each(async |_| Ok(())).await.expect_err("the ration ends");
-    assert!(refusal.message().contains("only slowly"), "{refusal}");
-    for client in 40_000..40_050 {
-        call!(place, keep_alive, KeepAliveRequest { session: session(client) })?;
-    }
+    // A renewal passes, but does not let its client in.
+    call!(
+        place,
+        update_ttl,
+        UpdateTtlRequest { key: "a.temporary".into(), ttl_ms: 1_000, session: numbered(7, 1, 0) }
+    )?;
+    assert!(write("a.new", None, numbered(7, 2, 2)).await.is_err_and(is_refused));
+
+    admin.keyspace_set_quota("of-1", 32 << 20).await.expect("a quota");
+    eventually("the higher limit", || async { write("a.new", None, numbered(2, 1, 0)).await.is_ok() }).await;
     Ok(())
 }
 

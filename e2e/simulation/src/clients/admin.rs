@@ -131,7 +131,7 @@ impl Program {
         )
         .await?;
         if setup.sessions_max.is_some() {
-            // Sessions are pinned only once the nodes have found that they all know the newest data format.
+            // Evicted sessions leave markers only once the nodes have found that they all know the newest data format.
             time::sleep(1_500).await;
         }
         let create = async |(id, voters): (u32, &Vec<u64>)| {

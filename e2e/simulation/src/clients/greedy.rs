@@ -7,8 +7,11 @@ use crate::time::{self, Ms};
 use crate::trace::{self, conditions};
 use dtkv_client::admin::NewKeyspace;
 use dtkv_client::metadata::KEYSPACE;
-use dtkv_client::v1::{GetRequest, PutRequest, Session, TxnOp, TxnRequest, WatchKeyspaceRequest, txn_op};
+use dtkv_client::v1::{
+    Code, GetRequest, PutRequest, Session, TxnOp, TxnRequest, WatchKeyspaceRequest, txn_op,
+};
 use futures::future::join_all;
+use std::collections::VecDeque;
 use tonic::metadata::MetadataValue;
 use tonic::{Request, Status};
 
@@ -39,8 +42,9 @@ pub(super) async fn run(program: Program) {
         Ok(program.client.keyspace(NAME).put(LARGE_KEY, vec![b'v'; LARGE_BYTES]).await?)
     })
     .await;
+    let mut readers = VecDeque::new();
     while time::now() < FAULTS_FREEZE {
-        let _ = tokio::time::timeout(time::ms(ROUND_MAX), round(&program)).await;
+        let _ = tokio::time::timeout(time::ms(ROUND_MAX), round(&program, &mut readers)).await;
         time::sleep(rand::random_range(5_000..30_000)).await;
     }
     // The keyspace's deduplication cache keeps answers for an hour, and can fill a small disk on its own.
@@ -50,7 +54,7 @@ pub(super) async fn run(program: Program) {
     }
 }
 
-async fn round(program: &Program) {
+async fn round(program: &Program, readers: &mut VecDeque<[u8; 16]>) {
     let kv = &program.plain[rand::random_range(0..program.plain.len())];
     let watch =
         || request(WatchKeyspaceRequest { keys: vec!["".into()], keys_only: true, ..Default::default() });
@@ -58,8 +62,17 @@ async fn round(program: &Program) {
     watches.iter().for_each(count_refusal);
     for _ in 0..WRITES {
         count_refusal(&kv.clone().put(put(rand::random())).await);
-        count_refusal(&kv.clone().txn(remembered_read()).await);
+        let reader = rand::random();
+        readers.push_back(reader);
+        count_refusal(&kv.clone().txn(remembered_read(reader)).await);
         time::sleep(PAUSE).await;
+    }
+    // At its limit, the cache evicts the oldest answers.
+    if let Some(oldest) = readers.pop_front()
+        && let Ok(answer) = kv.clone().txn(remembered_read(oldest)).await
+        && answer.get_ref().code() == Code::SessionExpired
+    {
+        trace::count(conditions::OVER_ANSWERS);
     }
     let calls = join_all((0..CALLS).map(async |_| kv.clone().put(put(0)).await)).await;
     calls.iter().for_each(count_refusal);
@@ -78,9 +91,9 @@ fn put(number: u32) -> Request<PutRequest> {
     request(PutRequest { key, value, ..Default::default() })
 }
 
-fn remembered_read() -> Request<TxnRequest> {
+fn remembered_read(client_id: [u8; 16]) -> Request<TxnRequest> {
     let get = GetRequest { key: LARGE_KEY.into(), ..Default::default() };
-    let client_id = rand::random::<[u8; 16]>().to_vec().into();
+    let client_id = client_id.to_vec().into();
     let session = Some(Session { client_id, sequence: 1, ..Default::default() });
     request(TxnRequest {
         then_ops: vec![TxnOp { op: Some(txn_op::Op::Get(get)) }],

@@ -14,6 +14,7 @@ pub fn why_beyond_seeds(mistake: Mistake) -> Option<&'static str> {
         PageCutTooLate | GuardAcrossPartitions => {
             "it needs no fault, but calls that only the model of keyspaces makes"
         }
+        SessionNotPinned | DoubtEndsEarly => "it needs evictions in entries before data format 11",
         LossIgnored => "it is about the files of RocksDB",
         FreedMemoryIgnored
         | CatchUpNotPaced
@@ -95,7 +96,6 @@ pub fn why_rare(mistake: Mistake) -> Option<&'static str> {
         IdleDiskStandsStill => "an older copy of an idle node, while the only peer that knows is down",
         LastChunkKept => "a snapshot that breaks off during a write, and no other one after it",
         DelayNotPassedOn => "a leader that stays through an outage, and then a restarted successor",
-        DisplacedOwnerForgotten => "an unlock that a later grant and the eviction of its client overtake",
         OwnEntrySetsClockBack => {
             "a leader that is slow to apply its first entry, and a TTL that outlasts its term"
         }
@@ -105,7 +105,6 @@ pub fn why_rare(mistake: Mistake) -> Option<&'static str> {
         ClockSetBackInTerm => "an outage within a term, and a successor whose clock is still ahead",
         ReadIndexServesLaterReads => "a write between two plain reads that wait on the same follower",
         LeaseReadBehindFollower => "a plain read on a follower, then a lease read, during one slow apply",
-        SessionNotPinned => "a first attempt that its retry and the eviction of its client overtake",
         _ => return None,
     })
 }

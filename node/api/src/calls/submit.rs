@@ -244,11 +244,11 @@ fn proceeding<'a>(submission: &'a Submission, checked: &'a Checked) -> &'a Bytes
     }
 }
 
-/// Whether the sequence belongs to a destroyed group, or its client is done with it. The outcome is then unknown.
+/// Whether the sequence belongs to a destroyed group. The outcome is then unknown.
 fn has_invalid_sequence(submission: &Submission, group: &Group) -> bool {
-    let Some(scope) = scope::first(&submission.ops) else { return false };
-    (submission.generation != 0 && submission.generation != group.client_generation())
-        || group.is_given_up(&scope)
+    submission.generation != 0
+        && submission.generation != group.client_generation()
+        && scope::first(&submission.ops).is_some()
 }
 
 fn pass_to_group<F>(

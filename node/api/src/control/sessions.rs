@@ -1,8 +1,8 @@
-//! Leaders trim the deduplication cache of their groups: large answers of keyspaces that are far beyond their limit, and
-//! idle sessions that no write has dropped.
+//! Leaders trim the deduplication cache of their groups: the sessions of keyspaces that are beyond their limit, and idle
+//! sessions and markers that no write has dropped.
 
 use crate::quota::Quotas;
-use dtkv_node_base::disk_format::FORMAT_TRIMMED_SESSIONS;
+use dtkv_node_base::disk_format::{FORMAT_MARKERS, FORMAT_TRIMMED_SESSIONS};
 use dtkv_node_base::supervisor::Task;
 use dtkv_node_engine::Engine;
 use dtkv_node_raft::group::Group;
@@ -14,6 +14,8 @@ use std::time::Duration;
 
 const EXCESS_INTERVAL: Duration = Duration::from_millis(500);
 const IDLE_INTERVAL: Duration = Duration::from_secs(30);
+/// A trim frees this fraction more than it must, so that the next write does not need another one.
+const HYSTERESIS_DIVISOR: u64 = 8;
 const GROUPS_AT_ONCE: usize = 16;
 
 pub(super) struct SessionUpkeep {
@@ -23,23 +25,26 @@ pub(super) struct SessionUpkeep {
 }
 
 impl SessionUpkeep {
-    /// Drops large answers of the keyspaces that are beyond one and a half times their limit.
+    /// Evicts answers and sessions of the keyspaces that are beyond their limit.
     pub async fn trim_excess_answers(&self, task: Task) -> Infallible {
         loop {
             tokio::time::sleep(EXCESS_INTERVAL).await;
+            // Upgrade from 0.26.0: without markers, a trim could evict only the answers of busy clients.
+            if self.engine.format() < FORMAT_MARKERS {
+                task.succeeded();
+                continue;
+            }
             let trim = |(id, bytes_max)| async move {
                 let Ok(group) = self.store.group(id) else { return };
-                self.trim(&group, bytes_max, || {
-                    group.answers_bytes() > bytes_max && group.has_large_answers()
-                })
-                .await;
+                let is_too_large = || group.answers_bytes().saturating_sub(group.marker_bytes()) > bytes_max;
+                self.trim(&group, bytes_max - bytes_max / HYSTERESIS_DIVISOR, is_too_large).await;
             };
             stream::iter(self.quotas.excessive_shards()).for_each_concurrent(GROUPS_AT_ONCE, trim).await;
             task.succeeded();
         }
     }
 
-    /// Drops idle sessions in all groups, with or without a quota.
+    /// Drops idle sessions and markers in all groups, with or without a quota.
     pub async fn drop_idle_sessions(&self, task: Task) -> Infallible {
         loop {
             tokio::time::sleep(IDLE_INTERVAL).await;

@@ -124,6 +124,7 @@ pub struct GroupGauges {
     shard_bytes: IntGaugeVec,
     answers_bytes: IntGaugeVec,
     copied_answers_bytes: IntGaugeVec,
+    marker_bytes: IntGaugeVec,
     quota_bytes: IntGaugeVec,
     activity: [IntGaugeVec; 7],
     rate_limits: [IntGaugeVec; 2],
@@ -186,13 +187,18 @@ impl GroupGauges {
             ),
             answers_bytes: vector(
                 "dtkv_keyspace_answers_bytes",
-                "On the leader of a shard: memory of the answers that it remembers for retries.",
+                "On the leader of a shard: memory of the answers and markers that it keeps for retries.",
                 &["keyspace", "shard"],
             ),
             copied_answers_bytes: vector(
                 "dtkv_keyspace_copied_answers_bytes",
                 "On the leader of a shard: the part of its answers that a split has copied, and that no limit counts.",
                 &["keyspace", "shard"],
+            ),
+            marker_bytes: vector(
+                "dtkv_deduplication_marker_bytes",
+                "On the leader of a shard or group: memory of the markers of evicted clients, which cannot be freed early.",
+                &["keyspace", "group"],
             ),
             activity: ACTIVITY.map(|(name, help, _)| vector(name, help, &["keyspace"])),
             rate_limits: RATE_LIMITS.map(|(name, help, _)| vector(name, help, &["keyspace"])),
@@ -271,10 +277,14 @@ impl GroupGauges {
         self.shard_bytes.reset();
         self.answers_bytes.reset();
         self.copied_answers_bytes.reset();
+        self.marker_bytes.reset();
         self.quota_bytes.reset();
         self.history.iter().for_each(IntGaugeVec::reset);
         self.history_limit_bytes.reset();
         for status in groups.iter().filter(|status| status.role() == Role::Leader) {
+            let keyspace = status.shard.as_ref().map_or("", |shard| &shard.keyspace);
+            let group = status.group_id.to_string();
+            self.marker_bytes.with_label_values(&[keyspace, &group]).set(status.marker_bytes as i64);
             let Some(shard) = &status.shard else { continue };
             let labels = [&shard.keyspace, &shard.number.to_string()];
             self.shard_bytes.with_label_values(&labels).set(status.used_bytes as i64);

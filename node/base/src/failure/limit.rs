@@ -42,7 +42,7 @@ limits! {
     Rate = "rate",
     /// The bytes that are queued for one peer.
     PeerQueue = "peer_queue",
-    /// The rate of new clients and idempotency keys, while the deduplication cache of a keyspace is far too large.
+    /// The size of the deduplication cache, which limits new clients, idempotency keys and large answers.
     NewSessions = "new_sessions",
     /// The keys that a step in flight has reserved, because a full keyspace has accepted it for its net effect.
     ReservedKeys = "reserved_keys",

@@ -7,9 +7,11 @@
 //! No step has an effect outside its own machine, and only the parent's log decides whether a split happens.
 
 use super::{Machine, record};
+use crate::session::MARKER_BYTES;
 use crate::tree::{ApplyContext, Counters};
 use bytes::Bytes;
 use dtkv_contract::v1::Shard;
+use dtkv_node_base::disk_format::FORMAT_MARKERS;
 use dtkv_node_base::peer_v1::split_step::Step;
 use dtkv_node_base::peer_v1::{
     Attempt, Closed, CopiedHistory, Opened, Piece, Shedding, SplitState, Switch, Switched,
@@ -45,17 +47,40 @@ impl Machine {
         }
     }
 
-    /// The bytes of sessions that count against a quota. Sessions that were copied from the parent count there, until
-    /// the last of them is used again or dropped.
+    /// The bytes of sessions and markers that count against a limit. Copies from the parent count there.
     #[inline]
     pub fn answers_bytes(&self) -> u64 {
-        let copies = self.split.opened.filter(|opened| self.sessions.has_unused_since(opened.index));
-        let own =
-            self.sessions.memory_bytes().saturating_sub(copies.map_or(0, |opened| opened.answers_bytes));
-        if self.is_closed() { 0 } else { own }
+        let session_bytes = self.sessions.session_bytes().saturating_sub(self.copied_session_bytes());
+        if self.is_closed() { 0 } else { session_bytes + self.marker_bytes() }
     }
 
-    /// The memory of the sessions that [`Machine::answers_bytes`] leaves out, because they are copies.
+    /// The part of [`Machine::answers_bytes`] that markers take.
+    #[inline]
+    pub fn marker_bytes(&self) -> u64 {
+        let copied =
+            |opened: Opened| opened.marker_bytes.min(self.sessions.marker_bytes_until(opened.clock_ms));
+        if self.is_closed() { 0 } else { self.sessions.marker_bytes() - self.split.opened.map_or(0, copied) }
+    }
+
+    /// The memory that the parent's sessions had, until the last of them is used again or dropped.
+    #[inline]
+    pub(super) fn copied_session_bytes(&self) -> u64 {
+        let copies = self.split.opened.filter(|opened| self.sessions.has_unused_since(opened.index));
+        copies.map_or(0, |opened| opened.answers_bytes)
+    }
+
+    /// Records what this child has got from its parent.
+    fn opened(&self, at: ApplyContext) -> Opened {
+        let mut opened =
+            Opened { index: at.index, answers_bytes: self.sessions.session_bytes(), ..Opened::default() };
+        if at.format >= FORMAT_MARKERS {
+            opened.marker_bytes = self.sessions.marker_bytes() + self.sessions.len() as u64 * MARKER_BYTES;
+            opened.clock_ms = self.tree.counters().clock_ms;
+        }
+        opened
+    }
+
+    /// The memory of the sessions and markers that [`Machine::answers_bytes`] leaves out, because they are copies.
     pub fn copied_answers_bytes(&self) -> u64 {
         self.sessions.memory_bytes() - self.answers_bytes()
     }
@@ -140,8 +165,7 @@ impl Machine {
             Step::Copy(piece) => self.apply_piece(at, piece)?,
             Step::Open(attempt) => {
                 if self.split.closed.take_if(|closed| closed.attempt == attempt).is_some() {
-                    self.split.opened =
-                        Some(Opened { index: at.index, answers_bytes: self.sessions.memory_bytes() });
+                    self.split.opened = Some(self.opened(at));
                 }
                 if self.tree.shard().is_none() || self.is_closed() {
                     return None;

@@ -62,25 +62,20 @@ fn a_frame_that_comes_again_is_answered_with_its_first_results_and_index() {
 }
 
 #[test]
-fn an_unlock_that_was_given_up_is_recognized_after_the_session_of_the_holder_has_made_room() {
-    let is_recognized = || {
+fn a_late_unlock_is_refused_after_the_session_of_the_holder_was_evicted() {
+    let keeps_lock = || {
         let mut machine = Machine::new(Bounds { clients: 1, ..Bounds::default() });
         let lock =
             Op { ttl_ms: Some(10 * Bounds::default().idle_ms), ..Op::new(Kind::TryLock, b"lock", &[0; 8]) };
         apply(&mut machine, 1, &frame(Some(Scope { acknowledged_below: 8, ..scope(8, 1) }), &[lock]));
         let put = frame(Some(Scope { client_id: [2; 16], ..scope(1, 1) }), &[Op::new(Kind::Put, b"a", b"1")]);
         apply(&mut machine, 2, &put);
-        assert_eq!((machine.sessions().lowest_sequence(&ME), machine.tree.lock_token(b"lock")), (None, 1));
-        let is_recognized = machine.is_given_up(&scope(7, 1)) && machine.lowest_sequence(&ME) == Some(8);
-        assert!(!machine.is_given_up(&scope(8, 1)));
-        // After an hour, the client may begin with any number, as if its session had stayed.
-        apply(&mut machine, 3_601, &put);
-        assert!(!machine.is_given_up(&scope(7, 1)));
-        is_recognized
+        apply(&mut machine, 3, &frame(Some(scope(7, 1)), &[Op::new(Kind::Unlock, b"lock", b"")]));
+        machine.tree.lock_token(b"lock") == 1
     };
-    assert!(is_recognized());
-    let _planted = Mistake::DisplacedOwnerForgotten.plant();
-    assert!(!is_recognized());
+    assert!(keeps_lock());
+    let _planted = Mistake::MarkerNotKept.plant();
+    assert!(!keeps_lock());
 }
 
 #[test]
@@ -316,10 +311,16 @@ fn a_trim_forgets_only_idle_clients() {
     for client in 1..=4 {
         apply(&mut machine, client.into(), &put(client));
     }
-    apply(&mut machine, 5, &trim(0));
+    // In this format, a trim could not evict a session.
+    let before_markers = ApplyContext { format: disk_format::FORMAT_MARKERS - 1, ..at(5) };
+    machine.apply(before_markers, &trim(0).into(), &mut EntryResult::default()).unwrap();
     assert_eq!(apply(&mut machine, 7, &put(1)).repeats.len(), 1);
     for (second, left) in [(3_603, 2), (3_604, 1), (3_607, 0)] {
         apply(&mut machine, second, &trim(u64::MAX));
         assert_eq!(machine.sessions().len(), left);
     }
+    apply(&mut machine, 3_608, &put(5));
+    apply(&mut machine, 3_609, &trim(0));
+    assert!(machine.sessions().is_empty());
+    assert_eq!(apply(&mut machine, 3_610, &put(5)).results, [Code::SessionExpired as u8]);
 }

@@ -1,8 +1,9 @@
-//! The dirty set of sessions, for incremental checkpoints.
+//! The dirty set of sessions and markers, for incremental checkpoints.
 //!
 //! As in the tree, the set is frozen in an instant and drained in pieces. It is copy-on-write: before a frozen session
 //! changes, its old state is saved for the checkpoint.
 
+use super::record::Entry;
 use super::{ClientId, Sessions, record};
 use dtkv_node_base::disk_format::session_key;
 use dtkv_node_base::tally::{Checksum, Tally};
@@ -38,7 +39,8 @@ pub(super) struct SessionChanges {
     frozen: BTreeSet<ClientId>,
     /// The old states of frozen sessions that have changed since.
     old_states: Changed,
-    /// The checksums of the records that were last drained or loaded.
+    /// The checksums of the records that were last drained or loaded. To save memory, a marker has one only while it is
+    /// dirty or frozen: otherwise its record can be computed.
     checksums: BTreeMap<ClientId, Checksum>,
     tally: Tally,
 }
@@ -51,7 +53,8 @@ impl SessionChanges {
     /// Updates the checksum and the tally for a client's record that is written or removed.
     pub(super) fn update_checksum(&mut self, id: ClientId, record: Option<&[u8]>) {
         let new = record.map(|record| Checksum::of(&session_key(&id), record));
-        let old = match new {
+        let is_clean_marker = record.is_some_and(record::is_marker) && !self.dirty.contains(&id);
+        let old = match new.filter(|_| !is_clean_marker) {
             Some(new) => self.checksums.insert(id, new),
             None => self.checksums.remove(&id),
         };
@@ -92,7 +95,7 @@ impl Sessions {
         let mut piece = std::mem::take(&mut self.changes.old_states);
         for _ in 0..limit {
             let Some(id) = self.changes.frozen.pop_first() else { break };
-            piece.push(id, self.clients.get(&id).map(record::encode));
+            piece.push(id, self.entry(&id).map(record::encode));
         }
         piece.changed.iter().for_each(|(id, record)| self.changes.update_checksum(*id, Some(record)));
         piece.removed.iter().for_each(|id| self.changes.update_checksum(*id, None));
@@ -106,16 +109,19 @@ impl Sessions {
         self.changes.tally
     }
 
-    /// Must be called before a session is added, changed or removed.
+    /// Must be called before a session or marker is added, changed or removed.
     pub(super) fn mark_changed(&mut self, id: &ClientId) {
         self.mark_outgoing(id);
-        let client = self.clients.get(id);
-        if client.is_some_and(|client| client.generation == self.changes.generation()) {
+        if self.clients.get(id).is_some_and(|client| client.generation == self.changes.generation()) {
             return;
         }
+        let was_clean = self.changes.dirty.insert(*id);
         if self.changes.frozen.remove(id) {
-            self.changes.old_states.push(*id, client.map(record::encode));
+            let record = self.entry(id).map(record::encode);
+            self.changes.old_states.push(*id, record);
+        } else if was_clean && let Some(marker @ Entry::Marker(_)) = self.entry(id) {
+            let checksum = Checksum::of(&session_key(id), &record::encode(marker));
+            self.changes.checksums.insert(*id, checksum);
         }
-        self.changes.dirty.insert(*id);
     }
 }

@@ -1,5 +1,6 @@
 //! One client's session: the sequence up to which it has acknowledged answers, and the cached answers after that.
 
+use super::markers::Marker;
 use super::{Bounds, Moment, Verdict};
 use dtkv_contract::packed::scope::Scope;
 use dtkv_node_base::planted::{self, Mistake};
@@ -31,12 +32,14 @@ pub(super) struct Client {
     pub(super) acknowledged_below: u64,
     /// An answer below this sequence was evicted.
     pub(super) evicted_below: u64,
-    /// A retry below this sequence may have been answered by an earlier, evicted session.
+    /// A retry below this sequence may have been answered by an earlier session, which has left no marker.
     pub(super) began_at: u64,
     /// Until the group clock reaches this value, an earlier session may have answered any retry.
     pub(super) doubtful_until_ms: u64,
     /// While set, the session is exempt from eviction. Its first use at or after this group clock clears the pin.
     pub(super) pinned_until_ms: Option<u64>,
+    /// False as long as the client has done nothing but renew.
+    pub(super) needs_marker: bool,
     pub(super) used: Moment,
     /// Sorted by sequence.
     pub(super) answers: VecDeque<StoredAnswer>,
@@ -53,6 +56,7 @@ impl Client {
             began_at,
             doubtful_until_ms: 0,
             pinned_until_ms: None,
+            needs_marker: true,
             used,
             answers: VecDeque::new(),
             answer_bytes: 0,
@@ -62,6 +66,13 @@ impl Client {
 
     pub(super) fn bytes(&self) -> usize {
         OVERHEAD_BYTES + self.answer_bytes
+    }
+
+    /// The marker that this session leaves when it is evicted.
+    pub(super) fn marker(&self) -> Option<Marker> {
+        let answered_below = self.answers.back().map_or(0, |answer| answer.sequence.saturating_add(1));
+        let evicted_below = answered_below.max(self.evicted_below).max(self.acknowledged_below);
+        self.needs_marker.then_some(Marker { evicted_below, used_ms: self.used.clock_ms })
     }
 
     pub(super) fn push(&mut self, answer: StoredAnswer) {

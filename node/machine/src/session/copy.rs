@@ -1,20 +1,47 @@
-//! Copies the sessions to the child of a split. An answer does not show which keys it is for, so the child gets all.
+//! Copies the sessions and markers to the child of a split. They do not show which keys they are for, so the child gets all.
 
+use super::markers::Position;
 use super::{ClientId, Sessions, record};
 use bytes::Bytes;
 use dtkv_node_base::peer_v1::CopiedRecord;
+use std::collections::BTreeSet;
+
+/// The clients whose records a child lacks.
+pub(super) struct Outgoing {
+    /// Those with a session, and those that have changed since the copy began.
+    listed: BTreeSet<ClientId>,
+    /// Markers are too many to list, so a cursor passes over them. `None` once it has reached the end.
+    next_marker: Option<Position>,
+}
 
 impl Sessions {
-    /// Begins or ends the tracking of the sessions that must be copied to a child.
+    /// Begins or ends the tracking of the records that must be copied to a child.
     pub(crate) fn set_copying(&mut self, is_copying: bool) {
-        self.outgoing = is_copying.then(|| self.clients.keys().copied().collect());
+        self.outgoing = is_copying.then(|| Outgoing {
+            listed: self.clients.keys().copied().collect(),
+            next_marker: Some(Position::default()),
+        });
     }
 
     #[inline]
     pub(super) fn mark_outgoing(&mut self, id: &ClientId) {
         if let Some(outgoing) = &mut self.outgoing {
-            outgoing.insert(*id);
+            outgoing.listed.insert(*id);
         }
+    }
+
+    fn next_outgoing(&mut self) -> Option<ClientId> {
+        let outgoing = self.outgoing.as_mut()?;
+        let markers = outgoing.next_marker.into_iter().flat_map(|position| self.markers.iter_from(position));
+        let mut positions = markers.map(|(position, _)| position);
+        let marked = positions.next().map(|(_, id)| id);
+        outgoing.next_marker = positions.next();
+        marked.or_else(|| outgoing.listed.pop_first())
+    }
+
+    /// At least the memory of the markers whose sessions were last used by this value of the group clock.
+    pub(crate) fn marker_bytes_until(&self, clock_ms: u64) -> u64 {
+        self.markers.bytes_until(clock_ms)
     }
 
     /// Whether a session was last used before this index.
@@ -29,9 +56,9 @@ impl Sessions {
     pub(crate) fn copy_out(&mut self, budget: &mut usize) -> Vec<CopiedRecord> {
         let mut records = Vec::new();
         while *budget > 0
-            && let Some(id) = self.outgoing.as_mut().and_then(|outgoing| outgoing.pop_first())
+            && let Some(id) = self.next_outgoing()
         {
-            let record = self.clients.get(&id).map(record::encode).unwrap_or_default();
+            let record = self.entry(&id).map(record::encode).unwrap_or_default();
             *budget = budget.saturating_sub(id.len() + record.len());
             records.push(CopiedRecord {
                 shared: 0,

@@ -1,5 +1,8 @@
+mod markers;
+
 use super::*;
 use dtkv_checker::planted::assert_found;
+use dtkv_contract::packed::Op;
 use dtkv_node_base::planted::Mistake;
 use proptest::prelude::*;
 use std::collections::BTreeMap;
@@ -9,6 +12,15 @@ const OTHER: ClientId = [2; 16];
 
 /// Small enough for every limit to be reached.
 const BOUNDS: Bounds = Bounds { clients: 3, answers: 4, client_bytes: 400, bytes: 1350, idle_ms: 1000 };
+
+/// The last format in which an eviction leaves no marker.
+const FORMAT_WITHOUT_MARKERS: u32 = FORMAT_MARKERS - 1;
+
+fn without_markers(bounds: Bounds) -> Sessions {
+    let mut sessions = Sessions::new(bounds);
+    sessions.set_format(FORMAT_WITHOUT_MARKERS);
+    sessions
+}
 
 fn at(index: u64) -> Moment {
     Moment { index, clock_ms: index }
@@ -31,11 +43,17 @@ enum EntryResult {
 }
 
 fn run(sessions: &mut Sessions, at: Moment, scope: Scope, results: &[u8]) -> EntryResult {
+    run_op(sessions, at, scope, Kind::Put, results)
+}
+
+fn run_op(sessions: &mut Sessions, at: Moment, scope: Scope, kind: Kind, results: &[u8]) -> EntryResult {
     match sessions.begin(at, &scope) {
         Verdict::Repeated(index, results) => EntryResult::First(index, results.to_vec()),
         Verdict::Expired => EntryResult::Expired,
         Verdict::Fresh => {
-            sessions.record(at, &scope, results);
+            let mut ops = Vec::new();
+            Op::new(kind, b"key", b"").pack(&mut ops);
+            sessions.record(at, &scope, &ops, results);
             EntryResult::Applied
         }
     }
@@ -119,8 +137,8 @@ fn results_too_large_to_keep_cost_only_their_own_answer() {
 }
 
 #[test]
-fn the_least_recently_used_client_makes_room_and_its_retries_are_refused() {
-    let mut sessions = Sessions::new(BOUNDS);
+fn without_markers_the_retries_of_all_unknown_clients_are_refused_after_an_eviction() {
+    let mut sessions = without_markers(BOUNDS);
     for (index, client) in [(1, 1), (2, 2), (3, 3), (4, 1), (5, 4)] {
         run(&mut sessions, at(index), scope([client; 16], index), b"r");
     }
@@ -170,7 +188,7 @@ fn large_answers_make_room_before_any_session_does() {
 
 #[test]
 fn a_session_that_begins_again_refuses_retries_above_its_first_sequence_for_a_while() {
-    for (format, expected) in [(FORMAT_VERSION, EntryResult::Expired), (0, EntryResult::Applied)] {
+    for (format, expected) in [(FORMAT_WITHOUT_MARKERS, EntryResult::Expired), (0, EntryResult::Applied)] {
         let mut sessions = Sessions::new(Bounds::default());
         sessions.set_format(format);
         run(&mut sessions, at(1), scope(ME, 2), b"r");
@@ -190,7 +208,7 @@ fn a_session_that_begins_again_refuses_retries_above_its_first_sequence_for_a_wh
 fn a_first_attempt_that_its_retry_has_overtaken_is_recognized_however_many_clients_came_between() {
     // Entries of format 4 keep their results.
     for (format, expected) in
-        [(FORMAT_VERSION, EntryResult::First(1, b"r".to_vec())), (4, EntryResult::Applied)]
+        [(FORMAT_WITHOUT_MARKERS, EntryResult::First(1, b"r".to_vec())), (4, EntryResult::Applied)]
     {
         let mut sessions = Sessions::new(BOUNDS);
         sessions.set_format(format);
@@ -203,7 +221,7 @@ fn a_first_attempt_that_its_retry_has_overtaken_is_recognized_however_many_clien
 
 #[test]
 fn a_retry_is_refused_until_its_session_can_be_pinned() {
-    let mut sessions = Sessions::new(BOUNDS);
+    let mut sessions = without_markers(BOUNDS);
     let third = [3; 16];
     run(&mut sessions, at(1), retry(scope(ME, 1)), b"");
     run(&mut sessions, at(2), retry(scope(OTHER, 1)), b"");
@@ -233,7 +251,7 @@ fn idle_clients_are_forgotten_without_casting_doubt_on_others() {
     );
 }
 
-/// The rules in their simplest form.
+/// The rules of [`FORMAT_WITHOUT_MARKERS`] in their simplest form.
 #[derive(Default)]
 struct Model {
     clients: BTreeMap<ClientId, ModelClient>,
@@ -365,7 +383,7 @@ fn image(sessions: &Sessions) -> BTreeMap<ClientId, Vec<u8>> {
 
 /// Checks that both make the same decisions for the same scopes, and that the limits hold.
 fn compare(steps: Vec<(Scope, u64, usize)>) -> Result<(), TestCaseError> {
-    let mut sessions = Sessions::new(BOUNDS);
+    let mut sessions = without_markers(BOUNDS);
     let mut model = Model::default();
     let mut now = 0;
     let mut applied = BTreeMap::new();
@@ -428,13 +446,15 @@ proptest! {
     #[test]
     fn what_is_handed_out_restores_the_table_as_it_was_when_fixed(
         steps in prop::collection::vec((step(), 0u8..8), 1..120),
+        markers_from in 0u64..2000,
     ) {
         let (mut sessions, mut disk, mut now) = (Sessions::new(BOUNDS), Disk::default(), 0);
         let mut pending: Option<(Changed, BTreeMap<ClientId, Vec<u8>>, u64)> = None;
         for ((scope, pause, size), action) in steps {
             now += pause + 1;
             let (at, results) = (Moment { index: now, clock_ms: now }, vec![now as u8; size]);
-            run(&mut sessions, at, scope, &results);
+            sessions.set_format(if now < markers_from { FORMAT_WITHOUT_MARKERS } else { FORMAT_VERSION });
+            run_op(&mut sessions, at, scope, if size % 2 == 0 { Kind::Put } else { Kind::KeepAlive }, &results);
             match (action, pending.take()) {
                 (0, None) => {
                     sessions.freeze_dirty();
@@ -451,6 +471,7 @@ proptest! {
                     if sessions.drain_frozen(1, &mut changed) {
                         disk.write(changed, suspect);
                         prop_assert_eq!(&image(&disk.restore()), &expected);
+                        prop_assert_eq!(disk.restore().tally(), sessions.tally());
                     } else {
                         pending = Some((changed, expected, suspect));
                     }
@@ -466,6 +487,8 @@ proptest! {
         let mut again = disk.restore();
         prop_assert_eq!(image(&again), image(&sessions));
         prop_assert_eq!((again.len(), again.bytes()), (sessions.len(), sessions.bytes()));
+        prop_assert_eq!((again.marker_bytes(), again.tally()), (sessions.marker_bytes(), sessions.tally()));
+        sessions.set_format(FORMAT_VERSION);
         for client in 0..6 {
             let scope = retry(scope([client; 16], 3));
             let at = Moment { index: now + 1, clock_ms: now + 1 };

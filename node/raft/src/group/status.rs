@@ -97,6 +97,7 @@ impl Group {
             used_bytes: self.used_bytes(),
             answers_bytes: self.answers_bytes() + copied_answers_bytes,
             copied_answers_bytes,
+            marker_bytes: self.marker_bytes(),
             history: self
                 .with_tree(|tree| tree.journal().status(clock::wall_ms()))
                 .ok()

@@ -29,7 +29,7 @@ pub struct Identity {
     may_act_for_owners: bool,
 }
 
-/// Each idempotency key takes one session of its group.
+/// Each idempotency key takes one session of its group. Beyond `sessions_max`, a retry gets `SESSION_EXPIRED`.
 #[derive(Serialize, JsonSchema)]
 pub struct Limits {
     key_bytes_max: u32,

@@ -2,6 +2,7 @@
 
 use super::shards::{events, map, nodes, play, shard};
 use super::*;
+use crate::session::MARKER_BYTES;
 use crate::tree::tests::steps::{Action, Step, steps};
 use dtkv_contract::limits::check_key;
 use dtkv_contract::v1::Node;
@@ -229,6 +230,25 @@ fn copied_sessions_count_for_the_memory_of_a_child_but_not_for_its_limit_until_t
     assert_eq!(answers(&child), (0, bytes));
     apply(&mut child, 3_601, &frame(None, &[trim]));
     assert_eq!(answers(&child), (0, 0));
+}
+
+#[test]
+fn a_child_refuses_what_the_markers_of_its_parent_refuse_and_they_count_only_there() {
+    let trim = frame(None, &[Op { expect_index: Some(0), ..Op::new(Kind::Expire, b"", b"") }]);
+    let mut parent = shard(&map(2, 1), 0);
+    put(&mut parent, 1, 0, 1, "cart.alice");
+    apply(&mut parent, 2, &trim);
+    let mut copying = Copying::begin(&mut parent, 3);
+    assert!(copying.send(&mut parent, 100, usize::MAX));
+    let mut child = restarted(&copying.switch(&mut parent, 4));
+    let sizes =
+        |machine: &Machine| (machine.marker_bytes(), machine.answers_bytes(), machine.copied_answers_bytes());
+    assert_eq!([&parent, &child].map(sizes), [(MARKER_BYTES, MARKER_BYTES, 0), (0, 0, MARKER_BYTES)]);
+    assert_eq!(put(&mut child, 101, 1, 1, "cart.alice").results, [Code::SessionExpired as u8]);
+
+    assert_eq!(put(&mut child, 1_000, 1, 2, "cart.alice").results, [OVER]);
+    apply(&mut child, 1_001, &trim);
+    assert_eq!(sizes(&child), (MARKER_BYTES, MARKER_BYTES, 0));
 }
 
 #[test]

@@ -7,17 +7,15 @@ use dtkv_node_machine::session::ClientId;
 impl Group {
     /// The lowest sequence that the session of this client accepts now, if this replica can tell.
     pub fn lowest_sequence(&self, client: &ClientId) -> Option<u64> {
-        self.0.replica.state().ok()?.machine.lowest_sequence(client)
+        self.0.replica.state().ok()?.machine.sessions().lowest_sequence(client)
     }
 
-    /// Whether this frame must not be proposed: its client no longer waits for it, and its session may be unable to
-    /// refuse it.
-    pub fn is_given_up(&self, scope: &Scope) -> bool {
-        let replica = &self.0.replica;
-        replica.may_evict_owners() && replica.state().is_ok_and(|state| state.machine.is_given_up(scope))
+    /// Whether the client has a marker, or a session that will leave one.
+    pub fn is_marked(&self, client: &ClientId) -> bool {
+        self.0.replica.state().is_ok_and(|state| state.machine.sessions().is_marked(client))
     }
 
-    /// Whether the frame is in the deduplication cache, so that a retry only gets the first answer.
+    /// Whether the frame is in the deduplication cache, so that a retry is not applied.
     pub fn remembers(&self, scope: &Scope) -> bool {
         self.0.replica.state().is_ok_and(|state| state.machine.remembers(scope))
     }
@@ -27,15 +25,12 @@ impl Group {
         self.0.replica.answers_bytes()
     }
 
-    /// Whether a trim may find answers to drop.
-    pub fn has_large_answers(&self) -> bool {
-        self.0
-            .replica
-            .state()
-            .is_ok_and(|state| !state.machine.is_closed() && state.machine.sessions().has_large_answers())
+    /// The part of [`Group::answers_bytes`] that the markers of evicted sessions take.
+    pub fn marker_bytes(&self) -> u64 {
+        self.0.replica.marker_bytes()
     }
 
-    /// Whether a session could have been dropped so many ms ago.
+    /// Whether a session or marker could have been dropped so many ms ago.
     pub fn has_idle_sessions(&self, since_ms: u64) -> bool {
         let clock_ms = self.0.replica.clock_ms().saturating_sub(since_ms);
         self.0

@@ -142,6 +142,7 @@ pub struct Replica {
     /// The size of the tree when it was last seen.
     used_bytes: AtomicU64,
     answers_bytes: AtomicU64,
+    marker_bytes: AtomicU64,
     /// The epoch whose state is disputed; 0 if none is.
     disputed_epoch: AtomicU64,
     is_closed: AtomicBool,
@@ -152,8 +153,6 @@ pub struct Replica {
     is_loaded: AtomicBool,
     clock: GroupClock,
     outages: Outages,
-    /// Cached from the machine, so that writes need not lock the state.
-    may_evict_owners: AtomicBool,
     expiry_batch: ExpiryBatchSize,
     /// Notified when the next deadline has moved closer.
     earlier_deadline: Arc<Notify>,
@@ -252,6 +251,7 @@ impl Replica {
             compaction_lock,
             used_bytes: AtomicU64::new(0),
             answers_bytes: AtomicU64::new(0),
+            marker_bytes: AtomicU64::new(0),
             disputed_epoch: AtomicU64::new(0),
             is_closed: AtomicBool::new(false),
             hub: Arc::new(Hub::new(id, applied.map_or(0, |id| id.index()), watch)),
@@ -260,7 +260,6 @@ impl Replica {
             is_loaded: AtomicBool::new(false),
             clock,
             outages: Outages::default(),
-            may_evict_owners: AtomicBool::new(false),
             expiry_batch: ExpiryBatchSize::default(),
             earlier_deadline: Arc::default(),
             known_shard: shard::KnownShard::default(),
@@ -385,6 +384,14 @@ impl Replica {
         self.answers_bytes.load(Ordering::Relaxed)
     }
 
+    /// The part of [`Replica::answers_bytes`] that markers take, without waiting for an entry that is being applied.
+    pub fn marker_bytes(&self) -> u64 {
+        if let Some(state) = self.state.try_read().filter(|state| !state.is_dropped) {
+            self.marker_bytes.store(state.machine.marker_bytes(), Ordering::Relaxed);
+        }
+        self.marker_bytes.load(Ordering::Relaxed)
+    }
+
     /// About how much has changed since the last checkpoint began.
     pub fn unsaved_bytes(&self) -> u64 {
         self.unsaved_bytes.load(Ordering::Relaxed)
@@ -430,11 +437,6 @@ impl Replica {
         for delay in machine.expiry_delays() {
             self.outages.adopt(*delay, machine.tree.counters().clock_ms, &self.clock, clock::now());
         }
-    }
-
-    /// See [`Machine::may_evict_owners`].
-    pub fn may_evict_owners(&self) -> bool {
-        self.may_evict_owners.load(Ordering::Relaxed)
     }
 
     /// The outages that this replica has seen.
@@ -539,7 +541,6 @@ impl Replica {
                 outcome.results.reserve(commands.count as usize);
                 apply_commands(self.id, &mut state.machine, entry.log_id, commands, &mut outcome);
             }
-            self.may_evict_owners.store(state.machine.may_evict_owners(), Ordering::Relaxed);
             // Track outages only while there are TTLs. Without them no check runs, which would look like an endless
             // outage.
             if state.machine.next_deadline().is_some() {
@@ -565,6 +566,7 @@ impl Replica {
         }
         let bytes = state.machine.bytes();
         self.answers_bytes.store(state.machine.answers_bytes(), Ordering::Relaxed);
+        self.marker_bytes.store(state.machine.marker_bytes(), Ordering::Relaxed);
         self.used_bytes.store(state.machine.used_bytes(), Ordering::Relaxed);
         self.known_shard.update(&state.machine);
         let tree = &mut state.machine.tree;
