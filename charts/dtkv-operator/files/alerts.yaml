@@ -351,6 +351,20 @@ groups:
         annotations:
           summary: The keyspace {{ $labels.keyspace }} in {{ $labels.namespace }}/{{ $labels.cluster }} has reached its quota
           description: It refuses writes that grow its data. Remove keys, or raise spec.quota of its DtKvKeyspace.
+      - alert: DtkvDeduplicationCacheNearlyFull
+        # With a quota, the limit is for all shards together, and at least 16 MiB. Otherwise it is 256 MiB for each group.
+        expr: >-
+          sum by (namespace, cluster, keyspace) (max by (namespace, cluster, keyspace, group) (dtkv_deduplication_marker_bytes))
+          / clamp_min(max by (namespace, cluster, keyspace) (dtkv_keyspace_quota_bytes), 16 * 1024 ^ 2) > 0.8
+          or (max by (namespace, cluster, keyspace) (dtkv_deduplication_marker_bytes) / (256 * 1024 ^ 2) > 0.8
+          unless on (namespace, cluster, keyspace) dtkv_keyspace_quota_bytes)
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: A deduplication cache in {{ $labels.namespace }}/{{ $labels.cluster }} is over 80 % full
+          description: >-
+            At its limit it refuses new clients and idempotency keys. `dtkv status` names the keyspace or group. Keep clients
+            for longer, number HTTP writes instead of giving each a key, or set spec.quota of the DtKvKeyspace above that limit.
       - alert: DtkvShardLarge
         expr: max by (namespace, cluster, keyspace) (dtkv_keyspace_shard_bytes) > 4 * 1024 ^ 3
         for: 30m

@@ -226,3 +226,25 @@ tests:
       - expr: sum by (cluster) (ALERTS{alertname="DtkvNodeNeeded", alertstate="firing"})
         eval_time: 31m
         exp_samples: [{labels: '{cluster="full"}', value: 1}]
+
+  - name: markers count for a whole keyspace with a quota, and otherwise for each group
+    interval: 30s
+    input_series:
+      - {series: 'dtkv_keyspace_quota_bytes{keyspace="small"}', values: 1000000x10}
+      - {series: 'dtkv_deduplication_marker_bytes{keyspace="small", group="1"}', values: 7000000x10}
+      - {series: 'dtkv_deduplication_marker_bytes{keyspace="small", group="2"}', values: 7000000x10}
+      - {series: 'dtkv_keyspace_quota_bytes{keyspace="tiny"}', values: 1000000x10}
+      - {series: 'dtkv_deduplication_marker_bytes{keyspace="tiny", group="3"}', values: 7000000x10}
+      - {series: 'dtkv_keyspace_quota_bytes{keyspace="large"}', values: 1000000000x10}
+      - {series: 'dtkv_deduplication_marker_bytes{keyspace="large", group="4"}', values: 250000000x10}
+      - {series: 'dtkv_deduplication_marker_bytes{keyspace="even", group="5"}', values: 200000000x10}
+      - {series: 'dtkv_deduplication_marker_bytes{keyspace="even", group="6"}', values: 200000000x10}
+      - {series: 'dtkv_deduplication_marker_bytes{keyspace="busy", group="7"}', values: 250000000x10}
+      - {series: 'dtkv_deduplication_marker_bytes{group="8"}', values: 250000000x10}
+    promql_expr_test:
+      - expr: sum by (keyspace) (ALERTS{alertname="DtkvDeduplicationCacheNearlyFull", alertstate="firing"})
+        eval_time: 3m
+        exp_samples:
+          - {labels: '{keyspace="small"}', value: 1}
+          - {labels: '{keyspace="busy"}', value: 1}
+          - {labels: '{}', value: 1}

@@ -120,6 +120,10 @@ pub enum FindingKind {
     QuotaFull,
     /// A keyspace uses [`QUOTA_WARNING_PERCENT`](super::QUOTA_WARNING_PERCENT) of its quota.
     QuotaNearlyFull,
+    /// The deduplication cache of a keyspace or group refuses new clients and idempotency keys.
+    DeduplicationFull,
+    /// The markers in a deduplication cache take [`QUOTA_WARNING_PERCENT`](super::QUOTA_WARNING_PERCENT) of its limit.
+    DeduplicationNearlyFull,
     /// A keyspace is being created, restored or destroyed.
     KeyspaceUnfinished,
     /// A group has fewer voters than were asked for, or than it would get by default.

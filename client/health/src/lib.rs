@@ -7,6 +7,7 @@
 #![warn(missing_docs)]
 
 mod clocks;
+mod deduplication;
 mod finding;
 mod generations;
 mod groups;
@@ -146,6 +147,7 @@ pub fn assess(reports: &Reports) -> Health {
     );
     faults.extend(absent);
     faults.extend(keyspaces::faults(reports));
+    faults.extend(deduplication::faults(reports));
     keyspaces::name_largest(&mut faults, reports);
     let mut health = Health::default();
     for fault in &faults {

@@ -520,3 +520,42 @@ fn a_history_that_its_size_ends_early_is_a_finding_and_counts_for_a_full_node() 
     assert!(texts(true).contains(warning), "{}", texts(true));
     assert!(!texts(false).contains("history") && texts(false).contains("config with 2.0 MiB"));
 }
+
+#[test]
+fn markers_count_for_a_whole_keyspace_with_a_quota_and_otherwise_for_each_group() {
+    use dtkv_contract::keyspace::CATALOG_GROUP;
+    use dtkv_contract::v1::keyspace::State;
+    let findings = |quota_mib: u64, marker_mib: u64, is_numbered: bool| {
+        let carts = Keyspace {
+            name: "carts".into(),
+            number: 1,
+            partition_depth: 1,
+            shards: 2,
+            quota_bytes: quota_mib << 20,
+            state: State::Ready.into(),
+            ..Default::default()
+        };
+        let ids = [CATALOG_GROUP, carts.group_id(0), carts.group_id(1)];
+        let mut cluster = Cluster::new();
+        for (replica, id) in cluster.replicas.iter_mut().zip(ids.iter().flat_map(|id| [*id; 3])) {
+            replica.marker_bytes = if id == CATALOG_GROUP { 0 } else { marker_mib << 20 };
+            if !is_numbered {
+                replica.group_id = id;
+                replica.of_keyspaces = true;
+            }
+        }
+        let listed = ListKeyspacesResponse { keyspaces: vec![carts], last_number: 1, ..Default::default() };
+        let reports = cluster.reports();
+        assess(&if is_numbered { reports } else { reports.with_keyspaces(listed) }).findings
+    };
+    let kinds = |quota, markers| Vec::from_iter(findings(quota, markers, false).iter().map(|it| it.kind));
+    assert_eq!(kinds(1, 6), []);
+    assert_eq!(kinds(1, 7), [DeduplicationNearlyFull]);
+    assert_eq!(kinds(1, 8), [DeduplicationFull]);
+    assert_eq!(kinds(1024, 256), []);
+    assert_eq!(kinds(0, 200), []);
+    assert_eq!(kinds(0, 210), [DeduplicationNearlyFull]);
+    assert_eq!(kinds(0, 256), [DeduplicationFull]);
+    let text = &findings(0, 256, true)[0].text;
+    assert!(text.starts_with("The deduplication cache of 2 groups refuses"), "{text}");
+}

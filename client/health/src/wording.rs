@@ -70,6 +70,13 @@ pub(super) fn words(fault: &Fault, groups: &str) -> Words {
     };
     let keyspace = fault.keyspace.as_deref().unwrap_or_default();
     let make_room = "remove keys, or raise the quota with `dtkv keyspace set NAME --quota SIZE`, or in its DtKvKeyspace on Kubernetes";
+    let cache = match &fault.keyspace {
+        Some(name) => format!("The deduplication cache of keyspace {name}"),
+        None => format!("The deduplication cache of {groups}"),
+    };
+    let use_fewer_clients = "keep clients for longer, and number HTTP writes instead of giving each an Idempotency-Key. \
+        Each counts for an hour, so removing keys does not help. For a keyspace, you can also set a quota above this \
+        limit with `dtkv keyspace set NAME --quota SIZE`, or in its DtKvKeyspace on Kubernetes";
     match fault.kind {
         NoQuorum => error(
             format!("{groups} cannot serve, because too few replicas are running"),
@@ -357,6 +364,16 @@ pub(super) fn words(fault: &Fault, groups: &str) -> Words {
         .subject("an older copy of a disk has shards of a destroyed keyspace"),
         QuotaFull => error(format!("Keyspace {keyspace} refuses writes that grow, because it uses {detail}"), make_room).subject("full"),
         QuotaNearlyFull => warning(format!("Keyspace {keyspace} is nearly full: it uses {detail}"), make_room).subject("nearly full"),
+        DeduplicationFull => error(
+            format!("{cache} refuses new clients and idempotency keys, because those of the last hour take {detail}"),
+            use_fewer_clients,
+        )
+        .subject("deduplication cache full"),
+        DeduplicationNearlyFull => warning(
+            format!("{cache} is nearly full: the clients and idempotency keys of the last hour take {detail}"),
+            use_fewer_clients,
+        )
+        .subject("deduplication cache nearly full"),
         HistoryCutShort => warning(
             format!("The history of keyspace {keyspace} reaches back less than half of {detail}"),
             "raise the size with `dtkv keyspace set NAME --history-size SIZE`. It is at most 1 GiB and a quarter of the \

@@ -73,6 +73,8 @@ fn keyspaces(answers: &Answers) -> impl Iterator<Item = String> {
         CatalogLost,
         QuotaFull,
         QuotaNearlyFull,
+        DeduplicationFull,
+        DeduplicationNearlyFull,
         KeyspaceUnfinished,
         RestoreUnfinished,
         ShardsUnlisted,
