@@ -12,6 +12,8 @@ const TIMEOUT_MS = 10_000;
 const ATTEMPT_MS = 3_000;
 // A quiet watch gets a sign of life every 5 s.
 const SILENCE_MS = 12_000;
+// A shard keeps 1,024 answers for each client. Later writes must not evict one that a retry needs.
+const WINDOW = 512;
 const RETRIED_STATUSES = [408, 429, 502, 503, 504];
 
 export class DtkvError extends Error {
@@ -35,6 +37,11 @@ export class Store {
   #path;
   #credentials;
   #current = 0;
+  #client = randomUUID();
+  #nextSequence = 1;
+  #acknowledgedBelow = 1;
+  /** By sequence: resolves when that write and all earlier ones have ended. @type {Map<number, Promise<void>>} */
+  #completions = new Map();
 
   /** @param {{endpoints?: string, keyspace?: string, group?: number, credentials?: string}} [options] */
   constructor({
@@ -67,10 +74,10 @@ export class Store {
    */
   put(key, value, { ifIndex, guard } = {}) {
     /** @type {Record<string, string>} */
-    const headers = { "Idempotency-Key": randomUUID() };
+    const headers = {};
     if (ifIndex === 0) headers["If-None-Match"] = "*";
     if (ifIndex) headers["If-Match"] = `"${ifIndex}"`;
-    return this.call("PUT", "keys", key, { query: { parents: true, guard }, headers, body: value });
+    return this.#write("PUT", key, { query: { parents: true, guard }, headers, body: value });
   }
 
   /**
@@ -79,8 +86,7 @@ export class Store {
    */
   remove(key, { recursive, unrecoverable } = {}) {
     const query = { recursive: recursive || undefined, unrecoverable: unrecoverable || undefined };
-    const headers = { "Idempotency-Key": randomUUID() };
-    return this.call("DELETE", "keys", key, { query, headers }).catch(ignore("NOT_FOUND"));
+    return this.#write("DELETE", key, { query }).catch(ignore("NOT_FOUND"));
   }
 
   /** Everything below a directory. @param {string} key @returns {AsyncGenerator<Node>} */
@@ -207,6 +213,32 @@ export class Store {
       }
       await this.#leave(endpoint);
     }
+  }
+
+  /**
+   * Numbers a write, so that the store applies it once however often it is sent.
+   * @param {string} method @param {string} key @param {Options} options
+   */
+  #write(method, key, options) {
+    const sequence = this.#nextSequence++;
+    const deadline = performance.now() + TIMEOUT_MS;
+    const send = async () => {
+      await this.#completions.get(sequence - WINDOW);
+      const timeoutMs = deadline - performance.now();
+      if (timeoutMs <= 0) {
+        throw new DtkvError({ code: "TIMEOUT", detail: "earlier writes have not ended", outcome: "did_not_happen" });
+      }
+      const query = { ...options.query, client: this.#client, sequence, acknowledged_below: this.#acknowledgedBelow };
+      return this.call(method, "keys", key, { ...options, query, timeoutMs });
+    };
+    const result = send();
+    const completion = Promise.allSettled([result, this.#completions.get(sequence - 1)]).then(() => {
+      this.#completions.delete(sequence);
+      this.#acknowledgedBelow = sequence + 1;
+    });
+    this.#completions.set(sequence, completion);
+    // allSettled has handled `result`, so only a new promise reports a failure that the caller ignores.
+    return result.then();
   }
 
   /** Returns the guard. @param {string} key @param {Query} query @returns {Promise<string>} */

@@ -13,6 +13,7 @@ use dtkv_contract::metadata::{
     ERRORS, ERRORS_FAILURE, ERRORS_STATUS, FORWARD, FORWARD_OFF, FORWARD_ON, MISSING_SHARDS,
     MISSING_SHARDS_ALLOW, MISSING_SHARDS_FAIL, SHARD_STAMP,
 };
+use dtkv_contract::packed::scope::Scope;
 use dtkv_node_base::clock;
 use dtkv_node_base::failure::Failure;
 use std::time::{Duration, Instant};
@@ -33,9 +34,14 @@ pub(crate) enum Forwarding {
     Off,
 }
 
-/// For a write with an idempotency key: the id of a session that holds only this write. The session of its owner cannot
-/// remember it, because idempotency keys have no order.
-pub(crate) type Once = Option<[u8; 16]>;
+/// For a write over HTTP with an idempotency key or a sequence: the scope that deduplicates it. Its session is not that of
+/// the write's owner, because many callers share an owner, and their writes have no common order.
+pub(crate) type Once = Option<Scope>;
+
+/// The scope of an HTTP write. It needs no retry flag, which matters only for clients that were evicted without a marker.
+pub(crate) fn once(client_id: [u8; 16], sequence: u64, acknowledged_below: u64) -> Scope {
+    Scope { client_id, sequence, acknowledged_below, operations: 1, is_retry: false }
+}
 
 /// On whose behalf a unary call runs.
 #[derive(Clone, Copy)]

@@ -1,4 +1,4 @@
-//! Idempotency keys, waiting requests and the status while nodes fail.
+//! Idempotency keys, sequences, waiting requests and the status while nodes fail.
 
 use super::curl::Curl;
 use super::locks;
@@ -58,6 +58,43 @@ async fn a_write_with_a_key_happens_once_across_nodes_leaders_and_restarts() -> 
     curl.expect("", "keys/t", 404).await?;
     curl.with("-H 'Idempotency-Key: two'").expect(WRITES[0].0, WRITES[0].1, 412).await?;
     cluster.same_digest(1, &[1, 2, 3]).await?;
+    cluster.finish()
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_numbered_write_happens_once_through_any_node_until_it_is_acknowledged() -> Result<()> {
+    let cluster = Cluster::start("http-numbered", "it calls each node", ClusterOptions::new(3, 1)).await?;
+    let numbered = |path: &str, sequence: usize| {
+        let separator = if path.contains('?') { '&' } else { '?' };
+        format!("{path}{separator}client=shop-1&sequence={sequence}")
+    };
+    let mut answers = Vec::new();
+    for node in 1..=3 {
+        let curl = Curl::new(&cluster, node).await?;
+        let mut own = Vec::new();
+        for (sequence, (options, path)) in (1..).zip(WRITES) {
+            let answer = curl.send(options, &numbered(path, sequence)).await?;
+            ensure!(answer.status < 300, "n{node}: {options} {path}: {}", answer.text());
+            own.push(answer.text());
+        }
+        answers.push(own);
+    }
+    promise!(answers.iter().all(|own| *own == answers[0]), "a write was applied again: {answers:?}");
+
+    let follower = cluster.leader(1).await? % 3 + 1;
+    let curl = Curl::new(&cluster, follower).await?;
+    curl.steps(&[
+        ("-d w", "keys/k?client=shop-1&sequence=9&acknowledged_below=9", 200, ""),
+        (WRITES[0].0, &numbered("keys/k", 1), 409, "SESSION_EXPIRED"),
+        ("-d v", "keys/other?client=shop-2&sequence=1", 201, ""),
+        ("-d v", "keys/k?sequence=10", 400, "needs both"),
+        ("-d v", "keys/k?client=shop-1", 400, "needs both"),
+        ("-d v", "keys/k?client=shop-1&sequence=0", 400, "sequence"),
+        ("-d v", "keys/k?client=shop-1&sequence=10&acknowledged_below=11", 400, "at most the sequence"),
+        ("-d v -H 'Idempotency-Key: k'", &numbered("keys/k", 10), 400, "leave out one"),
+    ])
+    .await?;
+    promise!(curl.expect("", "keys/k", 200).await?.text() == "w", "a refused write has happened");
     cluster.finish()
 }
 

@@ -22,6 +22,33 @@ assert.equal((await store.get("odd")).kind, "dir");
 await store.remove("odd.a/b?c+%20#ü");
 assert.equal(await store.get("odd.a/b?c+%20#ü"), undefined);
 
+// Writes beyond the window of sequences wait for the earlier ones. A node would answer too soon to show that.
+const realFetch = fetch;
+const answers = Promise.withResolvers();
+let sent = 0;
+globalThis.fetch = async () => {
+  sent++;
+  await answers.promise;
+  return Response.json({});
+};
+const crowded = new Store({ credentials: "" });
+const writes = Array.from({ length: 600 }, () => crowded.put("crowded", "1"));
+await sleep(0);
+assert.equal(sent, 512);
+answers.resolve();
+await Promise.all(writes);
+assert.equal(sent, 600);
+
+// The answer to a write is lost, and another write comes before its retry.
+globalThis.fetch = async (...request) => {
+  globalThis.fetch = realFetch;
+  await realFetch(...request);
+  await store.put("order", "refunded");
+  throw new Error("the connection was reset");
+};
+await store.put("order", "paid");
+assert.equal((await store.get("order")).value, "refunded");
+
 const stop = await store.register("services.web-2", "up", { ttlMs: 1500 });
 await store.call("DELETE", "owners", (await store.get("services.web-2")).owner);
 while (!(await store.get("services.web-2"))) await sleep(50);
@@ -80,5 +107,8 @@ async fn the_page_for_nodejs_prints_what_it_says() -> Result<()> {
         Vec::from_iter(printed.lines()) == expected,
         "the page says {expected:?}, but it prints:\n{printed}"
     );
+    let groups = cluster.client().admin().with_shards().groups().await?.groups;
+    let cached: u64 = groups.iter().map(|group| group.replicas[0].answers_bytes).sum();
+    ensure!(cached < 10_000, "the program must count as one client, but has left {cached} bytes of answers");
     cluster.finish()
 }

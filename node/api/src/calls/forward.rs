@@ -121,7 +121,9 @@ impl PeerClient {
             reason: hop.reason.to_owned(),
             is_http: hop.is_http,
             shard_stamp: hop.stamp,
-            once: hop.once.into_iter().flatten().collect(),
+            once: hop.once.into_iter().flat_map(|scope| scope.client_id).collect(),
+            once_sequence: hop.once.map_or(0, |scope| scope.sequence),
+            once_acknowledged_below: hop.once.map_or(0, |scope| scope.acknowledged_below),
             timeout_us: hop.timeout.as_micros() as u64,
             onward: path.map(|node| node.0).collect(),
         };

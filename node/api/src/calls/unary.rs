@@ -313,9 +313,7 @@ pub(crate) fn owned<'a>(
         None => (None, None),
         Some((client, scope)) => (Some((client, scope.map_or(0, |scope| scope.sequence))), scope),
     };
-    let only_write =
-        |client_id| Scope { client_id, sequence: 1, acknowledged_below: 0, operations: 1, is_retry: false };
-    let scope = once.map(only_write).or(scope);
+    let scope = once.or(scope);
     let guard = guard.as_ref().map(|guard| (guard.fencing_token, guard.lock.as_ref()));
     let generation = session_of.as_ref().map_or(0, |session| session.generation);
     Ok(Write { op: Op { session, guard, ..op }, scope, is_checked: false, generation, stamp, auth })

@@ -36,6 +36,9 @@ impl Parameter {
 /// Calls for a group do not take these.
 pub const FOR_KEYSPACES: [Parameter; 3] = [CURSOR, ALLOW_MISSING, PARTITION];
 
+/// A route that lists `SEQUENCE` takes these too.
+pub const WITH_SEQUENCE: [Parameter; 2] = [CLIENT, ACKNOWLEDGED_BELOW];
+
 macro_rules! parameters {
     ($(#[doc = $about:literal] $constant:ident = $name:literal, $kind:expr;)*) => {$(
         pub const $constant: Parameter =
@@ -158,6 +161,12 @@ parameters! {
     IF_NONE_MATCH = "If-None-Match", Kind::Header;
     /// The same request with the same key happens only once.
     IDEMPOTENCY_KEY = "Idempotency-Key", Kind::Header;
+    /// With `sequence`: a name for this process, like a random UUID. It is new at each start.
+    CLIENT = "client", Kind::Text;
+    /// The number of this write among those of `client`, from 1. A retry keeps it, and the write happens only once.
+    SEQUENCE = "sequence", Kind::Number(1, u64::MAX - 1);
+    /// With `sequence`: the lowest one that `client` may still send. The store drops the answers below it.
+    ACKNOWLEDGED_BELOW = "acknowledged_below", Kind::Number(0, u64::MAX - 1);
     /// A watch continues after this event.
     LAST_EVENT_ID = "Last-Event-ID", Kind::Header;
 }

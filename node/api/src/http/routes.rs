@@ -66,31 +66,31 @@ routes! {
         read::get, BodyKind::Nothing => read::Found;
     /// Stores the body as a value, or creates a directory.
     Put: PUT "/v1/groups/{group}/keys/{key}"
-        [PARENTS, DIR, TTL, OWNER, GUARD, IF_MATCH, IF_NONE_MATCH, IDEMPOTENCY_KEY, ALLOW_EMPTY]
+        [PARENTS, DIR, TTL, OWNER, GUARD, IF_MATCH, IF_NONE_MATCH, IDEMPOTENCY_KEY, SEQUENCE, ALLOW_EMPTY]
         write_key::put, BodyKind::Value => write_key::Written;
     /// The same as PUT, for `curl -d`.
     Post: POST "/v1/groups/{group}/keys/{key}"
-        [PARENTS, DIR, TTL, OWNER, GUARD, IF_MATCH, IF_NONE_MATCH, IDEMPOTENCY_KEY, ALLOW_EMPTY]
+        [PARENTS, DIR, TTL, OWNER, GUARD, IF_MATCH, IF_NONE_MATCH, IDEMPOTENCY_KEY, SEQUENCE, ALLOW_EMPTY]
         write_key::put, BodyKind::Value => write_key::Written;
     /// Gives a temporary node a new TTL, starting now.
-    UpdateTtl: PATCH "/v1/groups/{group}/keys/{key}" [TTL.required(), OWNER, GUARD, IF_MATCH, IF_NONE_MATCH, IDEMPOTENCY_KEY]
+    UpdateTtl: PATCH "/v1/groups/{group}/keys/{key}" [TTL.required(), OWNER, GUARD, IF_MATCH, IF_NONE_MATCH, IDEMPOTENCY_KEY, SEQUENCE]
         write_key::renew, BodyKind::Nothing => write_key::Written;
     /// Removes a value or a directory.
     Remove: DELETE "/v1/groups/{group}/keys/{key}"
-        [RECURSIVE, UNRECOVERABLE, OWNER, GUARD, IF_MATCH, IF_NONE_MATCH, IDEMPOTENCY_KEY, AS_OWNER]
+        [RECURSIVE, UNRECOVERABLE, OWNER, GUARD, IF_MATCH, IF_NONE_MATCH, IDEMPOTENCY_KEY, SEQUENCE, AS_OWNER]
         write_key::remove, BodyKind::Nothing => write_key::Written;
 
     /// Reads many nodes at the same index.
     BatchGet: POST "/v1/groups/{group}/batch/get" [CONSISTENCY]
         batch::get, json::<batch::Batch<batch::Key>>() => batch::BatchResult;
     /// Stores many values in one step. If an item fails, the others still happen.
-    BatchPut: POST "/v1/groups/{group}/batch/put" [PARENTS, GUARD, IDEMPOTENCY_KEY, ALLOW_EMPTY]
+    BatchPut: POST "/v1/groups/{group}/batch/put" [PARENTS, GUARD, IDEMPOTENCY_KEY, SEQUENCE, ALLOW_EMPTY]
         batch::put, json::<batch::Batch<batch::KeyValue>>() => batch::BatchResult;
     /// Removes many nodes in one step. If an item fails, the others still happen.
-    BatchRemove: POST "/v1/groups/{group}/batch/remove" [OWNER, GUARD, IDEMPOTENCY_KEY]
+    BatchRemove: POST "/v1/groups/{group}/batch/remove" [OWNER, GUARD, IDEMPOTENCY_KEY, SEQUENCE]
         batch::remove, json::<batch::Batch<batch::Key>>() => batch::BatchResult;
     /// Applies a transaction: all or nothing. Without `else`, conditions that do not hold return 412.
-    Txn: POST "/v1/groups/{group}/txn" [OWNER, GUARD, IDEMPOTENCY_KEY, ALLOW_EMPTY]
+    Txn: POST "/v1/groups/{group}/txn" [OWNER, GUARD, IDEMPOTENCY_KEY, SEQUENCE, ALLOW_EMPTY]
         txn::commit, json::<txn::Transaction>() => txn::TransactionResult;
 
     /// Returns the permanent keys of a directory as a file.
@@ -129,23 +129,23 @@ routes! {
     GetLock: GET "/v1/groups/{group}/locks/{key}" [CONSISTENCY]
         locks::show, BodyKind::Nothing => locks::Queue;
     /// Acquires a lock. Without `owner`, the request gets a new one.
-    Lock: POST "/v1/groups/{group}/locks/{key}" [HOLD, WAIT, OWNER, IDEMPOTENCY_KEY, PARENTS]
+    Lock: POST "/v1/groups/{group}/locks/{key}" [HOLD, WAIT, OWNER, IDEMPOTENCY_KEY, SEQUENCE, PARENTS]
         locks::acquire, BodyKind::Nothing => locks::Grant;
     /// Renews a lock that the owner holds.
-    RenewLock: PATCH "/v1/groups/{group}/locks/{key}" [HOLD, OWNER.required(), GUARD, IDEMPOTENCY_KEY]
+    RenewLock: PATCH "/v1/groups/{group}/locks/{key}" [HOLD, OWNER.required(), GUARD, IDEMPOTENCY_KEY, SEQUENCE]
         locks::renew, BodyKind::Nothing => locks::Grant;
     /// Releases a lock. It needs `owner` or `as_owner`.
-    Unlock: DELETE "/v1/groups/{group}/locks/{key}" [OWNER, GUARD, IDEMPOTENCY_KEY, AS_OWNER]
+    Unlock: DELETE "/v1/groups/{group}/locks/{key}" [OWNER, GUARD, IDEMPOTENCY_KEY, SEQUENCE, AS_OWNER]
         locks::release, BodyKind::Nothing => write_key::Written;
 
     /// Lists an owner's temporary nodes and lock entries.
     ListOwned: GET "/v1/groups/{group}/owners/{owner}" [CONSISTENCY, KEYS_ONLY, LIMIT, AFTER, PARTITION]
         owners::list, BodyKind::Nothing => owners::Owned;
     /// Renews all temporary nodes and locks of an owner. Returns 404 if it has none left.
-    KeepAlive: PATCH "/v1/groups/{group}/owners/{owner}" [IDEMPOTENCY_KEY, PARTITION]
+    KeepAlive: PATCH "/v1/groups/{group}/owners/{owner}" [IDEMPOTENCY_KEY, SEQUENCE, PARTITION]
         owners::renew, BodyKind::Nothing => owners::Counted;
     /// Removes all temporary nodes of an owner, and releases its locks.
-    DropOwner: DELETE "/v1/groups/{group}/owners/{owner}" [IDEMPOTENCY_KEY, PARTITION]
+    DropOwner: DELETE "/v1/groups/{group}/owners/{owner}" [IDEMPOTENCY_KEY, SEQUENCE, PARTITION]
         owners::remove, BodyKind::Nothing => owners::Counted;
 
     /// Lists the keyspaces in which the caller has any right.
@@ -166,7 +166,9 @@ impl Route {
     pub fn parameters(&self) -> impl Iterator<Item = Parameter> {
         let is_write = self.method != "GET" && self.name != "BatchGet";
         let of_writes: &[Parameter] = if is_write { &[REASON, REASON_HEADER] } else { &[] };
-        self.own_parameters.iter().chain(of_writes).copied().chain([TIMEOUT])
+        let is_numbered = self.own_parameters.iter().any(|parameter| parameter.name == SEQUENCE.name);
+        let of_sequence: &[Parameter] = if is_numbered { &WITH_SEQUENCE } else { &[] };
+        self.own_parameters.iter().chain(of_sequence).chain(of_writes).copied().chain([TIMEOUT])
     }
 
     /// The path of the same call in a keyspace, if this one is for a group.

@@ -113,7 +113,10 @@ impl Service {
             overview::METHOD => Ok(self.report().encode_to_vec()),
             load::METHOD => Ok(self.0.history.samples().encode_to_vec()),
             method @ calls::any_method!() => {
-                let once = call.once[..].try_into().ok();
+                let sequence = call.once_sequence.max(1);
+                let client_id = call.once[..].try_into().ok();
+                let once =
+                    client_id.map(|id| crate::caller::once(id, sequence, call.once_acknowledged_below));
                 calls::answer_encoded(
                     self,
                     method,

@@ -198,6 +198,8 @@ mod tests {
             reason: "why".into(),
             is_http: true,
             once: vec![1; 16].into(),
+            once_sequence: 3,
+            once_acknowledged_below: 2,
             onward: onward.to_vec(),
         }
     }

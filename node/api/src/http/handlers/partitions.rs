@@ -3,7 +3,7 @@
 use super::removal;
 use crate::calls;
 use crate::http::exchange::Exchange;
-use crate::http::parameters::{GUARD, IDEMPOTENCY_KEY, IF_MATCH, IF_NONE_MATCH, UNRECOVERABLE};
+use crate::http::parameters::{GUARD, IDEMPOTENCY_KEY, IF_MATCH, IF_NONE_MATCH, SEQUENCE, UNRECOVERABLE};
 use crate::http::problem::{ProblemDetails, accepted};
 use bytes::Bytes;
 use dtkv_contract::v1::{self, Code};
@@ -23,9 +23,9 @@ struct Removal<'a> {
 pub async fn remove(exchange: &Exchange, keyspace: &v1::Keyspace) -> Result<(), ProblemDetails> {
     let has_header =
         [IF_MATCH, IF_NONE_MATCH, IDEMPOTENCY_KEY].iter().any(|header| exchange.header(*header).is_some());
-    if has_header || exchange.query.text(GUARD).is_some() {
+    if has_header || exchange.query.text(GUARD).is_some() || exchange.query.number(SEQUENCE).is_some() {
         return Err(ProblemDetails::from(Code::AbovePartition).because(
-            "this directory is removed partition by partition; leave out guard, conditions and Idempotency-Key",
+            "this directory is removed partition by partition; leave out guard, conditions, sequence and Idempotency-Key",
         ));
     }
     if !exchange.query.flag(UNRECOVERABLE) {
