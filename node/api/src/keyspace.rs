@@ -1,9 +1,10 @@
 //! Routes calls that name a keyspace to its shards, where they take the same path as the calls for any group.
 //!
 //! `lookup` finds the name in this node's copy of the catalog. Then `routes` says for each call where it goes: to the
-//! shard of its partition, or to many shards, whose answers `batch`, `list`, `history` and `watch` merge.
+//! shard of its partition, or to many shards, whose answers `batch`, `list`, `history`, `changes` and `watch` merge.
 
 mod batch;
+mod changes;
 mod history;
 mod list;
 mod lookup;

@@ -2,6 +2,7 @@
 //! all shards are merged.
 
 use super::Routed;
+use super::changes::ChangeMerge;
 use super::list::worst_lag;
 use super::router::Router;
 use crate::calls;
@@ -12,7 +13,7 @@ use dtkv_contract::v1::moment::At;
 use dtkv_contract::v1::{self, Moment};
 use dtkv_node_base::failure::Failure;
 use dtkv_node_machine::journal::{Page, Paged};
-use futures::{StreamExt, stream};
+use futures::{StreamExt, TryFutureExt, stream};
 
 /// Limits concurrent requests, because each shard reserves memory for a whole page.
 const SHARDS_AT_ONCE: usize = 4;
@@ -85,19 +86,31 @@ impl Router<'_> {
         if let Some(shard) = self.shard_of(&request.key) {
             return self.ask::<calls::ListChanges>(shard, request.clone()).await;
         }
-        let mut all = v1::ListChangesResponse { lag_ms: Some(0), ..Default::default() };
-        let page_of = |part: v1::ListChangesResponse| {
+        let mut merge = ChangeMerge::new(&self.keyspace, &request.continuation, request.limit)?;
+        let _permit = self.reserve(LIST_BYTES_MAX)?;
+        let each = v1::ListChangesRequest {
+            // One more change shows whether the page ends within a write.
+            limit: self.share_of(request.limit).saturating_add(1),
+            ..request.clone()
+        };
+        let ask = |shard| {
+            let part = merge.request_for(shard, &each)?;
+            Some(self.ask::<calls::ListChanges>(shard, part).map_ok(move |answer| (shard, answer)))
+        };
+        let asked = Vec::from_iter((0..self.keyspace.shards).filter_map(ask));
+        let mut answers = stream::iter(asked).buffer_unordered(SHARDS_AT_ONCE);
+        let mut all =
+            v1::ListChangesResponse { lag_ms: Some(0), horizon_ms: merge.horizon_ms(), ..Default::default() };
+        while let Some((shard, part)) = answers.next().await.transpose()? {
             all.lag_ms = worst_lag([all.lag_ms, part.lag_ms]);
             all.now_ms = all.now_ms.max(part.now_ms);
             all.horizon_ms = all.horizon_ms.max(part.horizon_ms);
             all.is_removal_too_large |= part.is_removal_too_large;
             all.refuses_unrecoverable |= part.refuses_unrecoverable;
-            Page { items: part.changes, next: part.continuation }
-        };
-        let part = v1::ListChangesRequest { limit: self.share_of(request.limit), ..request.clone() };
-        let Page { items, next } =
-            self.merge_pages::<calls::ListChanges, _>(&part, request.limit, page_of).await?;
-        Ok(v1::ListChangesResponse { changes: items, continuation: next, ..all })
+            merge.add(shard, part.changes, part.continuation);
+        }
+        let (changes, continuation) = merge.finish(all.horizon_ms);
+        Ok(v1::ListChangesResponse { changes, continuation, ..all })
     }
 
     pub async fn diff(&self, request: &v1::DiffRequest) -> Result<v1::DiffResponse, Failure> {

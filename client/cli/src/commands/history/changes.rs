@@ -161,7 +161,7 @@ async fn read(
         // Nodes up to 0.25.0 ignore the index bounds, so stop early here. That needs a sorted page, and the indexes of
         // several shards are not sorted.
         let is_sorted = !spans_partitions(&page) || !matches!(since, Some(When::Index(_)));
-        if is_sorted && page.changes.iter().any(is_too_early) {
+        if is_sorted && page.changes.last().is_some_and(is_too_early) {
             page.continuation.clear();
         }
         changes.extend(page.changes.drain(..).filter(|change| !is_too_early(change) && !is_too_late(change)));

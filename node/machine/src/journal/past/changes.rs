@@ -61,8 +61,11 @@ impl Past {
         let horizon = self.horizon()?;
         let after = query.after.split_first_chunk().map(|(point, key)| (*point, key_at(key)));
         // Estimated times can change between two pages. So compare by index alone, unless the continuation may come
-        // from another shard.
-        let ignores_time = after.as_ref().is_some_and(|(_, key)| self.has_alone(key));
+        // from another shard. A merge of shards marks one that is meant for this shard by a bound at its index.
+        let is_at_bound = |point: &[u8; POINT_BYTES]| point.ends_with(&(!filter.index_max).to_be_bytes());
+        let ignores_time = after
+            .as_ref()
+            .is_some_and(|(point, key)| self.has_alone(key) || !key.is_empty() && is_at_bound(point));
         let comparable = |mut point: [u8; POINT_BYTES]| {
             if ignores_time {
                 point[..size_of::<u64>()].fill(0);

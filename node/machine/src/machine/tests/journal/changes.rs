@@ -75,6 +75,25 @@ fn the_removal_of_an_oversized_directory_is_listed_as_that_of_the_key_below_it()
 }
 
 #[test]
+fn a_continuation_at_the_bound_of_the_indexes_ignores_its_time() {
+    // After a split, the key of a continuation can belong to the other half.
+    let mut machine = shard(&map(1, 2), 0);
+    set_limits(&mut machine, 1, LONG_MS, 64 << 10);
+    let keys = Vec::from_iter((b'a'..=b'z').map(|key| char::from(key).to_string()));
+    let (own, foreign): (Vec<_>, Vec<_>) =
+        keys.iter().partition(|key| !map(1, 2).shard(0).excludes(key.as_bytes()));
+    apply(&mut machine, 2, &frame(None, &Vec::from_iter(own.iter().map(|key| put_op(key)))));
+    let last = foreign[foreign.len() / 2];
+    let expected = Vec::from_iter(own.iter().filter(|key| **key > last).map(|key| format!("2 {key}")));
+    for time_ms in [0, u64::MAX] {
+        let after =
+            KeyChange { key: last.clone().into(), index: 2, time_ms, ..KeyChange::default() }.position();
+        let filter = ChangeFilter { index_max: 2, ..ChangeFilter::default() };
+        assert_eq!(rows(&machine, &Query { after, ..below("") }, filter), expected);
+    }
+}
+
+#[test]
 fn a_large_write_is_one_row_that_counts_only_the_selected_keys() {
     let mut machine = recording(LONG_MS, 64 << 10);
     put_many(&mut machine, 2, 1_000, b"v", true);
