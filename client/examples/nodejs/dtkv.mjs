@@ -97,6 +97,7 @@ export class Store {
       const page = await this.call("GET", "keys", key, { query: { recursive: true, after } }).catch(
         ignore("NOT_FOUND"),
       );
+      if (after && !page?.nodes) throw new Error(`${key} was removed while it was listed; list it again`);
       yield* page?.nodes ?? [];
       after = page?.next;
     } while (after);

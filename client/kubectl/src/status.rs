@@ -150,6 +150,11 @@ impl Report for StatusPage<'_> {
             let header = ["UNHEALTHY GROUP", "LEADER", "VOTERS", "LEARNERS", "LAG", "WHY"];
             let rows = view.unhealthy_shards.iter().chain(&view.unhealthy).take(LINES_MAX).map(unhealthy);
             text += &format!("\n{}", table(&header, &[0, 4], rows));
+            if let hidden @ 1.. =
+                (view.unhealthy_shards.len() + view.unhealthy.len()).saturating_sub(LINES_MAX)
+            {
+                text += &format!("and {hidden} more; -o json shows all\n");
+            }
         }
         text + &warnings(&view.warnings)
     }

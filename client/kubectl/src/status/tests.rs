@@ -80,3 +80,12 @@ fn shards_count_for_nodes_and_warnings_but_not_as_numbered_groups() {
         assert!(text.contains(part), "no {part:?} in\n{text}");
     }
 }
+
+#[test]
+fn a_cut_table_of_unhealthy_groups_says_so() {
+    let view = || ClusterView::of(&objects(&json!({}), &json!({}), None), &answers(&[1, 2]), now());
+    let unhealthy =
+        std::iter::repeat_with(view).flat_map(|view| view.unhealthy).take(LINES_MAX + 3).collect();
+    let text = StatusPage(&ClusterView { unhealthy, ..view() }).text();
+    assert!(text.contains("and 3 more"), "{text}");
+}
