@@ -59,7 +59,7 @@ impl Moment {
         Moment::Time(UNIX_EPOCH + dtkv_host::wall_clock().saturating_sub(age))
     }
 
-    fn to_message(self) -> Option<v1::Moment> {
+    pub(crate) fn to_message(self) -> Option<v1::Moment> {
         let at = match self {
             Moment::Now => None,
             Moment::Index(index) => Some(At::Index(index)),
@@ -261,19 +261,19 @@ impl Group {
             let group = group.clone();
             let key = key.clone();
             async move {
-                group.diff_page(&key, [from, to], after).await.map(|page| (page.edits, page.continuation))
+                let page = group.diff_page(&key, [from, to].map(Moment::to_message), after).await?;
+                Ok((page.edits, page.continuation))
             }
         })
     }
 
-    async fn diff_page(
+    pub(crate) async fn diff_page(
         &self,
         key: &[u8],
-        moments: [Moment; 2],
+        [from, to]: [Option<v1::Moment>; 2],
         after: Bytes,
     ) -> Result<v1::DiffResponse, Error> {
         let key = valid(key)?;
-        let [from, to] = moments.map(Moment::to_message);
         let request = |group_id, consistency| v1::DiffRequest {
             group_id,
             key: key.clone(),

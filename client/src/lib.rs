@@ -237,6 +237,8 @@ pub mod plan;
 mod registration;
 mod retry;
 mod route;
+#[doc(hidden)]
+pub mod scan;
 pub mod selection;
 mod temp;
 mod token;

@@ -18,15 +18,15 @@
 //! read sees all of it or nothing, and all its events share one index. That holds within a partition, for up to 10,000
 //! written keys and 4 MiB.
 
-use crate::answer::{ListOptions, Node};
 use crate::error::Error;
 use crate::group::Group;
 use crate::group::unary::{Attempt, Kv};
 use crate::history::Moment;
+use crate::scan::{self, Scanned};
 use crate::v1::failure::Reason;
 use crate::v1::{self, Code, Consistency};
 use dtkv_contract::key::shown;
-use futures::TryStreamExt;
+use dtkv_scan::{Source, diff_to};
 use std::time::Duration;
 
 #[doc(inline)]
@@ -34,8 +34,6 @@ pub use dtkv_contract::plan::{
     CopyOptions, EXCEPTIONS_MAX, Exceptions, Existing, OTHERS_MAX, Plan, Refusal, WRITES_MAX,
 };
 
-/// How often the keys are read for a plan before it fails, because they keep changing.
-const READINGS_MAX: usize = 5;
 /// Batches retry at a quota, because a leader learns of the space freed in other shards about a second later.
 const QUOTA_RETRIES: u32 = 20;
 const QUOTA_RETRY_INTERVAL: Duration = Duration::from_millis(250);
@@ -61,12 +59,9 @@ impl Group {
         exceptions: &Exceptions,
     ) -> Result<Plan, Error> {
         let group = &self.clone().with_consistency(Consistency::Linearizable);
-        let key = key.as_ref();
-        let depth = group.partition_depth().await?;
-        let plan = || async move {
-            Ok(Plan::except(group.diff(key, Moment::Now, to).try_collect().await?, exceptions, depth)?)
-        };
-        let plan = plan_until_stable(plan).await?;
+        let store = Scanned::new(group).await?;
+        let edits = diff_to(&store, key.as_ref(), to.to_message(), exceptions, |_, _| Ok(())).await;
+        let plan = Plan::except(edits.map_err(scan::to_error)?, exceptions, store.partition_depth())?;
         for key in Vec::from_iter(exceptions.unused(&plan)) {
             group.get(key).await?.ok_or_else(|| Exceptions::unknown(key))?;
         }
@@ -99,17 +94,12 @@ impl Group {
     ///
     /// # Errors
     /// Refused with `NotFound` or `IsTempNode` for the source, with `DirExists` or `ValueExists` if the target is in the way,
-    /// and with `CasMismatch` if the keys keep changing. See also [`Group`](Group#errors).
+    /// and with `CasMismatch` if too many keys change meanwhile. See also [`Group`](Group#errors).
     pub async fn plan_copy(&self, options: &CopyOptions) -> Result<Plan, Error> {
         options.check()?;
-        let group = &self.clone().with_consistency(Consistency::Linearizable);
-        let depth = group.partition_depth().await?;
-        let plan = || async move {
-            let (source, target) =
-                futures::try_join!(group.subtree(&options.from), group.subtree(&options.to))?;
-            Ok(Plan::copy(options, &source, &target, depth)?)
-        };
-        plan_until_stable(plan).await
+        let store = Scanned::new(self).await?;
+        let (source, target) = futures::try_join!(store.tree(&options.from), store.tree(&options.to))?;
+        Ok(Plan::copy(options, &source, &target, store.partition_depth())?)
     }
 
     /// Writes a plan in one step, and returns its index.
@@ -172,38 +162,6 @@ impl Group {
         };
         self.call_at(&first, write).await
     }
-
-    async fn partition_depth(&self) -> Result<u32, Error> {
-        Ok(self.keyspace().await?.map_or(0, |keyspace| keyspace.partition_depth))
-    }
-
-    /// The node at a key, followed by everything below it.
-    async fn subtree(&self, key: &[u8]) -> Result<Vec<Node>, Error> {
-        let mut nodes = Vec::from_iter(self.get(key).await?);
-        if nodes.iter().any(|node| node.dir) {
-            let below = self.list_all(key, ListOptions { recursive: true, ..ListOptions::default() });
-            nodes.extend(below.try_collect::<Vec<_>>().await?);
-        }
-        Ok(nodes)
-    }
-}
-
-/// Plans until two plans in a row are equal. Pages are read one after the other, so a single plan could include only a
-/// part of a concurrent change.
-async fn plan_until_stable<F: Future<Output = Result<Plan, Error>>>(
-    plan: impl Fn() -> F,
-) -> Result<Plan, Error> {
-    let mut last = plan().await?.digest();
-    for _ in 1..READINGS_MAX {
-        let next = plan().await?;
-        if std::mem::replace(&mut last, next.digest()) == last {
-            return Ok(next);
-        }
-    }
-    Err(Error::refused_with(
-        Code::CasMismatch,
-        "the keys keep changing; stop their writers, or choose fewer keys",
-    ))
 }
 
 fn index_of(response: &v1::ApplyResponse) -> Result<u64, Error> {

@@ -29,6 +29,7 @@ mod cluster {
         mod hanging_node;
         mod moving_in;
         mod nginx;
+        mod one_moment;
         mod output;
         mod tour;
         mod transfer;
@@ -75,6 +76,7 @@ mod cluster {
     mod history {
         mod calls;
         mod commands;
+        mod pages;
         mod settings;
         mod unrecoverable;
         mod way_back;

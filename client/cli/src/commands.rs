@@ -22,5 +22,6 @@ pub mod render;
 pub mod run;
 pub mod shell;
 pub mod step;
+mod tree;
 pub mod txn;
 pub mod watch;

@@ -34,6 +34,15 @@ impl Group {
 }
 
 async fn list_page(group: &Group, key: Bytes, options: ListOptions) -> Result<Page, Error> {
+    to_page(response(group, key, options).await?)
+}
+
+/// One page as the node has sent it. Its code may say that the key is no directory.
+pub(crate) async fn response(
+    group: &Group,
+    key: Bytes,
+    options: ListOptions,
+) -> Result<v1::ListResponse, Error> {
     check_key_or_root(&key).map_err(Error::refused)?;
     group.call_at(&key, |group| read_page(group, key.clone(), options.clone())).await
 }
@@ -44,8 +53,12 @@ pub(crate) async fn watch_cursor(group: &Group, key: Bytes) -> Result<Bytes, Err
     Ok(call(group, key, options).await?.watch_cursor)
 }
 
-async fn read_page(group: Group, key: Bytes, options: ListOptions) -> Result<Page, Error> {
-    to_page(call(&group, key, options).await?)
+async fn read_page(group: Group, key: Bytes, options: ListOptions) -> Result<v1::ListResponse, Error> {
+    let response = call(&group, key, options).await?;
+    match response.code() {
+        Code::Success | Code::NotFound | Code::ParentNotDir => Ok(response),
+        code => Err(Error::refused(code)),
+    }
 }
 
 async fn call(group: &Group, key: Bytes, options: ListOptions) -> Result<v1::ListResponse, Error> {

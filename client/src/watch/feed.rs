@@ -1,4 +1,4 @@
-//! A change feed for `dtkv mirror`, whose memory must not grow with the data: it never lists, and reports a gap
+//! A change feed for `dtkv mirror` and for scans, whose memory must not grow with the data: it never lists, and reports a gap
 //! instead. The caller takes all buffered writes at once, so its batches grow with the load.
 
 use super::position::{Scope, WatchCursor};
@@ -72,7 +72,7 @@ struct Queue {
 }
 
 impl Group {
-    /// Follows a key of a keyspace from a cursor.
+    /// Follows a key from a cursor.
     #[doc(hidden)]
     pub fn feed(&self, key: &[u8], cursor: &WatchCursor, keys_only: bool) -> Feed {
         let queue = Queue {

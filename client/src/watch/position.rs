@@ -37,6 +37,14 @@ impl WatchCursor {
         }
     }
 
+    /// Reverses [`WatchCursor::positions`].
+    pub(crate) fn from_positions(cursor: &Cursor, spans_partitions: bool) -> WatchCursor {
+        match cursor.positions.first() {
+            Some(position) if !spans_partitions => WatchCursor(Scope::Partition(position.in_shard())),
+            _ => WatchCursor(Scope::Keyspace(cursor.to_bytes())),
+        }
+    }
+
     /// The position after further events of one shard, which have these indexes.
     pub(super) fn after(&self, shard: u32, indexes: &[u64]) -> WatchCursor {
         self.changed(|cursor| indexes.iter().for_each(|index| cursor.pass(shard, *index)))

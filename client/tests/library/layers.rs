@@ -15,6 +15,7 @@ const LAYERS: Layers<'static> = Layers(&[
     &["group"],
     &["key_permit"],
     &["admin", "history", "temp", "watch"],
+    &["scan"],
     &["cache", "lock", "plan", "registration", "selection", "txn"],
     &["election"],
     &["client"],

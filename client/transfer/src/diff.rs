@@ -10,6 +10,7 @@ use crate::spool::SpoolRef;
 use dtkv_contract::Node;
 use dtkv_contract::cost::NODE_BYTES;
 use dtkv_contract::keyspace::partition;
+use dtkv_contract::plan::Exceptions;
 use std::ops::Range;
 
 /// Up to this many children of a directory are looked up one by one, instead of listing all of it.
@@ -41,6 +42,7 @@ pub struct Lookup {
 pub struct Diff {
     plan: Plan,
     options: DiffOptions,
+    exceptions: Exceptions,
     expiring: Expiring,
     /// The ancestors of the current node that will be removed or replaced, from the top down.
     pending_dirs: Vec<(Vec<u8>, DirAction)>,
@@ -94,6 +96,7 @@ impl Diff {
         Ok(Diff {
             plan,
             options,
+            exceptions: Exceptions::default(),
             expiring: Expiring::default(),
             pending_dirs: Vec::new(),
             keeps_differences: false,
@@ -108,10 +111,24 @@ impl Diff {
         Diff { keeps_differences: true, ..self }
     }
 
+    /// Leaves these keys as they are, with everything below them. Returns those that name nothing in the file.
+    pub fn leave_out(&mut self, exceptions: Exceptions) -> Vec<Vec<u8>> {
+        let is_unused = |key: &Vec<u8>| self.at_or_below(key::without_own_value(key)).is_empty();
+        let unused = exceptions.keys().map(|key| key.to_vec()).filter(is_unused).collect();
+        // A value goes into the child `%value` if the store has a directory, and a preview then names that child.
+        self.plan.document.entries.retain(|entry| !exceptions.covers(&key::own_value(&entry.key)));
+        self.exceptions = exceptions;
+        unused
+    }
+
     /// The nodes to read from the store and pass to [`Diff::see`], in this order.
     pub fn lookups(&self) -> Vec<Lookup> {
         let Document { entries, under, .. } = &self.plan.document;
-        let (Some(first), Some(last)) = (entries.first(), entries.last()) else { return Vec::new() };
+        let (Some(first), Some(last)) = (entries.first(), entries.last()) else {
+            return Vec::from_iter(
+                self.options.prune.then(|| Lookup { key: under.clone(), is_recursive: true }),
+            );
+        };
         let common = key::lineage(&first.key).rfind(|dir| key::is_below(&last.key, dir)).unwrap_or_default();
         let mut trees: Vec<&[u8]> = Vec::new();
         for entry in entries {
@@ -141,6 +158,10 @@ impl Diff {
             return Ok(());
         }
         self.leave_directories(&node.key);
+        if self.exceptions.covers(&node.key) {
+            self.pending_dirs.clear();
+            return Ok(());
+        }
         let wanted = self.at_or_below(&node.key);
         if self.expiring.begins_at(node) {
             self.pending_dirs.clear();

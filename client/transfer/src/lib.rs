@@ -22,9 +22,10 @@ pub use document::Document;
 pub use error::Error;
 pub use export::{ExportOptions, Exported, Exporter};
 pub use format::Format;
-pub use key::own_value;
+pub use key::{own_value, without_own_value};
 pub use plan::{Action, Change, Counts, Move, Plan, Sizes, Stage};
 pub use read::{ReadOptions, read, read_with_profiles};
+pub use spool::PageSpool;
 
 /// How deep JSON, YAML and TOML can be nested.
 const NESTING_MAX: usize = 64;

@@ -1,5 +1,9 @@
-//! A buffer for the values of an import that spills to disk: the newest values are in memory, and the others in an
-//! anonymous temporary file.
+//! A buffer that spills to disk, for the values of an import and the pages of a listing. The newest bytes are in memory,
+//! and the others in an anonymous temporary file.
+
+mod pages;
+
+pub use pages::PageSpool;
 
 use std::fs::File;
 use std::io::{self, Write};

@@ -86,7 +86,11 @@ pub struct ImportArgs {
 #[command(after_help = "\
 Writes to standard output, with keys relative to KEY. Only jsonl holds every tree exactly. If
 another format cannot hold a value, a note names its key and the exit code is 1. Temporary nodes
-and locks are left out. Pages are read one after another, so only an export with --at is a snapshot.
+and locks are left out.
+
+The output has each partition as it was at one moment. So it begins only when all keys have been
+read; beyond 32 MiB, they wait in a temporary file. If more than 256 MiB change meanwhile, nothing
+is written and the exit code is 3.
 
 Examples:
   dtkv export app --format yaml --lists
@@ -113,6 +117,9 @@ pub struct ExportArgs {
     /// Read the history at this moment: an age (2h), a time (16:59, 2026-03-01T09:00Z) or an index
     #[arg(long, value_parser = parse_moment, allow_hyphen_values = true, value_name = "MOMENT")]
     pub at: Option<When>,
+    /// Write each page as it is read; a key that moves meanwhile can be missing or appear twice
+    #[arg(long, conflicts_with = "at")]
+    pub live: bool,
     /// Leave out this key, and everything below it; can be repeated
     #[arg(long, value_parser = parse_named_key, value_name = "KEY")]
     pub except: Vec<Rooted>,

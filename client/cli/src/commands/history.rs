@@ -8,7 +8,7 @@ mod forget;
 pub mod removal;
 pub mod rollback;
 
-pub use ages::correct_ages;
+pub use ages::{correct_ages, is_past};
 
 use crate::args::{HistoryArgs, HistoryCommand, When};
 use crate::context::Context;

@@ -7,9 +7,10 @@ pub mod quota;
 pub mod report;
 
 use super::admin::confirm::confirm;
-use super::export::{print_notes, tree};
+use super::export::print_notes;
 use super::history::removal;
 use super::step::Step;
+use super::tree;
 use crate::args::{ImportArgs, StepArgs};
 use crate::context::Context;
 use crate::input::source;
@@ -19,6 +20,7 @@ use apply::Order;
 use batching::Batching;
 use dtkv_cli::error::CommandError;
 use dtkv_cli::exit::Exit;
+use dtkv_client::scan;
 use dtkv_client::v1::{Code, failure::Reason};
 use dtkv_client::{Consistency, Error, Group, Node};
 use dtkv_transfer::{Diff, DiffOptions, Document, Lookup, Plan, ReadOptions};
@@ -144,8 +146,15 @@ async fn compare(
         match group.get(&key).await {
             Ok(None) => {}
             Ok(Some(node)) if !is_recursive => see(&node)?,
+            // A key that moves between two pages could look unchanged under one name, and be pruned under the other.
+            Ok(Some(_)) if args.prune => {
+                for node in tree::at_one_moment(group, &key, |error| scan::to_error(error).into()).await? {
+                    see(&node?)?;
+                    progress.add(1);
+                }
+            }
             Ok(Some(top)) => {
-                let mut nodes = tree(group, top, None);
+                let mut nodes = tree::page_by_page(group, top, None);
                 while let Some(node) = nodes.try_next().await? {
                     see(&node)?;
                     progress.add(1);

@@ -25,6 +25,24 @@ fn refused(before: &str, file: &str, options: DiffOptions, cause: &str) {
 }
 
 #[test]
+fn exceptions_are_neither_written_nor_pruned() {
+    let before = "app.a=1 app.dir.x=1 app.old.kept=1 app.old.gone=1";
+    for (except, after, unused) in [
+        ("app.a app.old.kept", "app.a=1 app.dir=2 app.new=2 app.old.kept=1", "app.old.kept"),
+        ("app.dir.x app.new", "app.a=2 app.dir.%value=2 app.dir.x=1", "app.dir.x"),
+        ("app.a app.dir.%value app.new", "app.a=1", ""),
+    ] {
+        let document = dtkv_transfer::read(&b"a=2\ndir=2\nnew=2"[..], &under_app()).unwrap();
+        let mut diff = Diff::new(document, PRUNE).unwrap();
+        let exceptions = dtkv_contract::plan::Exceptions::new("app", except.split(' ')).unwrap();
+        assert_eq!(diff.leave_out(exceptions).concat(), unused.as_bytes());
+        let mut tree = Tree::of(before);
+        tree.apply(&tree.compare(diff).unwrap(), usize::MAX);
+        assert_eq!(tree, Tree::of(after), "{except}");
+    }
+}
+
+#[test]
 fn prune_removes_only_permanent_keys_below_the_directory() {
     let stays = "apple=1 app.x.TEMP.inside=1 app.y.z.LOCK.holder=1 app.same=1";
     let before = format!("{stays} app.a=1 app.x.old=1 app.z.old=1");

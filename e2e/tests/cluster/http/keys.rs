@@ -100,6 +100,12 @@ async fn a_listing_has_each_key_once_while_the_directory_changes() -> Result<()>
         group.put(format!("d.a{}", listed.len()), "before the next page").await?;
     }
     promise!(listed == keys, "{} keys were listed", listed.len());
+    for (query, lines) in [("search=K%2600&keys_only", 1_000), ("after=d.b&skip=38500", 1_500)] {
+        let whole = curl.expect("", &format!("keys/d?{query}"), 200).await?;
+        promise!(whole.text().lines().count() == lines && whole.header("link").is_empty(), "{query} is cut");
+    }
+    curl.steps(&[("", "keys/d", 413, "add ?limit"), ("", "keys/d?after=d.b&keys_only", 413, "add ?limit")])
+        .await?;
     for (query, expected) in [
         ("search=K%26&count", "40000\n"),
         ("search=9999&keys_only&limit=3", "d.k&09999\nd.k&19999\nd.k&29999\n"),

@@ -33,6 +33,9 @@ impl Parameter {
     }
 }
 
+/// The most items in a page.
+pub const LIMIT_MAX: u32 = 10_000;
+
 /// Calls for a group do not take these.
 pub const FOR_KEYSPACES: [Parameter; 3] = [CURSOR, ALLOW_MISSING, PARTITION];
 
@@ -59,8 +62,8 @@ parameters! {
     RECURSIVE = "recursive", Kind::Flag;
     /// Removes keys even if the history cannot hold them, so that no rollback brings them back.
     UNRECOVERABLE = "unrecoverable", Kind::Flag;
-    /// Maximum number of nodes or changes in a page. Default: 1,000.
-    LIMIT = "limit", Kind::Number(1, 10_000);
+    /// Maximum number of nodes or changes in a page. Default: 1,000, but a listing as text is then whole or refused.
+    LIMIT = "limit", Kind::Number(1, LIMIT_MAX as u64);
     /// The page begins after this: `next` of the previous page or, in a directory of the present, any key below it.
     AFTER = "after", Kind::Text;
     /// Number of nodes to leave out before the page.
@@ -89,6 +92,8 @@ parameters! {
     CHECK_REMOVAL = "check_removal", Kind::Flag;
     /// A full key that is left out, with everything below it. It can be given up to 1,000 times.
     EXCEPT = "except", Kind::Texts;
+    /// Each page is read at its own moment, so a key that moves meanwhile can be missing or appear twice.
+    LIVE = "live", Kind::Flag;
     /// The new key.
     TO_KEY = "to", Kind::Text;
     /// If the new key exists: `refuse` (the default), `merge` to overwrite what both have, or `replace` to remove the rest too.

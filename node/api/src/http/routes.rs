@@ -93,21 +93,21 @@ routes! {
     Txn: POST "/v1/groups/{group}/txn" [OWNER, GUARD, IDEMPOTENCY_KEY, SEQUENCE, ALLOW_EMPTY]
         txn::commit, json::<txn::Transaction>() => txn::TransactionResult;
 
-    /// Returns the permanent keys of a directory as a file.
-    Export: GET "/v1/groups/{group}/export/{key}" [FILE_FORMAT, SEPARATOR, PREFIX, LISTS, AT, EXCEPT]
+    /// Returns the permanent keys of a directory as a file, with each partition as it was at one moment.
+    Export: GET "/v1/groups/{group}/export/{key}" [FILE_FORMAT, SEPARATOR, PREFIX, LISTS, AT, LIVE, EXCEPT]
         export::run, BodyKind::Nothing => export::ExportResult;
     /// Writes the keys of a file into a directory. Without `atomic`, a failure can leave a part. It can be repeated.
     Import: POST "/v1/groups/{group}/import/{key}"
         [FILE_FORMAT, FILE_NAME, SEPARATOR, STRIP_PREFIX, DOCUMENT, PROFILE, DRY_RUN, WHOLE_VALUES, IF_ABSENT, PRUNE, PLAN,
-         ATOMIC, UNRECOVERABLE, IDEMPOTENCY_KEY]
+         EXCEPT, ATOMIC, UNRECOVERABLE, IDEMPOTENCY_KEY]
         import::run, BodyKind::File => import::ImportResult;
     /// Copies a value or a directory in one step.
     Copy: POST "/v1/groups/{group}/copy/{key}"
-        [TO_KEY.required(), EXISTING, DRY_RUN, WHOLE_VALUES, PLAN, UNRECOVERABLE, GUARD, IDEMPOTENCY_KEY]
+        [TO_KEY.required(), EXISTING, EXCEPT, DRY_RUN, WHOLE_VALUES, PLAN, UNRECOVERABLE, GUARD, IDEMPOTENCY_KEY]
         plan::copy, BodyKind::Nothing => plan::PlanResult;
     /// Moves a value or a directory in one step.
     Move: POST "/v1/groups/{group}/move/{key}"
-        [TO_KEY.required(), EXISTING, DRY_RUN, WHOLE_VALUES, PLAN, UNRECOVERABLE, GUARD, IDEMPOTENCY_KEY]
+        [TO_KEY.required(), EXISTING, EXCEPT, DRY_RUN, WHOLE_VALUES, PLAN, UNRECOVERABLE, GUARD, IDEMPOTENCY_KEY]
         plan::move_keys, BodyKind::Nothing => plan::PlanResult;
 
     /// Lists who has changed a key, when, why and how, the newest change first. Only a keyspace can keep a history.

@@ -39,6 +39,18 @@ pub async fn correct_ages(
     Ok(())
 }
 
+/// Whether a moment has passed by the store's clock. The store takes a slightly later time for the present.
+pub async fn is_past(group: &Group, key: &str, moment: When) -> Result<bool, CommandError> {
+    match moment {
+        When::Now => Ok(false),
+        When::Index(_) => Ok(true),
+        When::Time(ms) | When::TimeFromAge(ms) => {
+            let page = group.history(key, HistoryOptions::default().keys_only(true).limit(1)).await?;
+            Ok(page.now_ms == 0 || ms < page.now_ms)
+        }
+    }
+}
+
 /// The skew of the store's clock in ms, positive if it is ahead. The store read its clock between `asked_ms` and
 /// `answered_ms`, so only the distance from that interval counts. Earlier releases report 0 as their time.
 fn correction(store_ms: u64, asked_ms: u64, answered_ms: u64) -> Result<i64, CommandError> {

@@ -8,13 +8,13 @@ use crate::calls::scan::{ScanRequest, ScanResponse};
 use crate::http::conditions::Conditions;
 use crate::http::exchange::Exchange;
 use crate::http::parameters::{
-    AFTER, ALLOW_MISSING, AT, COUNT, CURSOR, FROM, KEYS_ONLY, LIMIT, RECURSIVE, SEARCH, SKIP, TEMPORARY,
-    WATCH,
+    AFTER, ALLOW_MISSING, AT, COUNT, CURSOR, FROM, KEYS_ONLY, LIMIT, LIMIT_MAX, RECURSIVE, SEARCH, SKIP,
+    TEMPORARY, WATCH,
 };
 use crate::http::problem::{ProblemDetails, accepted};
 use crate::http::reply::{self, Headers, HttpResult};
 use crate::http::tree_node::{self, Node};
-use axum::http::StatusCode;
+use axum::http::{Method, StatusCode};
 use axum::response::{IntoResponse, Response};
 use dtkv_contract::v1::{self, Code};
 use dtkv_node_base::clock;
@@ -120,10 +120,19 @@ fn page_as_text(
     nodes: &[v1::Node],
     next: Option<&str>,
     cursor_bytes: usize,
-) -> Response {
+) -> HttpResult {
+    if next.is_some() && must_be_whole(exchange) {
+        let detail = format!(
+            "the listing has more than one page of {LIMIT_MAX} nodes or about 1 MiB; add ?limit={LIMIT_MAX} and follow the \
+             header Link until there is none"
+        );
+        return Err(
+            ProblemDetails::new(StatusCode::PAYLOAD_TOO_LARGE, "INVALID_ARGUMENT", detail).at(&exchange.key)
+        );
+    }
     let unlinked = next.filter(|next| exchange.link(next, cursor_bytes).is_none());
     let last_line = unlinked.map_or_else(String::new, |next| format!(".next\t{next}\n"));
-    reply::typed(reply::TEXT, tree_node::lines(nodes) + &last_line)
+    Ok(reply::typed(reply::TEXT, tree_node::lines(nodes) + &last_line))
 }
 
 fn with_node_headers(response: Response, node: &v1::Node, index: u64, lag_ms: Option<u64>) -> Response {
@@ -169,7 +178,7 @@ async fn list(exchange: &Exchange) -> HttpResult {
     } else if exchange.query.flag(COUNT) {
         reply::typed(reply::TEXT, format!("{matched}\n"))
     } else {
-        page_as_text(exchange, &nodes, next.as_deref(), cursor.as_ref().map_or(0, String::len))
+        page_as_text(exchange, &nodes, next.as_deref(), cursor.as_ref().map_or(0, String::len))?
     };
     let mut response =
         with_node_headers(response, &directory, index, lag_ms).with_optional("dtkv-cursor", cursor);
@@ -183,6 +192,15 @@ pub fn limit(exchange: &Exchange) -> u32 {
     exchange.query.number(LIMIT).unwrap_or(1_000) as u32
 }
 
+/// Only a header says that a listing as text goes on. So a caller that has not asked for pages gets all, or an error.
+fn must_be_whole(exchange: &Exchange) -> bool {
+    !exchange.wants_json() && exchange.query.number(LIMIT).is_none() && exchange.head.method != Method::HEAD
+}
+
+fn listing_limit(exchange: &Exchange) -> u32 {
+    if must_be_whole(exchange) { LIMIT_MAX } else { limit(exchange) }
+}
+
 async fn scan(exchange: &Exchange) -> Result<ScanResponse, ProblemDetails> {
     let query = &exchange.query;
     let mut request = ScanRequest {
@@ -193,7 +211,7 @@ async fn scan(exchange: &Exchange) -> Result<ScanResponse, ProblemDetails> {
         recursive: query.flag(RECURSIVE),
         search: query.text(SEARCH).unwrap_or_default(),
         temporary: query.flag(TEMPORARY),
-        limit: if query.flag(COUNT) { u32::MAX } else { limit(exchange) },
+        limit: if query.flag(COUNT) { u32::MAX } else { listing_limit(exchange) },
         keys_only: query.flag(KEYS_ONLY),
         count_only: query.flag(COUNT),
         bytes_before: 0,

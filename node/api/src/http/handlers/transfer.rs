@@ -1,14 +1,16 @@
 //! The calls on a whole directory: export, import, rollback, copy and move. Formats, comparison and plans are those of the
-//! command line, from `dtkv-transfer` and `dtkv-contract`.
+//! command line, from `dtkv-transfer` and `dtkv-contract`, and so are the reads, from `dtkv-scan`.
 //!
 //! They hold the directory in memory, so they are limited in size, and a node runs one at a time.
 
 mod apply;
+mod copy_task;
 mod dry_run;
 pub mod export;
 pub mod import;
 mod old_values;
 pub mod plan;
+mod source;
 mod step;
 
 use crate::access::Need;
@@ -18,7 +20,7 @@ use crate::caller::Caller;
 use crate::calls;
 use crate::http::exchange::Exchange;
 use crate::http::key_edit::Values;
-use crate::http::parameters::{EXCEPT, FILE_FORMAT, PLAN, Parameter, WHOLE_VALUES};
+use crate::http::parameters::{DRY_RUN, EXCEPT, FILE_FORMAT, PLAN, Parameter, WHOLE_VALUES};
 use crate::http::problem::{ProblemDetails, accepted};
 use crate::rate_limits::cost::Cost;
 use crate::rate_limits::wait_max;
@@ -31,8 +33,10 @@ use dtkv_contract::plan::Exceptions;
 use dtkv_contract::v1::{self, Code};
 use dtkv_node_base::failure::{Failure, Limit};
 use dtkv_node_base::ids::GroupId;
+use dtkv_scan::Scan;
 use dtkv_text::text::size;
 use dtkv_transfer::Format;
+use source::{ScanError, Scanned};
 use std::sync::Arc;
 
 /// The limit on the keys of a file.
@@ -46,8 +50,10 @@ const OPTION_BYTES_MAX: usize = 255;
 /// How often each byte that is read is in memory: it is also in the comparison or the file, and in the response.
 const COPIES: usize = 4;
 const RETRY_AFTER_MS: u32 = 1_000;
-/// A response lists this many changes of each action, so that many writes cannot hide the removals.
+/// The response to a write lists this many changes of each action, so that many writes cannot hide the removals.
 const SHOWN_MAX: usize = 100;
+/// The memory for a change in a response, besides its key and values.
+const SHOWN_BYTES: usize = 512;
 
 /// A call that holds the node's only permit for transfers.
 struct Transfer<'a> {
@@ -141,8 +147,27 @@ impl<'a> Transfer<'a> {
         exchange.call_as::<calls::List>(admitted(exchange), &request).await
     }
 
-    /// Reads a node, if it exists, and everything below it.
-    async fn read_tree(&mut self, key: Bytes, moment: Option<v1::Moment>) -> Result<(), ProblemDetails> {
+    async fn source(&self) -> Result<Scanned<'a>, ProblemDetails> {
+        Ok(Scanned { exchange: self.exchange, partition_depth: self.partition_depth().await? })
+    }
+
+    /// Reads a node, if it exists, and everything below it, with each partition as it was at one moment.
+    async fn read_tree(&mut self, key: &[u8]) -> Result<(), ScanError> {
+        let source = self.source().await.map_err(ScanError::Source)?;
+        let mut scan = Scan::new(&source, key);
+        let mut listed = Vec::new();
+        let mut bytes = self.bytes;
+        while let Some(page) = scan.next_page().await? {
+            bytes += page.iter().map(bytes_of).sum::<usize>();
+            listed.extend(page);
+            self.check_size("the directory", &listed, bytes).map_err(ScanError::Source)?;
+        }
+        let nodes = scan.finish().await?.apply(listed);
+        self.collect_nodes(nodes).map_err(ScanError::Source)
+    }
+
+    /// Like [`Transfer::read_tree`], at a moment of the history. With `None`, each page is of another moment.
+    async fn read_pages(&mut self, key: Bytes, moment: Option<v1::Moment>) -> Result<(), ProblemDetails> {
         let top = self.get(key.clone(), moment).await?;
         let mut next = top.as_ref().is_some_and(|node| node.dir).then(Bytes::new);
         self.collect_nodes(top)?;
@@ -155,10 +180,10 @@ impl<'a> Transfer<'a> {
         Ok(())
     }
 
-    fn collect_nodes(&mut self, nodes: impl IntoIterator<Item = v1::Node>) -> Result<(), ProblemDetails> {
-        for node in nodes {
-            self.bytes += node.key.len() + node.value().len();
-            self.nodes.push(node.into());
+    fn collect_nodes(&mut self, nodes: impl IntoIterator<Item: Into<Node>>) -> Result<(), ProblemDetails> {
+        for node in nodes.into_iter().map(Into::into) {
+            self.bytes += bytes_of(&node);
+            self.nodes.push(node);
         }
         self.check_size("the directory", &self.nodes, self.bytes)
     }
@@ -178,6 +203,26 @@ impl<'a> Transfer<'a> {
         }
         Ok(self.check_memory(COPIES * bytes + size_of_val(items))?)
     }
+
+    /// How many changes of each action the response lists. A dry run lists all, which are at most `changes`.
+    fn shown_max(&self, changes: usize) -> Result<usize, Failure> {
+        if !self.exchange.query.flag(DRY_RUN) {
+            return Ok(SHOWN_MAX);
+        }
+        self.check_memory(changes * SHOWN_BYTES).map(|()| usize::MAX)
+    }
+
+    /// Fails unless these exceptions exist. One that names nothing is probably a typo.
+    async fn check_known(&self, unused_exceptions: Vec<Bytes>) -> Result<(), ProblemDetails> {
+        for key in unused_exceptions {
+            self.get(key.clone(), None).await?.ok_or_else(|| Exceptions::unknown(&key))?;
+        }
+        Ok(())
+    }
+}
+
+fn bytes_of(node: &Node) -> usize {
+    node.key.len() + node.value.as_ref().map_or(0, Bytes::len)
 }
 
 fn check_rights(exchange: &Exchange, key: &[u8], is_write: bool) -> Result<(), ProblemDetails> {

@@ -1,16 +1,18 @@
 //! Reads a value, or a page of a directory, as it was at an earlier moment.
 
-use super::{Found, Page, limit, page_as_text, value_as_body};
+use super::{Found, Page, listing_limit, must_be_whole, page_as_text, value_as_body};
 use crate::calls;
 use crate::http::exchange::Exchange;
 use crate::http::moment::{self, PastRead};
 use crate::http::parameters::{
-    ALLOW_MISSING, AT, COUNT, CURSOR, FROM, KEYS_ONLY, RECURSIVE, SEARCH, SKIP, TEMPORARY, WATCH,
+    ALLOW_MISSING, AT, COUNT, CURSOR, FROM, KEYS_ONLY, LIMIT_MAX, RECURSIVE, SEARCH, SKIP, TEMPORARY, WATCH,
 };
 use crate::http::problem::{ProblemDetails, accepted};
 use crate::http::reply::{self, Headers, HttpResult};
 use crate::http::tree_node::{self, Node};
+use dtkv_contract::limits::LIST_BYTES_MAX;
 use dtkv_contract::v1;
+use prost::Message;
 
 pub async fn get(exchange: &Exchange) -> HttpResult {
     let Exchange { group_id, ref key, ref query, .. } = *exchange;
@@ -40,7 +42,7 @@ pub async fn get(exchange: &Exchange) -> HttpResult {
         shown.child_count = None;
         reply::json(&Found { node: shown, index, lag_ms, at: at.clone(), page })
     } else if node.dir {
-        page_as_text(exchange, &listed.nodes, next.as_deref(), 0)
+        page_as_text(exchange, &listed.nodes, next.as_deref(), 0)?
     } else {
         value_as_body(&mut node)
     };
@@ -59,18 +61,30 @@ async fn list(
     past: &PastRead<'_>,
     moment: Option<v1::Moment>,
 ) -> Result<v1::ListResponse, ProblemDetails> {
-    let request = v1::ListAtRequest {
+    let mut request = v1::ListAtRequest {
         group_id: exchange.group_id,
         key: exchange.key.clone(),
         consistency: exchange.query.consistency(),
-        limit: limit(exchange),
+        limit: listing_limit(exchange),
         continuation: past.continuation.clone(),
         keys_only: exchange.query.flag(KEYS_ONLY),
         recursive: exchange.query.flag(RECURSIVE),
         moment,
     };
-    let listed = exchange.call::<calls::ListAt>(&request).await?;
-    accepted(listed.code(), &exchange.key).map(|()| listed)
+    let mut listed = v1::ListResponse::default();
+    // A page of the past may be short although more follow.
+    loop {
+        let page = exchange.call::<calls::ListAt>(&request).await?;
+        accepted(page.code(), &exchange.key)?;
+        listed.nodes.extend(page.nodes);
+        listed.continuation = page.continuation;
+        let is_full = listed.nodes.len() >= LIMIT_MAX as usize || listed.encoded_len() >= LIST_BYTES_MAX;
+        if listed.continuation.is_empty() || is_full || !must_be_whole(exchange) {
+            return Ok(listed);
+        }
+        request.limit = LIMIT_MAX - listed.nodes.len() as u32;
+        request.continuation = listed.continuation.clone();
+    }
 }
 
 fn page_of(nodes: &[v1::Node], next: Option<String>) -> Page {

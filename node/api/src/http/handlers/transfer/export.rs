@@ -1,16 +1,18 @@
 //! Exports a directory as a file.
 
+use super::source::{ScanError, torn_problem};
 use super::{BYTES_MAX, Transfer, admitted, exceptions, file_format, text, too_large};
 use crate::calls;
 use crate::http::exchange::Exchange;
 use crate::http::moment::{self, PastRead};
-use crate::http::parameters::{AT, LISTS, PREFIX, SEPARATOR};
+use crate::http::parameters::{AT, LISTS, LIVE, PREFIX, SEPARATOR};
 use crate::http::problem::{ProblemDetails, accepted};
 use crate::http::reply::{self, Headers, HttpResult};
 use bytes::{BufMut, Bytes};
 use dtkv_contract::Node;
 use dtkv_contract::plan::Exceptions;
 use dtkv_contract::v1::failure::Reason;
+use dtkv_contract::v1::moment::At;
 use dtkv_contract::v1::{self, Code};
 use dtkv_text::text::size;
 use dtkv_transfer::{ExportOptions, Exported, Exporter};
@@ -46,8 +48,13 @@ pub async fn run(exchange: Exchange) -> HttpResult {
     let exceptions = exceptions(&exchange)?;
     let mut transfer = Transfer::begin(&exchange, false).await?;
     check_known(&transfer, &exceptions, at).await?;
-    read_except(&mut transfer, &exceptions, at).await?;
-    let nodes = transfer.take_nodes();
+    if exchange.query.flag(LIVE) || is_past(&transfer, at).await? {
+        read_except(&mut transfer, &exceptions, at).await?;
+    } else {
+        transfer.read_tree(&exchange.key).await.map_err(with_other_ways)?;
+    }
+    let mut nodes = transfer.take_nodes();
+    nodes.retain(|node| !exceptions.covers(&node.key));
     if nodes.is_empty() {
         return Err(ProblemDetails::from(Code::NotFound).at(&exchange.key));
     }
@@ -57,6 +64,28 @@ pub async fn run(exchange: Exchange) -> HttpResult {
     }
     let answer = move || Ok(reply::json(&write(&nodes, options, has_lists).map_err(to_problem)?));
     Ok(transfer.compute(answer).await?.with_optional("dtkv-at", moment::exact(at)))
+}
+
+/// Whether all pages show the same state at this moment. A time slightly ahead counts as the present, which goes on
+/// changing.
+async fn is_past(transfer: &Transfer<'_>, moment: Option<v1::Moment>) -> Result<bool, ProblemDetails> {
+    match moment.and_then(|moment| moment.at) {
+        Some(At::TimeMs(time_ms)) if time_ms >= transfer.exchange.service.now_ms() => {
+            // This read refuses a time that is too far ahead, and a keyspace without a history.
+            transfer.get(transfer.exchange.key.clone(), moment).await?;
+            Ok(false)
+        }
+        at => Ok(at.is_some()),
+    }
+}
+
+fn with_other_ways(error: ScanError) -> ProblemDetails {
+    match error {
+        ScanError::Source(problem) => problem,
+        ScanError::Torn(torn) => {
+            torn_problem(torn, "try again, take a backup, or add ?live if the keys need not be of one moment")
+        }
+    }
 }
 
 async fn check_known(
@@ -86,7 +115,7 @@ async fn read_except(
     let mut open = vec![transfer.exchange.key.clone()];
     while let Some(key) = open.pop() {
         if at.is_none() || !exceptions.has_below(&key) {
-            transfer.read_tree(key, at).await?;
+            transfer.read_pages(key, at).await?;
             continue;
         }
         let node = transfer.get(key.clone(), at).await?;
@@ -96,7 +125,6 @@ async fn read_except(
         }
         transfer.collect_nodes(node)?;
     }
-    transfer.nodes.retain(|node| !exceptions.covers(&node.key));
     Ok(())
 }
 

@@ -2,8 +2,8 @@
 
 use super::apply::Steps;
 use super::old_values::OldValues;
-use super::step::{self, PlanHistory};
-use super::{BYTES_MAX, KEYS_MAX, SHOWN_MAX, Transfer, check_plan, file_format, shown_values, text};
+use super::step;
+use super::{BYTES_MAX, KEYS_MAX, Transfer, check_plan, exceptions, file_format, shown_values, text};
 use crate::http::exchange::Exchange;
 use crate::http::handlers::removal;
 use crate::http::key_edit::Values;
@@ -13,12 +13,14 @@ use crate::http::parameters::{
 use crate::http::problem::ProblemDetails;
 use crate::http::reply::{self, Headers, HttpResult};
 use crate::http::tree_node::Content;
+use bytes::Bytes;
 use dtkv_contract::Node;
 use dtkv_contract::v1;
 use dtkv_contract::v1::failure::Reason;
 use dtkv_node_base::failure::Failure;
 use dtkv_transfer::{
     Action, Change, Counts, Diff, DiffOptions, Error, Format, Lookup, Plan, ReadOptions, Sizes,
+    without_own_value,
 };
 use schemars::JsonSchema;
 use serde::Serialize;
@@ -45,7 +47,7 @@ pub struct ImportResult {
     growth_bytes: u64,
     /// About how much the removals and the shorter values free.
     freed_bytes: u64,
-    /// The first 100 of each action.
+    /// All of them in a dry run, and otherwise the first 100 of each action.
     changes: Vec<ImportChange>,
     /// For people: what was left out or interpreted.
     notes: Vec<String>,
@@ -67,6 +69,8 @@ struct Comparison {
     format: Format,
     plan: Plan,
     nodes: Vec<Node>,
+    /// How many changes of each action the response lists.
+    shown_max: usize,
 }
 
 /// Values are cut to 256 bytes, unless the request has `whole_values`.
@@ -176,34 +180,27 @@ async fn run_atomic(exchange: &Exchange) -> Result<ImportResult, ProblemDetails>
 async fn prepare_step(transfer: &mut Transfer<'_>) -> Result<(ImportResult, Vec<v1::Edit>), ProblemDetails> {
     let depth = transfer.partition_depth().await?;
     let values = shown_values(transfer.exchange);
-    let mut plans = PlanHistory::default();
-    loop {
-        let comparison = compare(transfer).await?;
-        let keyspace = transfer.exchange.find_keyspace().await?;
-        let work = move || {
-            let refused = |error| {
-                ProblemDetails::from(error).with_hint(Some("An import that is not atomic writes key by key"))
-            };
-            let plan = comparison.plan.atomic(&comparison.nodes, depth).map_err(refused)?;
-            let (mut result, _) = comparison.report(values)?;
-            result.notes.extend(keyspace.as_ref().and_then(|keyspace| plan.history_warning(keyspace)));
-            let is_too_large = keyspace.is_some_and(|keyspace| plan.is_removal_too_large(&keyspace));
-            Ok((result, plan.digest(), step::edits_of(&plan)?, plan, is_too_large))
+    let comparison = compare(transfer).await?;
+    let keyspace = transfer.exchange.find_keyspace().await?;
+    let work = move || {
+        let refused = |error| {
+            ProblemDetails::from(error).with_hint(Some("An import that is not atomic writes key by key"))
         };
-        let (mut result, digest, edits, plan, is_too_large) = transfer.compute(work).await?;
-        if !plans.is_stable(digest)? {
-            continue;
-        }
-        check_plan(transfer.exchange, &result.plan)?;
-        if is_too_large {
-            result.unrecoverable =
-                removal::allow_too_large(transfer.exchange, &transfer.exchange.key).await?;
-        }
-        if transfer.exchange.query.flag(DRY_RUN) {
-            transfer.check_step(plan).await?;
-        }
-        return Ok((result, edits));
+        let plan = comparison.plan.atomic(&comparison.nodes, depth).map_err(refused)?;
+        let (mut result, _) = comparison.report(values)?;
+        result.notes.extend(keyspace.as_ref().and_then(|keyspace| plan.history_warning(keyspace)));
+        let is_too_large = keyspace.is_some_and(|keyspace| plan.is_removal_too_large(&keyspace));
+        Ok((result, step::edits_of(&plan)?, plan, is_too_large))
+    };
+    let (mut result, edits, plan, is_too_large) = transfer.compute(work).await?;
+    check_plan(transfer.exchange, &result.plan)?;
+    if is_too_large {
+        result.unrecoverable = removal::allow_too_large(transfer.exchange, &transfer.exchange.key).await?;
     }
+    if transfer.exchange.query.flag(DRY_RUN) {
+        transfer.check_step(plan).await?;
+    }
+    Ok((result, edits))
 }
 
 async fn compare(transfer: &mut Transfer<'_>) -> Result<Comparison, ProblemDetails> {
@@ -214,9 +211,12 @@ async fn compare(transfer: &mut Transfer<'_>) -> Result<Comparison, ProblemDetai
     let nodes = transfer.take_nodes();
     let work = move || {
         nodes.iter().try_for_each(|node| diff.see(node))?;
-        Ok(Comparison { format, plan: diff.finish(), nodes })
+        Ok((diff.finish(), nodes))
     };
-    transfer.compute(work).await
+    let (plan, nodes) = transfer.compute(work).await?;
+    let Counts { created, changed, moved, removed, .. } = plan.counts();
+    let shown_max = transfer.shown_max(created + changed + moved + removed)?;
+    Ok(Comparison { format, plan, nodes, shown_max })
 }
 
 async fn parse(transfer: &Transfer<'_>) -> Result<(Format, Vec<Lookup>, Diff), ProblemDetails> {
@@ -239,20 +239,30 @@ async fn parse(transfer: &Transfer<'_>) -> Result<(Format, Vec<Lookup>, Diff), P
         if_absent: exchange.query.flag(IF_ABSENT),
         partition_depth: transfer.partition_depth().await?,
     };
+    let exceptions = exceptions(exchange)?;
     let file = exchange.body.clone();
     transfer.check_memory((PARSER_BYTES_PER_BYTE * file.len()).min(PARSER_BYTES_MAX))?;
     let work = move || {
         let document = dtkv_transfer::read_with_profiles(&file[..], &reading, &profiles)?;
         let format = document.format();
-        let diff = Diff::new(document, comparing)?;
-        Ok((format, diff.lookups(), diff))
+        let mut diff = Diff::new(document, comparing)?;
+        let unused = diff.leave_out(exceptions);
+        Ok((format, diff.lookups(), diff, unused))
     };
-    transfer.compute(work).await
+    let (format, lookups, diff, unused) = transfer.compute(work).await?;
+    transfer
+        .check_known(unused.iter().map(|key| Bytes::copy_from_slice(without_own_value(key))).collect())
+        .await?;
+    Ok((format, lookups, diff))
 }
 
 async fn look_up(transfer: &mut Transfer<'_>, lookup: Lookup) -> Result<(), ProblemDetails> {
+    // A key that moves between two pages could look unchanged under one name, and be pruned under the other.
+    if lookup.is_recursive && transfer.exchange.query.flag(PRUNE) {
+        return Ok(transfer.read_tree(&lookup.key).await?);
+    }
     if lookup.is_recursive {
-        return transfer.read_tree(lookup.key.into(), None).await;
+        return transfer.read_pages(lookup.key.into(), None).await;
     }
     match transfer.get(lookup.key.into(), None).await {
         // A rule for a directory does not cover its parents.
@@ -263,7 +273,7 @@ async fn look_up(transfer: &mut Transfer<'_>, lookup: Lookup) -> Result<(), Prob
 
 impl Comparison {
     fn report(&self, values: Values) -> Result<(ImportResult, Steps), Error> {
-        let Comparison { format, plan, nodes } = self;
+        let Comparison { format, plan, nodes, shown_max } = self;
         let steps = Steps::of(plan, nodes)?;
         let mut changes = Vec::new();
         let mut seen = HashMap::<Action, usize>::new();
@@ -272,7 +282,7 @@ impl Comparison {
             let change = change?;
             let count = seen.entry(change.action).or_default();
             *count += 1;
-            if *count <= SHOWN_MAX {
+            if *count <= *shown_max {
                 changes.push(ImportChange::new(&change, old_values.of(&change), values));
             }
         }

@@ -1,8 +1,8 @@
 //! Rollback, copy and move. Each reads keys, makes a plan of them, and reports it or writes it in one step.
 
-use super::step::{self, PlanHistory};
-use super::{SHOWN_MAX, Transfer, admitted, check_plan, check_rights, exceptions, shown_values};
-use crate::calls;
+use super::copy_task::CopyTask;
+use super::step;
+use super::{SHOWN_MAX, Transfer, check_plan, check_rights, exceptions, shown_values};
 use crate::http::exchange::Exchange;
 use crate::http::handlers::removal;
 use crate::http::key_edit::{self, KeyEdit, Values};
@@ -15,7 +15,7 @@ use bytes::Bytes;
 use dtkv_contract::key::covers;
 use dtkv_contract::plan::{CopyOptions, Exceptions, Existing, Plan};
 use dtkv_contract::v1;
-use prost::Message;
+use dtkv_scan::diff_to;
 use schemars::JsonSchema;
 use serde::Serialize;
 use std::collections::HashMap;
@@ -34,7 +34,7 @@ pub struct PlanResult {
     /// Of a rollback with `except`: the keys that differ, but stay as they are because of it.
     #[serde(skip_serializing_if = "Option::is_none")]
     excepted: Option<usize>,
-    /// The first 100 of each action, in the source and in the target. Values are cut to 256 bytes, unless the request has `whole_values`.
+    /// All of them in a dry run, and otherwise the first 100 of each action, in the source and in the target. Values are cut to 256 bytes, unless the request has `whole_values`.
     changes: Vec<KeyEdit>,
     /// The first 100 of those that are kept.
     left_alone: Vec<KeyName>,
@@ -54,9 +54,17 @@ pub struct PlanResult {
     repeated: Option<bool>,
 }
 
+#[derive(Clone)]
 enum Task {
     Rollback(Option<v1::Moment>, Exceptions),
-    Copy(CopyOptions),
+    Copy(CopyTask),
+}
+
+impl Task {
+    /// Whether a directory stays because of an exception below it. The plan of a rollback lists those apart.
+    fn spares(&self, dir: &[u8]) -> bool {
+        matches!(self, Task::Copy(copy) if copy.exceptions.has_below(&copy.in_source(dir)))
+    }
 }
 
 pub async fn roll_back(exchange: Exchange) -> HttpResult {
@@ -91,8 +99,9 @@ async fn copy_or_move(mut exchange: Exchange, is_move: bool) -> HttpResult {
     let exchange = &exchange;
     check_rights(exchange, &exchange.key, is_write && is_move)?;
     check_rights(exchange, &to, is_write)?;
+    let task = Task::Copy(CopyTask { options, exceptions: exceptions(exchange)? });
     let transfer = Transfer::acquire_permit(exchange, is_write).await?;
-    Ok(answer(&run(transfer, &Task::Copy(options), &to).await?))
+    Ok(answer(&run(transfer, &task, &to).await?))
 }
 
 fn answer(result: &PlanResult) -> axum::response::Response {
@@ -115,45 +124,37 @@ async fn prepare(
     task: &Task,
     written: &Bytes,
 ) -> Result<(PlanResult, Vec<v1::Edit>), ProblemDetails> {
-    let mut plans = PlanHistory::default();
-    loop {
-        let plan = match task {
-            Task::Rollback(to, exceptions) => plan_rollback(transfer, *to, exceptions).await?,
-            Task::Copy(options) => plan_copy(transfer, options.clone()).await?,
-        };
-        let source = transfer.exchange.key.clone();
-        let values = shown_values(transfer.exchange);
-        let keyspace = transfer.exchange.find_keyspace().await?;
-        let work = move || {
-            let warning = keyspace.as_ref().and_then(|keyspace| plan.history_warning(keyspace));
-            let is_too_large = keyspace.is_some_and(|keyspace| plan.is_removal_too_large(&keyspace));
-            let result = PlanResult { warning, ..report(&plan, &source, values) };
-            Ok((result, step::edits_of(&plan)?, plan, is_too_large))
-        };
-        let (mut result, edits, plan, is_too_large) = transfer.compute(work).await?;
-        if !plans.is_stable(result.plan.clone())? {
-            continue;
-        }
-        check_plan(transfer.exchange, &result.plan)?;
-        if is_too_large {
-            result.unrecoverable = removal::allow_too_large(transfer.exchange, written).await?;
-        }
-        if let Task::Rollback(_, exceptions) = task {
-            check_known(transfer, exceptions.unused(&plan).cloned().collect()).await?;
-            result.excepted = exceptions.keys().next().map(|_| plan.excepted().len());
-        }
-        if transfer.exchange.query.flag(DRY_RUN) {
-            transfer.check_step(plan).await?;
-        }
-        return Ok((result, edits));
+    let exchange = transfer.exchange;
+    let plan = match task {
+        Task::Rollback(to, exceptions) => plan_rollback(transfer, *to, exceptions).await?,
+        Task::Copy(copy) => plan_copy(transfer, copy.clone()).await?,
+    };
+    let shown = Shown {
+        task: task.clone(),
+        source: exchange.key.clone(),
+        values: shown_values(exchange),
+        each_max: transfer.shown_max(plan.changes().count())?,
+    };
+    let keyspace = exchange.find_keyspace().await?;
+    let work = move || {
+        let edits = step::edits_of(&plan)?;
+        let warning = keyspace.as_ref().and_then(|keyspace| plan.history_warning(keyspace));
+        let is_too_large = keyspace.is_some_and(|keyspace| plan.is_removal_too_large(&keyspace));
+        Ok((PlanResult { warning, ..report(&plan, &shown) }, edits, plan, is_too_large))
+    };
+    let (mut result, edits, plan, is_too_large) = transfer.compute(work).await?;
+    check_plan(exchange, &result.plan)?;
+    if is_too_large {
+        result.unrecoverable = removal::allow_too_large(exchange, written).await?;
     }
-}
-
-async fn check_known(transfer: &Transfer<'_>, unused_exceptions: Vec<Bytes>) -> Result<(), ProblemDetails> {
-    for key in unused_exceptions {
-        transfer.get(key.clone(), None).await?.ok_or_else(|| Exceptions::unknown(&key))?;
+    if let Task::Rollback(_, exceptions) = task {
+        transfer.check_known(exceptions.unused(&plan).cloned().collect()).await?;
+        result.excepted = exceptions.keys().next().map(|_| plan.excepted().len());
     }
-    Ok(())
+    if exchange.query.flag(DRY_RUN) {
+        transfer.check_step(plan).await?;
+    }
+    Ok((result, edits))
 }
 
 async fn plan_rollback(
@@ -162,21 +163,10 @@ async fn plan_rollback(
     exceptions: &Exceptions,
 ) -> Result<Plan, ProblemDetails> {
     let exchange = transfer.exchange;
-    let mut request =
-        v1::DiffRequest { group_id: exchange.group_id, key: exchange.key.clone(), to, ..Default::default() };
-    let mut edits = Vec::new();
-    let mut bytes = 0;
-    loop {
-        let page = exchange.call_as::<calls::Diff>(admitted(exchange), &request).await?;
-        bytes += page.edits.iter().map(Message::encoded_len).sum::<usize>();
-        edits.extend(page.edits);
-        transfer.check_size("the difference", &edits, bytes)?;
-        if page.continuation.is_empty() {
-            break;
-        }
-        request.continuation = page.continuation;
-    }
-    let depth = transfer.partition_depth().await?;
+    let source = transfer.source().await?;
+    let check_size = |edits: &[v1::Edit], bytes| transfer.check_size("the difference", edits, bytes);
+    let edits = diff_to(&source, &exchange.key, to, exceptions, check_size).await?;
+    let depth = source.partition_depth;
     let top = exchange.key.clone();
     let exceptions = exceptions.clone();
     let plan = move || {
@@ -189,27 +179,37 @@ async fn plan_rollback(
     transfer.compute(plan).await
 }
 
-async fn plan_copy(transfer: &mut Transfer<'_>, options: CopyOptions) -> Result<Plan, ProblemDetails> {
-    transfer.read_tree(options.from.clone(), None).await?;
+async fn plan_copy(transfer: &mut Transfer<'_>, copy: CopyTask) -> Result<Plan, ProblemDetails> {
+    transfer.read_tree(&copy.options.from).await?;
     let source_nodes = transfer.nodes.len();
     // Each copy has a key of its own, which may be far longer than the original.
-    transfer.bytes += source_nodes * options.to.len();
-    transfer.read_tree(options.to.clone(), None).await?;
-    let nodes = transfer.take_nodes();
+    transfer.bytes += source_nodes * copy.options.to.len();
+    transfer.read_tree(&copy.options.to).await?;
+    let mut source = transfer.take_nodes();
     let depth = transfer.partition_depth().await?;
     let plan = move || {
-        let (source, target) = nodes.split_at(source_nodes);
-        Ok(Plan::copy(&options, source, target, depth)?)
+        let mut target = source.split_off(source_nodes);
+        copy.leave_out([&mut source, &mut target])?;
+        Ok(Plan::copy(&copy.options, &source, &target, depth)?)
     };
     transfer.compute(plan).await
 }
 
-/// Summarizes a plan. Changes in the source are limited separately, so that those of a move cannot hide the removals
-/// from its target.
-fn report(plan: &Plan, source: &[u8], values: Values) -> PlanResult {
+/// What a response shows of a plan.
+struct Shown {
+    task: Task,
+    source: Bytes,
+    values: Values,
+    /// The limit for each action. Changes in the source count separately, so that those of a move cannot hide the removals
+    /// from its target.
+    each_max: usize,
+}
+
+fn report(plan: &Plan, shown: &Shown) -> PlanResult {
+    let kept = Vec::from_iter(plan.left_alone().iter().filter(|key| !shown.task.spares(key)));
     let mut result = PlanResult {
-        kept: plan.left_alone().len(),
-        left_alone: plan.left_alone().iter().take(SHOWN_MAX).map(|key| KeyName::new(key)).collect(),
+        kept: kept.len(),
+        left_alone: kept.iter().take(SHOWN_MAX).map(|key| KeyName::new(key)).collect(),
         plan: plan.digest(),
         ..PlanResult::default()
     };
@@ -221,10 +221,10 @@ fn report(plan: &Plan, source: &[u8], values: Values) -> PlanResult {
             "removed" => result.removed += 1,
             _ => result.changed += 1,
         }
-        let count = seen.entry((action, covers(source, &edit.key))).or_default();
+        let count = seen.entry((action, covers(&shown.source, &edit.key))).or_default();
         *count += 1;
-        if *count <= SHOWN_MAX {
-            result.changes.push(KeyEdit::new(edit, values));
+        if *count <= shown.each_max {
+            result.changes.push(KeyEdit::new(edit, shown.values));
         }
     }
     result

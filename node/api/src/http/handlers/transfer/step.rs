@@ -14,8 +14,6 @@ use dtkv_contract::v1::key_state::Kind;
 use dtkv_contract::v1::{self, Code};
 use dtkv_node_base::failure::Failure;
 
-/// How often the keys are read for a plan before it fails, because they keep changing.
-const ATTEMPTS_MAX: usize = 5;
 const BEYOND_ONE_STEP: &str = "Choose fewer keys, or let the command line write them in batches";
 
 impl From<Refusal> for ProblemDetails {
@@ -25,28 +23,6 @@ impl From<Refusal> for ProblemDetails {
             Refusal::NoHistory(detail) => Failure::new(Reason::NoHistory, detail).into(),
             other => ProblemDetails::invalid(other.to_string()),
         }
-    }
-}
-
-/// Detects a torn read by reading twice. Pages are read one after the other, so a plan could include only part of a
-/// concurrent change; two equal plans in a row do not.
-#[derive(Default)]
-pub struct PlanHistory {
-    digests: Vec<String>,
-}
-
-impl PlanHistory {
-    /// Records the digest of a plan, and returns whether it equals the previous one.
-    pub fn is_stable(&mut self, digest: String) -> Result<bool, ProblemDetails> {
-        if self.digests.last() == Some(&digest) {
-            return Ok(true);
-        }
-        self.digests.push(digest);
-        if self.digests.len() < ATTEMPTS_MAX {
-            return Ok(false);
-        }
-        let detail = "the keys keep changing; stop their writers, or choose fewer keys";
-        Err(ProblemDetails::from(Code::CasMismatch).because(detail))
     }
 }
 
@@ -143,19 +119,4 @@ async fn send(
     let caller = Caller { once: exchange.once::<calls::Apply>(what).await?.once, ..admitted(exchange) };
     let request = v1::ApplyRequest { group_id: exchange.group_id, edits, session: None, guard };
     exchange.call_as::<calls::Apply>(caller, &request).await
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_plan_counts_only_if_two_readings_in_a_row_agree() {
-        let read = |digests: &str| {
-            let mut plans = PlanHistory::default();
-            Vec::from_iter(digests.chars().map(|digest| plans.is_stable(digest.into()).ok()))
-        };
-        assert_eq!(read("abb"), [Some(false), Some(false), Some(true)]);
-        assert_eq!(read("ababa")[2..], [Some(false), Some(false), None]);
-    }
 }
