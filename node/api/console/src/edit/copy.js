@@ -27,17 +27,21 @@ export function askToCopy(store, call, key, signal) {
     throw new Error(`You may not both read and write ${showKey(to)}.`);
   }
 
-  /** A value stays masked if either of its names is a secret one. @param {Key} changed @param {Query} query */
-  function secretName(changed, { to }) {
+  /** The names of a changed key in the source and in the target. @param {Key} changed @param {Query} query */
+  function bothNames(changed, { to }) {
     const ends = [key, String(to)];
     const rest = changed.slice(ends.find((end) => covers(end, changed))?.length);
-    return ends.map((end) => end + rest).find(isSecretKey) ?? changed;
+    return ends.map((end) => end + rest);
   }
+  /** A value stays masked if either of its names is a secret one. @param {Key} changed @param {Query} query */
+  const secretName = (changed, query) => bothNames(changed, query).find(isSecretKey) ?? changed;
+  /** @param {Key} changed @param {Query} query */
+  const inSource = (changed, query) => bothNames(changed, query)[0] ?? changed;
 
   const fields = h("div", { class: "options" }, field("New key", target), field("If it exists", existing));
   /** @type {[string, string, string]} */
   const verbs = call === "move" ? ["Move", "Moving", "Moved"] : ["Copy", "Copying", "Copied"];
   const onDone = (/** @type {Query} */ { to }) => go({ page: "keys", space: store.space, key: String(to) });
-  askToApply(store, { call, key, verbs, fields, read, secretName, onDone }, signal);
+  askToApply(store, { call, key, verbs, fields, read, secretName, inSource, onDone }, signal);
   target.setSelectionRange(target.value.lastIndexOf(".") + 1, target.value.length);
 }

@@ -1,7 +1,7 @@
-// The keys that a restore leaves as they are: those that the user has unchecked, and those whose values the history lacks.
+// The keys that a change leaves as they are: those that the user has unchecked, and those whose values the history lacks.
 
-/** @import { KeyEdit } from "../api/types.js" */
 /** @import { Key } from "../lib/key.js" */
+/** @import { PreviewRow } from "./change-preview.js" */
 import { ApiError } from "../api/http.js";
 import { keyOf } from "../api/store.js";
 import { number, plural } from "../lib/format.js";
@@ -23,13 +23,15 @@ export class LeftOut {
   #unchecked = new Set();
   /** @type {Set<Key>} */
   #missing = new Set();
-  /** @type {KeyEdit[]} */
+  /** @type {PreviewRow[]} */
   #shown = [];
+  #verb;
   #root;
   #onChange;
 
-  /** @param {Key} root The key that is restored. @param {() => void} onChange */
-  constructor(root, onChange) {
+  /** @param {string} verb Like "Restore". @param {Key} root The key of the whole change. @param {() => void} onChange */
+  constructor(verb, root, onChange) {
+    this.#verb = verb;
     this.#root = root;
     this.#onChange = onChange;
   }
@@ -57,27 +59,39 @@ export class LeftOut {
   /** The rows of the keys without a value. */
   missingRows() {
     const after = "not in the history";
-    return [...this.#missing].map((key) => ({ label: "stays", key, name: key, before: "as it is", after }));
+    return [...this.#missing].map((key) => ({
+      label: "stays",
+      key,
+      name: key,
+      except: key,
+      before: "as it is",
+      after,
+    }));
   }
 
-  /** A preview omits the keys that are left out, so this adds them from the previous one. @param {KeyEdit[]} changes */
+  /** A preview omits the keys that are left out, so this adds them from the previous one. @param {PreviewRow[]} changes */
   complete(changes) {
     const unchecked = [...this.#unchecked];
-    const kept = this.#shown.filter((edit) => unchecked.some((key) => covers(key, keyOf(edit))));
+    const kept = this.#shown.filter((row) => unchecked.some((key) => covers(key, row.except)));
     this.#shown = [...changes, ...kept];
     return this.#shown;
   }
 
-  /** A row's check box. The root has none, because it would leave out everything. @param {Key} key */
-  checkbox(key) {
+  /**
+   * A row's check box. The root has none, because it would leave out everything.
+   * @param {PreviewRow} row
+   * @param {boolean} isLocked
+   */
+  checkbox(row, isLocked) {
+    const key = row.except;
     if (key === this.#root) return false;
     const above = this.keys.filter((other) => covers(other, key));
-    const disabled = this.#missing.has(key) || above.some((other) => other !== key);
-    const name = showKey(key);
+    const disabled = isLocked || this.#missing.has(key) || above.some((other) => other !== key);
+    const name = showKey(row.name);
     const box = h("input", {
       type: "checkbox",
       name,
-      "aria-label": `Restore ${name}`,
+      "aria-label": `${this.#verb} ${name}`,
       checked: !above.length,
       disabled,
     });
@@ -86,8 +100,6 @@ export class LeftOut {
       else this.#unchecked.add(key);
       this.#onChange();
     });
-    // Enter would submit the form.
-    box.addEventListener("keydown", (event) => event.key === "Enter" && event.preventDefault());
     return box;
   }
 }

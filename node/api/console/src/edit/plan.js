@@ -1,20 +1,20 @@
 // The dialog for a change of many keys in one step. It writes exactly what its preview has counted, or nothing.
 
 /** @import { PlanCall, Query, Store } from "../api/store.js" */
-/** @import { KeyEdit, PlanResult } from "../api/types.js" */
+/** @import { PlanResult } from "../api/types.js" */
 /** @import { Key } from "../lib/key.js" */
 /** @import { Content } from "../ui/dom.js" */
+/** @import { PreviewRow } from "./change-preview.js" */
 import { keyOf } from "../api/store.js";
 import { toRow } from "../history/rows.js";
-import { changeCounts, number, plural } from "../lib/format.js";
+import { changeCounts, plural } from "../lib/format.js";
 import { covers, showKey } from "../lib/key.js";
 import { latestOnly, sleep } from "../lib/tasks.js";
 import { createDialog } from "../ui/dialog.js";
 import { fill, form, h, patch, prose } from "../ui/dom.js";
-import { card, muted } from "../ui/layout.js";
 import { banner, mayHaveHappened, Notice, sentence } from "../ui/notice.js";
 import { track } from "../ui/outcomes.js";
-import { changeList } from "./change-list.js";
+import { ChangePreview } from "./change-preview.js";
 import { LeftOut } from "./left-out.js";
 import { reasonField } from "./reason.js";
 import { consentToLoss } from "./unrecoverable.js";
@@ -27,7 +27,7 @@ import { consentToLoss } from "./unrecoverable.js";
  * @property {Content} fields
  * @property {() => Query | undefined} read The query from the fields; undefined while they are incomplete.
  * @property {(key: Key, query: Query) => Key} [secretName] The key that decides whether the values of a row are secret.
- * @property {boolean} [canLeaveOut] Whether the rows have check boxes.
+ * @property {(key: Key, query: Query) => Key} [inSource] The key that leaves a row out, if that is not its own.
  * @property {(query: Query) => void} onDone Called when the user closes the dialog after the change.
  */
 
@@ -46,10 +46,11 @@ export function askToApply(store, action, signal) {
   const dialog = createDialog(`${verb} ${showKey(key) || "all keys"}`, signal, { space });
   const fields = h("fieldset", { class: "stack plan" }, action.fields);
   const [notice, reason] = [new Notice(), reasonField(store)];
-  const [status, changes] = [h("div", { role: "status" }), h("div", { class: "stack" })];
+  const [status, notes] = [h("div", { role: "status" }), h("div", { class: "stack" })];
   const confirm = h("button", { class: "primary" }, verb);
   const nextPreview = latestOnly(dialog.signal);
-  const leftOut = action.canLeaveOut ? new LeftOut(key, onEdit) : undefined;
+  const leftOut = new LeftOut(verb, key, onEdit);
+  const changes = new ChangePreview(["Now", "Afterwards"], leftOut);
   /** @type {Query | undefined} The query of the shown preview, with the digest of its plan. */
   let shown;
   let isInDoubt = false;
@@ -64,7 +65,6 @@ export function askToApply(store, action, signal) {
     const current = nextPreview();
     shown = undefined;
     confirm.disabled = true;
-    if (!leftOut) fill(changes);
     try {
       const query = action.read();
       patch(status, query && "Comparing…");
@@ -79,11 +79,11 @@ export function askToApply(store, action, signal) {
   /** @param {Query} asked @param {AbortSignal} current */
   async function compare(asked, current) {
     for (;;) {
-      const query = { ...asked, except: leftOut?.keys };
+      const query = { ...asked, except: leftOut.keys };
       try {
         return show(query, await store.preview(call, key, query, current));
       } catch (error) {
-        if (!leftOut?.addMissing(error)) throw error;
+        if (call !== "rollback" || !leftOut.addMissing(error)) throw error;
       }
     }
   }
@@ -99,7 +99,8 @@ export function askToApply(store, action, signal) {
       !isInDoubt && " Nothing is written yet.",
     );
     const warning = [result.warning && banner("warning", result.warning), result.unrecoverable && consentToLoss()];
-    refill(changes, warning, leftOut?.missingNote(), keptNote(result), changesCard(action, query, result, leftOut));
+    fill(notes, warning, leftOut.missingNote(), keptNote(result));
+    changes.show(toRows(action, query, result), (row) => rank(action, row));
     confirm.disabled = isEmpty;
   }
 
@@ -110,7 +111,7 @@ export function askToApply(store, action, signal) {
     patch(status, `${doing}…`);
     confirm.disabled = true;
     fields.disabled = true;
-    for (const box of changes.querySelectorAll("input")) box.disabled = true;
+    changes.lock();
     const writing = store.apply(call, key, { ...query, ...reason.query() });
     try {
       await dialog.waitFor(track({ space, key, doing, done, explain }, writing, dialog.signal));
@@ -130,24 +131,21 @@ export function askToApply(store, action, signal) {
     dialog.cancel.focus();
   }
 
-  fields.addEventListener("input", onEdit);
+  fields.addEventListener("input", () => {
+    fill(notes);
+    changes.show([]);
+    onEdit();
+  });
   // Enter must not submit, because the preview may have appeared only a moment before the key press.
   fields.addEventListener("keydown", (event) => event.key === "Enter" && event.preventDefault());
   refresh();
-  dialog.open(form(apply, fields, notice.element, status, changes, reason.element, dialog.buttons(confirm)));
+  dialog.open(
+    form(apply, fields, notice.element, status, notes, changes.element, reason.element, dialog.buttons(confirm)),
+  );
 }
 
 /** @param {unknown} error */
 const explain = (error) => `${sentence(error)} ${mayHaveHappened(error) ? UNKNOWN : "Nothing was changed."}`;
-
-/** Keeps the scroll position, and the focus on a check box. @param {HTMLElement} changes @param {Content[]} content */
-function refill(changes, ...content) {
-  const focused = [...changes.querySelectorAll("input")].find((box) => box === document.activeElement);
-  const top = changes.querySelector(".changes")?.scrollTop;
-  fill(changes, ...content);
-  changes.querySelector(".changes")?.scrollTo({ top });
-  [...changes.querySelectorAll("input")].find(({ name }) => name === focused?.name)?.focus({ preventScroll: true });
-}
 
 /** @param {PlanResult} result */
 function keptNote({ kept, left_alone }) {
@@ -156,22 +154,14 @@ function keptNote({ kept, left_alone }) {
   return kept > 0 && banner("warning", text, h("code", {}, names.join(", ")), kept > KEPT_NAMED && " and more");
 }
 
-/** @param {Action} action @param {Query} query @param {PlanResult} result @param {LeftOut} [leftOut] */
-function changesCard({ call, key, secretName }, query, { changes, created, changed, removed }, leftOut) {
-  // The originals of a move lose nothing.
-  const isOriginal = (/** @type {KeyEdit} */ edit) => call === "move" && covers(key, keyOf(edit));
-  const rank = (/** @type {KeyEdit} */ edit) => (isOriginal(edit) ? ORDER.length : ORDER.indexOf(edit.action));
-  const path = (/** @type {KeyEdit} */ edit) => keyOf(edit).replaceAll(".", "\0");
-  const edits = (leftOut?.complete(changes) ?? changes).toSorted(
-    (a, b) => rank(a) - rank(b) || (path(a) < path(b) ? -1 : 1),
-  );
-  const rows = [
-    ...(leftOut?.missingRows() ?? []),
-    ...edits.map((edit) => ({ ...toRow("", edit), key: secretName?.(keyOf(edit), query) ?? keyOf(edit) })),
-  ];
-  const list = changeList("Action", "Now", "Afterwards");
-  list.add(rows.map((row) => ({ ...row, checkbox: leftOut?.checkbox(row.name) })));
-  const total = created + changed + removed;
-  const cut = total > changes.length && muted(`${number(changes.length)} of ${number(total)}`);
-  return rows.length > 0 && card("Changes", cut, list.element);
+/** @param {Action} action @param {Query} query @param {PlanResult} result @returns {PreviewRow[]} */
+function toRows({ secretName, inSource }, query, { changes }) {
+  return changes.map((edit) => {
+    const row = toRow("", edit);
+    return { ...row, key: secretName?.(row.key, query) ?? row.key, except: inSource?.(row.key, query) ?? row.key };
+  });
 }
+
+/** The originals of a move come last, because they lose nothing. @param {Action} action @param {PreviewRow} row */
+const rank = ({ call, key }, { name, label }) =>
+  call === "move" && covers(key, name) ? ORDER.length : ORDER.indexOf(label);

@@ -26,7 +26,7 @@ export function askToRestore(store, key, { index, time_ms }, signal, onDone) {
   const read = () => ({ to: String(index - 1) });
   askToApply(
     store,
-    { call: "rollback", key, verbs: ["Restore", "Restoring", "Restored"], fields, read, canLeaveOut: true, onDone },
+    { call: "rollback", key, verbs: ["Restore", "Restoring", "Restored"], fields, read, onDone },
     signal,
   );
 }

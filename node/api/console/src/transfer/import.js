@@ -4,6 +4,8 @@
 /** @import { Key } from "../lib/key.js" */
 import { readStatus } from "../api/cluster.js";
 import { ApiError } from "../api/http.js";
+import { ChangePreview } from "../edit/change-preview.js";
+import { LeftOut } from "../edit/left-out.js";
 import { reasonField } from "../edit/reason.js";
 import { consentToLoss, hasConsent } from "../edit/unrecoverable.js";
 import { plural, size } from "../lib/format.js";
@@ -14,7 +16,7 @@ import { button, choice, field, fill, h, patch, prose, textInput } from "../ui/d
 import { banner, mayHaveHappened, Notice, sentence } from "../ui/notice.js";
 import { track } from "../ui/outcomes.js";
 import { IMPORTED } from "./formats.js";
-import { preview, quotaWarning, summary } from "./preview.js";
+import { quotaWarning, rank, summary, toRow } from "./preview.js";
 
 /** The default of limits.request_bytes_max. */
 const FILE_BYTES_MAX = 5 << 20;
@@ -30,7 +32,9 @@ export function askToImport(store, key, signal) {
   const { fields, atomic, read } = createFields();
   const [notice, reason] = [new Notice(), reasonField(store)];
   const status = h("div", { role: "status" });
-  const changes = h("div", { class: "stack" });
+  const notes = h("div", { class: "stack" });
+  const leftOut = new LeftOut("Import", key, onEdit);
+  const changes = new ChangePreview(["Before", "After"], leftOut);
   const confirm = button("Import", apply, { class: "primary", disabled: true });
   /** @type {{ body: ArrayBuffer, query: Query } | undefined} */
   let shown;
@@ -39,18 +43,22 @@ export function askToImport(store, key, signal) {
   let isAtomicChosen = false;
   let comparing = new AbortController();
 
-  /** Drops the preview and makes a new one. */
+  function onEdit() {
+    notice.clear();
+    refresh();
+  }
+
+  /** Drops the preview and makes a new one. Check boxes stay until then, so that the user can go on with them. */
   function refresh() {
     comparing.abort();
     comparing = new AbortController();
     confirm.disabled = true;
-    fill(changes);
     if (!isAtomicChosen) atomic.checked = true;
     const { file, query } = read();
     patch(status, file && "Comparing…");
     if (!file) return;
     const current = AbortSignal.any([comparing.signal, dialog.signal]);
-    compare(file, query, current).catch((error) => {
+    compare(file, { ...query, except: leftOut.keys }, current).catch((error) => {
       if (current.aborted) return;
       patch(status, banner("error", `${file.name}: `, prose(sentence(error))));
     });
@@ -89,12 +97,14 @@ export function askToImport(store, key, signal) {
     shown = { body, query: { ...query, atomic: atomic.checked, plan, unrecoverable } };
     patch(status, `Read as ${IMPORTED[result.file_format]}: ${summary(result)}. ${written}`);
     fill(
-      changes,
+      notes,
       obstacle && banner("warning", SEVERAL_STEPS, prose(sentence(obstacle))),
       warning,
       unrecoverable && consentToLoss(),
-      preview(key, result),
+      result.notes.map((note) => banner("warning", sentence(note))),
     );
+    const rows = result.changes.map((change) => toRow(key, change));
+    changes.show(rows, rank);
     patch(
       confirm,
       "Import",
@@ -106,11 +116,12 @@ export function askToImport(store, key, signal) {
   }
 
   async function apply() {
-    if (!shown || !hasConsent(changes)) return;
+    if (!shown || !hasConsent(notes)) return;
     notice.clear();
     patch(status, "Importing…");
     confirm.disabled = true;
     fields.disabled = true;
+    changes.lock();
     const ifCut = shown.query.atomic ? ALL_OR_NOTHING : PARTIAL;
     /** @param {unknown} error */
     const explain = (error) => `${sentence(error)} ${mayHaveHappened(error) ? ifCut : "Nothing was changed."}`;
@@ -137,10 +148,11 @@ export function askToImport(store, key, signal) {
 
   fields.addEventListener("input", ({ target }) => {
     isAtomicChosen ||= target === atomic;
-    notice.clear();
-    refresh();
+    fill(notes);
+    changes.show([]);
+    onEdit();
   });
-  dialog.open([fields, notice.element, status, changes, reason.element, dialog.buttons(confirm)]);
+  dialog.open([fields, notice.element, status, notes, changes.element, reason.element, dialog.buttons(confirm)]);
 }
 
 /** A file input. Browsers report no change if the same file is chosen again, so it keeps a copy without a path. */

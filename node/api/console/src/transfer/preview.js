@@ -1,15 +1,13 @@
 // Shows what an import changes.
 
 /** @import { ImportChange, ImportResult, Keyspace } from "../api/types.js" */
-/** @import { Change } from "../edit/change-list.js" */
+/** @import { PreviewRow } from "../edit/change-preview.js" */
 /** @import { Key } from "../lib/key.js" */
 import { bytesOf, keyOf } from "../api/store.js";
-import { changeList } from "../edit/change-list.js";
 import { number, size } from "../lib/format.js";
 import { relativeTo } from "../lib/key.js";
 import { prose } from "../ui/dom.js";
-import { card, muted } from "../ui/layout.js";
-import { banner, sentence } from "../ui/notice.js";
+import { banner } from "../ui/notice.js";
 
 /** The order of rows: actions that lose data come first. */
 const ORDER = ["removed", "changed", "moved", "collapsed", "created"];
@@ -21,15 +19,8 @@ export function summary({ created, changed, same, kept, moved, removed }) {
     .join(", ");
 }
 
-/** @param {Key} directory @param {ImportResult} result */
-export function preview(directory, { changes, notes, created, changed, moved, removed }) {
-  const rows = changes.toSorted((a, b) => ORDER.indexOf(a.action) - ORDER.indexOf(b.action));
-  const list = changeList("Action", "Before", "After");
-  list.add(rows.map((row) => toChange(directory, row)));
-  const total = created + changed + moved + removed;
-  const cut = total > rows.length && muted(`${number(rows.length)} of ${number(total)}`);
-  return [...notes.map((note) => banner("warning", sentence(note))), total > 0 && card("Changes", cut, list.element)];
-}
+/** @param {PreviewRow} row */
+export const rank = ({ label }) => ORDER.indexOf(label);
 
 /** Warns if the import exceeds the quota. @param {Keyspace | undefined} keyspace @param {ImportResult} result */
 export function quotaWarning(keyspace, { growth_bytes, freed_bytes }) {
@@ -43,11 +34,11 @@ export function quotaWarning(keyspace, { growth_bytes, freed_bytes }) {
   return needed > free ? banner("warning", prose(text)) : undefined;
 }
 
-/** @param {Key} directory @param {ImportChange} change @returns {Change} */
-function toChange(directory, change) {
+/** @param {Key} directory @param {ImportChange} change @returns {PreviewRow} */
+export function toRow(directory, change) {
   const { action, old, value, value_base64 } = change;
   const key = keyOf(change);
-  const row = { label: action, key, name: relativeTo(directory, key) };
+  const row = { label: action, key, except: key, name: relativeTo(directory, key) };
   if (action === "moved") return { ...row, before: "value", after: "directory, with the value in %value" };
   const before = old ? bytesOf(old) : "directory";
   const after = (value ?? value_base64) === undefined ? "directory" : bytesOf(change);

@@ -164,6 +164,50 @@ test("a restore leaves out unchecked keys, and those whose values were erased", 
   assert.deepEqual(await Promise.all([...keys, "part.dir.key"].map((key) => get(key))), ["v", "new", "new", "new"]);
 });
 
+test("a preview shows, finds and leaves out any of its keys", async (page) => {
+  const [dialog, changes] = [page.getByRole("dialog"), region(page, "Changes")];
+  const filter = page.getByRole("searchbox", { name: "Filter the changes" });
+  const keys = range(0, 250).map((number) => `wide.k${100 + number}`);
+  await putAll(keys);
+  const bad = JSON.stringify(Object.fromEntries(keys.map((key) => [key.slice("wide.".length), "bad"])));
+  const { plan } = await change("POST", "import/wide?atomic&dry_run", bad);
+  await change("POST", `import/wide?atomic&plan=${plan}&reason=the+release`, bad);
+  await put("wide.k249", "the fix");
+  await openKey(page, "wide?show=history");
+  await button(page.getByRole("row").filter({ hasText: "the release" }), "Restore directory").click();
+  await sees(changes, "Showing 100 of 250");
+  await button(changes, "Show more keys").click();
+  await button(changes, "Show more keys").click();
+  await sees(changes, /wide.k349.*Showing 250 of 250/);
+  await filter.fill("K249");
+  await sees(changes, /the fix.*Showing 1 of 1. The filter hides 249 more/);
+  await changes.getByRole("checkbox").uncheck();
+  await sees(dialog, "0 created, 249 changed, 0 removed");
+  await filter.press("Enter");
+  await checkAccessibility(page);
+  assert.equal(await get("wide.k349"), "bad");
+  await answer(page, "Restore");
+  await sees(dialog, "Restored in one step");
+  assert.deepEqual([await get("wide.k249"), await get("wide.k349")], ["the fix", "v"]);
+  await answer(page, "Close");
+
+  await put("narrow.own", "v");
+  await openPresent(page, "wide");
+  await button(page, "Move to…").click();
+  await page.getByLabel("New key").fill("narrow");
+  await page.getByLabel("If it exists").selectOption("replace");
+  await changes.getByRole("checkbox", { name: "Move narrow.own" }).uncheck();
+  await filter.fill("k349");
+  await changes.getByRole("checkbox", { name: "Move narrow.k349" }).uncheck();
+  await sees(dialog, "249 created, 0 changed, 249 removed");
+  assert.doesNotMatch(await dialog.innerText(), /temporary/);
+  assert.equal(await changes.getByRole("checkbox", { name: "Move wide.k349" }).isChecked(), false);
+  await answer(page, "Move");
+  await sees(dialog, "Moved in one step");
+  const after = ["narrow.own", "wide.k349", "narrow.k349", "narrow.k348", "wide.k348"];
+  assert.deepEqual(await Promise.all(after.map((key) => get(key))), ["v", "v", undefined, "v", undefined]);
+});
+
 test("a restore that lacks too many values says what works instead", async (page) => {
   const parts = ["a", "b"].map((part) => range(0, 510).map((at) => `erased.${part}.${at}`));
   for (const keys of parts) await putAll(keys);

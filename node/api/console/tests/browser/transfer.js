@@ -4,6 +4,7 @@
 import assert from "node:assert/strict";
 import { mkdtemp, readFile, rm, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
+import { range } from "../../src/lib/numbers.js";
 import { answer, button, checkAccessibility, chooseFile, openKey, region, sees, test } from "./browser.js";
 import { change, get, group, put, putAll } from "./cluster.js";
 
@@ -38,6 +39,26 @@ test("an import applies its preview, and nothing that has changed since", async 
   await answer(page, "Import and remove 2 keys");
   await sees(dialog, "Imported: 2 created");
   assert.deepEqual([await get("app.version"), await get("app.db.user"), await get("app.old")], ["1.10", "", undefined]);
+});
+
+test("an import neither writes nor prunes the keys that are unchecked", async (page) => {
+  const [dialog, changes] = [page.getByRole("dialog"), region(page, "Changes")];
+  const names = range(100, 350).map((number) => `k${number}`);
+  await putAll([...names, "old.kept", "old.gone"].map((name) => `wide.${name}`));
+  await openKey(page, "wide");
+  await button(page, "Import").click();
+  await chooseFile(page, "wide.env", Buffer.from(names.map((name) => `${name}=new\n`).join("")));
+  await sees(changes, "Showing 100 of 250");
+  await page.getByRole("searchbox", { name: "Filter the changes" }).fill("k349");
+  await changes.getByRole("checkbox", { name: "Import k349" }).uncheck();
+  await page.getByLabel("Prune").check();
+  await page.getByRole("searchbox", { name: "Filter the changes" }).fill("");
+  await changes.getByRole("checkbox", { name: "Import old.kept" }).uncheck();
+  await sees(dialog, "0 created, 249 changed, 0 same, 1 removed");
+  await answer(page, "Import and remove 1 key");
+  await sees(dialog, "Imported: ");
+  const after = ["k348", "k349", "old.kept", "old.gone"].map((name) => get(`wide.${name}`));
+  assert.deepEqual(await Promise.all(after), ["new", "v", "v", undefined]);
 });
 
 test("an export names what it leaves out, and JSON Lines import to the same keys", async (page) => {
