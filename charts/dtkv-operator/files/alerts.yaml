@@ -205,7 +205,7 @@ groups:
         annotations:
           summary: Replicas of {{ $labels.namespace }}/{{ $labels.cluster }} differ, and no majority agrees
           description: >-
-            They still serve, so answers may be wrong. Nothing is replaced until you choose the state to keep with
+            They serve only stale reads. Nothing is replaced until you choose the state to keep with
             `dtkv group repair`; `dtkv status` lists the groups.
       - alert: DtkvStateSetAside
         expr: dtkv_node_states_set_aside > 0

@@ -52,7 +52,8 @@ pub(super) fn assess_group(
     }
     faults.extend(all.replicas.iter().filter_map(|replica| group.left_over(replica, &members)));
     faults.extend(group.placement_faults(known, node_inputs));
-    if group.running().any(|status| status.integrity() == Integrity::Disputed) {
+    let is_disputed = group.running().any(|status| status.integrity() == Integrity::Disputed);
+    if is_disputed {
         faults.push(Fault::new(Disputed, [], ""));
     }
     if splits::is_unopened_child(all, reports) {
@@ -64,7 +65,7 @@ pub(super) fn assess_group(
     }
     faults.iter_mut().for_each(|fault| fault.group = Some(info.group_id));
     let warnings = faults.iter().filter_map(|fault| wording::words(fault, "").of_group).collect();
-    (GroupHealth { leader, has_quorum, can_commit, members, warnings }, faults)
+    (GroupHealth { leader, has_quorum, can_commit: can_commit && !is_disputed, members, warnings }, faults)
 }
 
 impl Group<'_> {

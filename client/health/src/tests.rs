@@ -258,8 +258,7 @@ fn a_starved_follower_is_a_finding_although_it_lacks_nothing_yet() {
     let mut cluster = Cluster::new();
     (cluster.replica(1, 3).starved, cluster.replica(1, 3).ready) = (true, false);
     let health = cluster.check(true, &[(ReplicaStarved, "n3 gets no entries of g1 from n1.")]);
-    // A replica that an accepted loss has left behind refuses the entries of its leader, and looks the same.
-    assert!(health.findings[0].advice.contains("accept-loss --without`, stop and replace it"));
+    assert!(health.findings[0].advice.contains("the connections that the leader opens"));
 }
 
 #[test]
@@ -318,7 +317,7 @@ fn disputes_and_states_set_aside_are_findings() {
     cluster.node(3).states_set_aside = 2;
     let expected =
         [(Disputed, "The replicas of 100 groups differ"), (StatesSetAside, "n3 keeps 2 states set aside")];
-    cluster.check(true, &expected);
+    cluster.check(false, &expected);
 }
 
 #[test]

@@ -124,9 +124,9 @@ pub(super) fn words(fault: &Fault, groups: &str) -> Words {
         )
         .group(format!("cannot commit{cause}")),
         Disputed => error(
-            format!("The replicas of {groups} differ, and no majority agrees, so answers may be wrong"),
-            "nothing was replaced. Compare the replicas with `dtkv group members ID`, and choose the state to keep with \
-             `dtkv group repair ID --from NODE`",
+            format!("The replicas of {groups} differ, and no majority agrees, so only stale reads are served"),
+            "nothing was replaced. Bring back any voter that is away, because it may complete a majority. Otherwise compare \
+             the replicas with `dtkv group members ID`, and choose the state to keep with `dtkv group repair ID --from NODE`",
         )
         .group("replicas differ, and no majority agrees; choose a state with dtkv group repair"),
         RivalGenerations => error(
@@ -297,24 +297,21 @@ pub(super) fn words(fault: &Fault, groups: &str) -> Words {
         ReplicaStarved => warning(
             format!("{node} gets no entries of {groups} from {detail}"),
             specific(
-                "if you have named the node in `dtkv cluster accept-loss --without`, stop and replace it. Otherwise check \
-                 its disk, and the connections that the leader opens to it",
+                "check its disk, and the connections that the leader opens to it",
             ),
         )
         .group(format!("{node} gets no entries from {detail}")),
         ReplicaNotReady => warning(
             format!("{node} is not ready in {groups}"),
             specific(
-                "a node becomes ready by itself after a start. If this lasts, check its disk and network, or \
-                 stop and replace it if you have named it in `dtkv cluster accept-loss --without`",
+                "a node becomes ready by itself after a start. If this lasts, check its disk and network",
             ),
         )
         .group(format!("{node} is not ready and {detail}")),
         ReplicaBehind => warning(
             format!("{node} is behind in {groups}"),
             specific(
-                "a node catches up by itself after a start or a move. If this lasts, check its disk and network, or \
-                 stop and replace it if you have named it in `dtkv cluster accept-loss --without`",
+                "a node catches up by itself after a start or a move. If this lasts, check its disk and network",
             ),
         )
         .group(format!("{node} {detail}")),

@@ -255,7 +255,8 @@ impl Group {
             Err(failure) if self.is_leader() => Err(failure),
             _ => Ok(()),
         };
-        match sound.and_then(|()| self.check_quorum()) {
+        let serves = sound.and_then(|()| self.check_serves(v1::Consistency::Linearizable));
+        match serves.and_then(|()| self.check_quorum()) {
             Ok(()) => self.0.proposals.propose(frame, shard),
             Err(failure) => (frame.reply)(Err(failure)),
         }
@@ -293,6 +294,9 @@ impl Group {
     /// Reads packed gets without waiting. The reply is called exactly once.
     pub fn read(&self, frame: ReadFrame) {
         self.touch();
+        if let Err(failure) = self.check_serves(frame.consistency) {
+            return (frame.reply)(Err(failure));
+        }
         if frame.consistency != v1::Consistency::Stale || self.is_fresh() {
             return self.0.reads.read(frame);
         }
@@ -393,6 +397,7 @@ impl Group {
         read: impl Fn(Option<u64>) -> Result<T, Failure>,
     ) -> Result<T, Failure> {
         self.touch();
+        self.check_serves(consistency)?;
         if consistency == v1::Consistency::Stale && !self.is_fresh() {
             self.refresh().await;
         }
@@ -545,6 +550,7 @@ impl Group {
         self.recover_if_needed(now);
         self.trim_history();
         self.check_watches_ahead();
+        self.end_watches_if_in_doubt();
         self.park_if_idle();
     }
 }

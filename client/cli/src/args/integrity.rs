@@ -7,7 +7,8 @@ use std::time::Duration;
 #[derive(Args, Debug)]
 #[command(after_help = "\
 You need this only if the replicas differ and no majority agrees, or if all of them are damaged.
-Otherwise a damaged replica repairs itself. dtkv group members shows the state of each.
+Until then, such a group serves only stale reads, or nothing. Otherwise a damaged replica repairs
+itself. dtkv group members shows the state of each.
 
 Every other member sets its state aside in a file (see dtkv set-aside) and copies that of --from.
 Keys that only the others have disappear from the group. The command returns once all replicas are

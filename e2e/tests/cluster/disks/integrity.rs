@@ -197,7 +197,13 @@ async fn without_a_majority_nothing_is_replaced_until_a_person_chooses() -> Resu
     wait_for(&cluster, Integrity::Disputed, [0, 0, 0]).await?;
     status_warns(&cluster, "no majority agrees; choose a state with dtkv group repair").await?;
     ensure!(cluster.metric(1, "dtkv_node_groups_disputed").await? == 1.0);
-    ensure!(cluster.store().get("d").await?.is_some(), "a disputed group serves");
+    for call in ["get d", "get d --consistency lease", "ls", "put e e"] {
+        let line = format!("-g 1 {call} --timeout 2s");
+        let refused = cluster.dtkv(&line.split(' ').collect::<Vec<_>>()).await?;
+        promise!(refused.code != Some(0), "a disputed group has served {call}: {refused:?}");
+        ensure!(refused.stderr.contains("dtkv group repair"), "{refused:?}");
+    }
+    ensure!(dtkv(&cluster, "-g 1 get d --consistency stale").await? == "d\n");
 
     // A follower, so that the leader's own state must be replaced.
     let source = cluster.follower(cluster.group()).await?;

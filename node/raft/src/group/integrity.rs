@@ -3,13 +3,15 @@
 //! A check (a *comparison*) is an entry of the log. At its index every replica writes a checkpoint, which yields the
 //! *tally* of its state: the number of records and the sum of their checksums. It asks the others for their tallies
 //! (`compare`), and reaches a verdict only on itself (`verdict`). A replica that differs from a majority is damaged: it
-//! quarantines its records in a file (`set_aside`) and copies the state of another one (`repair`).
+//! quarantines its records in a file (`set_aside`) and copies the state of another one (`repair`). Without a majority,
+//! the group serves only stale reads (`refusals`).
 //!
 //! The work is level-triggered, so no single event can be missed. The store polls every replica for work, and each step
 //! is derived from the state and from the last verdict on disk.
 
 mod compare;
 mod lineage;
+mod refusals;
 mod repair;
 pub mod rollback_guard;
 pub mod set_aside;
@@ -64,6 +66,8 @@ struct Known {
     majority: Option<(u64, Tally)>,
     /// The last comparison has ended without a finding, because replicas have missed it.
     is_inconclusive: bool,
+    /// When a dispute halts the group. Until then, voters that are late may still decide it.
+    halts_at: Instant,
     is_read_back_due: bool,
     /// When this replica last proposed a comparison.
     proposed_at: Option<Instant>,
@@ -87,6 +91,8 @@ pub enum Work {
     HandOver,
     /// The replica is damaged.
     Repair,
+    /// The replica leads in this term, in which a dispute has halted the group, and that dispute is over.
+    EndHalt(u64),
     /// The replica has applied the comparison at this index, and has to evaluate it.
     Evaluate(u64),
     /// The replica needs a comparison after the one at this index.
@@ -129,6 +135,7 @@ impl Integrity {
             majority: None,
             // The tallies of an open dispute do not survive a restart.
             is_inconclusive: verdict.finding() == Finding::Disputed,
+            halts_at: clock::now(),
             is_read_back_due: false,
             proposed_at: None,
             repair_failure: None,
@@ -227,6 +234,10 @@ impl Group {
             match work {
                 Work::HandOver => group.hand_over_then_repair().await,
                 Work::Repair => group.repair().await,
+                Work::EndHalt(term) => {
+                    group.touch();
+                    group.end_term(term, "a dispute is over, and its time must not count against TTLs");
+                }
                 Work::Evaluate(index) => group.evaluate_comparison(index).await,
                 Work::Request(_) => group.request_comparison().await,
             }

@@ -46,8 +46,8 @@ pub(super) fn fault(draft: &Draft) -> Option<Found> {
     }
     if let Some(named) = named(Group::is_disputed) {
         let message = format!(
-            "the replicas of {named} differ, and no majority agrees; they serve, but are not moved or restarted \
-             until you choose the state to keep: {dtkv} group repair GROUP --from NODE"
+            "the replicas of {named} differ, and no majority agrees; they serve only stale reads, and are not moved \
+             or restarted until you choose the state to keep: {dtkv} group repair GROUP --from NODE"
         );
         return Some(("ReplicasDisputed", message));
     }

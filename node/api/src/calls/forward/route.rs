@@ -95,7 +95,10 @@ impl<'a> Route<'a> {
             return Ok(Target::Here);
         }
         let known = self.peers.store.group(self.group).ok().and_then(|replica| match self.needs {
-            Needs::AnyReplica => (!replica.is_orphaned() && !replica.is_damaged()).then(|| replica.node_id()),
+            Needs::AnyReplica => {
+                let is_unfit = replica.is_orphaned() || replica.is_damaged() || replica.is_contradicted();
+                (!is_unfit).then(|| replica.node_id())
+            }
             Needs::Write | Needs::FreshRead => replica.leader(),
         });
         match known.filter(|node| self.peers.has_path_to(*node)) {

@@ -22,8 +22,7 @@ pub struct GroupStatus {
     replicas: Vec<ReplicaStatus>,
 }
 
-/// A `degraded` group serves, but one of its voters is not `ok`, or is `disputed`. An `unavailable` one cannot
-/// commit.
+/// A `degraded` group serves, but one of its voters is not `ok`. An `unavailable` one takes no writes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, JsonSchema)]
 #[serde(rename_all = "lowercase")]
 pub enum GroupState {
@@ -68,7 +67,8 @@ enum ReplicaState {
 }
 
 /// A `damaged` replica serves nothing until its state has been replaced. `disputed` ones differ without a majority that
-/// agrees, and still serve. An `unchecked` one waits for a comparison, does not respond, or runs an earlier release.
+/// agrees, and serve only stale reads. An `unchecked` one waits for a comparison, does not respond, or runs an
+/// earlier release.
 #[derive(Clone, Copy, PartialEq, Serialize, JsonSchema)]
 #[serde(rename_all = "lowercase")]
 enum Integrity {
@@ -104,10 +104,8 @@ fn group(info: &GroupInfo, health: &GroupHealth, temporary: &Temporary) -> Optio
     let leader = health.leader;
     let replicas: Vec<_> =
         health.members.iter().map(|(node, own)| replica(info, leader, *node, own)).collect();
-    let is_healthy = |replica: &ReplicaStatus| {
-        replica.state == ReplicaState::Ok && replica.integrity != Integrity::Disputed
-            || replica.role == Role::Learner
-    };
+    let is_healthy =
+        |replica: &ReplicaStatus| replica.state == ReplicaState::Ok || replica.role == Role::Learner;
     let state = if health.can_commit {
         if replicas.iter().all(is_healthy) { GroupState::Ok } else { GroupState::Degraded }
     } else {

@@ -32,7 +32,7 @@ fn the_states_of_groups_and_replicas_follow_from_the_findings() {
     assert_eq!(states(&[1], |_| {}), "unavailable ok away away");
     assert_eq!(states(&all, |own| own.commit_wait_ms = 9_000), "unavailable ok ok ok");
     assert_eq!(states(&all, |own| own.gone_back = own.node_id == 2), "degraded ok lagging ok");
-    assert_eq!(states(&all, |own| own.set_integrity(v1::Integrity::Disputed)), "degraded ok ok ok");
+    assert_eq!(states(&all, |own| own.set_integrity(v1::Integrity::Disputed)), "unavailable ok ok ok");
     let fail =
         |own: &mut v1::GroupStatus| own.failure = if own.node_id == 3 { "bad record" } else { "" }.into();
     assert_eq!(states(&all, fail), "degraded ok ok stopped");

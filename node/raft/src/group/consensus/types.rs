@@ -38,7 +38,8 @@ pub struct Commands {
     pub ops: Bytes,
     /// The data format by whose rules the operations are applied; 0 before format 4.
     pub format: u32,
-    /// Whether this entry starts a consistency check of the replicas. Such an entry has no operations and no clock.
+    /// Whether this entry starts a consistency check of the replicas. Such an entry has no operations. It has a clock
+    /// only if a dispute has halted the group; see `ttl::halt`.
     pub compares: bool,
     /// By how much the leader delayed expiries; see `ttl::outage`.
     pub expiry_delays: Vec<pb::ExpiryDelay>,

@@ -19,10 +19,21 @@ use std::time::{Duration, Instant};
 
 /// How long a leader waits for another replica to say whether it is damaged, before it offers its leadership anyway.
 const PROBE_TIMEOUT: Duration = Duration::from_millis(100);
+/// For this many of the longest election timeouts, a dispute waits for the voters that run but have no tally yet.
+const LATE_VOTER_TIMEOUTS: u32 = 5;
 
 impl Group {
     pub(super) fn comparison_work(&self, now: Instant) -> Option<Work> {
         let replica = &self.0.replica;
+        let has_dispute = self.has_standing_dispute();
+        let mut lacks_halt = false;
+        if let Some(term) = self.leads() {
+            match replica.halt_clock_ms(term) {
+                Some(_) if !has_dispute => return Some(Work::EndHalt(term)),
+                Some(_) => {}
+                None => lacks_halt = has_dispute,
+            }
+        }
         let interval = self.0.options.compare_interval;
         let (written, compared) = replica.written_and_compared();
         let epoch = replica.epoch();
@@ -34,15 +45,16 @@ impl Group {
             known.latest = (compared, now);
         }
         let (latest, since) = known.latest;
-        let is_regular =
-            written > latest && interval.is_some_and(|interval| now.duration_since(since) >= interval);
+        // A halted group takes no writes, but its voters may change.
+        let is_regular = (written > latest || has_dispute)
+            && interval.is_some_and(|interval| now.duration_since(since) >= interval);
         let has_verdict =
             (known.verdict.epoch, &*known.verdict.release) == (epoch, RELEASE) && !known.is_inconclusive;
         let is_open = latest > known.closed_index;
         drop(known);
         // Earlier releases would apply the entry differently, and could not answer. Without a checkpoint, there is no tally.
         let can_request = || replica.entry_format() > 0 && self.has_leader() && !replica.lacks_disk_space();
-        if (is_regular || !is_open && !has_verdict) && can_request() {
+        if (is_regular || lacks_halt || !is_open && !has_verdict) && can_request() {
             return Some(Work::Request(latest));
         }
         // A comparison can be evaluated only after its checkpoint has yielded the tally.
@@ -88,7 +100,9 @@ impl Group {
         self.check_quorum()?;
         // A new leader takes no entry before a quorum has confirmed it.
         self.0.reads.permit(Consistency::Linearizable, now + ASK_TIMEOUT).await?;
-        let proposed = self.raft().write(Commands { format, compares: true, ..Commands::default() }).await;
+        let clock_ms = self.clock_for_comparison();
+        let comparison = Commands { format, clock_ms, compares: true, ..Commands::default() };
+        let proposed = self.raft().write(comparison).await;
         proposed.map_err(|_| Failure::stopping(self.id()))
     }
 
@@ -149,11 +163,15 @@ impl Group {
         let id = self.id();
         let index = own.index;
         let epoch = own.epoch;
+        let halts_at = clock::now() + self.wait_for_late_voters(own, reports);
         let mut known = self.0.integrity.known.lock();
         let mut agreed_index = known.verdict.agreed_index;
-        let was_disputed = known.verdict.finding() == Finding::Disputed;
-        if let Ruling::Majority(tally) = ruling {
-            known.majority = Some((index, *tally));
+        let was_disputed = (known.verdict.epoch, known.verdict.finding()) == (epoch, Finding::Disputed);
+        match ruling {
+            Ruling::Majority(tally) => known.majority = Some((index, *tally)),
+            Ruling::Dispute if was_disputed => known.halts_at = known.halts_at.min(halts_at),
+            Ruling::Dispute => known.halts_at = halts_at,
+            Ruling::TooFew => {}
         }
         drop(known);
         let tallies = verdict::describe(index, reports);
@@ -180,6 +198,16 @@ impl Group {
             Ruling::TooFew => return None,
         };
         Some(Verdict { epoch, finding: finding.into(), detail, agreed_index, ..Verdict::default() })
+    }
+
+    /// How long the group still serves if these reports show a dispute. A voter that is only late may complete a
+    /// majority.
+    fn wait_for_late_voters(&self, own: &Compared, reports: &Reports) -> Duration {
+        let has_tally = |node| reports.get(&node).is_some_and(|report| report.tally.is_some());
+        if own.members.voter_ids().all(|node| has_tally(node) || self.0.peers.is_lost(node)) {
+            return Duration::ZERO;
+        }
+        Duration::from_millis(self.0.options.election_timeout_max_ms) * LATE_VOTER_TIMEOUTS
     }
 
     fn close_comparison(&self, index: u64, is_conclusive: bool) {

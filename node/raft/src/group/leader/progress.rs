@@ -121,12 +121,10 @@ impl Group {
                 return Review { has_resigned: true, ..Review::default() };
             }
             Remedy::EndTerm => {
-                self.resign(
+                self.end_term(
                     term,
                     "it has lost its quorum, and the time without one must not count against TTLs",
                 );
-                self.0.quorum.clear_campaign_delay();
-                self.find_leader();
                 return Review::default();
             }
         }
@@ -230,6 +228,13 @@ impl Group {
         nodes.retain(|node| *node != self.node_id() && !self.0.peers.is_lost(*node));
         // If openraft is too busy to take it, the next check asks again.
         let _ = tokio::task::unconstrained(raft.trigger().reset_backoff(nodes)).now_or_never();
+    }
+
+    /// Resigns although this leader is not at fault, so it may be elected again at once.
+    pub(in crate::group) fn end_term(&self, term: u64, why: &str) {
+        self.resign(term, why);
+        self.0.quorum.clear_campaign_delay();
+        self.find_leader();
     }
 
     /// Gives up the leadership of this term without naming a successor.

@@ -239,6 +239,7 @@ impl Group {
     }
 
     async fn confirm_read_index(&self) -> Result<pb::ReadIndex, Failure> {
+        self.check_serves(Consistency::Linearizable)?;
         let index = self.confirm_committed().await?;
         let term = self.0.reads.share();
         let has_ttls = self.0.replica.state()?.machine.tree.next_deadline().is_some();

@@ -15,8 +15,9 @@ impl Group {
     /// Adds a watch of this stream. Any replica accepts it and reports the index that it has applied.
     ///
     /// # Errors
-    /// When the replica is gone, the id is in use, or the stream has too many watches.
+    /// When the replica is gone or its state is in doubt, the id is in use, or the stream has too many watches.
     pub fn watch(&self, mut request: WatchRequest, outbox: &Arc<Outbox>) -> Result<(), Failure> {
+        self.check_not_in_doubt()?;
         // No event has ever had index 1. So an index of 0 or 1 cannot refer to an earlier generation, and asks for all
         // events of this one.
         let asks_for_all = request.mode == WatchMode::WatchEvents && matches!(request.index, Some(0 | 1));
@@ -38,6 +39,13 @@ impl Group {
     /// See [`Outbox::align`].
     pub fn align_watches(&self, outbox: &Outbox) -> u64 {
         outbox.align(self.0.replica.hub())
+    }
+
+    /// Ends all watches if the replica would refuse a new one. Their progress marks would vouch for its state.
+    pub(in crate::group) fn end_watches_if_in_doubt(&self) {
+        if let Err(failure) = self.check_not_in_doubt() {
+            self.0.replica.hub().end_watches(&failure);
+        }
     }
 
     /// Ends watches for an index that the group has not reached. This replica may just be behind, so the

@@ -27,6 +27,7 @@ use crate::group::storage::snapshot::{Records, SnapshotHandle};
 use crate::group::storage::stored_state::{Database, Loaded, StoredState, WrongRecords};
 use crate::group::ttl::expiry_batch::ExpiryBatchSize;
 use crate::group::ttl::group_clock::GroupClock;
+use crate::group::ttl::halt::Halt;
 use crate::group::ttl::outage::{Outages, Quorum};
 use checkpoint::Frozen;
 use dtkv_contract::v1::failure::Reason;
@@ -153,6 +154,7 @@ pub struct Replica {
     is_loaded: AtomicBool,
     clock: GroupClock,
     outages: Outages,
+    halt: Halt,
     expiry_batch: ExpiryBatchSize,
     /// Notified when the next deadline has moved closer.
     earlier_deadline: Arc<Notify>,
@@ -260,6 +262,7 @@ impl Replica {
             is_loaded: AtomicBool::new(false),
             clock,
             outages: Outages::default(),
+            halt: Halt::default(),
             expiry_batch: ExpiryBatchSize::default(),
             earlier_deadline: Arc::default(),
             known_shard: shard::KnownShard::default(),
@@ -444,6 +447,11 @@ impl Replica {
         &self.outages
     }
 
+    /// The clock at which a dispute has halted the group, if the log has a halt in this term.
+    pub fn halt_clock_ms(&self, term: u64) -> Option<u64> {
+        self.halt.clock_ms_in(term)
+    }
+
     /// The format that the entries of this replica name when it leads.
     pub fn entry_format(&self) -> u32 {
         disk_format::named_format(self.engine.format())
@@ -523,7 +531,13 @@ impl Replica {
             "openraft applies no entry during an installation, or after one that failed"
         );
         if term_of(Some(entry.log_id)) > term_of(state.applied) {
-            self.outages.begin_term(&self.clock, state.machine.tree.counters().clock_ms, began);
+            let floor_ms = state.machine.tree.counters().clock_ms;
+            self.outages.begin_term(&self.clock, floor_ms, began);
+            self.halt.end_term(term_of(state.applied), &self.clock, floor_ms, began);
+        }
+        if let EntryPayload::Normal(Commands { compares: true, clock_ms: clock_ms @ 1.., .. }) = entry.payload
+        {
+            self.halt.record(term_of(Some(entry.log_id)), clock_ms);
         }
         if let Some(step) = commands.filter(|commands| commands.is_split_step()) {
             self.written_index.store(index, Ordering::Relaxed);

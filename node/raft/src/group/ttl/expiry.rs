@@ -165,7 +165,9 @@ impl Group {
     /// Whether owners cannot renew their TTLs although the nodes answer.
     fn refuses_renewals(&self) -> bool {
         let is_recent = |dropped: Instant| clock::now() < dropped + DELAYED_FOR;
-        self.commits_nothing() || self.0.proposals.dropped_renewal_at().is_some_and(is_recent)
+        self.commits_nothing()
+            || self.is_halted()
+            || self.0.proposals.dropped_renewal_at().is_some_and(is_recent)
     }
 
     /// Expires nodes as the leader. Returns the time until the next step.

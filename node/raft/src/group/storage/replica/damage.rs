@@ -99,8 +99,9 @@ impl Replica {
 
     /// Whether the state differs from that of another voter, and no majority is known.
     pub fn is_disputed(&self) -> bool {
-        self.disputed_epoch.load(Ordering::Acquire) == self.epoch()
-            && !planted::has(Mistake::DisputedStateSent)
+        // Every request asks this, and the epoch needs the lock.
+        let disputed_epoch = self.disputed_epoch.load(Ordering::Acquire);
+        disputed_epoch != 0 && disputed_epoch == self.epoch() && !planted::has(Mistake::DisputedStateSent)
     }
 
     /// What is wrong; None if the replica is not damaged.

@@ -5,12 +5,15 @@ use crate::group::Group;
 use crate::group::storage::stored_state::Database;
 use crate::store::simulation::cluster::{Cluster, GROUP, Setup};
 use crate::store::simulation::nemesis::set_members;
-use crate::store::simulation::network::Flow;
+use crate::store::simulation::network::{Fate, Flow};
 use dtkv_checker::wait::eventually;
 use dtkv_contract::v1::failure::Reason;
 use dtkv_contract::v1::{self, Consistency, Integrity};
+use dtkv_node_base::clock;
 use dtkv_node_base::disk_format::{self, FORMAT_VERSION, Family, GroupKind, MetaKey};
+use dtkv_node_base::failure::Failure;
 use dtkv_node_base::ids::NodeId;
+use dtkv_node_base::peer_v1::message::Body;
 use dtkv_node_base::planted::Mistake;
 use dtkv_node_base::storage_v1::Applied;
 use dtkv_node_engine::WriteOp;
@@ -237,11 +240,83 @@ fn without_a_majority_nothing_is_replaced_until_a_person_chooses() {
                 (Integrity::Disputed, 0)
             );
         }
+        wait_halted(cluster, &ALL).await;
+        assert_eq!(cluster.get(2, "b", Consistency::Stale).await, Ok(Some("b".to_owned())));
         keep_state_of(cluster, 1, &ALL).await;
         wait_sound(cluster, &ALL).await;
         assert_eq!([set_aside(cluster, 2).await, set_aside(cluster, 3).await], [[["b"]], [["a"]]]);
         play.expect("a", "a").await;
         play.expect("b", "b").await;
+    });
+}
+
+/// Waits until the leader among these nodes refuses everything but stale reads because of a dispute.
+async fn wait_halted(cluster: &Cluster, nodes: &[u64]) {
+    let is_halt = |failure: Failure| !failure.outcome_unknown && failure.message.contains("only stale reads");
+    eventually("the group is halted", || async {
+        let leader = cluster.leader_among(nodes).await;
+        cluster.get(leader, "a", Consistency::Linearizable).await.is_err_and(is_halt)
+            && cluster.get(leader, "a", Consistency::Lease).await.is_err_and(is_halt)
+            && cluster.put(leader, "key", "refused").await.is_err_and(is_halt)
+    })
+    .await;
+}
+
+async fn clock_ms(cluster: &Cluster, id: u64) -> u64 {
+    let group = group(cluster, id);
+    let read = group.read_tree(Consistency::Stale, clock::now(), |_, clock_ms| clock_ms).await;
+    read.expect("it is sound").0
+}
+
+/// n3 runs all the time, but is cut off, so it sees nothing of the halt.
+#[test]
+fn a_halt_ends_when_a_voter_completes_a_majority_and_counts_against_no_ttl() {
+    const HALT: Duration = Duration::from_secs(6);
+    holds(&Setup::script(), async |play: Play| {
+        let cluster = &play.cluster;
+        prepare(cluster).await;
+        cluster.lead(1).await;
+        cluster.network.set_all(3, &cluster.ids(), Flow::Cut);
+        upgrade_without(&play, 2, "a").await;
+        wait_halted(cluster, &[1, 2]).await;
+        let halted_at_ms = clock_ms(cluster, 1).await;
+        // The group clock follows real time.
+        tokio::time::sleep(HALT).await;
+        let ended_at = clock::now();
+        cluster.network.repair();
+        play.expect("a", "a").await;
+        wait_sound(cluster, &ALL).await;
+        // Before any write, which would set the clocks of the followers.
+        for id in ALL {
+            let passed = Duration::from_millis(clock_ms(cluster, id).await.saturating_sub(halted_at_ms));
+            assert!(passed < ended_at.elapsed() + HALT / 2, "{passed:?} have passed on n{id}");
+        }
+        play.expect("b", "b").await;
+        assert_eq!(cluster.value("key").await, None);
+        cluster.put_somewhere("key", b"accepted").await;
+    });
+}
+
+#[test]
+fn a_voter_whose_tally_is_late_halts_nothing() {
+    let mut setup = Setup::script();
+    // The wait for a late voter grows with this, and must outlast a slow machine.
+    setup.group.election_timeout_max_ms = 6_000;
+    holds(&setup, async |play: Play| {
+        let cluster = &play.cluster;
+        prepare(cluster).await;
+        cluster.lead(1).await;
+        let term = group(cluster, 1).term();
+        cluster.network.catch(|_, to, message| match message.body {
+            Some(Body::TallyQuery(_)) if to == 3 => Fate::Lose,
+            _ => Fate::Pass,
+        });
+        upgrade_without(&play, 2, "a").await;
+        eventually("a dispute", || async { integrity(cluster, 1) == Integrity::Disputed }).await;
+        cluster.put(1, "key", "accepted").await.expect("the group serves");
+        cluster.network.caught();
+        wait_sound(cluster, &ALL).await;
+        assert_eq!(group(cluster, 1).term(), term);
     });
 }
 
@@ -276,12 +351,13 @@ fn a_disputed_state_that_spreads_is_found() {
         prepare(cluster).await;
         play.plant();
         cluster.network.set_all(3, &cluster.ids(), Flow::Cut);
+        cluster.outgrow_log(&[1, 2]).await;
+        cluster.wait_checkpointed(&[1, 2]).await;
         upgrade_without(&play, 2, "a").await;
         eventually("a dispute", || async {
             [1, 2].iter().all(|id| integrity(cluster, *id) == Integrity::Disputed)
         })
         .await;
-        cluster.outgrow_log(&[1, 2]).await;
         cluster.network.repair();
         let has_spread = || cluster.network.counts().contains_key("snapshots begun");
         play.let_happen("n3 gets a snapshot", has_spread).await;
@@ -299,22 +375,15 @@ fn a_repaired_replica_has_the_clock_of_its_group() {
     holds(&Setup::script(), async |play: Play| {
         let cluster = &play.cluster;
         prepare(cluster).await;
-        let clock_ms = async |id| {
-            let group = group(cluster, id);
-            let read = group
-                .read_tree(Consistency::Stale, dtkv_node_base::clock::now(), |_, clock_ms| clock_ms)
-                .await;
-            read.expect("it is sound").0
-        };
         // Longer than the repair takes.
-        eventually("the group has aged", || async { clock_ms(1).await > 4_000 }).await;
+        eventually("the group has aged", || async { clock_ms(cluster, 1).await > 4_000 }).await;
         cluster.put_somewhere("key", b"records the clock").await;
         cluster.wait_checkpointed(&ALL).await;
         delete_record(cluster, 3, "a").await;
         cluster.crash(3).await;
         play.restart(3).await;
         wait_sound(cluster, &ALL).await;
-        assert!(clock_ms(3).await > 4_000);
+        assert!(clock_ms(cluster, 3).await > 4_000);
     });
 }
 
