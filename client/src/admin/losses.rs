@@ -2,7 +2,7 @@
 //! each loss first.
 
 use super::known::ClusterSurvey;
-use super::revival::has_majority;
+use super::revival::{Proposal, has_majority};
 use super::{Admin, GroupInfo};
 use crate::error::Error;
 use crate::keyspace::CATALOG_GROUP;
@@ -149,6 +149,11 @@ impl Admin {
     /// # Errors
     /// `DidNotHappen` if no node answers, or none returns its copy of the catalog.
     pub async fn endangered_by(&self, lost: &[u64]) -> Result<Endangered, Error> {
+        self.endangered_except(lost, &[]).await
+    }
+
+    /// Like [`Admin::endangered_by`], if a person has accepted the loss of these groups' latest writes.
+    async fn endangered_except(&self, lost: &[u64], revived: &[u32]) -> Result<Endangered, Error> {
         let survey = self.survey_cluster().await?;
         let listed = self.keyspaces(false).await?;
         let ClusterSurvey { nodes, report, known, .. } = &survey;
@@ -164,7 +169,7 @@ impl Admin {
         expected.retain(|(id, _)| survey.group(*id).is_none());
         let is_partial = survey.may_miss_groups();
         let mut endangered = Endangered { missing: expected, is_partial, ..Endangered::default() };
-        for group in &report.groups {
+        for group in report.groups.iter().filter(|group| !revived.contains(&group.group_id)) {
             endangered.add(group, lost);
         }
         // The copies of the catalog may lack keyspaces that only silent nodes have.
@@ -179,12 +184,25 @@ impl Admin {
     /// # Errors
     /// Those of [`Admin::remove_lost`], but nothing is changed.
     pub async fn endangered_by_removal(&self, lost: &[u64]) -> Result<Endangered, Error> {
+        self.endangered_by_removal_except(lost, &[]).await
+    }
+
+    /// Like [`Admin::endangered_by_removal`] for the lost nodes of a proposal, without the groups that it revives.
+    ///
+    /// # Errors
+    /// Those of [`Admin::remove_lost`], but nothing is changed.
+    pub async fn endangered_by_proposal(&self, proposal: &Proposal) -> Result<Endangered, Error> {
+        let revived: Vec<u32> = proposal.revivals.iter().map(|revival| revival.source.group_id).collect();
+        self.endangered_by_removal_except(&proposal.lost_nodes, &revived).await
+    }
+
+    async fn endangered_by_removal_except(&self, lost: &[u64], revived: &[u32]) -> Result<Endangered, Error> {
         let nodes = self.nodes().await?;
         self.missing_tombstones(&nodes, lost).await?;
         if nodes.iter().all(|node| node.tombstone || !lost.contains(&node.address.node_id)) {
             Ok(Endangered::default())
         } else {
-            self.endangered_by(lost).await
+            self.endangered_except(lost, revived).await
         }
     }
 }

@@ -284,30 +284,6 @@ impl NodeAdmin {
         Ok(answer.destroyed)
     }
 
-    /// Lets the node's replica of a group vote again, although its disk was rolled back and it has not caught up.
-    /// Acknowledged writes may be lost. Returns false if the replica votes already. The replica does not lead before
-    /// its log has reached `newest`: the term and index at which the newest remaining log ends.
-    ///
-    /// # Errors
-    /// `GroupNotFound` if the node has no replica of the group, `Precondition` if it belongs to another cluster.
-    pub async fn accept_loss(
-        &self,
-        group_id: u32,
-        cluster_id: &str,
-        newest: (u64, u64),
-    ) -> Result<bool, Error> {
-        let request = v1::AcceptLossRequest {
-            newest_term: newest.0,
-            newest_index: newest.1,
-            epoch: self.admin.epoch,
-            group_id,
-            cluster_id: cluster_id.to_string(),
-        };
-        let answer =
-            self.change(request, async |mut admin, request| admin.accept_loss(request).await).await?;
-        Ok(answer.accepted)
-    }
-
     /// Tombstones another node, which this node then never accepts again. It knows only its own replicas, so ask
     /// [`Admin::endangered_by`] first.
     ///

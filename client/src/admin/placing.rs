@@ -57,7 +57,7 @@ pub(super) fn catalog_members(nodes: &[IdentityResponse]) -> Vec<u64> {
     let placement_input =
         PlacementInput { nodes, groups: [(CATALOG_GROUP, catalog)].into(), ..PlacementInput::default() };
     let (mut members, _) =
-        choose_voters(&mut Planner::new(&placement_input), CATALOG_GROUP, REPLICAS_DEFAULT);
+        choose_voters(&mut Planner::new(&placement_input), CATALOG_GROUP, REPLICAS_DEFAULT, &[]);
     members.sort_unstable();
     members
 }
@@ -169,7 +169,7 @@ fn place_in(
         let lacking = replicas.saturating_sub(placement_input.groups[&id].voters.len());
         let mut voters: Vec<u64> = Vec::new();
         loop {
-            let (more, shortfall) = choose_voters(&mut planner, id, lacking - voters.len());
+            let (more, shortfall) = choose_voters(&mut planner, id, lacking - voters.len(), &[]);
             voters.extend(more);
             let Some(shortfall) = shortfall.filter(|it| *it != Shortfall::Nodes) else { break };
             if !free_node_for(&mut planner, id, &mut added) {
@@ -230,6 +230,20 @@ impl Admin {
     /// `DidNotHappen` if no node answers.
     #[doc(hidden)]
     pub async fn place_missing_voters(&self, ids: &[u32]) -> Result<BTreeMap<u32, NewVoters>, Error> {
+        self.place_missing_voters_preferring(ids, &BTreeMap::new()).await
+    }
+
+    /// Like [`Admin::place_missing_voters`], but first takes the nodes that `preferred` has for a group, if they can
+    /// take a replica.
+    ///
+    /// # Errors
+    /// `DidNotHappen` if no node answers.
+    #[doc(hidden)]
+    pub async fn place_missing_voters_preferring(
+        &self,
+        ids: &[u32],
+        preferred: &BTreeMap<u32, Vec<u64>>,
+    ) -> Result<BTreeMap<u32, NewVoters>, Error> {
         let survey = self.survey_cluster().await?;
         let placement_input = planner_input::placement_input(&survey);
         let address = |id: &u64| survey.nodes.iter().find(|node| node.node_id == *id)?.address.clone();
@@ -239,7 +253,8 @@ impl Admin {
         let mut placed = BTreeMap::new();
         for (&id, group) in groups {
             let lacking = group.replicas.saturating_sub(group.voters.len());
-            let (voters, shortfall) = choose_voters(&mut planner, id, lacking);
+            let preferred = preferred.get(&id).map_or(&[][..], Vec::as_slice);
+            let (voters, shortfall) = choose_voters(&mut planner, id, lacking, preferred);
             let nodes = voters.iter().filter_map(address).collect();
             placed.insert(id, NewVoters { nodes, wanted: group.replicas, shortfall });
         }
@@ -248,10 +263,16 @@ impl Admin {
 }
 
 /// Up to `count` further voters, and why there are fewer. They may use the margins of their nodes.
-fn choose_voters(planner: &mut Planner, id: u32, count: usize) -> (Vec<u64>, Option<Shortfall>) {
+fn choose_voters(
+    planner: &mut Planner,
+    id: u32,
+    count: usize,
+    preferred: &[u64],
+) -> (Vec<u64>, Option<Shortfall>) {
     let mut voters = Vec::new();
     while voters.len() < count {
-        let Some(node) = planner.repair_target(id, None, |_| false) else {
+        let among_preferred = planner.repair_target(id, None, |node| !preferred.contains(&node));
+        let Some(node) = among_preferred.or_else(|| planner.repair_target(id, None, |_| false)) else {
             return (voters, Some(planner.shortfall(id, None, Margin::Use)));
         };
         planner.apply(id, None, Some(node));

@@ -1,5 +1,6 @@
 //! Unsafe recovery of groups that have lost their quorum for good. It can lose acknowledged writes, so a person
-//! approves a [`Proposal`] by its hash first.
+//! approves a [`Proposal`] first. The quorum was lost with nodes ([`Admin::propose_revival`]), or because disks were
+//! rolled back ([`Admin::propose_accepted_loss`]).
 //!
 //! 1. [`propose`] chooses a survivor for each such group.
 //! 2. [`Admin::remove_lost`] keeps the lost nodes from serving the old data if they come back.
@@ -7,7 +8,9 @@
 //! 4. [`NodeAdmin::destroy_generation`] removes the other old replicas.
 //! 5. The group gets its other voters as usual.
 
-use super::{Admin, NodeAdmin, NodeInfo};
+mod rollback;
+
+use super::{Admin, GroupInfo, NodeAdmin, NodeInfo};
 use crate::error::Error;
 use crate::v1::failure::Reason;
 use crate::v1::{self, GroupStatus, Integrity};
@@ -29,6 +32,35 @@ pub struct Proposal {
     pub unusable: Vec<u32>,
     /// Replicas of generations that have been replaced already. Destroying them needs no further approval.
     pub replaced: Vec<Survivor>,
+    cause: Cause,
+}
+
+/// Why the groups of a proposal have no quorum.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+enum Cause {
+    #[default]
+    LostNodes,
+    Rollback,
+}
+
+impl Cause {
+    /// Whether the group of these replicas suffers from this cause.
+    fn affects<'a>(self, replicas: impl IntoIterator<Item = &'a GroupStatus>, lost: &BTreeSet<u64>) -> bool {
+        replicas.into_iter().any(|status| match self {
+            Cause::LostNodes => {
+                status.voters.iter().chain(&status.outgoing_voters).any(|id| lost.contains(id))
+            }
+            Cause::Rollback => status.gone_back,
+        })
+    }
+
+    /// What to do about a silent node that cannot come back.
+    fn remedy(self, node: u64) -> String {
+        match self {
+            Cause::LostNodes => "name it as lost".to_owned(),
+            Cause::Rollback => format!("give it up with --without {node}"),
+        }
+    }
 }
 
 /// How one group continues.
@@ -129,9 +161,20 @@ impl Proposal {
         self.loss_id() + &double_hash(&(self.loss_id() + &sources.collect::<String>()))[..12]
     }
 
-    /// The common prefix of the hashes of all proposals for these lost nodes.
+    /// The common prefix of the hashes of all proposals for these lost nodes. All accepted losses share one, because
+    /// their nodes need not be named again once they have tombstones.
     pub fn loss_id(&self) -> String {
-        double_hash(&format!("{}/{:?}", self.cluster_id, self.lost_nodes))[..4].to_owned()
+        let lost_nodes = if self.cause == Cause::Rollback { &[] } else { &self.lost_nodes[..] };
+        double_hash(&format!("{}/{lost_nodes:?}", self.cluster_id))[..4].to_owned()
+    }
+
+    /// By group: the nodes whose replicas are destroyed, and which can take a replica of the new generation.
+    pub fn former_hosts(&self) -> BTreeMap<u32, Vec<u64>> {
+        let mut hosts: BTreeMap<u32, Vec<u64>> = BTreeMap::new();
+        for old in self.revivals.iter().flat_map(|revival| &revival.others).chain(&self.replaced) {
+            hosts.entry(old.group_id).or_default().push(old.node_id);
+        }
+        hosts
     }
 
     /// The request that carries out one of the revivals.
@@ -160,6 +203,15 @@ pub fn propose<'a>(
     lost_nodes: &[u64],
     replicas: impl IntoIterator<Item = &'a GroupStatus>,
 ) -> Proposal {
+    propose_for(Cause::LostNodes, cluster_id, lost_nodes, replicas)
+}
+
+fn propose_for<'a>(
+    cause: Cause,
+    cluster_id: &str,
+    lost_nodes: &[u64],
+    replicas: impl IntoIterator<Item = &'a GroupStatus>,
+) -> Proposal {
     let lost: BTreeSet<u64> = lost_nodes.iter().copied().collect();
     let mut groups: BTreeMap<u32, Vec<&GroupStatus>> = BTreeMap::new();
     for status in replicas.into_iter().filter(|status| !lost.contains(&status.node_id)) {
@@ -168,11 +220,14 @@ pub fn propose<'a>(
     let mut proposal = Proposal {
         cluster_id: cluster_id.to_owned(),
         lost_nodes: lost.iter().copied().collect(),
+        cause,
         ..Proposal::default()
     };
     for (id, mut replicas) in groups {
         let merged = dtkv_health::merge_groups(replicas.iter().copied().cloned(), &BTreeSet::new());
         let Some(group) = merged.first().filter(|group| group.generations().len() <= 1) else { continue };
+        // An older copy may also have a replica of an earlier generation, in place of the one that it has lost.
+        let is_rolled_back = cause == Cause::Rollback && cause.affects(replicas.iter().copied(), &lost);
         let unreplaced = group.unreplaced_generations();
         let old = replicas.extract_if(.., |it| it.generation != 0 && !unreplaced.contains(&it.generation));
         let old: Vec<Survivor> = old.map(Survivor::from).collect();
@@ -184,16 +239,12 @@ pub fn propose<'a>(
             continue;
         }
         replicas.sort_by_key(|status| (Reverse(log_end(status)), status.node_id));
-        let mut voters =
-            replicas.iter().flat_map(|status| status.voters.iter().chain(&status.outgoing_voters));
-        let has_lost_voters = voters.any(|voter| lost.contains(voter));
+        let is_affected = is_rolled_back || cause.affects(replicas.iter().copied(), &lost);
         let mut others: Vec<Survivor> = replicas.into_iter().map(Survivor::from).collect();
         match others.iter().position(|replica| replica.is_usable) {
-            Some(at) if has_lost_voters => {
-                proposal.revivals.push(Revival { source: others.remove(at), others })
-            }
-            Some(_) => {}
-            None => proposal.unusable.push(id),
+            Some(at) if is_affected => proposal.revivals.push(Revival { source: others.remove(at), others }),
+            None if is_affected || cause == Cause::LostNodes => proposal.unusable.push(id),
+            _ => {}
         }
     }
     proposal
@@ -288,6 +339,16 @@ impl Admin {
     /// # Errors
     /// `Precondition` if a lost node answers, or another one is silent or stopping.
     pub async fn propose_revival(&self, lost_nodes: &[u64], groups: &[u32]) -> Result<Proposal, Error> {
+        Ok(self.survey_and_propose(Cause::LostNodes, lost_nodes, groups).await?.0)
+    }
+
+    /// Returns a proposal, and the groups as the nodes have reported them for it.
+    async fn survey_and_propose(
+        &self,
+        cause: Cause,
+        lost_nodes: &[u64],
+        groups: &[u32],
+    ) -> Result<(Proposal, Vec<GroupInfo>), Error> {
         let refuse = |message: String| Err(Error::did_not_happen(Reason::Precondition, message));
         let nodes = self.nodes().await?;
         check_lost(&nodes, lost_nodes)?;
@@ -296,13 +357,21 @@ impl Admin {
         for node in nodes.into_iter().filter(|node| !node.tombstone) {
             let id = node.address.node_id;
             match (node.identity, lost_nodes.contains(&id)) {
+                // Without a tombstone, its real disk could bring the old generation back.
+                (Ok(identity), false) if identity.cluster_id.is_empty() && cause == Cause::Rollback => {
+                    return refuse(format!(
+                        "n{id} has an empty disk, which may only be the wrong one; bring its data back, or {}",
+                        cause.remedy(id)
+                    ));
+                }
                 // The node has a new disk, or is waiting to be added.
                 (Ok(identity), _) if identity.cluster_id.is_empty() => {}
                 (_, true) => {}
                 (Err(error), false) => {
                     return refuse(format!(
-                        "n{id} does not answer, and may have newer data: {}; bring it back, or name it as lost",
-                        error.message()
+                        "n{id} does not answer, and may have newer data: {}; bring it back, or {}",
+                        error.message(),
+                        cause.remedy(id)
                     ));
                 }
                 (Ok(identity), false) if identity.backups.is_none() => {
@@ -325,13 +394,16 @@ impl Admin {
         replicas.retain(|status| groups.is_empty() || groups.contains(&status.group_id));
         // A revival destroys the other replicas of its id.
         let merged = dtkv_health::merge_groups(replicas.clone(), &BTreeSet::new());
-        let affected = merged.iter().filter(|group| lost_nodes.iter().any(|node| group.involves(*node)));
-        super::generations::check_generations(affected)?;
-        let mut proposal = propose(&cluster_id, lost_nodes, &replicas);
+        let lost = lost_nodes.iter().copied().collect();
+        let is_affected = |group: &&GroupInfo| {
+            lost_nodes.iter().any(|node| group.involves(*node)) || cause.affects(&group.replicas, &lost)
+        };
+        super::generations::check_generations(merged.iter().filter(is_affected))?;
+        let mut proposal = propose_for(cause, &cluster_id, lost_nodes, &replicas);
         proposal
             .unusable
             .extend(groups.iter().filter(|id| !replicas.iter().any(|status| status.group_id == **id)));
-        Ok(proposal)
+        Ok((proposal, merged))
     }
 
     /// Gives these nodes their tombstones on all others. That cannot be undone, so it first asks all whether they still

@@ -290,13 +290,15 @@ Examples:
     /// Let groups continue that have no majority, because disks went back in time
     #[command(after_help = "\
 A node that was started on an older copy of its disk does not vote until it has caught up from the
-others. If they are no majority, the group stops. This command lets as few of these replicas vote
-as each such group needs, those with the newest logs. Acknowledged writes that no remaining replica
-has are lost for good. Groups that have a majority are left alone.
+others. If they are no majority, the group stops. This command revives each such group from its
+newest log, and its other nodes rejoin it. Acknowledged writes that no remaining replica has are lost
+for good. Indexes and fencing tokens jump ahead, and watches end with COMPACTED. Groups that have a
+majority are left alone.
 
-Bring back all nodes first. If one cannot come back, name it with --without, and never start it
-again: it may have writes that its groups have lost. Without --confirm, the command only shows what
-it would do. Confirm it with the id of the cluster, which dtkv status shows.
+Bring back all nodes first. If one cannot come back, name it with --without, which removes it for
+good. If it may have the last copy of other data, the command names that data and stops, unless you
+accept its loss with --give-up. Without --confirm, the command only shows what it would do. Confirm
+it with the id of the cluster, which dtkv status shows. If it is interrupted, run it again.
 
 Examples:
   dtkv cluster accept-loss
@@ -306,12 +308,15 @@ Examples:
         /// Id of the cluster
         #[arg(long, value_name = "CLUSTER_ID")]
         confirm: Option<String>,
-        /// Ids of the nodes that will not come back
+        /// First remove these nodes for good, because they will not come back; all others must answer
         #[arg(long, value_delimiter = ',', value_name = "NODE")]
         without: Vec<u64>,
         /// Ids of the groups; default: all
         #[arg(long, value_delimiter = ',', value_name = "GROUP")]
         only: Vec<u32>,
+        /// Ids of other groups whose data may be lost with those nodes; unknown: those that only they have a record of
+        #[arg(long, value_delimiter = ',', value_name = "GROUP", requires = "without")]
+        give_up: Vec<GiveUp>,
     },
     /// Show or set the addresses for clients outside the nodes' network
     #[command(after_help = "\

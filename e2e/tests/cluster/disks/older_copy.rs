@@ -3,6 +3,7 @@
 
 use crate::cluster::plain_client::{kv, with};
 use anyhow::{Context, Result, ensure};
+use dtkv_client::Change;
 use dtkv_client::v1::WatchEventsRequest;
 use dtkv_e2e::checker::promise;
 use dtkv_e2e::checker::wait::wait_until;
@@ -19,28 +20,29 @@ async fn copy(from: &Path, to: &Path) -> Result<()> {
     run_program(Path::new("cp"), &["-a", &paths[0], &paths[1]], "").await?.success().map(drop)
 }
 
-fn copy_of_n2(cluster: &Cluster) -> PathBuf {
-    cluster.node(2).directory().join("copy")
+fn copy_of(cluster: &Cluster, node: u64) -> PathBuf {
+    cluster.node(node).directory().join("copy")
 }
 
-/// n1 and n2 acknowledge a write. Then n1 is gone, and n2 and n3 run without the write.
-async fn lose_a_write(cluster: &mut Cluster, value: &'static str) -> Result<()> {
+/// n1 and n2 acknowledge a write, whose index this returns. Then n1 is gone, and n2 and n3 run without the write.
+async fn lose_a_write(cluster: &mut Cluster, value: &'static str) -> Result<u64> {
     let group = cluster.store();
     cluster.node_mut(2).kill()?;
-    copy(&cluster.node(2).data_path(), &copy_of_n2(cluster)).await?;
+    copy(&cluster.node(2).data_path(), &copy_of(cluster, 2)).await?;
     cluster.restart(2).await?;
     cluster.wait_ready().await?;
     // n3 has answered n2 since then, and saves what it knows when it stops.
     cluster.client().admin().transfer_leader(cluster.group(), Some(3)).await?;
     cluster.same_digest(cluster.group(), &[1, 2, 3]).await?;
     cluster.node_mut(3).terminate(WAIT_TIMEOUT).await?;
-    group.put("key", value).await?;
+    let written = group.put("key", value).await?;
     cluster.kill_all()?;
     cluster.node(2).wipe()?;
-    std::fs::rename(copy_of_n2(cluster), cluster.node(2).data_path())?;
+    std::fs::rename(copy_of(cluster, 2), cluster.node(2).data_path())?;
     cluster.restart(2).await?;
     cluster.restart(3).await?;
-    wait_rolled_back(cluster, true).await
+    wait_rolled_back(cluster, true).await?;
+    Ok(written.index)
 }
 
 /// Waits until the shard on n2 is rolled back, or until no replica is. The metric must agree with the replicas.
@@ -63,6 +65,62 @@ async fn expect(cluster: &Cluster, expected: &str) -> Result<()> {
     Ok(())
 }
 
+/// Checks that an index of the old generation is neither issued again nor valid for a watch.
+async fn expect_new_generation(cluster: &Cluster, old_index: u64) -> Result<()> {
+    let index = cluster.store().put("other", "new").await?.index;
+    promise!(index > old_index + 1_000_000, "index {index} follows {old_index}");
+    let mut watch = cluster.store().watch_events("key").from(old_index + 1).start();
+    let first = tokio::time::timeout(WAIT_TIMEOUT, watch.next()).await??;
+    promise!(matches!(first, Change::Resynced(_)), "the watch has continued with {first:?}");
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_interrupted_acceptance_is_completed_and_all_voters_rejoin() -> Result<()> {
+    let options = ClusterOptions::keyspace(3, 1).in_plaintext();
+    let mut cluster = Cluster::start("older-copies", "two disks go back in time", options).await?;
+    let shard = cluster.group();
+    for node in [1, 2] {
+        cluster.node_mut(node).kill()?;
+        copy(&cluster.node(node).data_path(), &copy_of(&cluster, node)).await?;
+        cluster.restart(node).await?;
+        cluster.wait_ready().await?;
+    }
+    cluster.client().admin().transfer_leader(shard, Some(3)).await?;
+    let old_index = cluster.store().put("key", "kept").await?.index;
+    cluster.same_digest(shard, &[1, 2, 3]).await?;
+    for node in [1, 2] {
+        cluster.node_mut(node).kill()?;
+        cluster.node(node).wipe()?;
+        std::fs::rename(copy_of(&cluster, node), cluster.node(node).data_path())?;
+    }
+    for node in [1, 2] {
+        cluster.restart(node).await?;
+    }
+    // The first run ends after its first revival, and leaves the old replicas.
+    let admin = cluster.client().admin().with_shards();
+    wait_until("the first revival", WAIT_TIMEOUT, async || {
+        let revive = async {
+            let proposal = admin.propose_accepted_loss(&[], &[shard]).await?;
+            let revival = proposal.revivals.first().context("nothing is proposed")?;
+            anyhow::Ok(admin.node(revival.source.node_id).revive_group(proposal.request(revival)).await?)
+        };
+        Ok(revive.await)
+    })
+    .await?;
+
+    for _ in 0..2 {
+        cluster.dtkv(&["cluster", "accept-loss", "--confirm", cluster.cluster_id()]).await?.success()?;
+    }
+    expect(&cluster, "kept").await?;
+    expect_new_generation(&cluster, old_index).await?;
+    for group in admin.groups().await?.groups {
+        promise!(group.voters == [1, 2, 3] && group.replicas.iter().all(|it| !it.gone_back), "{group:?}");
+    }
+    promise!(admin.nodes().await?.iter().all(|node| !node.tombstone), "a node was removed");
+    cluster.finish()
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_older_copy_waits_for_a_majority_or_for_a_person() -> Result<()> {
     let options = ClusterOptions::keyspace(3, 1).in_plaintext();
@@ -83,17 +141,25 @@ async fn an_older_copy_waits_for_a_majority_or_for_a_person() -> Result<()> {
     wait_rolled_back(&cluster, false).await?;
     expect(&cluster, "kept").await?;
 
-    lose_a_write(&mut cluster, "lost").await?;
+    let lost_index = lose_a_write(&mut cluster, "lost").await?;
     let id = cluster.cluster_id().to_owned();
     let accept = async |more: &[&str]| cluster.dtkv(&[&["cluster", "accept-loss"], more].concat()).await;
     let refused = accept(&["--confirm", &id]).await?;
     ensure!(refused.code != Some(0) && refused.stderr.contains("--without 1"), "{refused:?}");
     ensure!(accept(&["--without", "1", "--confirm", "another"]).await?.code != Some(0));
     let shown = accept(&["--without", "1"]).await?.success()?;
-    ensure!(shown.contains(&format!("g{shard}: accept the loss on n2")), "{shown}");
+    ensure!(shown.contains(&format!("g{shard} continues from n3")), "{shown}");
     promise!(cluster.status(2, shard).await?.gone_back, "the loss was accepted without --confirm");
+    let has_tombstone = async || {
+        let nodes = cluster.admin(2).list_nodes().await?.nodes;
+        anyhow::Ok(Vec::from_iter(nodes.into_iter().filter(|it| it.tombstone).flat_map(|it| it.address)))
+    };
+    promise!(has_tombstone().await?.is_empty(), "a node was removed without --confirm");
     accept(&["--without", "1", "--confirm", &id]).await?.success()?;
     expect(&cluster, "kept").await?;
+    promise!(has_tombstone().await?.iter().map(|it| it.node_id).eq([1]), "only n1 is given up");
+    promise!(cluster.status(3, shard).await?.voters == [2, 3], "n2 has not rejoined");
+    expect_new_generation(&cluster, lost_index).await?;
     for node in [2, 3] {
         promise!(cluster.metric(node, GONE_BACK).await? == 0.0, "n{node} does not vote");
     }
@@ -105,14 +171,14 @@ async fn a_shard_that_an_older_copy_lacks_comes_back_as_a_shard() -> Result<()> 
     let options = ClusterOptions::new(3, 1).in_plaintext();
     let mut cluster = Cluster::start("older-copy-shard", "a disk goes back in time", options).await?;
     cluster.node_mut(2).kill()?;
-    copy(&cluster.node(2).data_path(), &copy_of_n2(&cluster)).await?;
+    copy(&cluster.node(2).data_path(), &copy_of(&cluster, 2)).await?;
     cluster.restart(2).await?;
     cluster.wait_ready().await?;
     cluster.dtkv(&["keyspace", "create", "carts", "--partition-depth", "1"]).await?.success()?;
     let entry = cluster.client().admin().keyspace_set_shards("carts", 2, |_| ()).await?;
     cluster.node_mut(2).kill()?;
     cluster.node(2).wipe()?;
-    std::fs::rename(copy_of_n2(&cluster), cluster.node(2).data_path())?;
+    std::fs::rename(copy_of(&cluster, 2), cluster.node(2).data_path())?;
     cluster.restart(2).await?;
     let n2 = cluster.client().admin().with_shards().node(cluster.node(2).client_address());
     let replicas = wait_until("n2 to have the catalog and the shards again", WAIT_TIMEOUT, async || {

@@ -238,12 +238,11 @@ impl Admin for Service {
         &self,
         request: Request<v1::AcceptLossRequest>,
     ) -> CallResult<v1::AcceptLossResponse> {
-        self.ask_store(
-            "AcceptLoss",
-            request,
-            |store, request| async move { store.accept_loss(request).await },
-        )
-        .await
+        let refusal = Failure::precondition(
+            "AcceptLoss would issue indexes and fencing tokens again; nothing was changed. Run dtkv cluster accept-loss \
+             of release 0.27.0 or later, which calls ReviveGroup",
+        );
+        self.ask_store("AcceptLoss", request, |_, _| async move { Err(refusal) }).await
     }
 
     async fn tree_digest(

@@ -118,7 +118,7 @@ impl Store {
     async fn drop_replica(&self, group: &Group) -> Result<(), Failure> {
         let _changing = self.0.changing.lock().await;
         let descriptor = records::descriptor(&self.0.engine, group.id()).map_err(io_failure)?;
-        // The replica may have been replaced, or its loss accepted, since the query.
+        // The replica may have been replaced, or have caught up, since the query.
         match descriptor.filter(|it| it.generation == group.generation() && group.is_rolled_back()) {
             Some(descriptor) => {
                 tracing::warn!(group = %group.id(), "dropping a replica: its group was destroyed after this copy of the disk was made");

@@ -2,11 +2,9 @@
 //! peers, and recreates the replicas that a rolled-back disk has lost.
 
 use crate::group::Group;
-use crate::store::admin::io_failure;
 use crate::store::{Inner, Store, records};
 use dtkv_contract::keyspace::catalog::LAYOUT_PREFIX;
 use dtkv_contract::keyspace::numbers_of;
-use dtkv_contract::v1;
 use dtkv_node_base::clock;
 use dtkv_node_base::failure::Failure;
 use dtkv_node_base::ids::{FlowId, GroupId, NodeId};
@@ -214,21 +212,5 @@ impl Store {
             Err(_) => self.0.failed.read().contains_key(&id),
         };
         reply.send(peer::Message { body: Some(Body::HasHistory(has_history)), ..*question });
-    }
-
-    /// Lets a rolled-back replica vote with the data that it has.
-    ///
-    /// # Errors
-    /// PRECONDITION for an old epoch or another cluster, GROUP_NOT_FOUND.
-    pub async fn accept_loss(
-        &self,
-        request: v1::AcceptLossRequest,
-    ) -> Result<v1::AcceptLossResponse, Failure> {
-        self.check_epoch(request.epoch).await?;
-        self.check_cluster(&request.cluster_id)?;
-        let newest = peer::LogId { term: request.newest_term, index: request.newest_index };
-        let accepted =
-            self.group(GroupId(request.group_id))?.accept_loss(newest).await.map_err(io_failure)?;
-        Ok(v1::AcceptLossResponse { accepted })
     }
 }

@@ -23,8 +23,8 @@ pub async fn cluster(context: &Context, command: ClusterCommand) -> Result<Exit,
             init(context, groups, replicas, cluster_id).await
         }
         ClusterCommand::AddNodes { addresses } => add_nodes(context, addresses).await,
-        ClusterCommand::AcceptLoss { confirm, without, only } => {
-            loss::accept(context, confirm, &without, &only).await
+        ClusterCommand::AcceptLoss { confirm, without, only, give_up } => {
+            loss::accept(context, confirm, &without, &only, &give_up).await
         }
         ClusterCommand::ExternalAddresses { addresses, clear } => {
             let is_question = addresses.is_empty() && !clear;

@@ -2,9 +2,10 @@
 //! surviving replica. That can lose acknowledged writes, so the user must first approve a proposal by its hash.
 
 mod compare;
+pub(super) mod execute;
 
+use super::admin_for_changes;
 use super::report::Confirmation;
-use super::{admin_for_changes, admin_with_operator_epoch, keyspace};
 use crate::args::ReviveArgs;
 use crate::commands::backup::open_backup;
 use crate::context::Context;
@@ -12,19 +13,15 @@ use crate::output::{count, nodes};
 use compare::Comparison;
 use dtkv_cli::error::CommandError;
 use dtkv_cli::exit::Exit;
-use dtkv_client::Error;
-use dtkv_client::admin::placing::{NewVoters, Shortfall};
 use dtkv_client::admin::revival::{Proposal, Revival};
-use dtkv_client::admin::{Admin, Endangered, GroupInfo};
+use dtkv_client::admin::{Admin, Endangered};
 use dtkv_client::keyspace::CATALOG_GROUP;
 use dtkv_client::placement::digest;
-use dtkv_client::v1::{GroupStatus, Keyspace};
+use execute::execute;
 use jiff::Timestamp;
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
-use std::time::Duration;
 
-const DROP_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 const INCOMPLETE: &str = "This list may be incomplete: the lost nodes may have the last copy of groups that the others \
                           have no record of.";
 
@@ -83,7 +80,8 @@ pub async fn revive(context: &Context, args: ReviveArgs) -> Result<Exit, Command
             admin.remove_lost(&proposal.lost_nodes).await?;
             let removed = format!("Removed for good: {}.", nodes(&proposal.lost_nodes));
             lines.push(removed.clone());
-            let is_repaired = execute(context, &proposal, &mut lines).await.map_err(|error| {
+            let executed = execute(context, &admin, &proposal, |_| true, &mut lines).await;
+            let is_repaired = executed.map_err(|error| {
                 let advice = "Repeat the command. Groups that are not revived yet may need a new approval.";
                 CommandError::unfinished(error.message()).with_advice(removed).with_advice(advice)
             })?;
@@ -107,7 +105,7 @@ pub async fn revive(context: &Context, args: ReviveArgs) -> Result<Exit, Command
     Ok(if is_done { Exit::Done } else { Exit::Refused })
 }
 
-fn describe(revival: &Revival) -> String {
+pub(super) fn describe(revival: &Revival) -> String {
     revival.describe(|ms| format!("{:.0}", Timestamp::from_millisecond(ms.cast_signed()).unwrap_or_default()))
 }
 
@@ -144,109 +142,6 @@ async fn check_approval(
         (_, false) => format!("{approved} is not the hash of the current proposal, so nothing was changed"),
     };
     Err(CommandError::refused(format!("{why}; repeat the command without --approve")))
-}
-
-/// Revives the groups, and adds their voters. Returns false if the catalog still needs a repair.
-async fn execute(context: &Context, proposal: &Proposal, lines: &mut Vec<String>) -> Result<bool, Error> {
-    let admin = admin_for_changes(context);
-    let lost = &proposal.lost_nodes;
-    admin.revive(proposal).await?;
-    let groups = admin.groups().await?.groups;
-    let revived = groups.iter().filter(|group| !group.is_numbered() && is_revived_by(proposal, group));
-    let revived: Vec<u32> = revived.map(|group| group.group_id).collect();
-    let mut is_repaired = true;
-    if revived.contains(&CATALOG_GROUP) {
-        match repair_catalog(context, &revived).await {
-            Ok(written) => {
-                lines.extend(written.iter().map(|entry| format!("Keyspace {}.", keyspace::repaired(entry))));
-                lines.push(
-                    "The catalog is repaired, but may have lost changes; check dtkv keyspace ls.".into(),
-                );
-            }
-            Err(error) => {
-                is_repaired = false;
-                lines.push(format!("The repair of the catalog failed: {}.", error.message()));
-                lines.push("Run dtkv keyspace repair before you create a keyspace.".into());
-            }
-        }
-    }
-    let all_revived = groups.iter().filter(|group| is_revived_by(proposal, group));
-    let ids: Vec<u32> = all_revived.map(|group| group.group_id).collect();
-    let placed = admin.place_missing_voters(&ids).await?;
-    for group in &groups {
-        let id = group.group_id;
-        let GroupInfo { voters, learners, leader, .. } = group;
-        if ids.contains(&id) {
-            let is_closed = !group.is_numbered() && id != CATALOG_GROUP && group.shard().is_none();
-            let was_dropped = format!("g{id} was dropped: its split is undone, and its parent has the keys.");
-            let line = match placed.get(&id) {
-                Some(new) => tokio::select! {
-                    grown = grow(&admin, id, new) => grown?,
-                    () = dropped(&admin, &group.replicas[0]), if is_closed => was_dropped,
-                },
-                None if is_closed => was_dropped,
-                None => format!("g{id} is revived, but its node does not answer; see dtkv status."),
-            };
-            lines.push(line);
-        } else if leader.is_some() && voters.iter().chain(learners).any(|node| lost.contains(node)) {
-            lines.push(format!("g{id} still has lost members; replace them with dtkv cluster rebalance."));
-        }
-    }
-    Ok(is_repaired)
-}
-
-/// Adds the voters of a revived group, and says how many it has then.
-async fn grow(admin: &Admin, id: u32, new: &NewVoters) -> Result<String, Error> {
-    admin.add_voters_up_to(id, &new.nodes, new.wanted).await?;
-    let status = admin.group_status(id, true).await?;
-    let voters = status.voters.len();
-    let shortfall = if voters < new.wanted { new.shortfall } else { None };
-    let advice = match shortfall {
-        None => String::new(),
-        Some(Shortfall::Nodes) => "; add nodes, and repeat the command".to_owned(),
-        Some(shortfall) => format!(": {shortfall}. Then run dtkv cluster rebalance"),
-    };
-    if let Some(name) = keyspace_that_has_split(admin, &status).await {
-        return Ok(format!(
-            "g{id} has {voters} of {} voters{advice}. It is from before a split, and refuses calls until the shards that \
-             have split from it are back. Restore them only from a backup taken after the split; otherwise recover \
-             their keys from it with dtkv keyspace repair --accept-loss {name}.",
-            new.wanted
-        ));
-    }
-    Ok(format!("g{id} serves with {voters} of {} voters{advice}.", new.wanted))
-}
-
-/// The name of a shard's keyspace, if the catalog has a split that the shard has missed.
-async fn keyspace_that_has_split(admin: &Admin, status: &GroupStatus) -> Option<String> {
-    let shard = status.shard.as_ref()?;
-    let entries = admin.keyspaces(false).await.ok()?.keyspaces;
-    let entry = entries.into_iter().find(|entry| entry.group_ids().contains(&status.group_id))?;
-    (shard.level < entry.level(shard.number)).then_some(entry.name)
-}
-
-/// Waits until the node has destroyed a revived child shard whose parent never completed the split.
-async fn dropped(admin: &Admin, replica: &GroupStatus) {
-    let is_it =
-        |found: &GroupStatus| (found.group_id, found.generation) == (replica.group_id, replica.generation);
-    let node = admin.node(replica.node_id).with_shards();
-    while node.list_groups().await.ok().is_none_or(|listed| listed.groups.iter().any(is_it)) {
-        tokio::time::sleep(DROP_CHECK_INTERVAL).await;
-    }
-}
-
-/// Whether this run or an earlier one has revived a group after the same loss.
-fn is_revived_by(proposal: &Proposal, group: &GroupInfo) -> bool {
-    let mut origins = group.replicas.iter().filter_map(|replica| replica.origin.as_ref());
-    origins.any(|origin| origin.proposal.starts_with(&proposal.loss_id()))
-}
-
-/// Repairs a revived catalog. Until that is done, a new keyspace could get the name and group ids of one that the
-/// catalog has forgotten.
-async fn repair_catalog(context: &Context, revived: &[u32]) -> Result<Vec<Keyspace>, Error> {
-    let admin = admin_with_operator_epoch(context).await?;
-    admin.wait_ready(revived, context.settings.change_timeout, |_, _| {}).await?;
-    admin.catalog_repair().await
 }
 
 #[cfg(test)]

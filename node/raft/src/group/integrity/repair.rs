@@ -303,7 +303,8 @@ impl Group {
     /// # Errors
     /// PRECONDITION when the node is not a member, or the replica's own records cannot be loaded.
     pub async fn keep_state_of(&self, source: NodeId) -> Result<(), Failure> {
-        if source == self.node_id() && self.is_rolled_back() {
+        let has_others = self.member_nodes().iter().any(|node| *node != self.node_id());
+        if source == self.node_id() && self.is_rolled_back() && (has_others || self.is_contradicted()) {
             // A rolled-back replica would refuse to send its state, after the others have given theirs up.
             return Err(Failure::precondition(if self.is_contradicted() {
                 self.contradiction()

@@ -6,6 +6,9 @@
 //! alone, and counts in quorums again when it has applied all that the leader had then. If its own log has diverged
 //! from the leader's (`lineage`), it never counts again.
 //!
+//! If the other voters are no majority, no leader is ever confirmed. A person may then accept the loss, which revives the
+//! group as a new generation (`store/recovery/revive`).
+//!
 //! Each rollback of a disk begins a new *era*, and each replica stores the era in which it last caught up.
 //!
 //! A single replica takes the same steps if a damaged table has cost it entries (`storage/unreadable`).
@@ -19,12 +22,12 @@ use crate::group::lifecycle::vote_timeout;
 use dtkv_host::backoff::Backoff;
 use dtkv_node_base::clock;
 use dtkv_node_base::disk_format::{self, Family, GroupKind, MetaKey};
-use dtkv_node_base::ids::{GroupId, NodeId};
+use dtkv_node_base::ids::{FlowId, GroupId, NodeId};
 use dtkv_node_base::peer_v1 as pb;
 use dtkv_node_base::peer_v1::message::Body;
 use dtkv_node_base::planted::{self, Mistake};
 use dtkv_node_base::storage_v1::Counted;
-use dtkv_node_engine::{Engine, WriteOp};
+use dtkv_node_engine::{Engine, Write, WriteOp};
 use dtkv_node_net::transport::Disks;
 use futures::future::join_all;
 use openraft::async_runtime::WatchReceiver;
@@ -37,9 +40,6 @@ use std::time::{Duration, Instant};
 
 /// The delays between attempts to catch up.
 const BACKOFF: Backoff = Backoff::new(Duration::from_millis(50), Duration::from_secs(2));
-/// When a loss is accepted, the group skips this many terms. Lost terms must not be used again: a replica that is away
-/// may have other entries under the same ids.
-const TERMS_SKIPPED: u64 = 1_000;
 /// A replica that has lost entries awaits this index in the term of its vote, since its log may have had any of them.
 /// So even an older release, which knows nothing else of the loss, gives no vote to a candidate that may lack them.
 const ANY_INDEX: u64 = u64::MAX;
@@ -53,7 +53,7 @@ pub struct RollbackGuard {
     has_lost_entries: AtomicBool,
     recovery: Mutex<Option<Recovery>>,
     /// The replica neither campaigns nor votes for a candidate whose log ends before this entry. It is the commit point
-    /// when the replica was created, or the end of the newest surviving log when a loss was accepted.
+    /// when the replica was created.
     leads_from: Mutex<Option<pb::LogId>>,
     /// Whether the log has diverged from the leader's. Not stored: after a restart, the replica asks its leader again.
     is_contradicted: AtomicBool,
@@ -82,8 +82,12 @@ struct Source {
 
 /// The write that makes a replica count while its disk is in this era.
 pub fn counted_op(id: GroupId, era: u64, leads_from: Option<pb::LogId>) -> WriteOp {
+    record_op(id, &Counted { era, leads_from, contradicting_term: 0 })
+}
+
+fn record_op(id: GroupId, record: &Counted) -> WriteOp {
     let key = MetaKey::Group(id, GroupKind::Counted).encode();
-    WriteOp::put(Family::Meta, key, disk_format::encode_record(&Counted { era, leads_from }))
+    WriteOp::put(Family::Meta, key, disk_format::encode_record(record))
 }
 
 /// The write that keeps a replica out of all quorums until it has caught up.
@@ -104,12 +108,13 @@ impl RollbackGuard {
     pub fn load(engine: &Engine, id: GroupId, disks: Arc<Disks>) -> io::Result<RollbackGuard> {
         let record = engine.get(Family::Meta, &MetaKey::Group(id, GroupKind::Counted).encode())?;
         let counted: Option<Counted> = record.map(|bytes| disk_format::decode_record(&bytes)).transpose()?;
-        let Counted { era, leads_from } = counted.unwrap_or_default();
+        let Counted { era, leads_from, contradicting_term } = counted.unwrap_or_default();
         Ok(RollbackGuard {
             disks,
             counted_in: era.into(),
             has_lost_entries: leads_from.is_some_and(|id| id.index == ANY_INDEX).into(),
             leads_from: leads_from.into(),
+            contradicting_term: contradicting_term.into(),
             ..RollbackGuard::default()
         })
     }
@@ -151,11 +156,13 @@ impl Group {
         self.is_rolled_back() && !self.0.rollback_guard.is_left_out.load(Ordering::SeqCst)
     }
 
-    /// Whether the replica has committed different entries than its group, because its disk was rolled back or a loss
-    /// was accepted without it. Such a replica must be replaced.
+    /// Whether the replica has committed different entries than its leader, because a disk was rolled back. A later
+    /// leader may agree with the replica, which shows when the replica applies one of its entries. Otherwise the replica
+    /// must be replaced.
     pub fn is_contradicted(&self) -> bool {
         let term = self.0.rollback_guard.contradicting_term.load(Ordering::SeqCst);
-        self.0.rollback_guard.is_contradicted.load(Ordering::SeqCst) || (term != 0 && term >= self.term())
+        self.0.rollback_guard.is_contradicted.load(Ordering::SeqCst)
+            || (term != 0 && term >= self.0.replica.applied_term())
     }
 
     /// Whether the sender of this request has contradicted a committed entry during its term. Its heartbeats must then
@@ -165,10 +172,22 @@ impl Group {
         let term = append.vote.map_or(0, |vote| vote.term);
         let known = &self.0.rollback_guard.contradicting_term;
         if self.0.log.contradicts(append) {
-            known.fetch_max(term, Ordering::SeqCst);
+            if known.fetch_max(term, Ordering::SeqCst) < term {
+                self.save_contradiction(term);
+                // Only a replica that is awake ends its watches.
+                self.touch();
+            }
             return true;
         }
         term != 0 && term == known.load(Ordering::SeqCst)
+    }
+
+    /// Stores a contradiction, so that the replica answers no read between a restart and the next message of its leader.
+    fn save_contradiction(&self, contradicting_term: u64) {
+        let era = self.0.rollback_guard.counted_in.load(Ordering::SeqCst);
+        let leads_from = *self.0.rollback_guard.leads_from.lock();
+        let ops = vec![record_op(self.id(), &Counted { era, leads_from, contradicting_term })];
+        self.0.log.engine().submit_in(FlowId::of(self.id().0), Write { ops, done: None });
     }
 
     /// The entry that the group is known to have reached, while this replica's log ends before it.
@@ -222,30 +241,6 @@ impl Group {
         leader.and_then(|leader| self.refusal_if(|awaited| leader.term < awaited.committed_leader_id().term))
     }
 
-    /// Lets a rolled-back replica count in quorums with the data that it has. It does not lead before its log has
-    /// reached `newest`. Returns whether it was rolled back.
-    ///
-    /// # Errors
-    /// When the engine fails, or the replica stops or must be replaced.
-    pub async fn accept_loss(&self, newest: pb::LogId) -> io::Result<bool> {
-        let era = self.0.rollback_guard.disks.era();
-        if !self.is_rolled_back() {
-            // The log that an earlier decision waited for may have been given up since.
-            let awaited = self.0.rollback_guard.leads_from.lock().as_ref().map(log_id_from_pb);
-            if awaited > Some(log_id_from_pb(&newest)) {
-                self.count_again(era, Some(newest)).await?;
-            }
-            return Ok(false);
-        }
-        if self.is_contradicted() {
-            return Err(io::Error::other(self.contradiction()));
-        }
-        self.skip_terms(TERMS_SKIPPED).await?;
-        self.count_again(era, Some(newest)).await?;
-        tracing::warn!(group = %self.id(), "the loss was accepted; the replica votes without having caught up");
-        Ok(true)
-    }
-
     /// Begins the next attempt to catch up if it is due.
     pub(in crate::group) fn recover_if_needed(&self, now: Instant) {
         if !self.is_rolled_back() || self.is_contradicted() {
@@ -275,7 +270,7 @@ impl Group {
             let has_stored_term = self.term() == vote.term;
             follows_source && has_stored_term && self.applied_index() >= index
         });
-        if has_caught_up && self.count_again(era, None).await.is_ok() {
+        if has_caught_up && self.count_again(era).await.is_ok() {
             tracing::info!(group = %self.id(), "the replica has caught up and votes again");
         }
         self.0.rollback_guard.in_era(era, |recovery| {
@@ -331,9 +326,9 @@ impl Group {
 
     /// Lets the replica count in quorums again. The write follows the entries in the engine's queue, so it never
     /// reaches the disk without them.
-    async fn count_again(&self, era: u64, leads_from: Option<pb::LogId>) -> io::Result<()> {
-        self.0.log.engine().write(vec![counted_op(self.id(), era, leads_from)]).await?;
-        *self.0.rollback_guard.leads_from.lock() = leads_from;
+    async fn count_again(&self, era: u64) -> io::Result<()> {
+        self.0.log.engine().write(vec![counted_op(self.id(), era, None)]).await?;
+        *self.0.rollback_guard.leads_from.lock() = None;
         self.0.rollback_guard.counted_in.fetch_max(era, Ordering::SeqCst);
         self.0.rollback_guard.has_lost_entries.store(false, Ordering::SeqCst);
         self.want_comparison();

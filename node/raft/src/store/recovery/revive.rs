@@ -1,5 +1,5 @@
-//! Revival, an unsafe recovery: recreates a group that has lost its quorum from one surviving replica, and destroys
-//! what is left of the old generation.
+//! Revival, an unsafe recovery: recreates a group from one surviving replica, and destroys what is left of the old
+//! generation. The group has lost its quorum because nodes are lost, or because their disks were rolled back.
 
 use crate::group::split::SplitOrigin;
 use crate::store::admin::io_failure;
@@ -82,7 +82,6 @@ impl Store {
         let mut lost = request.lost_nodes.iter().map(|id| NodeId(*id));
         let why = match lost.find(|node| *node == self.node_id() || self.0.transport.is_connected(*node)) {
             Some(node) => &format!("{node} responds, so it is not lost"),
-            None if request.lost_nodes.is_empty() => "no node is named as lost",
             None if status.generation != request.generation => {
                 "it is of another generation; make a new proposal"
             }

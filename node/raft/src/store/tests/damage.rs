@@ -319,14 +319,16 @@ async fn the_last_copy_keeps_what_it_cannot_use_and_serves_once_the_loss_is_acce
     let status = cluster.status(1, 1);
     assert!(status.gone_back && store.0.engine.path().join("damaged-tables").exists());
     assert!(store.list_set_aside().await.unwrap().states[0].bytes > 2_000);
-    let request = v1::AcceptLossRequest {
+    let request = v1::ReviveGroupRequest {
         cluster_id: "c".into(),
         group_id: 1,
-        newest_term: status.last_term,
-        newest_index: status.last_index,
+        generation: status.generation,
+        last_term: status.last_term,
+        last_index: status.last_index,
+        proposal: "ab".into(),
         ..Default::default()
     };
-    assert!(store.accept_loss(request).await.unwrap().accepted);
+    assert!(store.revive_group(request, 0).await.unwrap().revived);
     let leader = cluster.leader(1).await;
     assert_eq!(cluster.get(leader, 1, "k00", Consistency::Linearizable).await, Ok(Some(value(1, 0))));
     cluster.stop().await;

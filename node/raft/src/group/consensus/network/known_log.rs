@@ -22,8 +22,8 @@ const VALID_FOR: Duration = Duration::from_secs(1);
 /// What a leader knows to be committed in the log of one follower.
 #[derive(Debug)]
 pub(super) struct KnownLog {
-    /// The leader's applied index, which caps what followers report. After `accept-loss`, a returning replica may have
-    /// committed different entries beyond it.
+    /// The leader's applied index, which caps what followers report. After a rollback that no peer has noticed, a
+    /// returning replica may have committed different entries beyond it.
     applied_index: Arc<AtomicU64>,
     /// The index, and when the follower's answer arrived.
     committed: Mutex<Option<(u64, Instant)>>,

@@ -5,8 +5,9 @@ use crate::store::records;
 use crate::store::simulation::cluster::{Cluster, GROUP, Setup};
 use crate::store::simulation::nemesis::set_members;
 use crate::store::simulation::network::{Fate, Flow, Weather};
+use crate::store::simulation::stream::Stream;
 use dtkv_checker::wait::eventually;
-use dtkv_contract::v1::{self, Consistency};
+use dtkv_contract::v1::{self, Consistency, WatchMode};
 use dtkv_node_base::ids::NodeId;
 use dtkv_node_base::peer_v1::message::Body;
 use dtkv_node_base::peer_v1::{self as pb, FateQuery};
@@ -337,13 +338,19 @@ fn without_a_majority_the_group_waits_until_the_loss_is_accepted() {
         }
         cluster.tick_for(Duration::from_secs(3)).await;
         assert!(is_rolled_back(cluster, 2) && is_rolled_back(cluster, 3));
-        let request =
-            v1::AcceptLossRequest { group_id: GROUP.0, cluster_id: "c".into(), ..Default::default() };
-        let store = cluster.store(2).expect("it runs");
-        for is_first in [true, false] {
-            assert_eq!(store.accept_loss(request.clone()).await.expect("an answer").accepted, is_first);
-        }
-        wait_counted(cluster, 3).await;
+        let old = cluster.group(1).expect("it runs").status_now();
+        let request = v1::ReviveGroupRequest {
+            group_id: GROUP.0,
+            cluster_id: "c".into(),
+            generation: old.generation,
+            last_term: old.last_term,
+            last_index: old.last_index,
+            proposal: "ab".into(),
+            ..Default::default()
+        };
+        let store = cluster.store(1).expect("it runs");
+        assert!(eventually("n1 revives the group", || store.revive_group(request.clone(), 0)).await.revived);
+        assert!(cluster.group(1).expect("it runs").last_index() > old.last_index + 1_000_000);
         play.expect("key", "kept").await;
     });
 }
@@ -404,7 +411,7 @@ fn a_copy_that_has_committed_entries_of_its_own_never_counts_again() {
 }
 
 #[test]
-fn a_replica_whose_leader_contradicts_it_is_not_ready_during_that_term() {
+fn a_replica_whose_leader_contradicts_it_answers_no_read_until_another_leader_agrees() {
     holds(async |play: Play| {
         let cluster = &play.cluster;
         cluster.put_somewhere("key", b"kept").await;
@@ -419,6 +426,8 @@ fn a_replica_whose_leader_contradicts_it_is_not_ready_during_that_term() {
         let generation = leader.generation();
         let message = pb::Message { group_id, generation, call: 0, body: Some(Body::Append(append)) };
         let transport = cluster.store(1).expect("it runs").0.transport.clone();
+        let mut stream = Stream::new();
+        stream.watch(cluster, 1, WatchMode::WatchEvents, None);
         eventually("n3 is contradicted", || async {
             let _ = transport
                 .call_within(Duration::from_secs(5), NodeId(3), pb::Lane::Control, message.clone())
@@ -427,35 +436,23 @@ fn a_replica_whose_leader_contradicts_it_is_not_ready_during_that_term() {
         })
         .await;
         assert!(!follower.is_ready() && follower.status_now().failure.contains("must be replaced"));
-        cluster.lead(2).await;
-        eventually("n3 is ready again", || async { follower.is_ready() }).await;
-    });
-}
+        let read = async || cluster.get(3, "key", Consistency::Stale).await;
+        assert!(read().await.unwrap_err().message.contains("must be replaced"));
+        eventually("the watch ends", || {
+            stream.take();
+            std::future::ready(!stream.ended.is_empty())
+        })
+        .await;
 
-#[test]
-fn a_copy_with_an_old_configuration_does_not_lead_when_its_loss_is_accepted() {
-    holds(async |play: Play| {
-        let cluster = &play.cluster;
-        let copy = play.grow_after_copy(&[1, 2]).await;
-        let newest = cluster.group(1).expect("it runs").status_now();
-        play.restore_disk(2, &copy).await;
-        assert!(is_rolled_back(cluster, 2));
-        cluster.crash(1).await;
-        let request = v1::AcceptLossRequest {
-            epoch: 0,
-            group_id: GROUP.0,
-            cluster_id: "c".into(),
-            newest_term: newest.last_term,
-            newest_index: newest.last_index,
-        };
-        cluster.store(2).expect("it runs").accept_loss(request).await.expect("an answer");
-        cluster.crash(2).await;
-        play.restart(2).await;
-        // Longer than the first election takes after a start.
-        cluster.tick_for(Duration::from_secs(2)).await;
-        assert!(!cluster.group(2).expect("it runs").is_leader());
-        play.restart(1).await;
-        play.expect("key", "kept").await;
+        drop(follower);
+        cluster.store(3).expect("it runs").0.engine.write(Vec::new()).await.expect("a sync");
+        cluster.crash(3).await;
+        play.restart(3).await;
+        assert!(read().await.unwrap_err().message.contains("must be replaced"), "a restart changes nothing");
+
+        cluster.lead(2).await;
+        eventually("n3 is ready again", || async { cluster.group(3).is_some_and(|it| it.is_ready()) }).await;
+        assert_eq!(read().await, Ok(Some("kept".to_owned())));
     });
 }
 
