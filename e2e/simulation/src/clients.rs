@@ -11,6 +11,7 @@ mod imports;
 pub(crate) mod keyspaces;
 mod leases;
 mod locks;
+pub(crate) mod losses;
 pub(crate) mod probes;
 pub(crate) mod quiet;
 mod rebalancing;

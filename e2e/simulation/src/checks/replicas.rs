@@ -73,7 +73,8 @@ impl Replicas {
                         "{} on n{node}",
                         group.id()
                     );
-                    if takes_digests {
+                    // A sole voter may elect itself before it learns of its rollback, and so use an index again.
+                    if takes_digests && cluster.records.setup.rolled_back_group() != Some(group.id().0) {
                         self.compare(&group);
                     }
                 }

@@ -1,8 +1,8 @@
 //! Sets the cluster up, and administers it as a person would: every step may fail, and nobody cleans up after it.
 
 use super::{
-    Program, accounts, filling, imports, keyspaces, leases, locks, probes, quiet, rebalancing, recovery,
-    registers, steady, trace_failure,
+    Program, accounts, filling, imports, keyspaces, leases, locks, losses, probes, quiet, rebalancing,
+    recovery, registers, steady, trace_failure,
 };
 use crate::plan::pick;
 use crate::time::{self, Ms};
@@ -23,10 +23,12 @@ const ABSENT: ProcessId = 15;
 pub(crate) struct State {
     /// Number of tasks that are running.
     pub busy: usize,
-    /// Whether the `recovery` workload is running.
+    /// Whether the `recovery` or the `losses` workload is running.
     pub is_recovering: bool,
     /// The nodes that the `recovery` workload wants to be down.
     pub lost: Vec<u64>,
+    /// The rollback that the `losses` workload has asked for.
+    pub rollback: losses::Rollback,
     /// The groups whose members are being changed.
     changing: BTreeSet<u32>,
     /// The groups in which a membership change has an unknown outcome, and may still happen.
@@ -88,6 +90,9 @@ impl Program {
         if self.setup().has_disasters {
             tokio::task::spawn_local(recovery::work(self.clone()));
         }
+        if let Some(group) = self.setup().rolled_back_group() {
+            tokio::task::spawn_local(losses::work(self.clone(), group));
+        }
         if self.setup().has_transient_keyspace {
             tokio::task::spawn_local(keyspaces::administer(self.clone()));
         }
@@ -143,6 +148,7 @@ impl Program {
             setup.quiet_group().map(|id| (id, quiet::VOTERS.to_vec())),
             setup.lone_group().map(|(id, voter)| (id, vec![voter as u64])),
             setup.filled_group().map(|id| (id, filling::VOTERS.to_vec())),
+            setup.rolled_back_group().map(|id| (id, losses::VOTERS.to_vec())),
         ];
         let added = added.iter().flatten().map(|(id, voters)| self.bootstrap(*id, voters, "first"));
         futures::try_join!(try_join_all((1..).zip(&setup.layout).map(create)), try_join_all(added))?;

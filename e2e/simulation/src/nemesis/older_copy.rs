@@ -3,9 +3,10 @@
 //! Only the node's peers can detect that, and only one node at a time may have forgotten its votes and
 //! acknowledgements. So the other faults pause from shortly before the restart until the node has greeted its peers.
 //! The rollback matters most if one peer has missed the last entries and another one is down, so half of these faults
-//! arrange that.
+//! arrange that. A rollback that the `losses` workload requests has no such further faults.
 
 use crate::checks::Replicas;
+use crate::clients::losses::Rollback;
 use crate::cluster::Cluster;
 use crate::machine::disk::Content;
 use crate::time::{self, Ms};
@@ -46,6 +47,22 @@ impl OlderCopy {
         })
     }
 
+    /// Takes the copy that the `losses` workload has requested, and reports if it was thrown away. Returns whether that
+    /// workload waits for its rollback.
+    fn serve_request(&mut self, cluster: &mut Cluster) -> bool {
+        let step = cluster.records.admin.borrow().rollback;
+        let next = match step {
+            Rollback::Requested(node) if self.steps.is_empty() => {
+                self.take(cluster, node, 0).inspect(|done| trace::event(done));
+                Rollback::Copied
+            }
+            Rollback::Copied if self.taken.is_none() && self.steps.is_empty() => Rollback::None,
+            unchanged => unchanged,
+        };
+        cluster.records.admin.borrow_mut().rollback = next;
+        next == Rollback::Copied
+    }
+
     /// Runs the steps that are due, and schedules the rollback once the cluster is quiet. Returns true while no other
     /// fault may begin.
     pub fn restore_if_due(&mut self, cluster: &mut Cluster, replicas: &Replicas, is_quiet: bool) -> bool {
@@ -54,6 +71,7 @@ impl OlderCopy {
             step.take(cluster, node);
         }
         self.taken.take_if(|(.., due)| *due + WAIT_MAX < now);
+        let is_requested = self.serve_request(cluster);
         if self.taken.as_ref().is_none_or(|(.., due)| now < *due) {
             self.last_trouble = now;
             return now < self.quiet_until;
@@ -69,7 +87,7 @@ impl OlderCopy {
             let mut others: Vec<ProcessId> = cluster.records.setup.nodes().filter(|it| *it != node).collect();
             others.shuffle(&mut rand::rng());
             let mut start = now;
-            if rand::random() {
+            if !is_requested && rand::random() {
                 start += rand::random_range(2_000..6_000);
                 let (lagging, down) = others.split_at(others.len() / 2);
                 for &other in lagging {
@@ -107,6 +125,7 @@ impl Step {
                 cluster.kill(node);
                 cluster.machine(node).disk.restore(*copy);
                 cluster.machine(node).was_rolled_back = true;
+                cluster.records.admin.borrow_mut().rollback = Rollback::Done;
                 "starts from the copy of its disk"
             }
             Step::Restart => {

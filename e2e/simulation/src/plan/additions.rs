@@ -61,6 +61,8 @@ pub enum Addition {
     Clones,
     /// The rebalancer on small nodes in zones, while nodes are drained and replica counts change
     Rebalancing,
+    /// A group with one or two voters, of which one is rolled back again and again, and whose loss is then accepted
+    AcceptedLoss,
 }
 
 impl Addition {
@@ -126,6 +128,7 @@ pub(super) fn change_setup(setup: &mut Setup, additions: &[Addition]) {
             Addition::History => keep_history(setup, rng),
             Addition::SlowLookups => advertise_names(setup),
             Addition::SlowSyncs => fit_slow_syncs(setup),
+            Addition::AcceptedLoss => fit_rollbacks(setup),
             Addition::NoDial | Addition::Clones | Addition::Rebalancing => {}
         }
     }
@@ -178,12 +181,24 @@ fn fit_limits(setup: &mut Setup) {
 /// Gives nodes the lowest limit for bytes in flight, so that few calls reach it, and enough memory for the values that
 /// are read.
 fn fit_bursts(setup: &mut Setup) {
-    if std::mem::take(&mut setup.has_small_node) {
-        setup.configs[0].node.memory_bytes = setup.configs[1].node.memory_bytes;
-    }
+    enlarge_small_node(setup);
     for config in &mut setup.configs {
         config.limits.inflight_bytes_max = QUEUE_BYTES_MIN;
     }
+}
+
+fn enlarge_small_node(setup: &mut Setup) {
+    if std::mem::take(&mut setup.has_small_node) {
+        setup.configs[0].node.memory_bytes = setup.configs[1].node.memory_bytes;
+    }
+}
+
+/// Lets every other group outlast the rollback of one disk, and every node answer for a proposal and revive a group.
+fn fit_rollbacks(setup: &mut Setup) {
+    setup.has_few_voters = false;
+    setup.has_disasters = false;
+    setup.holds_format = false;
+    enlarge_small_node(setup);
 }
 
 /// Raises the batch size. One fsync covers only a few batches, so with the smallest ones a slow disk would write less
@@ -313,8 +328,9 @@ pub(super) fn change_faults(setup: &Setup, faults: &mut Vec<Fault>) {
     let in_splits = faults_in_splits(setup, faults);
     faults.retain(|_| rng.random_bool(kept));
     faults.extend(in_splits);
-    // The only voter of a group cannot recover from an older copy.
-    faults.retain(|fault| fault.kind != Kind::OlderCopy || setup.lone_group().is_none());
+    // The only voter of a group cannot recover from an older copy, unless a workload expects that and accepts the loss.
+    let has_lone_voters = setup.lone_group().is_some() || setup.rolled_back_group().is_some();
+    faults.retain(|fault| fault.kind != Kind::OlderCopy || !has_lone_voters);
     // The history guarantees its timestamps only while at most one clock is wrong.
     for fault in faults.iter_mut().filter(|it| it.kind == Kind::ClockJump && setup.has(Addition::History)) {
         fault.kind = Kind::WrongClock;
@@ -391,9 +407,10 @@ mod tests {
                 has(Kind::SlowLookups) && setup.config(1).listen.advertised_peer.is_some(),
                 has(Kind::Clones),
                 has_zones && has(Kind::DrainReplicas),
+                setup.rolled_back_group().is_some(),
             ]
         };
-        assert_eq!(added(&[]), [false; 15]);
+        assert_eq!(added(&[]), [false; 16]);
         for (position, addition) in Addition::value_variants().iter().enumerate() {
             assert_eq!(added(&[*addition]), std::array::from_fn(|at| at == position), "{addition:?}");
         }

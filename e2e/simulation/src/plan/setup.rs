@@ -206,6 +206,11 @@ impl Setup {
         self.has(Addition::SmallDisks).then(|| self.recovered_group() + 3)
     }
 
+    /// The group that loses its majority to older copies of disks.
+    pub(crate) fn rolled_back_group(&self) -> Option<u32> {
+        self.has(Addition::AcceptedLoss).then(|| self.recovered_group() + 4)
+    }
+
     /// The small disk of a process; `None` for a client, and for a disk that never fills.
     pub(crate) fn volume(&self, process: ProcessId) -> Option<Volume> {
         self.volumes.get(process - 1).copied()

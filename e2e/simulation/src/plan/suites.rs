@@ -10,6 +10,7 @@ pub const REGRESSION_SEEDS: &[(u64, &[Addition])] = &[
     (1, &[LongLinks, NarrowLinks, LargeRequests, Drift, SlowSyncs]),
     (7, &[Bursts, Greedy, Clones]),
     (7, &[Rebalancing]),
+    (1, &[AcceptedLoss]),
 ];
 
 /// Fallback seeds. Any change to nodes or clients changes the runs of the regression seeds, which may then miss a rare
@@ -44,6 +45,7 @@ pub const SEARCHES: &[(&[Addition], &[Mistake])] = &[
             DestroyMissesChild,
         ],
     ),
+    (&[AcceptedLoss], &[IndexesUsedAgain]),
     (&[History, Splits], &[JournalNotSaved, JournalNotCopied, RemovedContentsNotRecorded]),
 ];
 

@@ -46,6 +46,8 @@ pub(crate) const MEMORY_SHORTFALL: &str = "plan with a shortfall of memory";
 pub(crate) const TWO_DRIVERS: &str = "two drivers at once";
 pub(crate) const DRIVER_CANCELLED: &str = "driver cancelled in its steps";
 pub(crate) const UNLOADED_LEARNER_REMOVED: &str = "learner that could not load removed";
+pub(crate) const LOSS_ACCEPTED: &str = "loss of a sole voter accepted";
+pub(crate) const LOSS_ACCEPTED_BESIDE_VOTER: &str = "loss accepted beside an intact voter";
 
 /// The steps of a split, each with a part of the line that a node logs for it.
 pub(crate) const SPLIT_STEPS: [(&str, &str); 3] = [
@@ -87,6 +89,7 @@ pub fn of(addition: Addition) -> &'static [&'static str] {
         Addition::SlowSyncs => &[VOTE_ON_SLOW_DISK],
         Addition::SlowLookups => &[FIRST_LOOKUP_SLOW, LOOKUP_FAILED],
         Addition::Clones => &[CLONE_REFUSED, ORIGINAL_RESTARTED],
+        Addition::AcceptedLoss => &[LOSS_ACCEPTED, LOSS_ACCEPTED_BESIDE_VOTER],
         Addition::Rebalancing => &[
             LEARNER_CREATED,
             REPLICA_MOVED,
