@@ -195,6 +195,11 @@ impl Group {
         Some(())
     }
 
+    /// Whether a quorum confirms the leader of this replica now.
+    pub(crate) async fn has_confirmed_leader(&self) -> bool {
+        self.committed_index().await.is_ok()
+    }
+
     /// A committed index, at least as high as any that was committed before this call.
     pub(super) async fn committed_index(&self) -> Result<u64, Failure> {
         match self.leader().ok_or_else(|| Failure::not_leader(self.id(), None))? {

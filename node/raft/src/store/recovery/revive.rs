@@ -41,7 +41,9 @@ impl Store {
         if request.generation != 0 && replaced == Some(request.generation) {
             return Ok(v1::ReviveGroupResponse { revived: false });
         }
-        self.check_revival(&request, &status)?;
+        // An idle leader and its followers stay ready while the nodes of rolled-back voters answer, so ask a quorum.
+        let works = status.ready && group.has_confirmed_leader().await;
+        self.check_revival(&request, &status, works)?;
         group.check_log_end(end)?;
         self.check_disk_for(id, status.tree_bytes)?;
         self.reach_format(FORMAT_STATE_DATABASE)?;
@@ -78,6 +80,7 @@ impl Store {
         &self,
         request: &v1::ReviveGroupRequest,
         status: &v1::GroupStatus,
+        works: bool,
     ) -> Result<(), Failure> {
         let mut lost = request.lost_nodes.iter().map(|id| NodeId(*id));
         let why = match lost.find(|node| *node == self.node_id() || self.0.transport.is_connected(*node)) {
@@ -85,7 +88,7 @@ impl Store {
             None if status.generation != request.generation => {
                 "it is of another generation; make a new proposal"
             }
-            None if status.ready => "it still seems to work; if its nodes have just been lost, wait 10 s",
+            None if works => "it still seems to work, because a quorum confirms its leader",
             None if status.integrity() == v1::Integrity::Damaged => "its replica here is damaged",
             None if !status.failure.is_empty() => &status.failure,
             None => return Ok(()),
