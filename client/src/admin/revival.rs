@@ -95,6 +95,9 @@ pub struct Survivor {
     pub is_usable: bool,
     /// Whether the replica belongs to a shard that it has never seen serve, as while a split creates the shard.
     pub is_unfinished: bool,
+    /// Whether the replica's state is quarantined before it is destroyed, because it may have writes that the new
+    /// generation lacks.
+    pub is_quarantined: bool,
 }
 
 impl From<&GroupStatus> for Survivor {
@@ -114,6 +117,7 @@ impl From<&GroupStatus> for Survivor {
             is_usable: !status.voters.is_empty()
                 && status.failure.is_empty()
                 && status.integrity() != Integrity::Damaged,
+            is_quarantined: false,
         }
     }
 }
@@ -145,7 +149,12 @@ impl Revival {
         }
         for other in &self.others {
             let kind = if other.is_usable { "replica" } else { "unusable replica" };
-            said += &format!(" Destroyed: the {kind} on {}.", position(other));
+            let fate = if other.is_quarantined {
+                "Set aside, because it may have other writes"
+            } else {
+                "Destroyed"
+            };
+            said += &format!(" {fate}: the {kind} on {}.", position(other));
         }
         said
     }
@@ -238,7 +247,7 @@ fn propose_for<'a>(
         if has_majority(&replicas) {
             continue;
         }
-        replicas.sort_by_key(|status| (Reverse(log_end(status)), status.node_id));
+        replicas.sort_by_key(|status| (Reverse(log_end(status)), status.gone_back, status.node_id));
         let is_affected = is_rolled_back || cause.affects(replicas.iter().copied(), &lost);
         let mut others: Vec<Survivor> = replicas.into_iter().map(Survivor::from).collect();
         match others.iter().position(|replica| replica.is_usable) {
@@ -322,10 +331,16 @@ impl NodeAdmin {
         group_id: u32,
         generation: u64,
     ) -> Result<bool, Error> {
-        let epoch = self.admin.epoch;
         let cluster_id = cluster_id.to_owned();
-        let request =
-            v1::DestroyGenerationRequest { epoch, group_id, cluster_id, generation, set_aside: false };
+        let request = v1::DestroyGenerationRequest { group_id, cluster_id, generation, ..Default::default() };
+        self.destroy_generation_with(request).await
+    }
+
+    pub(super) async fn destroy_generation_with(
+        &self,
+        request: v1::DestroyGenerationRequest,
+    ) -> Result<bool, Error> {
+        let request = v1::DestroyGenerationRequest { epoch: self.admin.epoch, ..request };
         Ok(self
             .change(request, async |mut admin, request| admin.destroy_generation(request).await)
             .await?
@@ -469,9 +484,14 @@ impl Admin {
     async fn revive_each(&self, proposal: &Proposal) -> Result<(), Error> {
         let destroy = async |replicas: &[Survivor]| {
             for old in replicas {
-                self.node(old.node_id)
-                    .destroy_generation(&proposal.cluster_id, old.group_id, old.generation)
-                    .await?;
+                let request = v1::DestroyGenerationRequest {
+                    epoch: 0,
+                    group_id: old.group_id,
+                    cluster_id: proposal.cluster_id.clone(),
+                    generation: old.generation,
+                    set_aside: old.is_quarantined,
+                };
+                self.node(old.node_id).destroy_generation_with(request).await?;
             }
             Ok::<(), Error>(())
         };

@@ -2,7 +2,7 @@
 //! them for its majority has stopped. It is revived, because the old generation would issue its lost indexes and fencing
 //! tokens again.
 
-use super::{Cause, Proposal, Revival, log_end};
+use super::{Cause, Proposal, Revival, Survivor, log_end};
 use crate::admin::{Admin, GroupInfo};
 use crate::error::Error;
 use crate::v1::GroupStatus;
@@ -41,7 +41,36 @@ fn check_sources(mut proposal: Proposal, groups: &[GroupInfo]) -> Result<Proposa
             return Err(refusal(&group, replica));
         }
     }
+    resolve_divergence(&mut proposal, groups);
     Ok(proposal)
+}
+
+/// Rolled-back voters can elect a leader before they learn of the rollback. The logs then diverge, and the one with the
+/// later term need not contain the other. So an intact replica with later changes becomes the source, and replicas that
+/// may have other writes than the source are quarantined.
+fn resolve_divergence(proposal: &mut Proposal, groups: &[GroupInfo]) {
+    let is_intact = |survivor: &Survivor| {
+        let is_it = |it: &&GroupStatus| (it.group_id, it.node_id) == (survivor.group_id, survivor.node_id);
+        groups.iter().flat_map(|group| &group.replicas).filter(is_it).all(|it| !it.gone_back)
+    };
+    for Revival { source, others } in &mut proposal.revivals {
+        // The time of the last change says nothing about entries that are not applied.
+        let is_outdated =
+            |other: &Survivor| source.uncommitted == 0 && source.changed_at_ms < other.changed_at_ms;
+        let intact = others.iter_mut().find(|other| other.is_usable && is_intact(other));
+        if let Some(intact) = intact.filter(|intact| !is_intact(source) && is_outdated(intact)) {
+            std::mem::swap(source, intact);
+        }
+        for other in others.iter_mut().filter(|other| other.is_usable) {
+            other.is_quarantined = is_intact(other) && !is_intact(source)
+                || other.changed_at_ms > source.changed_at_ms
+                || (other.last_term, other.last_index) > (source.last_term, source.last_index);
+        }
+    }
+    // An interrupted run has left these, and their source is no longer known.
+    for old in proposal.replaced.iter_mut().filter(|old| old.is_usable) {
+        old.is_quarantined = is_intact(old);
+    }
 }
 
 fn refusal(group: &GroupInfo, unusable: &GroupStatus) -> String {
@@ -102,6 +131,29 @@ mod tests {
         let with_learner = [rolled_back(1, 5), rolled_back(2, 6), intact(3, 6), intact(4, 7)];
         assert_eq!(source(&[], &with_learner), Some(4));
         assert_eq!(proposal(&[], &with_learner).unwrap().former_hosts()[&7], [2, 3, 1]);
+    }
+
+    #[test]
+    fn a_replica_that_may_have_diverged_from_the_source_is_quarantined_or_preferred() {
+        let quarantined = |replicas: &[GroupStatus]| {
+            let proposal = proposal(&[], replicas).unwrap();
+            let destroyed = proposal.revivals.iter().flat_map(|it| &it.others).chain(&proposal.replaced);
+            Vec::from_iter(destroyed.filter(|it| it.is_quarantined).map(|it| it.node_id))
+        };
+        let elected_again = |node| GroupStatus { last_term: 3, ..rolled_back(node, 6) };
+        assert_eq!(quarantined(&[elected_again(1), elected_again(2), intact(3, 9)]), [3]);
+        let applied = |status: GroupStatus| GroupStatus { commit_index: status.last_index, ..status };
+        let later = GroupStatus { changed_at_ms: 1, ..intact(3, 9) };
+        assert_eq!(quarantined(&[applied(elected_again(1)), elected_again(2), later.clone()]), [2, 1]);
+        assert_eq!(source(&[], &[applied(elected_again(1)), elected_again(2), later.clone()]), Some(3));
+        assert_eq!(source(&[], &[elected_again(1), elected_again(2), later]), Some(1));
+        let written_since = GroupStatus { changed_at_ms: 1, ..rolled_back(1, 7) };
+        assert_eq!(quarantined(&[written_since, rolled_back(2, 6), intact(3, 9)]), [1]);
+        assert!(quarantined(&[rolled_back(1, 9), rolled_back(2, 6), intact(3, 9)]).is_empty());
+
+        let origin = Some(GroupOrigin { replaced_generation: 9, ..GroupOrigin::default() });
+        let revived = GroupStatus { generation: 10, voters: vec![1], origin, ..intact(1, 1 << 50) };
+        assert_eq!(quarantined(&[revived, elected_again(2), intact(3, 9)]), [3]);
     }
 
     #[test]

@@ -99,7 +99,7 @@ impl Store {
     /// Destroys a replica of this generation, and never one of another.
     ///
     /// # Errors
-    /// PRECONDITION for another cluster.
+    /// PRECONDITION for another cluster. If the state must be quarantined and cannot be, the replica stays.
     pub async fn destroy_generation(
         &self,
         request: v1::DestroyGenerationRequest,
@@ -113,14 +113,10 @@ impl Store {
             return Ok(v1::DestroyGroupResponse { destroyed: false });
         };
         if let Ok(group) = self.group(id) {
-            if !request.set_aside {
+            if request.set_aside {
+                group.set_aside(format!("generation {} was given up", request.generation)).await?;
+            } else {
                 group.set_aside_if_doubted().await?;
-            } else if let Err(failure) =
-                group.set_aside(format!("generation {} was given up", request.generation)).await
-            {
-                // An administrator has named this generation, and a full disk must not keep rival generations from
-                // being resolved.
-                tracing::warn!(group = %id, %failure, "cannot set the state aside before it is destroyed");
             }
         }
         self.destroy(&descriptor, 0, true).await?;
