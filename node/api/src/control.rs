@@ -6,7 +6,6 @@
 
 pub(crate) mod catalog;
 mod journals;
-mod outdated_limits;
 mod sessions;
 pub(crate) mod split;
 pub(crate) mod usage;

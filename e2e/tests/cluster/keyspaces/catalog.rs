@@ -121,6 +121,10 @@ async fn a_catalog_that_has_lost_a_higher_limit_erases_no_history() -> Result<()
         Ok(Some(admin.revive(&proposal).await?))
     })
     .await?;
+    // The first change makes n4 read the revived catalog.
+    admin.keyspace_set_history("control", long).await?;
+    cluster.node_mut(4).terminate(WAIT_TIMEOUT).await?;
+    cluster.restart(4).await?;
     let applied_age = async || {
         let history = cluster.status(4, shard).await?.history;
         anyhow::Ok(history.and_then(|history| history.limits).map(|limits| limits.age_ms))

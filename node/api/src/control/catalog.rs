@@ -3,7 +3,6 @@
 //!
 //! A cluster without keyspaces sends no message for this: nodes follow the catalog only once they have heard of it.
 
-use super::outdated_limits::OutdatedLimits;
 use crate::caller::{Caller, margin};
 use crate::calls::forward::{Hop, PeerClient, Route, Target};
 use crate::calls::{Needs, decode};
@@ -12,7 +11,7 @@ use bytes::Bytes;
 use dtkv_contract::keyspace::CATALOG_GROUP;
 use dtkv_contract::keyspace::catalog::{ENTRIES, LAST_NUMBER, rate_limits_key, replica_count_key};
 use dtkv_contract::v1::failure::Reason;
-use dtkv_contract::v1::{Consistency, HistoryLimits, Keyspace, KeyspaceReplicas, RateLimits};
+use dtkv_contract::v1::{Consistency, Keyspace, KeyspaceReplicas, RateLimits};
 use dtkv_node_base::clock;
 use dtkv_node_base::failure::Failure;
 use dtkv_node_base::ids::{GroupId, NodeId};
@@ -52,7 +51,6 @@ pub(crate) struct CatalogFollower {
     /// When the last linearizable read began, and its result. Locked while the copy changes, so that the copy is never
     /// rolled back.
     last_read: Mutex<Option<(Instant, Result<(), Failure>)>>,
-    outdated_limits: parking_lot::Mutex<OutdatedLimits>,
 }
 
 /// A conditional read: names the version that the node has. If that is current, the answer has no entries.
@@ -93,7 +91,6 @@ impl CatalogFollower {
             is_announced: AtomicBool::new(false),
             was_missed: AtomicBool::new(false),
             last_read: Mutex::default(),
-            outdated_limits: parking_lot::Mutex::default(),
         }
     }
 
@@ -133,23 +130,7 @@ impl CatalogFollower {
     }
 
     async fn save_copy(&self, copy: CatalogCopy) -> Result<(), Failure> {
-        // Do this first, so that no leader sees the new limits without knowing that they are outdated.
-        self.find_outdated_limits(&copy);
         self.store.save_catalog(copy, || self.meters.update_limits(&self.store)).await
-    }
-
-    fn find_outdated_limits(&self, copy: &CatalogCopy) {
-        let known = self.store.catalog();
-        let replaced =
-            Vec::from_iter(known.all().map(Arc::as_ref).filter(|_| known.generation != copy.generation));
-        let entries =
-            Vec::from_iter(copy.entries.iter().filter_map(|entry| Keyspace::decode(&entry[..]).ok()));
-        self.outdated_limits.lock().update(&entries, &replaced);
-    }
-
-    /// See [`OutdatedLimits::would_erase`].
-    pub(super) fn would_erase_history(&self, entry: &Keyspace, present: &HistoryLimits) -> bool {
-        self.outdated_limits.lock().would_erase(entry, present)
     }
 
     fn has_heard_of_catalog(&self) -> bool {

@@ -55,8 +55,7 @@ impl JournalUpkeep {
         let name = &group.shard()?.shard.keyspace;
         let catalog = self.store.catalog();
         let entry = catalog.of_group(group.id().0).filter(|entry| entry.name == *name)?;
-        let limits =
-            entry.history_in_effect().filter(|_| !self.catalog.would_erase_history(entry, present))?;
+        let limits = entry.history_in_effect().filter(|_| !catalog.would_erase_history(entry, present))?;
         let can_refuse = entry.keeps_history() && self.engine.format() >= FORMAT_UNRECOVERABLE_REMOVES;
         Some((limits, entry.refuses_unrecoverable.filter(|_| can_refuse)))
     }

@@ -4,12 +4,12 @@ use crate::store::admin::io_failure;
 use crate::store::{Store, records};
 use dtkv_contract::keyspace::SHARDS_MAX;
 use dtkv_contract::keyspace::numbers_of;
-use dtkv_contract::v1::{Keyspace, KeyspaceReplicas, RateLimits};
+use dtkv_contract::v1::{HistoryLimits, Keyspace, KeyspaceReplicas, RateLimits};
 use dtkv_node_base::failure::Failure;
 use dtkv_node_base::storage_v1::CatalogCopy;
 use prost::Message;
 use rustc_hash::FxHashMap;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 /// The catalog at one index.
@@ -26,6 +26,7 @@ pub struct Catalog {
     pub has_rate_limits: bool,
     rate_limits: BTreeMap<u32, RateLimits>,
     replica_counts: BTreeMap<u32, KeyspaceReplicas>,
+    outdated_histories: BTreeSet<u32>,
     by_name: BTreeMap<String, Arc<Keyspace>>,
     by_number: FxHashMap<u32, Arc<Keyspace>>,
 }
@@ -47,6 +48,7 @@ impl Catalog {
         catalog.rate_limits = limits.map(|limits| (limits.number, limits)).collect();
         let counts = copy.replica_counts.iter().filter_map(|count| KeyspaceReplicas::decode(&count[..]).ok());
         catalog.replica_counts = counts.map(|count| (count.number, count)).collect();
+        catalog.outdated_histories = copy.outdated_histories.into_iter().collect();
         catalog
     }
 
@@ -56,7 +58,38 @@ impl Catalog {
         let entries = self.all().map(|keyspace| keyspace.encode_to_vec()).collect();
         let rate_limits = self.all_rate_limits().map(|limits| limits.encode_to_vec()).collect();
         let replica_counts = self.replica_counts().map(|count| count.encode_to_vec()).collect();
-        CatalogCopy { generation, index, last_number, entries, rate_limits, has_rate_limits, replica_counts }
+        let outdated_histories = self.outdated_histories.iter().copied().collect();
+        CatalogCopy {
+            generation,
+            index,
+            last_number,
+            entries,
+            rate_limits,
+            has_rate_limits,
+            replica_counts,
+            outdated_histories,
+        }
+    }
+
+    /// Marks the history limits that a new generation has lowered, until their entry gets others. A revived catalog may
+    /// have lost the write that raised them.
+    fn with_outdated_histories(&self, mut copy: CatalogCopy) -> CatalogCopy {
+        let is_new_generation = copy.generation != self.generation;
+        let outdated_number = |entry: &Vec<u8>| {
+            let entry = Keyspace::decode(&entry[..]).ok()?;
+            let limits = entry.history_in_effect()?;
+            let known = self.by_number.get(&entry.number)?.history_in_effect()?;
+            let stays_outdated = limits == known && self.outdated_histories.contains(&entry.number);
+            (stays_outdated || is_new_generation && lowers(&limits, &known)).then_some(entry.number)
+        };
+        copy.outdated_histories.extend(copy.entries.iter().filter_map(outdated_number));
+        copy
+    }
+
+    /// Whether the history limits of an entry are outdated, and would erase changes in a shard with the `present` ones.
+    pub fn would_erase_history(&self, entry: &Keyspace, present: &HistoryLimits) -> bool {
+        self.outdated_histories.contains(&entry.number)
+            && entry.history_in_effect().is_some_and(|limits| lowers(&limits, present))
     }
 
     /// Fills in the known rate limits and replica counts if a copy lacks them, so that a node of 0.25.0 cannot erase
@@ -121,6 +154,10 @@ impl Catalog {
     }
 }
 
+fn lowers(new: &HistoryLimits, old: &HistoryLimits) -> bool {
+    new.age_ms < old.age_ms || new.size_bytes < old.size_bytes
+}
+
 impl Store {
     /// This node's copy of the catalog.
     pub fn catalog(&self) -> Arc<Catalog> {
@@ -151,7 +188,8 @@ impl Store {
     /// # Errors
     /// When the engine fails.
     pub async fn save_catalog(&self, copy: CatalogCopy, on_use: impl FnOnce()) -> Result<(), Failure> {
-        let copy = self.catalog().completed(copy);
+        let known = self.catalog();
+        let copy = known.with_outdated_histories(known.completed(copy));
         let op = records::catalog_op(&copy);
         let catalog = Arc::new(Catalog::read(copy));
         *self.0.catalog.write() = catalog;
@@ -163,6 +201,28 @@ impl Store {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn limits_that_a_new_generation_has_lowered_stay_outdated_through_restarts_until_they_change() {
+        let entry = |age_ms| Keyspace {
+            name: "carts".to_owned(),
+            number: 1,
+            shards: 1,
+            history: Some(HistoryLimits { age_ms, ..HistoryLimits::default() }),
+            ..Keyspace::default()
+        };
+        let present = entry(30_000).history_in_effect().unwrap();
+        let mut stored = CatalogCopy::default();
+        let mut erases = |generation, age_ms| {
+            let entries = vec![entry(age_ms).encode_to_vec()];
+            let copy = CatalogCopy { generation, entries, ..CatalogCopy::default() };
+            stored = Catalog::read(stored.clone()).with_outdated_histories(copy);
+            Catalog::read(stored.clone()).would_erase_history(&entry(age_ms), &present)
+        };
+        assert!(!erases(1, 30_000) && !erases(1, 1_000) && !erases(2, 1_000) && !erases(2, 30_000));
+        assert!(erases(3, 1_000) && erases(3, 1_000));
+        assert!(!erases(3, 2_000) && !erases(3, 1_000));
+    }
 
     #[test]
     fn only_a_complete_copy_changes_the_rate_limits_and_the_replica_count() {
