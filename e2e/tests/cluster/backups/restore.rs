@@ -98,6 +98,12 @@ async fn running_clients_go_on_in_a_restored_cluster() -> Result<()> {
     let released = service.lock("released")?;
     let released_token = released.try_lock(HOUR, Duration::ZERO).await?.context("the lock is free")?;
 
+    let repeat_guarded_put = async |cluster: &Cluster| {
+        let path = format!("/v1/groups/2/keys/once?guard={}:released", released_token.fencing_token());
+        Curl::new(cluster, 1).await?.expect("-X PUT -d v -H 'Idempotency-Key: once'", &path, 201).await
+    };
+    repeat_guarded_put(&cluster).await?;
+
     // Pause the workload: writes after the backup will be lost, which would break its history for the checker.
     let pause = workload.pause().await;
     shell.run("dtkv backup create b").await?;
@@ -132,6 +138,7 @@ async fn running_clients_go_on_in_a_restored_cluster() -> Result<()> {
     for inherited in [&released_token, &token] {
         promise!(waits_for_renewal(&group, inherited).await, "{inherited:?} guards a write");
     }
+    repeat_guarded_put(&cluster).await?;
     let guarded = group.guarded(&token);
     let index = tokio::try_join!(guarded.put("key", "new"), held.update_lease(HOUR))?.0.index;
     promise!(

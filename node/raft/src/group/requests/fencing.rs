@@ -2,6 +2,8 @@
 
 use crate::group::Group;
 use dtkv_contract::key::shown;
+use dtkv_contract::packed;
+use dtkv_contract::packed::scope::Scope;
 use dtkv_node_base::failure::{Failure, Limit};
 use dtkv_node_machine::tree::grants_relied_on;
 
@@ -19,6 +21,11 @@ impl Group {
         }
         let state = self.0.replica.state().map_err(|failure| self.refuse_write(failure))?;
         let Some(lock) = state.machine.tree.unrenewed_lock(ops) else { return Ok(()) };
+        // The retry of an applied write must get its cached answer, not a definite failure.
+        let first = packed::ops(ops).flatten().next();
+        if first.as_ref().and_then(Scope::read).is_some_and(|scope| state.machine.remembers(&scope)) {
+            return Ok(());
+        }
         drop(state);
         let message = format!(
             "the lock {} is from before a restore or a revival, and may have been released since; its token guards writes \
