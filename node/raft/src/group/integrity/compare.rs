@@ -34,6 +34,8 @@ impl Group {
                 None => lacks_halt = has_dispute,
             }
         }
+        // Other voters may have a majority for one state.
+        let has_other_voters = has_dispute && self.has_other_voters_than_compared();
         let interval = self.0.options.compare_interval;
         let (written, compared) = replica.written_and_compared();
         let epoch = replica.epoch();
@@ -45,7 +47,7 @@ impl Group {
             known.latest = (compared, now);
         }
         let (latest, since) = known.latest;
-        // A halted group takes no writes, but its voters may change.
+        // A halted group takes no writes, but a voter that was away may be back.
         let is_regular = (written > latest || has_dispute)
             && interval.is_some_and(|interval| now.duration_since(since) >= interval);
         let has_verdict =
@@ -54,11 +56,16 @@ impl Group {
         drop(known);
         // Earlier releases would apply the entry differently, and could not answer. Without a checkpoint, there is no tally.
         let can_request = || replica.entry_format() > 0 && self.has_leader() && !replica.lacks_disk_space();
-        if (is_regular || lacks_halt || !is_open && !has_verdict) && can_request() {
+        if (is_regular || lacks_halt || !is_open && (!has_verdict || has_other_voters)) && can_request() {
             return Some(Work::Request(latest));
         }
         // A comparison can be evaluated only after its checkpoint has yielded the tally.
         (is_open && replica.compared().1 >= latest).then_some(Work::Evaluate(latest))
+    }
+
+    fn has_other_voters_than_compared(&self) -> bool {
+        let compared = self.0.replica.compared().0.into_iter().max_by_key(|compared| compared.index);
+        compared.is_some_and(|compared| compared.members.voter_ids().ne(self.members().voter_ids()))
     }
 
     /// Makes the replica ask for comparisons until one has a result.

@@ -252,7 +252,7 @@ impl Group {
         self.0.raft.data_metrics().borrow_watched().last_log
     }
 
-    fn members(&self) -> Membership {
+    pub(in crate::group) fn members(&self) -> Membership {
         self.0.raft.server_metrics().borrow_watched().membership_config.membership().clone()
     }
 
