@@ -36,6 +36,7 @@ spec:
       messageExpression: >-
         'kept, because DtKV clusters and their volumes could be deleted with it; if you mean that, first run: kubectl label '
         + request.resource.resource + ' ' + oldObject.metadata.name + ' dtkv.dev/deletion-protection-'
+        + ' (see "Delete everything" in the manual)'
 ---
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicyBinding
