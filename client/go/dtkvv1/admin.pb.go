@@ -90,7 +90,7 @@ const (
 	// The state differs from that of a majority, or its records are not what was written. The replica serves nothing
 	// until its state has been replaced, which it tries by itself. It still votes and stores the log.
 	Integrity_INTEGRITY_DAMAGED Integrity = 2
-	// The replicas differ, and no majority agrees. They still serve; see RepairReplica.
+	// The replicas differ, and no majority agrees. They serve only stale reads; see RepairReplica.
 	Integrity_INTEGRITY_DISPUTED Integrity = 3
 )
 
@@ -1693,7 +1693,8 @@ type LimitsResponse struct {
 	// Size of the answer to one frame or batch of gets.
 	AnswerBytesMax uint32 `protobuf:"varint,12,opt,name=answer_bytes_max,json=answerBytesMax,proto3" json:"answer_bytes_max,omitempty"`
 	// What a group remembers to make each write happen once: number of clients, answers and bytes for each
-	// client, bytes for all, and how long it remembers a client that writes nothing.
+	// client, bytes for all, and how long it remembers a client that writes nothing. Beyond these numbers and sizes, a retry
+	// gets SESSION_EXPIRED.
 	SessionsMax       uint32 `protobuf:"varint,13,opt,name=sessions_max,json=sessionsMax,proto3" json:"sessions_max,omitempty"`
 	SessionAnswersMax uint32 `protobuf:"varint,14,opt,name=session_answers_max,json=sessionAnswersMax,proto3" json:"session_answers_max,omitempty"`
 	SessionBytesMax   uint32 `protobuf:"varint,15,opt,name=session_bytes_max,json=sessionBytesMax,proto3" json:"session_bytes_max,omitempty"`
@@ -2106,6 +2107,9 @@ type GroupStatus struct {
 	AnswersBytes uint64 `protobuf:"varint,71,opt,name=answers_bytes,json=answersBytes,proto3" json:"answers_bytes,omitempty"`
 	// The part of `answers_bytes` that a split has copied from the parent. It does not count against the limit for answers.
 	CopiedAnswersBytes uint64 `protobuf:"varint,77,opt,name=copied_answers_bytes,json=copiedAnswersBytes,proto3" json:"copied_answers_bytes,omitempty"`
+	// The part of `answers_bytes` that the markers of evicted clients take, without copies. New clients are refused while
+	// markers fill the limit for answers.
+	MarkerBytes uint64 `protobuf:"varint,84,opt,name=marker_bytes,json=markerBytes,proto3" json:"marker_bytes,omitempty"`
 	// Leader only: the remaining time of its pin, in ms; 0 = none. See TransferLeader.
 	PinnedMs uint64 `protobuf:"varint,70,opt,name=pinned_ms,json=pinnedMs,proto3" json:"pinned_ms,omitempty"`
 	// Leader only: how long entries have been waiting without any of them being committed, in ms. If each takes so
@@ -2429,6 +2433,13 @@ func (x *GroupStatus) GetAnswersBytes() uint64 {
 func (x *GroupStatus) GetCopiedAnswersBytes() uint64 {
 	if x != nil {
 		return x.CopiedAnswersBytes
+	}
+	return 0
+}
+
+func (x *GroupStatus) GetMarkerBytes() uint64 {
+	if x != nil {
+		return x.MarkerBytes
 	}
 	return 0
 }
@@ -4264,9 +4275,7 @@ type AcceptLossRequest struct {
 	Epoch   uint64                 `protobuf:"varint,1,opt,name=epoch,proto3" json:"epoch,omitempty"`
 	GroupId uint32                 `protobuf:"varint,2,opt,name=group_id,json=groupId,proto3" json:"group_id,omitempty"`
 	// Id of the cluster, as a safeguard against mistakes.
-	ClusterId string `protobuf:"bytes,3,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"`
-	// The end of the newest log that is left in the group. The replica votes, but does not try to lead before its own log
-	// has come as far.
+	ClusterId     string `protobuf:"bytes,3,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"`
 	NewestTerm    uint64 `protobuf:"varint,4,opt,name=newest_term,json=newestTerm,proto3" json:"newest_term,omitempty"`
 	NewestIndex   uint64 `protobuf:"varint,5,opt,name=newest_index,json=newestIndex,proto3" json:"newest_index,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -5680,7 +5689,7 @@ type DestroyGenerationRequest struct {
 	// Id of the cluster, as a safeguard against mistakes.
 	ClusterId  string `protobuf:"bytes,3,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"`
 	Generation uint64 `protobuf:"varint,4,opt,name=generation,proto3" json:"generation,omitempty"`
-	// The node first sets the replica's state aside, if it can; see ListSetAside. Nodes up to 0.25.0 ignore this.
+	// The node first sets the replica's state aside, and fails if it cannot; see ListSetAside. Nodes of 0.26.0 then go on.
 	SetAside      bool `protobuf:"varint,5,opt,name=set_aside,json=setAside,proto3" json:"set_aside,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -7310,7 +7319,7 @@ const file_dtkv_v1_admin_proto_rawDesc = "" +
 	"\x06groups\x18\x01 \x03(\v2\x14.dtkv.v1.GroupStatusR\x06groups\"I\n" +
 	"\x12GroupStatusRequest\x12\x19\n" +
 	"\bgroup_id\x18\x01 \x01(\rR\agroupId\x12\x18\n" +
-	"\aconfirm\x18\x02 \x01(\bR\aconfirm\"\xf4\f\n" +
+	"\aconfirm\x18\x02 \x01(\bR\aconfirm\"\x97\r\n" +
 	"\vGroupStatus\x12\x19\n" +
 	"\bgroup_id\x18\x01 \x01(\rR\agroupId\x12\x17\n" +
 	"\anode_id\x18\x02 \x01(\x04R\x06nodeId\x12!\n" +
@@ -7357,7 +7366,8 @@ const file_dtkv_v1_admin_proto_rawDesc = "" +
 	"\n" +
 	"used_bytes\x18% \x01(\x04R\tusedBytes\x12#\n" +
 	"\ranswers_bytes\x18G \x01(\x04R\fanswersBytes\x120\n" +
-	"\x14copied_answers_bytes\x18M \x01(\x04R\x12copiedAnswersBytes\x12\x1b\n" +
+	"\x14copied_answers_bytes\x18M \x01(\x04R\x12copiedAnswersBytes\x12!\n" +
+	"\fmarker_bytes\x18T \x01(\x04R\vmarkerBytes\x12\x1b\n" +
 	"\tpinned_ms\x18F \x01(\x04R\bpinnedMs\x12$\n" +
 	"\x0ecommit_wait_ms\x182 \x01(\x04R\fcommitWaitMs\x12\x1f\n" +
 	"\vfirst_index\x18< \x01(\x04R\n" +

@@ -184,11 +184,11 @@ type AdminClient interface {
 	// Returns nothing. Fails with INVALID_ARGUMENT (the id 0, or more than 200,000 groups).
 	// Repeated: changes nothing.
 	RecordGroups(ctx context.Context, in *RecordGroupsRequest, opts ...grpc.CallOption) (*RecordGroupsResponse, error)
-	// Lets this node's replica of a group vote again, although its disk went back in time and it has not caught up.
-	// Acknowledged writes may be lost. It is for groups that have no majority without such replicas.
+	// Replaced by ReviveGroup, because a group that continued in its old generation would issue lost indexes and fencing
+	// tokens again.
 	//
-	// Returns whether the replica had gone back. Fails with GROUP_NOT_FOUND, or PRECONDITION for another cluster id.
-	// Repeated: `accepted` is false.
+	// Returns nothing. Fails with PRECONDITION.
+	// Repeated: fails again.
 	AcceptLoss(ctx context.Context, in *AcceptLossRequest, opts ...grpc.CallOption) (*AcceptLossResponse, error)
 	// Computes a digest of the whole tree. Replicas at the same applied index have the same digest.
 	//
@@ -234,7 +234,8 @@ type AdminClient interface {
 	// Repeated: changes nothing.
 	TombstoneLost(ctx context.Context, in *TombstoneRequest, opts ...grpc.CallOption) (*TombstoneResponse, error)
 	// Replaces this node's replica of a group that has lost its quorum by a new generation, whose only voter is this
-	// node. It has everything in the log of the replica. Acknowledged writes may be lost. Send it to one node only.
+	// node. It has everything in the log of the replica. Acknowledged writes may be lost. Send it to one node only. If
+	// only disks that went back in time have cost the quorum, name no lost node.
 	//
 	// Returns whether it was revived. Fails with GROUP_NOT_FOUND, or with PRECONDITION (a lost node responds, the
 	// group works, or the replica is not as the request describes it).
@@ -809,11 +810,11 @@ type AdminServer interface {
 	// Returns nothing. Fails with INVALID_ARGUMENT (the id 0, or more than 200,000 groups).
 	// Repeated: changes nothing.
 	RecordGroups(context.Context, *RecordGroupsRequest) (*RecordGroupsResponse, error)
-	// Lets this node's replica of a group vote again, although its disk went back in time and it has not caught up.
-	// Acknowledged writes may be lost. It is for groups that have no majority without such replicas.
+	// Replaced by ReviveGroup, because a group that continued in its old generation would issue lost indexes and fencing
+	// tokens again.
 	//
-	// Returns whether the replica had gone back. Fails with GROUP_NOT_FOUND, or PRECONDITION for another cluster id.
-	// Repeated: `accepted` is false.
+	// Returns nothing. Fails with PRECONDITION.
+	// Repeated: fails again.
 	AcceptLoss(context.Context, *AcceptLossRequest) (*AcceptLossResponse, error)
 	// Computes a digest of the whole tree. Replicas at the same applied index have the same digest.
 	//
@@ -859,7 +860,8 @@ type AdminServer interface {
 	// Repeated: changes nothing.
 	TombstoneLost(context.Context, *TombstoneRequest) (*TombstoneResponse, error)
 	// Replaces this node's replica of a group that has lost its quorum by a new generation, whose only voter is this
-	// node. It has everything in the log of the replica. Acknowledged writes may be lost. Send it to one node only.
+	// node. It has everything in the log of the replica. Acknowledged writes may be lost. Send it to one node only. If
+	// only disks that went back in time have cost the quorum, name no lost node.
 	//
 	// Returns whether it was revived. Fails with GROUP_NOT_FOUND, or with PRECONDITION (a lost node responds, the
 	// group works, or the replica is not as the request describes it).

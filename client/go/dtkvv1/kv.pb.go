@@ -2886,7 +2886,7 @@ func (x *UpdateLeaseRequest) GetGuard() *Guard {
 }
 
 // A condition of a transaction. A key that does not exist has the indexes 0, and no value equals its
-// value.
+// value. Values are compared as bytes, so "10" is less than "9".
 type Compare struct {
 	state    protoimpl.MessageState `protogen:"open.v1"`
 	Key      []byte                 `protobuf:"bytes,1,opt,name=key,proto3" json:"key,omitempty"`
@@ -4905,9 +4905,9 @@ func (x *FrameReply) GetLowestSequence() uint64 {
 // | ABOVE_PARTITION    | INVALID_ARGUMENT    | no                          |
 // | NO_HISTORY         | FAILED_PRECONDITION | no                          |
 //
-// If `outcome_unknown` is set, a retry of a write is safe only with its sequence. Apart from UNIMPLEMENTED for an
-// unknown call or compression, an error without details comes from your gRPC library or a proxy: treat its
-// outcome as unknown.
+// If `outcome_unknown` is set, the write can still arrive, even after a later read. So a retry is safe only with its
+// sequence, or under a condition. Apart from UNIMPLEMENTED for an unknown call or compression, an error without
+// details comes from your gRPC library or a proxy: treat its outcome as unknown.
 type Failure struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
 	Reason  Failure_Reason         `protobuf:"varint,1,opt,name=reason,proto3,enum=dtkv.v1.Failure_Reason" json:"reason,omitempty"`

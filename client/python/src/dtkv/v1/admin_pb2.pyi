@@ -367,7 +367,7 @@ class GroupStatusRequest(_message.Message):
     def __init__(self, group_id: _Optional[int] = ..., confirm: _Optional[bool] = ...) -> None: ...
 
 class GroupStatus(_message.Message):
-    __slots__ = ("group_id", "node_id", "role", "term", "leader_id", "voters", "learners", "outgoing_voters", "config_index", "last_index", "commit_index", "applied_index", "purged_index", "log_bytes", "tree_bytes", "tree_nodes", "peers", "confirmed", "parked", "config_committed", "last_contact_ms", "ready", "failure", "history_bytes", "gone_back", "last_term", "integrity", "integrity_detail", "compared_index", "starved", "unloaded_bytes", "generation", "origin", "changed_at_ms", "of_keyspaces", "shard", "used_bytes", "answers_bytes", "copied_answers_bytes", "pinned_ms", "commit_wait_ms", "first_index", "largest_partition", "busiest_partition", "history", "bytes_by_hash", "large_partitions")
+    __slots__ = ("group_id", "node_id", "role", "term", "leader_id", "voters", "learners", "outgoing_voters", "config_index", "last_index", "commit_index", "applied_index", "purged_index", "log_bytes", "tree_bytes", "tree_nodes", "peers", "confirmed", "parked", "config_committed", "last_contact_ms", "ready", "failure", "history_bytes", "gone_back", "last_term", "integrity", "integrity_detail", "compared_index", "starved", "unloaded_bytes", "generation", "origin", "changed_at_ms", "of_keyspaces", "shard", "used_bytes", "answers_bytes", "copied_answers_bytes", "marker_bytes", "pinned_ms", "commit_wait_ms", "first_index", "largest_partition", "busiest_partition", "history", "bytes_by_hash", "large_partitions")
     GROUP_ID_FIELD_NUMBER: _ClassVar[int]
     NODE_ID_FIELD_NUMBER: _ClassVar[int]
     ROLE_FIELD_NUMBER: _ClassVar[int]
@@ -407,6 +407,7 @@ class GroupStatus(_message.Message):
     USED_BYTES_FIELD_NUMBER: _ClassVar[int]
     ANSWERS_BYTES_FIELD_NUMBER: _ClassVar[int]
     COPIED_ANSWERS_BYTES_FIELD_NUMBER: _ClassVar[int]
+    MARKER_BYTES_FIELD_NUMBER: _ClassVar[int]
     PINNED_MS_FIELD_NUMBER: _ClassVar[int]
     COMMIT_WAIT_MS_FIELD_NUMBER: _ClassVar[int]
     FIRST_INDEX_FIELD_NUMBER: _ClassVar[int]
@@ -454,6 +455,7 @@ class GroupStatus(_message.Message):
     used_bytes: int
     answers_bytes: int
     copied_answers_bytes: int
+    marker_bytes: int
     pinned_ms: int
     commit_wait_ms: int
     first_index: int
@@ -462,7 +464,7 @@ class GroupStatus(_message.Message):
     history: HistoryStatus
     bytes_by_hash: _containers.RepeatedScalarFieldContainer[int]
     large_partitions: _containers.RepeatedScalarFieldContainer[bytes]
-    def __init__(self, group_id: _Optional[int] = ..., node_id: _Optional[int] = ..., role: _Optional[_Union[Role, str]] = ..., term: _Optional[int] = ..., leader_id: _Optional[int] = ..., voters: _Optional[_Iterable[int]] = ..., learners: _Optional[_Iterable[int]] = ..., outgoing_voters: _Optional[_Iterable[int]] = ..., config_index: _Optional[int] = ..., last_index: _Optional[int] = ..., commit_index: _Optional[int] = ..., applied_index: _Optional[int] = ..., purged_index: _Optional[int] = ..., log_bytes: _Optional[int] = ..., tree_bytes: _Optional[int] = ..., tree_nodes: _Optional[int] = ..., peers: _Optional[_Iterable[_Union[PeerProgress, _Mapping]]] = ..., confirmed: _Optional[bool] = ..., parked: _Optional[bool] = ..., config_committed: _Optional[bool] = ..., last_contact_ms: _Optional[int] = ..., ready: _Optional[bool] = ..., failure: _Optional[str] = ..., history_bytes: _Optional[int] = ..., gone_back: _Optional[bool] = ..., last_term: _Optional[int] = ..., integrity: _Optional[_Union[Integrity, str]] = ..., integrity_detail: _Optional[str] = ..., compared_index: _Optional[int] = ..., starved: _Optional[bool] = ..., unloaded_bytes: _Optional[int] = ..., generation: _Optional[int] = ..., origin: _Optional[_Union[GroupOrigin, _Mapping]] = ..., changed_at_ms: _Optional[int] = ..., of_keyspaces: _Optional[bool] = ..., shard: _Optional[_Union[Shard, _Mapping]] = ..., used_bytes: _Optional[int] = ..., answers_bytes: _Optional[int] = ..., copied_answers_bytes: _Optional[int] = ..., pinned_ms: _Optional[int] = ..., commit_wait_ms: _Optional[int] = ..., first_index: _Optional[int] = ..., largest_partition: _Optional[bytes] = ..., busiest_partition: _Optional[bytes] = ..., history: _Optional[_Union[HistoryStatus, _Mapping]] = ..., bytes_by_hash: _Optional[_Iterable[int]] = ..., large_partitions: _Optional[_Iterable[bytes]] = ...) -> None: ...
+    def __init__(self, group_id: _Optional[int] = ..., node_id: _Optional[int] = ..., role: _Optional[_Union[Role, str]] = ..., term: _Optional[int] = ..., leader_id: _Optional[int] = ..., voters: _Optional[_Iterable[int]] = ..., learners: _Optional[_Iterable[int]] = ..., outgoing_voters: _Optional[_Iterable[int]] = ..., config_index: _Optional[int] = ..., last_index: _Optional[int] = ..., commit_index: _Optional[int] = ..., applied_index: _Optional[int] = ..., purged_index: _Optional[int] = ..., log_bytes: _Optional[int] = ..., tree_bytes: _Optional[int] = ..., tree_nodes: _Optional[int] = ..., peers: _Optional[_Iterable[_Union[PeerProgress, _Mapping]]] = ..., confirmed: _Optional[bool] = ..., parked: _Optional[bool] = ..., config_committed: _Optional[bool] = ..., last_contact_ms: _Optional[int] = ..., ready: _Optional[bool] = ..., failure: _Optional[str] = ..., history_bytes: _Optional[int] = ..., gone_back: _Optional[bool] = ..., last_term: _Optional[int] = ..., integrity: _Optional[_Union[Integrity, str]] = ..., integrity_detail: _Optional[str] = ..., compared_index: _Optional[int] = ..., starved: _Optional[bool] = ..., unloaded_bytes: _Optional[int] = ..., generation: _Optional[int] = ..., origin: _Optional[_Union[GroupOrigin, _Mapping]] = ..., changed_at_ms: _Optional[int] = ..., of_keyspaces: _Optional[bool] = ..., shard: _Optional[_Union[Shard, _Mapping]] = ..., used_bytes: _Optional[int] = ..., answers_bytes: _Optional[int] = ..., copied_answers_bytes: _Optional[int] = ..., marker_bytes: _Optional[int] = ..., pinned_ms: _Optional[int] = ..., commit_wait_ms: _Optional[int] = ..., first_index: _Optional[int] = ..., largest_partition: _Optional[bytes] = ..., busiest_partition: _Optional[bytes] = ..., history: _Optional[_Union[HistoryStatus, _Mapping]] = ..., bytes_by_hash: _Optional[_Iterable[int]] = ..., large_partitions: _Optional[_Iterable[bytes]] = ...) -> None: ...
 
 class PeerProgress(_message.Message):
     __slots__ = ("node_id", "match_index", "last_contact_ms", "snapshot_in_flight", "snapshot_sent_bytes")
