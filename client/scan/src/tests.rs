@@ -10,6 +10,7 @@ use proptest::collection::vec;
 use proptest::prelude::*;
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Mutex;
+use std::time::Duration;
 
 const PAGE_NODES: usize = 2;
 
@@ -22,6 +23,8 @@ enum Watches {
     #[default]
     Work,
     HaveGap,
+    /// Other writes have evicted the event history, so only a watch that is already open has no gap.
+    OnlyFirstWorks,
     Hang,
 }
 
@@ -37,6 +40,7 @@ struct Log {
     /// The tree after each index, and the events of that index.
     entries: Vec<(Tree, Vec<v1::WatchedEvent>)>,
     script: VecDeque<Write>,
+    has_been_watched: bool,
 }
 
 fn put(key: &str, value: &str) -> (String, Option<String>) {
@@ -54,7 +58,7 @@ fn cursor(index: u64) -> Cursor {
 impl Model {
     fn new(depth: u32, first: Write, script: Vec<Write>) -> Model {
         let root = Tree::from([(Bytes::new(), Node { dir: true, ..Node::default() })]);
-        let log = Log { entries: vec![(root, Vec::new())], script: script.into() };
+        let log = Log { entries: vec![(root, Vec::new())], script: script.into(), ..Log::default() };
         let model = Model { depth, log: Mutex::new(log), ..Model::default() };
         model.write(first);
         model
@@ -111,6 +115,16 @@ impl Model {
             }
         }
         entries.push((tree, events));
+    }
+
+    async fn events_at(&self, index: u64) -> Vec<v1::WatchedEvent> {
+        loop {
+            let events = self.log.lock().unwrap().entries.get(index as usize).map(|entry| entry.1.clone());
+            match events {
+                Some(events) => return events,
+                None => tokio::time::sleep(Duration::from_secs(5)).await,
+            }
+        }
     }
 
     /// Returns the index and the nodes at or below a key, and then makes the next write.
@@ -176,18 +190,20 @@ impl Source for Model {
     }
 
     fn watch(&self, key: Bytes, from: Cursor) -> BoxStream<'_, Result<Writes, Error<()>>> {
-        match self.watches {
-            Watches::Work => {}
-            Watches::HaveGap => return stream::iter([Err(Torn::Gap.into())]).boxed(),
-            Watches::Hang => return stream::pending().boxed(),
+        let is_later = std::mem::replace(&mut self.log.lock().unwrap().has_been_watched, true);
+        match (self.watches, is_later) {
+            (Watches::Work, _) | (Watches::OnlyFirstWorks, false) => {}
+            (Watches::HaveGap | Watches::OnlyFirstWorks, _) => {
+                return stream::iter([Err(Torn::Gap.into())]).boxed();
+            }
+            (Watches::Hang, _) => return stream::pending().boxed(),
         }
-        let entries =
-            (0..).zip(self.log.lock().unwrap().entries.clone()).skip(from.positions[0].index as usize);
-        let writes = move |(index, (_, mut events)): (u64, (Tree, Vec<v1::WatchedEvent>))| {
+        let next = move |(key, index): (Bytes, u64)| async move {
+            let mut events = self.events_at(index).await;
             events.retain(|event| covers(&key, &event.key));
-            Ok(Writes { events, cursor: cursor(index) })
+            Some((Ok(Writes { events, cursor: cursor(index) }), (key, index + 1)))
         };
-        stream::iter(entries.map(writes)).chain(stream::pending()).boxed()
+        stream::unfold((key, from.positions[0].index), next).boxed()
     }
 }
 
@@ -231,6 +247,17 @@ async fn a_scan_fails_without_all_changes_but_needs_no_watch_if_there_are_none()
         let model = Model { watches, ..Model::with_moving_key(vec![vec![], vec![put("other", "v")]]) };
         assert_eq!(scan(&model, "d").await.map(|nodes| nodes.len()), Ok(6));
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_scan_keeps_its_open_watch_because_a_new_one_may_have_a_gap() {
+    let script = vec![vec![], vec![], moved("d.z", "d.a")];
+    let model = Model { watches: Watches::OnlyFirstWorks, ..Model::with_moving_key(script) };
+    let nodes = scan(&model, "d").await.unwrap();
+    assert_eq!(
+        Vec::from_iter(nodes.into_iter().map(|node| node.key)),
+        ["d", "d.a", "d.m", "d.n", "d.o", "d.p"]
+    );
 }
 
 #[tokio::test(start_paused = true)]

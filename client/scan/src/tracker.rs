@@ -6,16 +6,17 @@ use bytes::Bytes;
 use dtkv_contract::keyspace::cursor::{Cursor, Position};
 use dtkv_contract::v1;
 use futures::StreamExt;
-use futures::stream::{self, BoxStream};
+use futures::stream::BoxStream;
+use prost::Message;
 use std::pin::pin;
 use std::time::Duration;
 use tokio::time::timeout;
 
-/// A new watch reports its progress at once, and an idle one only every few seconds. So catching up reopens the watch
-/// after this time, which doubles for the sake of narrow links.
-const REOPEN_AFTER_MIN: Duration = Duration::from_millis(100);
+/// Catching up alternates between a new watch and the open one, each for this time. It doubles for the sake of narrow
+/// links.
+const WAIT_MIN: Duration = Duration::from_millis(100);
 /// A watch that has not advanced in this time has stalled.
-const REOPEN_AFTER_MAX: Duration = Duration::from_secs(20);
+const WAIT_MAX: Duration = Duration::from_secs(20);
 
 pub struct Tracker<'a, S: Source> {
     source: &'a S,
@@ -41,6 +42,33 @@ async fn cursor_of_shards<S: Source>(source: &S, key: &Bytes) -> Result<Cursor, 
     let request = v1::ListRequest { key: key.clone(), limit: 1, keys_only: true, ..Default::default() };
     let page = source.list(request).await.map_err(Error::Source)?;
     Ok(cursor_of(page.as_ref())?)
+}
+
+/// The number of log entries, in all shards, between a cursor and a goal. Either may be from before a split.
+fn lag(cursor: &Cursor, goal: &Cursor) -> u64 {
+    let mut lag: u64 = 0;
+    for own in &cursor.positions {
+        let next = own.index + u64::from(own.skip > 0);
+        for wanted in goal.positions.iter().filter(|wanted| wanted.overlaps(own)) {
+            lag = lag.saturating_add(wanted.index.saturating_sub(next));
+        }
+    }
+    lag
+}
+
+/// Reads the writes up to a goal with a new watch. Returns `None` if that watch fails, or the writes are too many.
+async fn replay<S: Source>(source: &S, key: Bytes, from: Cursor, goal: &Cursor) -> Option<Writes> {
+    let mut watch = source.watch(key, from.clone());
+    let mut all = Writes { events: Vec::new(), cursor: from };
+    let mut bytes_left = S::OVERLAY_BYTES_MAX;
+    while lag(&all.cursor, goal) > 0 {
+        let writes = watch.next().await?.ok()?;
+        let bytes: usize = writes.events.iter().map(|event| size_of_val(event) + event.encoded_len()).sum();
+        bytes_left = bytes_left.checked_sub(bytes)?;
+        all.events.extend(writes.events);
+        all.cursor = writes.cursor;
+    }
+    Some(all)
 }
 
 impl<'a, S: Source> Tracker<'a, S> {
@@ -73,26 +101,34 @@ impl<'a, S: Source> Tracker<'a, S> {
             };
             match writes {
                 Ok(writes) => self.record(writes)?,
-                // The failure matters only if keys have changed, and then `finish` opens another watch.
-                Err(_) => self.watch = Some(stream::pending().boxed()),
+                // The failure matters only if keys have changed, and `finish` finds that out.
+                Err(_) => {
+                    self.watch = None;
+                    return read.await.map_err(Error::Source);
+                }
             }
         }
     }
 
     /// Returns the changes up to a moment after all earlier reads.
     pub async fn finish(mut self) -> Result<Overlay, Error<S::Error>> {
-        self.watch = None;
         let goal = Tracker::read_goal(self.source, &self.key).await?;
-        let mut wait = REOPEN_AFTER_MIN;
-        while let lag @ 1.. = self.lag(&goal) {
+        let mut wait = WAIT_MIN;
+        while let lag_before @ 1.. = lag(&self.cursor, &goal) {
+            // A new watch reports its progress at once, and an idle one only every few seconds. But the open one must
+            // stay: writes to other keys may have pushed its cursor out of the event history.
+            let shortcut = replay(self.source, self.key.clone(), self.cursor.clone(), &goal);
+            if let Ok(Some(writes)) = timeout(wait, shortcut).await {
+                self.record(writes)?;
+                break;
+            }
             match timeout(wait, self.catch_up(&goal)).await {
                 Ok(result) => result?,
-                Err(_) if wait == REOPEN_AFTER_MAX && self.lag(&goal) == lag => {
+                Err(_) if wait == WAIT_MAX && lag(&self.cursor, &goal) == lag_before => {
                     return Err(Torn::Stalled.into());
                 }
-                Err(_) => self.watch = None,
+                Err(_) => wait = WAIT_MAX.min(2 * wait),
             }
-            wait = REOPEN_AFTER_MAX.min(2 * wait);
         }
         Ok(self.overlay)
     }
@@ -108,23 +144,11 @@ impl<'a, S: Source> Tracker<'a, S> {
     }
 
     async fn catch_up(&mut self, goal: &Cursor) -> Result<(), Error<S::Error>> {
-        while self.lag(goal) > 0 {
+        while lag(&self.cursor, goal) > 0 {
             let writes = self.next_writes().await?;
             self.record(writes)?;
         }
         Ok(())
-    }
-
-    /// The number of log entries, in all shards, that the watch has yet to pass. Either cursor may be from before a split.
-    fn lag(&self, goal: &Cursor) -> u64 {
-        let mut lag: u64 = 0;
-        for own in &self.cursor.positions {
-            let next = own.index + u64::from(own.skip > 0);
-            for wanted in goal.positions.iter().filter(|wanted| wanted.overlaps(own)) {
-                lag = lag.saturating_add(wanted.index.saturating_sub(next));
-            }
-        }
-        lag
     }
 
     async fn next_writes(&mut self) -> Result<Writes, Error<S::Error>> {
