@@ -25,13 +25,14 @@ pub struct Scanned {
 
 /// Converts the error of a scan whose result is the basis of a write.
 pub fn to_error(error: ScanError) -> Error {
-    match error {
-        ScanError::Source(error) => error,
-        ScanError::Torn(torn) => Error::refused_with(
-            Code::CasMismatch,
-            &format!("{torn}; stop their writers, or choose fewer keys"),
-        ),
-    }
+    let message = match error {
+        ScanError::Source(error) => return error,
+        ScanError::Torn(torn @ Torn::Contended(_)) => {
+            format!("{torn}; stop their writers, or leave them out with --except")
+        }
+        ScanError::Torn(torn) => format!("{torn}; stop their writers, or choose fewer keys"),
+    };
+    Error::refused_with(Code::CasMismatch, &message)
 }
 
 impl Scanned {

@@ -29,6 +29,7 @@ pub async fn diff_to<S: Source>(
     if first.continuation.is_empty() {
         return Ok(first.edits);
     }
+    let mut busy_key = Bytes::new();
     for _ in 0..ATTEMPTS_MAX {
         let mut tracker = Tracker::from_now(source, key.clone()).await?;
         let mut edits = Vec::new();
@@ -42,9 +43,10 @@ pub async fn diff_to<S: Source>(
             next = Some(page.continuation).filter(|next| !next.is_empty());
         }
         let changes = tracker.finish().await?;
-        if changes.permanent_keys().all(|key| exceptions.covers(key)) {
+        let Some(changed) = changes.permanent_keys().find(|key| !exceptions.covers(key)) else {
             return Ok(edits);
-        }
+        };
+        busy_key = changed.clone();
     }
-    Err(Torn::Contended.into())
+    Err(Torn::Contended(busy_key).into())
 }

@@ -83,7 +83,7 @@ impl<E> From<Torn> for Error<E> {
 }
 
 /// Why the pages cannot be brought to one moment. The caller adds the remedy.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Torn {
     /// The overlay has reached this limit, in bytes.
     #[error("more than {} MiB of keys and values have changed while the directory was read", .0 >> 20)]
@@ -96,7 +96,7 @@ pub enum Torn {
     /// The watch does not advance.
     #[error("keys have changed while the directory was read, and no replica has sent those changes in time")]
     Stalled,
-    /// Every attempt to read a difference was disturbed.
-    #[error("the keys keep changing")]
-    Contended,
+    /// Every attempt to read a difference was disturbed, the last one by a write to this key.
+    #[error("keys like {} keep changing", dtkv_contract::key::shown(.0))]
+    Contended(Bytes),
 }

@@ -279,6 +279,6 @@ async fn a_difference_is_read_again_unless_only_exceptions_have_changed() {
     let once = vec![vec![], vec![], moved("d.z", "d.a")];
     assert_eq!(diff(once, &[]).await.unwrap(), ["d.a", "d.m", "d.n", "d.o", "d.p"]);
     let busy = vec![vec![put("d.n", "again")]; 100];
-    assert_eq!(diff(busy.clone(), &[]).await, Err(Torn::Contended.into()));
+    assert_eq!(diff(busy.clone(), &[]).await, Err(Torn::Contended(Bytes::from("d.n")).into()));
     assert!(diff(busy, &["d.n"]).await.is_ok());
 }

@@ -37,6 +37,9 @@ impl From<ScanError> for ProblemDetails {
     fn from(error: ScanError) -> ProblemDetails {
         match error {
             ScanError::Source(problem) => problem,
+            ScanError::Torn(torn @ Torn::Contended(_)) => {
+                torn_problem(torn, "stop their writers, or leave them out with ?except")
+            }
             ScanError::Torn(torn) => torn_problem(torn, "stop their writers, or choose fewer keys"),
         }
     }
