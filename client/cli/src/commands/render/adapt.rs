@@ -96,7 +96,7 @@ impl Editor<'_> {
     fn operand(&mut self, tokens: &Tokens, function: Option<&str>) {
         let (Some((first, begin)), Some((_, end))) = (tokens.first(), tokens.last()) else { return };
         let outer = outside_brackets(tokens);
-        if matches!(first, Token::ParenOpen) && outer.len() == 2 {
+        if matches!(first, Token::ParenOpen) && outer.len() == 2 && function != Some(BEFORE_OR) {
             return self.expressions(&tokens[1..tokens.len() - 1], function == Some(CONDITION));
         }
         let is_comparison = outer.iter().any(|at| operator_ending_at(tokens, *at).is_some());
@@ -304,17 +304,19 @@ mod tests {
             ("1 if name@ else 2", "count as true", "1"),
             ("not name@", "count as true", "false"),
             ("off@ or 1", "before or", "false"),
+            ("(off@) or 1", "before or", "false"),
             ("name@ == false", "neither true nor false", "false"),
             ("name@ in [false]", "neither true nor false", "false"),
             ("port@ < '100'", "10 before 9", "false"),
-            ("['1', port]@ < ['1', '100']", "10 before 9", "false"),
+            ("['1'@, port@] < ['1', '100']", "10 before 9", "false"),
             ("port@ + port", "join two numbers", "8080"),
             ("port@ * 2", "repeat a number", "8080"),
             ("[port, '100']@ | max", "10 before 9", "80"),
             ("[{'a': port}, {'a': '100'}]@ | sort(attribute='a') | join(' ', 'a')", "10 before 9", "100 80"),
+            ("[{'a': port}, {'a': '100'}]@ | groupby('a') | join(' ', 'grouper')", "10 before 9", "100 80"),
             ("{port: 1, '100': 2}@ | dictsort | first | last", "10 before 9", "2"),
-            ("[off, '']@ | select | join", "select and reject", "false"),
-            ("[{'on': off}]@ | rejectattr('on') | length", "select and reject", "0"),
+            ("[off@, ''@] | select | join", "select and reject", "false"),
+            ("[{'on': off@}] | rejectattr('on') | length", "select and reject", "0"),
             ("off@ is false", "no text passes", "false"),
         ] {
             let source = format!("\n{{{{ {expression} }}}}");
@@ -332,6 +334,29 @@ mod tests {
         assert_eq!(adapted(source).unwrap(), "1,,true,false,380,&lt;");
         let source = "{{ [{'on': name}, {'on': 'yes'}] | selectattr('on', 'bool') | join(attribute='on') }}";
         assert_eq!(adapted(source).unwrap(), "yes");
+    }
+
+    #[test]
+    fn text_on_a_list_or_map_decides_only_the_order() {
+        let source = "{% for name, s in {port: {'tls': off, 'port': port}, '443': {'tls': 'true', 'port': '443'}} \
+                      | text | dictsort %}{{ name }} {{ 'tls' if s.tls else 'plain' }} {{ s.port == 80 }},{% endfor %}";
+        assert_eq!(adapted(source).unwrap(), "443 tls false,80 plain true,");
+        let error = adapted("{{ [off] | text | sort | select | join }}").unwrap_err();
+        assert!(error.to_string().contains("select and reject"), "{error}");
+        assert_eq!(adapted("{{ [off, ''] | select('ne', '') | join(',') }}").unwrap(), "false");
+    }
+
+    #[test]
+    fn names_and_attributes_can_be_sorted_as_numbers() {
+        for (expression, sorted) in [
+            ("{port: 1, '443': 2} | dictsort(numeric=true) | map('first') | join(' ')", "80 443"),
+            ("[{'a': port}, {'a': '443'}] | sort(attribute='a', numeric=true) | join(' ', 'a')", "80 443"),
+            ("[port, '443', 90] | sort(numeric=true, reverse=true) | join(' ')", "443 90 80"),
+        ] {
+            assert_eq!(adapted(&format!("{{{{ {expression} }}}}")).unwrap(), sorted, "{expression}");
+        }
+        let error = adapted("{{ [port, name] | sort(numeric=true) }}").unwrap_err();
+        assert!(error.to_string().contains("needs numbers"), "{error}");
     }
 
     #[test]

@@ -15,14 +15,14 @@ pub const RIGHT: &str = "_right";
 /// The test for `select` and its relatives, if they name none.
 const SELECTED: &str = "_selected";
 
-pub const TEXT_ORDER: &str =
+const TEXT_ORDER: &str =
     "numbers would be ordered as texts, with 10 before 9; apply int or float first, or text if you mean that";
 const WORD_IS_TRUE: &str =
     "a text like no, off or 0 would count as true; apply bool, or text if only an empty one is false";
 const WORD_IS_UNEQUAL: &str =
     "a text like yes, off or 1 would equal neither true nor false; apply bool, or text if you mean that";
 const FALSE_BEFORE_OR: &str = "false would count as true before or; apply bool, or text to keep it";
-const FALSE_IS_SELECTED: &str = r#"select and reject would count a text like false as true; name the test "bool", or apply text to the items"#;
+const FALSE_IS_SELECTED: &str = r#"select and reject would count a text like false as true; name the test "bool", or "ne" with "" if only an empty one is false"#;
 const TEXT_IS_NO_BOOLEAN: &str =
     "no text passes the tests true and false; apply bool, or text if you mean that";
 
