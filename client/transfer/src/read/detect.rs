@@ -11,7 +11,7 @@ const EVENTS_MAX: usize = 64;
 
 pub const INI: &str = "INI files are not read, because their dialects differ; convert one to TOML, and name that with --format toml";
 pub const ETCD_2: &str = "dumps of etcd's version 2 are not read; convert it with jq '[.. | objects | \
-    select(.value and (.ttl | not)) | {key, value}]', and import that with --format json --separator /";
+    select(.value and (.ttl | not)) | {key, value}]', and import that with --format json --separator / --strip-prefix /";
 
 /// Detects the format from any extension of the name, so `.env.local` and `app.yaml.example` work too.
 pub fn by_name(path: &str) -> Option<Format> {

@@ -7,6 +7,8 @@ use super::sink::Sink;
 use super::text::{Text, check_item, unindent};
 use crate::error::{Error, Result};
 
+const SHELL_SYNTAX: [char; 12] = [' ', '\t', '\\', '\'', '"', ';', '&', '|', '<', '>', '(', ')'];
+
 pub fn read(text: &mut Text, sink: &mut Sink, is_guess: bool) -> Result<()> {
     while let Some((line, content)) = text.next_line()? {
         let content = unindent(&content);
@@ -19,15 +21,16 @@ pub fn read(text: &mut Text, sink: &mut Sink, is_guess: bool) -> Result<()> {
                 "expected NAME=value; begin a comment with #, and quote a value of several lines",
             ));
         };
+        let is_exported = without_export(content) != content;
         let start = rest.trim_ascii_start();
         let value = if start.starts_with(['\'', '"']) {
-            quoted(start.to_owned(), line, text, sink)?
+            quoted(start.to_owned(), is_exported, line, text, sink)?
         } else if is_guess && rest.contains('\\') {
             return Err(super::detect::ambiguous(line));
         } else {
             let comment = rest.match_indices('#').find(|(at, _)| rest[..*at].ends_with([' ', '\t']));
             let value = rest[..comment.map_or(rest.len(), |(at, _)| at)].trim_ascii();
-            check_unquoted(value, without_export(content) != content, line)?;
+            check_unquoted(value, is_exported, line)?;
             if value.contains(';') {
                 sink.note("a semicolon is part of the value", line);
             }
@@ -53,14 +56,15 @@ fn without_export(line: &str) -> &str {
 /// Refuses a value without quotes that the dialects read differently. A line with `export` is written for shells too, so
 /// their syntax counts there.
 fn check_unquoted(value: &str, is_exported: bool, line: u32) -> Result<()> {
-    value.char_indices().try_for_each(|(at, _)| check_expansion(&value[at..], line))?;
+    check_expansions(value, line)?;
+    let has_tilde = value.starts_with('~') || value.contains(":~");
     let is_assignment = |word| assignment(word).is_some_and(|(name, _)| is_upper_case_name(name));
     let cause = if value.ends_with('\\') {
         "shells continue a line after a backslash, and other programs keep it; quote the value"
     } else if value.split_whitespace().skip(1).any(is_assignment) {
         "shells read several variables here, and other programs one; give each a line, or quote the value"
-    } else if is_exported && (value.starts_with('~') || value.contains([' ', '\t', ';', '\\', '\'', '"'])) {
-        "shells read a blank, ~, semicolon, backslash or quote differently from other programs; quote the whole value"
+    } else if is_exported && (has_tilde || value.contains(SHELL_SYNTAX)) {
+        "shells read a blank, backslash, quote or one of ~;&|<>() differently from other programs; quote the whole value"
     } else {
         return Ok(());
     };
@@ -72,10 +76,15 @@ fn is_upper_case_name(name: &str) -> bool {
         && name.chars().all(|c| c.is_ascii_uppercase() || c.is_ascii_digit() || c == '_')
 }
 
+/// Refuses a value without quotes that has a variable or a command.
+pub fn check_expansions(value: &str, line: u32) -> Result<()> {
+    value.char_indices().try_for_each(|(at, _)| check_expansion(&value[at..], line))
+}
+
 /// Refuses a text that begins with a variable or a command.
 fn check_expansion(text: &str, line: u32) -> Result<()> {
     let is_variable =
-        |after: &str| after.starts_with(|c: char| c.is_ascii_alphanumeric() || "_{($'".contains(c));
+        |after: &str| after.starts_with(|c: char| c.is_ascii_alphanumeric() || "_{($'!#@*?-".contains(c));
     let cause = if text.starts_with('`') {
         "backticks are quotes for Node.js, and run a command in a shell; write the value itself in single quotes"
     } else if text.strip_prefix('$').is_some_and(is_variable) {
@@ -88,7 +97,13 @@ fn check_expansion(text: &str, line: u32) -> Result<()> {
 }
 
 /// Reads adjacent quoted parts, like `'it'\''s'`, which can continue on the next lines.
-fn quoted(mut content: String, line: u32, text: &mut Text, sink: &mut Sink) -> Result<String> {
+fn quoted(
+    mut content: String,
+    is_exported: bool,
+    line: u32,
+    text: &mut Text,
+    sink: &mut Sink,
+) -> Result<String> {
     let mut value = String::new();
     let mut quote = None;
     let mut has_escapes = false;
@@ -105,6 +120,10 @@ fn quoted(mut content: String, line: u32, text: &mut Text, sink: &mut Sink) -> R
                     return Err(Error::at(line, "text follows the closing quote; quote the whole value"));
                 }
                 (Some(open), _) if c == open => quote = None,
+                (Some('\''), '\\') if chars.as_str().starts_with('\\') => {
+                    let cause = r"python-dotenv reads \\ in single quotes as one backslash, and shells as two; use double quotes, and write each backslash as \\";
+                    return Err(Error::at(line, cause));
+                }
                 (Some('\''), '\\') if escapes_quote(chars.as_str(), has_escapes) => {
                     sink.note(r"in single quotes, \' is a quote, as in Compose and python-dotenv", line);
                     has_escapes = true;
@@ -113,6 +132,12 @@ fn quoted(mut content: String, line: u32, text: &mut Text, sink: &mut Sink) -> R
                 (Some('"'), '\\') => match chars.next() {
                     Some('\n') | None => {}
                     Some(c @ ('"' | '\\' | '$' | '`')) => value.push(c),
+                    Some(c @ ('n' | 'r')) if is_exported => {
+                        let cause = format!(
+                            r"shells keep \{c} in double quotes, and other programs decode it; remove export for a line end, or write the backslash as \\"
+                        );
+                        return Err(Error::at(line, cause));
+                    }
                     Some(c @ ('n' | 'r')) => {
                         sink.note(r"in double quotes, \n and \r are line ends", line);
                         value.push(if c == 'n' { '\n' } else { '\r' });

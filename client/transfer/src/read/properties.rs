@@ -3,6 +3,7 @@
 
 mod separators;
 
+use super::env::check_expansions;
 use super::profiles::Kind;
 use super::sink::Sink;
 use super::text::{Text, check_item, unindent};
@@ -40,7 +41,8 @@ pub fn read(text: &mut Text, sink: &mut Sink, is_guess: bool) -> Result<()> {
         }
         let value = assigned.unwrap_or(rest).trim_start_matches(BLANKS);
         // Only a dotted name shows that `${NAME}` is Spring's placeholder, and not a variable of an `.env` file.
-        let is_expanded = value.starts_with('`') || (value.contains("${") && !name.contains('.'));
+        let is_expanded =
+            value.starts_with('`') || (!name.contains('.') && check_expansions(value, line).is_err());
         if is_guess && (is_expanded || value.ends_with(BLANKS)) {
             return Err(super::detect::ambiguous(line));
         }

@@ -157,6 +157,13 @@ fn variables_that_their_programs_read_differently_are_refused() {
         ("A=\"é\n$B\"", "shells and Compose expand"),
         ("A=$(date)", "shells and Compose expand"),
         ("A=pa$$", "shells and Compose expand"),
+        ("A=pa$!x", "shells and Compose expand"),
+        ("A=\"a$#\"", "shells and Compose expand"),
+        ("export A=http://h/?a=1&b=2", "shells read a blank"),
+        ("export A=a|b", "shells read a blank"),
+        ("export A=/bin:~/bin", "shells read a blank"),
+        (r#"export A="x\ny""#, r"shells keep \n"),
+        (r"A='a\\b'", r"python-dotenv reads \\ in single quotes"),
         ("A=1 B=2", "shells read several"),
         ("A=1\\\nB=2", "shells continue"),
         ("export A=1;", "shells read a blank"),
@@ -168,7 +175,7 @@ fn variables_that_their_programs_read_differently_are_refused() {
     }
     let tree = import("OPTS=-Xmx1g -Da=b\nDSN=host=a user=b\nexport C=x # y", &named(".env")).unwrap();
     assert!(tree.0.into_values().flatten().eq([&b"x"[..], b"host=a user=b", b"-Xmx1g -Da=b"]));
-    for line in ["room=`a`", "url=${HOST}", r"dir=C:\data", "a=1 "] {
+    for line in ["room=`a`", "url=${HOST}", "db_pass=$SECRET", "x=$(cmd)", r"dir=C:\data", "a=1 "] {
         refused("-", line, "name the format with --format");
     }
 }
@@ -197,6 +204,7 @@ fn formats_that_are_not_read_are_named() {
     refused("-", "; settings\n[db]\nhost = primary", "INI files are not read");
     let tree = r#"{"key":"/a","dir":true,"nodes":[{"key":"/a/b","value":"1","modifiedIndex":4}]}"#;
     refused("dump.json", tree, "etcd's version 2");
+    refused("dump.json", tree, "--separator / --strip-prefix /");
     refused("-", format!(r#"{{"action":"get","node":{tree}}}"#), "etcd's version 2");
     let mixed = r#"[{"key":"a","flags":0,"value":"","namespace":"shop"},{"key":"b","flags":0,"value":""}]"#;
     refused("a.json", mixed, "several namespaces");
