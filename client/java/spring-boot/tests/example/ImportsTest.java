@@ -56,6 +56,14 @@ class ImportsTest extends WithApplication {
   }
 
   @Test
+  void settingsInTheStoreNameNoStore() throws Exception {
+    node.write(1, Map.of("app.db", "real", "app.dtkv.group", "2", "app.dtkv.endpoints", "former:9332"));
+    file("application.properties", "dtkv.group=1", "spring.config.import=dtkv:app");
+    start();
+    assertEquals("real", property("db"));
+  }
+
+  @Test
   void importNeedsAKeyspaceOrGroupEvenIfItIsOptional() throws Exception {
     node.write(1, Map.of("app.db", "of another team"));
     file("application.properties", "dtkv.group=", "spring.config.import=optional:dtkv:app");

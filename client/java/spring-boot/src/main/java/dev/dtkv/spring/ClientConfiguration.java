@@ -5,11 +5,10 @@ import org.springframework.boot.autoconfigure.AutoConfiguration;
 import org.springframework.boot.autoconfigure.AutoConfigureOrder;
 import org.springframework.boot.autoconfigure.condition.ConditionalOnBooleanProperty;
 import org.springframework.boot.autoconfigure.condition.ConditionalOnMissingBean;
-import org.springframework.boot.context.properties.bind.Binder;
 import org.springframework.context.annotation.Bean;
 import org.springframework.context.annotation.Lazy;
 import org.springframework.core.Ordered;
-import org.springframework.core.env.Environment;
+import org.springframework.core.env.ConfigurableEnvironment;
 
 /**
  * Provides a {@link Client} bean. It runs last, so that a client from another auto-configuration also takes precedence.
@@ -24,7 +23,7 @@ final class ClientConfiguration {
   @Bean("dev.dtkv.Client")
   @Lazy
   @ConditionalOnMissingBean
-  Client client(Environment environment) {
-    return Options.bind(Binder.get(environment)).connect();
+  Client client(ConfigurableEnvironment environment) {
+    return Options.of(environment).connect();
   }
 }

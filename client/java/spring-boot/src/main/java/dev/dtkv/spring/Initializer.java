@@ -2,7 +2,6 @@ package dev.dtkv.spring;
 
 import org.apache.commons.logging.Log;
 import org.apache.commons.logging.LogFactory;
-import org.springframework.boot.context.properties.bind.Binder;
 import org.springframework.context.ApplicationContextInitializer;
 import org.springframework.context.ConfigurableApplicationContext;
 
@@ -20,7 +19,7 @@ final class Initializer implements ApplicationContextInitializer<ConfigurableApp
     new CloudRefresh(context).checkVersion();
     // Again, because other post-processors and tests may have added sources since.
     ProfileCheck.apply(context.getEnvironment());
-    var effective = Options.bind(Binder.get(context.getEnvironment()));
+    var effective = Options.of(context.getEnvironment());
     sources.forEach(source -> warnIfDisabled(source.directory, effective));
     sources.forEach(source -> warnIfWithoutFile(source.directory, effective));
     Fallback.rejectForOtherImports(sources, LOG);

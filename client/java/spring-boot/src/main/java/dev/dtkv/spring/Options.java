@@ -8,10 +8,24 @@ import java.util.List;
 import java.util.Optional;
 import org.springframework.boot.context.properties.bind.Bindable;
 import org.springframework.boot.context.properties.bind.Binder;
+import org.springframework.boot.context.properties.bind.PropertySourcesPlaceholdersResolver;
+import org.springframework.boot.context.properties.source.ConfigurationPropertySources;
+import org.springframework.core.env.ConfigurableEnvironment;
+import org.springframework.core.env.PropertySource;
 
 /** The properties below {@code dtkv}. Spring also finds them in variables like {@code DTKV_ENDPOINTS}. */
 record Options(boolean enabled, Origin origin, String credentials, Duration timeout, boolean follow,
     Optional<Path> fallbackFile, Optional<Duration> fallbackMaxAge) {
+  /** Leaves out the imports: a copy of the application's file in the store may name another store. */
+  static Options of(ConfigurableEnvironment environment) {
+    List<PropertySource<?>> sources = environment.getPropertySources().stream()
+        .filter(source -> !(source instanceof DtkvPropertySource))
+        .filter(source -> !ConfigurationPropertySources.isAttachedConfigurationPropertySource(source))
+        .toList();
+    var placeholders = new PropertySourcesPlaceholdersResolver(environment);
+    return bind(new Binder(ConfigurationPropertySources.from(sources), placeholders));
+  }
+
   static Options bind(Binder binder) {
     var origin = new Origin(
         binder.bind("dtkv.endpoints", Bindable.listOf(String.class)).orElse(List.of()),

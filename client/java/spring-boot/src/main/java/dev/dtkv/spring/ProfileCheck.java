@@ -3,7 +3,6 @@ package dev.dtkv.spring;
 import org.springframework.boot.EnvironmentPostProcessor;
 import org.springframework.boot.SpringApplication;
 import org.springframework.boot.context.config.ConfigDataEnvironmentPostProcessor;
-import org.springframework.boot.context.properties.bind.Binder;
 import org.springframework.core.Ordered;
 import org.springframework.core.env.ConfigurableEnvironment;
 
@@ -29,7 +28,7 @@ final class ProfileCheck implements EnvironmentPostProcessor, Ordered {
     if (sources.isEmpty()) {
       return;
     }
-    var effective = Options.bind(Binder.get(environment));
+    var effective = Options.of(environment);
     var named = effective.origin();
     var rightKeys =
         sources.stream().filter(source -> source.isFrom(named)).map(source -> source.directory.key).toList();
