@@ -29,7 +29,7 @@ pub(crate) fn new_folder(root: &Location, cluster_id: &str, time: Timestamp) -> 
 
 /// Parses the start time from the name of a backup folder. Returns `None` for any other name, so pruning never touches
 /// unrelated folders.
-fn time_of(folder: &Location) -> Option<Timestamp> {
+pub(crate) fn time_of(folder: &Location) -> Option<Timestamp> {
     let is_random = |text: &str| text.len() == 8 && text.bytes().all(|digit| digit.is_ascii_hexdigit());
     let (time, _) = folder.name().split_once('-').filter(|(_, random)| is_random(random))?;
     Offset::UTC.to_timestamp(DateTime::strptime(TIME_IN_ID, time).ok()?).ok()

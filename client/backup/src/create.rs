@@ -209,7 +209,8 @@ impl Run<'_> {
         let earlier =
             Vec::from_iter(catalog.backups.iter().filter(|it| it.manifest.cluster_id == self.cluster_id));
         if manifest.key_id.is_none() && !self.options.allows_unencrypted {
-            encryption::check_downgrade(&self.folder.parent().parent(), &earlier, manifest).await?;
+            let root = self.folder.parent().parent();
+            encryption::check_downgrade(&root, &earlier, &catalog.unreadable, manifest).await?;
         }
         let selection = if self.options.is_whole() {
             self.select_all(manifest.silent_nodes.len(), &earlier).await?

@@ -131,7 +131,7 @@ async fn a_backup_without_a_key_does_not_follow_an_encrypted_one() {
         let catalog = Catalog::read(&root).await?;
         let own =
             Vec::from_iter(catalog.backups.iter().filter(|it| it.manifest.cluster_id == new.cluster_id));
-        create::encryption::check_downgrade(&root, &own, &new).await
+        create::encryption::check_downgrade(&root, &own, &catalog.unreadable, &new).await
     };
     write(&root, of("open", 9), &["a"], None).await;
     write(&root, of("c", 8), &["a"], Some(&key(1))).await;
@@ -144,6 +144,12 @@ async fn a_backup_without_a_key_does_not_follow_an_encrypted_one() {
     write(&root, Manifest { whole: false, ..of("c", 6) }, &["a"], None).await;
     refused(check(of("c", 0)).await, "is encrypted");
     write(&root, of("c", 5), &["a"], None).await;
+    check(of("c", 0)).await.unwrap();
+
+    let damaged = write(&root, of("c", 4), &["a"], Some(&key(1))).await;
+    fs::write(format!("{damaged}/manifest.json"), "damaged").unwrap();
+    refused(check(of("c", 0)).await, "may be encrypted");
+    write(&root, of("c", 3), &["a"], None).await;
     check(of("c", 0)).await.unwrap();
 }
 

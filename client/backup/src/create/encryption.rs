@@ -1,12 +1,22 @@
 //! Keeps a forgotten key from continuing encrypted backups in plaintext.
 
-use crate::catalog::{Catalog, Listed};
+use crate::catalog::{Catalog, Listed, time_of};
 use crate::manifest::Manifest;
 use crate::{Error, Location, Result};
 
-/// Refuses the unencrypted backup `new` if the one that it follows is encrypted. `own` are the earlier backups of its
-/// cluster. A cluster without any follows the one that it was restored from, or else the newest in `root`.
-pub async fn check_downgrade(root: &Location, own: &[&Listed], new: &Manifest) -> Result<()> {
+/// Refuses the unencrypted backup `new` if the one that it follows is encrypted, or may be. `own` and `unreadable` are the
+/// earlier backups of its cluster. A cluster without any follows the one that it was restored from, or else the newest in
+/// `root`.
+pub async fn check_downgrade(
+    root: &Location,
+    own: &[&Listed],
+    unreadable: &[(Location, Error)],
+    new: &Manifest,
+) -> Result<()> {
+    let newest_readable = own.last().and_then(|backup| time_of(&backup.location));
+    if let Some((folder, cause)) = unreadable.iter().find(|(folder, _)| time_of(folder) > newest_readable) {
+        return Err(refusal(format!("{folder} cannot be read ({cause}), so it may be encrypted")));
+    }
     if !own.is_empty() {
         return check_newest(own, new);
     }
@@ -21,11 +31,14 @@ fn check_newest(earlier: &[&Listed], new: &Manifest) -> Result<()> {
     // An unencrypted backup of one keyspace does not show that the others may be unencrypted too.
     let of_cluster = earlier.iter().rfind(|backup| new.whole && backup.manifest.is_of_cluster());
     match earlier.last().into_iter().chain(of_cluster).find(|backup| backup.manifest.key_id.is_some()) {
-        Some(encrypted) => Err(Error::Refused(format!(
-            "{} is encrypted, and this backup would not be; name the key with --key-file, or confirm with \
-             --unencrypted (on Kubernetes: to.keySecretName or to.unencrypted)",
-            encrypted.location
-        ))),
+        Some(encrypted) => Err(refusal(format!("{} is encrypted", encrypted.location))),
         None => Ok(()),
     }
+}
+
+fn refusal(cause: String) -> Error {
+    Error::Refused(format!(
+        "{cause}, and this backup would not be; name the key with --key-file, or confirm with --unencrypted (on \
+         Kubernetes: to.keySecretName or to.unencrypted)"
+    ))
 }
