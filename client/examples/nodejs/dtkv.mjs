@@ -37,11 +37,7 @@ export class Store {
   #path;
   #credentials;
   #current = 0;
-  #client = randomUUID();
-  #nextSequence = 1;
-  #acknowledgedBelow = 1;
-  /** By sequence: resolves when that write and all earlier ones have ended. @type {Map<number, Promise<void>>} */
-  #completions = new Map();
+  #client = newClient();
 
   /** @param {{endpoints?: string, keyspace?: string, group?: number, credentials?: string}} [options] */
   constructor({
@@ -220,26 +216,20 @@ export class Store {
    * Numbers a write, so that the store applies it once however often it is sent.
    * @param {string} method @param {string} key @param {Options} options
    */
-  #write(method, key, options) {
-    const sequence = this.#nextSequence++;
-    const deadline = performance.now() + TIMEOUT_MS;
-    const send = async () => {
-      await this.#completions.get(sequence - WINDOW);
-      const timeoutMs = deadline - performance.now();
-      if (timeoutMs <= 0) {
-        throw new DtkvError({ code: "TIMEOUT", detail: "earlier writes have not ended", outcome: "did_not_happen" });
-      }
-      const query = { ...options.query, client: this.#client, sequence, acknowledged_below: this.#acknowledgedBelow };
-      return this.call(method, "keys", key, { ...options, query, timeoutMs });
-    };
-    const result = send();
-    const completion = Promise.allSettled([result, this.#completions.get(sequence - 1)]).then(() => {
-      this.#completions.delete(sequence);
-      this.#acknowledgedBelow = sequence + 1;
-    });
-    this.#completions.set(sequence, completion);
-    // allSettled has handled `result`, so only a new promise reports a failure that the caller ignores.
-    return result.then();
+  async #write(method, key, options) {
+    // Waiting for the oldest write would let one shard stop the writes to all others.
+    const [oldest = this.#client.nextSequence] = this.#client.underWay;
+    if (this.#client.nextSequence - oldest >= WINDOW) this.#client = newClient();
+    const { id, underWay } = this.#client;
+    const sequence = this.#client.nextSequence++;
+    underWay.add(sequence);
+    const [lowest] = underWay;
+    const query = { ...options.query, client: id, sequence, acknowledged_below: lowest };
+    try {
+      return await this.call(method, "keys", key, { ...options, query });
+    } finally {
+      underWay.delete(sequence);
+    }
   }
 
   /** Returns the guard. @param {string} key @param {Query} query @returns {Promise<string>} */
@@ -351,4 +341,9 @@ function repeat(pauseMs, action) {
     stopped.abort();
     return running;
   };
+}
+
+/** The numbering of writes. `underWay` has the sequences of those that have not ended, the oldest first. */
+function newClient() {
+  return { id: randomUUID(), nextSequence: 1, underWay: /** @type {Set<number>} */ (new Set()) };
 }

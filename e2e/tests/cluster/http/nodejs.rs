@@ -22,22 +22,24 @@ assert.equal((await store.get("odd")).kind, "dir");
 await store.remove("odd.a/b?c+%20#ü");
 assert.equal(await store.get("odd.a/b?c+%20#ü"), undefined);
 
-// Writes beyond the window of sequences wait for the earlier ones. A node would answer too soon to show that.
+// A stuck write holds up no other, and no client leaves its window of sequences. A node would answer too soon to show that.
 const realFetch = fetch;
-const answers = Promise.withResolvers();
-let sent = 0;
-globalThis.fetch = async () => {
-  sent++;
-  await answers.promise;
+const lateAnswer = Promise.withResolvers();
+const sent = [];
+globalThis.fetch = async (url) => {
+  sent.push(Object.fromEntries(url.searchParams));
+  if (sent.length === 1) await lateAnswer.promise;
   return Response.json({});
 };
 const crowded = new Store({ credentials: "" });
-const writes = Array.from({ length: 600 }, () => crowded.put("crowded", "1"));
-await sleep(0);
-assert.equal(sent, 512);
-answers.resolve();
-await Promise.all(writes);
-assert.equal(sent, 600);
+const stuck = crowded.put("stuck", "1");
+for (let count = 0; count < 600; count++) await crowded.put("crowded", "1");
+lateAnswer.resolve();
+await stuck;
+assert.equal(new Set(sent.map((it) => it.client)).size, 2);
+assert.equal(new Set(sent.map((it) => `${it.client} ${it.sequence}`)).size, 601);
+assert.ok(sent.slice(0, 512).every((it) => it.acknowledged_below === "1"));
+assert.ok(sent.every((it) => it.sequence - it.acknowledged_below < 512));
 
 // The answer to a write is lost, and another write comes before its retry.
 globalThis.fetch = async (...request) => {
