@@ -27,11 +27,13 @@ async fn commands_remove_nothing_that_the_history_cannot_hold() -> Result<()> {
         "echo k=1 | dtkv import - --under big.dir --prune --atomic --yes",
         "dtkv cp big.small big.dir --replace --yes",
         &rollback,
+        "dtkv rm -r t.1 t.2 t.3",
     ];
     for command in commands {
         shell.fails(command, 1, "add --unrecoverable").await?;
         promise!(tree(&shell, "").await? == all, "{command} has removed keys");
     }
+    shell.run("dtkv rm -r t.1.k t.1 t.2").await?;
     shell.run("dtkv mv big.dir big.moved --in-batches --yes; dtkv rm -r big.moved --unrecoverable").await?;
     for command in [commands[1], commands[4], commands[6]] {
         shell.run(&format!("{FILL}; {command} --unrecoverable")).await?;
