@@ -347,3 +347,8 @@ pub(crate) fn seal(manifest: &[u8], key: Option<&Key>) -> String {
     let signature = key.map(|key| format!("# hmac-sha256 {}\n", key.sign("manifest", manifest)));
     format!("{}  {FILE}\n{}", sha256(manifest), signature.unwrap_or_default())
 }
+
+/// Whether a seal is that of an unencrypted backup, which has no signature after the checksum.
+pub(crate) fn is_plain_seal(seal: &[u8]) -> bool {
+    seal.ends_with(format!("  {FILE}\n").as_bytes())
+}

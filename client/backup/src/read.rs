@@ -9,7 +9,7 @@ use futures::stream::{self, BoxStream};
 use futures::{StreamExt, TryStreamExt};
 use serde::Deserialize;
 
-const SEAL_BYTES_MAX: usize = 1_024;
+pub(crate) const SEAL_BYTES_MAX: usize = 1_024;
 
 /// A complete backup whose manifest is undamaged.
 #[derive(Clone)]

@@ -143,6 +143,7 @@ async fn a_backup_without_a_key_does_not_follow_an_encrypted_one() {
     refused(check(Manifest { restored_from: Some("c".into()), ..of("new", 0) }).await, "is encrypted");
     write(&root, Manifest { whole: false, ..of("c", 6) }, &["a"], None).await;
     refused(check(of("c", 0)).await, "is encrypted");
+    refused(check(Manifest { whole: false, ..of("c", 0) }).await, "is encrypted");
     write(&root, of("c", 5), &["a"], None).await;
     check(of("c", 0)).await.unwrap();
 
@@ -150,6 +151,9 @@ async fn a_backup_without_a_key_does_not_follow_an_encrypted_one() {
     fs::write(format!("{damaged}/manifest.json"), "damaged").unwrap();
     refused(check(of("c", 0)).await, "may be encrypted");
     write(&root, of("c", 3), &["a"], None).await;
+    check(of("c", 0)).await.unwrap();
+    let damaged = write(&root, of("c", 2), &["a"], None).await;
+    fs::write(format!("{damaged}/manifest.json"), "damaged").unwrap();
     check(of("c", 0)).await.unwrap();
 }
 

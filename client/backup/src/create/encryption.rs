@@ -1,7 +1,8 @@
 //! Keeps a forgotten key from continuing encrypted backups in plaintext.
 
 use crate::catalog::{Catalog, Listed, time_of};
-use crate::manifest::Manifest;
+use crate::manifest::{COMPLETE_FILE, Manifest, is_plain_seal};
+use crate::read::SEAL_BYTES_MAX;
 use crate::{Error, Location, Result};
 
 /// Refuses the unencrypted backup `new` if the one that it follows is encrypted, or may be. `own` and `unreadable` are the
@@ -14,22 +15,25 @@ pub async fn check_downgrade(
     new: &Manifest,
 ) -> Result<()> {
     let newest_readable = own.last().and_then(|backup| time_of(&backup.location));
-    if let Some((folder, cause)) = unreadable.iter().find(|(folder, _)| time_of(folder) > newest_readable) {
-        return Err(refusal(format!("{folder} cannot be read ({cause}), so it may be encrypted")));
+    for (folder, cause) in unreadable.iter().filter(|(folder, _)| time_of(folder) > newest_readable) {
+        let seal = folder.join(COMPLETE_FILE).read(SEAL_BYTES_MAX).await;
+        if !matches!(seal, Ok(Some(seal)) if is_plain_seal(&seal)) {
+            return Err(refusal(format!("{folder} cannot be read ({cause}), and may be encrypted")));
+        }
     }
     if !own.is_empty() {
-        return check_newest(own, new);
+        return check_newest(own);
     }
     let catalog = Catalog::read(root).await?;
     let is_former = |backup: &&Listed| new.restored_from.as_ref() == Some(&backup.manifest.cluster_id);
     let (former, others): (Vec<&Listed>, Vec<&Listed>) = catalog.backups.iter().partition(is_former);
-    check_newest(if former.is_empty() { &others } else { &former }, new)
+    check_newest(if former.is_empty() { &others } else { &former })
 }
 
 /// `earlier` is sorted by time.
-fn check_newest(earlier: &[&Listed], new: &Manifest) -> Result<()> {
+fn check_newest(earlier: &[&Listed]) -> Result<()> {
     // An unencrypted backup of one keyspace does not show that the others may be unencrypted too.
-    let of_cluster = earlier.iter().rfind(|backup| new.whole && backup.manifest.is_of_cluster());
+    let of_cluster = earlier.iter().rfind(|backup| backup.manifest.is_of_cluster());
     match earlier.last().into_iter().chain(of_cluster).find(|backup| backup.manifest.key_id.is_some()) {
         Some(encrypted) => Err(refusal(format!("{} is encrypted", encrypted.location))),
         None => Ok(()),
