@@ -154,6 +154,8 @@ fn a_missing_path_fails_if_it_exists_with_dots() {
         let ran = render(&user, &format!("{{{{ {expression} }}}}"), &[]);
         assert!(ran.code == 1 && ran.err.contains(&format!("but {key} does;")), "{expression}: {ran:?}");
     }
+    let ran = render(&user, "{{ {'a': {'b': 1}}.get('a/b', 2) }}", &[]);
+    assert!(ran.code == 2 && ran.err.contains("has no a/b, but has it as levels"), "{ran:?}");
     let others = "{{ get('routes./api/v1') }} {{ get('routes./api/v2', 'no') }} {{ exists('app/debug/x') }}";
     assert_eq!(render(&user, others, &[]).out, "yes no false\n");
 }

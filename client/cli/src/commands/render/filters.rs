@@ -30,10 +30,21 @@ fn map_method(_: &mut State, map: &Value, name: &str, arguments: &[Value]) -> Re
         (ValueKind::Map, "values", []) => map.try_iter()?.map(|name| map.get_item(&name)).collect(),
         (ValueKind::Map, "get", [name, default @ ..]) if default.len() <= 1 => {
             let found = Some(map.get_item(name)?).filter(|item| !item.is_undefined());
+            if found.is_none() && name.as_str().is_some_and(|path| has_levels(map, path)) {
+                return Err(invalid(format!(
+                    "the map has no {name}, but has it as levels; a slash is part of a name"
+                )));
+            }
             Ok(found.or(default.first().cloned()).unwrap_or(().into()))
         }
         _ => Err(ErrorKind::UnknownMethod.into()),
     }
+}
+
+/// Whether a path with slashes leads to an item of nested maps.
+fn has_levels(map: &Value, path: &str) -> bool {
+    let below = |parent: Value, name| parent.get_attr(name).ok().filter(|item| !item.is_undefined());
+    path.trim_matches('/').split('/').try_fold(map.clone(), below).is_some()
 }
 
 fn to_base64(value: &Value) -> Result<String, Error> {
