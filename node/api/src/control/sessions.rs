@@ -2,7 +2,7 @@
 //! sessions and markers that no write has dropped.
 
 use crate::quota::Quotas;
-use dtkv_node_base::disk_format::{FORMAT_MARKERS, FORMAT_TRIMMED_SESSIONS};
+use dtkv_node_base::disk_format::FORMAT_TRIMMED_SESSIONS;
 use dtkv_node_base::supervisor::Task;
 use dtkv_node_engine::Engine;
 use dtkv_node_raft::group::Group;
@@ -29,11 +29,6 @@ impl SessionUpkeep {
     pub async fn trim_excess_answers(&self, task: Task) -> Infallible {
         loop {
             tokio::time::sleep(EXCESS_INTERVAL).await;
-            // Upgrade from 0.26.0: without markers, a trim could evict only the answers of busy clients.
-            if self.engine.format() < FORMAT_MARKERS {
-                task.succeeded();
-                continue;
-            }
             let trim = |(id, bytes_max)| async move {
                 let Ok(group) = self.store.group(id) else { return };
                 let is_too_large = || group.answers_bytes().saturating_sub(group.marker_bytes()) > bytes_max;

@@ -9,6 +9,7 @@ use crate::admission::{self, scope};
 use dtkv_contract::limits::{DEDUPLICATION_BYTES_MIN, MARKERS_BYTES_MAX};
 use dtkv_contract::packed::single_ops;
 use dtkv_contract::v1::Keyspace;
+use dtkv_node_base::disk_format::FORMAT_MARKERS;
 use dtkv_node_base::failure::{Failure, Limit};
 use dtkv_node_base::ids::GroupId;
 use dtkv_node_base::planted::{self, Mistake};
@@ -98,9 +99,11 @@ impl Quotas {
     ) -> Result<(), Failure> {
         let name = &keyspace.name;
         let limit = limit(keyspace);
-        if !self.has_capacity_for_marker(used.markers, limit, group, ops)? {
+        // Upgrade from 0.26.0: without markers, an evicted client would be forgotten, so whole sessions must stay.
+        let kept = if self.store.data_format() < FORMAT_MARKERS { used.answers } else { used.markers };
+        if !self.has_capacity_for_marker(kept, limit, group, ops)? {
             let remedy = "raise the quota above that limit";
-            return Err(markers_full(group, &format!("keyspace {name}"), used.markers, limit, remedy));
+            return Err(markers_full(group, &format!("keyspace {name}"), kept, limit, remedy));
         }
         if used.is_eviction_behind(keyspace)
             && group.is_leader()

@@ -93,6 +93,11 @@ impl Store {
             .map_err(|error| Failure::internal(format!("cannot change to data format {known}: {error}")))?
     }
 
+    /// The data format that this node writes.
+    pub fn data_format(&self) -> u32 {
+        self.0.engine.format()
+    }
+
     /// Checks that every node can apply these well-formed writes.
     ///
     /// # Errors
