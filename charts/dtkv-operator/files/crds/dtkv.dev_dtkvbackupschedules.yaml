@@ -270,6 +270,11 @@ spec:
                     maxLength: 253
                     minLength: 1
                     type: string
+                  unencrypted:
+                    description: >-
+                      Allows a backup without keySecretName after an encrypted one. Otherwise it
+                      fails, because the key may have been left out by mistake. A restore ignores this.
+                    type: boolean
                   url:
                     description: >-
                       Bucket and folder, like s3://bucket/dtkv; also gs:// and az://. Each cluster id
@@ -286,6 +291,8 @@ spec:
                   rule: self.url.matches('^(s3|gs|az)://[^/@?#][^@?#]*$')
                 - message: "endpoint must be an https:// URL without credentials; http:// requires allowHttp: true"
                   rule: "!has(self.endpoint) || (self.endpoint.matches('^https?://[^@?#]+$') && (self.allowHttp || self.endpoint.startsWith('https')))"
+                - message: keySecretName and unencrypted exclude each other; remove one
+                  rule: "!has(self.keySecretName) || !has(self.unencrypted) || !self.unencrypted"
             required:
             - clusterRef
             - schedule

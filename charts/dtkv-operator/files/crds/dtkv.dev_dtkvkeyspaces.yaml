@@ -131,6 +131,12 @@ spec:
                       "off", in quotes, ERASES THE HISTORY and turns it off.
                     maxLength: 16
                     type: string
+                  refuseUnrecoverableRemoves:
+                    description: >-
+                      Whether a recursive remove that the history cannot hold is refused, unless the
+                      call says `unrecoverable`. A new history refuses them. Removing the field changes
+                      nothing.
+                    type: boolean
                   size:
                     description: >-
                       Limit for its size, from 64Ki to 1Gi. Defaults to 64Mi. It is outside the
