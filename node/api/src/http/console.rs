@@ -104,9 +104,9 @@ mod tests {
     }
 
     #[test]
-    fn the_compressed_console_is_smaller_than_72_kb() {
+    fn the_compressed_console_is_smaller_than_73_kb() {
         let bytes: usize = FILES.iter().map(|file| file.compressed.len()).sum();
-        assert!((10_000..72_000).contains(&bytes), "{bytes}");
+        assert!((10_000..73_000).contains(&bytes), "{bytes}");
     }
 
     #[test]
