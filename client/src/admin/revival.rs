@@ -226,6 +226,8 @@ fn propose_for<'a>(
     for status in replicas.into_iter().filter(|status| !lost.contains(&status.node_id)) {
         groups.entry(status.group_id).or_default().push(status);
     }
+    let rolled_back_nodes: BTreeSet<u64> =
+        groups.values().flatten().filter(|status| status.gone_back).map(|status| status.node_id).collect();
     let mut proposal = Proposal {
         cluster_id: cluster_id.to_owned(),
         lost_nodes: lost.iter().copied().collect(),
@@ -235,8 +237,12 @@ fn propose_for<'a>(
     for (id, mut replicas) in groups {
         let merged = dtkv_health::merge_groups(replicas.iter().copied().cloned(), &BTreeSet::new());
         let Some(group) = merged.first().filter(|group| group.generations().len() <= 1) else { continue };
-        // An older copy may also have a replica of an earlier generation, in place of the one that it has lost.
-        let is_rolled_back = cause == Cause::Rollback && cause.affects(replicas.iter().copied(), &lost);
+        // An older copy may have no replica at all, or one of an earlier generation.
+        let hosts = replicas.iter().flat_map(|status| status.voters.iter().chain([&status.node_id]));
+        let is_rolled_back = cause == Cause::Rollback
+            && hosts.filter(|node| rolled_back_nodes.contains(node)).any(|node| {
+                replicas.iter().find(|status| status.node_id == *node).is_none_or(|status| status.gone_back)
+            });
         let unreplaced = group.unreplaced_generations();
         let old = replicas.extract_if(.., |it| it.generation != 0 && !unreplaced.contains(&it.generation));
         let old: Vec<Survivor> = old.map(Survivor::from).collect();

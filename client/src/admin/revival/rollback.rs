@@ -130,7 +130,7 @@ mod tests {
         assert_eq!(source(&[2, 3], &[intact(1, 5)]), None, "that needs an approved revival");
         let with_learner = [rolled_back(1, 5), rolled_back(2, 6), intact(3, 6), intact(4, 7)];
         assert_eq!(source(&[], &with_learner), Some(4));
-        assert_eq!(proposal(&[], &with_learner).unwrap().former_hosts()[&7], [2, 3, 1]);
+        assert_eq!(proposal(&[], &with_learner).unwrap().former_hosts()[&7], [3, 2, 1]);
     }
 
     #[test]
@@ -154,6 +154,13 @@ mod tests {
         let origin = Some(GroupOrigin { replaced_generation: 9, ..GroupOrigin::default() });
         let revived = GroupStatus { generation: 10, voters: vec![1], origin, ..intact(1, 1 << 50) };
         assert_eq!(quarantined(&[revived, elected_again(2), intact(3, 9)]), [3]);
+    }
+
+    #[test]
+    fn a_group_that_is_newer_than_the_copies_continues_too() {
+        let newer = GroupStatus { group_id: 8, ..intact(3, 4) };
+        let proposal = proposal(&[], &[rolled_back(1, 5), rolled_back(2, 6), intact(3, 9), newer]).unwrap();
+        assert!(proposal.revivals.iter().map(|it| it.source.group_id).eq([7, 8]));
     }
 
     #[test]
