@@ -116,7 +116,8 @@ impl Group {
         let why = match self.shard() {
             Some(own) if own.shard.level < self.0.least_level => {
                 "was revived from before a split, and serves once the shards that have split from it do; if one of them \
-                 is lost, dtkv keyspace repair --accept-loss recovers it from this one"
+                 is lost, dtkv keyspace repair --accept-loss recovers it from this one; if the catalog has lost the \
+                 split too, restart this node"
             }
             _ => "is not the requested shard yet; try again, and see dtkv keyspace ls",
         };
