@@ -17,6 +17,7 @@ spec:
     serviceAccountName: default
     instanceCredentials: false
     keySecretName: backup-key
+    unencrypted: false
     podMetadata:
       labels: {team: shop}
       annotations: {note: backup of the orders}

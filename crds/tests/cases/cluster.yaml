@@ -173,6 +173,7 @@ cases:
 - {name: a backup without its cluster, new: {spec: {bootstrap: {backup: {from: {url: "s3://b"}, id: b1}}}}, refused: must be latest}
 - {name: a backup in a directory, new: {spec: {bootstrap: {backup: {from: {url: /b}, id: latest}}}}, refused: url must be like}
 - {name: a backup without TLS, new: {spec: {bootstrap: {backup: {from: {url: "s3://b", endpoint: "http://s3"}, id: latest}}}}, refused: allowHttp}
+- {name: a backup with a key and none, new: {spec: {bootstrap: {backup: {from: {url: "s3://b", keySecretName: key, unencrypted: true}, id: latest}}}}, refused: exclude each other}
 - {name: more nodes without moves, new: {spec: {autoscale: {maxNodes: 5}, rebalance: {mode: Manual}}}, refused: requires spec.rebalance.mode}
 - {name: a provider, new: {spec: {access: {oidc: {url: "https://login.example", audiences: [dtkv]}}}}}
 - {name: a provider without TLS, new: {spec: {access: {oidc: {url: "http://login.example", audiences: [dtkv]}}}}, refused: url}

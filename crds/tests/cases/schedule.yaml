@@ -12,6 +12,7 @@ cases:
 - {name: a password in the URL, new: {spec: {to: {url: "s3://me:secret@bucket"}}}, refused: without credentials}
 - {name: an endpoint without TLS, new: {spec: {to: {endpoint: "http://s3"}}}, refused: allowHttp}
 - {name: the same on purpose, new: {spec: {to: {endpoint: "http://s3", allowHttp: true}}}}
+- {name: a key and none, new: {spec: {to: {keySecretName: key, unencrypted: true}}}, refused: exclude each other}
 - {name: a name with a dot, new: {metadata: {name: a.b}}, refused: the name of}
 - {name: keeping none, new: {spec: {keep: {last: 0}}}, refused: last}
 - {name: keeping without a rule, new: {spec: {keep: {}}}, refused: keep}

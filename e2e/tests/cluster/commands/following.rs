@@ -144,7 +144,7 @@ async fn a_template_reads_an_earlier_moment() -> Result<()> {
                   dtkv put -p app.us.db.url new >/dev/null
                   dtkv render t --at $then 2>/dev/null";
     let printed = shell.run(script).await?;
-    ensure!(printed == "{\"app\": {\"eu\": {\"db\": {\"url\": \"old\"}}}} old False\n", "{printed}");
+    ensure!(printed == "{\"app\": {\"eu\": {\"db\": {\"url\": \"old\"}}}} old false\n", "{printed}");
     cluster.finish()
 }
 

@@ -93,9 +93,9 @@ async fn batches_remove_first_if_they_have_no_headroom() -> Result<()> {
     shell.run("dtkv put -p app.url db-1").await?;
     let then = last_time(&shell).await?;
     let good = tree(&shell, "").await?;
-    let rollback = format!("dtkv rollback . --to {then} --in-batches");
-    let import =
-        "echo app.url=db-1 | sh http POST \"import/?file_format=properties&prune&$1\" --data-binary @-";
+    // The ballast is too large for the history.
+    let rollback = format!("dtkv rollback . --to {then} --in-batches --unrecoverable");
+    let import = "echo app.url=db-1 | sh http POST \"import/?file_format=properties&prune&unrecoverable&$1\" --data-binary @-";
     for way_back in [
         format!("{rollback} --dry-run; {rollback} --yes"),
         format!("send() {{ {import}; }}; send plan=$(send dry_run | grep -o '\"plan\":\"[^\"]*' | cut -c9-)"),

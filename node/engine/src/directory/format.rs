@@ -68,7 +68,7 @@ mod tests {
         let dir = directory();
         write(dir.path(), FORMAT_VERSION + 1).unwrap();
         let error = read(dir.path()).unwrap_err();
-        assert!(matches!(error, EngineError::NewerFormat { found: 11, known: 10, .. }), "{error}");
+        assert!(matches!(error, EngineError::NewerFormat { found: 12, known: 11, .. }), "{error}");
         assert!(error.to_string().contains("run the newer build"));
     }
 

@@ -336,7 +336,7 @@ impl World {
                 footprint: self.footprint(id),
                 usage: NodeUsage {
                     memory_limit: self.footprint(id).limit.unwrap_or(0),
-                    data_format: dtkv_client::keyspace::SPLIT_DATA_FORMAT,
+                    data_format: dtkv_client::history::UNRECOVERABLE_DATA_FORMAT,
                     knows_splits: true,
                     ..NodeUsage::default()
                 },
