@@ -99,7 +99,7 @@ async fn running_clients_go_on_in_a_restored_cluster() -> Result<()> {
     let released_token = released.try_lock(HOUR, Duration::ZERO).await?.context("the lock is free")?;
 
     let repeat_guarded_put = async |cluster: &Cluster| {
-        let path = format!("/v1/groups/2/keys/once?guard={}:released", released_token.fencing_token());
+        let path = format!("/v1/groups/2/keys/once?guard=released:{}", released_token.fencing_token());
         Curl::new(cluster, 1).await?.expect("-X PUT -d v -H 'Idempotency-Key: once'", &path, 201).await
     };
     repeat_guarded_put(&cluster).await?;
