@@ -342,13 +342,15 @@ pub fn abbreviated_list<'a>(names: impl ExactSizeIterator<Item = &'a String>) ->
     if others == 0 { shown } else { format!("{shown} and {others} more") }
 }
 
+const SIGNATURE_PREFIX: &str = "# hmac-sha256 ";
+
 /// The content of [`COMPLETE_FILE`], which `sha256sum -c` accepts.
 pub(crate) fn seal(manifest: &[u8], key: Option<&Key>) -> String {
-    let signature = key.map(|key| format!("# hmac-sha256 {}\n", key.sign("manifest", manifest)));
+    let signature = key.map(|key| format!("{SIGNATURE_PREFIX}{}\n", key.sign("manifest", manifest)));
     format!("{}  {FILE}\n{}", sha256(manifest), signature.unwrap_or_default())
 }
 
-/// Whether a seal is that of an unencrypted backup, which has no signature after the checksum.
-pub(crate) fn is_plain_seal(seal: &[u8]) -> bool {
-    seal.ends_with(format!("  {FILE}\n").as_bytes())
+/// Whether a seal is that of an encrypted backup.
+pub(crate) fn is_signed(seal: &[u8]) -> bool {
+    seal.split(|byte| *byte == b'\n').any(|line| line.starts_with(SIGNATURE_PREFIX.as_bytes()))
 }

@@ -149,11 +149,13 @@ async fn a_backup_without_a_key_does_not_follow_an_encrypted_one() {
 
     let damaged = write(&root, of("c", 4), &["a"], Some(&key(1))).await;
     fs::write(format!("{damaged}/manifest.json"), "damaged").unwrap();
-    refused(check(of("c", 0)).await, "may be encrypted");
+    refused(check(of("c", 0)).await, "its seal shows that it is encrypted");
     write(&root, of("c", 3), &["a"], None).await;
     check(of("c", 0)).await.unwrap();
     let damaged = write(&root, of("c", 2), &["a"], None).await;
     fs::write(format!("{damaged}/manifest.json"), "damaged").unwrap();
+    check(of("c", 0)).await.unwrap();
+    fs::write(format!("{damaged}/{}", manifest::COMPLETE_FILE), "damaged").unwrap();
     check(of("c", 0)).await.unwrap();
 }
 

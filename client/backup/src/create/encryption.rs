@@ -1,11 +1,11 @@
 //! Keeps a forgotten key from continuing encrypted backups in plaintext.
 
 use crate::catalog::{Catalog, Listed, time_of};
-use crate::manifest::{COMPLETE_FILE, Manifest, is_plain_seal};
+use crate::manifest::{COMPLETE_FILE, Manifest, is_signed};
 use crate::read::SEAL_BYTES_MAX;
 use crate::{Error, Location, Result};
 
-/// Refuses the unencrypted backup `new` if the one that it follows is encrypted, or may be. `own` and `unreadable` are the
+/// Refuses the unencrypted backup `new` if the one that it follows is encrypted. `own` and `unreadable` are the
 /// earlier backups of its cluster. A cluster without any follows the one that it was restored from, or else the newest in
 /// `root`.
 pub async fn check_downgrade(
@@ -17,8 +17,11 @@ pub async fn check_downgrade(
     let newest_readable = own.last().and_then(|backup| time_of(&backup.location));
     for (folder, cause) in unreadable.iter().filter(|(folder, _)| time_of(folder) > newest_readable) {
         let seal = folder.join(COMPLETE_FILE).read(SEAL_BYTES_MAX).await;
-        if !matches!(seal, Ok(Some(seal)) if is_plain_seal(&seal)) {
-            return Err(refusal(format!("{folder} cannot be read ({cause}), and may be encrypted")));
+        // A seal that cannot be read proves nothing, and must not stop all backups.
+        if matches!(seal, Ok(Some(seal)) if is_signed(&seal)) {
+            return Err(refusal(format!(
+                "{folder} cannot be read ({cause}), but its seal shows that it is encrypted"
+            )));
         }
     }
     if !own.is_empty() {
