@@ -5,8 +5,8 @@
 use super::{Cause, Proposal, Revival, Survivor, log_end};
 use crate::admin::{Admin, GroupInfo};
 use crate::error::Error;
-use crate::v1::GroupStatus;
 use crate::v1::failure::Reason;
+use crate::v1::{GroupStatus, Integrity};
 
 impl Admin {
     /// Asks all nodes, and proposes to revive the groups that have no majority without their rolled-back replicas: among
@@ -35,7 +35,9 @@ fn check_sources(mut proposal: Proposal, groups: &[GroupInfo]) -> Result<Proposa
         let source = proposal.revivals[at].source;
         let may_have_more = |replica: &&GroupStatus| {
             let is_unopened = !replica.failure.is_empty() && replica.voters.is_empty();
-            is_unopened || log_end(replica) > (source.last_term, source.last_index)
+            let is_ahead = log_end(replica) > (source.last_term, source.last_index)
+                || replica.unloaded_bytes > 0 && replica.changed_at_ms > source.changed_at_ms;
+            is_unopened || is_ahead && !is_intact(replica)
         };
         if let Some(replica) = group.replicas.iter().find(may_have_more) {
             return Err(refusal(&group, replica));
@@ -45,30 +47,35 @@ fn check_sources(mut proposal: Proposal, groups: &[GroupInfo]) -> Result<Proposa
     Ok(proposal)
 }
 
+/// Whether a replica has a sound state, and all that it has acknowledged. It may have stopped, because the leader of the
+/// rolled-back voters has contradicted it.
+fn is_intact(replica: &GroupStatus) -> bool {
+    let is_loaded = !replica.voters.is_empty() && replica.unloaded_bytes == 0;
+    is_loaded && !replica.gone_back && replica.integrity() != Integrity::Damaged
+}
+
 /// Rolled-back voters can elect a leader before they learn of the rollback. The logs then diverge, and the one with the
 /// later term need not contain the other. So an intact replica with later changes becomes the source, and replicas that
 /// may have other writes than the source are quarantined.
 fn resolve_divergence(proposal: &mut Proposal, groups: &[GroupInfo]) {
     let is_intact = |survivor: &Survivor| {
         let is_it = |it: &&GroupStatus| (it.group_id, it.node_id) == (survivor.group_id, survivor.node_id);
-        groups.iter().flat_map(|group| &group.replicas).filter(is_it).all(|it| !it.gone_back)
+        groups.iter().flat_map(|group| &group.replicas).filter(is_it).any(is_intact)
     };
     for Revival { source, others } in &mut proposal.revivals {
-        // The time of the last change says nothing about entries that are not applied.
-        let is_outdated =
-            |other: &Survivor| source.uncommitted == 0 && source.changed_at_ms < other.changed_at_ms;
-        let intact = others.iter_mut().find(|other| other.is_usable && is_intact(other));
-        if let Some(intact) = intact.filter(|intact| !is_intact(source) && is_outdated(intact)) {
+        let is_later = |other: &Survivor| other.changed_at_ms > source.changed_at_ms;
+        let intact = others.iter_mut().find(|other| is_intact(other));
+        if let Some(intact) = intact.filter(|intact| !is_intact(source) && is_later(intact)) {
             std::mem::swap(source, intact);
         }
-        for other in others.iter_mut().filter(|other| other.is_usable) {
+        for other in others.iter_mut().filter(|other| other.is_usable || is_intact(other)) {
             other.is_quarantined = is_intact(other) && !is_intact(source)
                 || other.changed_at_ms > source.changed_at_ms
                 || (other.last_term, other.last_index) > (source.last_term, source.last_index);
         }
     }
     // An interrupted run has left these, and their source is no longer known.
-    for old in proposal.replaced.iter_mut().filter(|old| old.is_usable) {
+    for old in &mut proposal.replaced {
         old.is_quarantined = is_intact(old);
     }
 }
@@ -93,7 +100,7 @@ fn refusal(group: &GroupInfo, unusable: &GroupStatus) -> String {
 mod tests {
     use super::super::propose_for;
     use super::*;
-    use crate::v1::{GroupOrigin, Integrity};
+    use crate::v1::GroupOrigin;
     use std::collections::BTreeSet;
 
     fn intact(node_id: u64, last_index: u64) -> GroupStatus {
@@ -142,11 +149,15 @@ mod tests {
         };
         let elected_again = |node| GroupStatus { last_term: 3, ..rolled_back(node, 6) };
         assert_eq!(quarantined(&[elected_again(1), elected_again(2), intact(3, 9)]), [3]);
-        let applied = |status: GroupStatus| GroupStatus { commit_index: status.last_index, ..status };
         let later = GroupStatus { changed_at_ms: 1, ..intact(3, 9) };
-        assert_eq!(quarantined(&[applied(elected_again(1)), elected_again(2), later.clone()]), [2, 1]);
-        assert_eq!(source(&[], &[applied(elected_again(1)), elected_again(2), later.clone()]), Some(3));
-        assert_eq!(source(&[], &[elected_again(1), elected_again(2), later]), Some(1));
+        assert_eq!(quarantined(&[elected_again(1), elected_again(2), later.clone()]), [2, 1]);
+        assert_eq!(source(&[], &[elected_again(1), elected_again(2), later.clone()]), Some(3));
+        let written = GroupStatus { changed_at_ms: 2, ..elected_again(1) };
+        assert_eq!(source(&[], &[written, elected_again(2), later]), Some(1));
+        let contradicted =
+            |changed_at_ms| GroupStatus { failure: "contradicted".into(), changed_at_ms, ..intact(3, 9) };
+        assert_eq!(source(&[], &[elected_again(1), elected_again(2), contradicted(1)]), Some(3));
+        assert_eq!(quarantined(&[elected_again(1), elected_again(2), contradicted(0)]), [3]);
         let written_since = GroupStatus { changed_at_ms: 1, ..rolled_back(1, 7) };
         assert_eq!(quarantined(&[written_since, rolled_back(2, 6), intact(3, 9)]), [1]);
         assert!(quarantined(&[rolled_back(1, 9), rolled_back(2, 6), intact(3, 9)]).is_empty());

@@ -122,6 +122,46 @@ async fn an_interrupted_acceptance_is_completed_and_all_voters_rejoin() -> Resul
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_intact_replica_continues_although_the_older_copies_have_elected_a_leader() -> Result<()> {
+    let options = ClusterOptions::keyspace(3, 1).in_plaintext();
+    let mut cluster = Cluster::start("older-majority", "two disks go back in time", options).await?;
+    let shard = cluster.group();
+    cluster.store().put("key", "old").await?;
+    cluster.same_digest(shard, &[1, 2, 3]).await?;
+    for node in [1, 2] {
+        cluster.node_mut(node).kill()?;
+    }
+    for node in [1, 2] {
+        copy(&cluster.node(node).data_path(), &copy_of(&cluster, node)).await?;
+        cluster.restart(node).await?;
+    }
+    cluster.wait_ready().await?;
+    cluster.client().admin().transfer_leader(shard, Some(3)).await?;
+    // A replica stores its commit index only every 64 entries, and defends only what it knows to be committed.
+    for _ in 0..114 {
+        cluster.store().put("key", "kept").await?;
+    }
+    cluster.same_digest(shard, &[1, 2, 3]).await?;
+    cluster.node_mut(3).terminate(WAIT_TIMEOUT).await?;
+    cluster.kill_all()?;
+    for node in [1, 2] {
+        cluster.node(node).wipe()?;
+        std::fs::rename(copy_of(&cluster, node), cluster.node(node).data_path())?;
+        cluster.restart(node).await?;
+    }
+    expect(&cluster, "old").await?;
+    cluster.restart(3).await?;
+    wait_until("both rollbacks to be noticed", WAIT_TIMEOUT, async || {
+        let noticed = [cluster.status(1, shard).await?.gone_back, cluster.status(2, shard).await?.gone_back];
+        Ok(if noticed == [true; 2] { Ok(()) } else { Err(noticed) })
+    })
+    .await?;
+    cluster.dtkv(&["cluster", "accept-loss", "--confirm", cluster.cluster_id()]).await?.success()?;
+    expect(&cluster, "kept").await?;
+    cluster.finish()
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_older_copy_waits_for_a_majority_or_for_a_person() -> Result<()> {
     let options = ClusterOptions::keyspace(3, 1).in_plaintext();
     let mut cluster = Cluster::start("older-copy", "a disk goes back in time", options).await?;

@@ -20,7 +20,7 @@ const ASK_TIMEOUT: Duration = Duration::from_secs(2);
 
 impl Group {
     /// What is wrong with a replica whose log contradicts that of its leader, and what to do.
-    pub(in crate::group) fn contradiction(&self) -> String {
+    pub(crate) fn contradiction(&self) -> String {
         let id = self.id();
         let node = self.node_id();
         format!(

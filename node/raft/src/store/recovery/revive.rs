@@ -36,13 +36,17 @@ impl Store {
         let id = GroupId(request.group_id);
         let end = LogId { term: request.last_term, index: request.last_index };
         let group = self.group(id)?;
-        let status = group.status_now();
+        let mut status = group.status_now();
         let replaced = status.origin.as_ref().map(|origin| origin.replaced_generation);
         if request.generation != 0 && replaced == Some(request.generation) {
             return Ok(v1::ReviveGroupResponse { revived: false });
         }
         // An idle leader and its followers stay ready while the nodes of rolled-back voters answer, so ask a quorum.
         let works = status.ready && group.has_confirmed_leader().await;
+        // A contradicted replica may be the right one: the leader may have been elected by rolled-back voters.
+        if status.failure == group.contradiction() {
+            status.failure.clear();
+        }
         self.check_revival(&request, &status, works)?;
         group.check_log_end(end)?;
         self.check_disk_for(id, status.tree_bytes)?;
