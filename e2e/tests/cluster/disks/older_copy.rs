@@ -137,8 +137,8 @@ async fn an_intact_replica_continues_although_the_older_copies_have_elected_a_le
     }
     cluster.wait_ready().await?;
     cluster.client().admin().transfer_leader(shard, Some(3)).await?;
-    // A replica stores its commit index only every 64 entries, and defends only what it knows to be committed.
-    for _ in 0..114 {
+    // So few that n3 does not store its commit index, and would let any leader replace them.
+    for _ in 0..10 {
         cluster.store().put("key", "kept").await?;
     }
     cluster.same_digest(shard, &[1, 2, 3]).await?;

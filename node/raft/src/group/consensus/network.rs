@@ -8,6 +8,7 @@ mod votes;
 use crate::group::consensus::types::{
     SnapshotMeta, TypeConfig, Vote, log_id_from_pb, log_id_to_pb, vote_from_pb, vote_to_pb,
 };
+use crate::group::integrity::rollback_guard::RollbackGuard;
 use crate::group::leader::quorum_clock::QuorumClock;
 use crate::group::storage::catch_up::CatchUp;
 use crate::group::storage::snapshot::{Records, SnapshotHandle};
@@ -47,6 +48,7 @@ pub struct GroupNetwork {
     me: NodeId,
     quorum: Arc<QuorumClock>,
     catch_up: Arc<CatchUp>,
+    rollback_guard: Arc<RollbackGuard>,
     applied_index: Arc<AtomicU64>,
     hub: Arc<Hub>,
     lease_ms: u32,
@@ -58,7 +60,7 @@ impl GroupNetwork {
     pub fn new(
         transport: Transport,
         (group, generation, is_of_keyspaces): (GroupId, u64, bool),
-        quorum: Arc<QuorumClock>,
+        (quorum, rollback_guard): (Arc<QuorumClock>, Arc<RollbackGuard>),
         catch_up: Arc<CatchUp>,
         applied_index: Arc<AtomicU64>,
         hub: Arc<Hub>,
@@ -74,10 +76,20 @@ impl GroupNetwork {
             me,
             quorum,
             catch_up,
+            rollback_guard,
             applied_index,
             hub,
             lease_ms,
         }
+    }
+
+    /// A leader that learns of the rollback of its disk takes a moment to resign. Its log must not replace that of an
+    /// intact follower meanwhile: after a restart, the follower does not know that its last entries are committed.
+    fn check_may_replicate(&self) -> Result<(), Failure> {
+        if self.rollback_guard.is_rolled_back() {
+            return Err(Failure::precondition("the disk of this leader went back in time"));
+        }
+        Ok(())
     }
 
     fn client(&self, target: NodeId, appends: Appends) -> NetworkClient {
@@ -164,6 +176,7 @@ impl NetworkClient {
         rpc: AppendEntriesRequest<TypeConfig>,
         option: &RPCOption,
     ) -> Result<AppendResult<TypeConfig>, RpcError> {
+        self.network.check_may_replicate().map_err(Unreachable::from_string)?;
         let sent = Sent::of(&rpc, false);
         let _asking = self.network.quorum.asking(self.target);
         let body = Body::Append(append_to_pb(&rpc, &self.network));
@@ -264,6 +277,7 @@ impl RaftNetworkV2<TypeConfig> for NetworkClient {
         if matches!(snapshot.snapshot, SnapshotHandle::Checkpointed) {
             return Err(unsendable("the replica has no records to send"));
         }
+        self.network.check_may_replicate().map_err(|failure| unsendable(&failure.message))?;
         // openraft continues at this index, also after a deferred snapshot with more entries.
         let index = snapshot.meta.last_log_id.map_or(0, |id| id.index());
         let kept_log = self.network.catch_up.sending(self.target, index);

@@ -126,6 +126,11 @@ impl RollbackGuard {
             && !planted::has(Mistake::GoneBackCounts)
     }
 
+    #[cfg(test)]
+    pub(in crate::group) fn set_rolled_back(&self) {
+        self.has_lost_entries.store(true, Ordering::SeqCst);
+    }
+
     /// Calls `change` unless another era has begun.
     fn in_era<T>(&self, era: u64, change: impl FnOnce(&mut Recovery) -> T) -> Option<T> {
         self.recovery.lock().as_mut().filter(|recovery| recovery.era == era).map(change)

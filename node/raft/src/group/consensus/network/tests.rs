@@ -205,6 +205,7 @@ struct Node {
     raft: TestRaft,
     state: State,
     hub: Arc<Hub>,
+    rollback_guard: Arc<RollbackGuard>,
 }
 
 /// Passes messages to the replica as soon as it exists.
@@ -300,10 +301,11 @@ impl Node {
         let quorum = Arc::new(QuorumClock::new(id));
         let leader_view = Arc::new(LeaderView::default());
         let hub = Arc::new(Hub::new(GroupId(1), 0, &WatchOptions::default()));
+        let rollback_guard = Arc::new(RollbackGuard::default());
         let network = GroupNetwork::new(
             transport.clone(),
             (GroupId(1), 5, true),
-            quorum.clone(),
+            (quorum.clone(), rollback_guard.clone()),
             Arc::default(),
             Arc::default(),
             hub.clone(),
@@ -323,7 +325,7 @@ impl Node {
             Arc::default(),
         );
         assert!(endpoint.0.set((inbound, raft.clone(), state.clone())).is_ok());
-        Node { id, transport, address, raft, state, hub }
+        Node { id, transport, address, raft, state, hub, rollback_guard }
     }
 
     fn entry(&self) -> NodeAddress {
@@ -385,6 +387,23 @@ fn check(ops: &[Bytes], count: usize) {
     let mut sorted = ops.to_vec();
     sorted.sort();
     assert!(sorted.iter().enumerate().all(|(i, got)| *got == op(i)));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_leader_whose_disk_was_rolled_back_sends_no_entry() {
+    let nodes: [Node; 2] = nodes().await;
+    let leader = elect(&nodes.each_ref()).await.0 as usize - 1;
+    let (leader, follower) = (&nodes[leader], &nodes[1 - leader]);
+    let last_index = |node: &Node| node.raft.metrics().borrow_watched().last_log_index;
+    propose(&leader.raft, 0..1).await;
+    follower.applied(1).await;
+    let before = last_index(follower);
+    leader.rollback_guard.set_rolled_back();
+    leader.raft.write(Commands { count: 1, ops: op(1), ..Commands::default() }).await.unwrap();
+    // Without the check, the entry would arrive within milliseconds.
+    let arrival = follower.raft.wait(Some(Duration::from_secs(1)));
+    assert!(arrival.metrics(|metrics| metrics.last_log_index > before, "an entry").await.is_err());
+    assert!(last_index(leader) > before);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
