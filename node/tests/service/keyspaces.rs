@@ -270,6 +270,23 @@ async fn each_item_of_a_numbered_batch_across_partitions_happens_once() -> Resul
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_keep_alive_that_is_repeated_after_splits_counts_each_node_once() -> Result<(), tonic::Status> {
+    let node = Running::start().await;
+    let place = Place::new(&node, 1).await;
+    for partition in 0..20 {
+        let key = format!("a.{partition}").into();
+        let session = numbered(1, 0, 0);
+        call!(place, put, PutRequest { key, value: "v".into(), session, ttl_ms: Some(3_600_000) })?;
+    }
+    let renew =
+        async |sequence| call!(place, keep_alive, KeepAliveRequest { session: numbered(1, sequence, 0) });
+    assert_eq!(renew(1).await?.count, 20);
+    node.client().await.admin().keyspace_set_shards("of-1", 4, |_| ()).await.expect("splits");
+    assert_eq!([renew(1).await?.count, renew(2).await?.count], [20, 20]);
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn at_the_limit_of_a_keyspace_answers_are_evicted_and_no_client_is_refused() -> Result<(), tonic::Status>
 {
     let node = Running::start().await;

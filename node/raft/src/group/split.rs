@@ -170,6 +170,11 @@ impl Group {
         self.0.split_origin.map_or(self.generation(), |split_origin| split_origin.generation)
     }
 
+    /// Whether an index is from the log of the shard that this one has split from.
+    pub fn is_index_of_parent(&self, index: u64) -> bool {
+        self.0.split_origin.is_some() && index <= self.0.first_index
+    }
+
     /// No key of this group has had an event up to this index.
     pub(super) fn first_client_index(&self) -> u64 {
         self.0.split_origin.map_or(self.0.first_index, |split_origin| split_origin.first_index)
