@@ -177,7 +177,7 @@ func (x Keyspace_Kind) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use Keyspace_Kind.Descriptor instead.
 func (Keyspace_Kind) EnumDescriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{84, 0}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{86, 0}
 }
 
 type Keyspace_State int32
@@ -226,7 +226,7 @@ func (x Keyspace_State) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use Keyspace_State.Descriptor instead.
 func (Keyspace_State) EnumDescriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{84, 1}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{86, 1}
 }
 
 type IdentityRequest struct {
@@ -4941,6 +4941,111 @@ func (x *RemoveSetAsideResponse) GetRemoved() bool {
 	return false
 }
 
+type SetAsideReplicaRequest struct {
+	state   protoimpl.MessageState `protogen:"open.v1"`
+	Epoch   uint64                 `protobuf:"varint,1,opt,name=epoch,proto3" json:"epoch,omitempty"`
+	GroupId uint32                 `protobuf:"varint,2,opt,name=group_id,json=groupId,proto3" json:"group_id,omitempty"`
+	// Id of the cluster, as a safeguard against mistakes.
+	ClusterId     string `protobuf:"bytes,3,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"`
+	Generation    uint64 `protobuf:"varint,4,opt,name=generation,proto3" json:"generation,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SetAsideReplicaRequest) Reset() {
+	*x = SetAsideReplicaRequest{}
+	mi := &file_dtkv_v1_admin_proto_msgTypes[66]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SetAsideReplicaRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SetAsideReplicaRequest) ProtoMessage() {}
+
+func (x *SetAsideReplicaRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_dtkv_v1_admin_proto_msgTypes[66]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SetAsideReplicaRequest.ProtoReflect.Descriptor instead.
+func (*SetAsideReplicaRequest) Descriptor() ([]byte, []int) {
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{66}
+}
+
+func (x *SetAsideReplicaRequest) GetEpoch() uint64 {
+	if x != nil {
+		return x.Epoch
+	}
+	return 0
+}
+
+func (x *SetAsideReplicaRequest) GetGroupId() uint32 {
+	if x != nil {
+		return x.GroupId
+	}
+	return 0
+}
+
+func (x *SetAsideReplicaRequest) GetClusterId() string {
+	if x != nil {
+		return x.ClusterId
+	}
+	return ""
+}
+
+func (x *SetAsideReplicaRequest) GetGeneration() uint64 {
+	if x != nil {
+		return x.Generation
+	}
+	return 0
+}
+
+type SetAsideReplicaResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SetAsideReplicaResponse) Reset() {
+	*x = SetAsideReplicaResponse{}
+	mi := &file_dtkv_v1_admin_proto_msgTypes[67]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SetAsideReplicaResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SetAsideReplicaResponse) ProtoMessage() {}
+
+func (x *SetAsideReplicaResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_dtkv_v1_admin_proto_msgTypes[67]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SetAsideReplicaResponse.ProtoReflect.Descriptor instead.
+func (*SetAsideReplicaResponse) Descriptor() ([]byte, []int) {
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{67}
+}
+
 // Where the first data of a generation came from.
 type GroupOrigin struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -4958,7 +5063,7 @@ type GroupOrigin struct {
 
 func (x *GroupOrigin) Reset() {
 	*x = GroupOrigin{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[66]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[68]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4970,7 +5075,7 @@ func (x *GroupOrigin) String() string {
 func (*GroupOrigin) ProtoMessage() {}
 
 func (x *GroupOrigin) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[66]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[68]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4983,7 +5088,7 @@ func (x *GroupOrigin) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GroupOrigin.ProtoReflect.Descriptor instead.
 func (*GroupOrigin) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{66}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{68}
 }
 
 func (x *GroupOrigin) GetBackup() string {
@@ -5029,7 +5134,7 @@ type BackupGroupRequest struct {
 
 func (x *BackupGroupRequest) Reset() {
 	*x = BackupGroupRequest{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[67]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[69]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5041,7 +5146,7 @@ func (x *BackupGroupRequest) String() string {
 func (*BackupGroupRequest) ProtoMessage() {}
 
 func (x *BackupGroupRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[67]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[69]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5054,7 +5159,7 @@ func (x *BackupGroupRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BackupGroupRequest.ProtoReflect.Descriptor instead.
 func (*BackupGroupRequest) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{67}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{69}
 }
 
 func (x *BackupGroupRequest) GetGroupId() uint32 {
@@ -5099,7 +5204,7 @@ type BackupChunk struct {
 
 func (x *BackupChunk) Reset() {
 	*x = BackupChunk{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[68]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[70]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5111,7 +5216,7 @@ func (x *BackupChunk) String() string {
 func (*BackupChunk) ProtoMessage() {}
 
 func (x *BackupChunk) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[68]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[70]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5124,7 +5229,7 @@ func (x *BackupChunk) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BackupChunk.ProtoReflect.Descriptor instead.
 func (*BackupChunk) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{68}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{70}
 }
 
 func (x *BackupChunk) GetPart() isBackupChunk_Part {
@@ -5207,7 +5312,7 @@ type BackupHeader struct {
 
 func (x *BackupHeader) Reset() {
 	*x = BackupHeader{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[69]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[71]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5219,7 +5324,7 @@ func (x *BackupHeader) String() string {
 func (*BackupHeader) ProtoMessage() {}
 
 func (x *BackupHeader) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[69]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[71]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5232,7 +5337,7 @@ func (x *BackupHeader) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BackupHeader.ProtoReflect.Descriptor instead.
 func (*BackupHeader) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{69}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{71}
 }
 
 func (x *BackupHeader) GetClusterId() string {
@@ -5311,7 +5416,7 @@ type RecordsSum struct {
 
 func (x *RecordsSum) Reset() {
 	*x = RecordsSum{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[70]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[72]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5323,7 +5428,7 @@ func (x *RecordsSum) String() string {
 func (*RecordsSum) ProtoMessage() {}
 
 func (x *RecordsSum) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[70]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[72]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5336,7 +5441,7 @@ func (x *RecordsSum) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecordsSum.ProtoReflect.Descriptor instead.
 func (*RecordsSum) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{70}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{72}
 }
 
 func (x *RecordsSum) GetRecords() uint64 {
@@ -5371,7 +5476,7 @@ type RestoreGroupRequest struct {
 
 func (x *RestoreGroupRequest) Reset() {
 	*x = RestoreGroupRequest{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[71]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[73]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5383,7 +5488,7 @@ func (x *RestoreGroupRequest) String() string {
 func (*RestoreGroupRequest) ProtoMessage() {}
 
 func (x *RestoreGroupRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[71]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[73]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5396,7 +5501,7 @@ func (x *RestoreGroupRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RestoreGroupRequest.ProtoReflect.Descriptor instead.
 func (*RestoreGroupRequest) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{71}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{73}
 }
 
 func (x *RestoreGroupRequest) GetHeader() *RestoreHeader {
@@ -5428,7 +5533,7 @@ type RestoreHeader struct {
 
 func (x *RestoreHeader) Reset() {
 	*x = RestoreHeader{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[72]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[74]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5440,7 +5545,7 @@ func (x *RestoreHeader) String() string {
 func (*RestoreHeader) ProtoMessage() {}
 
 func (x *RestoreHeader) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[72]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[74]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5453,7 +5558,7 @@ func (x *RestoreHeader) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RestoreHeader.ProtoReflect.Descriptor instead.
 func (*RestoreHeader) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{72}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{74}
 }
 
 func (x *RestoreHeader) GetClusterId() string {
@@ -5500,7 +5605,7 @@ type RestoreGroupResponse struct {
 
 func (x *RestoreGroupResponse) Reset() {
 	*x = RestoreGroupResponse{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[73]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[75]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5512,7 +5617,7 @@ func (x *RestoreGroupResponse) String() string {
 func (*RestoreGroupResponse) ProtoMessage() {}
 
 func (x *RestoreGroupResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[73]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[75]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5525,7 +5630,7 @@ func (x *RestoreGroupResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RestoreGroupResponse.ProtoReflect.Descriptor instead.
 func (*RestoreGroupResponse) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{73}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{75}
 }
 
 func (x *RestoreGroupResponse) GetIndex() uint64 {
@@ -5554,7 +5659,7 @@ type ReviveGroupRequest struct {
 
 func (x *ReviveGroupRequest) Reset() {
 	*x = ReviveGroupRequest{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[74]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[76]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5566,7 +5671,7 @@ func (x *ReviveGroupRequest) String() string {
 func (*ReviveGroupRequest) ProtoMessage() {}
 
 func (x *ReviveGroupRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[74]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[76]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5579,7 +5684,7 @@ func (x *ReviveGroupRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReviveGroupRequest.ProtoReflect.Descriptor instead.
 func (*ReviveGroupRequest) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{74}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{76}
 }
 
 func (x *ReviveGroupRequest) GetEpoch() uint64 {
@@ -5647,7 +5752,7 @@ type ReviveGroupResponse struct {
 
 func (x *ReviveGroupResponse) Reset() {
 	*x = ReviveGroupResponse{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[75]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[77]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5659,7 +5764,7 @@ func (x *ReviveGroupResponse) String() string {
 func (*ReviveGroupResponse) ProtoMessage() {}
 
 func (x *ReviveGroupResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[75]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[77]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5672,7 +5777,7 @@ func (x *ReviveGroupResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReviveGroupResponse.ProtoReflect.Descriptor instead.
 func (*ReviveGroupResponse) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{75}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{77}
 }
 
 func (x *ReviveGroupResponse) GetRevived() bool {
@@ -5689,7 +5794,7 @@ type DestroyGenerationRequest struct {
 	// Id of the cluster, as a safeguard against mistakes.
 	ClusterId  string `protobuf:"bytes,3,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"`
 	Generation uint64 `protobuf:"varint,4,opt,name=generation,proto3" json:"generation,omitempty"`
-	// The node first sets the replica's state aside, and fails if it cannot; see ListSetAside. Nodes of 0.26.0 then go on.
+	// The node first sets the replica's state aside, if it can; see ListSetAside. Nodes up to 0.25.0 ignore this.
 	SetAside      bool `protobuf:"varint,5,opt,name=set_aside,json=setAside,proto3" json:"set_aside,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -5697,7 +5802,7 @@ type DestroyGenerationRequest struct {
 
 func (x *DestroyGenerationRequest) Reset() {
 	*x = DestroyGenerationRequest{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[76]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[78]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5709,7 +5814,7 @@ func (x *DestroyGenerationRequest) String() string {
 func (*DestroyGenerationRequest) ProtoMessage() {}
 
 func (x *DestroyGenerationRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[76]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[78]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5722,7 +5827,7 @@ func (x *DestroyGenerationRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DestroyGenerationRequest.ProtoReflect.Descriptor instead.
 func (*DestroyGenerationRequest) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{76}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{78}
 }
 
 func (x *DestroyGenerationRequest) GetEpoch() uint64 {
@@ -5776,7 +5881,7 @@ type BackupHistory struct {
 
 func (x *BackupHistory) Reset() {
 	*x = BackupHistory{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[77]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[79]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5788,7 +5893,7 @@ func (x *BackupHistory) String() string {
 func (*BackupHistory) ProtoMessage() {}
 
 func (x *BackupHistory) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[77]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[79]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5801,7 +5906,7 @@ func (x *BackupHistory) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BackupHistory.ProtoReflect.Descriptor instead.
 func (*BackupHistory) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{77}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{79}
 }
 
 func (x *BackupHistory) GetNewestId() string {
@@ -5846,7 +5951,7 @@ type RestoreState struct {
 
 func (x *RestoreState) Reset() {
 	*x = RestoreState{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[78]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[80]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5858,7 +5963,7 @@ func (x *RestoreState) String() string {
 func (*RestoreState) ProtoMessage() {}
 
 func (x *RestoreState) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[78]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[80]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5871,7 +5976,7 @@ func (x *RestoreState) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RestoreState.ProtoReflect.Descriptor instead.
 func (*RestoreState) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{78}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{80}
 }
 
 func (x *RestoreState) GetRevision() uint64 {
@@ -5913,7 +6018,7 @@ type UnfinishedRestore struct {
 
 func (x *UnfinishedRestore) Reset() {
 	*x = UnfinishedRestore{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[79]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[81]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5925,7 +6030,7 @@ func (x *UnfinishedRestore) String() string {
 func (*UnfinishedRestore) ProtoMessage() {}
 
 func (x *UnfinishedRestore) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[79]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[81]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5938,7 +6043,7 @@ func (x *UnfinishedRestore) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UnfinishedRestore.ProtoReflect.Descriptor instead.
 func (*UnfinishedRestore) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{79}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{81}
 }
 
 func (x *UnfinishedRestore) GetBackup() string {
@@ -5985,7 +6090,7 @@ type ListDestroyedRequest struct {
 
 func (x *ListDestroyedRequest) Reset() {
 	*x = ListDestroyedRequest{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[80]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[82]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5997,7 +6102,7 @@ func (x *ListDestroyedRequest) String() string {
 func (*ListDestroyedRequest) ProtoMessage() {}
 
 func (x *ListDestroyedRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[80]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[82]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6010,7 +6115,7 @@ func (x *ListDestroyedRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListDestroyedRequest.ProtoReflect.Descriptor instead.
 func (*ListDestroyedRequest) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{80}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{82}
 }
 
 func (x *ListDestroyedRequest) GetGroupIds() []uint32 {
@@ -6029,7 +6134,7 @@ type ListDestroyedResponse struct {
 
 func (x *ListDestroyedResponse) Reset() {
 	*x = ListDestroyedResponse{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[81]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[83]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6041,7 +6146,7 @@ func (x *ListDestroyedResponse) String() string {
 func (*ListDestroyedResponse) ProtoMessage() {}
 
 func (x *ListDestroyedResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[81]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[83]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6054,7 +6159,7 @@ func (x *ListDestroyedResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListDestroyedResponse.ProtoReflect.Descriptor instead.
 func (*ListDestroyedResponse) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{81}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{83}
 }
 
 func (x *ListDestroyedResponse) GetGenerations() []uint64 {
@@ -6075,7 +6180,7 @@ type RecordBackupRequest struct {
 
 func (x *RecordBackupRequest) Reset() {
 	*x = RecordBackupRequest{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[82]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[84]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6087,7 +6192,7 @@ func (x *RecordBackupRequest) String() string {
 func (*RecordBackupRequest) ProtoMessage() {}
 
 func (x *RecordBackupRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[82]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[84]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6100,7 +6205,7 @@ func (x *RecordBackupRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecordBackupRequest.ProtoReflect.Descriptor instead.
 func (*RecordBackupRequest) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{82}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{84}
 }
 
 func (x *RecordBackupRequest) GetId() string {
@@ -6128,7 +6233,7 @@ type RecordRestoreRequest struct {
 
 func (x *RecordRestoreRequest) Reset() {
 	*x = RecordRestoreRequest{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[83]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[85]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6140,7 +6245,7 @@ func (x *RecordRestoreRequest) String() string {
 func (*RecordRestoreRequest) ProtoMessage() {}
 
 func (x *RecordRestoreRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[83]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[85]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6153,7 +6258,7 @@ func (x *RecordRestoreRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecordRestoreRequest.ProtoReflect.Descriptor instead.
 func (*RecordRestoreRequest) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{83}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{85}
 }
 
 func (x *RecordRestoreRequest) GetAtMs() uint64 {
@@ -6211,7 +6316,7 @@ type Keyspace struct {
 
 func (x *Keyspace) Reset() {
 	*x = Keyspace{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[84]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[86]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6223,7 +6328,7 @@ func (x *Keyspace) String() string {
 func (*Keyspace) ProtoMessage() {}
 
 func (x *Keyspace) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[84]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[86]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6236,7 +6341,7 @@ func (x *Keyspace) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Keyspace.ProtoReflect.Descriptor instead.
 func (*Keyspace) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{84}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{86}
 }
 
 func (x *Keyspace) GetName() string {
@@ -6350,7 +6455,7 @@ type HistoryLimits struct {
 
 func (x *HistoryLimits) Reset() {
 	*x = HistoryLimits{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[85]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[87]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6362,7 +6467,7 @@ func (x *HistoryLimits) String() string {
 func (*HistoryLimits) ProtoMessage() {}
 
 func (x *HistoryLimits) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[85]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[87]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6375,7 +6480,7 @@ func (x *HistoryLimits) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HistoryLimits.ProtoReflect.Descriptor instead.
 func (*HistoryLimits) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{85}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{87}
 }
 
 func (x *HistoryLimits) GetAgeMs() uint64 {
@@ -6412,7 +6517,7 @@ type HistoryStatus struct {
 
 func (x *HistoryStatus) Reset() {
 	*x = HistoryStatus{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[86]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[88]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6424,7 +6529,7 @@ func (x *HistoryStatus) String() string {
 func (*HistoryStatus) ProtoMessage() {}
 
 func (x *HistoryStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[86]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[88]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6437,7 +6542,7 @@ func (x *HistoryStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HistoryStatus.ProtoReflect.Descriptor instead.
 func (*HistoryStatus) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{86}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{88}
 }
 
 func (x *HistoryStatus) GetLimits() *HistoryLimits {
@@ -6501,7 +6606,7 @@ type Growth struct {
 
 func (x *Growth) Reset() {
 	*x = Growth{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[87]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[89]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6513,7 +6618,7 @@ func (x *Growth) String() string {
 func (*Growth) ProtoMessage() {}
 
 func (x *Growth) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[87]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[89]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6526,7 +6631,7 @@ func (x *Growth) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Growth.ProtoReflect.Descriptor instead.
 func (*Growth) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{87}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{89}
 }
 
 func (x *Growth) GetSplit() *Split {
@@ -6579,7 +6684,7 @@ type Split struct {
 
 func (x *Split) Reset() {
 	*x = Split{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[88]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[90]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6591,7 +6696,7 @@ func (x *Split) String() string {
 func (*Split) ProtoMessage() {}
 
 func (x *Split) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[88]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[90]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6604,7 +6709,7 @@ func (x *Split) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Split.ProtoReflect.Descriptor instead.
 func (*Split) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{88}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{90}
 }
 
 func (x *Split) GetShard() uint32 {
@@ -6638,7 +6743,7 @@ type FirstMembers struct {
 
 func (x *FirstMembers) Reset() {
 	*x = FirstMembers{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[89]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[91]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6650,7 +6755,7 @@ func (x *FirstMembers) String() string {
 func (*FirstMembers) ProtoMessage() {}
 
 func (x *FirstMembers) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[89]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[91]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6663,7 +6768,7 @@ func (x *FirstMembers) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FirstMembers.ProtoReflect.Descriptor instead.
 func (*FirstMembers) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{89}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{91}
 }
 
 func (x *FirstMembers) GetNodes() []uint64 {
@@ -6687,7 +6792,7 @@ type Shard struct {
 
 func (x *Shard) Reset() {
 	*x = Shard{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[90]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[92]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6699,7 +6804,7 @@ func (x *Shard) String() string {
 func (*Shard) ProtoMessage() {}
 
 func (x *Shard) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[90]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[92]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6712,7 +6817,7 @@ func (x *Shard) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Shard.ProtoReflect.Descriptor instead.
 func (*Shard) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{90}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{92}
 }
 
 func (x *Shard) GetKeyspace() string {
@@ -6754,7 +6859,7 @@ type GetKeyspaceRequest struct {
 
 func (x *GetKeyspaceRequest) Reset() {
 	*x = GetKeyspaceRequest{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[91]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[93]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6766,7 +6871,7 @@ func (x *GetKeyspaceRequest) String() string {
 func (*GetKeyspaceRequest) ProtoMessage() {}
 
 func (x *GetKeyspaceRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[91]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[93]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6779,7 +6884,7 @@ func (x *GetKeyspaceRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetKeyspaceRequest.ProtoReflect.Descriptor instead.
 func (*GetKeyspaceRequest) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{91}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{93}
 }
 
 func (x *GetKeyspaceRequest) GetName() string {
@@ -6806,7 +6911,7 @@ type ListKeyspacesRequest struct {
 
 func (x *ListKeyspacesRequest) Reset() {
 	*x = ListKeyspacesRequest{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[92]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[94]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6818,7 +6923,7 @@ func (x *ListKeyspacesRequest) String() string {
 func (*ListKeyspacesRequest) ProtoMessage() {}
 
 func (x *ListKeyspacesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[92]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[94]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6831,7 +6936,7 @@ func (x *ListKeyspacesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListKeyspacesRequest.ProtoReflect.Descriptor instead.
 func (*ListKeyspacesRequest) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{92}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{94}
 }
 
 func (x *ListKeyspacesRequest) GetFresh() bool {
@@ -6859,7 +6964,7 @@ type ListKeyspacesResponse struct {
 
 func (x *ListKeyspacesResponse) Reset() {
 	*x = ListKeyspacesResponse{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[93]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[95]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6871,7 +6976,7 @@ func (x *ListKeyspacesResponse) String() string {
 func (*ListKeyspacesResponse) ProtoMessage() {}
 
 func (x *ListKeyspacesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[93]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[95]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6884,7 +6989,7 @@ func (x *ListKeyspacesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListKeyspacesResponse.ProtoReflect.Descriptor instead.
 func (*ListKeyspacesResponse) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{93}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{95}
 }
 
 func (x *ListKeyspacesResponse) GetKeyspaces() []*Keyspace {
@@ -6937,7 +7042,7 @@ type KeyspaceReplicas struct {
 
 func (x *KeyspaceReplicas) Reset() {
 	*x = KeyspaceReplicas{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[94]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[96]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6949,7 +7054,7 @@ func (x *KeyspaceReplicas) String() string {
 func (*KeyspaceReplicas) ProtoMessage() {}
 
 func (x *KeyspaceReplicas) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[94]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[96]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6962,7 +7067,7 @@ func (x *KeyspaceReplicas) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KeyspaceReplicas.ProtoReflect.Descriptor instead.
 func (*KeyspaceReplicas) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{94}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{96}
 }
 
 func (x *KeyspaceReplicas) GetNumber() uint32 {
@@ -7001,7 +7106,7 @@ type RateLimits struct {
 
 func (x *RateLimits) Reset() {
 	*x = RateLimits{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[95]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[97]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7013,7 +7118,7 @@ func (x *RateLimits) String() string {
 func (*RateLimits) ProtoMessage() {}
 
 func (x *RateLimits) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[95]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[97]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7026,7 +7131,7 @@ func (x *RateLimits) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RateLimits.ProtoReflect.Descriptor instead.
 func (*RateLimits) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{95}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{97}
 }
 
 func (x *RateLimits) GetNumber() uint32 {
@@ -7061,7 +7166,7 @@ type DefineShardRequest struct {
 
 func (x *DefineShardRequest) Reset() {
 	*x = DefineShardRequest{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[96]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[98]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7073,7 +7178,7 @@ func (x *DefineShardRequest) String() string {
 func (*DefineShardRequest) ProtoMessage() {}
 
 func (x *DefineShardRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[96]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[98]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7086,7 +7191,7 @@ func (x *DefineShardRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DefineShardRequest.ProtoReflect.Descriptor instead.
 func (*DefineShardRequest) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{96}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{98}
 }
 
 func (x *DefineShardRequest) GetEpoch() uint64 {
@@ -7118,7 +7223,7 @@ type DefineShardResponse struct {
 
 func (x *DefineShardResponse) Reset() {
 	*x = DefineShardResponse{}
-	mi := &file_dtkv_v1_admin_proto_msgTypes[97]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[99]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7130,7 +7235,7 @@ func (x *DefineShardResponse) String() string {
 func (*DefineShardResponse) ProtoMessage() {}
 
 func (x *DefineShardResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_dtkv_v1_admin_proto_msgTypes[97]
+	mi := &file_dtkv_v1_admin_proto_msgTypes[99]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7143,7 +7248,7 @@ func (x *DefineShardResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DefineShardResponse.ProtoReflect.Descriptor instead.
 func (*DefineShardResponse) Descriptor() ([]byte, []int) {
-	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{97}
+	return file_dtkv_v1_admin_proto_rawDescGZIP(), []int{99}
 }
 
 var File_dtkv_v1_admin_proto protoreflect.FileDescriptor
@@ -7527,7 +7632,16 @@ const file_dtkv_v1_admin_proto_rawDesc = "" +
 	"\x15RemoveSetAsideRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\"2\n" +
 	"\x16RemoveSetAsideResponse\x12\x18\n" +
-	"\aremoved\x18\x01 \x01(\bR\aremoved\"\x8a\x01\n" +
+	"\aremoved\x18\x01 \x01(\bR\aremoved\"\x88\x01\n" +
+	"\x16SetAsideReplicaRequest\x12\x14\n" +
+	"\x05epoch\x18\x01 \x01(\x04R\x05epoch\x12\x19\n" +
+	"\bgroup_id\x18\x02 \x01(\rR\agroupId\x12\x1d\n" +
+	"\n" +
+	"cluster_id\x18\x03 \x01(\tR\tclusterId\x12\x1e\n" +
+	"\n" +
+	"generation\x18\x04 \x01(\x04R\n" +
+	"generation\"\x19\n" +
+	"\x17SetAsideReplicaResponse\"\x8a\x01\n" +
 	"\vGroupOrigin\x12\x16\n" +
 	"\x06backup\x18\x01 \x01(\tR\x06backup\x12/\n" +
 	"\x13replaced_generation\x18\x02 \x01(\x04R\x12replacedGeneration\x12\x1a\n" +
@@ -7727,7 +7841,7 @@ const file_dtkv_v1_admin_proto_rawDesc = "" +
 	"\x15INTEGRITY_UNSPECIFIED\x10\x00\x12\x13\n" +
 	"\x0fINTEGRITY_SOUND\x10\x01\x12\x15\n" +
 	"\x11INTEGRITY_DAMAGED\x10\x02\x12\x16\n" +
-	"\x12INTEGRITY_DISPUTED\x10\x032\xaa\x16\n" +
+	"\x12INTEGRITY_DISPUTED\x10\x032\x80\x17\n" +
 	"\x05Admin\x12?\n" +
 	"\bIdentity\x12\x18.dtkv.v1.IdentityRequest\x1a\x19.dtkv.v1.IdentityResponse\x129\n" +
 	"\x06WhoAmI\x12\x16.dtkv.v1.WhoAmIRequest\x1a\x17.dtkv.v1.WhoAmIResponse\x129\n" +
@@ -7762,7 +7876,8 @@ const file_dtkv_v1_admin_proto_rawDesc = "" +
 	"\vBackupGroup\x12\x1b.dtkv.v1.BackupGroupRequest\x1a\x14.dtkv.v1.BackupChunk0\x01\x12M\n" +
 	"\fRestoreGroup\x12\x1c.dtkv.v1.RestoreGroupRequest\x1a\x1d.dtkv.v1.RestoreGroupResponse(\x01\x12F\n" +
 	"\rTombstoneLost\x12\x19.dtkv.v1.TombstoneRequest\x1a\x1a.dtkv.v1.TombstoneResponse\x12H\n" +
-	"\vReviveGroup\x12\x1b.dtkv.v1.ReviveGroupRequest\x1a\x1c.dtkv.v1.ReviveGroupResponse\x12U\n" +
+	"\vReviveGroup\x12\x1b.dtkv.v1.ReviveGroupRequest\x1a\x1c.dtkv.v1.ReviveGroupResponse\x12T\n" +
+	"\x0fSetAsideReplica\x12\x1f.dtkv.v1.SetAsideReplicaRequest\x1a .dtkv.v1.SetAsideReplicaResponse\x12U\n" +
 	"\x11DestroyGeneration\x12!.dtkv.v1.DestroyGenerationRequest\x1a\x1d.dtkv.v1.DestroyGroupResponse\x12N\n" +
 	"\rListDestroyed\x12\x1d.dtkv.v1.ListDestroyedRequest\x1a\x1e.dtkv.v1.ListDestroyedResponse\x12D\n" +
 	"\fRecordBackup\x12\x1c.dtkv.v1.RecordBackupRequest\x1a\x16.dtkv.v1.BackupHistory\x12F\n" +
@@ -7786,7 +7901,7 @@ func file_dtkv_v1_admin_proto_rawDescGZIP() []byte {
 }
 
 var file_dtkv_v1_admin_proto_enumTypes = make([]protoimpl.EnumInfo, 4)
-var file_dtkv_v1_admin_proto_msgTypes = make([]protoimpl.MessageInfo, 98)
+var file_dtkv_v1_admin_proto_msgTypes = make([]protoimpl.MessageInfo, 100)
 var file_dtkv_v1_admin_proto_goTypes = []any{
 	(Role)(0),                             // 0: dtkv.v1.Role
 	(Integrity)(0),                        // 1: dtkv.v1.Integrity
@@ -7858,46 +7973,48 @@ var file_dtkv_v1_admin_proto_goTypes = []any{
 	(*ReadSetAsideResponse)(nil),          // 67: dtkv.v1.ReadSetAsideResponse
 	(*RemoveSetAsideRequest)(nil),         // 68: dtkv.v1.RemoveSetAsideRequest
 	(*RemoveSetAsideResponse)(nil),        // 69: dtkv.v1.RemoveSetAsideResponse
-	(*GroupOrigin)(nil),                   // 70: dtkv.v1.GroupOrigin
-	(*BackupGroupRequest)(nil),            // 71: dtkv.v1.BackupGroupRequest
-	(*BackupChunk)(nil),                   // 72: dtkv.v1.BackupChunk
-	(*BackupHeader)(nil),                  // 73: dtkv.v1.BackupHeader
-	(*RecordsSum)(nil),                    // 74: dtkv.v1.RecordsSum
-	(*RestoreGroupRequest)(nil),           // 75: dtkv.v1.RestoreGroupRequest
-	(*RestoreHeader)(nil),                 // 76: dtkv.v1.RestoreHeader
-	(*RestoreGroupResponse)(nil),          // 77: dtkv.v1.RestoreGroupResponse
-	(*ReviveGroupRequest)(nil),            // 78: dtkv.v1.ReviveGroupRequest
-	(*ReviveGroupResponse)(nil),           // 79: dtkv.v1.ReviveGroupResponse
-	(*DestroyGenerationRequest)(nil),      // 80: dtkv.v1.DestroyGenerationRequest
-	(*BackupHistory)(nil),                 // 81: dtkv.v1.BackupHistory
-	(*RestoreState)(nil),                  // 82: dtkv.v1.RestoreState
-	(*UnfinishedRestore)(nil),             // 83: dtkv.v1.UnfinishedRestore
-	(*ListDestroyedRequest)(nil),          // 84: dtkv.v1.ListDestroyedRequest
-	(*ListDestroyedResponse)(nil),         // 85: dtkv.v1.ListDestroyedResponse
-	(*RecordBackupRequest)(nil),           // 86: dtkv.v1.RecordBackupRequest
-	(*RecordRestoreRequest)(nil),          // 87: dtkv.v1.RecordRestoreRequest
-	(*Keyspace)(nil),                      // 88: dtkv.v1.Keyspace
-	(*HistoryLimits)(nil),                 // 89: dtkv.v1.HistoryLimits
-	(*HistoryStatus)(nil),                 // 90: dtkv.v1.HistoryStatus
-	(*Growth)(nil),                        // 91: dtkv.v1.Growth
-	(*Split)(nil),                         // 92: dtkv.v1.Split
-	(*FirstMembers)(nil),                  // 93: dtkv.v1.FirstMembers
-	(*Shard)(nil),                         // 94: dtkv.v1.Shard
-	(*GetKeyspaceRequest)(nil),            // 95: dtkv.v1.GetKeyspaceRequest
-	(*ListKeyspacesRequest)(nil),          // 96: dtkv.v1.ListKeyspacesRequest
-	(*ListKeyspacesResponse)(nil),         // 97: dtkv.v1.ListKeyspacesResponse
-	(*KeyspaceReplicas)(nil),              // 98: dtkv.v1.KeyspaceReplicas
-	(*RateLimits)(nil),                    // 99: dtkv.v1.RateLimits
-	(*DefineShardRequest)(nil),            // 100: dtkv.v1.DefineShardRequest
-	(*DefineShardResponse)(nil),           // 101: dtkv.v1.DefineShardResponse
-	(*NodeAddress)(nil),                   // 102: dtkv.v1.NodeAddress
+	(*SetAsideReplicaRequest)(nil),        // 70: dtkv.v1.SetAsideReplicaRequest
+	(*SetAsideReplicaResponse)(nil),       // 71: dtkv.v1.SetAsideReplicaResponse
+	(*GroupOrigin)(nil),                   // 72: dtkv.v1.GroupOrigin
+	(*BackupGroupRequest)(nil),            // 73: dtkv.v1.BackupGroupRequest
+	(*BackupChunk)(nil),                   // 74: dtkv.v1.BackupChunk
+	(*BackupHeader)(nil),                  // 75: dtkv.v1.BackupHeader
+	(*RecordsSum)(nil),                    // 76: dtkv.v1.RecordsSum
+	(*RestoreGroupRequest)(nil),           // 77: dtkv.v1.RestoreGroupRequest
+	(*RestoreHeader)(nil),                 // 78: dtkv.v1.RestoreHeader
+	(*RestoreGroupResponse)(nil),          // 79: dtkv.v1.RestoreGroupResponse
+	(*ReviveGroupRequest)(nil),            // 80: dtkv.v1.ReviveGroupRequest
+	(*ReviveGroupResponse)(nil),           // 81: dtkv.v1.ReviveGroupResponse
+	(*DestroyGenerationRequest)(nil),      // 82: dtkv.v1.DestroyGenerationRequest
+	(*BackupHistory)(nil),                 // 83: dtkv.v1.BackupHistory
+	(*RestoreState)(nil),                  // 84: dtkv.v1.RestoreState
+	(*UnfinishedRestore)(nil),             // 85: dtkv.v1.UnfinishedRestore
+	(*ListDestroyedRequest)(nil),          // 86: dtkv.v1.ListDestroyedRequest
+	(*ListDestroyedResponse)(nil),         // 87: dtkv.v1.ListDestroyedResponse
+	(*RecordBackupRequest)(nil),           // 88: dtkv.v1.RecordBackupRequest
+	(*RecordRestoreRequest)(nil),          // 89: dtkv.v1.RecordRestoreRequest
+	(*Keyspace)(nil),                      // 90: dtkv.v1.Keyspace
+	(*HistoryLimits)(nil),                 // 91: dtkv.v1.HistoryLimits
+	(*HistoryStatus)(nil),                 // 92: dtkv.v1.HistoryStatus
+	(*Growth)(nil),                        // 93: dtkv.v1.Growth
+	(*Split)(nil),                         // 94: dtkv.v1.Split
+	(*FirstMembers)(nil),                  // 95: dtkv.v1.FirstMembers
+	(*Shard)(nil),                         // 96: dtkv.v1.Shard
+	(*GetKeyspaceRequest)(nil),            // 97: dtkv.v1.GetKeyspaceRequest
+	(*ListKeyspacesRequest)(nil),          // 98: dtkv.v1.ListKeyspacesRequest
+	(*ListKeyspacesResponse)(nil),         // 99: dtkv.v1.ListKeyspacesResponse
+	(*KeyspaceReplicas)(nil),              // 100: dtkv.v1.KeyspaceReplicas
+	(*RateLimits)(nil),                    // 101: dtkv.v1.RateLimits
+	(*DefineShardRequest)(nil),            // 102: dtkv.v1.DefineShardRequest
+	(*DefineShardResponse)(nil),           // 103: dtkv.v1.DefineShardResponse
+	(*NodeAddress)(nil),                   // 104: dtkv.v1.NodeAddress
 }
 var file_dtkv_v1_admin_proto_depIdxs = []int32{
-	102, // 0: dtkv.v1.IdentityResponse.address:type_name -> dtkv.v1.NodeAddress
+	104, // 0: dtkv.v1.IdentityResponse.address:type_name -> dtkv.v1.NodeAddress
 	13,  // 1: dtkv.v1.IdentityResponse.tls:type_name -> dtkv.v1.TlsState
 	15,  // 2: dtkv.v1.IdentityResponse.access:type_name -> dtkv.v1.AccessState
-	81,  // 3: dtkv.v1.IdentityResponse.backups:type_name -> dtkv.v1.BackupHistory
-	82,  // 4: dtkv.v1.IdentityResponse.restore:type_name -> dtkv.v1.RestoreState
+	83,  // 3: dtkv.v1.IdentityResponse.backups:type_name -> dtkv.v1.BackupHistory
+	84,  // 4: dtkv.v1.IdentityResponse.restore:type_name -> dtkv.v1.RestoreState
 	54,  // 5: dtkv.v1.IdentityResponse.known_groups:type_name -> dtkv.v1.KnownGroup
 	9,   // 6: dtkv.v1.IdentityResponse.health:type_name -> dtkv.v1.NodeHealth
 	7,   // 7: dtkv.v1.IdentityResponse.load:type_name -> dtkv.v1.NodeLoad
@@ -7912,37 +8029,37 @@ var file_dtkv_v1_admin_proto_depIdxs = []int32{
 	0,   // 16: dtkv.v1.GroupStatus.role:type_name -> dtkv.v1.Role
 	24,  // 17: dtkv.v1.GroupStatus.peers:type_name -> dtkv.v1.PeerProgress
 	1,   // 18: dtkv.v1.GroupStatus.integrity:type_name -> dtkv.v1.Integrity
-	70,  // 19: dtkv.v1.GroupStatus.origin:type_name -> dtkv.v1.GroupOrigin
-	94,  // 20: dtkv.v1.GroupStatus.shard:type_name -> dtkv.v1.Shard
-	90,  // 21: dtkv.v1.GroupStatus.history:type_name -> dtkv.v1.HistoryStatus
+	72,  // 19: dtkv.v1.GroupStatus.origin:type_name -> dtkv.v1.GroupOrigin
+	96,  // 20: dtkv.v1.GroupStatus.shard:type_name -> dtkv.v1.Shard
+	92,  // 21: dtkv.v1.GroupStatus.history:type_name -> dtkv.v1.HistoryStatus
 	27,  // 22: dtkv.v1.ListNodesResponse.nodes:type_name -> dtkv.v1.NodeStatus
-	102, // 23: dtkv.v1.NodeStatus.address:type_name -> dtkv.v1.NodeAddress
-	102, // 24: dtkv.v1.AddNodesRequest.nodes:type_name -> dtkv.v1.NodeAddress
+	104, // 23: dtkv.v1.NodeStatus.address:type_name -> dtkv.v1.NodeAddress
+	104, // 24: dtkv.v1.AddNodesRequest.nodes:type_name -> dtkv.v1.NodeAddress
 	30,  // 25: dtkv.v1.ListExternalAddressesResponse.addresses:type_name -> dtkv.v1.ExternalAddress
 	30,  // 26: dtkv.v1.SetExternalAddressesRequest.addresses:type_name -> dtkv.v1.ExternalAddress
-	102, // 27: dtkv.v1.JoinClusterRequest.nodes:type_name -> dtkv.v1.NodeAddress
-	102, // 28: dtkv.v1.AddLearnerRequest.node:type_name -> dtkv.v1.NodeAddress
+	104, // 27: dtkv.v1.JoinClusterRequest.nodes:type_name -> dtkv.v1.NodeAddress
+	104, // 28: dtkv.v1.AddLearnerRequest.node:type_name -> dtkv.v1.NodeAddress
 	54,  // 29: dtkv.v1.RecordGroupsRequest.groups:type_name -> dtkv.v1.KnownGroup
 	63,  // 30: dtkv.v1.ListSetAsideResponse.states:type_name -> dtkv.v1.SetAside
-	73,  // 31: dtkv.v1.BackupChunk.header:type_name -> dtkv.v1.BackupHeader
-	74,  // 32: dtkv.v1.BackupChunk.end:type_name -> dtkv.v1.RecordsSum
-	94,  // 33: dtkv.v1.BackupHeader.shard:type_name -> dtkv.v1.Shard
-	76,  // 34: dtkv.v1.RestoreGroupRequest.header:type_name -> dtkv.v1.RestoreHeader
-	70,  // 35: dtkv.v1.RestoreHeader.origin:type_name -> dtkv.v1.GroupOrigin
-	73,  // 36: dtkv.v1.RestoreHeader.state:type_name -> dtkv.v1.BackupHeader
-	74,  // 37: dtkv.v1.RestoreHeader.sum:type_name -> dtkv.v1.RecordsSum
-	83,  // 38: dtkv.v1.RestoreState.unfinished:type_name -> dtkv.v1.UnfinishedRestore
+	75,  // 31: dtkv.v1.BackupChunk.header:type_name -> dtkv.v1.BackupHeader
+	76,  // 32: dtkv.v1.BackupChunk.end:type_name -> dtkv.v1.RecordsSum
+	96,  // 33: dtkv.v1.BackupHeader.shard:type_name -> dtkv.v1.Shard
+	78,  // 34: dtkv.v1.RestoreGroupRequest.header:type_name -> dtkv.v1.RestoreHeader
+	72,  // 35: dtkv.v1.RestoreHeader.origin:type_name -> dtkv.v1.GroupOrigin
+	75,  // 36: dtkv.v1.RestoreHeader.state:type_name -> dtkv.v1.BackupHeader
+	76,  // 37: dtkv.v1.RestoreHeader.sum:type_name -> dtkv.v1.RecordsSum
+	85,  // 38: dtkv.v1.RestoreState.unfinished:type_name -> dtkv.v1.UnfinishedRestore
 	2,   // 39: dtkv.v1.Keyspace.kind:type_name -> dtkv.v1.Keyspace.Kind
 	3,   // 40: dtkv.v1.Keyspace.state:type_name -> dtkv.v1.Keyspace.State
-	93,  // 41: dtkv.v1.Keyspace.first_members:type_name -> dtkv.v1.FirstMembers
-	91,  // 42: dtkv.v1.Keyspace.growth:type_name -> dtkv.v1.Growth
-	89,  // 43: dtkv.v1.Keyspace.history:type_name -> dtkv.v1.HistoryLimits
-	89,  // 44: dtkv.v1.HistoryStatus.limits:type_name -> dtkv.v1.HistoryLimits
-	92,  // 45: dtkv.v1.Growth.split:type_name -> dtkv.v1.Split
-	88,  // 46: dtkv.v1.ListKeyspacesResponse.keyspaces:type_name -> dtkv.v1.Keyspace
-	99,  // 47: dtkv.v1.ListKeyspacesResponse.rate_limits:type_name -> dtkv.v1.RateLimits
-	98,  // 48: dtkv.v1.ListKeyspacesResponse.replica_counts:type_name -> dtkv.v1.KeyspaceReplicas
-	94,  // 49: dtkv.v1.DefineShardRequest.shard:type_name -> dtkv.v1.Shard
+	95,  // 41: dtkv.v1.Keyspace.first_members:type_name -> dtkv.v1.FirstMembers
+	93,  // 42: dtkv.v1.Keyspace.growth:type_name -> dtkv.v1.Growth
+	91,  // 43: dtkv.v1.Keyspace.history:type_name -> dtkv.v1.HistoryLimits
+	91,  // 44: dtkv.v1.HistoryStatus.limits:type_name -> dtkv.v1.HistoryLimits
+	94,  // 45: dtkv.v1.Growth.split:type_name -> dtkv.v1.Split
+	90,  // 46: dtkv.v1.ListKeyspacesResponse.keyspaces:type_name -> dtkv.v1.Keyspace
+	101, // 47: dtkv.v1.ListKeyspacesResponse.rate_limits:type_name -> dtkv.v1.RateLimits
+	100, // 48: dtkv.v1.ListKeyspacesResponse.replica_counts:type_name -> dtkv.v1.KeyspaceReplicas
+	96,  // 49: dtkv.v1.DefineShardRequest.shard:type_name -> dtkv.v1.Shard
 	4,   // 50: dtkv.v1.Admin.Identity:input_type -> dtkv.v1.IdentityRequest
 	16,  // 51: dtkv.v1.Admin.WhoAmI:input_type -> dtkv.v1.WhoAmIRequest
 	18,  // 52: dtkv.v1.Admin.Limits:input_type -> dtkv.v1.LimitsRequest
@@ -7969,58 +8086,60 @@ var file_dtkv_v1_admin_proto_depIdxs = []int32{
 	64,  // 73: dtkv.v1.Admin.ListSetAside:input_type -> dtkv.v1.ListSetAsideRequest
 	66,  // 74: dtkv.v1.Admin.ReadSetAside:input_type -> dtkv.v1.ReadSetAsideRequest
 	68,  // 75: dtkv.v1.Admin.RemoveSetAside:input_type -> dtkv.v1.RemoveSetAsideRequest
-	71,  // 76: dtkv.v1.Admin.BackupGroup:input_type -> dtkv.v1.BackupGroupRequest
-	75,  // 77: dtkv.v1.Admin.RestoreGroup:input_type -> dtkv.v1.RestoreGroupRequest
+	73,  // 76: dtkv.v1.Admin.BackupGroup:input_type -> dtkv.v1.BackupGroupRequest
+	77,  // 77: dtkv.v1.Admin.RestoreGroup:input_type -> dtkv.v1.RestoreGroupRequest
 	52,  // 78: dtkv.v1.Admin.TombstoneLost:input_type -> dtkv.v1.TombstoneRequest
-	78,  // 79: dtkv.v1.Admin.ReviveGroup:input_type -> dtkv.v1.ReviveGroupRequest
-	80,  // 80: dtkv.v1.Admin.DestroyGeneration:input_type -> dtkv.v1.DestroyGenerationRequest
-	84,  // 81: dtkv.v1.Admin.ListDestroyed:input_type -> dtkv.v1.ListDestroyedRequest
-	86,  // 82: dtkv.v1.Admin.RecordBackup:input_type -> dtkv.v1.RecordBackupRequest
-	87,  // 83: dtkv.v1.Admin.RecordRestore:input_type -> dtkv.v1.RecordRestoreRequest
-	82,  // 84: dtkv.v1.Admin.SetRestoreState:input_type -> dtkv.v1.RestoreState
-	95,  // 85: dtkv.v1.Admin.GetKeyspace:input_type -> dtkv.v1.GetKeyspaceRequest
-	96,  // 86: dtkv.v1.Admin.ListKeyspaces:input_type -> dtkv.v1.ListKeyspacesRequest
-	100, // 87: dtkv.v1.Admin.DefineShard:input_type -> dtkv.v1.DefineShardRequest
-	5,   // 88: dtkv.v1.Admin.Identity:output_type -> dtkv.v1.IdentityResponse
-	17,  // 89: dtkv.v1.Admin.WhoAmI:output_type -> dtkv.v1.WhoAmIResponse
-	19,  // 90: dtkv.v1.Admin.Limits:output_type -> dtkv.v1.LimitsResponse
-	21,  // 91: dtkv.v1.Admin.ListGroups:output_type -> dtkv.v1.ListGroupsResponse
-	23,  // 92: dtkv.v1.Admin.GroupStatus:output_type -> dtkv.v1.GroupStatus
-	26,  // 93: dtkv.v1.Admin.ListNodes:output_type -> dtkv.v1.ListNodesResponse
-	29,  // 94: dtkv.v1.Admin.AddNodes:output_type -> dtkv.v1.AddNodesResponse
-	32,  // 95: dtkv.v1.Admin.ListExternalAddresses:output_type -> dtkv.v1.ListExternalAddressesResponse
-	34,  // 96: dtkv.v1.Admin.SetExternalAddresses:output_type -> dtkv.v1.SetExternalAddressesResponse
-	36,  // 97: dtkv.v1.Admin.JoinCluster:output_type -> dtkv.v1.JoinClusterResponse
-	38,  // 98: dtkv.v1.Admin.Bootstrap:output_type -> dtkv.v1.BootstrapResponse
-	41,  // 99: dtkv.v1.Admin.AddLearner:output_type -> dtkv.v1.MembershipResponse
-	41,  // 100: dtkv.v1.Admin.ChangeMembership:output_type -> dtkv.v1.MembershipResponse
-	43,  // 101: dtkv.v1.Admin.TransferLeader:output_type -> dtkv.v1.TransferLeaderResponse
-	45,  // 102: dtkv.v1.Admin.SetLeaderEviction:output_type -> dtkv.v1.SetLeaderEvictionResponse
-	47,  // 103: dtkv.v1.Admin.SetDraining:output_type -> dtkv.v1.SetDrainingResponse
-	49,  // 104: dtkv.v1.Admin.DestroyReplica:output_type -> dtkv.v1.DestroyReplicaResponse
-	51,  // 105: dtkv.v1.Admin.DestroyGroup:output_type -> dtkv.v1.DestroyGroupResponse
-	53,  // 106: dtkv.v1.Admin.Tombstone:output_type -> dtkv.v1.TombstoneResponse
-	56,  // 107: dtkv.v1.Admin.RecordGroups:output_type -> dtkv.v1.RecordGroupsResponse
-	58,  // 108: dtkv.v1.Admin.AcceptLoss:output_type -> dtkv.v1.AcceptLossResponse
-	60,  // 109: dtkv.v1.Admin.TreeDigest:output_type -> dtkv.v1.TreeDigestResponse
-	62,  // 110: dtkv.v1.Admin.RepairReplica:output_type -> dtkv.v1.RepairReplicaResponse
-	65,  // 111: dtkv.v1.Admin.ListSetAside:output_type -> dtkv.v1.ListSetAsideResponse
-	67,  // 112: dtkv.v1.Admin.ReadSetAside:output_type -> dtkv.v1.ReadSetAsideResponse
-	69,  // 113: dtkv.v1.Admin.RemoveSetAside:output_type -> dtkv.v1.RemoveSetAsideResponse
-	72,  // 114: dtkv.v1.Admin.BackupGroup:output_type -> dtkv.v1.BackupChunk
-	77,  // 115: dtkv.v1.Admin.RestoreGroup:output_type -> dtkv.v1.RestoreGroupResponse
-	53,  // 116: dtkv.v1.Admin.TombstoneLost:output_type -> dtkv.v1.TombstoneResponse
-	79,  // 117: dtkv.v1.Admin.ReviveGroup:output_type -> dtkv.v1.ReviveGroupResponse
-	51,  // 118: dtkv.v1.Admin.DestroyGeneration:output_type -> dtkv.v1.DestroyGroupResponse
-	85,  // 119: dtkv.v1.Admin.ListDestroyed:output_type -> dtkv.v1.ListDestroyedResponse
-	81,  // 120: dtkv.v1.Admin.RecordBackup:output_type -> dtkv.v1.BackupHistory
-	81,  // 121: dtkv.v1.Admin.RecordRestore:output_type -> dtkv.v1.BackupHistory
-	82,  // 122: dtkv.v1.Admin.SetRestoreState:output_type -> dtkv.v1.RestoreState
-	88,  // 123: dtkv.v1.Admin.GetKeyspace:output_type -> dtkv.v1.Keyspace
-	97,  // 124: dtkv.v1.Admin.ListKeyspaces:output_type -> dtkv.v1.ListKeyspacesResponse
-	101, // 125: dtkv.v1.Admin.DefineShard:output_type -> dtkv.v1.DefineShardResponse
-	88,  // [88:126] is the sub-list for method output_type
-	50,  // [50:88] is the sub-list for method input_type
+	80,  // 79: dtkv.v1.Admin.ReviveGroup:input_type -> dtkv.v1.ReviveGroupRequest
+	70,  // 80: dtkv.v1.Admin.SetAsideReplica:input_type -> dtkv.v1.SetAsideReplicaRequest
+	82,  // 81: dtkv.v1.Admin.DestroyGeneration:input_type -> dtkv.v1.DestroyGenerationRequest
+	86,  // 82: dtkv.v1.Admin.ListDestroyed:input_type -> dtkv.v1.ListDestroyedRequest
+	88,  // 83: dtkv.v1.Admin.RecordBackup:input_type -> dtkv.v1.RecordBackupRequest
+	89,  // 84: dtkv.v1.Admin.RecordRestore:input_type -> dtkv.v1.RecordRestoreRequest
+	84,  // 85: dtkv.v1.Admin.SetRestoreState:input_type -> dtkv.v1.RestoreState
+	97,  // 86: dtkv.v1.Admin.GetKeyspace:input_type -> dtkv.v1.GetKeyspaceRequest
+	98,  // 87: dtkv.v1.Admin.ListKeyspaces:input_type -> dtkv.v1.ListKeyspacesRequest
+	102, // 88: dtkv.v1.Admin.DefineShard:input_type -> dtkv.v1.DefineShardRequest
+	5,   // 89: dtkv.v1.Admin.Identity:output_type -> dtkv.v1.IdentityResponse
+	17,  // 90: dtkv.v1.Admin.WhoAmI:output_type -> dtkv.v1.WhoAmIResponse
+	19,  // 91: dtkv.v1.Admin.Limits:output_type -> dtkv.v1.LimitsResponse
+	21,  // 92: dtkv.v1.Admin.ListGroups:output_type -> dtkv.v1.ListGroupsResponse
+	23,  // 93: dtkv.v1.Admin.GroupStatus:output_type -> dtkv.v1.GroupStatus
+	26,  // 94: dtkv.v1.Admin.ListNodes:output_type -> dtkv.v1.ListNodesResponse
+	29,  // 95: dtkv.v1.Admin.AddNodes:output_type -> dtkv.v1.AddNodesResponse
+	32,  // 96: dtkv.v1.Admin.ListExternalAddresses:output_type -> dtkv.v1.ListExternalAddressesResponse
+	34,  // 97: dtkv.v1.Admin.SetExternalAddresses:output_type -> dtkv.v1.SetExternalAddressesResponse
+	36,  // 98: dtkv.v1.Admin.JoinCluster:output_type -> dtkv.v1.JoinClusterResponse
+	38,  // 99: dtkv.v1.Admin.Bootstrap:output_type -> dtkv.v1.BootstrapResponse
+	41,  // 100: dtkv.v1.Admin.AddLearner:output_type -> dtkv.v1.MembershipResponse
+	41,  // 101: dtkv.v1.Admin.ChangeMembership:output_type -> dtkv.v1.MembershipResponse
+	43,  // 102: dtkv.v1.Admin.TransferLeader:output_type -> dtkv.v1.TransferLeaderResponse
+	45,  // 103: dtkv.v1.Admin.SetLeaderEviction:output_type -> dtkv.v1.SetLeaderEvictionResponse
+	47,  // 104: dtkv.v1.Admin.SetDraining:output_type -> dtkv.v1.SetDrainingResponse
+	49,  // 105: dtkv.v1.Admin.DestroyReplica:output_type -> dtkv.v1.DestroyReplicaResponse
+	51,  // 106: dtkv.v1.Admin.DestroyGroup:output_type -> dtkv.v1.DestroyGroupResponse
+	53,  // 107: dtkv.v1.Admin.Tombstone:output_type -> dtkv.v1.TombstoneResponse
+	56,  // 108: dtkv.v1.Admin.RecordGroups:output_type -> dtkv.v1.RecordGroupsResponse
+	58,  // 109: dtkv.v1.Admin.AcceptLoss:output_type -> dtkv.v1.AcceptLossResponse
+	60,  // 110: dtkv.v1.Admin.TreeDigest:output_type -> dtkv.v1.TreeDigestResponse
+	62,  // 111: dtkv.v1.Admin.RepairReplica:output_type -> dtkv.v1.RepairReplicaResponse
+	65,  // 112: dtkv.v1.Admin.ListSetAside:output_type -> dtkv.v1.ListSetAsideResponse
+	67,  // 113: dtkv.v1.Admin.ReadSetAside:output_type -> dtkv.v1.ReadSetAsideResponse
+	69,  // 114: dtkv.v1.Admin.RemoveSetAside:output_type -> dtkv.v1.RemoveSetAsideResponse
+	74,  // 115: dtkv.v1.Admin.BackupGroup:output_type -> dtkv.v1.BackupChunk
+	79,  // 116: dtkv.v1.Admin.RestoreGroup:output_type -> dtkv.v1.RestoreGroupResponse
+	53,  // 117: dtkv.v1.Admin.TombstoneLost:output_type -> dtkv.v1.TombstoneResponse
+	81,  // 118: dtkv.v1.Admin.ReviveGroup:output_type -> dtkv.v1.ReviveGroupResponse
+	71,  // 119: dtkv.v1.Admin.SetAsideReplica:output_type -> dtkv.v1.SetAsideReplicaResponse
+	51,  // 120: dtkv.v1.Admin.DestroyGeneration:output_type -> dtkv.v1.DestroyGroupResponse
+	87,  // 121: dtkv.v1.Admin.ListDestroyed:output_type -> dtkv.v1.ListDestroyedResponse
+	83,  // 122: dtkv.v1.Admin.RecordBackup:output_type -> dtkv.v1.BackupHistory
+	83,  // 123: dtkv.v1.Admin.RecordRestore:output_type -> dtkv.v1.BackupHistory
+	84,  // 124: dtkv.v1.Admin.SetRestoreState:output_type -> dtkv.v1.RestoreState
+	90,  // 125: dtkv.v1.Admin.GetKeyspace:output_type -> dtkv.v1.Keyspace
+	99,  // 126: dtkv.v1.Admin.ListKeyspaces:output_type -> dtkv.v1.ListKeyspacesResponse
+	103, // 127: dtkv.v1.Admin.DefineShard:output_type -> dtkv.v1.DefineShardResponse
+	89,  // [89:128] is the sub-list for method output_type
+	50,  // [50:89] is the sub-list for method input_type
 	50,  // [50:50] is the sub-list for extension type_name
 	50,  // [50:50] is the sub-list for extension extendee
 	0,   // [0:50] is the sub-list for field type_name
@@ -8036,19 +8155,19 @@ func file_dtkv_v1_admin_proto_init() {
 	file_dtkv_v1_admin_proto_msgTypes[8].OneofWrappers = []any{}
 	file_dtkv_v1_admin_proto_msgTypes[20].OneofWrappers = []any{}
 	file_dtkv_v1_admin_proto_msgTypes[35].OneofWrappers = []any{}
-	file_dtkv_v1_admin_proto_msgTypes[68].OneofWrappers = []any{
+	file_dtkv_v1_admin_proto_msgTypes[70].OneofWrappers = []any{
 		(*BackupChunk_Header)(nil),
 		(*BackupChunk_Records)(nil),
 		(*BackupChunk_End)(nil),
 	}
-	file_dtkv_v1_admin_proto_msgTypes[84].OneofWrappers = []any{}
+	file_dtkv_v1_admin_proto_msgTypes[86].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_dtkv_v1_admin_proto_rawDesc), len(file_dtkv_v1_admin_proto_rawDesc)),
 			NumEnums:      4,
-			NumMessages:   98,
+			NumMessages:   100,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

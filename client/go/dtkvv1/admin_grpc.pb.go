@@ -49,6 +49,7 @@ const (
 	Admin_RestoreGroup_FullMethodName          = "/dtkv.v1.Admin/RestoreGroup"
 	Admin_TombstoneLost_FullMethodName         = "/dtkv.v1.Admin/TombstoneLost"
 	Admin_ReviveGroup_FullMethodName           = "/dtkv.v1.Admin/ReviveGroup"
+	Admin_SetAsideReplica_FullMethodName       = "/dtkv.v1.Admin/SetAsideReplica"
 	Admin_DestroyGeneration_FullMethodName     = "/dtkv.v1.Admin/DestroyGeneration"
 	Admin_ListDestroyed_FullMethodName         = "/dtkv.v1.Admin/ListDestroyed"
 	Admin_RecordBackup_FullMethodName          = "/dtkv.v1.Admin/RecordBackup"
@@ -241,6 +242,13 @@ type AdminClient interface {
 	// group works, or the replica is not as the request describes it).
 	// Repeated: `revived` is false.
 	ReviveGroup(ctx context.Context, in *ReviveGroupRequest, opts ...grpc.CallOption) (*ReviveGroupResponse, error)
+	// Sets aside the state at the end of the log of this node's replica, committed or not, and starts the replica again.
+	// It precedes the revival from another replica whose log may have diverged; see ListSetAside.
+	//
+	// Returns nothing. Fails with GROUP_NOT_FOUND, PRECONDITION (another cluster id or generation), or INTERNAL (a
+	// damaged replica, a full disk, or too many such states).
+	// Repeated: changes nothing.
+	SetAsideReplica(ctx context.Context, in *SetAsideReplicaRequest, opts ...grpc.CallOption) (*SetAsideReplicaResponse, error)
 	// Destroys this node's replica of a generation that a revival on another node has replaced, or that a person gives up.
 	//
 	// Returns whether there was one. Fails with PRECONDITION for another cluster id.
@@ -605,6 +613,16 @@ func (c *adminClient) ReviveGroup(ctx context.Context, in *ReviveGroupRequest, o
 	return out, nil
 }
 
+func (c *adminClient) SetAsideReplica(ctx context.Context, in *SetAsideReplicaRequest, opts ...grpc.CallOption) (*SetAsideReplicaResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(SetAsideReplicaResponse)
+	err := c.cc.Invoke(ctx, Admin_SetAsideReplica_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 func (c *adminClient) DestroyGeneration(ctx context.Context, in *DestroyGenerationRequest, opts ...grpc.CallOption) (*DestroyGroupResponse, error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(DestroyGroupResponse)
@@ -867,6 +885,13 @@ type AdminServer interface {
 	// group works, or the replica is not as the request describes it).
 	// Repeated: `revived` is false.
 	ReviveGroup(context.Context, *ReviveGroupRequest) (*ReviveGroupResponse, error)
+	// Sets aside the state at the end of the log of this node's replica, committed or not, and starts the replica again.
+	// It precedes the revival from another replica whose log may have diverged; see ListSetAside.
+	//
+	// Returns nothing. Fails with GROUP_NOT_FOUND, PRECONDITION (another cluster id or generation), or INTERNAL (a
+	// damaged replica, a full disk, or too many such states).
+	// Repeated: changes nothing.
+	SetAsideReplica(context.Context, *SetAsideReplicaRequest) (*SetAsideReplicaResponse, error)
 	// Destroys this node's replica of a generation that a revival on another node has replaced, or that a person gives up.
 	//
 	// Returns whether there was one. Fails with PRECONDITION for another cluster id.
@@ -1008,6 +1033,9 @@ func (UnimplementedAdminServer) TombstoneLost(context.Context, *TombstoneRequest
 }
 func (UnimplementedAdminServer) ReviveGroup(context.Context, *ReviveGroupRequest) (*ReviveGroupResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method ReviveGroup not implemented")
+}
+func (UnimplementedAdminServer) SetAsideReplica(context.Context, *SetAsideReplicaRequest) (*SetAsideReplicaResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method SetAsideReplica not implemented")
 }
 func (UnimplementedAdminServer) DestroyGeneration(context.Context, *DestroyGenerationRequest) (*DestroyGroupResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method DestroyGeneration not implemented")
@@ -1576,6 +1604,24 @@ func _Admin_ReviveGroup_Handler(srv interface{}, ctx context.Context, dec func(i
 	return interceptor(ctx, in, info, handler)
 }
 
+func _Admin_SetAsideReplica_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(SetAsideReplicaRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(AdminServer).SetAsideReplica(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Admin_SetAsideReplica_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(AdminServer).SetAsideReplica(ctx, req.(*SetAsideReplicaRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 func _Admin_DestroyGeneration_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(DestroyGenerationRequest)
 	if err := dec(in); err != nil {
@@ -1838,6 +1884,10 @@ var Admin_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "ReviveGroup",
 			Handler:    _Admin_ReviveGroup_Handler,
+		},
+		{
+			MethodName: "SetAsideReplica",
+			Handler:    _Admin_SetAsideReplica_Handler,
 		},
 		{
 			MethodName: "DestroyGeneration",

@@ -81,14 +81,7 @@ impl Admin {
         let node = self.node(node);
         let group_id = request.group_id;
         let before = node.list_set_aside().await?;
-        match node.destroy_generation_with(request.clone()).await {
-            // A person has named this generation, and a full disk must not keep rival generations from being resolved.
-            Err(_) if request.set_aside => {
-                node.destroy_generation_with(v1::DestroyGenerationRequest { set_aside: false, ..request })
-                    .await?
-            }
-            destroyed => destroyed?,
-        };
+        node.change(request, async |mut admin, request| admin.destroy_generation(request).await).await?;
         let after = node.list_set_aside().await.map_err(|error| error.after("a replica is destroyed"))?;
         let is_new = |state: &v1::SetAside| before.iter().all(|earlier| earlier.name != state.name);
         Ok(after

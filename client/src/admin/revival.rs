@@ -250,7 +250,11 @@ fn propose_for<'a>(
         if replicas.iter().any(|successor| can_vote(successor)) {
             proposal.replaced.extend(old);
         }
-        if has_majority(&replicas) {
+        // A contradicted replica votes, but takes no entries from the leader that it elects.
+        let is_contradicted =
+            |status: &GroupStatus| !status.failure.is_empty() && rollback::is_intact(status);
+        let working = replicas.iter().copied().filter(|status| !(is_rolled_back && is_contradicted(status)));
+        if has_majority(&Vec::from_iter(working)) {
             continue;
         }
         replicas.sort_by_key(|status| (Reverse(log_end(status)), status.gone_back, status.node_id));
@@ -327,6 +331,16 @@ impl NodeAdmin {
         Ok(self.change(request, async |mut admin, request| admin.revive_group(request).await).await?.revived)
     }
 
+    async fn set_aside_replica(&self, cluster_id: &str, replica: &Survivor) -> Result<(), Error> {
+        let Survivor { group_id, generation, .. } = *replica;
+        let cluster_id = cluster_id.to_owned();
+        let request =
+            v1::SetAsideReplicaRequest { epoch: self.admin.epoch, group_id, cluster_id, generation };
+        self.change(request, async |mut admin, request| admin.set_aside_replica(request).await)
+            .await
+            .map(drop)
+    }
+
     /// Destroys the node's replica of a generation that has been replaced. Returns whether there was one.
     ///
     /// # Errors
@@ -337,16 +351,10 @@ impl NodeAdmin {
         group_id: u32,
         generation: u64,
     ) -> Result<bool, Error> {
+        let epoch = self.admin.epoch;
         let cluster_id = cluster_id.to_owned();
-        let request = v1::DestroyGenerationRequest { group_id, cluster_id, generation, ..Default::default() };
-        self.destroy_generation_with(request).await
-    }
-
-    pub(super) async fn destroy_generation_with(
-        &self,
-        request: v1::DestroyGenerationRequest,
-    ) -> Result<bool, Error> {
-        let request = v1::DestroyGenerationRequest { epoch: self.admin.epoch, ..request };
+        let request =
+            v1::DestroyGenerationRequest { epoch, group_id, cluster_id, generation, set_aside: false };
         Ok(self
             .change(request, async |mut admin, request| admin.destroy_generation(request).await)
             .await?
@@ -412,7 +420,13 @@ impl Admin {
                 }
             }
         }
-        replicas.retain(|status| groups.is_empty() || groups.contains(&status.group_id));
+        // The other groups still show which disks were rolled back.
+        let mut proposal = propose_for(cause, &cluster_id, lost_nodes, &replicas);
+        let is_named = |id: u32| groups.is_empty() || groups.contains(&id);
+        proposal.revivals.retain(|revival| is_named(revival.source.group_id));
+        proposal.replaced.retain(|old| is_named(old.group_id));
+        proposal.unusable.retain(|id| is_named(*id));
+        replicas.retain(|status| is_named(status.group_id));
         // A revival destroys the other replicas of its id.
         let merged = dtkv_health::merge_groups(replicas.clone(), &BTreeSet::new());
         let lost = lost_nodes.iter().copied().collect();
@@ -420,7 +434,6 @@ impl Admin {
             lost_nodes.iter().any(|node| group.involves(*node)) || cause.affects(&group.replicas, &lost)
         };
         super::generations::check_generations(merged.iter().filter(is_affected))?;
-        let mut proposal = propose_for(cause, &cluster_id, lost_nodes, &replicas);
         proposal
             .unusable
             .extend(groups.iter().filter(|id| !replicas.iter().any(|status| status.group_id == **id)));
@@ -490,19 +503,18 @@ impl Admin {
     async fn revive_each(&self, proposal: &Proposal) -> Result<(), Error> {
         let destroy = async |replicas: &[Survivor]| {
             for old in replicas {
-                let request = v1::DestroyGenerationRequest {
-                    epoch: 0,
-                    group_id: old.group_id,
-                    cluster_id: proposal.cluster_id.clone(),
-                    generation: old.generation,
-                    set_aside: old.is_quarantined,
-                };
-                self.node(old.node_id).destroy_generation_with(request).await?;
+                self.node(old.node_id)
+                    .destroy_generation(&proposal.cluster_id, old.group_id, old.generation)
+                    .await?;
             }
             Ok::<(), Error>(())
         };
         destroy(&proposal.replaced).await?;
         for revival in &proposal.revivals {
+            // This comes first, because after the revival a second run or the operator may destroy these replicas.
+            for other in revival.others.iter().filter(|other| other.is_quarantined) {
+                self.node(other.node_id).set_aside_replica(&proposal.cluster_id, other).await?;
+            }
             self.node(revival.source.node_id).revive_group(proposal.request(revival)).await?;
             destroy(&revival.others).await?;
         }

@@ -49,35 +49,36 @@ fn check_sources(mut proposal: Proposal, groups: &[GroupInfo]) -> Result<Proposa
 
 /// Whether a replica has a sound state, and all that it has acknowledged. It may have stopped, because the leader of the
 /// rolled-back voters has contradicted it.
-fn is_intact(replica: &GroupStatus) -> bool {
+pub(super) fn is_intact(replica: &GroupStatus) -> bool {
     let is_loaded = !replica.voters.is_empty() && replica.unloaded_bytes == 0;
     is_loaded && !replica.gone_back && replica.integrity() != Integrity::Damaged
 }
 
 /// Rolled-back voters can elect a leader before they learn of the rollback. The logs then diverge, and the one with the
-/// later term need not contain the other. So an intact replica with later changes becomes the source, and replicas that
-/// may have other writes than the source are quarantined.
+/// later term need not contain the other. So an intact replica that has more becomes the source, and replicas that may
+/// have other writes than the source are quarantined.
 fn resolve_divergence(proposal: &mut Proposal, groups: &[GroupInfo]) {
     let is_intact = |survivor: &Survivor| {
         let is_it = |it: &&GroupStatus| (it.group_id, it.node_id) == (survivor.group_id, survivor.node_id);
         groups.iter().flat_map(|group| &group.replicas).filter(is_it).any(is_intact)
     };
+    let end = |replica: &Survivor| (replica.last_term, replica.last_index);
     for Revival { source, others } in &mut proposal.revivals {
-        let is_later = |other: &Survivor| other.changed_at_ms > source.changed_at_ms;
-        let intact = others.iter_mut().find(|other| is_intact(other));
-        if let Some(intact) = intact.filter(|intact| !is_intact(source) && is_later(intact)) {
-            std::mem::swap(source, intact);
+        if let Some(other) = others.iter_mut().find(|other| is_intact(other) && has_more(other, source)) {
+            std::mem::swap(source, other);
         }
         for other in others.iter_mut().filter(|other| other.is_usable || is_intact(other)) {
-            other.is_quarantined = is_intact(other) && !is_intact(source)
-                || other.changed_at_ms > source.changed_at_ms
-                || (other.last_term, other.last_index) > (source.last_term, source.last_index);
+            // An older copy is expected to be behind, but an intact replica is not.
+            let is_unexpected =
+                if is_intact(other) { end(other) != end(source) } else { end(other) > end(source) };
+            other.is_quarantined = is_unexpected || has_more(other, source);
         }
     }
-    // An interrupted run has left these, and their source is no longer known.
-    for old in &mut proposal.replaced {
-        old.is_quarantined = is_intact(old);
-    }
+}
+
+/// Whether a replica has later changes than another one, or has committed more entries than that has.
+fn has_more(replica: &Survivor, other: &Survivor) -> bool {
+    replica.changed_at_ms > other.changed_at_ms || replica.last_index - replica.uncommitted > other.last_index
 }
 
 fn refusal(group: &GroupInfo, unusable: &GroupStatus) -> String {
@@ -144,7 +145,7 @@ mod tests {
     fn a_replica_that_may_have_diverged_from_the_source_is_quarantined_or_preferred() {
         let quarantined = |replicas: &[GroupStatus]| {
             let proposal = proposal(&[], replicas).unwrap();
-            let destroyed = proposal.revivals.iter().flat_map(|it| &it.others).chain(&proposal.replaced);
+            let destroyed = proposal.revivals.iter().flat_map(|it| &it.others);
             Vec::from_iter(destroyed.filter(|it| it.is_quarantined).map(|it| it.node_id))
         };
         let elected_again = |node| GroupStatus { last_term: 3, ..rolled_back(node, 6) };
@@ -162,9 +163,20 @@ mod tests {
         assert_eq!(quarantined(&[written_since, rolled_back(2, 6), intact(3, 9)]), [1]);
         assert!(quarantined(&[rolled_back(1, 9), rolled_back(2, 6), intact(3, 9)]).is_empty());
 
-        let origin = Some(GroupOrigin { replaced_generation: 9, ..GroupOrigin::default() });
-        let revived = GroupStatus { generation: 10, voters: vec![1], origin, ..intact(1, 1 << 50) };
-        assert_eq!(quarantined(&[revived, elected_again(2), intact(3, 9)]), [3]);
+        // An expiry under the rolled-back leader is the latest change.
+        let expired = |node| GroupStatus { changed_at_ms: 2, ..elected_again(node) };
+        let committed = GroupStatus { commit_index: 9, ..intact(3, 9) };
+        assert_eq!(source(&[], &[expired(1), expired(2), committed]), Some(3));
+        // n4 was added after the rollback.
+        let added = GroupStatus { gone_back: false, ..elected_again(4) };
+        assert_eq!(quarantined(&[elected_again(1), elected_again(2), intact(3, 9), added]), [3]);
+    }
+
+    #[test]
+    fn a_contradicted_replica_completes_no_majority() {
+        let contradicted = GroupStatus { failure: "contradicted".into(), commit_index: 9, ..intact(1, 9) };
+        let leader = GroupStatus { last_term: 3, ..intact(3, 6) };
+        assert_eq!(source(&[], &[contradicted, rolled_back(2, 5), leader]), Some(1));
     }
 
     #[test]

@@ -121,10 +121,10 @@ async fn an_interrupted_acceptance_is_completed_and_all_voters_rejoin() -> Resul
     cluster.finish()
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn an_intact_replica_continues_although_the_older_copies_have_elected_a_leader() -> Result<()> {
+/// n1 and n2 serve `old` from older copies. n3 is down, and has `kept` only in its log.
+async fn older_majority(name: &str) -> Result<Cluster> {
     let options = ClusterOptions::keyspace(3, 1).in_plaintext();
-    let mut cluster = Cluster::start("older-majority", "two disks go back in time", options).await?;
+    let mut cluster = Cluster::start(name, "two disks go back in time", options).await?;
     let shard = cluster.group();
     cluster.store().put("key", "old").await?;
     cluster.same_digest(shard, &[1, 2, 3]).await?;
@@ -150,14 +150,41 @@ async fn an_intact_replica_continues_although_the_older_copies_have_elected_a_le
         cluster.restart(node).await?;
     }
     expect(&cluster, "old").await?;
+    Ok(cluster)
+}
+
+async fn accept_loss_with_n3(cluster: &mut Cluster) -> Result<()> {
+    let shard = cluster.group();
     cluster.restart(3).await?;
     wait_until("both rollbacks to be noticed", WAIT_TIMEOUT, async || {
         let noticed = [cluster.status(1, shard).await?.gone_back, cluster.status(2, shard).await?.gone_back];
         Ok(if noticed == [true; 2] { Ok(()) } else { Err(noticed) })
     })
     .await?;
-    cluster.dtkv(&["cluster", "accept-loss", "--confirm", cluster.cluster_id()]).await?.success()?;
+    cluster.dtkv(&["cluster", "accept-loss", "--confirm", cluster.cluster_id()]).await?.success().map(drop)
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_intact_replica_continues_although_the_older_copies_have_elected_a_leader() -> Result<()> {
+    let mut cluster = older_majority("older-majority").await?;
+    accept_loss_with_n3(&mut cluster).await?;
     expect(&cluster, "kept").await?;
+    cluster.finish()
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_replica_that_has_diverged_is_set_aside_with_all_of_its_log() -> Result<()> {
+    let mut cluster = older_majority("diverged").await?;
+    for _ in 0..20 {
+        cluster.store().put("key", "later").await?;
+    }
+    accept_loss_with_n3(&mut cluster).await?;
+    expect(&cluster, "later").await?;
+    let states = cluster.admin(3).list_set_aside().await?;
+    let state =
+        states.iter().find(|state| state.group_id == cluster.group()).context("no state is set aside")?;
+    let file = std::fs::read_to_string(cluster.node(3).data_path().join(&state.name))?;
+    promise!(file.contains(r#""kept""#), "the last writes of n3 are missing: {file}");
     cluster.finish()
 }
 

@@ -35,7 +35,7 @@ const ROWS: &[(&str, Requirement, &[&str])] = &[
         "AddNodes", "SetExternalAddresses", "JoinCluster", "Bootstrap", "AddLearner", "ChangeMembership",
         "TransferLeader", "SetLeaderEviction", "SetDraining", "DestroyReplica", "DestroyGroup", "Tombstone",
         "RecordGroups", "AcceptLoss", "RepairReplica", "RemoveSetAside", "RestoreGroup", "ReviveGroup", "DestroyGeneration",
-        "RecordRestore", "SetRestoreState", "TombstoneLost", "DefineShard",
+        "SetAsideReplica", "RecordRestore", "SetRestoreState", "TombstoneLost", "DefineShard",
     ]),
     ("grpc.reflection.v1.ServerReflection", Requirement::AnyRule, &["ServerReflectionInfo"]),
     ("grpc.reflection.v1alpha.ServerReflection", Requirement::AnyRule, &["ServerReflectionInfo"]),

@@ -351,6 +351,16 @@ impl Admin for Service {
         .await
     }
 
+    async fn set_aside_replica(
+        &self,
+        request: Request<v1::SetAsideReplicaRequest>,
+    ) -> CallResult<v1::SetAsideReplicaResponse> {
+        self.ask_store("SetAsideReplica", request, |store, request| async move {
+            store.set_aside_replica(request).await
+        })
+        .await
+    }
+
     async fn destroy_generation(
         &self,
         request: Request<v1::DestroyGenerationRequest>,

@@ -452,6 +452,7 @@ impl Link {
         tunnel_requester: Option<&TunnelRequester>,
     ) -> Result<Opened, DialError> {
         let certificates = shared.options.entrance.tls.changes();
+        let era = shared.disks.era();
         let Dialled { mut client, is_tls, meter } = match tunnel_requester.zip(shared.peer(self.peer)) {
             Some((tunnel_requester, peer)) => shared.dial_through(&peer, tunnel_requester).await?,
             None => dial(&shared.options, self.peer, address, self.connect_timeout(shared)).await?,
@@ -471,6 +472,12 @@ impl Link {
             return Err(text.into());
         }
         shared.meet(&theirs, true).await.map_err(|Refusal { message, .. }| message)?;
+        // The queue may have entries of a leader that did not know of the rollback yet.
+        if self.lane == pb::Lane::Append && shared.disks.era() != era {
+            return Err("the disk of this node went back in time, so it drops its queued entries"
+                .to_owned()
+                .into());
+        }
         if let Some(release) = other_release(&theirs) {
             tracing::info!(peer = %self.peer, release, "the peer runs another release");
         }

@@ -836,6 +836,22 @@ class RemoveSetAsideResponse(_message.Message):
     removed: bool
     def __init__(self, removed: _Optional[bool] = ...) -> None: ...
 
+class SetAsideReplicaRequest(_message.Message):
+    __slots__ = ("epoch", "group_id", "cluster_id", "generation")
+    EPOCH_FIELD_NUMBER: _ClassVar[int]
+    GROUP_ID_FIELD_NUMBER: _ClassVar[int]
+    CLUSTER_ID_FIELD_NUMBER: _ClassVar[int]
+    GENERATION_FIELD_NUMBER: _ClassVar[int]
+    epoch: int
+    group_id: int
+    cluster_id: str
+    generation: int
+    def __init__(self, epoch: _Optional[int] = ..., group_id: _Optional[int] = ..., cluster_id: _Optional[str] = ..., generation: _Optional[int] = ...) -> None: ...
+
+class SetAsideReplicaResponse(_message.Message):
+    __slots__ = ()
+    def __init__(self) -> None: ...
+
 class GroupOrigin(_message.Message):
     __slots__ = ("backup", "replaced_generation", "proposal", "voters")
     BACKUP_FIELD_NUMBER: _ClassVar[int]

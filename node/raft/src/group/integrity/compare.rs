@@ -34,8 +34,6 @@ impl Group {
                 None => lacks_halt = has_dispute,
             }
         }
-        // Other voters may have a majority for one state.
-        let has_other_voters = has_dispute && self.has_other_voters_than_compared();
         let interval = self.0.options.compare_interval;
         let (written, compared) = replica.written_and_compared();
         let epoch = replica.epoch();
@@ -54,18 +52,22 @@ impl Group {
             (known.verdict.epoch, &*known.verdict.release) == (epoch, RELEASE) && !known.is_inconclusive;
         let is_open = latest > known.closed_index;
         drop(known);
+        // Other voters may have a majority for one state, even while the last comparison waits for a former one.
+        let has_other_voters = has_dispute && self.has_other_voters_than_at(latest);
         // Earlier releases would apply the entry differently, and could not answer. Without a checkpoint, there is no tally.
         let can_request = || replica.entry_format() > 0 && self.has_leader() && !replica.lacks_disk_space();
-        if (is_regular || lacks_halt || !is_open && (!has_verdict || has_other_voters)) && can_request() {
+        if (is_regular || lacks_halt || has_other_voters || !is_open && !has_verdict) && can_request() {
             return Some(Work::Request(latest));
         }
         // A comparison can be evaluated only after its checkpoint has yielded the tally.
         (is_open && replica.compared().1 >= latest).then_some(Work::Evaluate(latest))
     }
 
-    fn has_other_voters_than_compared(&self) -> bool {
-        let compared = self.0.replica.compared().0.into_iter().max_by_key(|compared| compared.index);
-        compared.is_some_and(|compared| compared.members.voter_ids().ne(self.members().voter_ids()))
+    /// Whether the voters have changed since the comparison at this index. False until that has its tally.
+    fn has_other_voters_than_at(&self, index: u64) -> bool {
+        let compared = self.0.replica.compared().0.into_iter().find(|compared| compared.index == index);
+        compared
+            .is_some_and(|compared| compared.members.get_joint_config() != self.members().get_joint_config())
     }
 
     /// Makes the replica ask for comparisons until one has a result.

@@ -2,6 +2,8 @@
 
 use crate::group::Group;
 use crate::group::consensus::types::log_id_to_pb;
+use crate::group::integrity::set_aside::SetAside;
+use crate::group::storage::replica::read_back::Viewed;
 use crate::group::storage::snapshot::{Records, SnapshotHandle};
 use crate::group::storage::stored_state::{self, Database};
 use dtkv_contract::v1::failure::Reason;
@@ -12,6 +14,7 @@ use dtkv_node_base::planted::{self, Mistake};
 use dtkv_node_base::tally::Tally;
 use dtkv_node_machine::machine::Inheritance;
 use std::io;
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
@@ -83,13 +86,10 @@ impl Group {
         epoch: u64,
         open_shards: u64,
     ) -> Result<Tally, Failure> {
-        self.0.is_reviving.store(true, Ordering::SeqCst);
-        self.shutdown().await;
+        self.stop_for_revival().await?;
+        self.check_log_end(end)?;
         let replica = self.0.replica.clone();
         let log = self.0.log.clone();
-        // Flush both, because a restart assumes that everything it finds is durable.
-        replica.flush_checkpoints().await.and(log.flush().await).map_err(internal)?;
-        self.check_log_end(end)?;
         let stored = dtkv_host::thread::spawn_blocking(move || {
             let mut machine = replica.final_machine(&log)?;
             machine.yield_to(open_shards);
@@ -101,6 +101,38 @@ impl Group {
             stored_state::store(log.engine(), (replica.id(), Database::State, epoch), records)
         });
         stored.await.map_err(io::Error::other).flatten().map_err(internal)
+    }
+
+    /// Stops the replica, and quarantines the state at the end of its log. The applied state would not do: after a restart
+    /// without a quorum, it lacks the last acknowledged writes. The replica can be started again.
+    ///
+    /// # Errors
+    /// When the replica is damaged, the group has too many such files, or memory or the disk fails.
+    pub async fn set_final_state_aside(
+        &self,
+        files: Arc<SetAside>,
+        reason: &'static str,
+    ) -> Result<(), Failure> {
+        self.stop_for_revival().await?;
+        let replica = self.0.replica.clone();
+        let log = self.0.log.clone();
+        let written = dtkv_host::thread::spawn_blocking(move || {
+            let viewed = Viewed { epoch: replica.epoch(), index: log.last_index(), tally: Tally::default() };
+            let machine = replica.final_machine(&log)?;
+            let records = machine.records().map(|(key, record)| Ok((key.into(), record.into())));
+            files.write(replica.id(), viewed, reason, records)
+        });
+        let written = written.await.map_err(io::Error::other).flatten();
+        written.map_err(|error| {
+            Failure::internal(format!("cannot set the state of {} aside: {error}", self.id()))
+        })
+    }
+
+    async fn stop_for_revival(&self) -> Result<(), Failure> {
+        self.0.is_reviving.store(true, Ordering::SeqCst);
+        self.shutdown().await;
+        // Flush both, because a restart assumes that everything it finds is durable.
+        self.0.replica.flush_checkpoints().await.and(self.0.log.flush().await).map_err(internal)
     }
 }
 

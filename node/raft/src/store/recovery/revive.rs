@@ -100,10 +100,33 @@ impl Store {
         Err(Failure::precondition(format!("{} does not revive g{}: {why}", self.node_id(), status.group_id)))
     }
 
+    /// Quarantines all that a replica has, before its group is revived from another one.
+    ///
+    /// # Errors
+    /// PRECONDITION for another cluster or generation; INTERNAL if the state cannot be read or written.
+    pub async fn set_aside_replica(
+        &self,
+        request: v1::SetAsideReplicaRequest,
+    ) -> Result<v1::SetAsideReplicaResponse, Failure> {
+        self.check_epoch(request.epoch).await?;
+        self.check_cluster(&request.cluster_id)?;
+        let _changing = self.0.changing.lock().await;
+        let id = GroupId(request.group_id);
+        let group = self.group(id)?;
+        let descriptor = records::descriptor(&self.0.engine, id).map_err(io_failure)?;
+        let Some(descriptor) = descriptor.filter(|found| found.generation == request.generation) else {
+            return Err(Failure::precondition(format!("{id} is of another generation; make a new proposal")));
+        };
+        let reason = "a loss was accepted, and this log may have diverged from the one that continues";
+        let written = group.set_final_state_aside(self.0.set_aside.clone(), reason).await;
+        self.replace_group(&descriptor).await.map_err(io_failure)?;
+        written.map(|()| v1::SetAsideReplicaResponse {})
+    }
+
     /// Destroys a replica of this generation, and never one of another.
     ///
     /// # Errors
-    /// PRECONDITION for another cluster. If the state must be quarantined and cannot be, the replica stays.
+    /// PRECONDITION for another cluster.
     pub async fn destroy_generation(
         &self,
         request: v1::DestroyGenerationRequest,
@@ -117,10 +140,14 @@ impl Store {
             return Ok(v1::DestroyGroupResponse { destroyed: false });
         };
         if let Ok(group) = self.group(id) {
-            if request.set_aside {
-                group.set_aside(format!("generation {} was given up", request.generation)).await?;
-            } else {
+            if !request.set_aside {
                 group.set_aside_if_doubted().await?;
+            } else if let Err(failure) =
+                group.set_aside(format!("generation {} was given up", request.generation)).await
+            {
+                // An administrator has named this generation, and a full disk must not keep rival generations from
+                // being resolved.
+                tracing::warn!(group = %id, %failure, "cannot set the state aside before it is destroyed");
             }
         }
         self.destroy(&descriptor, 0, true).await?;
