@@ -2,7 +2,7 @@
 //! vote until it has caught up, or until a person accepts the loss.
 
 use crate::cluster::plain_client::{kv, with};
-use anyhow::{Context, Result, ensure};
+use anyhow::{Context, Result, bail, ensure};
 use dtkv_client::Change;
 use dtkv_client::v1::WatchEventsRequest;
 use dtkv_e2e::checker::promise;
@@ -155,7 +155,10 @@ async fn older_majority(name: &str) -> Result<Cluster> {
 
 async fn accept_loss_with_n3(cluster: &mut Cluster) -> Result<()> {
     let shard = cluster.group();
-    cluster.restart(3).await?;
+    let running = Vec::from_iter(cluster.running());
+    for node in [3, 1, 2].into_iter().filter(|node| !running.contains(node)) {
+        cluster.restart(node).await?;
+    }
     wait_until("both rollbacks to be noticed", WAIT_TIMEOUT, async || {
         let noticed = [cluster.status(1, shard).await?.gone_back, cluster.status(2, shard).await?.gone_back];
         Ok(if noticed == [true; 2] { Ok(()) } else { Err(noticed) })
@@ -178,13 +181,21 @@ async fn a_replica_that_has_diverged_is_set_aside_with_all_of_its_log() -> Resul
     for _ in 0..20 {
         cluster.store().put("key", "later").await?;
     }
+    // Now neither side has applied its last writes.
+    cluster.kill_all()?;
     accept_loss_with_n3(&mut cluster).await?;
-    expect(&cluster, "later").await?;
-    let states = cluster.admin(3).list_set_aside().await?;
+    // The terms decide which side continues.
+    let value = cluster.store().with_timeout(WAIT_TIMEOUT).get_text("key").await?;
+    let (node, other) = match value.as_deref() {
+        Some("kept") => (1, "later"),
+        Some("later") => (3, "kept"),
+        _ => bail!("the key is {value:?}"),
+    };
+    let states = cluster.admin(node).list_set_aside().await?;
     let state =
         states.iter().find(|state| state.group_id == cluster.group()).context("no state is set aside")?;
-    let file = std::fs::read_to_string(cluster.node(3).data_path().join(&state.name))?;
-    promise!(file.contains(r#""kept""#), "the last writes of n3 are missing: {file}");
+    let file = std::fs::read_to_string(cluster.node(node).data_path().join(&state.name))?;
+    promise!(file.contains(&format!("{other:?}")), "the last writes of n{node} are missing: {file}");
     cluster.finish()
 }
 
