@@ -336,9 +336,19 @@ impl NodeAdmin {
         let cluster_id = cluster_id.to_owned();
         let request =
             v1::SetAsideReplicaRequest { epoch: self.admin.epoch, group_id, cluster_id, generation };
-        self.change(request, async |mut admin, request| admin.set_aside_replica(request).await)
-            .await
-            .map(drop)
+        let set_aside = self.change(request, async |mut admin, request| {
+            match admin.set_aside_replica(request).await {
+                // Upgrade from 0.26.0: its nodes lack this call.
+                Err(status) if status.code() == tonic::Code::Unimplemented => {
+                    Err(tonic::Status::failed_precondition(format!(
+                        "n{} cannot set its replica of g{group_id} aside; upgrade it to 0.27.0 first",
+                        replica.node_id
+                    )))
+                }
+                answer => answer,
+            }
+        });
+        set_aside.await.map(drop)
     }
 
     /// Destroys the node's replica of a generation that has been replaced. Returns whether there was one.

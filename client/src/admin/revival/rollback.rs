@@ -55,23 +55,20 @@ pub(super) fn is_intact(replica: &GroupStatus) -> bool {
 }
 
 /// Rolled-back voters can elect a leader before they learn of the rollback. The logs then diverge, and the one with the
-/// later term need not contain the other. So an intact replica that has more becomes the source, and replicas that may
-/// have other writes than the source are quarantined.
+/// later term need not contain the other. So an intact replica that has more becomes the source. Neither terms nor
+/// clocks prove that one log is a prefix of another, so every replica that differs from the source is quarantined.
 fn resolve_divergence(proposal: &mut Proposal, groups: &[GroupInfo]) {
     let is_intact = |survivor: &Survivor| {
         let is_it = |it: &&GroupStatus| (it.group_id, it.node_id) == (survivor.group_id, survivor.node_id);
         groups.iter().flat_map(|group| &group.replicas).filter(is_it).any(is_intact)
     };
-    let end = |replica: &Survivor| (replica.last_term, replica.last_index);
+    let end = |replica: &Survivor| (replica.last_term, replica.last_index, replica.changed_at_ms);
     for Revival { source, others } in &mut proposal.revivals {
         if let Some(other) = others.iter_mut().find(|other| is_intact(other) && has_more(other, source)) {
             std::mem::swap(source, other);
         }
         for other in others.iter_mut().filter(|other| other.is_usable || is_intact(other)) {
-            // An older copy is expected to be behind, but an intact replica is not.
-            let is_unexpected =
-                if is_intact(other) { end(other) != end(source) } else { end(other) > end(source) };
-            other.is_quarantined = is_unexpected || has_more(other, source);
+            other.is_quarantined = end(other) != end(source);
         }
     }
 }
@@ -160,8 +157,12 @@ mod tests {
         assert_eq!(source(&[], &[elected_again(1), elected_again(2), contradicted(1)]), Some(3));
         assert_eq!(quarantined(&[elected_again(1), elected_again(2), contradicted(0)]), [3]);
         let written_since = GroupStatus { changed_at_ms: 1, ..rolled_back(1, 7) };
-        assert_eq!(quarantined(&[written_since, rolled_back(2, 6), intact(3, 9)]), [1]);
-        assert!(quarantined(&[rolled_back(1, 9), rolled_back(2, 6), intact(3, 9)]).is_empty());
+        assert_eq!(quarantined(&[written_since, rolled_back(2, 6), intact(3, 9)]), [1, 2]);
+        assert_eq!(quarantined(&[rolled_back(1, 9), rolled_back(2, 6), intact(3, 9)]), [2]);
+        // The clocks went back with the disks, and the term was used again.
+        let behind = |node| GroupStatus { changed_at_ms: 1, ..rolled_back(node, 7) };
+        let ahead = GroupStatus { changed_at_ms: 2, ..intact(3, 9) };
+        assert_eq!(quarantined(&[behind(1), behind(2), ahead]), [1, 2]);
 
         // An expiry under the rolled-back leader is the latest change.
         let expired = |node| GroupStatus { changed_at_ms: 2, ..elected_again(node) };

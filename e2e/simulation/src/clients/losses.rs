@@ -72,6 +72,8 @@ impl Losses {
         self.highest_before.set(old_highest);
         retry_until_ok("the acceptance", async || self.accept(&old).await).await;
 
+        retry_until_ok("the clean-up", async || self.remove_set_aside().await).await;
+
         let is_sole_voter = old.voters.len() == 1;
         let kept = if is_sole_voter { before_copy } else { after_copy };
         let found = retry_until_ok("the read", async || Ok(self.group.get(KEY).await?)).await;
@@ -148,6 +150,17 @@ impl Losses {
             report.groups.iter().find(|group| group.group_id == old.group_id).context("no replica")?;
         let is_replaced = group.replicas.iter().all(|replica| replica.generation != old.generation);
         ensure!(is_replaced, "the old generation is still there");
+        Ok(())
+    }
+
+    /// A node keeps only a few states of a group, so an administrator removes those that an acceptance has set aside.
+    async fn remove_set_aside(&self) -> anyhow::Result<()> {
+        for node in VOTERS.map(|id| self.admin.node(id)) {
+            let states = node.list_set_aside().await?;
+            for state in states.iter().filter(|state| state.reason.contains("a loss was accepted")) {
+                node.remove_set_aside(&state.name).await?;
+            }
+        }
         Ok(())
     }
 }
