@@ -410,6 +410,7 @@ impl Link {
             return Err("it was downgraded to a release without forwarding".to_owned().into());
         }
         shared.check_may_dial(self.peer).map_err(|Refusal { message, .. }| message)?;
+        let era = shared.disks.era();
         if tunnel_requester.is_none() {
             resolve(address).await?;
         }
@@ -417,6 +418,10 @@ impl Link {
         let time_limit = self.connect_timeout(shared) * if tunnel_requester.is_some() { 2 } else { 1 };
         let opening = self.open(shared, &basis.identity, address, outbound, tunnel_requester);
         let obstacle = match tokio::time::timeout(time_limit, opening).await {
+            // The queue may have entries of a leader that did not know of the rollback yet.
+            Ok(Ok(_)) if self.lane == pb::Lane::Append && shared.disks.era() != era => {
+                "the disk of this node went back in time, so it drops its queued entries".to_owned().into()
+            }
             Ok(Ok(stream)) => return Ok(stream),
             Ok(Err(obstacle)) => obstacle,
             Err(_) => {
@@ -452,7 +457,6 @@ impl Link {
         tunnel_requester: Option<&TunnelRequester>,
     ) -> Result<Opened, DialError> {
         let certificates = shared.options.entrance.tls.changes();
-        let era = shared.disks.era();
         let Dialled { mut client, is_tls, meter } = match tunnel_requester.zip(shared.peer(self.peer)) {
             Some((tunnel_requester, peer)) => shared.dial_through(&peer, tunnel_requester).await?,
             None => dial(&shared.options, self.peer, address, self.connect_timeout(shared)).await?,
@@ -472,12 +476,6 @@ impl Link {
             return Err(text.into());
         }
         shared.meet(&theirs, true).await.map_err(|Refusal { message, .. }| message)?;
-        // The queue may have entries of a leader that did not know of the rollback yet.
-        if self.lane == pb::Lane::Append && shared.disks.era() != era {
-            return Err("the disk of this node went back in time, so it drops its queued entries"
-                .to_owned()
-                .into());
-        }
         if let Some(release) = other_release(&theirs) {
             tracing::info!(peer = %self.peer, release, "the peer runs another release");
         }
