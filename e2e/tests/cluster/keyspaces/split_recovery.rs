@@ -3,10 +3,11 @@
 use super::admin::{admin, wait_healthy};
 use super::splits::{COPY, SWITCH, key_in, logged};
 use crate::cluster::backups::command::{Shell, finish};
+use crate::cluster::plain_client::{kv, with};
 use anyhow::{Context, Result, ensure};
 use bytes::Bytes;
 use dtkv_client::v1::backup_chunk::Part;
-use dtkv_client::v1::{GroupOrigin, RestoreHeader};
+use dtkv_client::v1::{GroupOrigin, KeepAliveRequest, PutRequest, RestoreHeader, Session};
 use dtkv_e2e::checker::promise;
 use dtkv_e2e::checker::wait::{WAIT_TIMEOUT, wait_until};
 use dtkv_e2e::cluster::{Cluster, ClusterOptions};
@@ -99,6 +100,39 @@ async fn a_revived_parent_that_has_missed_its_switch_leaves_the_child_its_keys()
     shell.run(&format!("dtkv group revive --lost 1,2,4,5 --approve {hash}")).await?;
     shell.run("dtkv keyspace set carts --shards 4").await?;
     promise!(shell.run("dtkv -K carts ls -r").await? == keys, "the keys differ");
+    cluster.finish()
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_keep_alive_that_is_repeated_after_a_split_and_a_restore_counts_each_node_once() -> Result<()> {
+    let options = ClusterOptions::new(1, 1).in_plaintext();
+    let cluster = Cluster::start("split-counts", "the test destroys a shard", options).await?;
+    let shell = Shell::new(&cluster)?;
+    let session = |sequence| Some(Session { client_id: vec![1; 16].into(), sequence, ..Session::default() });
+    let repeat = async |keyspace: &str| {
+        let renew = async || {
+            let request = KeepAliveRequest { group_id: 0, session: session(1) };
+            Ok(kv(&cluster, 1).keep_alive(with("dtkv-keyspace", keyspace, request)).await)
+        };
+        anyhow::Ok(wait_until("the keep-alive", WAIT_TIMEOUT, renew).await?.into_inner().count)
+    };
+    shell.run("dtkv keyspace create carts --partition-depth 1").await?;
+    for partition in 0..20 {
+        let key = partition.to_string().into();
+        let ttl_ms = Some(3_600_000);
+        let put = PutRequest { key, value: "v".into(), session: session(0), ttl_ms, ..PutRequest::default() };
+        kv(&cluster, 1).put(with("dtkv-keyspace", "carts", put)).await?;
+    }
+    ensure!(repeat("carts").await? == 20);
+    shell.run("dtkv backup create before -K carts").await?;
+    let entry = admin(&cluster).keyspace_set_shards("carts", 2, |_| ()).await?;
+
+    shell.run("dtkv backup create after -K carts; dtkv backup restore after/*/* -K carts --as copy").await?;
+    promise!(repeat("copy").await? == 20, "a restored child has counted the nodes of its parent");
+
+    cluster.admin(1).destroy_group(entry.group_id(1), cluster.cluster_id()).await?;
+    shell.run("dtkv backup restore before/*/* -K carts").await?;
+    promise!(repeat("carts").await? == 20, "a child from the backup of its parent has counted its nodes");
     cluster.finish()
 }
 

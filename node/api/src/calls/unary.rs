@@ -99,11 +99,10 @@ impl Service {
         let lowest_sequence = self.lowest_sequence(group_id, write.scope, &answer.results);
         match packed::results(&answer.results).next(write.op.kind) {
             Ok(PackedResult::Count(code, count)) => {
-                // After a split, both halves answer a retry with the parent's count. Only the parent names its index.
+                let index = answer.index;
                 let group = self.0.store.group(GroupId(group_id));
-                let is_copy = group.is_ok_and(|group| group.is_index_of_parent(answer.index));
-                let index = if is_copy { 0 } else { answer.index };
-                Ok(v1::OwnedResponse { code: code.into(), index, count, lowest_sequence })
+                let is_from_parent = group.is_ok_and(|group| group.is_index_of_parent(index));
+                Ok(v1::OwnedResponse { code: code.into(), index, count, lowest_sequence, is_from_parent })
             }
             _ => Err(not_a_result().unknown()),
         }

@@ -185,13 +185,13 @@ impl Router<'_> {
         // Report the worst code, so that one shard's unknown outcome is not hidden by another shard's result.
         let codes = done.iter().map(v1::OwnedResponse::code);
         let code = codes.max_by_key(|code| (*code == Code::SessionExpired, *code != Code::Success));
-        // An answer without an index is a copy of another shard's, from before a split.
-        let counts = done.iter().filter(|part| part.index != 0).map(|part| part.count);
+        let counts = done.iter().filter(|part| !part.is_from_parent).map(|part| part.count);
         Ok(v1::OwnedResponse {
             code: code.unwrap_or_default().into(),
             index: 0,
             count: counts.fold(0, u32::saturating_add),
             lowest_sequence: done.iter().filter_map(|part| part.lowest_sequence).max(),
+            is_from_parent: false,
         })
     }
 }

@@ -7,12 +7,14 @@ use crate::journal;
 use crate::tree::{INHERITED, NOT_STARTED_MS, NodeRecord};
 use dtkv_contract::v1::Shard;
 use dtkv_node_base::disk_format::{self, FORMAT_INHERITED_TTLS, StateKey};
-use dtkv_node_base::peer_v1::{Shedding, SplitState};
+use dtkv_node_base::peer_v1::{Opened, Shedding, SplitState};
 
 /// Converts the records of one state.
 pub struct Inheritance {
     start_ms: u64,
     heir: Option<Shard>,
+    /// The last entry that the records contain.
+    index: u64,
     complete_at_ms: u64,
 }
 
@@ -24,15 +26,16 @@ impl Inheritance {
         Inheritance {
             start_ms: if format >= FORMAT_INHERITED_TTLS { NOT_STARTED_MS } else { clock_ms },
             heir: None,
+            index: 0,
             complete_at_ms: 0,
         }
     }
 
-    /// Converts the records for the shard `heir`, if that descends from their own shard by splits. The caller may leave
-    /// out [foreign records](is_foreign_record).
+    /// Converts the records, which are those at `index`, for the shard `heir`, if that descends from their own shard by
+    /// splits. The caller may leave out [foreign records](is_foreign_record).
     #[must_use]
-    pub fn for_shard(self, heir: Option<Shard>) -> Inheritance {
-        Inheritance { heir, ..self }
+    pub fn for_shard(self, heir: Option<Shard>, index: u64) -> Inheritance {
+        Inheritance { heir, index, ..self }
     }
 
     /// Declares that the records have every write up to this time, in ms since the Unix epoch.
@@ -55,7 +58,13 @@ impl Inheritance {
                     && own.covers(heir)
                 {
                     new.shard = Some(heir.clone());
-                    new.split = SplitState { shedding: Some(Shedding::default()), ..SplitState::default() };
+                    let opened = if heir.number == own.number {
+                        old.split.opened
+                    } else {
+                        Some(Opened { index: self.index + 1, ..Opened::default() })
+                    };
+                    new.split =
+                        SplitState { shedding: Some(Shedding::default()), opened, ..SplitState::default() };
                 }
                 (new != old).then(|| new.encode())
             }

@@ -94,6 +94,11 @@ impl Machine {
         }
     }
 
+    /// Whether an index is from the log of the shard that this one has split from.
+    pub fn is_index_of_parent(&self, index: u64) -> bool {
+        self.split.opened.is_some_and(|opened| index < opened.index)
+    }
+
     /// The switch by which this shard left a level.
     pub fn switch_from(&self, level: u32) -> Option<Switched> {
         self.split.switched.iter().find(|switch| switch.level == level).copied()

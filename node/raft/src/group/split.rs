@@ -172,7 +172,7 @@ impl Group {
 
     /// Whether an index is from the log of the shard that this one has split from.
     pub fn is_index_of_parent(&self, index: u64) -> bool {
-        self.0.split_origin.is_some() && index <= self.0.first_index
+        self.0.replica.state().is_ok_and(|state| state.machine.is_index_of_parent(index))
     }
 
     /// No key of this group has had an event up to this index.

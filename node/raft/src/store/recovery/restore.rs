@@ -137,7 +137,7 @@ impl Store {
         let mut bytes = 0;
         let mut ops = vec![Database::State.delete_op(id, epoch)];
         let mut inheritance = Inheritance::new(self.0.engine.format(), 0)
-            .for_shard(shard.cloned())
+            .for_shard(shard.cloned(), state.index)
             .complete_at(state.complete_at_ms);
         while bytes <= expected.bytes
             && let Some(chunk) = chunks.try_next().await?
