@@ -157,7 +157,8 @@ settings! {
     }
     /// Who may do what.
     access: AccessConfig {
-        /// File with the rules. Not set: everybody may read and write every key.
+        /// File with the rules. Not set: everybody may read and write every key. Required if tls.mode is "required" and
+        /// the node listens beyond loopback; the mode in the file may be "off".
         file: Option<PathBuf> = None,
         /// How often the file is read again, in ms.
         reload_interval_ms: u64 = 10_000,
@@ -322,6 +323,21 @@ settings! {
     }
 }
 
+impl ListenConfig {
+    /// Setting and address of each port.
+    fn addresses(&self) -> Vec<(&'static str, SocketAddr)> {
+        let mut all =
+            vec![("listen.peer", self.peer), ("listen.client", self.client), ("listen.http", self.http)];
+        all.extend(self.external.map(|address| ("listen.external", address)));
+        all
+    }
+
+    /// The setting of the first port that other machines can reach.
+    fn beyond_loopback(&self) -> Option<&'static str> {
+        self.addresses().into_iter().find(|(_, address)| !address.ip().is_loopback()).map(|(name, _)| name)
+    }
+}
+
 impl Config {
     /// The address that this node advertises to other nodes.
     pub fn peer_address(&self) -> String {
@@ -469,9 +485,27 @@ mod tests {
     #[test]
     fn only_required_tls_replaces_insecure_plaintext() {
         let file = "[node]\nid = 1\n[listen]\nhttp = \"0.0.0.0:9333\"\n";
-        load(file, &[], &["tls.mode=required", "tls.dir=tls"]).expect("valid");
+        load(file, &[], &["tls.mode=required", "tls.dir=tls", "access.file=rules"]).expect("valid");
         assert!(errors(file, &[], &["tls.mode=peers", "tls.dir=tls"]).contains("insecure_plaintext"));
         assert!(errors(file, &[], &["tls.mode=required"]).contains("tls.dir"));
+    }
+
+    #[test]
+    fn required_tls_beyond_loopback_needs_an_access_file() {
+        let file = "[node]\nid = 1\n[tls]\nmode = \"required\"\ndir = \"tls\"\n";
+        load(file, &[], &[]).expect("valid on loopback");
+        let insecure = "listen.insecure_plaintext=true";
+        for name in ["listen.peer", "listen.client", "listen.http", "listen.external"] {
+            let exposed = format!("{name}=10.0.0.1:9000");
+            let exposed = exposed.as_str();
+            let expected = format!("access.file: is required, because {name} is not");
+            assert!(errors(file, &[], &[exposed]).contains(&expected), "{name}");
+            assert!(errors(file, &[], &[exposed, insecure]).contains(&expected), "{name}");
+            load(file, &[("DTKV_ACCESS_FILE", "rules")], &[exposed]).expect("valid with a file");
+            for mode in ["tls.mode=off", "tls.mode=optional", "tls.mode=peers"] {
+                load(file, &[], &[exposed, insecure, mode]).expect("accepted explicitly");
+            }
+        }
     }
 
     #[test]

@@ -103,6 +103,25 @@ async fn check_config_takes_rules_and_warns_of_what_cannot_work() -> Result<()> 
     expect(at, &format!("{node}/no"), 0, &["cannot use tls.dir", "of audit.file", "refuses clients"]).await
 }
 
+#[tokio::test]
+async fn check_config_demands_rules_beyond_loopback_and_accepts_the_file_that_it_offers() -> Result<()> {
+    let directory = tempfile::tempdir()?;
+    let at = directory.path();
+    let node = at.join("node");
+    let settings =
+        "[node]\nid = 1\n[listen]\nclient = '10.0.0.1:9332'\n[tls]\nmode = 'required'\ndir = 'tls'";
+    std::fs::write(&node, settings)?;
+    let path = node.display().to_string();
+    let refused = run_program(&host::program("dtkv-node")?, &["check-config", path.as_str()], "").await?;
+    ensure!(refused.code == Some(1) && refused.stderr.contains("access.file: is required"), "{refused:?}");
+    let offered = refused.stderr.split_once("\n\n").map_or("", |(_, file)| file);
+    for text in [offered, "mode = \"off\""] {
+        std::fs::write(at.join("rules"), text)?;
+        expect(at, "dtkv-node check-config @/node --set access.file=@/rules", 0, &[]).await?;
+    }
+    Ok(())
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_node_names_callers_without_a_name_and_the_ca_that_expires() -> Result<()> {
     let options = ClusterOptions::new(1, 1).with_rules();

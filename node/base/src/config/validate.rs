@@ -8,6 +8,16 @@ use std::net::SocketAddr;
 /// Setting and problem.
 type Problems = Vec<(&'static str, String)>;
 
+/// The access file that the error for a missing one offers.
+const FIRST_ACCESS_FILE: &str = r#"
+    mode = "enforce"
+
+    [[allow]]
+    who = ["cert:app.client.my-cluster.dtkv.internal"]  # printed by `dtkv cert client`
+    keyspaces = ["config"]
+    prefix = ""  # every key
+    verbs = ["read", "write"]"#;
+
 impl Config {
     /// All broken rules.
     pub(super) fn validate(&self) -> Problems {
@@ -48,12 +58,7 @@ impl Config {
 
     fn validate_addresses(&self, problems: &mut Problems) {
         let listen = &self.listen;
-        let mut all = vec![
-            ("listen.peer", listen.peer),
-            ("listen.client", listen.client),
-            ("listen.http", listen.http),
-        ];
-        all.extend(listen.external.map(|address| ("listen.external", address)));
+        let all = listen.addresses();
         for (i, (name, address)) in all.iter().copied().enumerate() {
             if address.port() == 0 {
                 problems
@@ -61,8 +66,8 @@ impl Config {
             }
             if !address.ip().is_loopback() && !listen.insecure_plaintext && self.tls.mode != TlsMode::Required
             {
-                let problem = "is not a loopback address, and plaintext is accepted: set tls.mode = \"required\", \
-                               use 127.0.0.1, or accept that with listen.insecure_plaintext = true";
+                let problem = "is not a loopback address, and plaintext is accepted: set tls.mode = \"required\" \
+                               and access.file, use 127.0.0.1, or accept that with listen.insecure_plaintext = true";
                 problems.push((name, problem.to_owned()));
             }
             for (other, taken) in &all[..i] {
@@ -97,6 +102,20 @@ impl Config {
         if self.tls.mode != TlsMode::Off && self.tls.dir.is_none() {
             let problem = "is required unless tls.mode is \"off\"; `dtkv cert node` makes such a directory";
             problems.push(("tls.dir", problem.to_owned()));
+        }
+        // The other modes leave loopback only with listen.insecure_plaintext, which accepts strangers explicitly. In this
+        // mode that setting has no effect, and may be left over from a migration.
+        if self.tls.mode == TlsMode::Required
+            && self.access.file.is_none()
+            && let Some(exposed) = self.listen.beyond_loopback()
+        {
+            let problem = format!(
+                "is required, because {exposed} is not a loopback address, and TLS alone keeps nobody out. Give every \
+                 node a file like the one below. If the cluster already has clients, begin with mode = \"log\", which \
+                 refuses nobody and audits the calls that no rule allows. To let everybody read and write, \
+                 mode = \"off\" is enough.\n{FIRST_ACCESS_FILE}"
+            );
+            problems.push(("access.file", problem));
         }
         within(problems, "tls.reload_interval_ms", self.tls.reload_interval_ms, 10, 600_000);
         within(problems, "access.reload_interval_ms", self.access.reload_interval_ms, 10, 600_000);

@@ -182,6 +182,20 @@ fn where_addresses_are_ipv6_nodes_listen_there() {
     assert_eq!(listen(true), ["[::]:9331", "[::]:9332", "[::]:9333"]);
 }
 
+/// A node that requires TLS does not start without one.
+#[test]
+fn pods_name_an_access_file_at_every_stage_of_tls() {
+    let mut cluster = minimal();
+    for stage in dtkv_crds::TlsStage::ALL {
+        cluster.status.get_or_insert_default().tls_stage = Some(stage);
+        let blueprint = Blueprint::new(&cluster, "dtkv/node");
+        let pod = blueprint.pod(&blueprint.node(1, None, None));
+        let variables = pod["spec"]["containers"][0]["env"].as_array().expect("a list");
+        let has_file = variables.iter().any(|variable| variable["name"] == "DTKV_ACCESS_FILE");
+        assert_eq!(has_file, stage != dtkv_crds::TlsStage::Plaintext, "{stage:?}");
+    }
+}
+
 #[test]
 fn pods_name_no_user_where_the_kubernetes_cluster_assigns_it() {
     let cluster = minimal();
