@@ -153,7 +153,7 @@ fn describe(keyspaces: &[String], shape: &Shape) -> String {
 fn shape(args: &DevArgs) -> Result<Shape> {
     let file = args.data.join(SHAPE_FILE);
     if !file.exists() {
-        std::fs::create_dir_all(&args.data)
+        dtkv_host::private_directory::create(&args.data)
             .with_context(|| format!("cannot create {}", args.data.display()))?;
         let foreign = foreign_files(&args.data, |name| name == LOG_FILE)
             .with_context(|| format!("cannot read {}", args.data.display()))?;
@@ -390,6 +390,15 @@ mod tests {
         }
         std::fs::write(directory.path().join(SHAPE_FILE), r#"{"nodes":3,"groups":8}"#).expect("written");
         assert!(keyspaces("", "").is_empty(), "the directory of an earlier release");
+    }
+
+    #[test]
+    fn a_new_directory_is_private() {
+        use std::os::unix::fs::PermissionsExt;
+        let directory = tempfile::tempdir().expect("a directory");
+        let args = DevArgs { data: directory.path().join("new"), ..parse("") };
+        shape(&args).expect("a shape");
+        assert_eq!(args.data.metadata().expect("created").permissions().mode() & 0o777, 0o700);
     }
 
     #[test]

@@ -117,13 +117,19 @@ impl Location {
         self.bucket.is_empty().then(|| self.to_string().into())
     }
 
-    /// Denies other users of the machine access to this folder, because it will hold all values of the cluster.
+    /// Creates this folder and its missing parents without access for other users of the machine, because it will hold
+    /// all values of the cluster.
     pub(crate) async fn make_private(&self) -> Result<()> {
         #[cfg(unix)]
         if let Some(directory) = self.directory() {
-            // Create the directory by writing through the store, which fsyncs the directories that it creates.
+            let (this, path) = (self.clone(), directory.clone());
+            blocking(move || {
+                dtkv_host::private_directory::create(&path).map_err(|error| this.failed("write", error))
+            })
+            .await?;
+            // The store sees no empty directory, so pruning would miss one that a crash leaves.
             self.join(crate::manifest::FILE).write(Vec::new()).await?;
-            // Some file systems have no permissions.
+            // Not even a group that shares the location may read a backup. Some file systems have no permissions.
             let _ = std::fs::set_permissions(directory, std::os::unix::fs::PermissionsExt::from_mode(0o700));
         }
         Ok(())

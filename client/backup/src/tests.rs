@@ -109,6 +109,18 @@ async fn every_flipped_missing_or_added_byte_of_every_file_is_found() {
 }
 
 #[tokio::test]
+async fn a_backup_and_the_directories_created_for_it_are_private() {
+    use std::os::unix::fs::PermissionsExt;
+    let (_directory, root) = directory();
+    let folder = catalog::new_folder(&root, "c", Timestamp::now());
+    folder.make_private().await.unwrap();
+    for created in [root, folder.parent(), folder] {
+        let mode = fs::metadata(created.to_string()).unwrap().permissions().mode();
+        assert_eq!(mode & 0o777, 0o700, "{created}");
+    }
+}
+
+#[tokio::test]
 async fn an_encrypted_backup_shows_nothing_and_cannot_be_changed_without_its_key() {
     let (_directory, root) = directory();
     let right = key(1);

@@ -1,11 +1,13 @@
-//! What nodes and clients take from their machine: sockets, threads, the wall clock and standard error. Their
-//! common [`backoff`] is here too. This crate is a part of DtKV, and has no stable interface.
+//! What nodes and clients take from their machine: sockets, threads, the wall clock, standard error and private
+//! directories. Their common [`backoff`] is here too. This crate is a part of DtKV, and has no stable interface.
 //!
 //! A simulation replaces sockets, threads and the wall clock on its thread. That is possible only in builds with debug
 //! assertions: elsewhere [`is_simulated`] is the constant `false`, and the compiler drops what depends on it.
 
 pub mod backoff;
 pub mod network;
+#[cfg(unix)]
+pub mod private_directory;
 pub mod stderr;
 pub mod thread;
 pub mod wire;

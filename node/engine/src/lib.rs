@@ -4,6 +4,7 @@
 //! callers are notified, in order. State is written without a WAL and becomes durable later; see [`Engine::durable_mark`].
 
 use bytes::Bytes;
+use dtkv_host::private_directory;
 use dtkv_host::thread::{self, Thread};
 use dtkv_node_base::clock;
 use dtkv_node_base::disk_format::{Family, group_state_range};
@@ -38,7 +39,7 @@ pub use options::{EngineOptions, FailStop, OPEN_TABLES_MAX};
 pub use write::flush_state::Mark;
 
 use databases::{Databases, Scan, StateBatch};
-use directory::{foreign, format, inspect, manifest, watermark, write_ahead};
+use directory::{foreign, format, inspect, manifest, permissions, watermark, write_ahead};
 use health::space::{DiskMonitor, Limit, PendingWrites, STATE_COPIES};
 use health::stall::StallDetector;
 use housekeeping::Housekeeping;
@@ -150,7 +151,7 @@ impl Engine {
     /// process, is damaged, or has lost acknowledged writes. The error says what to do, and the
     /// directory is as it was, except for the checksum of a record that must not be replayed.
     pub fn open(options: EngineOptions, metrics: EngineMetrics) -> Result<Engine, EngineError> {
-        std::fs::create_dir_all(&options.path).map_err(|e| EngineError::io(&options.path, e))?;
+        private_directory::create(&options.path).map_err(|e| EngineError::io(&options.path, e))?;
         let options = options.fit_to_disk();
         let format = format::read(&options.path)?;
         let mut file = match format {
@@ -169,6 +170,8 @@ impl Engine {
                 file
             }
         };
+        // Only after the checks: a mistake such as `--data /etc` must not change the mode of that directory.
+        permissions::restrict(&options.path)?;
         let rocks = Arc::new(Rocks::open(&options)?);
         file.update(file.stored().durable).map_err(|e| EngineError::io(&options.path, e))?;
         if format.is_none() {

@@ -4,6 +4,7 @@ use dtkv_checker::wait::eventually_blocking;
 use dtkv_node_base::disk_format::log_key;
 use dtkv_node_base::ids::GroupId;
 use parking_lot::Mutex;
+use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 use std::sync::mpsc::channel;
 use std::time::Duration;
@@ -294,6 +295,52 @@ fn an_empty_volume_and_a_directory_that_a_node_has_made_are_taken_with_what_else
     drop(open(dir.path()));
     std::fs::write(dir.path().join("notes of an operator"), "").unwrap();
     drop(open(dir.path()));
+}
+
+fn mode(path: &Path) -> u32 {
+    path.metadata().unwrap().permissions().mode() & 0o7777
+}
+
+fn directory_with_mode(mode: u32) -> tempfile::TempDir {
+    let dir = tempfile::tempdir().unwrap();
+    std::fs::set_permissions(dir.path(), std::fs::Permissions::from_mode(mode)).unwrap();
+    dir
+}
+
+#[test]
+fn new_directories_are_private_to_their_owner() {
+    let dir = directory_with_mode(0o755);
+    drop(open(&dir.path().join("nodes/n1")));
+    for created in ["nodes", "nodes/n1", "nodes/n1/db", "nodes/n1/state"] {
+        assert_eq!(mode(&dir.path().join(created)) & 0o777, 0o700, "{created}");
+    }
+    assert_eq!(mode(dir.path()), 0o755);
+}
+
+#[test]
+fn new_directories_on_a_set_gid_volume_stay_private_to_its_group() {
+    let volume = directory_with_mode(0o2777);
+    // The umask decides what the group may do.
+    let usual = volume.path().join("usual");
+    std::fs::create_dir(&usual).unwrap();
+    drop(open(&volume.path().join("data")));
+    for created in ["data", "data/db", "data/state"] {
+        assert_eq!(mode(&volume.path().join(created)), mode(&usual) & !0o007, "{created}");
+    }
+}
+
+#[test]
+fn an_existing_directory_becomes_private_to_its_owner_and_group_unless_it_is_refused() {
+    for (before, after) in [(0o755, 0o750), (0o2775, 0o2770)] {
+        let dir = directory_with_mode(before);
+        let theirs = dir.path().join("passwd");
+        std::fs::write(&theirs, "").unwrap();
+        assert!(matches!(refused(dir.path()), EngineError::Foreign { .. }));
+        assert_eq!(mode(dir.path()), before);
+        std::fs::remove_file(theirs).unwrap();
+        drop(open(dir.path()));
+        assert_eq!(mode(dir.path()), after);
+    }
 }
 
 /// Every write to this file finds the disk full.

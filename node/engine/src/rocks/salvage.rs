@@ -210,7 +210,7 @@ fn quarantine(database: &DB, data: &Path) -> io::Result<()> {
 /// An unused path in the quarantine folder.
 fn next_quarantine_path(data: &Path) -> io::Result<PathBuf> {
     let originals = data.join(QUARANTINE_FOLDER);
-    fs::create_dir_all(&originals)?;
+    dtkv_host::private_directory::create(&originals)?;
     sync_directory(data)?;
     let numbers =
         fs::read_dir(&originals)?.filter_map(|entry| entry.ok()?.file_name().to_str()?.parse().ok());

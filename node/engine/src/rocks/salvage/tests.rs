@@ -71,6 +71,8 @@ fn a_start_loses_only_the_damaged_blocks_and_keeps_the_originals() {
         assert!(matches!(log[1], (whole @ 80..RECORDS, empty) if whole + empty == RECORDS), "{log:?}");
         assert!(engine.sequence() >= sequence);
         assert_eq!(path.join(QUARANTINE_FOLDER).read_dir().unwrap().count(), 2);
+        let permissions = path.join(QUARANTINE_FOLDER).metadata().unwrap().permissions();
+        assert_eq!(std::os::unix::fs::PermissionsExt::mode(&permissions) & 0o777, 0o700);
     }
 }
 
