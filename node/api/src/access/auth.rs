@@ -1,5 +1,6 @@
 //! Authentication: identifies a caller when its call begins, and again during a stream when the rules change.
 
+use super::grants::Grants;
 use super::policy::{Grantee, Login, Policy, Principal};
 use super::veto::Veto;
 use super::{AccessControl, Need, Right};
@@ -258,7 +259,7 @@ impl AuthContext {
             _ => AuthContext {
                 veto,
                 mode: Mode::Enforce,
-                grantee: Arc::new(Grantee::new(self.identity(), Vec::new())),
+                grantee: Arc::new(Grantee::new(self.identity(), Grants::default())),
                 ..self
             },
         }
@@ -313,7 +314,7 @@ impl AuthContext {
         v1::WhoAmIResponse {
             identity: self.identity().to_owned(),
             mode: self.mode.name().to_owned(),
-            rules: self.grantee.grants.all().iter().map(|grant| grant.text.clone()).collect(),
+            rules: self.grantee.grants.all().map(|grant| grant.text.clone()).collect(),
             may_operate: self.may_operate(),
             owner_prefix: owner_prefix.into_iter().flatten().collect(),
             not_after: self.not_after.or(certificate.map(|shown| shown.not_after)).unwrap_or(0),
@@ -323,7 +324,7 @@ impl AuthContext {
     /// What the caller may do with keys.
     pub fn rights(&self) -> Vec<Right> {
         match self.mode {
-            Mode::Enforce => self.grantee.grants.all().iter().filter_map(|grant| grant.right()).collect(),
+            Mode::Enforce => self.grantee.grants.all().filter_map(|grant| grant.right()).collect(),
             _ => vec![Right::all()],
         }
     }

@@ -75,14 +75,12 @@ impl AuthContext {
     pub(crate) fn may_see(&self, name: &str) -> bool {
         self.mode != Mode::Enforce
             || self.may_operate()
-            || self.grantee.grants.any_in(&Realm::Keyspace(name.into(), None)).is_some()
+            || self.grantee.grants.has_any_in(&Realm::Keyspace(name.into(), None))
     }
 
     /// Whether the caller has any right in a group, so that its requests may count for the keyspace. Nothing is audited.
     pub(crate) fn may_use(&self, group: u32) -> bool {
-        self.mode != Mode::Enforce
-            || self.may_operate()
-            || self.grantee.grants.any_in(&self.realm(group)).is_some()
+        self.mode != Mode::Enforce || self.may_operate() || self.grantee.grants.has_any_in(&self.realm(group))
     }
 
     #[inline]
@@ -116,13 +114,13 @@ impl<'p> Check<'p> {
         let is_met = match need {
             Need::Read(key) => grants.find(Verb::Read, realm, key).is_some(),
             Need::Write(key) => grants.find(Verb::Write, realm, key).is_some(),
-            Need::AnyWrite => grants.writing(realm).next().is_some() || grants.may_operate(),
-            Need::AnyRule => !grants.all().is_empty() || auth.has_right_to_operate(),
-            Need::Group => grants.any_in(realm).is_some() || grants.may_operate(),
+            Need::AnyWrite => grants.has(Verb::Write, realm) || grants.may_operate(),
+            Need::AnyRule => !grants.is_empty() || auth.has_right_to_operate(),
+            Need::Group => grants.has_any_in(realm) || grants.may_operate(),
             Need::Owner(client) => auth.is_own(client) || grants.may_operate(),
             Need::Owned(client) => {
                 let is_own = auth.grantee.owner_prefix.is_some_and(|prefix| client.starts_with(&prefix));
-                (is_own && grants.any_in(realm).is_some()) || grants.find(Verb::Read, realm, b"").is_some()
+                (is_own && grants.has_any_in(realm)) || grants.find(Verb::Read, realm, b"").is_some()
             }
             Need::Operate => auth.has_right_to_operate(),
         };

@@ -1,8 +1,16 @@
 //! The rules that apply to one identity.
 
+mod index;
+mod rule_set;
+#[cfg(test)]
+mod tests;
+
 use super::Realm;
 use dtkv_credentials::access_file::{ALL_KEYSPACES, Audit, Rule, Verb};
 use dtkv_node_base::planted::{self, Mistake};
+use dtkv_node_base::work;
+use rule_set::RuleSet;
+use std::collections::HashSet;
 use std::sync::Arc;
 
 /// A refusal names at most this many rules, and a rule this many groups.
@@ -54,12 +62,12 @@ impl Grant {
             text = format!("{text} {}", if prefix.is_empty() { "every key" } else { prefix });
         }
         if let Some(groups) = &groups {
-            text = format!("{text} in {}", list(groups.iter().map(|id| format!("g{id}")), ", "));
+            text = format!("{text} in {}", list(groups.iter().map(|id| format!("g{id}"))));
         }
         let mut keyspaces = rule.keyspaces.clone();
         if let Some(names) = &mut keyspaces {
             names.sort_unstable();
-            text = format!("{text} in keyspace {}", list(names.iter().cloned(), ", "));
+            text = format!("{text} in keyspace {}", list(names.iter().cloned()));
         }
         Grant {
             keyspaces,
@@ -80,7 +88,8 @@ impl Grant {
     }
 
     #[inline]
-    pub fn has(&self, verb: Verb, realm: &Realm) -> bool {
+    fn has(&self, verb: Verb, realm: &Realm) -> bool {
+        work::add(1);
         self.verbs[verb as usize] && self.is_for(realm)
     }
 
@@ -100,15 +109,16 @@ impl Grant {
     }
 
     /// Whether a write of this key, or the removal of all below it, reaches a key that the rule may write.
-    pub fn is_touched(&self, realm: &Realm, key: &[u8]) -> bool {
+    fn is_touched(&self, realm: &Realm, key: &[u8]) -> bool {
         let is_above = self.prefix.strip_prefix(key).is_some_and(|rest| rest.starts_with(b"."));
         self.has(Verb::Write, realm) && (is_above || self.covers(key))
     }
 
-    /// Whether `key` is at or below the prefix. Compares single bytes first, because this runs for every rule and
-    /// operation.
+    /// Whether `key` is at or below the prefix. Compares single bytes first, because a scan runs this for every rule
+    /// and operation.
     #[inline]
     fn covers(&self, key: &[u8]) -> bool {
+        work::add(1);
         let (length, Some(last)) = (self.prefix.len(), self.prefix.last()) else { return true };
         key.get(length - 1) == Some(last)
             && key.get(length).is_none_or(|byte| *byte == b'.')
@@ -116,91 +126,91 @@ impl Grant {
     }
 }
 
-/// The rules of an identity. Those that audit each write come first, so that no other rule hides a write from them.
-#[derive(Debug, Default)]
-pub(super) struct Grants(Vec<Arc<Grant>>);
+/// The rules of an identity, as a union of sets: its own, that of `anyone`, and those of a user's groups. Identities
+/// share these sets, so neither loading the rules nor authenticating a caller copies them.
+///
+/// Rules that audit each write come first, so that no other rule hides a write from them. Otherwise the order is that
+/// of the sets.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Grants(Vec<Arc<RuleSet>>);
 
 impl Grants {
-    pub fn new(mut grants: Vec<Arc<Grant>>) -> Grants {
-        grants.sort_by_key(|grant| !grant.audits_each);
-        Grants(grants)
+    pub fn new(grants: Vec<Arc<Grant>>) -> Grants {
+        if grants.is_empty() { Grants::default() } else { Grants(vec![Arc::new(RuleSet::new(grants))]) }
     }
 
-    pub fn all(&self) -> &[Arc<Grant>] {
-        &self.0
+    pub fn union<'a>(parts: impl IntoIterator<Item = &'a Grants>) -> Grants {
+        let mut seen = HashSet::new();
+        let sets = parts.into_iter().flat_map(|part| &part.0);
+        Grants(sets.filter(|set| seen.insert(Arc::as_ptr(set))).cloned().collect())
+    }
+
+    pub fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    /// Each rule once, in order.
+    pub fn all(&self) -> impl Iterator<Item = &Arc<Grant>> {
+        let mut seen = HashSet::new();
+        let audited = self.0.iter().flat_map(|set| set.all().iter().take_while(|grant| grant.audits_each));
+        let every = self.0.iter().flat_map(|set| set.all());
+        audited.chain(every).filter(move |grant| seen.insert(Arc::as_ptr(grant)))
     }
 
     /// The first rule that allows `verb` for `key` and all keys below it.
     #[inline]
     pub fn find(&self, verb: Verb, realm: &Realm, key: &[u8]) -> Option<&Arc<Grant>> {
-        self.0.iter().find(|grant| grant.covers(key) && grant.has(verb, realm))
+        self.0.iter().filter_map(|set| set.find(verb, realm, key)).min_by_key(|grant| !grant.audits_each)
     }
 
-    /// The first rule for any keys of the realm.
-    pub fn any_in(&self, realm: &Realm) -> Option<&Arc<Grant>> {
-        self.0.iter().find(|grant| grant.has(Verb::Read, realm) || grant.has(Verb::Write, realm))
+    /// Whether a rule allows `verb` for any keys of the realm.
+    pub fn has(&self, verb: Verb, realm: &Realm) -> bool {
+        self.0.iter().any(|set| set.has(verb, realm))
     }
 
-    /// The rules for writes in the realm.
-    pub fn writing(&self, realm: &Realm) -> impl Iterator<Item = &Arc<Grant>> {
-        self.0.iter().filter(move |grant| grant.has(Verb::Write, realm))
+    /// Whether there is a rule for any keys of the realm.
+    pub fn has_any_in(&self, realm: &Realm) -> bool {
+        self.has(Verb::Read, realm) || self.has(Verb::Write, realm)
+    }
+
+    /// Whether a write of this key, or the removal of all below it, reaches a key that a rule may write.
+    pub fn is_touched(&self, realm: &Realm, key: &[u8]) -> bool {
+        self.0.iter().any(|set| set.is_touched(realm, key))
     }
 
     /// The prefixes of the rules for writes, separated by spaces. `None` if one rule covers every key.
     pub fn writable_prefixes(&self, realm: &Realm) -> Option<Vec<u8>> {
-        let prefixes =
-            self.writing(realm).map(|grant| (!grant.prefix.is_empty()).then_some(&grant.prefix[..]));
-        Some(prefixes.collect::<Option<Vec<_>>>()?.join(&b' '))
+        if self.find(Verb::Write, realm, b"").is_some() {
+            return None;
+        }
+        let writing = self.0.iter().flat_map(|set| set.writing(realm));
+        let mut prefixes: Vec<&[u8]> = writing.map(|grant| &grant.prefix[..]).collect();
+        prefixes.sort_unstable();
+        prefixes.dedup();
+        Some(prefixes.join(&b' '))
     }
 
     pub fn has_keyspaces(&self) -> bool {
-        self.0.iter().any(|grant| grant.keyspaces.is_some())
+        self.0.iter().any(|set| set.has_keyspaces)
     }
 
     pub fn may_operate(&self) -> bool {
-        self.0.iter().any(|grant| grant.verbs[Verb::Operate as usize])
+        self.0.iter().any(|set| set.may_operate)
     }
 
-    /// Describes the rules, for the message of a refusal.
+    /// Describes the first rules, for the message of a refusal. Counting the others would visit them all.
     pub fn text(&self) -> String {
-        if self.0.is_empty() {
-            "none".to_owned()
-        } else {
-            list(self.0.iter().map(|grant| grant.text.clone()), "; ")
+        let texts: Vec<&str> = self.all().take(SHOWN_MAX + 1).map(|grant| grant.text.as_str()).collect();
+        match texts.len() {
+            0 => "none".to_owned(),
+            1..=SHOWN_MAX => texts.join("; "),
+            _ => format!("{} and more", texts[..SHOWN_MAX].join("; ")),
         }
     }
 }
 
-fn list(items: impl ExactSizeIterator<Item = String>, separator: &str) -> String {
+fn list(items: impl ExactSizeIterator<Item = String>) -> String {
     let more = items.len().saturating_sub(SHOWN_MAX);
-    let shown = items.take(SHOWN_MAX).collect::<Vec<_>>().join(separator);
+    let shown = items.take(SHOWN_MAX).collect::<Vec<_>>().join(", ");
     if more == 0 { shown } else { format!("{shown} and {more} more") }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn only_a_rule_that_names_keyspaces_opens_them() {
-        let shard = 1_000_001_000;
-        let keyspace = |name: &str| Realm::Keyspace(name.into(), Some(1_000_001_000));
-        let realms = [
-            Realm::Group(1),
-            keyspace("shop"),
-            keyspace("shop.carts"),
-            Realm::Nameless(shard),
-            Realm::Catalog,
-        ];
-        let opened = |groups, name: Option<&str>| {
-            let keyspaces = name.map(|name| vec!["z".to_owned(), name.to_owned()]);
-            let grant = Grant::new(&Rule { groups, keyspaces, verbs: vec![Verb::Read], ..Rule::default() });
-            Vec::from_iter((0..realms.len()).filter(|at| grant.has(Verb::Read, &realms[*at])))
-        };
-        assert_eq!([opened(None, None), opened(Some(vec![1, shard]), None)], [[0], [0]]);
-        assert_eq!(opened(None, Some("shop")), [1]);
-        assert_eq!(opened(None, Some("*")), [1, 2, 3]);
-        let _planted = Mistake::OldRuleOpensKeyspace.plant();
-        assert_ne!(opened(None, None), [0]);
-    }
 }

@@ -10,7 +10,7 @@ use dtkv_credentials::{Problem, oidc, owner, sha256, token};
 use dtkv_node_base::peer_v1::Person;
 use parking_lot::Mutex;
 use prost::Message;
-use std::collections::{BTreeMap, HashMap, HashSet};
+use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 
 /// The cache of verified tokens is cleared when it has this many entries.
@@ -50,7 +50,7 @@ pub(super) struct Policy {
     grantees: HashMap<String, Arc<Grantee>>,
     anyone: Arc<Grantee>,
     /// The rules that audit each write.
-    pub audited: Vec<Arc<Grant>>,
+    pub audited: Grants,
     tokens: BTreeMap<String, Hashes>,
     issuers: Vec<Issuer>,
     doubtful_rules: Vec<String>,
@@ -82,12 +82,12 @@ impl TokenCache {
 }
 
 impl Grantee {
-    pub fn new(identity: &str, grants: Vec<Arc<Grant>>) -> Grantee {
+    pub fn new(identity: &str, grants: Grants) -> Grantee {
         let owner_prefix = (identity != ANYONE).then(|| owner::prefix(identity));
         Grantee {
             identity: identity.to_owned(),
             owner_prefix,
-            grants: Grants::new(grants),
+            grants,
             is_insider: false,
             person: Bytes::new(),
         }
@@ -101,8 +101,8 @@ impl Policy {
             mode,
             hash,
             grantees,
-            audited: Vec::new(),
-            anyone: Arc::new(Grantee::new(ANYONE, Vec::new())),
+            audited: Grants::default(),
+            anyone: Arc::new(Grantee::new(ANYONE, Grants::default())),
             tokens,
             issuers,
             doubtful_rules: Vec::new(),
@@ -122,9 +122,9 @@ impl Policy {
                 .iter()
                 .for_each(|who| named.entry(normalized(&file, who)).or_default().push(grant.clone()));
         }
-        let public = named.remove(ANYONE).unwrap_or_default();
+        let public = Grants::new(named.remove(ANYONE).unwrap_or_default());
         let grantee = |(who, own): (String, Vec<_>)| {
-            let grantee = Grantee::new(&who, [own, public.clone()].concat());
+            let grantee = Grantee::new(&who, Grants::union([&Grants::new(own), &public]));
             (who, Arc::new(grantee))
         };
         let grantees = named.into_iter().map(grantee).collect();
@@ -134,7 +134,7 @@ impl Policy {
             hash,
             grantees,
             anyone,
-            audited,
+            audited: Grants::new(audited),
             doubtful_rules: file.warnings(),
             tokens: file.tokens,
             issuers,
@@ -154,7 +154,7 @@ impl Policy {
         match self.grantees.get(identity) {
             Some(grantee) => grantee.clone(),
             None if identity == ANYONE => self.anyone.clone(),
-            None => Arc::new(Grantee::new(identity, self.anyone.grants.all().to_vec())),
+            None => Arc::new(Grantee::new(identity, self.anyone.grants.clone())),
         }
     }
 
@@ -165,13 +165,11 @@ impl Policy {
         let of_groups =
             person.groups.iter().filter_map(|name| self.grantees.get(&oidc::group(provider, name)));
         let grantees = std::iter::once(&own).chain(of_groups);
-        let mut seen = HashSet::new();
-        let grants =
-            grantees.flat_map(|grantee| grantee.grants.all()).filter(|it| seen.insert(Arc::as_ptr(it)));
+        let grants = Grants::union(grantees.map(|grantee| &grantee.grants));
         Arc::new(Grantee {
             owner_prefix: Some(person.owner_prefix.to_be_bytes()),
             person: person.encode_to_vec().into(),
-            ..Grantee::new(identity, grants.cloned().collect())
+            ..Grantee::new(identity, grants)
         })
     }
 
@@ -183,7 +181,7 @@ impl Policy {
         let keyspaces = Some(vec![ALL_KEYSPACES.to_owned()]);
         let of_keyspaces = Rule { verbs: vec![Verb::Read, Verb::Write], keyspaces, ..of_groups.clone() };
         let everything = [of_groups, of_keyspaces].map(|rule| Arc::new(Grant::new(&rule)));
-        let grants = [&everything, self.grantee(identity).grants.all()].concat();
+        let grants = Grants::union([&Grants::new(Vec::from(everything)), &self.grantee(identity).grants]);
         Arc::new(Grantee { is_insider: true, ..Grantee::new(identity, grants) })
     }
 

@@ -1,7 +1,6 @@
 //! Audits the writes of a call or frame once their outcome is known.
 
 use super::effects::Effects;
-use super::grants::Grant;
 use super::policy::Policy;
 use super::{AuthContext, Realm};
 use dtkv_contract::history::plain_reason;
@@ -10,12 +9,13 @@ use dtkv_contract::v1::Code;
 use dtkv_credentials::access_file::{Mode, Verb};
 use dtkv_node_base::failure::Failure;
 use dtkv_node_net::audit::{Line, shortened};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 /// A guard that audits an authorized request, with its caller and realm. Holds `None` if there is nothing to record.
 pub(crate) struct Writes<E: Effects>(Option<Box<(AuthContext, Realm, E)>>);
 
-#[derive(Clone, Copy, PartialEq)]
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Outcome {
     Ok,
     /// The caller waits for the lock.
@@ -73,11 +73,11 @@ impl<E: Effects> Writes<E> {
         let Some((auth, realm, request)) = self.0.take().map(|all| *all) else { return };
         let index = answer.map(E::index).filter(|index| *index != 0);
         let policy = auth.policies.borrow().clone();
-        let mut lines = Lines { auth: &auth, policy, realm, index, sums: Vec::new() };
+        let mut lines = Lines { auth: &auth, policy, realm, index, sums: BTreeMap::new() };
         request.effects(answer, &mut |op: &Op<'_>, code, count| lines.add(op, code, count));
-        for (grant, outcome, count) in &lines.sums {
+        for ((rule, outcome), count) in &lines.sums {
             let sum =
-                Line { rule: Some(grant.text.clone()), count: *count, call: "", ..lines.line(*outcome) };
+                Line { rule: Some((*rule).to_owned()), count: *count, call: "", ..lines.line(*outcome) };
             auth.control.entrance.audit.summarize(sum);
         }
     }
@@ -117,7 +117,8 @@ struct Lines<'p> {
     policy: Arc<Policy>,
     realm: Realm,
     index: Option<u64>,
-    sums: Vec<(&'p Arc<Grant>, Outcome, u64)>,
+    /// The number of writes, by the text of their rule and their outcome.
+    sums: BTreeMap<(&'p str, Outcome), u64>,
 }
 
 impl Lines<'_> {
@@ -148,16 +149,13 @@ impl Lines<'_> {
         let outcome = Outcome::of(op, code);
         // Without a rule, the write has been logged as a refusal.
         let Some(grant) = grantee.grants.find(Verb::Write, &self.realm, op.key) else { return };
-        let is_audited_for_others = |other: &Arc<Grant>| other.is_touched(&self.realm, op.key);
         let is_single = grant.audits_each
-            || grantee.grants.may_operate() && self.policy.audited.iter().any(is_audited_for_others);
+            || grantee.grants.may_operate() && self.policy.audited.is_touched(&self.realm, op.key);
         if is_single && !op.is_recursive_remove() {
             write_single();
         }
-        match self.sums.iter_mut().find(|sum| Arc::ptr_eq(sum.0, grant) && sum.1 == outcome) {
-            Some((.., sum)) => *sum += 1,
-            None if outcome == Outcome::DidNotHappen => {}
-            None => self.sums.push((grant, outcome, 1)),
+        if outcome != Outcome::DidNotHappen {
+            *self.sums.entry((grant.text.as_str(), outcome)).or_default() += 1;
         }
     }
 
