@@ -2,7 +2,7 @@
 
 use crate::names::is_label;
 use crate::oidc::{self, Provider};
-use crate::{Problem, token};
+use crate::{Problem, is_256_bits, token};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
@@ -144,9 +144,7 @@ impl AccessFile {
         }
         for (name, hashes) in &file.tokens {
             token::check_name(name)?;
-            let is_hex =
-                |digits: &str| digits.len() == 64 && digits.bytes().all(|byte| byte.is_ascii_hexdigit());
-            if !hashes.all().iter().all(|hash| hash.strip_prefix("sha256:").is_some_and(is_hex)) {
+            if !hashes.all().iter().all(|hash| hash.strip_prefix("sha256:").is_some_and(is_256_bits)) {
                 return Err(Problem(format!(
                     "tokens.{name} must be the hash that `dtkv token` prints, not the token"
                 )));

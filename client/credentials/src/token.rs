@@ -2,7 +2,7 @@
 //! its ids without asking.
 
 use crate::names::is_label;
-use crate::{Problem, fingerprint, hex};
+use crate::{Problem, hex, is_256_bits, sha256};
 use base64::Engine;
 use base64::prelude::BASE64_URL_SAFE_NO_PAD;
 
@@ -34,7 +34,17 @@ pub fn check_name(name: &str) -> Result<(), Problem> {
 
 /// The hash that the access file stores in place of a static token.
 pub fn hash(token: &str) -> String {
-    format!("sha256:{}", fingerprint(token.as_bytes()))
+    format!("sha256:{}", hex(&sha256(token.as_bytes())))
+}
+
+/// The first 16 hex digits of the [`hash`] of an accepted token, which identify it in the audit log.
+///
+/// Any part of a hash lets its readers test guesses offline. So the result is `None` for a static token without the 64
+/// hex digits that [`generate`] gives it. Other tokens contain a signature, which cannot be guessed.
+pub fn fingerprint(token: &str) -> Option<String> {
+    let secret = token.strip_prefix(STATIC).and_then(|rest| rest.split_once('_'));
+    let is_strong = secret.is_none_or(|(_, secret)| is_256_bits(secret));
+    is_strong.then(|| hex(&sha256(token.as_bytes())[..8]))
 }
 
 /// The name in a static token; `None` for other tokens.
@@ -78,4 +88,19 @@ pub fn claimed_expiry(token: &str) -> Option<u64> {
 
 fn claims(token: &str) -> Option<serde_json::Value> {
     serde_json::from_slice(&BASE64_URL_SAFE_NO_PAD.decode(token.split('.').nth(1)?).ok()?).ok()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_fingerprint_begins_the_hash_and_a_guessable_token_has_none() {
+        for token in [generate("a").unwrap(), "header.claims.signature".to_owned()] {
+            assert_eq!(fingerprint(&token).as_deref(), hash(&token).get(7..23));
+        }
+        for secret in [String::new(), "hunter2".to_owned(), "1".repeat(63), "password".repeat(8)] {
+            assert_eq!(fingerprint(&format!("dtkv_a_{secret}")), None, "{secret}");
+        }
+    }
 }

@@ -2,10 +2,11 @@
 //! sends nothing (as in a Slowloris attack) holds its permit for only a few seconds.
 //!
 //! `entrance` performs the handshake, in TLS or plaintext. The result is a `connection` with an `origin`. `tracker`
-//! tracks all open connections.
+//! tracks all open connections, and `login` audits the credentials that they use.
 
 mod connection;
 mod entrance;
+mod login;
 mod origin;
 mod plaintext;
 mod presence;

@@ -21,6 +21,9 @@ const QUEUE_LINES: usize = 8_192;
 /// The rate limit for refusals, and separately for single writes, so that neither crowds out changes through `Admin`.
 const LINES_PER_SECOND: usize = 1_000;
 const SUMMARIES_MAX: usize = 10_000;
+/// A summary has one line for each of this many fingerprints, and one for all others. That shows a rotation, and stays
+/// short if every pod of a ServiceAccount has its own token.
+const FINGERPRINTS_MAX: usize = 4;
 const SUMMARY_SECONDS: u64 = 60;
 const SECOND: Duration = Duration::from_secs(1);
 /// Keys and requests are cut to this length.
@@ -30,6 +33,9 @@ const TEXT_BYTES_MAX: usize = 1_024;
 #[derive(Clone, Debug, Default, Serialize)]
 pub struct Line {
     pub who: String,
+    /// Identifies the caller's token or certificate.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub fingerprint: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub from: Option<IpAddr>,
     pub verb: &'static str,
@@ -79,13 +85,16 @@ enum Task {
 
 /// The key by which lines are aggregated: identity, verb, outcome, group, keyspace, and rule or first key segment.
 type AggregationKey = (String, &'static str, &'static str, Option<u32>, [Option<String>; 2]);
+/// Refusals are also kept apart by address and fingerprint.
+type RefusalKey = (AggregationKey, Option<IpAddr>, Option<String>);
 
 /// Lines that are being aggregated.
 #[derive(Debug)]
 struct Aggregator {
     /// The repetitions of each refusal in this second.
-    refusals: Mutex<HashMap<(AggregationKey, Option<IpAddr>), Line>>,
-    summaries: Mutex<HashMap<AggregationKey, Line>>,
+    refusals: Mutex<HashMap<RefusalKey, Line>>,
+    /// The lines of each summary, which differ in their fingerprints.
+    summaries: Mutex<HashMap<AggregationKey, Vec<Line>>>,
     /// The number of single writes in this second.
     singles: Mutex<usize>,
     lost: IntCounter,
@@ -129,7 +138,7 @@ impl Audit {
     /// Writes a refusal at once, and its repetitions as one line a second.
     pub fn refusal(&self, line: Line) {
         let mut refusals = self.aggregator.refusals.lock();
-        let group_key = (line.aggregation_key(), line.from);
+        let group_key = (line.aggregation_key(), line.from, line.fingerprint.clone());
         if let Some(repeated) = refusals.get_mut(&group_key) {
             *repeated = Line { count: repeated.count + line.count, ..line };
         } else if refusals.len() < LINES_PER_SECOND {
@@ -147,21 +156,27 @@ impl Audit {
         if *singles <= LINES_PER_SECOND { self.write(line()) } else { self.aggregator.lost.inc() }
     }
 
-    /// Adds writes to their summary line, which is written once a minute.
-    pub fn summarize(&self, line: Line) {
+    /// Adds writes or logins to their summary line, which is written once a minute.
+    pub fn summarize(&self, mut line: Line) {
         let group_key = line.aggregation_key();
         let mut summaries = self.aggregator.summaries.lock();
-        if let Some(sum) = summaries.get_mut(&group_key) {
+        if summaries.len() >= SUMMARIES_MAX && !summaries.contains_key(&group_key) {
+            self.aggregator.lost.inc();
+            return;
+        }
+        let sums = summaries.entry(group_key).or_insert_with(|| Vec::with_capacity(1));
+        if sums.len() >= FINGERPRINTS_MAX && sums.iter().all(|sum| sum.fingerprint != line.fingerprint) {
+            line.fingerprint = None;
+        }
+        if let Some(sum) = sums.iter_mut().find(|sum| sum.fingerprint == line.fingerprint) {
             sum.count += line.count;
             if sum.from != line.from {
                 sum.from = None;
             }
             sum.indexes =
                 sum.indexes.into_iter().chain(line.indexes).reduce(|a, b| [a[0].min(b[0]), a[1].max(b[1])]);
-        } else if summaries.len() < SUMMARIES_MAX {
-            summaries.insert(group_key, line);
         } else {
-            self.aggregator.lost.inc();
+            sums.push(line);
         }
     }
 
@@ -212,7 +227,7 @@ impl Aggregator {
         refusals.retain(|_, repeated| repeated.count > 0);
         let mut due: Vec<Line> = refusals.values_mut().map(std::mem::take).collect();
         if with_summaries {
-            due.extend(std::mem::take(&mut *self.summaries.lock()).into_values());
+            due.extend(std::mem::take(&mut *self.summaries.lock()).into_values().flatten());
         }
         due
     }
@@ -245,6 +260,17 @@ mod tests {
         assert!(audit.aggregator.end_second(false).is_empty());
         let due = audit.aggregator.end_second(true);
         assert_eq!((due.len(), due[0].count, due[0].indexes), (1, 3, Some([5, 7])));
+    }
+
+    #[test]
+    fn the_first_fingerprints_are_added_up_separately_and_no_write_is_lost() {
+        let (audit, _tasks) = Audit::new(&Registry::new());
+        for fingerprint in ["a", "b", "a", "c", "d", "e", "f", "d", "e"] {
+            audit.summarize(Line { fingerprint: Some(fingerprint.to_owned()), ..line("key") });
+        }
+        let due = audit.aggregator.end_second(true);
+        let counts: Vec<_> = due.iter().map(|line| (line.fingerprint.as_deref(), line.count)).collect();
+        assert_eq!(counts, [(Some("a"), 2), (Some("b"), 1), (Some("c"), 1), (Some("d"), 2), (None, 3)]);
     }
 
     #[test]

@@ -100,7 +100,8 @@ To replace a token without a gap:
   1. Make one with the same NAME in another directory.
   2. List both hashes in the access file: NAME = [\"sha256:OLD\", \"sha256:NEW\"].
   3. When all nodes have read that, move the new token over the old one.
-  4. When all clients have read it, remove the old hash.
+  4. When no node's audit log has shown the old fingerprint for 15 minutes, remove the old hash.
+     A fingerprint is the first 16 digits of the hash; dtkv whoami shows it too.
 
 Examples:
   dtkv token shop shop-credentials --ca ca

@@ -6,6 +6,9 @@ use crate::cluster::plain_client::put;
 use anyhow::{Context, Result, ensure};
 use dtkv_client::v1::failure::Reason::Forbidden;
 use dtkv_client::{Compare, Relation, RemoveOptions, TxnOp};
+use dtkv_credentials::inspect::Certificate;
+use dtkv_credentials::names::Role;
+use dtkv_credentials::{Files, token};
 use dtkv_e2e::checker::wait::{WAIT_TIMEOUT, wait_until};
 use dtkv_e2e::cluster::{Cluster, ClusterOptions, host};
 use serde_json::{Value, json};
@@ -57,6 +60,55 @@ async fn refusals_changes_and_writes_are_found_by_identity() -> Result<()> {
         ensure!(found.count() == 1, "{expected} in\n{text}");
     }
     ensure!(!text.contains("hidden") && !text.contains("dtkv_app"), "{text}");
+    cluster.finish()
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn whoami_and_the_audit_tell_the_credentials_of_one_identity_apart() -> Result<()> {
+    host::needs("a separate cluster");
+    let file = tempfile::NamedTempFile::new()?;
+    let (mut cluster, _) = start(file.path()).await?;
+    let tokens = [token::generate("app")?, token::generate("app")?, "dtkv_app_guessable".to_owned()];
+    for (name, text) in ["old", "new", "weak"].into_iter().zip(&tokens) {
+        cluster.keys().store_token(name, text)?;
+    }
+    let hashes = tokens.map(|text| token::hash(&text));
+    let directory = cluster.keys().issue("job", Role::Client("job".to_owned()))?;
+    let pem = Files::read(&directory)?.certificate.context("a certificate")?;
+    let job = Certificate::all("", &pem)?.remove(0).fingerprint;
+    cluster
+        .set_rules(&rules("enforce", &[("anyone", "k", "read write")], &[&format!("app = {hashes:?}")]))
+        .await?;
+
+    let (old, new) = (&hashes[0][7..23], &hashes[1][7..23]);
+    for (name, expected) in [("old", old), ("new", new), ("job", job.as_str()), ("weak", ""), ("anyone", "")]
+    {
+        let known = client(&cluster, name).await?.admin().node(1).who_am_i().await?;
+        ensure!(known.fingerprint == expected, "{name}: {known:?}");
+    }
+    let curl = Curl::with_tls(&cluster, 1).await?;
+    let as_old = format!("-H 'Authorization: {}'", bearer(&cluster, "old")?);
+    ensure!(curl.expect(&as_old, "/v1/whoami", 200).await?.json["fingerprint"] == old);
+    let printed = cluster.dtkv(&[&format!("--credentials={}", directory.display()), "whoami"]).await?;
+    ensure!(printed.stdout.contains(&job), "{printed:?}");
+    kv(&cluster, 1, "new").await?.put(put("k")).await?;
+    refused(kv(&cluster, 1, "weak").await?.put(put("other")).await, Forbidden, "may not write")?;
+    cluster.node_mut(1).terminate(WAIT_TIMEOUT).await?;
+
+    let text = std::fs::read_to_string(file.path())?;
+    let lines: Vec<Value> = text.lines().map(serde_json::from_str).collect::<Result<_, _>>()?;
+    for expected in [
+        // These two have written nothing.
+        json!({"who": "token:app", "fingerprint": old, "verb": "login", "outcome": "ok"}),
+        json!({"fingerprint": job, "verb": "login", "outcome": "ok"}),
+        json!({"who": "token:app", "fingerprint": new, "verb": "write", "outcome": "ok"}),
+        json!({"who": "token:app", "fingerprint": null, "verb": "write", "outcome": "forbidden"}),
+    ] {
+        let fields = expected.as_object().context("an object")?;
+        let is_found = lines.iter().any(|line| fields.iter().all(|(name, value)| line[name] == *value));
+        ensure!(is_found, "{expected} in\n{text}");
+    }
+    ensure!(!text.contains(&hashes[2][7..23]), "{text}");
     cluster.finish()
 }
 

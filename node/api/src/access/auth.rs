@@ -43,6 +43,8 @@ pub struct AuthContext {
     pub(super) authorization: Option<HeaderValue>,
     /// When the token expires, in seconds since the Unix epoch.
     pub(super) not_after: Option<u64>,
+    /// The fingerprint of the accepted token, or else of the certificate. `None` for a call that a peer has forwarded.
+    pub(super) fingerprint: Option<Arc<str>>,
     pub(super) policies: watch::Receiver<Arc<Policy>>,
 }
 
@@ -59,6 +61,7 @@ impl AccessControl {
     ) -> Result<AuthContext, Failure> {
         let auth = self.identify(call, origin, authorization, 0)?;
         auth.count_connection()?;
+        auth.record_login();
         Ok(auth)
     }
 
@@ -101,7 +104,8 @@ impl AccessControl {
         let grantee = if is_insider { policy.insider(identity) } else { policy.grantee(identity) };
         let control = self.clone();
         let mode = policy.mode;
-        let (origin, veto, claims, reason, is_http, authorization, not_after) = Default::default();
+        let (origin, veto, claims, reason, is_http, authorization, not_after, fingerprint) =
+            Default::default();
         let auth = AuthContext {
             control,
             call,
@@ -114,6 +118,7 @@ impl AccessControl {
             is_http,
             authorization,
             not_after,
+            fingerprint,
             policies,
         };
         (auth.with_veto(if is_insider { Veto::of_insider(self, identity) } else { None }), policy)
@@ -137,10 +142,13 @@ impl AccessControl {
             Some(token) if checks_token => Some(log_in(&policy, &origin, token, grace_seconds)),
             _ => None,
         };
-        let auth = AuthContext { origin: Some(origin), authorization, ..auth };
+        let fingerprint = origin.certificate.as_ref().map(|shown| shown.fingerprint.clone());
+        let auth = AuthContext { origin: Some(origin), authorization, fingerprint, ..auth };
         match login {
             None => Ok(auth),
-            Some(Ok((grantee, not_after))) => Ok(AuthContext { grantee, not_after, ..auth }),
+            Some(Ok((grantee, not_after, fingerprint))) => {
+                Ok(AuthContext { grantee, not_after, fingerprint, ..auth })
+            }
             Some(Err(why)) => auth.failed_login(&why).map(|()| auth),
         }
     }
@@ -318,6 +326,7 @@ impl AuthContext {
             may_operate: self.may_operate(),
             owner_prefix: owner_prefix.into_iter().flatten().collect(),
             not_after: self.not_after.or(certificate.map(|shown| shown.not_after)).unwrap_or(0),
+            fingerprint: self.fingerprint.as_deref().unwrap_or_default().to_owned(),
         }
     }
 
@@ -343,7 +352,23 @@ impl AuthContext {
     /// Starts a line of the audit log about this caller.
     pub fn line(&self, verb: &'static str) -> Line {
         let from = self.origin.as_ref().map(|origin| origin.address);
-        Line { who: self.identity().to_owned(), from, verb, call: self.call, count: 1, ..Line::default() }
+        let fingerprint = self.fingerprint.as_deref().map(str::to_owned);
+        Line {
+            who: self.identity().to_owned(),
+            fingerprint,
+            from,
+            verb,
+            call: self.call,
+            count: 1,
+            ..Line::default()
+        }
+    }
+
+    fn record_login(&self) {
+        let Some(origin) = &self.origin else { return };
+        if self.mode != Mode::Off && self.identity() != ANYONE {
+            self.control.entrance.record_login(origin, self.identity(), self.fingerprint.as_deref());
+        }
     }
 
     pub(super) fn record_refusal(&self, line: Line) {

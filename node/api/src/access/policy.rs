@@ -39,8 +39,8 @@ pub(crate) struct Principal {
     pub person: Bytes,
 }
 
-/// The identity of a verified token, and when the token expires, in seconds since the Unix epoch.
-pub(super) type Login = (Arc<Grantee>, Option<u64>);
+/// Of a verified token: its identity, when it expires in seconds since the Unix epoch, and its [`token::fingerprint`].
+pub(super) type Login = (Arc<Grantee>, Option<u64>, Option<Arc<str>>);
 
 pub(super) struct Policy {
     pub mode: Mode,
@@ -195,13 +195,14 @@ impl Policy {
             }
             verified.generation
         };
-        let login = match token::static_name(text) {
+        let (grantee, not_after) = match token::static_name(text) {
             Some(name) => (self.static_grantee(name, text)?, None),
             None => {
                 let (subject, not_after) = jwt::verify(&self.issuers, text, now_seconds)?;
                 (self.grantee_of(subject), Some(not_after))
             }
         };
+        let login: Login = (grantee, not_after, token::fingerprint(text).map(Arc::from));
         let mut verified = self.verified.lock();
         if verified.generation == generation {
             verified.insert(key, login.clone());

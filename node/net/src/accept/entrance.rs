@@ -68,11 +68,14 @@ impl Entrance {
         }
     }
 
-    /// Closes the connections that are marked for closing or have outlived their certificates. This may verify each
-    /// certificate again, which blocks.
+    /// Closes the connections that are marked for closing or have outlived their certificates, and audits the logins
+    /// that are due again. This may verify each certificate again, which blocks.
     pub fn check_connections(&self, now_seconds: u64) {
         let loaded = self.tls.loaded();
-        self.tracker.all().iter().for_each(|origin| origin.check(loaded.as_ref(), now_seconds));
+        for origin in self.tracker.all() {
+            origin.check(loaded.as_ref(), now_seconds);
+            self.repeat_login(&origin, now_seconds);
+        }
     }
 
     pub(super) fn count_refusal(&self, port: PortKind, reason: &str) {
@@ -162,17 +165,17 @@ impl Entrance {
             stream.get_ref().1.peer_certificates().and_then(|chain| CallerCertificate::new(chain, loaded));
         // Clients have certificates of the same CA, and must not use up the connections of nodes.
         if port == PortKind::Peer && shown.as_ref().is_none_or(|shown| shown.nodes.is_empty()) {
-            let who = shown.and_then(|shown| shown.identity);
-            self.failed_login(who, port, from, "the certificate names no node of this cluster");
+            self.failed_login(shown.as_ref(), port, from, "the certificate names no node of this cluster");
             return Err("certificate");
         }
         Ok((stream, shown))
     }
 
     /// Writes a refused connection to the audit log.
-    pub fn failed_login(&self, who: Option<String>, port: PortKind, from: IpAddr, why: &str) {
+    pub fn failed_login(&self, shown: Option<&CallerCertificate>, port: PortKind, from: IpAddr, why: &str) {
         self.audit.refusal(Line {
-            who: who.unwrap_or_else(|| ANYONE.to_owned()),
+            who: shown.and_then(|shown| shown.identity.as_deref()).unwrap_or(ANYONE).to_owned(),
+            fingerprint: shown.map(|shown| shown.fingerprint.to_string()),
             from: Some(from),
             verb: "connect",
             count: 1,

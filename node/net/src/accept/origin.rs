@@ -1,5 +1,6 @@
 //! The remote end of a connection: its address and its client certificate.
 
+use super::login::Login;
 use crate::tls::{self, Loaded, PortKind};
 use dtkv_credentials::inspect::Certificate;
 use dtkv_credentials::names::{self, Role};
@@ -30,6 +31,7 @@ pub struct Origin {
     pub(super) id: u64,
     /// The identity against whose limit the connection counts.
     pub(super) counted: Mutex<Option<String>>,
+    pub(super) login: Mutex<Option<Login>>,
     sent_bytes: AtomicU64,
     is_unwanted: AtomicBool,
     is_cut: AtomicBool,
@@ -41,6 +43,8 @@ pub struct Origin {
 pub struct CallerCertificate {
     /// The identity from the certificate's DNS names, if it has any.
     pub identity: Option<String>,
+    /// The SHA-256 of the certificate, in hex digits.
+    pub fingerprint: Arc<str>,
     /// Only for messages; the subject never identifies the caller.
     pub subject: String,
     /// The nodes of this cluster that the certificate names.
@@ -62,7 +66,7 @@ impl Origin {
     ) -> Origin {
         static NEXT_ID: AtomicU64 = AtomicU64::new(0);
         let id = NEXT_ID.fetch_add(1, Ordering::Relaxed);
-        let (presence, counted, sent_bytes, is_unwanted, is_cut, reader) = Default::default();
+        let (presence, counted, login, sent_bytes, is_unwanted, is_cut, reader) = Default::default();
         Origin {
             address,
             is_tls,
@@ -71,6 +75,7 @@ impl Origin {
             port,
             id,
             counted,
+            login,
             sent_bytes,
             is_unwanted,
             is_cut,
@@ -141,6 +146,7 @@ impl CallerCertificate {
         Some(CallerCertificate {
             nodes: names.iter().filter_map(node).collect(),
             not_after: links.iter().flatten().chain([&own]).map(tls::not_after).min()?,
+            fingerprint: Arc::from(own.fingerprint.as_str()),
             subject: own.subject,
             is_insider: identity.as_ref().is_some_and(|identity| loaded.is_insider(identity)),
             identity,

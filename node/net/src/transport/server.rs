@@ -247,7 +247,7 @@ impl Shared {
         };
         let message =
             format!("n{} has the certificate of another node; give each node its own", theirs.node_id);
-        self.options.entrance.failed_login(shown.identity.clone(), PortKind::Peer, origin.address, &message);
+        self.options.entrance.failed_login(Some(shown), PortKind::Peer, origin.address, &message);
         Err(Refusal { reason: "certificate", message })
     }
 }

@@ -49,6 +49,7 @@ impl Report for Issued {
             ("cluster", self.cluster_id.clone()),
             ("identity", self.identity.clone().unwrap_or_default()),
             ("hosts", self.hosts.join(", ")),
+            ("fingerprint", self.fingerprint.clone()),
             ("expires", output::time(self.not_after_ms)),
         ];
         rows.retain(|(_, value)| !value.is_empty());

@@ -10,6 +10,8 @@ use serde::Serialize;
 #[derive(Serialize)]
 struct Caller {
     identity: String,
+    /// Of the token or certificate; empty if the node reports none.
+    fingerprint: String,
     mode: String,
     rules: Vec<String>,
     may_operate: bool,
@@ -37,6 +39,9 @@ impl Report for Caller {
         if !self.owner_prefix.is_empty() {
             rows.push(("owner prefix", self.owner_prefix.clone()));
         }
+        if !self.fingerprint.is_empty() {
+            rows.push(("fingerprint", self.fingerprint.clone()));
+        }
         if self.not_after_ms != 0 {
             rows.push(("expires", output::time(self.not_after_ms)));
         }
@@ -49,6 +54,7 @@ pub async fn run(context: &Context) -> Result<Exit, CommandError> {
     let (first, _) = select_ok(nodes.map(|node| Box::pin(async move { node.who_am_i().await }))).await?;
     context.print(&Caller {
         identity: first.identity,
+        fingerprint: first.fingerprint,
         mode: first.mode,
         rules: first.rules,
         may_operate: first.may_operate,

@@ -15,6 +15,10 @@ use serde::Serialize;
 pub struct Identity {
     /// `sa:NAMESPACE/NAME`, `cert:DNS_NAME`, `token:NAME`, `user:PROVIDER/NAME` or, without credentials, `anyone`.
     identity: String,
+    /// Identifies the token or certificate, as in the audit log; absent without credentials, and for a static token
+    /// that `dtkv token` has not made.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    fingerprint: String,
     /// `off`, `log` or `enforce`.
     mode: String,
     may_operate: bool,
@@ -56,7 +60,7 @@ pub async fn history(exchange: Exchange) -> HttpResult {
 }
 
 pub async fn who_am_i(exchange: Exchange) -> HttpResult {
-    let v1::WhoAmIResponse { identity, mode, may_operate, not_after, owner_prefix, .. } =
+    let v1::WhoAmIResponse { identity, mode, may_operate, not_after, owner_prefix, fingerprint, .. } =
         exchange.auth.describe();
     let expires_ms = (not_after > 0).then_some(not_after.saturating_mul(1_000));
     let owner_prefix = crate::http::tree_node::hex(&owner_prefix);
@@ -64,6 +68,7 @@ pub async fn who_am_i(exchange: Exchange) -> HttpResult {
     Ok(reply::json(&Identity {
         may_act_for_owners: exchange.auth.may_act_for_owners(),
         identity,
+        fingerprint,
         mode,
         may_operate,
         owner_prefix,
