@@ -177,6 +177,7 @@ mod cluster {
         mod limits;
         mod people;
         mod renewal;
+        mod revocation;
         mod rights;
         mod tokens;
         mod transport;

@@ -30,6 +30,18 @@ pub struct AccessFile {
     /// The OpenID Connect providers whose user tokens are accepted.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub oidc: Vec<Provider>,
+    /// Left out while it is empty, because nodes up to 0.26.0 refuse a file that has it.
+    #[serde(default, skip_serializing_if = "Revoked::is_empty")]
+    pub revoked: Revoked,
+}
+
+/// `[revoked]`: the credentials that nodes refuse in every mode.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize, Serialize)]
+#[serde(deny_unknown_fields)]
+pub struct Revoked {
+    /// The fingerprints of client certificates, in any spelling that [`certificate_fingerprint`] accepts.
+    #[serde(default)]
+    pub certificates: Vec<String>,
 }
 
 /// What happens to a call that no rule allows.
@@ -150,6 +162,11 @@ impl AccessFile {
                 )));
             }
         }
+        for (number, text) in (1..).zip(&file.revoked.certificates) {
+            let located =
+                |problem: Problem| Problem(format!("[revoked] certificate number {number}: {problem}"));
+            certificate_fingerprint(text).map_err(located)?;
+        }
         Ok(file)
     }
 
@@ -231,6 +248,28 @@ impl Rule {
     }
 }
 
+impl Revoked {
+    /// Whether nothing is revoked.
+    pub fn is_empty(&self) -> bool {
+        self.certificates.is_empty()
+    }
+}
+
+/// The fingerprint of a certificate as nodes report it. `text` may also be in upper case and have colons, as from
+/// `openssl`.
+///
+/// # Errors
+/// If it is not a SHA-256.
+pub fn certificate_fingerprint(text: &str) -> Result<String, Problem> {
+    let digits = text.replace(':', "").to_ascii_lowercase();
+    if is_256_bits(&digits) {
+        return Ok(digits);
+    }
+    let problem = "a certificate's fingerprint has 64 hex digits; take them from `dtkv whoami`, the audit log or \
+                   `openssl x509 -noout -fingerprint -sha256`. To revoke a token, remove its hash from [tokens]";
+    Err(Problem(problem.to_owned()))
+}
+
 fn is_identity(who: &str) -> bool {
     let is_name = |name: &str| {
         let is_allowed =
@@ -302,6 +341,7 @@ mod tests {
             tokens: [("a.b".to_owned(), Hashes::Several(vec![token::hash("1"), token::hash("2")]))].into(),
             issuer: vec![Issuer { url: "u".into(), audience: "a".into(), keys: "{\"keys\":\n[]}".into() }],
             oidc: Vec::new(),
+            revoked: Revoked { certificates: vec!["ab".repeat(32)] },
         };
         assert_eq!(AccessFile::parse(&file.render()), Ok(file));
     }
@@ -324,6 +364,21 @@ mod tests {
             let problem = AccessFile::parse(&format!("mode = 'log'\nallow = [{{ {rule} }}]")).unwrap_err();
             assert!(problem.0.contains(expected), "{rule}: {problem}");
         }
+    }
+
+    #[test]
+    fn only_the_sha256_of_a_certificate_can_be_revoked() {
+        assert_eq!(certificate_fingerprint(&["AB"; 32].join(":")), Ok("ab".repeat(32)));
+        for text in [["AB"; 20].join(":"), token::hash("a"), "ab".repeat(8), "cert:ci".to_owned()] {
+            let file = format!("mode = 'log'\n[revoked]\ncertificates = ['{}', '{text}']", "ab".repeat(32));
+            let problem = AccessFile::parse(&file).unwrap_err();
+            assert!(problem.0.contains("[revoked] certificate number 2: "), "{text}: {problem}");
+        }
+    }
+
+    #[test]
+    fn a_file_without_revocations_has_no_section_that_earlier_nodes_refuse() {
+        assert!(!AccessFile::default().render().contains("revoked"));
     }
 
     #[test]

@@ -26,6 +26,8 @@ mod socket;
 #[cfg(test)]
 mod tests;
 pub mod token;
+#[cfg(feature = "manage")]
+pub mod twins;
 
 pub use credentials::{ClientCertificate, Credentials};
 pub use files::{CA, CERTIFICATE, Files, KEY, TOKEN, write_file};

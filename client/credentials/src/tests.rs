@@ -4,7 +4,8 @@ mod openssl;
 use crate::inspect::Certificate;
 use crate::issue::{Authority, DAY};
 use crate::names::{Name, Role};
-use crate::{ClientCertificate, Credentials, Files, token};
+use crate::{ClientCertificate, Credentials, Files, fingerprint, token, twins};
+use rustls::pki_types::CertificateDer;
 use std::time::SystemTime;
 
 fn authority() -> Authority {
@@ -31,6 +32,21 @@ fn an_issued_certificate_has_its_names_and_ends_with_its_ca() {
     let credentials = Credentials::new(pair.with_ca(&both)).unwrap();
     assert_eq!(credentials.issuer_of(credentials.chain()).unwrap(), ca.certificate().fingerprint);
     assert_eq!(credentials.identity().unwrap(), "cert:n3.c.dtkv.internal");
+}
+
+#[test]
+fn a_certificate_and_its_valid_twin_know_each_other() {
+    let ca = authority();
+    // Signatures are random, and so are the lengths of their encodings.
+    for _ in 0..16 {
+        let credentials = Credentials::new(files(&ca, Role::Operator, SystemTime::now())).unwrap();
+        let own = credentials.chain()[0].to_vec();
+        let mut valid = twins::candidates(&own);
+        valid.retain(|twin| credentials.issuer_of(&[CertificateDer::from(twin.as_slice())]).is_ok());
+        assert!(valid.len() == 1 && valid[0] != own, "{own:?}");
+        assert!(twins::fingerprints(&valid[0]).contains(&fingerprint(&own)), "{own:?}");
+        assert!(twins::fingerprints(&own[..own.len() - 1]).is_empty());
+    }
 }
 
 #[test]

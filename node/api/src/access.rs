@@ -3,7 +3,8 @@
 //!
 //! A `policy` is one version of the access file. It turns a caller's token (`jwt`) or certificate into an auth context
 //! (`auth`), which has the `grants` of that identity. A `check` compares the `needs` of a call or `frame` with these
-//! grants. Once the answer is known, `writes` audits the `effects`. A `veto` refuses a caller whatever the rules say.
+//! grants. Once the answer is known, `writes` audits the `effects`. A `veto` refuses a caller whatever the rules say,
+//! and so does the `revocation` of its certificate.
 //!
 //! OpenID Connect tokens of users (`people`) are verified with keys from `discovery`.
 
@@ -19,6 +20,7 @@ mod needs;
 mod people;
 mod policy;
 mod realm;
+mod revocation;
 mod veto;
 mod writes;
 
@@ -138,6 +140,7 @@ impl AccessControl {
                 detail += &format!("; before: {}", describe(&before));
             }
             self.entrance.audit.write(rules_line(detail));
+            self.close_revoked();
             self.entrance.peers.set_own(rules);
         });
         self.reading.record(loaded);

@@ -72,9 +72,7 @@ impl Service {
         // Every connection keeps a sender until it ends.
         let (open, mut ended) = mpsc::channel::<()>(1);
         while let Some(Some(connection)) = stop.run_until_cancelled(incoming.next()).await {
-            // A connection counts for its certificate or address even if it never makes a call.
-            let is_admitted =
-                |connection: &Connection| access.authenticate("", connection.connect_info(), None).is_ok();
+            let is_admitted = |connection: &Connection| access.admits(&connection.connect_info());
             if let Some(connection) = connection.ok().filter(is_admitted) {
                 let open = open.clone();
                 let served = self.clone().serve_connection(connection, routes.clone());

@@ -52,7 +52,8 @@ impl AccessControl {
     /// Authenticates a call, and counts its connection against the limit of its identity.
     ///
     /// # Errors
-    /// If access is enforced, and the token is not accepted or the identity has too many connections.
+    /// If the certificate is revoked. If access is enforced, also if the token is not accepted or the identity has too
+    /// many connections.
     pub fn authenticate(
         self: &Arc<Self>,
         call: &'static str,
@@ -144,6 +145,7 @@ impl AccessControl {
         };
         let fingerprint = origin.certificate.as_ref().map(|shown| shown.fingerprint.clone());
         let auth = AuthContext { origin: Some(origin), authorization, fingerprint, ..auth };
+        auth.check_revocation(&policy)?;
         match login {
             None => Ok(auth),
             Some(Ok((grantee, not_after, fingerprint))) => {
@@ -291,7 +293,7 @@ impl AuthContext {
     /// did.
     ///
     /// # Errors
-    /// If the token is no longer accepted.
+    /// If the token or the certificate is no longer accepted.
     #[inline]
     pub fn renew(&mut self) -> Result<bool, Failure> {
         if !self.is_outdated() {

@@ -5,12 +5,14 @@ use super::grants::{Grant, Grants};
 use super::jwt::{self, Issuer, Subject};
 use super::people::User;
 use bytes::Bytes;
-use dtkv_credentials::access_file::{ALL_KEYSPACES, ANYONE, AccessFile, Hashes, Mode, Rule, Verb};
+use dtkv_credentials::access_file::{
+    ALL_KEYSPACES, ANYONE, AccessFile, Hashes, Mode, Rule, Verb, certificate_fingerprint,
+};
 use dtkv_credentials::{Problem, oidc, owner, sha256, token};
 use dtkv_node_base::peer_v1::Person;
 use parking_lot::Mutex;
 use prost::Message;
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, HashMap, HashSet};
 use std::sync::Arc;
 
 /// The cache of verified tokens is cleared when it has this many entries.
@@ -51,6 +53,8 @@ pub(super) struct Policy {
     anyone: Arc<Grantee>,
     /// The rules that audit each write.
     pub audited: Grants,
+    /// The fingerprints of the revoked certificates.
+    pub revoked: HashSet<String>,
     tokens: BTreeMap<String, Hashes>,
     issuers: Vec<Issuer>,
     doubtful_rules: Vec<String>,
@@ -102,6 +106,7 @@ impl Policy {
             hash,
             grantees,
             audited: Grants::default(),
+            revoked: HashSet::new(),
             anyone: Arc::new(Grantee::new(ANYONE, Grants::default())),
             tokens,
             issuers,
@@ -113,6 +118,8 @@ impl Policy {
     pub fn new(file: AccessFile, hash: String, before: &Policy) -> Result<Policy, Problem> {
         let of_oidc = file.oidc.iter().map(|provider| Issuer::of_oidc(provider, &before.issuers));
         let issuers = file.issuer.iter().map(Issuer::new).chain(of_oidc).collect::<Result<_, _>>()?;
+        let revoked = file.revoked.certificates.iter().map(|text| certificate_fingerprint(text));
+        let revoked = revoked.collect::<Result<HashSet<String>, Problem>>()?;
         let mut named: HashMap<String, Vec<Arc<Grant>>> = HashMap::new();
         let mut audited = Vec::new();
         for rule in file.allow.iter().filter(|_| file.mode != Mode::Off) {
@@ -135,6 +142,7 @@ impl Policy {
             grantees,
             anyone,
             audited: Grants::new(audited),
+            revoked,
             doubtful_rules: file.warnings(),
             tokens: file.tokens,
             issuers,

@@ -4,6 +4,7 @@ use super::login::Login;
 use crate::tls::{self, Loaded, PortKind};
 use dtkv_credentials::inspect::Certificate;
 use dtkv_credentials::names::{self, Role};
+use dtkv_credentials::twins;
 use futures::task::AtomicWaker;
 use parking_lot::Mutex;
 use rustls::pki_types::CertificateDer;
@@ -45,6 +46,8 @@ pub struct CallerCertificate {
     pub identity: Option<String>,
     /// The SHA-256 of the certificate, in hex digits.
     pub fingerprint: Arc<str>,
+    /// The fingerprints under which the same certificate may be known; see [`twins`].
+    pub twins: Vec<String>,
     /// Only for messages; the subject never identifies the caller.
     pub subject: String,
     /// The nodes of this cluster that the certificate names.
@@ -147,6 +150,7 @@ impl CallerCertificate {
             nodes: names.iter().filter_map(node).collect(),
             not_after: links.iter().flatten().chain([&own]).map(tls::not_after).min()?,
             fingerprint: Arc::from(own.fingerprint.as_str()),
+            twins: twins::fingerprints(chain.first()?),
             subject: own.subject,
             is_insider: identity.as_ref().is_some_and(|identity| loaded.is_insider(identity)),
             identity,

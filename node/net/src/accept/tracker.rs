@@ -68,6 +68,11 @@ impl ConnectionTracker {
         self.state.lock().open.values().cloned().collect()
     }
 
+    /// The open connections of all ports of this kind.
+    pub fn on_port(&self, port: PortKind) -> Vec<Arc<Origin>> {
+        self.state.lock().open.values().filter(|origin| origin.port == port).cloned().collect()
+    }
+
     /// Counts a connection against this identity instead of its previous one. Returns false if the identity already has
     /// `limit` other connections.
     pub fn count_for(&self, origin: &Origin, identity: &str, limit: u32) -> bool {
