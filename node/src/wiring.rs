@@ -451,6 +451,7 @@ fn service_options(config: &Config, watch_metrics: WatchMetrics) -> ServiceOptio
         handshake_timeout: Duration::from_millis(limits.handshake_timeout_ms),
         request_timeout: Duration::from_millis(limits.request_timeout_ms),
         browser_hosts: [&config.access.browser_hosts[..], &[config.client_address()]].concat(),
+        is_plaintext_on_loopback: config.is_plaintext_on_loopback(),
         watch: WatchLimits {
             window_bytes: watch.window_bytes.0 as u64,
             watches_per_stream_max: watch.watches_per_stream_max as usize,

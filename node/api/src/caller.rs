@@ -3,6 +3,7 @@
 
 pub(crate) mod audience;
 pub(crate) mod cluster_id;
+pub(crate) mod host;
 
 use crate::access::AuthContext;
 use crate::errors::{self, DetailsFormat};

@@ -109,6 +109,7 @@ impl Service {
             return Ok(file);
         }
         browser::check(&head, |host| self.has_name(host))?;
+        self.check_host(&head.headers, &head.uri).map_err(browser::refusal)?;
         let route = routes::find(&head.method, head.uri.path())?;
         let answer = async { (route.answer)(Exchange::begin(self.clone(), route, head, body).await?).await };
         // Programs treat a 404 as a missing key, so do not return one while a restore may still create the group.

@@ -61,6 +61,8 @@ pub struct ServiceOptions {
     pub request_timeout: Duration,
     /// The names under which browsers may use this node, besides those that it finds out itself.
     pub browser_hosts: Vec<String>,
+    /// Whether the node has no TLS and listens only on loopback. Every HTTP caller must then use a known name.
+    pub is_plaintext_on_loopback: bool,
     /// Limits for watches.
     pub watch: WatchLimits,
     /// Metrics of watches, for the whole node.

@@ -176,7 +176,8 @@ settings! {
         loopback_overrides_rules: Option<bool> = None,
         /// Host names under which browsers may use the HTTP API and the console, like "kv.example.com". Always
         /// allowed: IP addresses, localhost, the advertised and the external name of this node, and the names
-        /// in its certificate. Other programs may use any name.
+        /// in its certificate. Other programs may use any name, unless tls.mode is "off" and the node listens only on
+        /// loopback.
         browser_hosts: Vec<String> = Vec::new(),
     }
     /// The record of changes and refusals.
@@ -354,6 +355,11 @@ impl Config {
         self.access.open_operate.unwrap_or(self.tls.mode == TlsMode::Off)
     }
 
+    /// Whether the node has no TLS, and only this machine can reach its ports.
+    pub fn is_plaintext_on_loopback(&self) -> bool {
+        self.tls.mode == TlsMode::Off && self.listen.beyond_loopback().is_none()
+    }
+
     /// Id, peer address and client address of each node in `cluster.nodes`.
     pub fn known_nodes(&self) -> impl Iterator<Item = (u64, &str, &str)> {
         self.cluster.nodes.iter().filter_map(|entry| address::parse_node(entry).ok())
@@ -505,6 +511,22 @@ mod tests {
             for mode in ["tls.mode=off", "tls.mode=optional", "tls.mode=peers"] {
                 load(file, &[], &[exposed, insecure, mode]).expect("accepted explicitly");
             }
+        }
+    }
+
+    #[test]
+    fn tls_or_one_port_beyond_loopback_ends_plaintext_on_loopback() {
+        let file = "[node]\nid = 1\n[listen]\ninsecure_plaintext = true\n[tls]\ndir = \"tls\"\n";
+        for (flag, expected) in [
+            ("listen.client=[::1]:9332", true),
+            ("listen.external=0.0.0.0:9334", false),
+            ("tls.mode=optional", false),
+        ] {
+            assert_eq!(
+                load(file, &[], &[flag]).expect("valid").is_plaintext_on_loopback(),
+                expected,
+                "{flag}"
+            );
         }
     }
 

@@ -175,9 +175,14 @@ impl Running {
 
 /// The whole response to a request without a body.
 pub async fn exchange(address: SocketAddr, method: &str, path: &str, headers: &str) -> String {
-    let mut stream = TcpStream::connect(address).await.expect("a connection");
     let request =
         format!("{method} {path} HTTP/1.1\r\nHost: {address}\r\n{headers}Connection: close\r\n\r\n");
+    exchange_raw(address, &request).await
+}
+
+/// The whole response to a request that ends its connection.
+pub async fn exchange_raw(address: SocketAddr, request: &str) -> String {
+    let mut stream = TcpStream::connect(address).await.expect("a connection");
     stream.write_all(request.as_bytes()).await.expect("sent");
     let mut answer = String::new();
     stream.read_to_string(&mut answer).await.expect("an answer");

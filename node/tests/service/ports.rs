@@ -1,6 +1,6 @@
 //! The HTTP port, health, reflection, administration and the limits of connections.
 
-use crate::harness::{GROUP, Running, failure};
+use crate::harness::{GROUP, Running, exchange_raw, failure};
 use dtkv_checker::wait::WAIT_TIMEOUT;
 use dtkv_contract::v1;
 use dtkv_contract::v1::admin_client::AdminClient;
@@ -43,6 +43,38 @@ async fn machines_and_people_get_their_pages() {
 async fn dangerous_settings_are_shown_to_people() {
     let node = Running::start_with(|config| config.listen.insecure_plaintext = true).await;
     assert!(node.get("/").await.1.contains("neither encrypted nor authenticated"));
+    node.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_plaintext_node_on_loopback_answers_programs_only_under_known_names() {
+    let node =
+        Running::start_with(|config| config.access.browser_hosts = vec!["kv.example".to_owned()]).await;
+    let (client, http) = (node.config.listen.client, node.config.listen.http);
+    for (address, path, is_checked) in [
+        (client, "/v1/groups/1/keys/?recursive", true),
+        (client, "/v1/health", false),
+        (http, "/", true),
+        (http, "/status.json", true),
+        (http, "/metrics", true),
+        (http, "/healthz", false),
+        (http, "/readyz", false),
+    ] {
+        for (header, is_known) in [
+            ("Host: page.example:9332\r\n", false),
+            ("Host: 127.0.0.1.page.example\r\n", false),
+            ("Host: KV.example:8080\r\n", true),
+            ("Host: localhost:9332\r\n", true),
+            ("Host: [::1]:9332\r\n", true),
+            ("", true),
+        ] {
+            let request = format!("GET {path} HTTP/1.0\r\n{header}User-Agent: x\r\n\r\n");
+            let answer = exchange_raw(address, &request).await;
+            let status = if is_checked && !is_known { "403" } else { "200" };
+            assert_eq!(answer.split(' ').nth(1), Some(status), "{request}{answer}");
+            assert_eq!(answer.contains("access.browser_hosts"), status == "403", "{request}{answer}");
+        }
+    }
     node.stop().await;
 }
 

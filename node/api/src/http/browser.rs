@@ -5,10 +5,13 @@
 //! its own name resolve to a node (DNS rebinding). So a browser must also use a name that is known to be this node's.
 
 use super::problem::ProblemDetails;
-use crate::service::Service;
+use crate::caller::host;
 use axum::http::StatusCode;
 use axum::http::request::Parts;
-use std::net::IpAddr;
+
+pub fn refusal(detail: String) -> ProblemDetails {
+    ProblemDetails::new(StatusCode::FORBIDDEN, "FOREIGN_ORIGIN", detail)
+}
 
 pub fn check(head: &Parts, is_own: impl Fn(&str) -> bool) -> Result<(), ProblemDetails> {
     let header = |name: &str| head.headers.get(name).map(|value| value.to_str().unwrap_or_default());
@@ -20,9 +23,8 @@ pub fn check(head: &Parts, is_own: impl Fn(&str) -> bool) -> Result<(), ProblemD
     {
         return Ok(());
     }
-    let refuse = |detail: String| Err(ProblemDetails::new(StatusCode::FORBIDDEN, "FOREIGN_ORIGIN", detail));
-    let authority =
-        header("host").or(head.uri.authority().map(|authority| authority.as_str())).unwrap_or_default();
+    let refuse = |detail: String| Err(refusal(detail));
+    let authority = host::authority(&head.headers, &head.uri).unwrap_or_default();
     // Accept any scheme, because a proxy may have terminated TLS.
     let page = origin.map(|origin| origin.split_once("://").unwrap_or(("", origin)));
     let is_same_page = match (site, page) {
@@ -40,37 +42,13 @@ pub fn check(head: &Parts, is_own: impl Fn(&str) -> bool) -> Result<(), ProblemD
                 .to_owned(),
         );
     }
-    let is_known =
-        |name: &str| name.parse::<IpAddr>().is_ok() || name.eq_ignore_ascii_case("localhost") || is_own(name);
-    match page.map(|(_, from)| from).into_iter().chain([authority]).map(host).find(|name| !is_known(name)) {
+    let mut names = page.map(|(_, from)| from).into_iter().chain([authority]).map(host::without_port);
+    match names.find(|name| !host::is_known(name, &is_own)) {
         Some(name) => refuse(format!(
             "browsers may not use this node under the name {name:.255}; use its IP address or `dtkv console`, or add \
              the name to the setting access.browser_hosts"
         )),
         None => Ok(()),
-    }
-}
-
-/// The host of an authority, without its port and the brackets of an IPv6 address.
-fn host(authority: &str) -> &str {
-    match authority.strip_prefix('[') {
-        Some(rest) => rest.split_once(']').map_or(authority, |(address, _)| address),
-        None => authority.split_once(':').map_or(authority, |(name, _)| name),
-    }
-}
-
-impl Service {
-    pub(super) fn has_name(&self, name: &str) -> bool {
-        let is_same = |own: &String| host(own).eq_ignore_ascii_case(name);
-        self.0.options.browser_hosts.iter().any(is_same)
-            || self.0.store.external_address(self.0.store.node_id()).iter().any(is_same)
-            || self
-                .0
-                .access
-                .entrance
-                .tls
-                .loaded()
-                .is_some_and(|tls| tls.credentials.names().iter().any(is_same))
     }
 }
 

@@ -6,10 +6,11 @@ use crate::monitoring::page::Page;
 use crate::monitoring::statuses;
 use crate::service::Service;
 use axum::Router;
-use axum::extract::State;
+use axum::extract::{Request, State};
 use axum::http::header::{CACHE_CONTROL, CONTENT_SECURITY_POLICY, CONTENT_TYPE, HeaderName};
 use axum::http::{StatusCode, Uri};
-use axum::response::IntoResponse;
+use axum::middleware::{Next, from_fn_with_state};
+use axum::response::{IntoResponse, Response};
 use axum::routing::get;
 use dtkv_node_base::{clock, telemetry};
 use dtkv_node_net::accept::Port;
@@ -51,16 +52,19 @@ impl MonitoringPort {
 
     /// All routes of the port.
     pub fn router(self) -> Router {
+        let port = Arc::new(self);
         Router::new()
             .route("/", get(page))
             .route("/status.json", get(status_json))
             .route("/metrics", get(metrics))
+            // Covers only the routes above. Probes may come under any name, like those of `/v1/health`.
+            .route_layer(from_fn_with_state(port.clone(), check_host))
             .route("/healthz", get(|| async { "ok\n" }))
             .route("/readyz", get(ready))
             .fallback(|| async {
                 (StatusCode::NOT_FOUND, "try /, /status.json, /metrics, /healthz or /readyz\n")
             })
-            .with_state(Arc::new(self))
+            .with_state(port)
     }
 
     /// Serves the port until the service is stopped.
@@ -98,6 +102,14 @@ impl MonitoringPort {
 
 fn typed(content_type: &'static str) -> [(HeaderName, &'static str); 2] {
     [(CONTENT_TYPE, content_type), (CACHE_CONTROL, "no-store")]
+}
+
+async fn check_host(State(port): Shared, request: Request, next: Next) -> Response {
+    let checked = port.service.check_host(request.headers(), request.uri());
+    match checked {
+        Ok(()) => next.run(request).await,
+        Err(detail) => (StatusCode::FORBIDDEN, format!("{detail}\n")).into_response(),
+    }
 }
 
 async fn page(State(port): Shared) -> impl IntoResponse {
