@@ -48,14 +48,26 @@ fn user_name<'c>(provider: &Provider, claims: &'c Value) -> Result<&'c str, Stri
              blanks or double quotes; set another user claim"
         ));
     }
-    // Some providers send a string.
-    let is_verified = claims["email_verified"] == true || claims["email_verified"] == "true";
-    if wanted == EMAIL && !is_verified && !provider.trust_unverified_email {
-        return Err(format!(
-            "its e-mail address {name} is not verified (email_verified); verify it at the provider"
-        ));
+    if wanted == EMAIL && !provider.trust_unverified_email {
+        check_verified(name, claims)?;
     }
     Ok(name)
+}
+
+fn check_verified(address: &str, claims: &Value) -> Result<(), String> {
+    match &claims["email_verified"] {
+        Value::Bool(true) => Ok(()),
+        // Some providers send a string.
+        Value::String(text) if text == "true" => Ok(()),
+        // Okta and Entra ID omit the claim even for verified addresses, so only the administrator can help.
+        Value::Null => Err(format!(
+            "it has no claim email_verified, so the address {address} cannot name the user; set another user claim, \
+             like preferred_username for Okta or oid for Entra ID"
+        )),
+        _ => Err(format!(
+            "its e-mail address {address} is not verified (email_verified); verify it at the provider"
+        )),
+    }
 }
 
 /// The claim of this name, which may be a URL, or else the nested one at a path like `realm_access.roles`.
@@ -86,6 +98,17 @@ mod tests {
             assert_eq!(User::from_claims(&corp(), "7", &claims).is_ok(), is_accepted, "{claims}");
             let user = User::from_claims(&trusting, "7", &claims).unwrap();
             assert_eq!(user.identity, "user:corp/ann@example.com");
+        }
+    }
+
+    #[test]
+    fn a_token_without_email_verified_is_refused_with_a_remedy_that_works() {
+        let claims = json!({"email": "ann@example.com", "preferred_username": "ann", "oid": "0-1"});
+        let refusal = User::from_claims(&corp(), "7", &claims).unwrap_err();
+        for (name, identity) in [("preferred_username", "user:corp/ann"), ("oid", "user:corp/0-1")] {
+            assert!(refusal.contains(name) && !refusal.contains("verify it"), "{refusal}");
+            let provider = Provider { user_claim: Some(name.into()), ..corp() };
+            assert_eq!(User::from_claims(&provider, "7", &claims).unwrap().identity, identity);
         }
     }
 
