@@ -6,8 +6,9 @@ use crate::{Problem, hex, is_256_bits, sha256};
 use base64::Engine;
 use base64::prelude::BASE64_URL_SAFE_NO_PAD;
 
-/// Maximum length of a token.
-pub const BYTES_MAX: usize = 8 << 10;
+/// Maximum length of a token. Entra ID lists up to 200 groups, in about 12 KiB. The other headers of a call must fit
+/// beside it into the 16 KiB that nodes allow with HTTP/2.
+pub const BYTES_MAX: usize = 14 << 10;
 pub(crate) const STATIC: &str = "dtkv_";
 
 /// A new static token, `dtkv_NAME_` and 256 random bits.

@@ -94,7 +94,11 @@ async fn groups_and_ownership_hold_on_a_node_that_forwards_and_the_records_name_
     let (mut cluster, corp) = start("oidc-groups", options).await?;
     create_config(&cluster).await?;
     cluster.add_node(2).await?;
-    let directory = cluster.keys().store_token("ann", &corp.token(json!({})))?;
+    // As many groups as Entra ID lists, each as long as a GUID, and padding for its other claims.
+    let mut groups = vec!["Everybody".to_owned(), "Shop Team".to_owned()];
+    groups.extend((2..200).map(|number| format!("{number:036}")));
+    let token = corp.token(json!({"groups": groups, "other": "x".repeat(1_500)}));
+    let directory = cluster.keys().store_token("ann", &token)?;
     let ann = client(&cluster, "ann").await?;
     ann.group(1).put_temp("ann", "v", WAIT_TIMEOUT).await?;
     refused(ann.group(1).put("bank", "v").await, Forbidden, "write ann; read, write shop")?;
