@@ -62,6 +62,7 @@ async fn only_a_current_token_of_the_provider_for_this_cluster_is_accepted() -> 
     let other = corp.token(json!({"sub": "8"}));
     let signature = good.rsplit('.').next().context("a signature")?;
     let altered = format!("{}.{signature}", other.rsplit_once('.').context("a signature")?.0);
+    let overage = corp.token(json!({"groups": null, "_claim_names": {"groups": "src1"}}));
     for (token, reason, words) in [
         (
             corp.token(json!({"exp": now - 1})),
@@ -80,9 +81,14 @@ async fn only_a_current_token_of_the_provider_for_this_cluster_is_accepted() -> 
         (Key::new().sign(&partner.claims(json!({}))), Unauthenticated, "not signed"),
         (partner.token(json!({})), Forbidden, "user:partner/ann@example.com may not"),
         (corp.token(json!({"groups": ["shop team"]})), Forbidden, "user:corp/ann@example.com may not"),
+        (corp.token(json!({"groups": null})), Forbidden, "the token has no claim groups"),
+        (overage.clone(), Forbidden, "too many groups"),
     ] {
         refused(put_with(&cluster, &token).await?, reason, words)?;
     }
+    cluster.keys().store_token("ann", &overage)?;
+    let rules = client(&cluster, "ann").await?.admin().node(1).who_am_i().await?.rules;
+    ensure!(rules.len() == 2 && rules[0] == "write ann" && rules[1].contains("too many groups"), "{rules:?}");
     ensure!(partner.connections() == 0, "a provider with static keys was contacted");
     cluster.finish()
 }

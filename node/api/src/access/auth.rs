@@ -82,7 +82,7 @@ impl AccessControl {
         }
         let (auth, policy) = self.unchecked(call, ANYONE);
         match Person::decode(&principal.person[..]) {
-            Ok(person) => AuthContext { grantee: policy.user(&principal.identity, person), ..auth },
+            Ok(person) => AuthContext { grantee: policy.user(&principal.identity, person, None), ..auth },
             Err(_) => auth,
         }
     }
@@ -321,10 +321,12 @@ impl AuthContext {
         // Uses the token even while it is ignored, so that a client's id stays valid once access is enforced.
         let owner_prefix =
             self.claimed_owner().map(|name| owner::prefix(&name)).or(self.grantee.owner_prefix);
+        let of_groups =
+            self.grantee.missing_groups.iter().map(|why| format!("none for groups, because {why}"));
         v1::WhoAmIResponse {
             identity: self.identity().to_owned(),
             mode: self.mode.name().to_owned(),
-            rules: self.grantee.grants.all().map(|grant| grant.text.clone()).collect(),
+            rules: self.grantee.grants.all().map(|grant| grant.text.clone()).chain(of_groups).collect(),
             may_operate: self.may_operate(),
             owner_prefix: owner_prefix.into_iter().flatten().collect(),
             not_after: self.not_after.or(certificate.map(|shown| shown.not_after)).unwrap_or(0),

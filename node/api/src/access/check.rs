@@ -211,7 +211,10 @@ impl Denial {
                  DIR --ca CA --cluster-id {own}, or, if this node is new, make the node's again with the other \
                  --cluster-id. Until then, it may not {what}"
             ),
-            (None, None) => format!("{who} may not {what}"),
+            (None, None) => match &auth.grantee.missing_groups {
+                Some(why) => format!("{who} may not {what}. No rule for a group applies, because {why}"),
+                None => format!("{who} may not {what}"),
+            },
         };
         let line = Line { key, outcome, detail, ..auth.line(verb) };
         let line = if matches!(need, Need::AnyRule | Need::Operate) { line } else { realm.add_to(line) };

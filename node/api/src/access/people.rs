@@ -10,6 +10,8 @@ pub(super) struct User {
     pub identity: String,
     /// The user's groups, as the token lists them.
     pub groups: Vec<String>,
+    /// Why the token has no groups, and what to do, if it lacks their claim.
+    pub missing_groups: Option<String>,
     pub owner_prefix: [u8; 8],
 }
 
@@ -30,6 +32,7 @@ impl User {
         Ok(User {
             identity: provider.user(user_name(provider, claims)?),
             groups: groups.map(str::to_owned).collect(),
+            missing_groups: missing_groups(provider.groups_claim(), claims),
             owner_prefix: owner::prefix(&token::account(&provider.url, subject)),
         })
     }
@@ -68,6 +71,25 @@ fn check_verified(address: &str, claims: &Value) -> Result<(), String> {
             "its e-mail address {address} is not verified (email_verified); verify it at the provider"
         )),
     }
+}
+
+/// A token without the claim is still accepted, because rules may name its user.
+fn missing_groups(wanted: &str, claims: &Value) -> Option<String> {
+    if !claim(claims, wanted).is_null() {
+        return None;
+    }
+    // This is a distributed claim (OpenID Connect Core 5.6.2). Nodes have no credentials to fetch it.
+    Some(if claims["_claim_names"].get(wanted).is_some() {
+        format!(
+            "the token only points to the claim {wanted} (_claim_names), as for a user in too many groups; have the \
+             provider list only those that rules name"
+        )
+    } else {
+        format!(
+            "the token has no claim {wanted}; if the user is in a group, ask for the scope that has it, or set another \
+             groups claim"
+        )
+    })
 }
 
 /// The claim of this name, which may be a URL, or else the nested one at a path like `realm_access.roles`.
@@ -117,7 +139,7 @@ mod tests {
         let provider = Provider { user_claim: Some("login".into()), ..corp() };
         let user = |name: Value| User::from_claims(&provider, "7", &json!({"login": name, "groups": name}));
         for name in ["sa:shop/cart", "token:a", "anyone", "user:other/A", "../other/a"] {
-            let User { identity, groups, owner_prefix } = user(json!(name)).unwrap();
+            let User { identity, groups, owner_prefix, .. } = user(json!(name)).unwrap();
             assert_eq!((identity, groups), (format!("user:corp/{name}"), vec![name.to_owned()]));
             assert_ne!(owner_prefix, owner::prefix(name));
         }
@@ -128,6 +150,15 @@ mod tests {
         }
         assert!(user(json!(["a"])).unwrap_err().contains("lacks the claim login"));
         assert!(User::from_claims(&provider, "system:serviceaccount:a:b", &json!({"login": "a"})).is_err());
+    }
+
+    #[test]
+    fn a_missing_claim_of_groups_is_explained() {
+        let why = |claims: Value| missing_groups("groups", &claims).unwrap_or_default();
+        assert_eq!(why(json!({"groups": []})), "");
+        assert!(why(json!({})).contains("no claim groups"));
+        assert!(why(json!({"_claim_names": {"roles": "src1"}})).contains("no claim groups"));
+        assert!(why(json!({"_claim_names": {"groups": "src1"}})).contains("too many groups"));
     }
 
     #[test]

@@ -31,6 +31,8 @@ pub(super) struct Grantee {
     pub is_insider: bool,
     /// The encoded [`Person`] of a user; empty for others.
     pub person: Bytes,
+    /// Why a user's token has no groups. Only the node that has verified the token knows it.
+    pub missing_groups: Option<String>,
 }
 
 /// An authenticated caller, in the form in which one node forwards it to another. The default is the anonymous caller.
@@ -94,6 +96,7 @@ impl Grantee {
             grants,
             is_insider: false,
             person: Bytes::new(),
+            missing_groups: None,
         }
     }
 }
@@ -167,7 +170,7 @@ impl Policy {
     }
 
     /// A user has the rules for its identity and for each of its groups.
-    pub fn user(&self, identity: &str, person: Person) -> Arc<Grantee> {
+    pub fn user(&self, identity: &str, person: Person, missing_groups: Option<String>) -> Arc<Grantee> {
         let own = self.grantee(identity);
         let provider = oidc::provider_of(identity).unwrap_or_default();
         let of_groups =
@@ -177,6 +180,7 @@ impl Policy {
         Arc::new(Grantee {
             owner_prefix: Some(person.owner_prefix.to_be_bytes()),
             person: person.encode_to_vec().into(),
+            missing_groups,
             ..Grantee::new(identity, grants)
         })
     }
@@ -242,8 +246,9 @@ impl Policy {
     fn grantee_of(&self, subject: Subject) -> Arc<Grantee> {
         match subject {
             Subject::ServiceAccount(identity) => self.grantee(&identity),
-            Subject::User(User { identity, groups, owner_prefix }) => {
-                self.user(&identity, Person { groups, owner_prefix: u64::from_be_bytes(owner_prefix) })
+            Subject::User(User { identity, groups, missing_groups, owner_prefix }) => {
+                let person = Person { groups, owner_prefix: u64::from_be_bytes(owner_prefix) };
+                self.user(&identity, person, missing_groups)
             }
         }
     }
