@@ -1,6 +1,8 @@
 //! Connects to S3, Google Cloud Storage and Azure. Without credentials, their clients fall back to the instance
 //! metadata service, so this module refuses to build one then, unless the user has opted in.
 
+mod token_service;
+
 use crate::{Error, Result};
 use object_store::aws::AmazonS3Builder;
 use object_store::azure::MicrosoftAzureBuilder;
@@ -167,6 +169,9 @@ pub(super) fn open(scheme: &str, bucket: &str, access: &Access) -> Result<Arc<dy
     let is_plain = endpoint.map_or(Ok(false), |endpoint| access.check_endpoint(endpoint))?;
     if let ("s3", Some(endpoint)) = (scheme, endpoint) {
         access.check_names_bucket(endpoint, bucket)?;
+    }
+    if let Some(endpoint) = endpoint {
+        token_service::check(scheme, endpoint, access)?;
     }
     // This fails only if a provider is already installed.
     #[expect(deprecated, reason = "we use ring: see Cargo.toml")]
