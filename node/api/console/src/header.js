@@ -8,6 +8,7 @@ import { clusterName } from "./cluster/name.js";
 import { showKey } from "./lib/key.js";
 import { titleOf } from "./lib/space.js";
 import { currentRoute, href } from "./route.js";
+import { reload } from "./session.js";
 import { button, fill, h, patch } from "./ui/dom.js";
 
 const PAGES = new Map([
@@ -62,5 +63,5 @@ function accountOf({ identity, mode }) {
 /** Reloads, so that nothing that the token could read stays in memory. */
 function signOut() {
   forgetToken();
-  location.reload();
+  reload();
 }

@@ -14,6 +14,7 @@ import { rememberSpace } from "./lib/space.js";
 import { latestOnly, poll } from "./lib/tasks.js";
 import { locksPage } from "./locks/page.js";
 import { currentRoute } from "./route.js";
+import { isStranger, startOver } from "./session.js";
 import { foreignOriginPage, signInPage } from "./sign-in.js";
 import { h } from "./ui/dom.js";
 import { Notice } from "./ui/notice.js";
@@ -42,7 +43,7 @@ function createPage(route, caller, signal) {
   if (route.fault) return badLinkPage();
   // Without credentials, a caller on the node's own machine may see the cluster but no key.
   const needsToken = route.page !== "cluster" && caller.identity === "anyone" && caller.rights.length === 0;
-  if (route.page === "sign-in" || needsToken) return signInPage(followCaller);
+  if (route.page === "sign-in" || needsToken || isStranger(caller)) return signInPage(followCaller);
   if (route.page === "keys") return keysPage(route, caller, signal);
   if (route.page === "compare") return comparePage(caller, signal);
   if (route.page === "locks") return locksPage(route, caller, signal);
@@ -69,11 +70,18 @@ function render() {
 /** @param {AbortSignal} signal */
 async function refreshCaller(signal) {
   const before = JSON.stringify(caller);
-  caller = await readCaller(signal).catch((error) => {
+  const next = await readCaller(signal).catch((error) => {
     if (error instanceof ApiError && ["UNAUTHENTICATED", "FORBIDDEN", "FOREIGN_ORIGIN"].includes(error.code))
       return error;
     throw error;
   });
+  // An expired token may leave the owner anonymous. The page then waits for a sign-in, so that no draft is lost.
+  if (!(next instanceof ApiError) && isStranger(next) && next.identity !== "anyone") {
+    // A further poll would restart a slow reload.
+    nextCaller();
+    return startOver();
+  }
+  caller = next;
   if (JSON.stringify(caller) !== before) render();
 }
 

@@ -14,13 +14,14 @@ import { ask, createDialog } from "../ui/dialog.js";
 import { choice, field, form, h, patch, textArea, textInput } from "../ui/dom.js";
 import { banner, mayHaveHappened, Notice, writeFailure } from "../ui/notice.js";
 import { track } from "../ui/outcomes.js";
+import { askBeforeUnload } from "../ui/unload.js";
 import { reasonField } from "./reason.js";
 
 const KINDS = { text: "Text value", hex: "Binary value, as hex", empty: "Empty value", dir: "Directory" };
 
 /** @type {Map<ReturnType<typeof createFields>, Space>} The fields of dialogs that have closed with their page. */
 const interrupted = new Map();
-addEventListener("beforeunload", (event) => interrupted.size > 0 && event.preventDefault());
+askBeforeUnload(() => interrupted.size > 0);
 
 /** @param {Store} store @param {Key} directory @param {AbortSignal} signal */
 export function askToCreate(store, directory, signal) {

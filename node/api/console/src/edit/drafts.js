@@ -10,6 +10,7 @@ import { bytesOf } from "../api/store.js";
 import { editable } from "../lib/editable.js";
 import { mayHaveHappened } from "../ui/notice.js";
 import { track } from "../ui/outcomes.js";
+import { askBeforeUnload } from "../ui/unload.js";
 import { rememberSave } from "./undo.js";
 
 /**
@@ -78,6 +79,4 @@ export async function saveDraft(store, draft, { bytes, over, query }, view) {
   draft.onSaveEnd?.();
 }
 
-addEventListener("beforeunload", (event) => {
-  if ([...drafts].some(isChanged)) event.preventDefault();
-});
+askBeforeUnload(() => [...drafts].some(isChanged));

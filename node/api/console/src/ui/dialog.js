@@ -5,6 +5,7 @@
 /** @import { Space } from "../lib/space.js" */
 import { titleOf } from "../lib/space.js";
 import { button, h } from "./dom.js";
+import { askBeforeUnload } from "./unload.js";
 
 /**
  * @typedef {object} Options
@@ -35,7 +36,7 @@ export function createDialog(title, view, { space, cancelLabel = "Cancel", hasTe
   element.addEventListener("cancel", (event) => event.target === element && onCancel(event));
   // A page can prevent only the first of two cancel events in a row.
   element.addEventListener("keydown", (event) => event.key === "Escape" && onCancel(event));
-  addEventListener("beforeunload", (event) => hasText?.() && event.preventDefault(), { signal: lifetime.signal });
+  askBeforeUnload(() => hasText?.(), lifetime.signal);
   view.addEventListener("abort", close, { signal: lifetime.signal });
   element.addEventListener("close", () => {
     lifetime.abort();

@@ -8,6 +8,7 @@ import { placeOf } from "../lib/space.js";
 import { href } from "../route.js";
 import { button, h, prose } from "./dom.js";
 import { banner, UNKNOWN_OUTCOME, writeFailure } from "./notice.js";
+import { askBeforeUnload } from "./unload.js";
 
 /**
  * @typedef {object} Task
@@ -87,14 +88,20 @@ function dismissEarlierTries({ doing, space, key }) {
   }
 }
 
+/** Keeps the running tasks from the tab's next page. */
+export function forgetTasks() {
+  running.clear();
+  remember();
+}
+
 function remember() {
   if (running.size > 0) sessionStorage.setItem(ITEM, JSON.stringify([...running]));
   else sessionStorage.removeItem(ITEM);
 }
 
-addEventListener("beforeunload", (event) => {
+askBeforeUnload(() => {
   remember();
-  if (running.size > 0) event.preventDefault();
+  return running.size > 0;
 });
 
 for (const task of /** @type {Task[]} */ (JSON.parse(sessionStorage.getItem(ITEM) ?? "[]"))) {

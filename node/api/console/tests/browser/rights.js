@@ -52,6 +52,24 @@ test("a token shows and offers only what its rules allow", async (page) => {
   await open(page, "/locks");
   await sees(region(page, "Locks"), "No locks");
 
+  // A draft outlives the token of its identity, but another identity gets nothing, and cannot refuse the reload.
+  /** @param {string} next */
+  async function signInAfterExpiry(next) {
+    await open(page, "token=expired");
+    await page.getByLabel("Token").fill(next);
+    await button(page, "Sign in").click();
+    await button(page, "Sign out").waitFor();
+    await openKey(page, "shop.cart");
+  }
+  await openKey(page, "shop.cart");
+  await edit(page, "unsaved");
+  await signInAfterExpiry(token);
+  assert.equal(await page.getByLabel("New value").inputValue(), "unsaved");
+  page.on("dialog", (dialog) => dialog.dismiss());
+  await signInAfterExpiry(setting("DTKV_ADMIN_TOKEN"));
+  await seesValue(page, "changed");
+  assert.equal(await page.getByLabel("New value").or(button(page, "Undo save")).count(), 0);
+
   await button(page, "Sign out").click();
   await page.getByLabel("Token").waitFor();
   assert.equal(await page.evaluate(() => sessionStorage.length), 0);
