@@ -45,7 +45,8 @@ fn code_lines(path: &str) -> Result<Vec<String>> {
 fn styles(path: &str) -> Result<String> {
     let expand = |line: String| match line.strip_prefix("@import ") {
         Some(target) => styles(&resolve(path, target)),
-        None => Ok(line + "\n"),
+        None if line.contains('"') || !line.ends_with([';', '{', '}']) => Ok(line + "\n"),
+        None => Ok(line.replace(": ", ":").replace(", ", ",").replace(" {", "{")),
     };
     code_lines(path)?.into_iter().map(expand).collect()
 }
@@ -101,10 +102,22 @@ impl Script {
         let index = self.added;
         self.added += 1;
         self.indexes.insert(path.to_owned(), Some(index));
-        let body: String = body.lines().map(minified).collect();
+        let body = joined(body.lines().map(minified));
         writeln!(self.text, "{{{body}$[{index}]={{{}}}}}", exports.join(","))?;
         Ok(index)
     }
+}
+
+/// Joins minified lines, without the comma or semicolon before a closing bracket.
+fn joined(lines: impl Iterator<Item = String>) -> String {
+    let mut text = String::new();
+    for line in lines {
+        if line.starts_with([')', ']', '}']) && text.ends_with([',', ';']) {
+            text.pop();
+        }
+        text.push_str(&line);
+    }
+    text
 }
 
 /// A line of the script without type annotations and needless white space. From the first character that may begin a
