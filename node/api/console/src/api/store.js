@@ -6,7 +6,7 @@
 /** @import { Keyspace, PlanResult, ValueText } from "./types.js" */
 /** @import { Space } from "../lib/space.js" */
 import { fromBinary, fromText } from "../lib/bytes.js";
-import { checkKey, encodeKey, keyOfText, parentOf } from "../lib/key.js";
+import { checkKey, encodeKey, keyOfText, parentOf, showKey } from "../lib/key.js";
 import { actingFor, mayAccess, prefixes, readableRoots } from "../lib/rights.js";
 import { kindOf, partitionOf, spacesOf } from "../lib/space.js";
 import { clusterTime, refreshStatus, statusListeners } from "./cluster.js";
@@ -90,16 +90,20 @@ export class Store {
     return mayAccess(this.caller.rights, verb, this.space, key);
   }
 
+  /** Why the rules forbid changing a key, or undefined if they allow it. @param {Key} key @param {string} [owner] */
+  denial(key, owner) {
+    if (this.writable.length === 0)
+      return `You may not write in this ${typeof this.space === "number" ? "group" : "keyspace"}.`;
+    if (!this.may("write", key)) return `You may write only at or below ${this.writable.map(showKey).join(", ")}.`;
+    if (owner && !actingFor(this.caller, owner))
+      return "This belongs to another identity, so you need the right to operate to remove or release it.";
+    return undefined;
+  }
+
   /** Whether a write can succeed now. @param {Key} key @param {string} [owner] */
   canChange(key, owner) {
     const isCurrent = !this.#stale.has(this.#scopeOf(key));
-    return (
-      isCurrent &&
-      key !== "" &&
-      !this.isAbovePartitions(key) &&
-      this.may("write", key) &&
-      Boolean(!owner || actingFor(this.caller, owner))
-    );
+    return isCurrent && key !== "" && !this.isAbovePartitions(key) && !this.denial(key, owner);
   }
 
   /**

@@ -102,10 +102,7 @@ function typedValue(kind, text) {
 }
 
 /** @param {Store} store @param {Key} key */
-function faultOf(store, key) {
-  if (store.may("write", key)) return keyFault(key);
-  return `You may write only at or below ${store.writable.map(showKey).join(", ")}.`;
-}
+const faultOf = (store, key) => store.denial(key) ?? keyFault(key);
 
 function createFields(directory = "") {
   const name = textInput({ required: true, value: directory && `${showKey(directory)}.` });

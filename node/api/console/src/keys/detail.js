@@ -37,7 +37,7 @@ export class Detail {
   #revealed = new Set();
   #saved = h("span", { role: "status", class: "muted" });
   #facts = h("dl", { class: "facts" });
-  #note = h("div");
+  #note = h("div", { class: "stack" });
   #contents = h("div", {}, empty("Loading…"));
   #body = h("div", { class: "column" }, this.#contents);
   /** @type {Listing | null} */
@@ -90,6 +90,7 @@ export class Detail {
       this.#render();
     });
     if (!store.may("read", key)) {
+      this.#showNotes();
       patch(
         this.#contents,
         empty(key ? "You may not read this key." : "The tree shows the prefixes that you may read."),
@@ -129,11 +130,17 @@ export class Detail {
       draft &&
       (this.#editor ?? new Editor(this.#store, draft, this.#signal, (isSaved) => this.#stopEditing(draft, isSaved)));
     patch(this.#facts, entry && facts(this.#store, entry));
-    patch(this.#note, aboveNote(this.#store, this.key));
+    this.#showNotes();
     const body = this.#updateBody(entry);
     if (body.parentNode !== this.#body) fill(this.#body, body);
     this.#offerActions(draft ? null : entry);
     this.#offerTransfers(entry);
+  }
+
+  /** Says why actions are missing or disabled. */
+  #showNotes() {
+    const denial = this.#store.denial(this.key, (this.#holder ?? this.#entry)?.owner);
+    patch(this.#note, denial && h("p", { class: "tip" }, denial), aboveNote(this.#store, this.key));
   }
 
   /** An import can also create the directory. @param {Listing | null} entry */

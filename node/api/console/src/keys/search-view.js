@@ -135,6 +135,7 @@ export class SearchView {
       this.#status,
       state,
       `${plural(found, "match", "matches")} in ${inValues ? `the values (${size(search.budget.bytes)}) of ` : ""}${keys}`,
+      !this.#store.may("read", below) && " that you may read",
       below && [" below ", h("code", {}, showKey(below))],
       isDone && found === 0 && !inValues && slashHint(text, (search) => ({ ...currentRoute(), search })),
     );

@@ -9,8 +9,8 @@ import { ApiError } from "../api/http.js";
 import { Store } from "../api/store.js";
 import { number } from "../lib/format.js";
 import { parentOf, partBelow } from "../lib/key.js";
-import { readableSpaces } from "../lib/rights.js";
-import { countSpaces, uniqueName } from "../lib/space.js";
+import { mayAccess, readableSpaces } from "../lib/rights.js";
+import { countSpaces, spacesOf, uniqueName } from "../lib/space.js";
 import { matching } from "./owners.js";
 
 /** @typedef {Entry & { space: Space }} Owned */
@@ -27,7 +27,9 @@ const ENTRIES_MAX = 10_000;
  * @param {AbortSignal} signal
  */
 export async function collect(caller, space, search, signal) {
-  const readable = readableSpaces(caller.rights, await readStatus(signal));
+  const status = await readStatus(signal);
+  const readable = readableSpaces(caller.rights, status);
+  const asked = space ? [space] : spacesOf(status).map(({ id }) => id);
   const likelyFirst = readable.filter(mayHaveEntries).sort((a, b) => Number(!a.temporary) - Number(!b.temporary));
   const ids = space ? [space] : likelyFirst.map(({ id }) => id);
   const stores = ids.slice(0, SPACES_MAX).map((id) => new Store(id, caller));
@@ -36,6 +38,7 @@ export async function collect(caller, space, search, signal) {
   const more = first.isCut && search ? await gather(stores, (store) => searchIn(store, search, signal)) : first;
   const limit = `${number(ENTRIES_MAX)} keys`;
   const gaps = [
+    asked.some((id) => !mayAccess(caller.rights, "read", id, "")) && "It has only the keys that you may read.",
     ids.length > SPACES_MAX &&
       `It covers ${SPACES_MAX} of ${number(ids.length)} keyspaces and groups; choose one to see it.`,
     first.silent.length > 0 && `No replica answers for ${countSpaces(first.silent)}.`,

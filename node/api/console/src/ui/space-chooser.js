@@ -6,7 +6,7 @@
 import { readStatus } from "../api/cluster.js";
 import { number, plural } from "../lib/format.js";
 import { readableSpaces } from "../lib/rights.js";
-import { findSpaces, titleOf } from "../lib/space.js";
+import { findSpaces, spacesOf, titleOf } from "../lib/space.js";
 import { poll } from "../lib/tasks.js";
 import { href } from "../route.js";
 import { createDialog } from "./dialog.js";
@@ -30,12 +30,16 @@ function choose(page, caller, signal) {
   const input = textInput({});
   const list = linkList("Keyspaces and groups", input);
   const notice = new Notice();
+  const denied = h("div");
   /** @type {SpaceStatus[] | undefined} */
   let spaces;
 
   const render = () => patch(list, spaces ? choices(page, findSpaces(spaces, input.value)) : empty("Loading…"));
   async function load() {
-    spaces = readableSpaces(caller.rights, await readStatus(dialog.signal));
+    const status = await readStatus(dialog.signal);
+    spaces = readableSpaces(caller.rights, status);
+    const hidden = spacesOf(status).length - spaces.length;
+    patch(denied, hidden > 0 && muted(`You may not read ${number(hidden)} more.`));
     render();
   }
 
@@ -48,6 +52,7 @@ function choose(page, caller, signal) {
       field("Name or number", input),
       notice.element,
       list,
+      denied,
       dialog.buttons(),
     ),
   );

@@ -33,13 +33,15 @@ test("a token shows and offers only what its rules allow", async (page) => {
   await button(page, "Group 1").click();
   await sees(page.getByRole("dialog"), "Group 1");
   assert.equal(await page.getByRole("dialog").getByRole("link").count(), 1);
+  await sees(page.getByRole("dialog"), "You may not read 2 more");
   await page.keyboard.press("Escape");
 
   await search(page, "name");
-  await sees(page.getByRole("status"), /^1 match/);
+  await sees(page.getByRole("status"), /^1 match.* that you may read/);
   await page.getByRole("link", { name: /shop.\s*name/ }).click();
   await seesValue(page, "original");
   assert.equal(await button(page, "Edit").or(button(page, "Remove")).count(), 0);
+  await sees(region(page, "Chosen key"), "You may write only at or below shop.cart");
   await openKey(page, "shop");
   await button(page, "Export").waitFor();
   assert.equal(await button(page, "Import").count(), 0);
@@ -51,6 +53,7 @@ test("a token shows and offers only what its rules allow", async (page) => {
   await seesValue(page, "changed");
   await open(page, "/locks");
   await sees(region(page, "Locks"), "No locks");
+  await sees(page.getByRole("alert"), "only the keys that you may read");
 
   // A draft outlives the token of its identity, but another identity gets nothing, and cannot refuse the reload.
   /** @param {string} next */
@@ -103,6 +106,7 @@ test("only its identity or an administrator is offered to remove what a client o
   await openKey(page, "shop.cart.foreign");
   await seesValue(page, "foreign");
   assert.equal(await button(page, "Remove").count(), 0);
+  await sees(region(page, "Chosen key"), "you need the right to operate");
   await button(page, "New key").click();
   await page.getByLabel("Key", { exact: true }).fill("shop.other");
   await sees(page.getByRole("dialog"), "You may write only at or below shop.cart");
@@ -144,6 +148,23 @@ test("a token leaves the address at once, and lasts until it is revoked", async 
   await region(page, "Nodes").waitFor();
   await openKey(page, "shop.name");
   await seesValue(page, "original");
+
+  // The rules change during an edit.
+  await page.request.put(`${origin}/v1/groups/1/keys/shop.cart.note?parents`, {
+    data: "original",
+    headers: { Authorization: `Bearer ${token}` },
+    failOnStatusCode: true,
+  });
+  await openKey(page, "shop.cart.note");
+  await edit(page, "unsaved");
+  await page.route("**/v1/whoami", async (route) => {
+    const caller = await (await route.fetch()).json();
+    await route.fulfill({ json: { ...caller, rights: [{ prefix: "shop", read: true, write: false }] } });
+  });
+  await sees(region(page, "Chosen key"), "You may not write in this group");
+  assert.ok(await button(page, "Review and save").isDisabled());
+  await page.unrouteAll({ behavior: "wait" });
+
   await ask("revoke tokens");
   await page.getByLabel("Token").waitFor();
 });
