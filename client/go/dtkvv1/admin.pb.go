@@ -1564,7 +1564,10 @@ type WhoAmIResponse struct {
 	// The first 8 bytes of the client ids that belong to this identity; empty without credentials.
 	OwnerPrefix []byte `protobuf:"bytes,5,opt,name=owner_prefix,json=ownerPrefix,proto3" json:"owner_prefix,omitempty"`
 	// When the token or certificate expires, in seconds since the Unix epoch; 0 = never.
-	NotAfter      uint64 `protobuf:"varint,6,opt,name=not_after,json=notAfter,proto3" json:"not_after,omitempty"`
+	NotAfter uint64 `protobuf:"varint,6,opt,name=not_after,json=notAfter,proto3" json:"not_after,omitempty"`
+	// Identifies the token or certificate, as in the audit log: the first 16 hex digits of a token's SHA-256, or all 64 of
+	// a certificate's. Empty without credentials, and for a static token that `dtkv token` has not made.
+	Fingerprint   string `protobuf:"bytes,7,opt,name=fingerprint,proto3" json:"fingerprint,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1639,6 +1642,13 @@ func (x *WhoAmIResponse) GetNotAfter() uint64 {
 		return x.NotAfter
 	}
 	return 0
+}
+
+func (x *WhoAmIResponse) GetFingerprint() string {
+	if x != nil {
+		return x.Fingerprint
+	}
+	return ""
 }
 
 type LimitsRequest struct {
@@ -7382,7 +7392,7 @@ const file_dtkv_v1_admin_proto_rawDesc = "" +
 	"\aproblem\x18\x03 \x01(\tR\aproblem\x12!\n" +
 	"\fopen_operate\x18\x04 \x01(\bR\vopenOperate\x12#\n" +
 	"\rsupports_oidc\x18\x05 \x01(\bR\fsupportsOidc\"\x0f\n" +
-	"\rWhoAmIRequest\"\xb7\x01\n" +
+	"\rWhoAmIRequest\"\xd9\x01\n" +
 	"\x0eWhoAmIResponse\x12\x1a\n" +
 	"\bidentity\x18\x01 \x01(\tR\bidentity\x12\x12\n" +
 	"\x04mode\x18\x02 \x01(\tR\x04mode\x12\x14\n" +
@@ -7390,7 +7400,8 @@ const file_dtkv_v1_admin_proto_rawDesc = "" +
 	"\vmay_operate\x18\x04 \x01(\bR\n" +
 	"mayOperate\x12!\n" +
 	"\fowner_prefix\x18\x05 \x01(\fR\vownerPrefix\x12\x1b\n" +
-	"\tnot_after\x18\x06 \x01(\x04R\bnotAfter\"\x0f\n" +
+	"\tnot_after\x18\x06 \x01(\x04R\bnotAfter\x12 \n" +
+	"\vfingerprint\x18\a \x01(\tR\vfingerprint\"\x0f\n" +
 	"\rLimitsRequest\"\xe8\a\n" +
 	"\x0eLimitsResponse\x12\"\n" +
 	"\rkey_bytes_max\x18\x01 \x01(\rR\vkeyBytesMax\x12&\n" +

@@ -2439,8 +2439,11 @@ type OwnedResponse struct {
 	Count uint32 `protobuf:"varint,3,opt,name=count,proto3" json:"count,omitempty"`
 	// As in `WriteResponse`.
 	LowestSequence *uint64 `protobuf:"varint,4,opt,name=lowest_sequence,json=lowestSequence,proto3,oneof" json:"lowest_sequence,omitempty"`
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	// This retry was answered by a shard that has split off since. Its parent gives the same answer, so do not add both
+	// counts. Never set for a call on a whole keyspace.
+	IsFromParent  bool `protobuf:"varint,5,opt,name=is_from_parent,json=isFromParent,proto3" json:"is_from_parent,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *OwnedResponse) Reset() {
@@ -2499,6 +2502,13 @@ func (x *OwnedResponse) GetLowestSequence() uint64 {
 		return *x.LowestSequence
 	}
 	return 0
+}
+
+func (x *OwnedResponse) GetIsFromParent() bool {
+	if x != nil {
+		return x.IsFromParent
+	}
+	return false
 }
 
 type ListOwnedRequest struct {
@@ -6629,12 +6639,13 @@ const file_dtkv_v1_kv_proto_rawDesc = "" +
 	"\asession\x18\x02 \x01(\v2\x10.dtkv.v1.SessionR\asession\"Y\n" +
 	"\x10DropOwnerRequest\x12\x19\n" +
 	"\bgroup_id\x18\x01 \x01(\rR\agroupId\x12*\n" +
-	"\asession\x18\x02 \x01(\v2\x10.dtkv.v1.SessionR\asession\"\xa0\x01\n" +
+	"\asession\x18\x02 \x01(\v2\x10.dtkv.v1.SessionR\asession\"\xc6\x01\n" +
 	"\rOwnedResponse\x12!\n" +
 	"\x04code\x18\x01 \x01(\x0e2\r.dtkv.v1.CodeR\x04code\x12\x14\n" +
 	"\x05index\x18\x02 \x01(\x04R\x05index\x12\x14\n" +
 	"\x05count\x18\x03 \x01(\rR\x05count\x12,\n" +
-	"\x0flowest_sequence\x18\x04 \x01(\x04H\x00R\x0elowestSequence\x88\x01\x01B\x12\n" +
+	"\x0flowest_sequence\x18\x04 \x01(\x04H\x00R\x0elowestSequence\x88\x01\x01\x12$\n" +
+	"\x0eis_from_parent\x18\x05 \x01(\bR\fisFromParentB\x12\n" +
 	"\x10_lowest_sequence\"\xd9\x01\n" +
 	"\x10ListOwnedRequest\x12\x19\n" +
 	"\bgroup_id\x18\x01 \x01(\rR\agroupId\x12\x1b\n" +

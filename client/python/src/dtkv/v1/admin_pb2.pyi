@@ -279,20 +279,22 @@ class WhoAmIRequest(_message.Message):
     def __init__(self) -> None: ...
 
 class WhoAmIResponse(_message.Message):
-    __slots__ = ("identity", "mode", "rules", "may_operate", "owner_prefix", "not_after")
+    __slots__ = ("identity", "mode", "rules", "may_operate", "owner_prefix", "not_after", "fingerprint")
     IDENTITY_FIELD_NUMBER: _ClassVar[int]
     MODE_FIELD_NUMBER: _ClassVar[int]
     RULES_FIELD_NUMBER: _ClassVar[int]
     MAY_OPERATE_FIELD_NUMBER: _ClassVar[int]
     OWNER_PREFIX_FIELD_NUMBER: _ClassVar[int]
     NOT_AFTER_FIELD_NUMBER: _ClassVar[int]
+    FINGERPRINT_FIELD_NUMBER: _ClassVar[int]
     identity: str
     mode: str
     rules: _containers.RepeatedScalarFieldContainer[str]
     may_operate: bool
     owner_prefix: bytes
     not_after: int
-    def __init__(self, identity: _Optional[str] = ..., mode: _Optional[str] = ..., rules: _Optional[_Iterable[str]] = ..., may_operate: _Optional[bool] = ..., owner_prefix: _Optional[bytes] = ..., not_after: _Optional[int] = ...) -> None: ...
+    fingerprint: str
+    def __init__(self, identity: _Optional[str] = ..., mode: _Optional[str] = ..., rules: _Optional[_Iterable[str]] = ..., may_operate: _Optional[bool] = ..., owner_prefix: _Optional[bytes] = ..., not_after: _Optional[int] = ..., fingerprint: _Optional[str] = ...) -> None: ...
 
 class LimitsRequest(_message.Message):
     __slots__ = ()

@@ -428,16 +428,18 @@ class DropOwnerRequest(_message.Message):
     def __init__(self, group_id: _Optional[int] = ..., session: _Optional[_Union[Session, _Mapping]] = ...) -> None: ...
 
 class OwnedResponse(_message.Message):
-    __slots__ = ("code", "index", "count", "lowest_sequence")
+    __slots__ = ("code", "index", "count", "lowest_sequence", "is_from_parent")
     CODE_FIELD_NUMBER: _ClassVar[int]
     INDEX_FIELD_NUMBER: _ClassVar[int]
     COUNT_FIELD_NUMBER: _ClassVar[int]
     LOWEST_SEQUENCE_FIELD_NUMBER: _ClassVar[int]
+    IS_FROM_PARENT_FIELD_NUMBER: _ClassVar[int]
     code: Code
     index: int
     count: int
     lowest_sequence: int
-    def __init__(self, code: _Optional[_Union[Code, str]] = ..., index: _Optional[int] = ..., count: _Optional[int] = ..., lowest_sequence: _Optional[int] = ...) -> None: ...
+    is_from_parent: bool
+    def __init__(self, code: _Optional[_Union[Code, str]] = ..., index: _Optional[int] = ..., count: _Optional[int] = ..., lowest_sequence: _Optional[int] = ..., is_from_parent: _Optional[bool] = ...) -> None: ...
 
 class ListOwnedRequest(_message.Message):
     __slots__ = ("group_id", "client_id", "consistency", "limit", "continuation", "keys_only")
