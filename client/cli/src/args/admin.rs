@@ -293,7 +293,8 @@ A node that was started on an older copy of its disk does not vote until it has 
 others. If they are no majority, the group stops. This command revives each such group from its
 newest log, and its other nodes rejoin it. Acknowledged writes that no remaining replica has are lost
 for good. Indexes and fencing tokens jump ahead, and watches end with COMPACTED. Groups that have a
-majority are left alone.
+majority are left alone. The replicas that it replaces may have other writes, so their nodes save
+them as files; see dtkv set-aside.
 
 Bring back all nodes first. If one cannot come back, name it with --without, which removes it for
 good. If it may have the last copy of other data, the command names that data and stops, unless you

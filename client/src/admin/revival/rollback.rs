@@ -56,7 +56,7 @@ pub(super) fn is_intact(replica: &GroupStatus) -> bool {
 
 /// Rolled-back voters can elect a leader before they learn of the rollback. The logs then diverge, and the one with the
 /// later term need not contain the other. So an intact replica that has more becomes the source. Neither terms nor
-/// clocks prove that one log is a prefix of another, so every replica that differs from the source is quarantined.
+/// clocks prove that one log is a prefix of another, so every replica that is rolled back or differs is quarantined.
 fn resolve_divergence(proposal: &mut Proposal, groups: &[GroupInfo]) {
     let is_intact = |survivor: &Survivor| {
         let is_it = |it: &&GroupStatus| (it.group_id, it.node_id) == (survivor.group_id, survivor.node_id);
@@ -68,7 +68,7 @@ fn resolve_divergence(proposal: &mut Proposal, groups: &[GroupInfo]) {
             std::mem::swap(source, other);
         }
         for other in others.iter_mut().filter(|other| other.is_usable || is_intact(other)) {
-            other.is_quarantined = end(other) != end(source);
+            other.is_quarantined = !is_intact(other) || end(other) != end(source);
         }
     }
 }
@@ -158,7 +158,7 @@ mod tests {
         assert_eq!(quarantined(&[elected_again(1), elected_again(2), contradicted(0)]), [3]);
         let written_since = GroupStatus { changed_at_ms: 1, ..rolled_back(1, 7) };
         assert_eq!(quarantined(&[written_since, rolled_back(2, 6), intact(3, 9)]), [1, 2]);
-        assert_eq!(quarantined(&[rolled_back(1, 9), rolled_back(2, 6), intact(3, 9)]), [2]);
+        assert_eq!(quarantined(&[rolled_back(1, 9), rolled_back(2, 6), intact(3, 9)]), [1, 2]);
         // The clocks went back with the disks, and the term was used again.
         let behind = |node| GroupStatus { changed_at_ms: 1, ..rolled_back(node, 7) };
         let ahead = GroupStatus { changed_at_ms: 2, ..intact(3, 9) };

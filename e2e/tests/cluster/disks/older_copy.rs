@@ -118,6 +118,11 @@ async fn an_interrupted_acceptance_is_completed_and_all_voters_rejoin() -> Resul
         promise!(group.voters == [1, 2, 3] && group.replicas.iter().all(|it| !it.gone_back), "{group:?}");
     }
     promise!(admin.nodes().await?.iter().all(|node| !node.tombstone), "a node was removed");
+    for node in [1, 2] {
+        let states = cluster.admin(node).list_set_aside().await?;
+        let count = states.iter().filter(|state| state.group_id == shard).count();
+        promise!(count == 1, "n{node} has {count} copies of its replaced replica");
+    }
     cluster.finish()
 }
 

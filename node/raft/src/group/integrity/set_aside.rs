@@ -118,7 +118,8 @@ impl SetAside {
         }
         if self.names()?.iter().filter(|(of, _)| *of == group).count() >= FILES_PER_GROUP_MAX {
             return Err(io::Error::other(format!(
-                "this node has set {FILES_PER_GROUP_MAX} states of {group} aside, which is the limit; remove one"
+                "this node has set {FILES_PER_GROUP_MAX} states of {group} aside, which is the limit; remove one with \
+                 dtkv set-aside rm"
             )));
         }
         let head = Head { group: group.0, index, reason: reason.to_owned() };

@@ -1,6 +1,7 @@
 //! Revival, an unsafe recovery: recreates a group from one surviving replica, and destroys what is left of the old
 //! generation. The group has lost its quorum because nodes are lost, or because their disks were rolled back.
 
+use crate::group::Group;
 use crate::group::split::SplitOrigin;
 use crate::store::admin::io_failure;
 use crate::store::keyspaces::shards;
@@ -10,6 +11,7 @@ use dtkv_node_base::disk_format::FORMAT_STATE_DATABASE;
 use dtkv_node_base::failure::Failure;
 use dtkv_node_base::ids::{GroupId, NodeId};
 use dtkv_node_base::peer_v1::LogId;
+use dtkv_node_base::storage_v1::Descriptor;
 
 const PROPOSAL_BYTES_MAX: usize = 64;
 
@@ -117,16 +119,22 @@ impl Store {
         let Some(descriptor) = descriptor.filter(|found| found.generation == request.generation) else {
             return Err(Failure::precondition(format!("{id} is of another generation; make a new proposal")));
         };
+        self.set_log_aside(&group, &descriptor).await?;
+        Ok(v1::SetAsideReplicaResponse {})
+    }
+
+    /// Stops a replica, quarantines its state with all of its log, and starts it again.
+    async fn set_log_aside(&self, group: &Group, descriptor: &Descriptor) -> Result<(), Failure> {
         let reason = "a loss was accepted, and this log may have diverged from the one that continues";
         let written = group.set_final_state_aside(self.0.set_aside.clone(), reason).await;
-        self.replace_group(&descriptor).await.map_err(io_failure)?;
-        written.map(|()| v1::SetAsideReplicaResponse {})
+        self.replace_group(descriptor).await.map_err(io_failure)?;
+        written
     }
 
     /// Destroys a replica of this generation, and never one of another.
     ///
     /// # Errors
-    /// PRECONDITION for another cluster.
+    /// PRECONDITION for another cluster; INTERNAL if a state that needs quarantine cannot be written.
     pub async fn destroy_generation(
         &self,
         request: v1::DestroyGenerationRequest,
@@ -142,6 +150,9 @@ impl Store {
         if let Ok(group) = self.group(id) {
             if !request.set_aside {
                 group.set_aside_if_doubted().await?;
+                if may_have_served_since_rollback(&group.status_now()) {
+                    self.set_log_aside(&group, &descriptor).await?;
+                }
             } else if let Err(failure) =
                 group.set_aside(format!("generation {} was given up", request.generation)).await
             {
@@ -164,4 +175,10 @@ impl Store {
             ..Default::default()
         }
     }
+}
+
+/// Rolled-back replicas can elect a leader and acknowledge writes before they learn that their generation was replaced.
+fn may_have_served_since_rollback(status: &v1::GroupStatus) -> bool {
+    let is_readable = status.failure.is_empty() && status.integrity() != v1::Integrity::Damaged;
+    status.gone_back && is_readable && !status.voters.is_empty()
 }
