@@ -311,6 +311,7 @@ impl AuthContext {
             is_http: self.is_http,
             ..renewed
         };
+        self.record_login();
         Ok(true)
     }
 

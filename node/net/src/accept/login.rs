@@ -53,10 +53,18 @@ impl Entrance {
     pub(super) fn repeat_login(&self, origin: &Origin, now_seconds: u64) {
         let period = now_seconds / PERIOD_SECONDS;
         let mut last = origin.login.lock();
-        if let Some(login) = last.as_mut().filter(|login| login.period != period) {
-            login.period = period;
-            self.audit.summarize(login.line(origin));
+        let Some(login) = last.as_mut().filter(|login| login.period != period) else { return };
+        login.period = period;
+        let line = login.line(origin);
+        // A token takes precedence, but revoking the certificate would still cut the connection.
+        if let Some(shown) = &origin.certificate
+            && let Some(identity) = &shown.identity
+            && *identity != login.identity
+        {
+            let fingerprint = Some(shown.fingerprint.to_string());
+            self.audit.summarize(Line { who: identity.clone(), fingerprint, ..line.clone() });
         }
+        self.audit.summarize(line);
     }
 }
 
