@@ -10,7 +10,7 @@ type Problems = Vec<(&'static str, String)>;
 
 /// The access file that the error for a missing one offers.
 const FIRST_ACCESS_FILE: &str = r#"
-    mode = "enforce"
+    mode = "enforce"  # in a cluster that is in use: "off"
 
     [[allow]]
     who = ["cert:app.client.my-cluster.dtkv.internal"]  # printed by `dtkv cert client`
@@ -111,9 +111,9 @@ impl Config {
         {
             let problem = format!(
                 "is required, because {exposed} is not a loopback address, and TLS alone keeps nobody out. Give every \
-                 node a file like the one below. If the cluster already has clients, begin with mode = \"log\", which \
-                 refuses nobody and audits the calls that no rule allows. To let everybody read and write, \
-                 mode = \"off\" is enough.\n{FIRST_ACCESS_FILE}"
+                 node a file like the one below. If the cluster is in use, write mode = \"off\", which lets everybody \
+                 read and write as before. Once all nodes have the file, change it to \"log\", and then to \
+                 \"enforce\"; that needs no restart.\n{FIRST_ACCESS_FILE}"
             );
             problems.push(("access.file", problem));
         }
