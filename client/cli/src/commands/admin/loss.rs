@@ -10,7 +10,7 @@ use crate::context::Context;
 use crate::output::nodes;
 use dtkv_cli::error::CommandError;
 use dtkv_cli::exit::Exit;
-use dtkv_client::admin::revival::{Proposal, Revival};
+use dtkv_client::admin::revival::{Proposal, Revival, Survivor};
 use dtkv_client::admin::{Admin, GiveUp, GroupInfo};
 use dtkv_client::v1::GroupStatus;
 use serde_json::{Value, json};
@@ -60,6 +60,7 @@ pub async fn accept(
     if lines.is_empty() && !unusable.is_empty() {
         return Err(CommandError::refused(unusable.join("\n")).with_advice("Nothing was changed."));
     }
+    lines.extend(proposal.replaced.iter().map(describe_replaced));
     unusable.iter().for_each(|advice| eprintln!("dtkv: note: {advice}"));
     match (is_empty, &confirm) {
         (true, Some(_)) => lines.push(NO_GROUP_WAITS.to_owned()),
@@ -74,6 +75,13 @@ pub async fn accept(
     let json = json!({ "accepted": confirm.is_some(), "groups": groups });
     context.print(&Confirmation::new(lines.join("\n"), json))?;
     Ok(if is_done { Exit::Done } else { Exit::Refused })
+}
+
+fn describe_replaced(Survivor { group_id, node_id, .. }: &Survivor) -> String {
+    format!(
+        "The replica of g{group_id} on n{node_id} is of a replaced generation. It is destroyed, and first set aside if it \
+         is rolled back."
+    )
 }
 
 /// Whether a revived group has not got its former number of voters back. With a single voter, that cannot be seen.
