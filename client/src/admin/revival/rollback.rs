@@ -146,7 +146,7 @@ mod tests {
             Vec::from_iter(destroyed.filter(|it| it.is_quarantined).map(|it| it.node_id))
         };
         let elected_again = |node| GroupStatus { last_term: 3, ..rolled_back(node, 6) };
-        assert_eq!(quarantined(&[elected_again(1), elected_again(2), intact(3, 9)]), [3]);
+        assert_eq!(quarantined(&[elected_again(1), elected_again(2), intact(3, 9)]), [2, 3]);
         let later = GroupStatus { changed_at_ms: 1, ..intact(3, 9) };
         assert_eq!(quarantined(&[elected_again(1), elected_again(2), later.clone()]), [2, 1]);
         assert_eq!(source(&[], &[elected_again(1), elected_again(2), later.clone()]), Some(3));
@@ -155,7 +155,7 @@ mod tests {
         let contradicted =
             |changed_at_ms| GroupStatus { failure: "contradicted".into(), changed_at_ms, ..intact(3, 9) };
         assert_eq!(source(&[], &[elected_again(1), elected_again(2), contradicted(1)]), Some(3));
-        assert_eq!(quarantined(&[elected_again(1), elected_again(2), contradicted(0)]), [3]);
+        assert_eq!(quarantined(&[elected_again(1), elected_again(2), contradicted(0)]), [2, 3]);
         let written_since = GroupStatus { changed_at_ms: 1, ..rolled_back(1, 7) };
         assert_eq!(quarantined(&[written_since, rolled_back(2, 6), intact(3, 9)]), [1, 2]);
         assert_eq!(quarantined(&[rolled_back(1, 9), rolled_back(2, 6), intact(3, 9)]), [1, 2]);
@@ -170,7 +170,9 @@ mod tests {
         assert_eq!(source(&[], &[expired(1), expired(2), committed]), Some(3));
         // n4 was added after the rollback.
         let added = GroupStatus { gone_back: false, ..elected_again(4) };
-        assert_eq!(quarantined(&[elected_again(1), elected_again(2), intact(3, 9), added]), [3]);
+        assert_eq!(quarantined(&[elected_again(1), elected_again(2), intact(3, 9), added]), [1, 2, 3]);
+        let equal = [rolled_back(1, 5), rolled_back(2, 6), intact(3, 9), intact(4, 9)];
+        assert_eq!(quarantined(&equal), [2, 1]);
     }
 
     #[test]

@@ -109,10 +109,10 @@ async fn a_keep_alive_that_is_repeated_after_a_split_and_a_restore_counts_each_n
     let cluster = Cluster::start("split-counts", "the test destroys a shard", options).await?;
     let shell = Shell::new(&cluster)?;
     let session = |sequence| Some(Session { client_id: vec![1; 16].into(), sequence, ..Session::default() });
-    let repeat = async |keyspace: &str| {
+    let repeat = async || {
         let renew = async || {
             let request = KeepAliveRequest { group_id: 0, session: session(1) };
-            Ok(kv(&cluster, 1).keep_alive(with("dtkv-keyspace", keyspace, request)).await)
+            Ok(kv(&cluster, 1).keep_alive(with("dtkv-keyspace", "carts", request)).await)
         };
         anyhow::Ok(wait_until("the keep-alive", WAIT_TIMEOUT, renew).await?.into_inner().count)
     };
@@ -123,16 +123,17 @@ async fn a_keep_alive_that_is_repeated_after_a_split_and_a_restore_counts_each_n
         let put = PutRequest { key, value: "v".into(), session: session(0), ttl_ms, ..PutRequest::default() };
         kv(&cluster, 1).put(with("dtkv-keyspace", "carts", put)).await?;
     }
-    ensure!(repeat("carts").await? == 20);
+    ensure!(repeat().await? == 20);
     shell.run("dtkv backup create before -K carts").await?;
     let entry = admin(&cluster).keyspace_set_shards("carts", 2, |_| ()).await?;
+    shell.run("dtkv backup create after -K carts").await?;
 
-    shell.run("dtkv backup create after -K carts; dtkv backup restore after/*/* -K carts --as copy").await?;
-    promise!(repeat("copy").await? == 20, "a restored child has counted the nodes of its parent");
-
-    cluster.admin(1).destroy_group(entry.group_id(1), cluster.cluster_id()).await?;
-    shell.run("dtkv backup restore before/*/* -K carts").await?;
-    promise!(repeat("carts").await? == 20, "a child from the backup of its parent has counted its nodes");
+    for backup in ["before", "after"] {
+        cluster.admin(1).destroy_group(entry.group_id(1), cluster.cluster_id()).await?;
+        shell.run(&format!("dtkv backup restore {backup}/*/* -K carts")).await?;
+        let count = repeat().await?;
+        promise!(count == 20, "{count} nodes are counted with a child from {backup} the split");
+    }
     cluster.finish()
 }
 
