@@ -1,8 +1,8 @@
 //! The encryption key of a backup. HKDF derives a separate subkey from it for each purpose.
 
 use crate::{Error, Result, hex};
+use aws_lc_rs::{aead, hkdf, hmac};
 use base64::Engine;
-use ring::{aead, hkdf, hmac};
 use std::io::Read;
 use std::path::Path;
 

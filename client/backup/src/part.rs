@@ -4,8 +4,8 @@
 //! The manifest has the SHA-256 of every part, so a part needs no checksum of its own.
 
 use crate::Key;
+use aws_lc_rs::aead::Aad;
 use bytes::Bytes;
-use ring::aead::Aad;
 use std::io;
 
 const MAGIC: &[u8] = b"DTKVBK1\n";

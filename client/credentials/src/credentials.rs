@@ -5,7 +5,7 @@ use crate::flaw::{Flaw, KEYS};
 use crate::{CA, CERTIFICATE, Files, KEY, Problem, TOKEN, fingerprint, names, token};
 use http::HeaderValue;
 use rustls::client::Resumption;
-use rustls::crypto::{CryptoProvider, ring};
+use rustls::crypto::{CryptoProvider, aws_lc_rs};
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, UnixTime};
 use rustls::server::{NoServerSessionStorage, WebPkiClientVerifier};
@@ -17,15 +17,14 @@ use std::sync::{Arc, LazyLock};
 use webpki::KeyUsage;
 
 /// An explicit crypto provider. The process-wide default panics unless a program has exactly one provider.
-#[expect(deprecated, reason = "we use ring: see Cargo.toml")]
 static PROVIDER: LazyLock<Arc<CryptoProvider>> = LazyLock::new(|| {
-    use ring::cipher_suite::{
+    use aws_lc_rs::cipher_suite::{
         TLS13_AES_128_GCM_SHA256, TLS13_AES_256_GCM_SHA384, TLS13_CHACHA20_POLY1305_SHA256,
     };
     // The fastest first; it is as strong as the keys of the certificates.
     let cipher_suites =
         vec![TLS13_AES_128_GCM_SHA256, TLS13_AES_256_GCM_SHA384, TLS13_CHACHA20_POLY1305_SHA256];
-    Arc::new(CryptoProvider { cipher_suites, ..ring::default_provider() })
+    Arc::new(CryptoProvider { cipher_suites, ..aws_lc_rs::default_provider() })
 });
 
 /// Whether a port wants a certificate from its callers.
@@ -263,7 +262,7 @@ fn private_key(pem: &str) -> Result<PrivateKeyDer<'static>, Problem> {
 
 pub(crate) fn certified_key(certificate: &str, key: &str) -> Result<CertifiedKey, Problem> {
     let chain = certificates(CERTIFICATE, certificate)?;
-    let key = ring::sign::any_supported_type(&private_key(key)?).map_err(|_| {
+    let key = aws_lc_rs::sign::any_supported_type(&private_key(key)?).map_err(|_| {
         #[cfg(feature = "manage")]
         if let Ok(own) = crate::inspect::Certificate::from_der(&chain[0])
             && let Some(problem) = crate::chain::unsupported_key(&[own])

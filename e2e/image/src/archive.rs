@@ -2,9 +2,9 @@
 
 use super::layer::{Layer, USER, gzip};
 use anyhow::{Context, Result};
+use aws_lc_rs::digest::SHA256;
 use flate2::Compression;
 use serde_json::{Value, json};
-use sha2::{Digest, Sha256};
 use std::collections::BTreeMap;
 use std::fs::Permissions;
 use std::os::unix::fs::PermissionsExt;
@@ -47,8 +47,8 @@ impl Blob {
 
 /// `sha256:` and the hash in hexadecimal digits.
 pub fn digest(bytes: &[u8]) -> String {
-    let hash = Sha256::digest(bytes);
-    hash.iter().fold("sha256:".to_owned(), |text, byte| format!("{text}{byte:02x}"))
+    let hash = aws_lc_rs::digest::digest(&SHA256, bytes);
+    hash.as_ref().iter().fold("sha256:".to_owned(), |text, byte| format!("{text}{byte:02x}"))
 }
 
 /// The CPU architecture, as image manifests name it.

@@ -173,9 +173,6 @@ pub(super) fn open(scheme: &str, bucket: &str, access: &Access) -> Result<Arc<dy
     if let Some(endpoint) = endpoint {
         token_service::check(scheme, endpoint, access)?;
     }
-    // This fails only if a provider is already installed.
-    #[expect(deprecated, reason = "we use ring: see Cargo.toml")]
-    let _ = rustls::crypto::ring::default_provider().install_default();
     let options = ClientOptions::new().with_allow_http(is_plain).with_timeout(TIMEOUT);
     build(scheme, bucket, endpoint, options, access).map_err(|error| {
         let cause = match scheme {

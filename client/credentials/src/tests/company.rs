@@ -178,8 +178,7 @@ fn a_node_names_the_flaw_of_a_caller() {
         let files = chain(ROOT, ISSUING, leaf);
         let mut roots = rustls::RootCertStore::empty();
         roots.add_parsable_certificates(read(files.ca));
-        #[expect(deprecated, reason = "we use ring: see Cargo.toml")]
-        let provider = rustls::crypto::ring::default_provider();
+        let provider = rustls::crypto::aws_lc_rs::default_provider();
         let shown = read(files.certificate);
         let verifier =
             WebPkiClientVerifier::builder_with_provider(roots.into(), provider.into()).build().unwrap();

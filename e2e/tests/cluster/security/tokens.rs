@@ -3,6 +3,8 @@
 use super::callers::{bearer, client, kv, refused, rules, stranger};
 use crate::cluster::plain_client::{origin, put, with};
 use anyhow::{Result, ensure};
+use aws_lc_rs::rand::SystemRandom;
+use aws_lc_rs::signature::{ECDSA_P256_SHA256_FIXED_SIGNING as ES256, EcdsaKeyPair, KeyPair};
 use base64::Engine;
 use base64::prelude::BASE64_URL_SAFE_NO_PAD;
 use dtkv_client::v1::WatchEventsRequest;
@@ -14,8 +16,6 @@ use dtkv_e2e::checker::wait::{WAIT_TIMEOUT, wait_until};
 use dtkv_e2e::cluster::{Cluster, ClusterOptions};
 use dtkv_e2e::workload::{Workload, WorkloadOptions};
 use futures::TryStreamExt;
-use ring::rand::SystemRandom;
-use ring::signature::{ECDSA_P256_SHA256_FIXED_SIGNING as ES256, EcdsaKeyPair, KeyPair};
 use serde_json::{Value, json};
 use std::time::UNIX_EPOCH;
 

@@ -3,15 +3,15 @@
 
 use super::discovery::Discovery;
 use super::people::User;
+use aws_lc_rs::signature::{
+    ECDSA_P256_SHA256_FIXED, ECDSA_P384_SHA384_FIXED, RSA_PKCS1_2048_8192_SHA256, RsaPublicKeyComponents,
+    UnparsedPublicKey,
+};
 use base64::Engine;
 use base64::prelude::BASE64_URL_SAFE_NO_PAD;
 use dtkv_credentials::oidc::{Provider, listed_keys};
 use dtkv_credentials::{Problem, access_file, token};
 use dtkv_node_net::audit::shortened;
-use ring::signature::{
-    ECDSA_P256_SHA256_FIXED, ECDSA_P384_SHA384_FIXED, RSA_PKCS1_2048_8192_SHA256, RsaPublicKeyComponents,
-    UnparsedPublicKey,
-};
 use serde::Deserialize;
 use serde_json::Value;
 use std::sync::Arc;
@@ -328,8 +328,8 @@ mod tests {
 
     #[test]
     fn an_es384_key_signs_for_each_issuer_that_lists_it() {
-        use ring::signature::{ECDSA_P384_SHA384_FIXED_SIGNING as ES384, EcdsaKeyPair, KeyPair};
-        let random = ring::rand::SystemRandom::new();
+        use aws_lc_rs::signature::{ECDSA_P384_SHA384_FIXED_SIGNING as ES384, EcdsaKeyPair, KeyPair};
+        let random = aws_lc_rs::rand::SystemRandom::new();
         let encode = |bytes: &[u8]| BASE64_URL_SAFE_NO_PAD.encode(bytes);
         let key = EcdsaKeyPair::generate_pkcs8(&ES384, &random).unwrap();
         let key = EcdsaKeyPair::from_pkcs8(&ES384, key.as_ref(), &random).unwrap();

@@ -1,14 +1,14 @@
 //! A provider whose keys and availability a test controls. `long` has a real one.
 
 use anyhow::Result;
+use aws_lc_rs::rand::SystemRandom;
+use aws_lc_rs::signature::{ECDSA_P256_SHA256_FIXED_SIGNING as ES256, EcdsaKeyPair, KeyPair};
 use base64::Engine;
 use base64::prelude::BASE64_URL_SAFE_NO_PAD;
 use dtkv_credentials::names::Role;
 use dtkv_credentials::{ClientCertificate, Credentials};
 use dtkv_e2e::cluster::Cluster;
 use parking_lot::Mutex;
-use ring::rand::SystemRandom;
-use ring::signature::{ECDSA_P256_SHA256_FIXED_SIGNING as ES256, EcdsaKeyPair, KeyPair};
 use serde_json::{Value, json};
 use std::sync::Arc;
 use std::time::SystemTime;

@@ -51,8 +51,7 @@ async fn client(provider: &Provider) -> Result<Client, String> {
         Some(roots) => roots,
         None => dtkv_host::thread::spawn_blocking(public_roots).await.map_err(|error| cause(&error))?,
     };
-    #[expect(deprecated, reason = "we use ring: see Cargo.toml")]
-    let provider = rustls::crypto::ring::default_provider();
+    let provider = rustls::crypto::aws_lc_rs::default_provider();
     let tls = ClientConfig::builder_with_provider(Arc::new(provider))
         .with_safe_default_protocol_versions()
         .map_err(|error| cause(&error))?
