@@ -1,7 +1,8 @@
 # shellcheck shell=bash
 # What a build needs, and the builds that several scripts share. setup.sh sources this file.
 
-# RocksDB needs a C++ compiler, make, pkg-config, and libclang to generate its bindings.
+# RocksDB needs a C++ compiler, make, pkg-config, and libclang to generate its bindings. AWS-LC needs only the C
+# compiler that comes with g++.
 missing_packages() {
   command -v g++ >/dev/null || echo g++
   command -v make >/dev/null || echo make

@@ -130,6 +130,6 @@ fn unsupported_signature(path: &[Certificate]) -> Option<Problem> {
     let mut signed = path.iter().filter(|link| !link.is_root());
     let (link, algorithm) = signed.find_map(|link| Some((link.title(), link.unsupported_signature()?)))?;
     Some(Problem(format!(
-        "{link} is signed with {algorithm}, which is not supported; sign it with SHA-256 or SHA-384"
+        "{link} is signed with {algorithm}, which is not supported; sign it with SHA-256, SHA-384 or SHA-512"
     )))
 }

@@ -1,5 +1,5 @@
-//! Checked credentials, and every TLS configuration: TLS 1.3 by `ring`, without resumption, because a resumed session
-//! skips the check of the certificate.
+//! Checked credentials, and every TLS configuration: TLS 1.3 without resumption, because a resumed session skips the
+//! check of the certificate. The key exchange is post-quantum (X25519MLKEM768) if the peer supports it.
 
 use crate::flaw::{Flaw, KEYS};
 use crate::{CA, CERTIFICATE, Files, KEY, Problem, TOKEN, fingerprint, names, token};
@@ -17,7 +17,7 @@ use std::sync::{Arc, LazyLock};
 use webpki::KeyUsage;
 
 /// An explicit crypto provider. The process-wide default panics unless a program has exactly one provider.
-static PROVIDER: LazyLock<Arc<CryptoProvider>> = LazyLock::new(|| {
+pub(crate) static PROVIDER: LazyLock<Arc<CryptoProvider>> = LazyLock::new(|| {
     use aws_lc_rs::cipher_suite::{
         TLS13_AES_128_GCM_SHA256, TLS13_AES_256_GCM_SHA384, TLS13_CHACHA20_POLY1305_SHA256,
     };
@@ -204,7 +204,7 @@ impl Credentials {
         };
         let mut config = ServerConfig::builder_with_provider(PROVIDER.clone())
             .with_protocol_versions(&[&TLS13])
-            .expect("ring has TLS 1.3")
+            .expect("the provider has TLS 1.3")
             .with_client_cert_verifier(
                 verifier.map_err(|error| Problem(format!("{CA} cannot be used: {error}")))?,
             )
@@ -230,7 +230,7 @@ impl Trust {
         let roots = Arc::new(roots);
         let builder = ClientConfig::builder_with_provider(PROVIDER.clone())
             .with_protocol_versions(&[&TLS13])
-            .expect("ring has TLS 1.3")
+            .expect("the provider has TLS 1.3")
             .with_root_certificates(roots.clone());
         let mut client = match own {
             Some(own) => builder.with_client_cert_resolver(Arc::new(SingleCertAndKey::from(own))),
@@ -269,9 +269,7 @@ pub(crate) fn certified_key(certificate: &str, key: &str) -> Result<CertifiedKey
         {
             return problem;
         }
-        Problem(format!(
-            "{KEY} is an EC key without its public part, or of an unsupported kind; make a new one: {KEYS}"
-        ))
+        Problem(format!("{KEY} is damaged, or of an unsupported kind; make a new one: {KEYS}"))
     })?;
     let fit =
         |link: &CertificateDer<'static>| CertifiedKey::new(vec![link.clone()], key.clone()).keys_match();

@@ -4,8 +4,8 @@ use crate::{CA, CERTIFICATE};
 use rustls::CertificateError;
 use std::fmt;
 
-/// The keys that `ring` can sign with.
-pub(crate) const KEYS: &str = "RSA with 2048, 3072 or 4096 bits, ECDSA P-256 or P-384, or Ed25519";
+/// The keys that both CAs and their certificates may have.
+pub(crate) const KEYS: &str = "RSA with 2048 to 8192 bits, ECDSA P-256, P-384 or P-521, or Ed25519";
 
 /// A verifier's reason for a refusal, which does not identify the certificate. Its text continues "the certificate
 /// ...".
@@ -75,7 +75,7 @@ impl fmt::Display for Flaw {
             Flaw::Expired => f.write_str("or one of its CAs has expired; renew it"),
             Flaw::NotValidYet => f.write_str("or one of its CAs is not valid yet; check the clocks"),
             Flaw::UnknownIssuer => write!(f, "is not signed by a CA in {CA}; add its CA there, or its intermediate CAs to {CERTIFICATE}"),
-            Flaw::Algorithm => write!(f, "or one of its CAs has an unsupported signature; sign with SHA-256 or SHA-384, and {KEYS}"),
+            Flaw::Algorithm => write!(f, "or one of its CAs has an unsupported signature; sign with SHA-256, SHA-384 or SHA-512, and {KEYS}"),
             Flaw::Usage => f.write_str("or one of its CAs lacks a key usage; clients need `client auth`, and nodes `server auth` as well"),
             Flaw::NameConstraint => f.write_str("has a name that the name constraints of its CA forbid; issue it without that name"),
             Flaw::Other(text) => f.write_str(text),

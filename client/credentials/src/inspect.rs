@@ -1,6 +1,6 @@
 //! Reads the fields of certificates.
 
-use crate::credentials::certificates;
+use crate::credentials::{PROVIDER, certificates};
 use crate::{CERTIFICATE, Problem, fingerprint};
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
@@ -13,6 +13,10 @@ use x509_parser::oid_registry as oid;
 use x509_parser::parse_x509_certificate;
 use x509_parser::public_key::PublicKey;
 use x509_parser::time::ASN1Time;
+
+const CURVES: [oid::Oid<'static>; 3] = [oid::OID_EC_P256, oid::OID_NIST_EC_P384, oid::OID_NIST_EC_P521];
+const ECDSA_SIGNATURES: [oid::Oid<'static>; 3] =
+    [oid::OID_SIG_ECDSA_WITH_SHA256, oid::OID_SIG_ECDSA_WITH_SHA384, oid::OID_SIG_ECDSA_WITH_SHA512];
 
 /// A certificate.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -82,7 +86,18 @@ impl Certificate {
     }
 
     fn check_signature(&self, ca: &Certificate) -> Result<(), X509Error> {
-        self.parsed().verify_signature(Some(ca.parsed().public_key()))
+        let own = self.parsed();
+        let ca = ca.parsed();
+        if !ECDSA_SIGNATURES.contains(&own.signature_algorithm.algorithm) {
+            return own.verify_signature(Some(ca.public_key()));
+        }
+        // x509-parser lacks P-521 and ECDSA with SHA-512, which handshakes accept.
+        let key: &[u8] = &ca.public_key().subject_public_key.data;
+        let content: &[u8] = own.tbs_certificate.as_ref();
+        let signature: &[u8] = &own.signature_value.data;
+        let algorithms = PROVIDER.signature_verification_algorithms.all;
+        let is_valid = algorithms.iter().any(|it| it.verify_signature(key, content, signature).is_ok());
+        if is_valid { Ok(()) } else { Err(X509Error::SignatureVerificationError) }
     }
 
     pub(crate) fn parsed(&self) -> X509Certificate<'_> {
@@ -146,8 +161,7 @@ impl Certificate {
             }
             Ok(PublicKey::EC(_)) => {
                 match kind.parameters().and_then(|curve| oid::Oid::try_from(curve).ok()) {
-                    Some(curve) if curve == oid::OID_EC_P256 || curve == oid::OID_NIST_EC_P384 => None,
-                    Some(curve) if curve == oid::OID_NIST_EC_P521 => Some("ECDSA P-521".to_owned()),
+                    Some(curve) if CURVES.contains(&curve) => None,
                     Some(curve) => Some(format!("ECDSA with the curve {curve}")),
                     None => Some("ECDSA without a named curve".to_owned()),
                 }
@@ -161,7 +175,6 @@ impl Certificate {
             "1.2.840.113549.1.1.4" => Some("MD5"),
             "1.2.840.113549.1.1.5" | "1.2.840.10045.4.1" | "1.3.14.3.2.29" => Some("SHA-1"),
             "1.2.840.113549.1.1.14" | "1.2.840.10045.4.3.1" => Some("SHA-224"),
-            "1.2.840.10045.4.3.4" => Some("ECDSA and SHA-512"),
             _ => None,
         }
     }

@@ -67,7 +67,7 @@ impl Authority {
         params.distinguished_name.push(DnType::OrganizationalUnitName, cluster_label(cluster_id));
         params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
         params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
-        let key = KeyPair::generate().map_err(failed)?;
+        let key = new_key()?;
         let certificate = params.self_signed(&key).map_err(failed)?.pem();
         Authority::load(Pair { certificate, key: key.serialize_pem() })
     }
@@ -198,7 +198,7 @@ impl Authority {
         if matches!(name.role, Role::Node(_)) {
             params.extended_key_usages.push(ExtendedKeyUsagePurpose::ServerAuth);
         }
-        let key = KeyPair::generate().map_err(failed)?;
+        let key = new_key()?;
         let mut certificate = self.signer.sign(params, &key, self.certificate())?.pem();
         let cas = self.chain.iter().chain(self.path.iter().filter(|ca| !self.chain.contains(ca)));
         certificate.extend(cas.filter(|ca| !ca.is_root()).map(Certificate::pem));
@@ -219,6 +219,11 @@ pub fn check_host(host: &str) -> Result<(), Problem> {
             Err(Problem(format!("{host:?} is neither a DNS name nor an IP address; give it without a port")))
         }
     }
+}
+
+/// Names the curve, because the default of rcgen changes between releases.
+fn new_key() -> Result<KeyPair, Problem> {
+    KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).map_err(failed)
 }
 
 fn params(

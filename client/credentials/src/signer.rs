@@ -1,6 +1,6 @@
 //! Signs certificates with the key and the exact subject of a CA.
 //!
-//! rcgen reads only PKCS #8, and rewrites a subject with repeated attributes, several in one RDN, or rare string types.
+//! rcgen rewrites a subject with repeated attributes, several in one RDN, or rare string types.
 //! Verifiers compare the issuer byte for byte. So rcgen only drafts a certificate, and the issuer is put in afterwards.
 
 use crate::flaw::KEYS;
@@ -23,6 +23,7 @@ impl Signer {
         let schemes = [
             (SignatureScheme::ECDSA_NISTP256_SHA256, &rcgen::PKCS_ECDSA_P256_SHA256),
             (SignatureScheme::ECDSA_NISTP384_SHA384, &rcgen::PKCS_ECDSA_P384_SHA384),
+            (SignatureScheme::ECDSA_NISTP521_SHA512, &rcgen::PKCS_ECDSA_P521_SHA512),
             (SignatureScheme::ED25519, &rcgen::PKCS_ED25519),
             (SignatureScheme::RSA_PKCS1_SHA256, &rcgen::PKCS_RSA_SHA256),
         ];

@@ -1,4 +1,5 @@
 mod company;
+mod key_exchange;
 mod openssl;
 
 use crate::inspect::Certificate;
@@ -15,6 +16,22 @@ fn authority() -> Authority {
 fn files(authority: &Authority, role: Role, made: SystemTime) -> Files {
     let pair = authority.issue(&Name::new(role, "c"), &["::1".to_owned()], made, DAY).unwrap();
     pair.with_ca(&authority.pair().certificate)
+}
+
+fn valid_twins(credentials: &Credentials) -> Vec<Vec<u8>> {
+    let mut twins = twins::candidates(&credentials.chain()[0]);
+    twins.retain(|twin| credentials.issuer_of(&[CertificateDer::from(twin.as_slice())]).is_ok());
+    twins
+}
+
+#[test]
+fn new_keys_are_on_the_curve_p256() {
+    let ca = authority();
+    let issued = files(&ca, Role::Operator, SystemTime::now());
+    for key in [&ca.pair().key, issued.key.as_ref().unwrap()] {
+        let text = openssl::run("pkey -in key -text_pub -noout", &[("key", key)]);
+        assert!(text.contains("NIST CURVE: P-256"), "{text}");
+    }
 }
 
 #[test]
@@ -41,8 +58,7 @@ fn a_certificate_and_its_valid_twin_know_each_other() {
     for _ in 0..16 {
         let credentials = Credentials::new(files(&ca, Role::Operator, SystemTime::now())).unwrap();
         let own = credentials.chain()[0].to_vec();
-        let mut valid = twins::candidates(&own);
-        valid.retain(|twin| credentials.issuer_of(&[CertificateDer::from(twin.as_slice())]).is_ok());
+        let valid = valid_twins(&credentials);
         assert!(valid.len() == 1 && valid[0] != own, "{own:?}");
         assert!(twins::fingerprints(&valid[0]).contains(&fingerprint(&own)), "{own:?}");
         assert!(twins::fingerprints(&own[..own.len() - 1]).is_empty());

@@ -13,6 +13,7 @@ use std::time::SystemTime;
 
 const PAST: [u32; 2] = [2000, 2001];
 const P521: &str = "ec -pkeyopt ec_paramgen_curve:P-521";
+const SECP256K1: &str = "ec -pkeyopt ec_paramgen_curve:secp256k1";
 
 fn chain(root: Request, issuing: Request, leaf: Request) -> Files {
     let root = root.signed_by(None);
@@ -44,6 +45,7 @@ fn the_issuer_is_the_subject_of_the_ca_byte_for_byte() {
         Request { subject: "/DC=com/DC=example/CN=example-CA", key: "rsa:2048", strings: "default", ..ROOT },
         Request { subject: "/OU=a/O=b/OU=c/CN=d", key: "ec -pkeyopt ec_paramgen_curve:P-384", ..ROOT },
         Request { subject: "/O=a/OU=b+CN=c", key: "ed25519", ..ROOT },
+        Request { key: P521, ..ROOT },
         Request { subject: "/O=Müller/CN=张三", strings: "default", ..ROOT },
         Request { extensions: &format!("{IS_CA}\nsubjectKeyIdentifier=none"), hash: "sha512", ..ROOT },
     ] {
@@ -129,17 +131,17 @@ fn nodes_and_clients_name_the_flaw_of_their_own_files() {
     let leaf = |leaf| chain(ROOT, ISSUING, leaf);
     let issuing = |issuing| chain(ROOT, issuing, LEAF);
     let all = links(good.certificate.as_ref().unwrap());
-    let bare = openssl::run("ec -in key -no_public", &[("key", good.key.as_ref().unwrap())]);
+    let ed448 = openssl::run("genpkey -algorithm ed448", &[]);
     let short = Request { extensions: "basicConstraints=CA:TRUE,pathlen:0", subject: "/CN=policy", ..ROOT };
     let root = ROOT.signed_by(None);
     let long = [short, ISSUING, LEAF].iter().fold(root.clone(), |ca, next| next.signed_by(Some(&ca)));
     for (files, expected) in [
         (with(all.iter().rev().map(Certificate::pem).collect()), "order: tls.key belongs to certificate 3"),
         (with(include_str!("version-1.crt").to_owned()), "is X.509 version 1"),
-        (Files { key: Some(bare), ..good.clone() }, "EC key without its public part"),
+        (Files { key: Some(ed448), ..good.clone() }, "tls.key is damaged, or of an unsupported kind"),
         (leaf(Request { key: "rsa:1024", ..LEAF }), "tls.crt has an unsupported key (RSA with 1024 bits)"),
-        (leaf(Request { key: P521, ..LEAF }), "tls.crt has an unsupported key (ECDSA P-521)"),
-        (leaf(Request { hash: "sha512", ..LEAF }), "tls.crt is signed with ECDSA and SHA-512"),
+        (leaf(Request { key: SECP256K1, ..LEAF }), "tls.crt has an unsupported key (ECDSA with the curve"),
+        (leaf(Request { hash: "sha224", ..LEAF }), "tls.crt is signed with SHA-224"),
         (leaf(Request { extensions: IS_CA, ..LEAF }), "tls.crt is a CA (CA:TRUE)"),
         (leaf(Request { extensions: "1.2.3=critical,DER:0500", ..LEAF }), "critical extension"),
         (leaf(Request { years: PAST, ..LEAF }), "tls.crt has expired"),
@@ -148,8 +150,8 @@ fn nodes_and_clients_name_the_flaw_of_their_own_files() {
         (issuing(Request { hash: "sha1", ..ISSUING }), "\"CN=issuing\" is signed with SHA-1"),
         (issuing(Request { extensions: "basicConstraints=CA:FALSE", ..ISSUING }), "that is not a CA"),
         (
-            chain(Request { key: P521, ..ROOT }, ISSUING, LEAF),
-            "\"CN=root\" has an unsupported key (ECDSA P-521)",
+            chain(Request { key: SECP256K1, ..ROOT }, ISSUING, LEAF),
+            "\"CN=root\" has an unsupported key (ECDSA with the curve",
         ),
         (long.with_ca(&root.certificate), "pathlen"),
     ] {
@@ -164,6 +166,20 @@ fn nodes_and_clients_name_the_flaw_of_their_own_files() {
     Credentials::for_client(with(all[0].pem())).expect("the node may trust that CA");
     let joined = with(all.iter().map(|link| link.pem().trim().to_owned()).collect());
     assert_eq!(Credentials::new(joined).unwrap().path().unwrap(), all);
+}
+
+#[test]
+fn ecdsa_works_with_p521_with_sha512_and_with_a_key_that_lacks_its_public_part() {
+    for (key, hash) in [(P521, "sha256"), (P521, "sha512"), (ROOT.key, "sha512")] {
+        let [root, namesake] = [(); 2].map(|()| Request { key, hash, ..ROOT }.signed_by(None));
+        let leaf = Request { key, hash, ..LEAF }.signed_by(Some(&root));
+        let bare = openssl::run("ec -in key -no_public", &[("key", &leaf.key)]);
+        let credentials = Credentials::new(Pair { key: bare, ..leaf }.with_ca(&root.certificate)).unwrap();
+        let [own, ca] = &credentials.path().unwrap()[..] else { panic!("{key}, {hash}") };
+        assert!(own.is_signed_by(ca), "{key}, {hash}");
+        assert!(!own.descends_from(&links(&namesake.certificate)[0]), "{key}, {hash}");
+        assert_eq!(super::valid_twins(&credentials).len(), 1, "{key}, {hash}");
+    }
 }
 
 #[test]

@@ -29,7 +29,7 @@ fn encode(bytes: impl AsRef<[u8]>) -> String {
 impl Issuer {
     fn new() -> Issuer {
         let key = EcdsaKeyPair::generate_pkcs8(&ES256, &SystemRandom::new()).expect("a key");
-        Issuer(EcdsaKeyPair::from_pkcs8(&ES256, key.as_ref(), &SystemRandom::new()).expect("a key"))
+        Issuer(EcdsaKeyPair::from_pkcs8(&ES256, key.as_ref()).expect("a key"))
     }
 
     fn section(&self) -> String {

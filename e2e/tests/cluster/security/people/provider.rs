@@ -32,7 +32,7 @@ fn encode(bytes: impl AsRef<[u8]>) -> String {
 impl Key {
     pub fn new() -> Key {
         let key = EcdsaKeyPair::generate_pkcs8(&ES256, &SystemRandom::new()).expect("a key");
-        let pair = EcdsaKeyPair::from_pkcs8(&ES256, key.as_ref(), &SystemRandom::new()).expect("a key");
+        let pair = EcdsaKeyPair::from_pkcs8(&ES256, key.as_ref()).expect("a key");
         Key { id: rand::random::<u64>().to_string(), pair }
     }
 
