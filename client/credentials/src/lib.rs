@@ -10,6 +10,8 @@ pub mod access_file;
 pub mod chain;
 pub mod connect;
 mod credentials;
+#[cfg(feature = "manage")]
+mod der;
 mod files;
 mod flaw;
 #[cfg(feature = "manage")]

@@ -5,13 +5,10 @@
 
 use crate::flaw::KEYS;
 use crate::inspect::Certificate;
-use crate::{KEY, Problem};
+use crate::{KEY, Problem, der};
 use rcgen::{CertificateParams, Issuer, KeyIdMethod, KeyPair, PublicKeyData, SignatureAlgorithm, SigningKey};
 use rustls::SignatureScheme;
-use x509_parser::asn1_rs::{Any, FromDer};
-
-const SEQUENCE: u8 = 0x30;
-const BIT_STRING: u8 = 0x03;
+use x509_parser::asn1_rs::Tag;
 
 pub(crate) struct Signer {
     key: Box<dyn rustls::sign::Signer>,
@@ -43,40 +40,21 @@ impl Signer {
             leaf.use_authority_key_identifier_extension = true;
         }
         let draft = leaf.signed_by(key, &Issuer::new(issuer, Unsigned(self.algorithm))).map_err(failed)?;
-        let fields = elements(elements(draft.der())?[0])?;
-        let [version, serial, algorithm, _issuer, rest @ ..] = &fields[..] else {
+        let fields = der::elements(draft.der()).and_then(|parts| der::elements(parts.first().copied()?));
+        let Some([version, serial, algorithm, _issuer, rest @ ..]) = fields.as_deref() else {
             return Err(failed("its draft is incomplete"));
         };
-        let body =
-            encode(SEQUENCE, &[version, serial, algorithm, ca.parsed().subject().as_raw(), &rest.concat()]);
-        let signature = encode(BIT_STRING, &[&[0], &self.key.sign(&body).map_err(failed)?]);
-        Certificate::from_der(&encode(SEQUENCE, &[&body, algorithm, &signature]))
+        let body = der::encode(
+            Tag::Sequence,
+            &[version, serial, algorithm, ca.parsed().subject().as_raw(), &rest.concat()],
+        );
+        let signature = self.key.sign(&body).map_err(failed)?;
+        Certificate::from_der(&der::certificate(&body, algorithm, &signature))
     }
 }
 
 pub(crate) fn failed(error: impl std::fmt::Display) -> Problem {
     Problem(format!("the certificate cannot be made: {error}"))
-}
-
-/// The elements of a sequence in DER, each with its header.
-fn elements(sequence: &[u8]) -> Result<Vec<&[u8]>, Problem> {
-    let mut rest = Any::from_der(sequence).map_err(failed)?.1.data;
-    let mut all = Vec::new();
-    while !rest.is_empty() {
-        let (after, _) = Any::from_der(rest).map_err(failed)?;
-        all.push(&rest[..rest.len() - after.len()]);
-        rest = after;
-    }
-    Ok(all)
-}
-
-fn encode(tag: u8, parts: &[&[u8]]) -> Vec<u8> {
-    let content = parts.concat();
-    if content.len() < 0x80 {
-        return [vec![tag, content.len() as u8], content].concat();
-    }
-    let length: Vec<u8> = content.len().to_be_bytes().into_iter().skip_while(|byte| *byte == 0).collect();
-    [vec![tag, 0x80 | length.len() as u8], length, content].concat()
 }
 
 /// Gives a draft its algorithm, but no signature.
