@@ -1,24 +1,26 @@
 //! Offline verification of JWTs, for ServiceAccounts and OpenID Connect users. The key decides the algorithm, never the
-//! token, which rules out algorithm confusion.
+//! token, which rules out algorithm confusion. `jsonwebtoken` checks signatures and audiences, but no times: streams
+//! may outlive their tokens, and the library reads a clock of its own.
 
 use super::discovery::Discovery;
 use super::people::User;
-use aws_lc_rs::signature::{
-    ECDSA_P256_SHA256_FIXED, ECDSA_P384_SHA384_FIXED, RSA_PKCS1_2048_8192_SHA256, RsaPublicKeyComponents,
-    UnparsedPublicKey,
-};
 use base64::Engine;
 use base64::prelude::BASE64_URL_SAFE_NO_PAD;
 use dtkv_credentials::oidc::{Provider, listed_keys};
 use dtkv_credentials::{Problem, access_file, token};
 use dtkv_node_net::audit::shortened;
+use jsonwebtoken::dangerous::insecure_decode_claims;
+use jsonwebtoken::errors::ErrorKind;
+use jsonwebtoken::jwk::{AlgorithmParameters, EllipticCurve, Jwk, PublicKeyUse, RSAKeyParameters};
+use jsonwebtoken::{Algorithm, DecodingKey, Validation};
 use serde::Deserialize;
+use serde::de::IgnoredAny;
 use serde_json::Value;
 use std::sync::Arc;
 
 /// How far the issuer's clock may be ahead.
 const CLOCK_SKEW_SECONDS: u64 = 60;
-/// `ring` has no P-521.
+/// `jsonwebtoken` has no ES512.
 const SUPPORTED: &str = "nodes support RS256 (from 2048 bits), ES256 and ES384, but not ES512";
 const MALFORMED: &str = "it is neither one of `dtkv token` nor a JWT with iss, sub, aud and exp, such as an ID token or a projected token";
 
@@ -39,21 +41,17 @@ enum Keys {
 #[derive(Default, PartialEq)]
 pub(super) struct KeySet(Vec<Key>);
 
-#[derive(PartialEq)]
 struct Key {
-    id: Option<String>,
-    material: Material,
+    published: Jwk,
+    algorithm: Algorithm,
+    decoded: DecodingKey,
 }
 
-#[derive(PartialEq)]
-enum Material {
-    Rsa {
-        n: Vec<u8>,
-        e: Vec<u8>,
-    },
-    /// An uncompressed point.
-    P256(Vec<u8>),
-    P384(Vec<u8>),
+/// Whom a token with a valid signature is for.
+#[derive(Debug, PartialEq)]
+enum Audience {
+    Accepted,
+    Other,
 }
 
 /// Whom a verified token names.
@@ -65,8 +63,8 @@ pub(super) enum Subject {
 
 /// A token whose signature has not been checked.
 struct Token<'t> {
-    signed: &'t str,
-    signature: Vec<u8>,
+    text: &'t str,
+    /// Not the library's type, which refuses the algorithms that errors have to name.
     header: Value,
     claims: Claims,
     payload: Value,
@@ -76,17 +74,9 @@ struct Token<'t> {
 struct Claims {
     iss: String,
     sub: String,
-    aud: AudienceClaim,
     /// Times may have a fraction (RFC 7519).
     exp: f64,
     nbf: Option<f64>,
-}
-
-#[derive(Deserialize)]
-#[serde(untagged)]
-enum AudienceClaim {
-    One(String),
-    Several(Vec<String>),
 }
 
 impl Issuer {
@@ -136,12 +126,17 @@ impl Issuer {
     }
 
     fn has_signed(&self, token: &Token<'_>) -> bool {
-        self.keys().0.iter().any(|key| key.has_signed(token.signed.as_bytes(), &token.signature))
+        self.check(token).is_some()
+    }
+
+    /// Whom the token is for, if a key of this issuer has signed it.
+    fn check(&self, token: &Token<'_>) -> Option<Audience> {
+        self.keys().0.iter().find_map(|key| key.check(token, &self.audiences))
     }
 
     /// Whether the token may be signed by a key that is newer than the cached ones.
     fn may_have_new_key(&self, token: &Token<'_>) -> bool {
-        let is_cached = |id: &str| self.keys().0.iter().any(|key| key.id.as_deref() == Some(id));
+        let is_cached = |id: &str| self.keys().0.iter().any(|key| key.id() == Some(id));
         self.url == token.claims.iss
             && self.discovery().is_some()
             && !token.header["kid"].as_str().is_some_and(is_cached)
@@ -168,9 +163,9 @@ impl Keys {
 impl KeySet {
     /// Skips unsupported kinds of keys, so that the others are still used.
     pub fn parse(json: &[u8]) -> serde_json::Result<KeySet> {
-        let mut keys: Vec<Key> = listed_keys(json)?.iter().filter_map(Key::new).collect();
+        let mut keys: Vec<Key> = listed_keys(json)?.into_iter().filter_map(Key::new).collect();
         // Sort, so that a change of order does not look like a key rotation.
-        keys.sort_by(|a, b| a.id.cmp(&b.id));
+        keys.sort_by(|a, b| a.id().cmp(&b.id()));
         Ok(KeySet(keys))
     }
 
@@ -180,57 +175,70 @@ impl KeySet {
 }
 
 impl Key {
-    fn new(key: &Value) -> Option<Key> {
-        let bytes = |name: &str| decode(key[name].as_str()?);
-        let point = || Some([vec![4], bytes("x")?, bytes("y")?].concat());
-        let material = match (key["kty"].as_str()?, key["crv"].as_str()) {
-            _ if key["use"] == "enc" => return None,
-            ("RSA", _) => {
-                let n: Vec<u8> = bytes("n")?.into_iter().skip_while(|byte| *byte == 0).collect();
-                (256..=1024).contains(&n.len()).then_some(Material::Rsa { n, e: bytes("e")? })?
+    fn new(key: Value) -> Option<Key> {
+        let published: Jwk = serde_json::from_value(key).ok()?;
+        if published.common.public_key_use == Some(PublicKeyUse::Encryption) {
+            return None;
+        }
+        let (algorithm, decoded) = match &published.algorithm {
+            AlgorithmParameters::RSA(rsa) => (Algorithm::RS256, rsa_key(rsa)?),
+            AlgorithmParameters::EllipticCurve(point) => {
+                let algorithm = match point.curve {
+                    EllipticCurve::P256 => Algorithm::ES256,
+                    EllipticCurve::P384 => Algorithm::ES384,
+                    _ => return None,
+                };
+                (algorithm, DecodingKey::from_jwk(&published).ok()?)
             }
-            ("EC", Some("P-256")) => Material::P256(point()?),
-            ("EC", Some("P-384")) => Material::P384(point()?),
             _ => return None,
         };
-        Some(Key { id: key["kid"].as_str().map(str::to_owned), material })
+        Some(Key { published, algorithm, decoded })
     }
 
-    fn has_signed(&self, message: &[u8], signature: &[u8]) -> bool {
-        let verified = match &self.material {
-            Material::Rsa { n, e } => {
-                RsaPublicKeyComponents { n, e }.verify(&RSA_PKCS1_2048_8192_SHA256, message, signature)
-            }
-            Material::P256(point) => {
-                UnparsedPublicKey::new(&ECDSA_P256_SHA256_FIXED, point).verify(message, signature)
-            }
-            Material::P384(point) => {
-                UnparsedPublicKey::new(&ECDSA_P384_SHA384_FIXED, point).verify(message, signature)
-            }
-        };
-        verified.is_ok()
+    fn id(&self) -> Option<&str> {
+        self.published.common.key_id.as_deref()
     }
+
+    /// Whom the token is for, if this key has signed it.
+    fn check(&self, token: &Token<'_>, audiences: &[String]) -> Option<Audience> {
+        let mut validation = Validation::new(self.algorithm);
+        validation.validate_exp = false;
+        validation.set_required_spec_claims(&["aud"]);
+        validation.set_audience(audiences);
+        let checked = jsonwebtoken::decode::<IgnoredAny>(token.text, &self.decoded, &validation);
+        match checked.map_err(|error| error.into_kind()) {
+            Ok(_) => Some(Audience::Accepted),
+            // The library checks claims only after the signature.
+            Err(ErrorKind::InvalidAudience | ErrorKind::MissingRequiredClaim(_)) => Some(Audience::Other),
+            Err(_) => None,
+        }
+    }
+}
+
+impl PartialEq for Key {
+    fn eq(&self, other: &Key) -> bool {
+        self.published == other.published
+    }
+}
+
+/// Some providers pad the modulus with a zero, which the library refuses. A key of an unsupported size is left out, so
+/// that the status warns of it.
+fn rsa_key(rsa: &RSAKeyParameters) -> Option<DecodingKey> {
+    let modulus: Vec<u8> = decode(&rsa.n)?.into_iter().skip_while(|byte| *byte == 0).collect();
+    let exponent = decode(&rsa.e)?;
+    (256..=1024).contains(&modulus.len()).then(|| DecodingKey::from_rsa_raw_components(&modulus, &exponent))
 }
 
 impl Token<'_> {
     fn parse(text: &str) -> Option<Token<'_>> {
-        let (signed, signature) = text.rsplit_once('.')?;
-        let (header, payload) = signed.split_once('.')?;
-        let payload = decode(payload)?;
+        let (header, _) = text.split_once('.')?;
+        let payload: Value = insecure_decode_claims(text).ok()?;
         Some(Token {
-            signed,
-            signature: decode(signature)?,
+            text,
             header: decode(header).and_then(|json| serde_json::from_slice(&json).ok()).unwrap_or_default(),
-            claims: serde_json::from_slice(&payload).ok()?,
-            payload: serde_json::from_slice(&payload).ok()?,
+            claims: Claims::deserialize(&payload).ok()?,
+            payload,
         })
-    }
-
-    fn is_for(&self, issuer: &Issuer) -> bool {
-        match &self.claims.aud {
-            AudienceClaim::One(audience) => issuer.audiences.contains(audience),
-            AudienceClaim::Several(audiences) => audiences.iter().any(|it| issuer.audiences.contains(it)),
-        }
     }
 
     /// The algorithm in the header, if it is not supported. The header is untrusted, so it never selects the
@@ -245,10 +253,12 @@ impl Token<'_> {
 pub(super) fn verify(issuers: &[Issuer], text: &str, now_seconds: u64) -> Result<(Subject, u64), String> {
     let token = Token::parse(text).ok_or(MALFORMED)?;
     let named = issuers.iter().filter(|issuer| issuer.url == token.claims.iss);
-    let signers: Vec<&Issuer> = named.filter(|issuer| issuer.has_signed(&token)).collect();
-    let first = signers.first().ok_or_else(|| why_unsigned(issuers, &token))?;
+    let signers: Vec<(&Issuer, Audience)> =
+        named.filter_map(|issuer| Some((issuer, issuer.check(&token)?))).collect();
+    let (first, _) = signers.first().ok_or_else(|| why_unsigned(issuers, &token))?;
     // One URL may issue for both ServiceAccounts and people.
-    let subjects = signers.iter().filter(|issuer| token.is_for(issuer)).map(|issuer| issuer.subject(&token));
+    let addressed = signers.iter().filter(|(_, audience)| *audience == Audience::Accepted);
+    let subjects = addressed.map(|(issuer, _)| issuer.subject(&token));
     let Some(subject) = subjects.reduce(Result::or) else {
         return Err(format!("it is for another audience; ask for one for {}", first.audiences.join(" or ")));
     };
@@ -299,7 +309,7 @@ fn decode(text: &str) -> Option<Vec<u8>> {
 mod tests {
     use super::*;
 
-    /// Made with OpenSSL, because `ring` makes no RSA keys.
+    /// Made with OpenSSL.
     const MODULUS: &str = "\
         1UL8WKaf_pxhtVXcyZOIWNSuEZGWHK7ZfU2HZuP-PtVIYv0Od1CSKiLGlSagUKUMkTyzPDD3B67PtGlNOuRFDGWPG4V9qZTojE6p\
         U3oHXB45d65ThdPQe9qA4TLB2Y3pEE22TeGNTIUYpMfhFl7pZXOQsRcuPsOAP6C37evTkiHWW2-4RCMRov0xV9pMbvgMpJWUCKXp\
@@ -327,12 +337,62 @@ mod tests {
     }
 
     #[test]
+    fn a_modulus_may_have_leading_zeros_but_must_be_long_enough() {
+        let modulus = decode(MODULUS).unwrap();
+        let key = |n: &[u8]| {
+            Key::new(serde_json::json!({"kty": "RSA", "n": BASE64_URL_SAFE_NO_PAD.encode(n), "e": "AQAB"}))
+        };
+        let claims = r#"{"iss":"i","aud":["a"],"sub":"system:serviceaccount:shop:cart","exp":7}"#;
+        let signed = [r#"{"alg":"RS256"}"#, claims].map(|part| BASE64_URL_SAFE_NO_PAD.encode(part)).join(".");
+        let text = format!("{signed}.{SIGNATURE}");
+        let padded = key(&[vec![0], modulus.clone()].concat()).unwrap();
+        assert_eq!(padded.check(&Token::parse(&text).unwrap(), &["a".to_owned()]), Some(Audience::Accepted));
+        assert!(key(&modulus[..128]).is_none());
+    }
+
+    #[test]
+    fn a_token_can_neither_choose_its_algorithm_nor_omit_its_audience() {
+        use aws_lc_rs::hmac;
+        use aws_lc_rs::signature::{ECDSA_P256_SHA256_FIXED_SIGNING as ES256, EcdsaKeyPair, KeyPair};
+        let encode = |bytes: &[u8]| BASE64_URL_SAFE_NO_PAD.encode(bytes);
+        let key = EcdsaKeyPair::generate(&ES256).unwrap();
+        let public: &[u8] = key.public_key().as_ref();
+        let keys = serde_json::json!({"keys": [
+            {"kty": "EC", "crv": "P-256", "x": encode(&public[1..33]), "y": encode(&public[33..])},
+            {"kty": "oct", "k": encode(public)},
+        ]});
+        let issuer = access_file::Issuer { url: "i".into(), audience: "a".into(), keys: keys.to_string() };
+        let issuers = [Issuer::new(&issuer).unwrap()];
+        let with = |algorithm: &str, audience: &str| {
+            let header = format!(r#"{{"alg":"{algorithm}"}}"#);
+            let claims = format!(r#"{{"iss":"i",{audience}"sub":"system:serviceaccount:a:b","exp":7}}"#);
+            let signed = format!("{}.{}", encode(header.as_bytes()), encode(claims.as_bytes()));
+            let signature = match algorithm {
+                "HS256" => {
+                    encode(hmac::sign(&hmac::Key::new(hmac::HMAC_SHA256, public), signed.as_bytes()).as_ref())
+                }
+                _ => encode(
+                    key.sign(&aws_lc_rs::rand::SystemRandom::new(), signed.as_bytes()).unwrap().as_ref(),
+                ),
+            };
+            verify(&issuers, &format!("{signed}.{signature}"), 0)
+        };
+        assert!(with("ES256", r#""aud":"a","#).is_ok());
+        for algorithm in ["HS256", "ES384", "RS256", "none"] {
+            assert!(with(algorithm, r#""aud":"a","#).unwrap_err().contains("not signed"), "{algorithm}");
+        }
+        for audience in ["", r#""aud":null,"#, r#""aud":[],"#, r#""aud":7,"#, r#""aud":["a",7],"#] {
+            assert!(with("ES256", audience).unwrap_err().contains("another audience"), "{audience}");
+        }
+    }
+
+    #[test]
     fn an_es384_key_signs_for_each_issuer_that_lists_it() {
         use aws_lc_rs::signature::{ECDSA_P384_SHA384_FIXED_SIGNING as ES384, EcdsaKeyPair, KeyPair};
         let random = aws_lc_rs::rand::SystemRandom::new();
         let encode = |bytes: &[u8]| BASE64_URL_SAFE_NO_PAD.encode(bytes);
         let key = EcdsaKeyPair::generate_pkcs8(&ES384, &random).unwrap();
-        let key = EcdsaKeyPair::from_pkcs8(&ES384, key.as_ref(), &random).unwrap();
+        let key = EcdsaKeyPair::from_pkcs8(&ES384, key.as_ref()).unwrap();
         let (x, y) = key.public_key().as_ref()[1..].split_at(48);
         let keys =
             serde_json::json!({"keys": [{"kty": "EC", "crv": "P-384", "x": encode(x), "y": encode(y)}]});
