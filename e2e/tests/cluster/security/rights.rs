@@ -5,7 +5,7 @@ use crate::cluster::grpc::errors::call;
 use crate::cluster::plain_client::{self, failure, http, origin, outsider, put};
 use anyhow::{Context, Result, ensure};
 use bytes::Bytes;
-use dtkv_client::v1::failure::Reason::Forbidden;
+use dtkv_client::v1::failure::Reason::{Forbidden, GroupNotReady};
 use dtkv_client::v1::*;
 use dtkv_client::{Error, ListOptions};
 use dtkv_credentials::names::Role;
@@ -238,9 +238,18 @@ async fn a_broken_file_opens_nothing_and_a_node_certificate_always_gets_in() -> 
     );
     client(&cluster, "n1").await?.group(1).put("closed", "v").await?;
 
+    // The file may revoke the administrator's certificate.
+    let mut administrator = admin_client::AdminClient::new(cluster.channel(1).await?);
+    administrator.list_groups(ListGroupsRequest {}).await?;
+    refused(administrator.set_draining(SetDrainingRequest::default()).await, GroupNotReady, "may revoke")?;
+    refused(cluster.kv(1).await?.put(put("closed")).await, GroupNotReady, "may revoke")?;
+
     // The same CA may serve other clusters.
     cluster.keys_mut().cluster_id = "another".to_owned();
     cluster.keys().issue("foreign", Role::Operator)?;
     refused(client(&cluster, "foreign").await, Forbidden, "cert:operator.another")?;
+
+    cluster.set_rules(&rules("enforce", &[], &[])).await?;
+    administrator.set_draining(SetDrainingRequest::default()).await?;
     cluster.finish()
 }

@@ -134,10 +134,12 @@ impl AccessControl {
     ) -> Result<AuthContext, Failure> {
         let certified = origin.certificate.as_ref().and_then(|shown| shown.identity.as_deref());
         let (auth, policy) = self.unchecked(call, certified.unwrap_or(ANYONE));
-        // Forwarded calls skip this veto: the node where they entered has checked them.
+        // Forwarded calls skip these vetoes: the node where they entered has checked them.
         let lacks_rules = self.file.is_none() && !auth.grantee.is_insider && auth.veto.is_none();
         let stricter_peer = if lacks_rules { self.entrance.peers.stricter_peer() } else { None };
         let auth = auth.with_veto(stricter_peer.map(Veto::RulesMissing));
+        let unknown_revocations = Veto::of_administrator(&auth, &policy);
+        let auth = auth.with_veto(unknown_revocations);
         let checks_token = policy.mode != Mode::Off && auth.veto.is_none();
         let login = match &authorization {
             Some(token) if checks_token => Some(log_in(&policy, &origin, token, grace_seconds)),
