@@ -53,12 +53,12 @@ pub(super) fn spawn_loops(
     loops: &mut JoinSet<()>,
 ) {
     let supervisor = store.supervisor();
-    let entrance = access.entrance.clone();
+    let own_access = access.clone();
     let own_store = store.clone();
     let certificate = move || {
-        entrance.tls.reload(&own_store.cluster_id());
-        entrance.check_connections(clock::wall_seconds());
-        entrance.tls.problem().is_none()
+        own_access.entrance.tls.reload(&own_store.cluster_id());
+        own_access.check_connections(clock::wall_seconds());
+        own_access.entrance.tls.problem().is_none()
     };
     let interval = Duration::from_millis(config.tls.reload_interval_ms);
     loops.spawn(reloads.every(supervisor, "certificate-reload", interval, certificate));

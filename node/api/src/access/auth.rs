@@ -66,6 +66,16 @@ impl AccessControl {
         Ok(auth)
     }
 
+    /// Closes the connections that are due, and audits the credentials of the others if the current rules accept them.
+    /// This blocks.
+    pub fn check_connections(&self, now_seconds: u64) {
+        let policy = self.policy.borrow().clone();
+        self.entrance.check_connections(now_seconds, |text| {
+            let login = policy.log_in(text, now_seconds);
+            login.is_ok_and(|(_, not_after, _)| seconds_left(not_after, EXPIRY_GRACE_SECONDS) != Some(0))
+        });
+    }
+
     /// The context for a caller whom a peer has authenticated. It has the rights of `identity`, not those of the peer.
     pub fn trust_identity(self: &Arc<Self>, call: &'static str, identity: &str) -> AuthContext {
         self.unchecked(call, if identity.is_empty() { ANYONE } else { identity }).0
@@ -374,7 +384,10 @@ impl AuthContext {
     fn record_login(&self) {
         let Some(origin) = &self.origin else { return };
         if self.mode != Mode::Off && self.identity() != ANYONE {
-            self.control.entrance.record_login(origin, self.identity(), self.fingerprint.as_deref());
+            // In the mode `log`, a certificate identifies the caller if its token is refused.
+            let is_certified = self.identity().starts_with("cert:");
+            let token = self.authorization.as_ref().filter(|_| !is_certified).and_then(bearer);
+            self.control.entrance.record_login(origin, self.identity(), self.fingerprint.as_deref(), token);
         }
     }
 
@@ -427,6 +440,59 @@ impl AuthContext {
 mod tests {
     use super::*;
     use dtkv_node_base::config::Config;
+    use dtkv_node_net::accept::{AcceptLimits, AcceptMetrics, Entrance, Port};
+    use dtkv_node_net::tls::PortKind;
+    use futures::StreamExt;
+    use prometheus::{IntCounter, IntGauge};
+    use tokio::io::AsyncWriteExt;
+    use tokio::net::{TcpListener, TcpStream};
+    use tonic::transport::server::Connected;
+
+    #[tokio::test]
+    async fn the_audit_names_an_idle_connection_only_while_its_token_is_accepted() {
+        let directory = tempfile::tempdir().unwrap();
+        let [rules, audit] = ["access.toml", "audit.log"].map(|name| directory.path().join(name));
+        let mut config = Config::default();
+        config.access.file = Some(rules.clone());
+        config.audit.file = Some(audit.clone());
+        let registry = prometheus::Registry::new();
+        let entrance = Arc::new(Entrance::new(&config, &registry));
+        let control = Arc::new(AccessControl::new(&config, entrance.clone(), &registry));
+        let accept = |tokens: &[&str]| {
+            let hashes: Vec<String> = tokens.iter().map(|text| token::hash(text)).collect();
+            std::fs::write(&rules, format!("mode = 'enforce'\n[tokens]\napp = {hashes:?}\n")).unwrap();
+            control.reload();
+            assert_eq!(control.problem(), None);
+        };
+        let [old, new] = [(); 2].map(|()| token::generate("app").unwrap());
+        accept(&[&old]);
+
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let mut caller = TcpStream::connect(listener.local_addr().unwrap()).await.unwrap();
+        caller.write_all(b"GET / HTTP/1.1\r\n").await.unwrap();
+        let handshake_timeout = Duration::from_secs(60);
+        let limits = AcceptLimits { connections_max: 1, late_max: 0, handshakes_max: 1, handshake_timeout };
+        let metrics = AcceptMetrics {
+            open: IntGauge::new("open", "open").unwrap(),
+            refused: IntCounter::new("refused", "refused").unwrap(),
+        };
+        let port = Port::new(listener, PortKind::Client, entrance.clone(), limits, metrics);
+        let connection = Box::pin(port.incoming()).next().await.unwrap().unwrap();
+        let authorization = HeaderValue::from_str(&format!("Bearer {old}")).unwrap();
+        control.authenticate("Get", connection.connect_info(), Some(authorization)).unwrap();
+
+        let logins_after = |hours: u64| -> u64 {
+            control.check_connections(clock::wall_seconds() + hours * 3_600);
+            entrance.audit.flush();
+            let text = std::fs::read_to_string(&audit).unwrap();
+            let lines = text.lines().map(|line| serde_json::from_str::<serde_json::Value>(line).unwrap());
+            lines.filter(|line| line["verb"] == "login").filter_map(|line| line["count"].as_u64()).sum()
+        };
+        accept(&[&old, &new]);
+        assert_eq!(logins_after(1), 2);
+        accept(&[&new]);
+        assert_eq!(logins_after(2), 2);
+    }
 
     #[tokio::test]
     async fn a_stream_is_judged_again_a_while_after_its_token_has_expired() {

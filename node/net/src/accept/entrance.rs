@@ -69,12 +69,12 @@ impl Entrance {
     }
 
     /// Closes the connections that are marked for closing or have outlived their certificates, and audits the logins
-    /// that are due again. This may verify each certificate again, which blocks.
-    pub fn check_connections(&self, now_seconds: u64) {
+    /// that are due again. This may verify each certificate and token again, which blocks.
+    pub fn check_connections(&self, now_seconds: u64, accepts_token: impl Fn(&str) -> bool) {
         let loaded = self.tls.loaded();
         for origin in self.tracker.all() {
             origin.check(loaded.as_ref(), now_seconds);
-            self.repeat_login(&origin, now_seconds);
+            self.repeat_login(&origin, now_seconds, &accepts_token);
         }
     }
 

@@ -4,17 +4,26 @@
 use super::{Entrance, Origin};
 use crate::audit::Line;
 use dtkv_node_base::clock;
+use std::fmt;
 
 /// An open connection is audited again once in each period of this length.
 const PERIOD_SECONDS: u64 = 600;
 
 /// The credentials that a connection has used last.
-#[derive(Debug)]
 pub(super) struct Login {
     identity: String,
     fingerprint: Option<String>,
+    /// Kept to check it again, because a connection stays open when its token is withdrawn or expires.
+    token: Option<String>,
     /// The period of the last line. All connections share the periods, so that their lines add up to one.
     period: u64,
+}
+
+/// Omits the token.
+impl fmt::Debug for Login {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "Login({})", self.identity)
+    }
 }
 
 impl Login {
@@ -32,8 +41,15 @@ impl Login {
 }
 
 impl Entrance {
-    /// Audits the accepted credentials of a call, unless they are the last ones that its connection has used.
-    pub fn record_login(&self, origin: &Origin, identity: &str, fingerprint: Option<&str>) {
+    /// Audits the accepted credentials of a call, unless they are the last ones that its connection has used. `token` is
+    /// `None` if a certificate has identified the caller.
+    pub fn record_login(
+        &self,
+        origin: &Origin,
+        identity: &str,
+        fingerprint: Option<&str>,
+        token: Option<&str>,
+    ) {
         let mut last = origin.login.lock();
         let is_same =
             |login: &Login| login.identity == identity && login.fingerprint.as_deref() == fingerprint;
@@ -43,14 +59,20 @@ impl Entrance {
         let login = Login {
             identity: identity.to_owned(),
             fingerprint: fingerprint.map(str::to_owned),
+            token: token.map(str::to_owned),
             period: clock::wall_seconds() / PERIOD_SECONDS,
         };
         self.audit.summarize(login.line(origin));
         *last = Some(login);
     }
 
-    /// Audits the credentials of an open connection again, if a new period has begun.
-    pub(super) fn repeat_login(&self, origin: &Origin, now_seconds: u64) {
+    /// Audits the credentials of an open connection again, if a new period has begun and they are still accepted.
+    pub(super) fn repeat_login(
+        &self,
+        origin: &Origin,
+        now_seconds: u64,
+        accepts_token: impl Fn(&str) -> bool,
+    ) {
         let period = now_seconds / PERIOD_SECONDS;
         let mut last = origin.login.lock();
         let Some(login) = last.as_mut().filter(|login| login.period != period) else { return };
@@ -64,7 +86,9 @@ impl Entrance {
             let fingerprint = Some(shown.fingerprint.to_string());
             self.audit.summarize(Line { who: identity.clone(), fingerprint, ..line.clone() });
         }
-        self.audit.summarize(line);
+        if login.token.as_deref().is_none_or(accepts_token) {
+            self.audit.summarize(line);
+        }
     }
 }
 
@@ -85,13 +109,13 @@ mod tests {
         let open =
             entrance.tracker.enter(Origin::new(PortKind::Client, IpAddr::from([10, 0, 0, 1]), true, None));
         for fingerprint in ["old", "old", "new", "new"] {
-            entrance.record_login(&open.origin, "token:a", Some(fingerprint));
+            entrance.record_login(&open.origin, "token:a", Some(fingerprint), Some("secret"));
         }
         let later = clock::wall_seconds() + PERIOD_SECONDS;
-        entrance.check_connections(later);
-        entrance.check_connections(later);
+        entrance.check_connections(later, |_| true);
+        entrance.check_connections(later, |_| true);
         drop(open);
-        entrance.check_connections(later + PERIOD_SECONDS);
+        entrance.check_connections(later + PERIOD_SECONDS, |_| true);
         entrance.audit.flush();
 
         let text = std::fs::read_to_string(file.path()).unwrap();

@@ -155,7 +155,7 @@ async fn a_connection_outlives_its_certificate_and_its_ca_only_for_a_while() {
                 if is_ca_dropped {
                     b.renew(&authority(), (2, "c"));
                 }
-                b.entrance().check_connections(time);
+                b.entrance().check_connections(time, |_| true);
                 if time <= end {
                     reply.send(message);
                 }
