@@ -74,6 +74,13 @@ impl Client {
         self.handle.shared().options.identity.client_id
     }
 
+    /// For `dtkv watch`: waits until a node refuses the credentials. A watch retries after `Unauthenticated` and does
+    /// not report it.
+    #[doc(hidden)]
+    pub async fn next_refusal(&self) -> Error {
+        self.handle.shared().router.next_refusal().await
+    }
+
     /// For benchmarks of the generated stubs: a new channel with the address map and TLS of this client.
     #[doc(hidden)]
     pub fn bare_channel(&self, address: &str) -> Result<tonic::transport::Channel, Error> {

@@ -266,6 +266,8 @@ pub(crate) struct Router {
     search: Search,
     /// The last refusal of the credentials by any node. It outlasts a discovery that the deadline ends.
     refusal: Mutex<Option<Error>>,
+    /// A node has refused the credentials.
+    refused: Notify,
 }
 
 impl Router {
@@ -273,6 +275,7 @@ impl Router {
         let topology = Topology { endpoints, ..Topology::default() };
         Router {
             refusal: Mutex::default(),
+            refused: Notify::new(),
             topology: Mutex::new(topology),
             asking: tokio::sync::Mutex::default(),
             asked_others: tokio::sync::Mutex::default(),
@@ -287,6 +290,16 @@ impl Router {
 
     pub fn last_refusal(&self) -> Option<Error> {
         self.refusal.lock().clone()
+    }
+
+    /// Waits until a node refuses the credentials in a discovery.
+    pub async fn next_refusal(&self) -> Error {
+        loop {
+            self.refused.notified().await;
+            if let Some(refusal) = self.last_refusal() {
+                return refusal;
+            }
+        }
     }
 
     pub fn addresses(&self) -> Vec<Address> {
@@ -390,6 +403,7 @@ impl Router {
                 Err(error) => {
                     if is_refusal(&error) {
                         *self.refusal.lock() = Some(error.clone());
+                        self.refused.notify_waiters();
                     }
                     discovery.failed(address, error);
                 }

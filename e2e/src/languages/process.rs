@@ -45,6 +45,14 @@ impl Process {
         Ok(text)
     }
 
+    /// Standard error so far.
+    ///
+    /// # Errors
+    /// When it is not UTF-8.
+    pub fn errors(&self) -> Result<String> {
+        Ok(std::fs::read_to_string(&self.stderr)?)
+    }
+
     /// Waits for a condition of the running program.
     ///
     /// # Errors
@@ -87,7 +95,7 @@ impl Process {
         let status =
             wait_until("the exit", WAIT_TIMEOUT, async || Ok(self.child.try_wait()?.ok_or("running"))).await;
         let code = status.with_context(|| self.describe())?.code();
-        Ok(Output { code, stdout: self.output()?, stderr: std::fs::read_to_string(&self.stderr)? })
+        Ok(Output { code, stdout: self.output()?, stderr: self.errors()? })
     }
 
     fn describe(&self) -> String {

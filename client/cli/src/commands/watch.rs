@@ -5,10 +5,16 @@ use crate::context::Context;
 use crate::output::{self, JsonBytes, count, show};
 use dtkv_cli::error::CommandError;
 use dtkv_cli::exit::Exit;
+use dtkv_client::v1::failure::Reason;
 use dtkv_client::{
-    Change, Event, EventKind, EventWatch, Presence, Resync, State, StateWatch, StateWatchOptions,
+    Change, Client, Event, EventKind, EventWatch, Presence, Resync, State, StateWatch, StateWatchOptions,
 };
 use serde_json::{Value, json};
+use std::convert::Infallible;
+use std::time::Duration;
+
+/// The shortest time between two reports of refused credentials.
+const REFUSAL_INTERVAL: Duration = Duration::from_secs(60);
 
 impl From<WatchKind> for EventKind {
     fn from(kind: WatchKind) -> EventKind {
@@ -22,6 +28,26 @@ impl From<WatchKind> for EventKind {
 }
 
 pub async fn run(context: &Context, args: WatchArgs) -> Result<Exit, CommandError> {
+    tokio::select! {
+        exit = follow(context, args) => exit,
+        never = report_refusals(&context.client) => match never {},
+    }
+}
+
+/// A watch outlasts refused credentials, because their files may be replaced. Without a report, that would look like a
+/// key that does not change.
+async fn report_refusals(client: &Client) -> Infallible {
+    loop {
+        let refusal = client.next_refusal().await;
+        // Other refusals end the watch.
+        if refusal.reason() == Reason::Unauthenticated {
+            eprintln!("dtkv: the watch is refused, and keeps trying: {}", refusal.message());
+            tokio::time::sleep(REFUSAL_INTERVAL).await;
+        }
+    }
+}
+
+async fn follow(context: &Context, args: WatchArgs) -> Result<Exit, CommandError> {
     let group = context.group();
     let wanted = args.count.unwrap_or(u64::MAX);
     if args.events {

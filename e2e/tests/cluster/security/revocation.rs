@@ -12,7 +12,8 @@ use dtkv_credentials::inspect::Certificate;
 use dtkv_credentials::names::Role;
 use dtkv_credentials::{Credentials, Files, token, twins};
 use dtkv_e2e::checker::wait::{WAIT_TIMEOUT, wait_until};
-use dtkv_e2e::cluster::{Cluster, ClusterOptions};
+use dtkv_e2e::cluster::{Cluster, ClusterOptions, host};
+use dtkv_e2e::languages::Process;
 use futures::TryStreamExt;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::time::timeout;
@@ -40,6 +41,18 @@ async fn is_refused(cluster: &Cluster, name: &str, authorization: Option<&str>) 
     .await
 }
 
+/// Starts `dtkv watch` for the key `k`, and waits for its first line.
+async fn start_watch(cluster: &Cluster, name: &str, options: &[&str]) -> Result<Process> {
+    let dtkv = host::program("dtkv")?.display().to_string();
+    let address = cluster.node(1).client_address();
+    let credentials = cluster.keys().path(name).display().to_string();
+    let words = [dtkv.as_str(), "-e", &address, "-g", "1", "--credentials", &credentials, "watch", "k"];
+    let words: Vec<String> = words.iter().chain(options).map(|word| word.to_string()).collect();
+    let mut process = Process::start(&words, &[])?;
+    process.wait_for("\n").await?;
+    Ok(process)
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_revoked_certificate_loses_its_connections_and_its_successor_keeps_them() -> Result<()> {
     let cluster =
@@ -59,6 +72,11 @@ async fn a_revoked_certificate_loses_its_connections_and_its_successor_keeps_the
     let events = watcher.watch_events(request.clone()).await?.into_inner();
     let mut successor = KvClient::new(cluster.channel_with(1, Some(&cluster.keys().path("new"))).await?);
     let mut kept = successor.watch_events(request).await?.into_inner();
+    // The first uses the client's shared stream, and the second a stream of its own.
+    let mut commands = [
+        start_watch(&cluster, "old", &[]).await?,
+        start_watch(&cluster, "old", &["--events", "--with-state", "-o", "json"]).await?,
+    ];
     // This connection makes no call that the node could refuse.
     let tls = Credentials::new(Files::read(&old)?)?;
     let address = cluster.node(1).client_address();
@@ -79,6 +97,9 @@ async fn a_revoked_certificate_loses_its_connections_and_its_successor_keeps_the
     let is_closed = |line: &str| line.contains(&fingerprint) && line.contains("closed, because");
     wait_until("the audit", WAIT_TIMEOUT, async || Ok(cluster.node(1).log().lines().any(is_closed))).await?;
 
+    for command in &mut commands {
+        command.wait("the refusal", |it| Ok(it.errors()?.contains("is revoked"))).await?;
+    }
     is_refused(&cluster, "old", None).await?;
     is_refused(&cluster, "old", Some(&format!("Bearer {secret}"))).await?;
     is_refused(&cluster, "twin", None).await?;
@@ -100,5 +121,8 @@ async fn a_revoked_certificate_loses_its_connections_and_its_successor_keeps_the
     is_refused(&cluster, "admin", None).await?;
     cluster.set_rules(&allowed).await?;
     ensure!(client(&cluster, "old").await?.group(1).get("forbidden").await?.is_none());
+    for command in &mut commands {
+        command.wait("the resumed watch", |it| Ok(it.output()?.lines().count() > 1)).await?;
+    }
     cluster.finish()
 }
