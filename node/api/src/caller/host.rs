@@ -40,7 +40,7 @@ impl Service {
                 .is_some_and(|tls| tls.credentials.names().iter().any(is_same))
     }
 
-    /// Refuses an unknown host on a plaintext node on loopback, whoever the caller is: a page can disguise a read as
+    /// Refuses an unknown host on a plaintext node on loopback, for every caller: a page can disguise a read as
     /// that of a program. Other nodes check only browsers, because load balancers and Services add names of their own.
     pub(crate) fn check_host(&self, headers: &HeaderMap, uri: &Uri) -> Result<(), String> {
         if !self.0.options.is_plaintext_on_loopback {
