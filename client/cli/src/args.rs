@@ -49,6 +49,7 @@ pub use dtkv_cli::report::Layout;
 use crate::token_command::TokenCommand;
 use clap::{Args, Parser, Subcommand, ValueEnum};
 use dtkv_cli::console::ConsoleArgs;
+use dtkv_client::input::Encoding;
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -264,10 +265,9 @@ Each line of FILE (or of standard input) is an item:
   rm KEY
   # a comment
 Words are quoted as in a shell: 'as it is', \"a \\\" in it\", $'two\\nlines'; quotes may span lines.
-Nothing is expanded. The text is UTF-8, or UTF-16 with a byte-order mark. Consecutive puts, or
-removes, share a log entry: they are applied in order and in one step, without rollback. Each item
-has its own result; the exit code is 1 if any was refused. In a keyspace, each shard takes its
-items in a step of its own.
+Nothing is expanded. Consecutive puts, or removes, share a log entry: they are applied in order and
+in one step, without rollback. Each item has its own result; the exit code is 1 if any was refused.
+In a keyspace, each shard takes its items in a step of its own.
 
 Examples:
   dtkv batch items.txt
@@ -517,6 +517,9 @@ pub struct BatchArgs {
     /// File with an item on each line; - = standard input
     #[arg(default_value = "-")]
     pub file: String,
+    /// Encoding of a file without a byte-order mark, like latin1 or shift_jis
+    #[arg(long, default_value = "utf-8", value_name = "NAME")]
+    pub encoding: Encoding,
     /// Maximum number of items in one log entry
     #[arg(short = 'n', long, default_value_t = 1024, value_parser = clap::value_parser!(u32).range(1..=1024))]
     #[arg(value_name = "N")]

@@ -112,13 +112,12 @@ fn text_is_read_in_either_encoding() {
 
     let why = |unreadable: Unreadable| match unreadable {
         Unreadable::Io(error) => error.kind().to_string(),
-        Unreadable::NotUtf8 { line, byte } => format!("byte {byte:#x} in line {line}"),
-        Unreadable::NotUtf16 { line } => format!("line {line}"),
-        Unreadable::Encoding(name) => name.to_owned(),
+        Unreadable::Malformed { line, encoding } => format!("line {line} in {encoding}"),
         Unreadable::TooLong => format!("more than {TEXT_BYTES_MAX} bytes"),
+        other => other.to_string(),
     };
-    assert_eq!(why(input::read(&b"a\n\xff"[..]).unwrap_err()), "byte 0xff in line 2");
-    assert_eq!(why(input::read(&b"\xff\xfe\0\0"[..]).unwrap_err()), "UTF-32");
+    assert_eq!(why(input::read(&b"a\n\xff"[..]).unwrap_err()), "line 2 in UTF-8");
+    assert!(why(input::read(&b"\xff\xfe\0\0"[..]).unwrap_err()).contains("UTF-32"));
     let missing = input::read_file("/nothing/here".as_ref()).unwrap_err();
     assert!(!missing.to_string().is_empty() && why(missing) == "entity not found");
     assert!(why(std::io::Error::from(std::io::ErrorKind::NotFound).into()) == "entity not found");

@@ -18,6 +18,7 @@ mod yaml;
 use crate::error::{Error, Result};
 use crate::{Document, Format, key};
 use dtkv_contract::limits::check_key_or_root;
+use dtkv_text::input::Encoding;
 use sink::Sink;
 use std::io::Read;
 use text::Text;
@@ -29,6 +30,8 @@ pub struct ReadOptions {
     pub file_name: String,
     /// The format, or `None` to detect it.
     pub format: Option<Format>,
+    /// The encoding of a file without a byte-order mark.
+    pub encoding: Encoding,
     /// The directory that gets the keys; empty for the root.
     pub under: Vec<u8>,
     /// What separates levels in the file. By default a slash for Consul and etcd; other files have dotted keys.
@@ -52,6 +55,7 @@ impl Default for ReadOptions {
         ReadOptions {
             file_name: String::new(),
             format: None,
+            encoding: Encoding::default(),
             under: Vec::new(),
             separator: None,
             strip_prefix: String::new(),
@@ -102,15 +106,14 @@ pub fn read_with_profiles(
             dtkv_text::explain(code)
         )));
     }
-    let named = detect::by_name(&options.file_name);
-    let text = &mut Text::new(&mut from, options, options.format.or(named) == Some(Format::Properties))?;
+    let text = &mut Text::new(&mut from, options)?;
     let format = options.format.map_or_else(|| detect::format(&options.file_name, text.rest()), Ok);
     let format = format.map_err(|error| text.name_no_break_space(error))?;
     check_choice(format, options, profiles)?;
     if matches!(format, Format::Json | Format::Jsonl | Format::Consul | Format::Etcd) {
         text.skip_comments()?;
     }
-    let is_guess = options.format.or(named).is_none();
+    let is_guess = options.format.or(detect::by_name(&options.file_name)).is_none();
     let mut sink = Sink::new(format, options);
     read_format(format, text, &mut sink, is_guess).map_err(|error| text.name_no_break_space(error))?;
     let Sink { mut document, documents, .. } = sink;

@@ -2,6 +2,7 @@
 
 use super::values::{GuardBy, Owner, parse_duration, write_duration};
 use clap::Args;
+use dtkv_client::input::Encoding;
 use std::time::Duration;
 
 /// The lock that guards a write.
@@ -98,6 +99,9 @@ pub struct TxnArgs {
     /// File with the transaction; - = standard input
     #[arg(default_value = "-")]
     pub file: String,
+    /// Encoding of a file without a byte-order mark, like latin1 or shift_jis
+    #[arg(long, default_value = "utf-8", value_name = "NAME")]
+    pub encoding: Encoding,
     /// Accept empty values
     #[arg(long)]
     pub allow_empty: bool,

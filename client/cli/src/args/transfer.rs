@@ -4,6 +4,7 @@ use super::moment::{When, parse_moment};
 use super::values::{Rooted, parse_named_key};
 use clap::Args;
 use clap::builder::{NonEmptyStringValueParser, PossibleValuesParser, TypedValueParser};
+use dtkv_client::input::Encoding;
 use dtkv_transfer::Format;
 
 fn one_of(formats: &[Format]) -> impl TypedValueParser<Value = Format> + use<> {
@@ -44,6 +45,9 @@ pub struct ImportArgs {
     /// Format of the file; recognized by its name and content unless given
     #[arg(long, value_parser = one_of(&Format::ALL))]
     pub format: Option<Format>,
+    /// Encoding of a file without a byte-order mark, like latin1 or shift_jis
+    #[arg(long, default_value = "utf-8", value_name = "NAME")]
+    pub encoding: Encoding,
     /// Show every difference with its values, and the use of the quota; change nothing
     #[arg(long)]
     pub dry_run: bool,

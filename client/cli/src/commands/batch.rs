@@ -133,7 +133,8 @@ struct Totals {
 
 pub async fn run(context: &Context, args: BatchArgs) -> Result<Exit, CommandError> {
     let bad = |what| source::invalid(&args.file, what);
-    let mut entries = Entries::new(Lines::new(source::open(&args.file)?), args.items as usize);
+    let lines = Lines::with_encoding(source::open(&args.file)?, args.encoding);
+    let mut entries = Entries::new(lines, args.items as usize);
     let mut totals = Totals::default();
     loop {
         let entry = entries.entry().map_err(|what| with_progress(bad(what), &totals))?;

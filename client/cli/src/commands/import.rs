@@ -102,6 +102,7 @@ fn read(args: &ImportArgs, from: impl BufRead) -> Result<Document, CommandError>
     let options = ReadOptions {
         file_name: args.file.clone(),
         format: args.format,
+        encoding: args.encoding,
         under: args.under.0.clone().into_bytes(),
         separator: args.separator.clone(),
         strip_prefix: args.strip_prefix.clone().unwrap_or_default(),

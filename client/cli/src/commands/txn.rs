@@ -62,7 +62,8 @@ impl Report for TxnReport {
 }
 
 pub async fn run(context: &Context, args: TxnArgs) -> Result<Exit, CommandError> {
-    let text = input::read(source::open(&args.file)?).map_err(|error| source::invalid(&args.file, error))?;
+    let text = input::read_with_encoding(source::open(&args.file)?, args.encoding)
+        .map_err(|error| source::invalid(&args.file, source::explain(error)))?;
     let input = Input::parse(&text).map_err(|what| source::invalid(&args.file, what))?;
     let mut txn = context.writing(&args.guarded, args.allow_empty).txn();
     for compare in input.compares {

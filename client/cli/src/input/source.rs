@@ -1,6 +1,7 @@
 //! Input of commands: a file, or standard input for `-`.
 
 use dtkv_cli::error::CommandError;
+use dtkv_client::input::Unreadable;
 use dtkv_client::limits::VALUE_BYTES_MAX;
 use std::fmt::Display;
 use std::fs::File;
@@ -19,6 +20,16 @@ pub fn open(file: &str) -> Result<Box<dyn BufRead>, CommandError> {
 pub fn invalid(file: &str, what: impl Display) -> CommandError {
     let name = if file == "-" { "standard input" } else { file };
     CommandError::usage(format!("{name}: {what}"))
+}
+
+/// Why a text cannot be read, for commands that have `--encoding`.
+pub fn explain(error: Unreadable) -> String {
+    match error {
+        Unreadable::Malformed { .. } | Unreadable::ZeroByte => {
+            format!("{error}, or name its encoding with --encoding")
+        }
+        _ => error.to_string(),
+    }
 }
 
 /// Reads a value. Stops one byte after the longest valid one, so that longer input is still refused as too

@@ -1,6 +1,7 @@
 //! Splits text into the words of commands, quoted as in a shell (bash). Nothing is expanded: outside quotes,
 //! `$`, `*`, `~`, `<`, `;` and the like are ordinary characters.
 
+use super::source;
 use dtkv_client::input::{TEXT_BYTES_MAX, Unreadable};
 use std::iter::Peekable;
 use std::str::Chars;
@@ -193,7 +194,7 @@ impl<L: Iterator<Item = Result<String, Unreadable>>> Commands<L> {
         let mut splitter = Splitter::default();
         let mut bytes = 0;
         for line in self.lines.by_ref() {
-            let line = line.map_err(|error| error.to_string())?;
+            let line = line.map_err(source::explain)?;
             self.line += 1;
             bytes += line.len() + 1;
             if splitter.take_line(&line).map_err(at)? {

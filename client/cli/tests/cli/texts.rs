@@ -53,11 +53,29 @@ fn text_is_read_in_all_common_encodings() {
         std::fs::write(&file, b"# caf\xE9\n").unwrap();
         let refused = user.run(&format!("{command} {}", file.display()));
         assert!(refused.code == 2 && refused.err.contains("text: line 1 is not UTF-8"), "{refused:?}");
+        assert!(refused.err.contains("--encoding"), "{refused:?}");
+        user.done("rm a");
+        user.done("put b 1");
+        let latin1: Vec<u8> = text.chars().map(|c| c as u8).collect();
+        let ran = user.run_with_input(&[command, "--encoding", "latin1"], &latin1);
+        assert_eq!((ran.code, user.done("get a").as_str()), (0, "caf\u{e9}\n"), "{command}: {ran:?}");
     }
     let settings = format!("endpoints = ['{}']\r\ngroup = 1\r\n", user.fake.address);
     std::fs::write(&file, utf16(&settings, u16::to_le_bytes)).unwrap();
     let ran = finish(user.bare(&["get", "a", "--config", file.to_str().unwrap()]), b"");
     assert_eq!((ran.code, ran.out.as_str()), (0, "caf\u{e9}\n"), "{ran:?}");
+}
+
+#[test]
+fn an_import_takes_the_encoding_of_its_file() {
+    let user = User::new();
+    let file = user.path("a.properties");
+    std::fs::write(&file, b"a=caf\xE9\n").unwrap();
+    let import = format!("import {}", file.display());
+    user.fails(&import, 2, "--encoding latin1");
+    user.fails(&format!("{import} --encoding utf-32"), 2, "expected an encoding");
+    user.done(&format!("{import} --encoding latin1"));
+    assert_eq!(user.done("get a"), "caf\u{e9}\n");
 }
 
 #[test]

@@ -25,9 +25,6 @@ pub fn read(text: &mut Text, sink: &mut Sink, is_guess: bool) -> Result<()> {
         if is_first {
             sink.begin_document(line);
         }
-        if text.is_latin1() {
-            check_latin1(&content, line, sink)?;
-        }
         let mut ends = content.match_indices([' ', '\t', '\x0c', '=', ':']).map(|(at, _)| at);
         let end = ends.find(|at| !ends_with_escape(&content[..*at])).unwrap_or(content.len());
         let name = &content[..end];
@@ -77,18 +74,6 @@ pub fn read(text: &mut Text, sink: &mut Sink, is_guess: bool) -> Result<()> {
         sink.pair(name, value, line)?;
     }
     sink.check_document(separators.count)
-}
-
-fn check_latin1(content: &str, line: u32, sink: &mut Sink) -> Result<()> {
-    if content.contains(|c| ('\u{80}'..='\u{9f}').contains(&c)) {
-        let cause =
-            "neither UTF-8 nor Latin-1, but perhaps Windows-1252, which Java would misread; save it as UTF-8";
-        return Err(Error::at(line, cause));
-    }
-    if !content.is_ascii() {
-        sink.note("the file is not UTF-8, so it is read as Latin-1, as in Java", line);
-    }
-    Ok(())
 }
 
 /// Skips comments, and joins lines that end with a backslash.

@@ -1,29 +1,20 @@
-//! A streaming decoder for UTF-8, UTF-16 and Latin-1, which turns all line ends into `\n`. Unlike `dtkv_text::input`,
-//! it does not buffer whole lines, because etcd prints all keys on one.
+//! The text of a file, piece by piece, with all line ends turned into `\n`. It does not buffer whole lines, because etcd
+//! prints all keys on one.
 
 use super::ReadOptions;
 use super::comments::Comments;
 use crate::error::{Error, Result};
-use encoding_rs::{Decoder, DecoderResult, Encoding, UTF_8};
+use dtkv_text::input::Decoder;
 use std::io::Read;
 
 const PIECE_BYTES: usize = 256 << 10;
 /// Enough for the longest value, even if each of its bytes is escaped.
 const ITEM_BYTES_MAX: usize = 8 << 20;
 
-/// Whether the file is in Latin-1. The first non-ASCII characters decide.
-#[derive(Clone, Copy, PartialEq)]
-enum Latin1 {
-    No,
-    Perhaps,
-    Yes,
-}
-
 pub struct Text<'a> {
     from: &'a mut dyn Read,
     options: &'a ReadOptions,
     decoder: Decoder,
-    latin1: Latin1,
     comments: Option<Comments>,
     buffer: String,
     consumed: usize,
@@ -35,13 +26,11 @@ pub struct Text<'a> {
 
 impl<'a> Text<'a> {
     /// Reads the first piece.
-    pub fn new(from: &'a mut dyn Read, options: &'a ReadOptions, allows_latin1: bool) -> Result<Text<'a>> {
+    pub fn new(from: &'a mut dyn Read, options: &'a ReadOptions) -> Result<Text<'a>> {
         let mut text = Text {
             from,
             options,
-            // A byte-order mark overrides the encoding.
-            decoder: UTF_8.new_decoder(),
-            latin1: if allows_latin1 { Latin1::Perhaps } else { Latin1::No },
+            decoder: Decoder::new(options.encoding),
             comments: None,
             buffer: String::new(),
             consumed: 0,
@@ -59,10 +48,6 @@ impl<'a> Text<'a> {
         self.comments = Some(Comments::default());
         let head = std::mem::take(&mut self.buffer);
         self.append(&head)
-    }
-
-    pub fn is_latin1(&self) -> bool {
-        self.latin1 == Latin1::Yes
     }
 
     /// The text that has been read, but not yet consumed.
@@ -97,7 +82,7 @@ impl<'a> Text<'a> {
         check_item(self.rest().len(), self.line)?;
         self.buffer.drain(..std::mem::take(&mut self.consumed));
         let bytes = self.read_piece()?;
-        let (piece, is_valid) = self.decode(&bytes);
+        let (piece, is_valid) = self.decoder.decode(&bytes, self.is_at_end);
         let new: &str =
             if self.is_after_return { piece.strip_prefix('\n').unwrap_or(&piece) } else { &piece };
         let appended = self.append(&new.replace("\r\n", "\n").replace('\r', "\n"));
@@ -107,7 +92,12 @@ impl<'a> Text<'a> {
             return Err(Error::at(self.line_at(at), cause));
         }
         if !is_valid {
-            return Err(Error::at(self.line_at(self.buffer.len()), self.why_invalid()));
+            let cause = format!(
+                "not valid {}: the file is binary, cut, or in another encoding; save it as UTF-8, or add an option like \
+                 --encoding latin1",
+                self.decoder.encoding()
+            );
+            return Err(Error::at(self.line_at(self.buffer.len()), cause));
         }
         appended.map(|()| true)
     }
@@ -115,42 +105,9 @@ impl<'a> Text<'a> {
     fn read_piece(&mut self) -> Result<Vec<u8>> {
         let mut bytes = Vec::with_capacity(PIECE_BYTES);
         self.is_at_end = self.from.take(PIECE_BYTES as u64).read_to_end(&mut bytes)? < PIECE_BYTES;
-        // Read a little further, because a UTF-8 character that is cut in half would look like Latin-1.
-        if self.latin1 != Latin1::No && !self.is_at_end && !bytes[PIECE_BYTES - 1].is_ascii() {
-            self.from.take(3).read_to_end(&mut bytes)?;
-        }
         self.bytes_read += bytes.len() as u64;
         self.options.check_size(self.bytes_read)?;
         Ok(bytes)
-    }
-
-    /// Returns the text up to the first invalid byte, and whether that is all of it.
-    fn decode(&mut self, bytes: &[u8]) -> (String, bool) {
-        if self.latin1 == Latin1::Perhaps && !bytes.is_ascii() {
-            let is_unicode = Encoding::for_bom(bytes).is_some() || first_utf8(bytes).is_some();
-            self.latin1 = if is_unicode { Latin1::No } else { Latin1::Yes };
-        }
-        if self.is_latin1() {
-            let end = first_utf8(bytes).unwrap_or(bytes.len());
-            return (bytes[..end].iter().copied().map(char::from).collect(), end == bytes.len());
-        }
-        // Two bytes of UTF-16 become at most three, and a character may have begun in the last piece.
-        let mut piece = String::with_capacity(2 * bytes.len() + 16);
-        let (result, _) =
-            self.decoder.decode_to_string_without_replacement(bytes, &mut piece, self.is_at_end);
-        (piece, result == DecoderResult::InputEmpty)
-    }
-
-    fn why_invalid(&self) -> String {
-        if self.is_latin1() {
-            return "the file mixes Latin-1 and UTF-8; save it as UTF-8".to_owned();
-        }
-        let encoding = self.decoder.encoding().name();
-        let is_unnamed = self.options.format.or(super::detect::by_name(&self.options.file_name)).is_none();
-        let advice = if is_unnamed { ", or add --format properties if it is Java's" } else { "" };
-        format!(
-            "not valid {encoding}: the file is binary, cut, or has text in an encoding like Latin-1; save it as UTF-8{advice}"
-        )
     }
 
     fn append(&mut self, piece: &str) -> Result<()> {
@@ -193,18 +150,6 @@ impl<'a> Text<'a> {
             self.line = self.line.saturating_add(u32::from(*c == '\n'));
         }))
     }
-}
-
-/// The offset of the first valid non-ASCII UTF-8 character.
-fn first_utf8(bytes: &[u8]) -> Option<usize> {
-    let mut offset = 0;
-    for chunk in bytes.utf8_chunks() {
-        if let Some(at) = chunk.valid().bytes().position(|byte| !byte.is_ascii()) {
-            return Some(offset + at);
-        }
-        offset += chunk.valid().len() + chunk.invalid().len();
-    }
-    None
 }
 
 /// Limits the bytes that a reader collects for one key.

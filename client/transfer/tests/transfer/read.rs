@@ -344,25 +344,26 @@ fn blanks_in_quotes_stay_in_a_padded_table() {
 }
 
 #[test]
-fn properties_may_be_in_latin_1() {
+fn another_encoding_is_read_only_if_it_is_named() {
     let file = b"# Gr\xfc\xdfe\r\na=caf\xe9\r\n";
-    assert_eq!(import(file, &named("a.properties")), Ok(Tree::of("a=café")));
-    assert!(notes(file, "a.properties").contains("read as Latin-1, as in Java (line 2)"));
+    let encoded = |label: &str| ReadOptions { encoding: label.parse().unwrap(), ..named("a.properties") };
+    assert_eq!(import(file, &encoded("latin1")), Ok(Tree::of("a=café")));
+    assert_eq!(import("\u{feff}a=é", &encoded("latin1")), Ok(Tree::of("a=é")));
     for shift in 0..4 {
         let comment = format!("#{}\na=", "x".repeat((256 << 10) - 4 - shift));
         assert_eq!(
-            import([comment.as_bytes(), b"\xe9"].concat(), &named("a.properties")),
-            Ok(Tree::of("a=é"))
+            import([comment.as_bytes(), b"\x93\xfa"].concat(), &encoded("sjis")),
+            Ok(Tree::of("a=日"))
         );
         assert_eq!(import(comment + "😀", &named("a.properties")), Ok(Tree::of("a=😀")));
     }
-    refused("-", file, "--format properties");
-    refused("a.properties", b"a=5 \x80", "line 1: neither UTF-8 nor Latin-1");
+    refused("-", file, "--encoding latin1");
+    refused("a.properties", file, "line 1: not valid UTF-8");
     refused("a.properties", b"a=\xc3\xa9\nb=\xe9\n", "line 2: not valid UTF-8");
     refused(
         "a.properties",
-        [b"a=\xe9\n#", &[b'x'; 300_000][..], "\nb=é".as_bytes()].concat(),
-        "line 3: the file mixes",
+        [b"a=1\n#", &[b'x'; 300_000][..], b"\nb=\xe9"].concat(),
+        "line 3: not valid UTF-8",
     );
 }
 

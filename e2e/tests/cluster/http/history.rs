@@ -194,6 +194,7 @@ async fn copies_moves_and_imports(curl: &Curl) -> Result<()> {
     let moving = previewed(curl, POST, "move/from?to=to&existing=merge").await?;
     let file = r#"-d '{"a": 2, "c": 3}' -H 'Idempotency-Key: file'"#;
     let large = "--data-binary @<(seq -f k%g=v 10001)";
+    let latin1 = r"--data-binary @<(printf 'A=caf\351')";
     curl.steps(&[
         (POST, "move/from?to=to", 409, "DIR_EXISTS"),
         (POST, "move/from?to=from.inside", 400, "overlap"),
@@ -203,6 +204,9 @@ async fn copies_moves_and_imports(curl: &Curl) -> Result<()> {
         ("-d v", "keys/to.alive?ttl=1h", 201, ""),
         (POST, "move/to?to=next&dry_run", 200, r#""left_alone":[{"key":"to"}]"#),
         (large, "import/to?atomic&file_format=env", 400, "at most 10000"),
+        (latin1, "import/text?dry_run&file_format=env", 400, "line 1: not valid UTF-8"),
+        (latin1, "import/text?dry_run&file_format=env&encoding=latin1", 200, r#""value":"café""#),
+        (latin1, "import/text?dry_run&file_format=env&encoding=utf-32", 400, "expected an encoding"),
     ])
     .await?;
     curl.steps(&[

@@ -132,6 +132,8 @@ parameters! {
     FILE_FORMAT = "file_format", Kind::Text;
     /// Helps to recognize the format.
     FILE_NAME = "file_name", Kind::Text;
+    /// The encoding of a file without a byte-order mark, like `latin1`. Default: UTF-8.
+    ENCODING = "encoding", Kind::Text;
     /// What separates levels in the keys of the file, like `/`.
     SEPARATOR = "separator", Kind::Text;
     /// Every key in the file begins with this.

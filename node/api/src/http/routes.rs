@@ -98,8 +98,8 @@ routes! {
         export::run, BodyKind::Nothing => export::ExportResult;
     /// Writes the keys of a file into a directory. Without `atomic`, a failure can leave a part. It can be repeated.
     Import: POST "/v1/groups/{group}/import/{key}"
-        [FILE_FORMAT, FILE_NAME, SEPARATOR, STRIP_PREFIX, DOCUMENT, PROFILE, DRY_RUN, WHOLE_VALUES, IF_ABSENT, PRUNE, PLAN,
-         EXCEPT, ATOMIC, UNRECOVERABLE, IDEMPOTENCY_KEY]
+        [FILE_FORMAT, FILE_NAME, ENCODING, SEPARATOR, STRIP_PREFIX, DOCUMENT, PROFILE, DRY_RUN, WHOLE_VALUES, IF_ABSENT,
+         PRUNE, PLAN, EXCEPT, ATOMIC, UNRECOVERABLE, IDEMPOTENCY_KEY]
         import::run, BodyKind::File => import::ImportResult;
     /// Copies a value or a directory in one step.
     Copy: POST "/v1/groups/{group}/copy/{key}"

@@ -8,7 +8,7 @@ use crate::http::exchange::Exchange;
 use crate::http::handlers::removal;
 use crate::http::key_edit::Values;
 use crate::http::parameters::{
-    ATOMIC, DOCUMENT, DRY_RUN, FILE_NAME, IF_ABSENT, PLAN, PROFILE, PRUNE, SEPARATOR, STRIP_PREFIX,
+    ATOMIC, DOCUMENT, DRY_RUN, ENCODING, FILE_NAME, IF_ABSENT, PLAN, PROFILE, PRUNE, SEPARATOR, STRIP_PREFIX,
 };
 use crate::http::problem::ProblemDetails;
 use crate::http::reply::{self, Headers, HttpResult};
@@ -18,6 +18,7 @@ use dtkv_contract::Node;
 use dtkv_contract::v1;
 use dtkv_contract::v1::failure::Reason;
 use dtkv_node_base::failure::Failure;
+use dtkv_text::input::Encoding;
 use dtkv_transfer::{
     Action, Change, Counts, Diff, DiffOptions, Error, Format, Lookup, Plan, ReadOptions, Sizes,
     without_own_value,
@@ -224,6 +225,7 @@ async fn parse(transfer: &Transfer<'_>) -> Result<(Format, Vec<Lookup>, Diff), P
     let reading = ReadOptions {
         file_name: text(exchange, FILE_NAME)?.unwrap_or_default(),
         format: file_format(exchange)?,
+        encoding: encoding(exchange)?,
         under: exchange.key.to_vec(),
         separator: text(exchange, SEPARATOR)?,
         strip_prefix: text(exchange, STRIP_PREFIX)?.unwrap_or_default(),
@@ -254,6 +256,11 @@ async fn parse(transfer: &Transfer<'_>) -> Result<(Format, Vec<Lookup>, Diff), P
         .check_known(unused.iter().map(|key| Bytes::copy_from_slice(without_own_value(key))).collect())
         .await?;
     Ok((format, lookups, diff))
+}
+
+fn encoding(exchange: &Exchange) -> Result<Encoding, ProblemDetails> {
+    let Some(label) = text(exchange, ENCODING)? else { return Ok(Encoding::default()) };
+    label.parse::<Encoding>().map_err(|advice| ProblemDetails::invalid(advice).at(ENCODING.name))
 }
 
 async fn look_up(transfer: &mut Transfer<'_>, lookup: Lookup) -> Result<(), ProblemDetails> {
