@@ -49,33 +49,19 @@ pub fn pairs(rows: &[(&str, String)]) -> String {
 
 /// Formats a size, like `1.5 KiB` or `12 MiB`.
 pub fn size(bytes: u64) -> String {
-    let mut value = bytes as f64;
-    for unit in ["B", "KiB", "MiB", "GiB"] {
-        if value < 1024.0 {
-            return if unit == "B" || value >= 100.0 {
-                format!("{value:.0} {unit}")
-            } else {
-                format!("{value:.1} {unit}")
-            };
-        }
-        value /= 1024.0;
-    }
-    format!("{value:.1} TiB")
+    let in_largest_unit = bytes >> (bytes.max(1).ilog2() / 10 * 10);
+    let decimals = if in_largest_unit < 100 { 1 } else { 0 };
+    format!("{:.decimals$}", bytesize::ByteSize(bytes).display().iec())
 }
 
 /// Reads `4096`, `1G`, `1.5 GB`, `8Gi` or `512MiB`, in either case. As in Kubernetes, only a unit with `i` is a power of 1024.
 pub fn parse_size(text: &str) -> Option<u64> {
-    let text = text.trim().to_ascii_lowercase();
-    let (number, unit) = text.split_at(text.find(char::is_alphabetic).unwrap_or(text.len()));
-    let unit = unit.strip_suffix('b').unwrap_or(unit);
-    let (letter, base): (&str, u128) = unit.strip_suffix('i').map_or((unit, 1000), |letter| (letter, 1024));
-    let power = ["", "k", "m", "g", "t", "p"].iter().position(|known| *known == letter)?;
-    let (whole, fraction) = number.trim().split_once('.').unwrap_or((number.trim(), ""));
-    if power == 0 && (base == 1024 || !fraction.is_empty()) {
-        return None;
-    }
-    let scaled = format!("{whole}{fraction}").parse::<u128>().ok()?.checked_mul(base.pow(power as u32))?;
-    u64::try_from(scaled / 10u128.checked_pow(fraction.len() as u32)?).ok()
+    let text = text.trim();
+    let bytes = text.parse::<bytesize::ByteSize>().ok()?.as_u64();
+    // The library saturates on overflow, and reads `1.5`, whose unit was forgotten, as one byte.
+    let is_in_bytes = !text.trim_end_matches(['b', 'B']).ends_with(char::is_alphabetic);
+    let is_fraction_of_byte = is_in_bytes && text.contains('.');
+    (bytes < u64::MAX && !is_fraction_of_byte).then_some(bytes)
 }
 
 /// Formats a duration, like `350 ms`, `12 s`, `3 h 05 m` or `4 d 02 h`.
@@ -181,6 +167,7 @@ mod tests {
             "9 ms, 1 m 01 s, 2 h 01 m, 1 d 01 h"
         );
         assert_eq!([size(12), size(1536), size(300 << 20)].join(", "), "12 B, 1.5 KiB, 300 MiB");
+        assert_eq!([0, 1023, 99 << 10, 100 << 10].map(size), ["0 B", "1023 B", "99.0 KiB", "100 KiB"]);
     }
 
     #[test]
@@ -205,7 +192,9 @@ mod tests {
         ] {
             assert_eq!(texts.map(parse_size), [Some(bytes); 3], "{texts:?}");
         }
-        for bad in ["", "G", ".G", "-1G", "1,5G", "1.5", "1.2.3G", "1i", "1GG", "1e9", "1Gbit", "99999Pi"] {
+        for bad in
+            ["", "G", ".G", "-1G", "1,5G", "1.5", "1.5B", "1.2.3G", "1i", "1GG", "1e9", "1Gbit", "99999Pi"]
+        {
             assert_eq!(parse_size(bad), None, "{bad}");
         }
     }
