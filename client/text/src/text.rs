@@ -1,44 +1,26 @@
 //! Tables, sizes and times as people read and write them.
 
+use comfy_table::{CellAlignment, Table, presets};
 use dtkv_contract::v1::{BackupHistory, Integrity};
 use std::time::Duration;
-use unicode_width::UnicodeWidthStr;
 
 /// Blanks between two columns.
-const GAP: usize = 2;
+const GAP: u16 = 2;
 
 /// Formats a table without borders. `right` lists the columns to align to the right.
 pub fn table<R>(header: &[&str], right: &[usize], rows: impl IntoIterator<Item = R>) -> String
 where
     R: IntoIterator<Item = String>,
 {
-    let mut cells: Vec<Vec<String>> = vec![header.iter().map(|name| name.to_string()).collect()];
-    cells.extend(rows.into_iter().map(|row| row.into_iter().collect()));
-    let columns = cells.iter().map(Vec::len).max().unwrap_or(0);
-    let width_of = |at: usize| cells.iter().filter_map(|row| row.get(at)).map(|cell| width(cell)).max();
-    let widths: Vec<usize> = (0..columns).map(|at| width_of(at).unwrap_or(0)).collect();
-    cells.iter().flat_map(|row| row_lines(row, right, &widths)).collect()
-}
-
-/// A row has as many lines as its tallest cell.
-fn row_lines(row: &[String], right: &[usize], widths: &[usize]) -> Vec<String> {
-    let height = row.iter().map(|cell| cell.lines().count()).max().unwrap_or(0).max(1);
-    let line = |nth| {
-        let mut line = String::new();
-        for ((at, cell), width) in row.iter().enumerate().zip(widths) {
-            let text: &str = cell.lines().nth(nth).unwrap_or_default();
-            let blank = " ".repeat(width.saturating_sub(text.width()));
-            let (before, after) =
-                if right.contains(&at) { (blank.as_str(), "") } else { ("", blank.as_str()) };
-            line += &format!("{before}{text}{after}{:GAP$}", "");
+    let mut table = Table::new();
+    table.load_style(presets::NOTHING).set_header(header).add_rows(rows);
+    for (at, column) in table.column_iter_mut().enumerate() {
+        column.set_padding((0, GAP));
+        if right.contains(&at) {
+            column.set_cell_alignment(CellAlignment::Right);
         }
-        line.trim_end().to_owned() + "\n"
-    };
-    (0..height).map(line).collect()
-}
-
-fn width(cell: &str) -> usize {
-    cell.lines().map(UnicodeWidthStr::width).max().unwrap_or(0)
+    }
+    table.trim_fmt() + "\n"
 }
 
 /// Formats two columns, names and values.
