@@ -72,7 +72,7 @@ pub const BY_PATH: &[Rule] = &[
     // The console.
     (&["node/api/console/"], &[Effect::Check(Check::Console), BROWSER]),
     (
-        &["node/api/console/src/"],
+        &["node/api/console/src/", "node/api/console/dist/"],
         &[Tests("dtkv-node-api "), HTTP, Tests("dtkv-e2e cluster::commands::console::")],
     ),
     // Pages and examples that tests run or compare.

@@ -9,21 +9,13 @@ use flate2::{Compression, read::GzEncoder};
 use std::io::Read;
 use std::sync::LazyLock;
 
-/// The embedded files of the console. `build.rs` bundles the script and the styles.
+/// The embedded files of the console. `e2e/generate` bundles the script and the styles.
 static FILES: LazyLock<[File; 4]> = LazyLock::new(|| {
     [
         File::new("index.html", "text/html; charset=utf-8", include_bytes!("../../console/src/index.html")),
         File::new("logo.svg", "image/svg+xml", include_bytes!("../../console/src/logo.svg")),
-        File::new(
-            "main.css",
-            "text/css; charset=utf-8",
-            include_bytes!(concat!(env!("OUT_DIR"), "/main.css")),
-        ),
-        File::new(
-            "main.js",
-            "text/javascript; charset=utf-8",
-            include_bytes!(concat!(env!("OUT_DIR"), "/main.js")),
-        ),
+        File::new("main.css", "text/css; charset=utf-8", include_bytes!("../../console/dist/main.css")),
+        File::new("main.js", "text/javascript; charset=utf-8", include_bytes!("../../console/dist/main.js")),
     ]
 });
 
@@ -107,6 +99,13 @@ mod tests {
     fn the_compressed_console_is_smaller_than_73_kb() {
         let bytes: usize = FILES.iter().map(|file| file.compressed.len()).sum();
         assert!((10_000..73_000).contains(&bytes), "{bytes}");
+    }
+
+    #[test]
+    fn the_script_contains_the_license_of_its_library() {
+        let script = FILES.iter().find(|file| file.name == "main.js").unwrap();
+        let text = String::from_utf8_lossy(script.plain);
+        assert!(text.contains("/*! diff ") && text.contains("Redistribution and use in source"));
     }
 
     #[test]

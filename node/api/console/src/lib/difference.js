@@ -1,5 +1,6 @@
-// A line diff with Myers' algorithm, and a bound on its work.
+// A line diff with a bound on its work.
 
+import { diffArrays } from "diff";
 import { range } from "./numbers.js";
 
 /**
@@ -7,9 +8,9 @@ import { range } from "./numbers.js";
  * @typedef {{ kind: "same" | "removed" | "added", before: number, after: number }} Line
  */
 
-/** The algorithm's memory is quadratic in the number of edits. */
 const EDITS_MAX = 2000;
-const COMPARISONS_MAX = 10_000_000;
+/** Few edits can take long too, if many lines are equal. The page does not respond meanwhile. */
+const TIME_MAX_MS = 1000;
 const CONTEXT_LINES = 3;
 
 /**
@@ -54,45 +55,10 @@ export function withContext(lines) {
 /** @param {number} count @param {Line["kind"]} kind */
 const times = (count, kind) => range(0, count).map(() => kind);
 
-/**
- * Myers' algorithm. `rounds[e][r]` is how far into `old` one gets with e edits, of which r are removals.
- * @param {string[]} old
- * @param {string[]} now
- */
+/** @param {string[]} old @param {string[]} now */
 function fewestEdits(old, now) {
-  /** @type {Int32Array[]} */
-  const rounds = [];
-  for (let edits = 0, comparisons = 0; edits <= EDITS_MAX; edits++) {
-    const round = new Int32Array(edits + 1);
-    rounds.push(round);
-    for (let removals = 0; removals <= edits; removals++) {
-      const shift = edits - 2 * removals;
-      let { at } = lastEdit(rounds[edits - 1], removals);
-      for (; at < old.length && old[at] === now[at + shift]; at++) comparisons++;
-      round[removals] = at;
-      if (at === old.length && at + shift === now.length) return traceBack(rounds, removals);
-      if (++comparisons > COMPARISONS_MAX) return undefined;
-    }
-  }
-  return undefined;
-}
-
-/** Picks the edit that gets further. @param {Int32Array | undefined} previous @param {number} removals */
-function lastEdit(previous, removals) {
-  const [byAdding, byRemoving] = [previous?.[removals] ?? -1, (previous?.[removals - 1] ?? -1) + 1];
-  return { isRemoval: byRemoving > byAdding, at: Math.max(byAdding, byRemoving) };
-}
-
-/** @param {Int32Array[]} rounds @param {number} allRemovals */
-function traceBack(rounds, allRemovals) {
-  const runs = [];
-  for (let edits = rounds.length - 1, removals = allRemovals; edits >= 0; edits--) {
-    const { isRemoval, at } = lastEdit(rounds[edits - 1], removals);
-    runs.push(times((rounds[edits]?.[removals] ?? at) - at, "same"));
-    if (edits > 0) runs.push(times(1, isRemoval ? "removed" : "added"));
-    if (isRemoval) removals--;
-  }
-  return runs.reverse().flat();
+  const runs = diffArrays(old, now, { maxEditLength: EDITS_MAX, timeout: TIME_MAX_MS });
+  return runs?.flatMap(({ count, added, removed }) => times(count, added ? "added" : removed ? "removed" : "same"));
 }
 
 /**

@@ -1,4 +1,5 @@
-// A YAML syntax checker, which finds the first error. It builds no values, so it is far smaller than a parser.
+// A YAML syntax checker, which finds the first error. It runs at each keystroke, for which the package `yaml` is too
+// slow. `js-yaml` refuses a closing bracket below its name, which the parsers of most programs accept.
 
 const GAP = /(?:\s+|(?<!\S)#.*)*/y;
 const MARKER = /(?<![^\n])(?:---|\.\.\.)(?!\S)/y;

@@ -25,6 +25,13 @@ test("all pairs of short texts get the fewest changes", () => {
   for (const old of texts) for (const now of texts) assert.equal(checked(old, now).same, common(old, now));
 });
 
+test("removed lines come before the lines that replace them", () => {
+  const texts = range(1, 162).map((number) => [...number.toString(3).slice(1)]);
+  const kinds = (/** @type {string[]} */ old, /** @type {string[]} */ now) =>
+    difference(old, now).lines.map(({ kind }) => kind);
+  for (const old of texts) for (const now of texts) assert.doesNotMatch(kinds(old, now).join(), /added,removed/);
+});
+
 test("two changes in 200,000 lines show with their neighbours only", () => {
   const old = range(0, 200_000).map(String);
   const rows = withContext(checked(old, old.with(0, "a").with(-1, "b")).lines);
@@ -35,6 +42,14 @@ test("too many changes give a coarse but true result", () => {
   const old = range(0, 100_000).map(String);
   const { isCoarse, same } = checked(["a", ...old], ["a", ...old.toReversed()]);
   assert.deepEqual([isCoarse, same], [true, 1]);
+});
+
+test("a diff that takes too long gives a coarse but true result", (context) => {
+  const old = range(0, 10).map(String);
+  assert.equal(checked(old, old.toReversed()).isCoarse, false);
+  let now = 0;
+  context.mock.method(Date, "now", () => (now += 600));
+  assert.equal(checked(old, old.toReversed()).isCoarse, true);
 });
 
 test("the part in which two texts differ has whole words and characters", () => {

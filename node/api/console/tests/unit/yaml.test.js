@@ -12,6 +12,7 @@ test("valid YAML has no fault", () => {
     "a: |+\n  b: c: [\n\n  \td\ne: >2-\n    f\n  g\nh: 1",
     "a: \"x\\\"\\u00e4\n  y\"\n'b''': 'c:\\d'",
     'a: [1, {b: c, "d":e, f}, [], # g\n  h i,\n]',
+    "a: [\n  1,\n]",
     "a: &x !tag\n  b: 1\nc:\n  <<: *x\n  <<: *x\nd: &y\n- *x",
     "%YAML 1.2\n---\na: 1\n...\n--- |\n text\n---\na: 2",
     "? - a\n: b: c\n? d",
