@@ -13,6 +13,9 @@ use std::process::Command;
 /// enables, and the crates that those features bring.
 const BUILT_TOGETHER: [&str; 3] = ["dtkv-node", "dtkv", "dtkv-operator"];
 
+/// The npm packages in the bundle of the console, as components with the texts of their licenses.
+const CONSOLE_COMPONENTS: &str = include_str!("../../../node/api/console/dist/components.json");
+
 /// The direct dependencies of each crate.
 type Graph = BTreeMap<Crate, Vec<Crate>>;
 
@@ -23,6 +26,9 @@ type Graph = BTreeMap<Crate, Vec<Crate>>;
 pub fn bill(title: &str, version: &str, programs: &[&str], libraries: &[PathBuf]) -> Result<Value> {
     let crates = crates(programs)?;
     let mut components: Vec<Value> = crates.iter().map(Crate::component).collect();
+    if crates.iter().any(|it| it.name == "dtkv-node-api") {
+        components.extend(serde_json::from_str::<Vec<Value>>(CONSOLE_COMPONENTS)?);
+    }
     let has_cpp = crates.iter().any(|it| it.name == "librocksdb-sys");
     let has_shared_runtime = libraries.iter().any(|path| path.ends_with("libstdc++.so.6"));
     if has_cpp && !has_shared_runtime {
@@ -231,6 +237,15 @@ mod tests {
         let shared = directory.path().join("libstdc++.so.6");
         std::fs::write(&shared, "").expect("written");
         assert_eq!(version_of_runtime("dtkv-node", &[shared]), None, "this node loads its runtime");
+    }
+
+    #[test]
+    fn only_the_bill_of_the_node_has_the_library_of_the_console_and_its_license() {
+        for (program, has_console) in [("dtkv-node", true), ("dtkv-operator", false)] {
+            let text = bill("x", "1", &[program], &[]).expect("a bill").to_string();
+            assert_eq!(text.contains("pkg:npm/diff@"), has_console, "{program}");
+            assert_eq!(text.contains("Redistribution and use in source"), has_console, "{program}");
+        }
     }
 
     #[test]

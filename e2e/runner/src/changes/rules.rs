@@ -75,6 +75,7 @@ pub const BY_PATH: &[Rule] = &[
         &["node/api/console/src/", "node/api/console/dist/"],
         &[Tests("dtkv-node-api "), HTTP, Tests("dtkv-e2e cluster::commands::console::")],
     ),
+    (&["node/api/console/dist/components.json"], &[Tests("dtkv-image ")]),
     // Pages and examples that tests run or compare.
     (&["README.md"], &[TOUR, Tests("dtkv-e2e kubernetes::operator_security::")]),
     (&["client/docs/command-line.md", "client/docs/groups.md", "client/docs/http.md"], &[TOUR]),
