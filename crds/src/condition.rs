@@ -31,8 +31,11 @@ pub const TLS_READY: &str = "TlsReady";
 pub const TLS_DISABLED: &str = "Disabled";
 /// All nodes have loaded the current access rules. Missing while they are off.
 pub const ACCESS_READY: &str = "AccessReady";
-/// The namespaces of all ServiceAccounts of a `DtKvAccess` have the current CAs of the cluster.
+/// The namespaces of all ServiceAccounts of a `DtKvAccess` have the current CAs of the cluster. Set to false on a
+/// cluster while any namespace of its clients lacks them, and missing there otherwise.
 pub const TRUST_PUBLISHED: &str = "TrustPublished";
+/// The reason of a cluster's [`TRUST_PUBLISHED`] while a new CA waits for a namespace.
+pub const NEW_CA_WAITS: &str = "NewCaWaits";
 /// The operator can read the `DtKvKeyspace` objects of all allowed namespaces. Missing without `spec.keyspaces`.
 pub const KEYSPACES_OBSERVED: &str = "KeyspacesObserved";
 /// A keyspace accepts writes that grow its data.

@@ -76,6 +76,8 @@ pub struct ClusterState {
     pub keyspaces: Reported,
     /// The CAs of the certificates in Secrets.
     pub authorities: BTreeSet<String>,
+    /// The CAs that all namespaces of clients had at the end of the last reconcile.
+    pub published: BTreeSet<String>,
     /// The state of the work with cert-manager.
     pub issuance: Issuance,
     /// The issuer of ServiceAccount tokens, with the time when it was read.

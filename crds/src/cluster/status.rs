@@ -115,7 +115,7 @@ pub struct DtKvClusterStatus {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub moves: Vec<Move>,
     /// Conditions: Ready, Available, Progressing, Degraded, Balanced, PlacementSatisfied, ScaleInBlocked, Bootstrapped,
-    /// NodeNeeded, Intact, Valid, TlsReady, AccessReady.
+    /// NodeNeeded, Intact, Valid, TlsReady, AccessReady, TrustPublished.
     #[schemars(length(max = 20))]
     #[x_kube(merge_strategy = ListMerge::Map(vec!["type".into()]))]
     #[serde(default, skip_serializing_if = "Vec::is_empty")]

@@ -359,7 +359,12 @@ pub fn count(metrics: &Metrics, namespace: &str, name: &str, decision: &Decision
         };
         metrics.condition(namespace, name, condition.kind, status);
     }
-    for optional in [condition::ACCESS_READY, condition::KEYSPACES_OBSERVED, condition::STALLED] {
+    for optional in [
+        condition::ACCESS_READY,
+        condition::KEYSPACES_OBSERVED,
+        condition::STALLED,
+        condition::TRUST_PUBLISHED,
+    ] {
         if decision.conditions.iter().all(|found| found.kind != optional) {
             metrics.remove_condition(namespace, name, optional);
         }

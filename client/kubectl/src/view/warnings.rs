@@ -148,6 +148,8 @@ fn conditions(view: &ClusterView) -> Vec<String> {
         condition::BALANCED | condition::READY => false,
         // Scripts rely on exit code 0 for a healthy cluster without TLS.
         condition::TLS_READY if condition.reason == condition::TLS_DISABLED => false,
+        // Applications may get the CAs in another way.
+        condition::TRUST_PUBLISHED => condition.reason == condition::NEW_CA_WAITS,
         _ => condition.status != "True",
     };
     view.conditions

@@ -52,8 +52,9 @@ pub struct Report<'a> {
 }
 
 impl Report<'_> {
-    /// Writes what has changed. Failures are shown on the object, or else logged.
-    pub async fn write(&self, api: &Namespaced) {
+    /// Writes what has changed. Failures are shown on the object, or else logged. Returns the namespaces in which a
+    /// ConfigMap may be outdated, each with a cause.
+    pub async fn write(&self, api: &Namespaced) -> BTreeMap<String, String> {
         let now = self.observed.now;
         let updates_usage = self.remember(|reported| {
             if is_due(&mut reported.checked_at, CHECK_INTERVAL, now) {
@@ -63,14 +64,23 @@ impl Report<'_> {
         });
         let calls: Vec<_> =
             self.objects.keyspaces.objects.iter().map(|it| self.write_one(api, it, updates_usage)).collect();
-        stream::iter(calls).buffer_unordered(CONCURRENCY_MAX).collect::<()>().await;
+        let outdated: Vec<_> = stream::iter(calls).buffer_unordered(CONCURRENCY_MAX).collect().await;
+        // Sorting keeps the reported cause from changing with the order of the answers.
+        let sorted: BTreeSet<(String, String)> = outdated.into_iter().flatten().collect();
+        sorted.into_iter().collect()
     }
 
     fn remember<T>(&self, change: impl FnOnce(&mut Reported) -> T) -> T {
         self.context.remember(self.objects.uid(), |known| change(&mut known.keyspaces))
     }
 
-    async fn write_one(&self, api: &Namespaced, object: &DtKvKeyspace, updates_usage: bool) {
+    /// Returns the namespace and the cause if clients of the keyspace may have an outdated ConfigMap.
+    async fn write_one(
+        &self,
+        api: &Namespaced,
+        object: &DtKvKeyspace,
+        updates_usage: bool,
+    ) -> Option<(String, String)> {
         let api = api.within(&object.namespace().unwrap_or_default());
         let keyspace = object.keyspace();
         let mut wanted = status::of(object);
@@ -93,12 +103,16 @@ impl Report<'_> {
         }
         self.report_restore(object, &mut wanted).await;
         let mut ready = self.check_store(object).and_then(|()| self.check_rules(object));
+        let mut outdated = None;
         // New pods wait for the ConfigMap, so create it only when ready. Once it exists, always update it: running pods
         // need new CAs.
         if ready.is_ok() || wanted.config_map.is_some() {
             match self.publish(&api, object).await {
                 Ok(()) => wanted.config_map = Some(names::keyspace_config(&object.name_any())),
-                failed => ready = ready.and(failed),
+                Err(finding) => {
+                    outdated = object.namespace().map(|namespace| (namespace, finding.1.clone()));
+                    ready = ready.and(Err(finding));
+                }
             }
         }
         let finding = ready.err().unwrap_or_else(|| self.conclusion(object));
@@ -109,6 +123,7 @@ impl Report<'_> {
         {
             tracing::warn!(keyspace, %failure, "cannot write the status of a keyspace");
         }
+        outdated.filter(|_| !object.asks_to_destroy())
     }
 
     /// Warns if a keyspace was missing from the restored backup. The event goes to the cluster's object, because the

@@ -45,6 +45,18 @@ impl Reconcile<'_> {
         if !objects.cluster.spec.keyspaces.is_empty() {
             decision.conditions.push(objects.keyspaces.condition());
         }
+        let context = self.context;
+        let waits = &decision.keyspaces;
+        let of_keyspaces = keyspaces::report::Report {
+            context,
+            objects,
+            observed,
+            waits,
+            is_wait_expected: keyspaces::stalled::is_wait_expected(decision, observed.is_paused_by_user()),
+            security: security.for_keyspaces(),
+        };
+        let outdated = of_keyspaces.write(&self.api).await;
+        security.record_publication(context, outdated, decision);
         let metrics = &self.context.metrics;
         for (step, violation) in &decision.refused {
             tracing::error!(cluster = self.name, ?step, ?violation, "an invariant prevented this step");
@@ -85,17 +97,6 @@ impl Reconcile<'_> {
         let written =
             status::write_all(&self.api, objects, observed, decision, &findings, refusals, now).await;
         self.context.remember(objects.uid(), |remembered| remembered.refusals = refusals.clone());
-        let context = self.context;
-        let waits = &decision.keyspaces;
-        let of_keyspaces = keyspaces::report::Report {
-            context,
-            objects,
-            observed,
-            waits,
-            is_wait_expected: keyspaces::stalled::is_wait_expected(decision, observed.is_paused_by_user()),
-            security: security.for_keyspaces(),
-        };
-        of_keyspaces.write(&self.api).await;
         written.and(security.write_grants(&self.api, now).await)
     }
 

@@ -33,6 +33,8 @@ struct State {
     documents: BTreeMap<String, Value>,
     /// Plurals of kinds without a CRD.
     undefined: Vec<String>,
+    /// The prefixes of object keys in namespaces that do not exist.
+    deleted: Vec<String>,
     /// Method and path of all requests, in order.
     call: Vec<String>,
 }
@@ -115,6 +117,14 @@ impl Server {
         self.0.lock().undefined.push(K::plural(&()).into_owned());
     }
 
+    /// Deletes a namespace other than `shop`, with its objects.
+    pub fn lack_namespace(&self, namespace: &str) {
+        let prefix = format!("{namespace}/");
+        let mut state = self.0.lock();
+        state.objects.retain(|key, _| !key.1.starts_with(&prefix));
+        state.deleted.push(prefix);
+    }
+
     pub fn serve(&self, path: &str, document: Value) {
         self.0.lock().documents.insert(path.to_owned(), document);
     }
@@ -171,7 +181,8 @@ impl State {
         {
             return Ok(document.clone());
         }
-        if self.undefined.contains(&call.plural) {
+        let lacks_namespace = call.method != Method::GET && self.deleted.contains(&call.elsewhere);
+        if lacks_namespace || self.undefined.contains(&call.plural) {
             return Err(refusal(StatusCode::NOT_FOUND, "NotFound"));
         }
         if call.plural.is_empty() || self.refused.iter().any(is_refused) {

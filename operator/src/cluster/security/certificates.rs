@@ -14,7 +14,7 @@ use dtkv_crds::names;
 use dtkv_credentials::inspect::Certificate;
 use dtkv_credentials::issue::Pair;
 use dtkv_credentials::names::Role;
-use dtkv_credentials::{CERTIFICATE, Credentials, KEY};
+use dtkv_credentials::{CA, CERTIFICATE, Credentials, KEY};
 use dtkv_operator_decide::observed::{NodeId, Seconds};
 use futures::{StreamExt, stream};
 use std::cmp::Reverse;
@@ -40,6 +40,15 @@ pub struct Certificates {
     pub authorities: Option<Authorities>,
     /// Whether cert-manager has used an untrusted CA for the operator or a client in the last reconcile.
     pub has_unknown_ca: bool,
+}
+
+/// The state of a client's Secret after a reconcile.
+pub struct ClientSecret {
+    /// The certificate, if it is usable.
+    pub leaf: Option<Leaf>,
+    pub renewed: Result<(), Failure>,
+    /// Whether the client may have an outdated `ca.crt`.
+    pub lacks_cas: bool,
 }
 
 /// A holder with its Secrets.
@@ -116,21 +125,18 @@ impl Certificates {
         self.leaves.get(&names::node_secret(cluster, id))
     }
 
-    /// Maintains the certificate of a client. Returns the certificate if it is usable, and the result of its renewal.
-    pub async fn keep_client(
-        &self,
-        secret_ctx: &SecretContext<'_>,
-        holder: Holder,
-    ) -> (Option<Leaf>, Result<(), Failure>) {
+    /// Maintains the certificate of a client.
+    pub async fn keep_client(&self, secret_ctx: &SecretContext<'_>, holder: Holder) -> ClientSecret {
         let (files, read) = Files::read(secret_ctx, holder).await;
-        let Some(Files { holder, mut in_use, offer }) = files else { return (None, read) };
-        if matches!(read, Err(Failure::Foreign(_))) {
-            return (None, read);
-        }
+        let is_foreign = matches!(read, Err(Failure::Foreign(_)));
+        let Some(Files { holder, mut in_use, offer }) = files.filter(|_| !is_foreign) else {
+            return ClientSecret { leaf: None, renewed: read, lacks_cas: !is_foreign };
+        };
         let renewed = read.and(self.renew(secret_ctx, &holder, &mut in_use, offer).await);
+        let lacks_cas = in_use.exists() && in_use.text(CA) != Some(self.trust.pem.as_str());
         match self.usable(&holder, in_use.pair(PAIR)) {
-            Ok((leaf, _)) => (Some(leaf), renewed),
-            Err(failure) => (None, renewed.and(Err(failure))),
+            Ok((leaf, _)) => ClientSecret { leaf: Some(leaf), renewed, lacks_cas },
+            Err(failure) => ClientSecret { leaf: None, renewed: renewed.and(Err(failure)), lacks_cas },
         }
     }
 

@@ -1,7 +1,7 @@
 //! Translates one `DtKvAccess` into its part of the access file, and maintains its Secrets. An invalid item is left
 //! out, and the others stay in force.
 
-use super::certificates::Certificates;
+use super::certificates::{Certificates, ClientSecret};
 use super::holder::Holder;
 use super::people::{self, Obstacle};
 use super::rules;
@@ -28,6 +28,8 @@ pub struct Grant {
     pub unrenewed: Option<Failure>,
     /// The CAs of its certificates.
     pub authorities: Vec<String>,
+    /// Whether one of its Secrets may have an outdated `ca.crt`.
+    pub lacks_cas: bool,
     /// The identities of the valid items of `who`, by position.
     who: BTreeMap<usize, String>,
 }
@@ -42,6 +44,7 @@ impl Grant {
             obstacle: None,
             unrenewed: None,
             authorities: Vec::new(),
+            lacks_cas: false,
             who,
         }
     }
@@ -122,6 +125,7 @@ impl Grant {
                 }
                 Err(failure) => {
                     self.obstacle = Some(("SecretNotReady", failure.to_string()));
+                    self.lacks_cas |= who.token.is_some();
                     if who.certificate.is_some() {
                         self.record_unrenewed(failure);
                     }
@@ -142,7 +146,8 @@ impl Grant {
         certificates: &Certificates,
         holder: Holder,
     ) -> Result<(), Failure> {
-        let (leaf, renewed) = certificates.keep_client(secret_ctx, holder).await;
+        let ClientSecret { leaf, renewed, lacks_cas } = certificates.keep_client(secret_ctx, holder).await;
+        self.lacks_cas |= lacks_cas;
         let Some(leaf) = leaf else { return renewed };
         // The issuing CA must stay trusted, especially if the certificate cannot be renewed.
         self.authorities.push(leaf.issuer);

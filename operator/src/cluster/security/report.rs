@@ -1,5 +1,7 @@
 //! The conditions `TlsReady` and `AccessReady`, and the status of `DtKvAccess` objects.
 
+mod publication;
+
 use super::grant::Grant;
 use super::secret_ctx::{LoadedByNode, answers, seconds};
 use super::{Security, bundles, check, migration, warnings};
@@ -322,7 +324,7 @@ impl<'a> Report<'a> {
             Some(
                 "ca.crt has a new CA, of which some certificates are in use; the others follow when all nodes have loaded it and the overlap has passed",
             )
-        } else if has(|phase| matches!(phase, Phase::Announced(_))) {
+        } else if has(|phase| phase.waits_since().is_some()) {
             Some(
                 "ca.crt has a new CA, of which nodes get certificates when all have loaded it and the overlap has passed",
             )

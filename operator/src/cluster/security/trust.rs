@@ -2,6 +2,7 @@
 
 use super::secret_ctx::{SecretContext, file, seconds};
 use crate::failure::Failure;
+use crate::security::leaf::URGENT;
 use crate::security::trust::{Phase, Phases, RotationInput, advance};
 use dtkv_crds::names::{self, CA_WITH_ROOTS};
 use dtkv_credentials::CA;
@@ -55,11 +56,14 @@ impl Trust {
         if wanted.is_empty() {
             return Ok(());
         }
+        let (in_secrets, published) = secret_ctx
+            .context
+            .remember(secret_ctx.objects.uid(), |known| (known.authorities.clone(), known.published.clone()));
         let input = RotationInput {
             wanted: &wanted.iter().map(|ca| ca.fingerprint.clone()).collect(),
-            in_secrets: &secret_ctx
-                .context
-                .remember(secret_ctx.objects.uid(), |known| known.authorities.clone()),
+            in_secrets: &in_secrets,
+            published: &published,
+            expiring: &self.expiring(secret_ctx),
             nodes: &secret_ctx.nodes.values().cloned().collect::<Vec<_>>(),
             now: secret_ctx.now,
             overlap,
@@ -86,6 +90,14 @@ impl Trust {
         Ok(())
     }
 
+    /// The trusted CAs whose chain is about to expire.
+    fn expiring(&self, secret_ctx: &SecretContext<'_>) -> BTreeSet<String> {
+        let ends_soon = |ca: &Certificate| seconds(ca.not_after) < secret_ctx.now + URGENT;
+        let trusted = valid(secret_ctx, &self.pem).into_iter();
+        let expiring = trusted.filter(|ca| ends_soon(ca) || self.parents_of(ca).iter().any(ends_soon));
+        expiring.map(|ca| ca.fingerprint).collect()
+    }
+
     /// The CAs above a trusted one, up to the root.
     pub fn parents_of(&self, ca: &Certificate) -> Vec<Certificate> {
         self.parents
@@ -99,12 +111,9 @@ impl Trust {
         [(CA, Some(&self.pem)), (CA_WITH_ROOTS, Some(&self.with_roots))]
     }
 
-    /// The CAs that are in the bundle but do not sign yet, each with the time at which it was added.
+    /// The CAs that are in the bundle but do not sign yet, each with the time at which its overlap began.
     pub fn announced(&self) -> impl Iterator<Item = (&String, Seconds)> {
-        self.phases.iter().filter_map(|(ca, phase)| match phase {
-            Phase::Announced(since) => Some((ca, *since)),
-            _ => None,
-        })
+        self.phases.iter().filter_map(|(ca, phase)| Some((ca, phase.waits_since()?)))
     }
 
     pub fn has(&self, ca: &Certificate) -> bool {

@@ -1,6 +1,6 @@
 //! Problems with certificates and rules that stop no node, but that the user has to know about.
 
-use super::{Security, bundles};
+use super::Security;
 use crate::security::leaf::{LIFETIME, RENEW_BEFORE};
 use dtkv_crds::names;
 use dtkv_operator_decide::draft::list;
@@ -22,10 +22,6 @@ pub fn all(security: &Security, cluster: &str) -> Vec<Warning> {
         let secret = names::ca_secret(cluster);
         all.push(("CaReplaced", format!("Secret {secret} had no usable CA, so the operator has created one; update your copies of ca.crt")));
     }
-    let unpublished = security.rules.unpublished.iter().flatten().find(|(_, it)| !it.is_harmless());
-    all.extend(
-        unpublished.map(|(namespace, failure)| ("TrustNotPublished", bundles::explain(namespace, failure).1)),
-    );
     all.extend(security.unretained.as_ref().map(|failure| {
         (
             "CaNotRetained",

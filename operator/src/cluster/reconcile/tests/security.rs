@@ -6,6 +6,7 @@ mod certificates;
 mod defaults;
 mod keyspaces;
 mod people;
+mod publication;
 mod rights;
 
 use super::*;

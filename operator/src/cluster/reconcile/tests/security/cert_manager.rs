@@ -189,6 +189,28 @@ async fn a_ca_that_renews_itself_reaches_clients_before_nodes_use_it() {
 }
 
 #[tokio::test]
+async fn nodes_keep_their_certificates_while_a_namespace_lacks_the_new_ca_of_the_issuer() {
+    let old = Ca::new();
+    let new = Ca::new();
+    let (server, context) = started(Some(&old)).await;
+    rights::grant(
+        &server,
+        "team",
+        "orders",
+        json!([{"serviceAccount": {"namespace": "bank", "name": "app"}}]),
+        "",
+    );
+    server.refuse(Method::GET, "/bank/");
+    new.renew(&server, NODES[1]);
+    work(&server, &context, &new, 6).await;
+    assert!(NODES.iter().all(|node| old.has_signed(&server, node)));
+    assert_eq!(condition_of(&server, condition::TRUST_PUBLISHED).1, condition::NEW_CA_WAITS);
+    server.refuse_nothing();
+    work(&server, &context, &new, 3).await;
+    assert!(NODES.iter().all(|node| new.has_signed(&server, node)));
+}
+
+#[tokio::test]
 async fn a_renewed_intermediate_ca_reaches_all_certificates() {
     let root = Ca::new();
     let old = root.intermediate(5);

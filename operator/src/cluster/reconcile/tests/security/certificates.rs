@@ -6,11 +6,11 @@ use dtkv_credentials::issue::{Authority, DAY};
 use k8s_openapi::ByteString;
 use std::time::SystemTime;
 
-fn authority(days: u32) -> Authority {
+pub fn authority(days: u32) -> Authority {
     Authority::create("company", SystemTime::now(), days * DAY).expect("a CA")
 }
 
-fn put_secret(server: &Server, metadata: Value, files: &Files) {
+pub fn put_secret(server: &Server, metadata: Value, files: &Files) {
     let data: BTreeMap<_, _> = files.present().map(|(key, text)| (key, ByteString(text.into()))).collect();
     let secret = json!({"metadata": metadata, "type": "kubernetes.io/tls", "data": data});
     server.put(&serde_json::from_value::<Secret>(secret).expect("a Secret"));
