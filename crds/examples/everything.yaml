@@ -104,6 +104,7 @@ spec:
       groupsClaim: groups
       trustUnverifiedEmail: false
       keys: '{"keys": []}' # only if nodes cannot reach the provider; otherwise ca can name its CAs
+    revokedCertificates: [3f8a6c1e9b07d2545e1f0c7a92b48d36a4c07be19f3d2a68c5d90e47b1a2f683]
   keyspaces:
     - namespace: shop
       quota: 20Gi

@@ -29,7 +29,7 @@ pub const VALID: &str = "Valid";
 pub const TLS_READY: &str = "TlsReady";
 /// The reason of [`TLS_READY`] in a cluster that is meant to run without TLS.
 pub const TLS_DISABLED: &str = "Disabled";
-/// All nodes have loaded the current access rules. Missing while they are off.
+/// All nodes have loaded the current access rules. Missing while they are off and no certificate is revoked.
 pub const ACCESS_READY: &str = "AccessReady";
 /// The namespaces of all ServiceAccounts of a `DtKvAccess` have the current CAs of the cluster. Set to false on a
 /// cluster while any namespace of its clients lacks them, and missing there otherwise.

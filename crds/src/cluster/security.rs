@@ -183,6 +183,11 @@ pub struct Access {
     /// 0.26.0 on all nodes.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub oidc: Option<Oidc>,
+    /// SHA-256 fingerprints of client certificates that nodes refuse in every mode, in hex, with or without colons.
+    /// Their open connections are closed. A change restarts no node. Requires version 0.27.0 on all nodes.
+    #[schemars(length(max = 256), inner(length(max = 95), pattern(FINGERPRINT)))]
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub revoked_certificates: Vec<String>,
 }
 
 /// An OpenID Connect provider.
@@ -221,7 +226,16 @@ pub struct Oidc {
 impl Access {
     /// Access control in this mode, without an OpenID Connect provider.
     pub fn new(mode: AccessMode) -> Access {
-        Access { mode, oidc: None }
+        Access { mode, ..Access::default() }
+    }
+}
+
+const FINGERPRINT: &str = "^([0-9a-fA-F]{2}:?){31}[0-9a-fA-F]{2}$";
+
+impl super::DtKvClusterSpec {
+    /// The fingerprints in `access.revokedCertificates`, as the user has spelled them.
+    pub fn revoked_certificates(&self) -> &[String] {
+        self.access.as_ref().map(|access| access.revoked_certificates.as_slice()).unwrap_or_default()
     }
 }
 

@@ -79,8 +79,8 @@ fn policy(cluster: &DtKvCluster, node_image: &str) -> Result<Policy, Vec<String>
     }
 }
 
-/// The cluster with its last valid specification, which is stored in the ConfigMap. `paused`, the allowances and any
-/// `Retain` policy always come from the user's current one.
+/// The cluster with its last valid specification, which is stored in the ConfigMap. `paused`, the allowances, the
+/// revocations and any `Retain` policy always come from the user's current one.
 async fn last_valid(api: &Namespaced, live: &DtKvCluster) -> Result<Option<DtKvCluster>, Failure> {
     let config = api.get::<ConfigMap>(&names::config(&live.name_any())).await?;
     let ours = config.filter(|config| apply::controller(config) == live.metadata.uid.as_deref());
@@ -89,6 +89,10 @@ async fn last_valid(api: &Namespaced, live: &DtKvCluster) -> Result<Option<DtKvC
     let with = |mut spec: DtKvClusterSpec| {
         spec.paused = live.spec.paused;
         spec.keyspaces = live.spec.keyspaces.clone();
+        if spec.revoked_certificates() != live.spec.revoked_certificates() {
+            spec.access.get_or_insert_default().revoked_certificates =
+                live.spec.revoked_certificates().to_vec();
+        }
         if live.spec.storage.when_deleted == Retention::Retain {
             spec.storage.when_deleted = Retention::Retain;
         }

@@ -1,8 +1,9 @@
 //! The smallest example: its default protection, access rules, a new CA, and expired certificates.
 
-use super::{SECURE, dtkv, plugin, plugin_command, readme, refused, trust, wait_tls};
+use super::{SECURE, dtkv, plugin, plugin_command, readme, refused, secret_file, trust, wait_tls};
 use anyhow::{Context, Result, ensure};
 use dtkv_crds::{Access, AccessMode, DtKvAccess, names};
+use dtkv_credentials::inspect::Certificate;
 use dtkv_credentials::issue::{Authority, DAY};
 use dtkv_credentials::names::{Name, Role};
 use dtkv_credentials::{CA, CERTIFICATE, KEY};
@@ -91,6 +92,31 @@ async fn the_console_has_the_rights_of_a_secret(managed: &Managed) -> Result<()>
     Ok(())
 }
 
+async fn a_revoked_certificate_is_refused_and_replaced(managed: &Managed) -> Result<()> {
+    let namespace = &managed.namespace;
+    let certificate = secret_file(namespace, "alice", CERTIFICATE).await?;
+    let key = secret_file(namespace, "alice", KEY).await?;
+    let copy = json!({
+        "apiVersion": "v1",
+        "kind": "Secret",
+        "metadata": {"name": "stolen"},
+        "stringData": {CERTIFICATE: certificate, KEY: key},
+    });
+    namespace.apply(&copy.to_string()).await?;
+    let read_with = async |secret: &str| {
+        plugin(managed, &format!("connect --secret {secret} -- dtkv -g 1 get order")).await
+    };
+    read_with("stolen").await?;
+
+    let revoked = vec![Certificate::all(CERTIFICATE, &certificate)?.remove(0).fingerprint];
+    managed
+        .edit(|spec| spec.access.get_or_insert_default().revoked_certificates.clone_from(&revoked))
+        .await?;
+    let is_refused = async || refused(read_with("stolen").await, "is revoked").map(Some);
+    poll_slowly("the copy is refused", LONG, is_refused).await?;
+    read_with("alice").await.map(drop)
+}
+
 async fn rotate(managed: &Managed) -> Result<()> {
     let ca = |map: &ConfigMap| map.data.as_ref().and_then(|data| data.get(CA).cloned()).unwrap_or_default();
     let token = |secret: &Secret| secret.data.as_ref().and_then(|data| data.get("token").cloned());
@@ -149,6 +175,7 @@ async fn a_new_cluster_is_protected_enforces_rights_and_outlives_its_certificate
     managed.under_writer("rules enforced", async || enforce(&managed).await).await?;
     everybody_has_only_their_rights(&managed).await?;
     the_console_has_the_rights_of_a_secret(&managed).await?;
+    a_revoked_certificate_is_refused_and_replaced(&managed).await?;
     managed.under_writer("CA and token replaced", async || rotate(&managed).await).await?;
     everybody_has_only_their_rights(&managed).await?;
     ensure!(processes(&managed).await? == before, "a node was restarted");

@@ -1,6 +1,8 @@
 //! Generates the nodes' access file from the `DtKvAccess` and `DtKvKeyspace` objects of a cluster. Rules whose objects
 //! cannot be read stay unchanged, so a failure of the API server revokes no rights.
 
+pub mod revocation;
+
 use super::certificates::Certificates;
 use super::grant::Grant;
 use super::people::{self, Obstacle};
@@ -54,6 +56,8 @@ pub struct Rules {
     pub lacks_issuer: Option<String>,
     /// Why the specified OpenID Connect provider is not in the file.
     pub lacks_provider: Option<Obstacle>,
+    /// Why a specified revocation is not in the file.
+    pub lacks_revocation: Option<Obstacle>,
     /// The CAs of the certificates of clients.
     pub authorities: Vec<String>,
     /// The namespaces that lack the current CAs; `None` if nothing was tried.
@@ -65,7 +69,12 @@ pub struct Rules {
 pub async fn without_tls(secret_ctx: &SecretContext<'_>) -> Rules {
     let why = "the cluster has no TLS; set its spec.tls.mode to Optional or Required";
     let objects = list(secret_ctx.api, &secret_ctx.name).await.unwrap_or_default().into_iter();
-    Rules { grants: objects.map(|it| Grant::refused(it, "TlsDisabled", why)).collect(), ..Rules::default() }
+    let grants = objects.map(|it| Grant::refused(it, "TlsDisabled", why)).collect();
+    Rules {
+        grants,
+        lacks_revocation: revocation::without_tls(&secret_ctx.objects.cluster),
+        ..Rules::default()
+    }
 }
 
 pub async fn reconcile(secret_ctx: &SecretContext<'_>, certificates: &Certificates) -> Rules {
@@ -114,6 +123,7 @@ impl Rules {
                 (live.clone().unwrap_or_default(), record.published_in.clone())
             }
         };
+        (wanted.revoked, self.lacks_revocation) = revocation::wanted(secret_ctx.objects);
         wanted.oidc = provider.into_iter().collect();
         if wanted.oidc.is_empty() {
             // Rules carried over from the live file may still name users or groups.

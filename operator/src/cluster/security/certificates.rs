@@ -1,5 +1,6 @@
 //! Issues and renews certificates.
 
+use super::access::revocation;
 use super::authority::Authorities;
 use super::cert_manager::{self, MANAGED};
 use super::fallback_ca::{self, Withdrawn};
@@ -256,10 +257,11 @@ impl Certificates {
         let urgent = urgent_names(secret_ctx, holder);
         let names = hosts.iter().filter(|host| is_established || urgent.contains(*host));
         let names = names.cloned().chain([holder.name.to_string()]).collect();
-        if self
-            .usable(holder, stored.pair(PAIR))
-            .is_ok_and(|(leaf, _)| !is_due(&leaf, &names, &signer, secret_ctx.now))
-        {
+        let is_kept = self.usable(holder, stored.pair(PAIR)).is_ok_and(|(leaf, credentials)| {
+            !is_due(&leaf, &names, &signer, secret_ctx.now)
+                && !revocation::covers(&secret_ctx.objects.cluster, &credentials)
+        });
+        if is_kept {
             stored.write(secret_ctx, &trusted, &[]).await?;
         } else {
             let pair =

@@ -1,6 +1,6 @@
-//! The operator's fallback CA, for clusters whose certificates come from cert-manager. Certificates cannot be revoked.
-//! So after a key is stolen, nodes must distrust the issuer's CA until the stolen certificates have expired, and the
-//! fallback CA signs meanwhile.
+//! The operator's fallback CA, for clusters whose certificates come from cert-manager. Certificates of nodes cannot be
+//! revoked. So after a key is stolen, nodes must distrust the issuer's CA until the stolen certificates have expired,
+//! and the fallback CA signs meanwhile.
 
 use super::authority::Authorities;
 use super::secret::{self, BLANK, ManagedSecret};

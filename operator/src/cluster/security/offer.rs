@@ -2,6 +2,7 @@
 //! no pod mounts. The operator copies such an offered certificate to its holder's Secret once it is valid and its
 //! verifiers trust its CA.
 
+use super::access::revocation;
 use super::cert_manager;
 use super::certificates::Certificates;
 use super::holder::{Holder, urgent_names};
@@ -82,16 +83,19 @@ impl Offer {
         let mut is_outdated = false;
         let mut verdict = Ok(());
         if let Ok(issued) = &self.issued {
-            let leaf = certificates.usable(holder, Some(issued.pair.clone())).ok().map(|(leaf, _)| leaf);
+            let (leaf, credentials) = certificates.usable(holder, Some(issued.pair.clone())).ok().unzip();
+            let is_revoked =
+                credentials.is_some_and(|it| revocation::covers(&secret_ctx.objects.cluster, &it));
             is_outdated =
                 leaf.as_ref().is_none_or(|leaf| may_have_successor(secret_ctx, trust, issued, leaf));
+            is_outdated |= is_revoked;
             is_outdated |= certificates.has_unknown_ca && matches!(holder.name.role, Role::Node(_));
             let current = in_use.pair(PAIR);
             let replaces = match &leaf {
                 Some(leaf) => self.replaces(secret_ctx, certificates, holder, current, (issued, leaf)),
                 None => Err(self.unknown_ca(secret_ctx, holder)),
             };
-            if matches!(replaces, Ok(true)) {
+            if matches!(replaces, Ok(true)) && !is_revoked {
                 let Pair { certificate, key } = &issued.pair;
                 files.extend([(CERTIFICATE, Some(certificate.as_str())), (KEY, Some(key.as_str()))]);
             }

@@ -135,9 +135,10 @@ impl<'a> Report<'a> {
         let all = warnings::all(self.security, &cluster.name_any()).into_iter();
         decision.events.extend(all.map(|(reason, note)| Event { reason, note, warning: true }));
         decision.conditions.push(tls);
-        if cluster.access_mode() != AccessMode::Off {
-            let lacks_provider = self.security.rules.lacks_provider.clone();
-            let verdict = match (self.access(), lacks_provider, warnings::left_out(self.security)) {
+        if cluster.access_mode() != AccessMode::Off || !cluster.spec.revoked_certificates().is_empty() {
+            let rules = &self.security.rules;
+            let obstacle = rules.lacks_revocation.as_ref().or(rules.lacks_provider.as_ref()).cloned();
+            let verdict = match (self.access(), obstacle, warnings::left_out(self.security)) {
                 ((true, ..) | (_, "Loading", _), Some((reason, message)), _)
                 | ((true, ..), _, Some((reason, message))) => (false, reason, message),
                 (verdict, ..) => verdict,

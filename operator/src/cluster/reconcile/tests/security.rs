@@ -7,6 +7,7 @@ mod defaults;
 mod keyspaces;
 mod people;
 mod publication;
+mod revocation;
 mod rights;
 
 use super::*;

@@ -251,6 +251,19 @@ async fn a_renewal_that_fails_or_is_overdue_is_a_condition_an_event_and_a_metric
 }
 
 #[tokio::test]
+async fn cert_manager_is_asked_to_replace_a_revoked_certificate() {
+    let ca = Ca::new();
+    let (server, context) = started(Some(&ca)).await;
+    let before = in_use(&server);
+    revocation::revoke(&server, &[fingerprint(&revocation::certificate(&server, ALICE))]);
+    work(&server, &context, &ca, 3).await;
+    let after = in_use(&server);
+    assert!(after[..4] == before[..4] && after[4] != before[4]);
+    assert_eq!(events(&server, "CertificatesFailed"), "");
+    assert_at_rest(&server).await;
+}
+
+#[tokio::test]
 async fn a_finished_issuance_is_no_failure() {
     let (server, context) = started(Some(&Ca::new())).await;
     let finished = json!({"type": "Issuing", "status": "False", "reason": "Issued"});
