@@ -54,6 +54,27 @@ helm.sh/chart: {{ printf "%s-%s" .Chart.Name .Chart.Version | replace "+" "_" }}
 {{- end -}}
 {{- end -}}
 
+{{/* The namespaces in the values that were deleted, as JSON. They get no roles, which would fail the whole upgrade.
+Without an API server, as under `helm template`, `lookup` finds not even the release's namespace, and none counts. */}}
+{{- define "dtkv-operator.missingNamespaces" -}}
+{{- $missing := list -}}
+{{- $named := default list .Values.rbac.secretNamespaces -}}
+{{- if not .Values.watchAllNamespaces -}}
+{{- $named = concat (default list .Values.watchNamespaces) (default list .Values.rbac.keyspaceNamespaces) -}}
+{{- end -}}
+{{- $others := without $named "*" .Release.Namespace | uniq -}}
+{{- if and .Release.IsUpgrade .Values.rbac.create $others -}}
+{{- if lookup "v1" "Namespace" "" .Release.Namespace -}}
+{{- range $others -}}
+{{- if ne (lookup "v1" "Namespace" "" . | dig "status" "phase" "") "Active" -}}
+{{- $missing = append $missing . -}}
+{{- end -}}
+{{- end -}}
+{{- end -}}
+{{- end -}}
+{{- toJson $missing -}}
+{{- end -}}
+
 {{/* Permissions of the operator in managed namespaces. */}}
 {{- define "dtkv-operator.rules" -}}
 # It creates and deletes the clusters of restore tests, the rights of its backup pods, and the backups of schedules.

@@ -2,6 +2,7 @@
 {{- $name := include "dtkv-operator.fullname" . }}
 {{- $labels := include "dtkv-operator.labels" . }}
 {{- $account := include "dtkv-operator.serviceAccount" . }}
+{{- $missing := include "dtkv-operator.missingNamespaces" . | fromJsonArray }}
 {{- if .Values.watchAllNamespaces }}
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
@@ -23,6 +24,7 @@ subjects:
   - {kind: ServiceAccount, name: {{ $account }}, namespace: {{ .Release.Namespace }}}
 ---
 {{- range .Values.rbac.secretNamespaces }}
+{{- if not (has . $missing) }}
 apiVersion: rbac.authorization.k8s.io/v1
 kind: Role
 metadata:
@@ -44,6 +46,7 @@ roleRef: {apiGroup: rbac.authorization.k8s.io, kind: Role, name: {{ $name }}}
 subjects:
   - {kind: ServiceAccount, name: {{ $account }}, namespace: {{ $.Release.Namespace }}}
 ---
+{{- end }}
 {{- end }}
 {{- else if and .Values.rbac.clusterReader (ne (toString .Values.rbac.caBundles) "false") }}
 {{- $bundles := printf "%s-%s-ca-bundles" .Release.Namespace $name }}
@@ -71,6 +74,7 @@ subjects:
 ---
 {{- end }}
 {{- range include "dtkv-operator.namespaces" . | fromJsonArray }}
+{{- if not (has . $missing) }}
 apiVersion: rbac.authorization.k8s.io/v1
 kind: Role
 metadata:
@@ -96,6 +100,7 @@ roleRef: {apiGroup: rbac.authorization.k8s.io, kind: Role, name: {{ $name }}}
 subjects:
   - {kind: ServiceAccount, name: {{ $account }}, namespace: {{ $.Release.Namespace }}}
 ---
+{{- end }}
 {{- end }}
 apiVersion: rbac.authorization.k8s.io/v1
 kind: Role

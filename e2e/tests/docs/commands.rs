@@ -106,6 +106,21 @@ fn commands_are_accepted() -> Result<()> {
     Ok(())
 }
 
+/// Helm drops the earlier values of a release when it gets new ones, and with them the operator's roles for teams.
+#[test]
+fn upgrades_of_the_operator_keep_its_values() -> Result<()> {
+    let mut checked = 0;
+    for page in pages::all()? {
+        for (number, line) in shell(&page).iter().filter(|it| it.1.contains("helm upgrade dtkv-operator")) {
+            checked += 1;
+            let keeps = line.contains("--reset-then-reuse-values") && !line.contains("Namespaces={");
+            assert!(keeps, "{}:{number}: {line}", page.path.display());
+        }
+    }
+    assert!(checked >= 2, "only {checked} commands were found");
+    Ok(())
+}
+
 #[test]
 fn the_systemd_units_start_a_node_and_a_backup() -> Result<()> {
     for (unit, expected) in [

@@ -196,12 +196,15 @@ fn only_bad_conditions_are_warnings() {
         condition("Balanced", "Unknown", "NotLookedAt"),
         condition("Degraded", "True", "NodeDown"),
         condition("Progressing", "False", "RolloutStalled"),
+        condition("TrustPublished", "False", "NewCaWaits"),
+        condition("TrustPublished", "False", "NotPublished"),
         condition("Valid", "Unknown", "NotLookedAt"),
     ] } });
     let warnings = view(&objects(&status, &json!({}), Some(&json!({}))), &answers(&[1, 2, 3])).warnings;
     let wanted = [
         "Degraded is True for 1 m 00 s (NodeDown): NodeDown",
         "Progressing is False for 1 m 00 s (RolloutStalled): RolloutStalled",
+        "TrustPublished is False for 1 m 00 s (NewCaWaits): NewCaWaits",
         "Valid is Unknown for 1 m 00 s (NotLookedAt): NotLookedAt",
     ];
     assert_eq!(warnings, wanted);

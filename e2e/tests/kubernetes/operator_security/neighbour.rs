@@ -2,9 +2,9 @@
 
 use super::{dtkv, file, plugin, plugin_command, refused, secret_file, wait_tls};
 use anyhow::{Result, ensure};
-use dtkv_crds::condition::{self, ACCESS_READY};
+use dtkv_crds::condition::{self, ACCESS_READY, NEW_CA_WAITS, TRUST_PUBLISHED};
 use dtkv_crds::names::{self, CA_BUNDLES};
-use dtkv_crds::{Access, AccessMode, DtKvAccess, Tls, TlsMode};
+use dtkv_crds::{Access, AccessMode, DtKvAccess, DtKvCluster, Tls, TlsMode};
 use dtkv_credentials::{CA, TOKEN};
 use dtkv_e2e::checker::wait::poll_slowly;
 use dtkv_e2e::kubernetes::Namespace;
@@ -77,9 +77,29 @@ impl Both {
         refused(list_with("leaked").await, "token")
     }
 
+    /// Asks for a new CA while the operator may not write the application's bundle, and then allows that again.
+    async fn a_new_ca_waits_for_the_bundle(&self) -> Result<()> {
+        let upgrade = async |values: &str| {
+            self.store.helm("upgrade", &["--reset-then-reuse-values", "--set", values]).await
+        };
+        let notes = upgrade("rbac.caBundles=false,rbac.keyspaceNamespaces={team-that-left}").await?;
+        ensure!(notes.contains("do not exist: team-that-left"), "{notes}");
+        let names_shop = |object: &DtKvCluster| {
+            let found = object.status.as_ref().and_then(|it| condition::get(&it.conditions, TRUST_PUBLISHED));
+            found.is_some_and(|it| {
+                it.reason == NEW_CA_WAITS && it.message.contains(self.shop.namespace.name())
+            })
+        };
+        plugin(&self.store, "rotate-ca").await?;
+        self.store.wait(LONG, names_shop).await?;
+        refused(plugin(&self.store, "status").await, NEW_CA_WAITS)?;
+        dtkv(&self.shop, WRITER, "-g 1 ls").await?;
+        upgrade("rbac.caBundles=true").await.map(drop)
+    }
+
     async fn the_bundle_follows_a_new_ca(&self) -> Result<()> {
         let old = self.bundle().await?;
-        plugin(&self.store, "rotate-ca").await?;
+        self.a_new_ca_waits_for_the_bundle().await?;
         self.shop
             .namespace
             .wait_for(CA_BUNDLES, LONG, |map| !file(map, &self.audience).contains(&old))
