@@ -12,6 +12,14 @@ pub const ANYONE: &str = "anyone";
 /// In `keyspaces`: every keyspace, as a backup needs it.
 pub const ALL_KEYSPACES: &str = "*";
 
+/// In `who`, as the name in `sa:NAMESPACE/NAME`: every ServiceAccount of the namespace. Nodes up to 0.26.0 refuse a file
+/// that has it.
+pub const ALL_ACCOUNTS: &str = "*";
+
+/// The suffix of the ServiceAccounts with which `kubectl dtkv` operates clusters. The right to request their tokens must
+/// not give access to keys, so [`ALL_ACCOUNTS`] does not cover them.
+const OPERATING_ACCOUNT_SUFFIX: &str = "-dtkv-operate";
+
 /// The whole file.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize, Serialize)]
 #[serde(deny_unknown_fields)]
@@ -85,6 +93,7 @@ pub enum Audit {
 #[serde(deny_unknown_fields)]
 pub struct Rule {
     /// `sa:NAMESPACE/NAME`, `cert:DNS_NAME`, `token:NAME`, `user:PROVIDER/NAME`, `group:PROVIDER/NAME` or [`ANYONE`].
+    /// The name of a ServiceAccount may be [`ALL_ACCOUNTS`].
     pub who: Vec<String>,
     /// The numbered groups that the rule covers. `None` means all of them, unless the rule is for keyspaces.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -210,7 +219,7 @@ impl Rule {
         let problem = |text: &str| Err(Problem(text.to_owned()));
         if self.who.is_empty() || !self.who.iter().all(|who| is_identity(who)) {
             return problem(
-                "who must list sa:NAMESPACE/NAME, cert:DNS_NAME, token:NAME or anyone, in lower case, or \
+                "who must list sa:NAMESPACE/NAME, sa:NAMESPACE/*, cert:DNS_NAME, token:NAME or anyone, in lower case, or \
                  user:PROVIDER/NAME or group:PROVIDER/NAME with the name of an [[oidc]]",
             );
         }
@@ -270,6 +279,12 @@ pub fn certificate_fingerprint(text: &str) -> Result<String, Problem> {
     Err(Problem(problem.to_owned()))
 }
 
+/// The item of `who` that covers this identity without naming it, if it is that of a ServiceAccount.
+pub fn wildcard_of(identity: &str) -> Option<String> {
+    let (namespace, name) = identity.strip_prefix("sa:")?.split_once('/')?;
+    (!name.ends_with(OPERATING_ACCOUNT_SUFFIX)).then(|| format!("sa:{namespace}/{ALL_ACCOUNTS}"))
+}
+
 fn is_identity(who: &str) -> bool {
     let is_name = |name: &str| {
         let is_allowed =
@@ -282,9 +297,9 @@ fn is_identity(who: &str) -> bool {
     match who.split_once(':') {
         Some(("user", rest)) => of_provider(rest, oidc::is_user_name),
         Some(("group", rest)) => of_provider(rest, oidc::is_group_name),
-        Some(("sa", account)) => {
-            account.split_once('/').is_some_and(|(space, name)| is_name(space) && is_name(name))
-        }
+        Some(("sa", account)) => account
+            .split_once('/')
+            .is_some_and(|(space, name)| is_name(space) && (name == ALL_ACCOUNTS || is_name(name))),
         Some(("cert", name)) => is_name(name),
         Some(("token", name)) => token::check_name(name).is_ok(),
         _ => who == ANYONE,
@@ -360,6 +375,8 @@ mod tests {
             ("who = ['anyone'], verbs = ['operate'], groups = [1]", "whole cluster"),
             ("who = ['anyone'], verbs = ['Read'], prefix = ''", "expected one of `read`"),
             ("who = ['shop/cart'], verbs = ['operate']", "number 1: who must"),
+            ("who = ['sa:*/cart'], verbs = ['operate']", "number 1: who must"),
+            ("who = ['sa:shop/cart*'], verbs = ['operate']", "number 1: who must"),
         ] {
             let problem = AccessFile::parse(&format!("mode = 'log'\nallow = [{{ {rule} }}]")).unwrap_err();
             assert!(problem.0.contains(expected), "{rule}: {problem}");

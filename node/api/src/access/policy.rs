@@ -6,7 +6,7 @@ use super::jwt::{self, Issuer, Subject};
 use super::people::User;
 use bytes::Bytes;
 use dtkv_credentials::access_file::{
-    ALL_KEYSPACES, ANYONE, AccessFile, Hashes, Mode, Rule, Verb, certificate_fingerprint,
+    ALL_KEYSPACES, ANYONE, AccessFile, Hashes, Mode, Rule, Verb, certificate_fingerprint, wildcard_of,
 };
 use dtkv_credentials::{Problem, oidc, owner, sha256, token};
 use dtkv_node_base::peer_v1::Person;
@@ -50,7 +50,7 @@ pub(super) struct Policy {
     pub mode: Mode,
     /// Hash of the file; empty if there is none.
     pub hash: String,
-    /// The identities, and the groups of users, that rules name.
+    /// The identities, the groups of users and the wildcards for ServiceAccounts that rules name.
     grantees: HashMap<String, Arc<Grantee>>,
     anyone: Arc<Grantee>,
     /// The rules that audit each write.
@@ -133,11 +133,14 @@ impl Policy {
                 .for_each(|who| named.entry(normalized(&file, who)).or_default().push(grant.clone()));
         }
         let public = Grants::new(named.remove(ANYONE).unwrap_or_default());
-        let grantee = |(who, own): (String, Vec<_>)| {
-            let grantee = Grantee::new(&who, Grants::union([&Grants::new(own), &public]));
-            (who, Arc::new(grantee))
+        let named: HashMap<String, Grants> =
+            named.into_iter().map(|(who, own)| (who, Grants::new(own))).collect();
+        let grantee = |(who, own): (&String, &Grants)| {
+            let of_namespace = wildcard_of(who).and_then(|wildcard| named.get(&wildcard));
+            let grants = Grants::union([own].into_iter().chain(of_namespace).chain([&public]));
+            (who.clone(), Arc::new(Grantee::new(who, grants)))
         };
-        let grantees = named.into_iter().map(grantee).collect();
+        let grantees = named.iter().map(grantee).collect();
         let anyone = Arc::new(Grantee::new(ANYONE, public));
         Ok(Policy {
             mode: file.mode,
@@ -165,7 +168,10 @@ impl Policy {
         match self.grantees.get(identity) {
             Some(grantee) => grantee.clone(),
             None if identity == ANYONE => self.anyone.clone(),
-            None => Arc::new(Grantee::new(identity, self.anyone.grants.clone())),
+            None => {
+                let of_namespace = wildcard_of(identity).and_then(|wildcard| self.grantees.get(&wildcard));
+                Arc::new(Grantee::new(identity, of_namespace.unwrap_or(&self.anyone).grants.clone()))
+            }
         }
     }
 
@@ -271,4 +277,34 @@ fn normalized(file: &AccessFile, who: &str) -> String {
     let known =
         user.and_then(|(provider, name)| Some(file.oidc.iter().find(|it| it.name == provider)?.user(name)));
     known.unwrap_or_else(|| who.to_owned())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_wildcard_covers_the_accounts_of_its_namespace_except_those_that_operate() {
+        let text = "mode = 'enforce'
+            allow = [
+                { who = ['sa:shop/*'], prefix = 'all', verbs = ['read'] },
+                { who = ['sa:shop/cart'], prefix = 'own', verbs = ['read'] },
+                { who = ['sa:shop/orders-dtkv-operate'], verbs = ['operate'] },
+            ]";
+        let file = AccessFile::parse(text).unwrap();
+        let policy = Policy::new(file, String::new(), &Policy::without_rules(Mode::Off)).unwrap();
+        for (identity, expected) in [
+            ("sa:shop/default", "read all"),
+            ("sa:shop/cart", "read own; read all"),
+            ("sa:shop/orders-dtkv-operate", "operate"),
+            ("sa:shop/users-dtkv-operate", "none"),
+            ("sa:shop2/default", "none"),
+            ("token:shop", "none"),
+            (ANYONE, "none"),
+        ] {
+            let grantee = policy.grantee(identity);
+            assert_eq!(grantee.identity, identity);
+            assert_eq!(grantee.grants.text(), expected, "{identity}");
+        }
+    }
 }
