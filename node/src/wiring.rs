@@ -189,10 +189,6 @@ impl Node {
         let identity = unless_task_dies(&supervisor, &engine, identity).await??;
         let book = AddressBook::new(records::addresses(&engine).map_err(StoreError::Io)?);
         learn_addresses(&config, &book);
-        notices.extend(
-            security::keep_legacy_loopback_right(&mut config, &identity)
-                .inspect(|notice| tracing::warn!("{notice}")),
-        );
         let access = security::open(&config, &identity, &registry, &supervisor);
         let transport = Transport::new(
             Identity {

@@ -93,9 +93,9 @@ async fn opens_whole_and_moves_on(format: &[u8]) -> Result<()> {
         let expected =
             vec![OwnerLabel::new("web-1", "", "host-a"); if FORMATS[5..].contains(&format) { 2 } else { 0 }];
         promise!(labels == expected, "other labels: {labels:?}");
-        // Loopback keeps the right that it had before 0.21.0.
-        client.admin().node(1).set_draining(false).await?;
-        ensure!(node.log().contains("any process on this machine can destroy groups"));
+        let operated = client.admin().node(1).set_draining(false).await;
+        let is_refused = operated.as_ref().is_err_and(|error| error.reason() == Reason::Forbidden);
+        promise!(is_refused, "loopback may operate under enforced rules: {operated:?}");
         let count = client.group(1).txn().when(Compare::value("data.k000", Relation::Equal, "value 0"));
         ensure!(count.then(TxnOp::put("since", start)).commit().await?.succeeded);
         client.group(2).put("since", start).await?;

@@ -172,7 +172,7 @@ settings! {
         /// passes on the calls of others.
         loopback_operates: bool = true,
         /// They may do so even while rules are enforced. Not set: only if access.loopback_operates is set to
-        /// true explicitly, or a release before 0.21.0 has made the data directory.
+        /// true explicitly.
         loopback_overrides_rules: Option<bool> = None,
         /// Host names under which browsers may use the HTTP API and the console, like "kv.example.com". Always
         /// allowed: IP addresses, localhost, the advertised and the external name of this node, and the names

@@ -14,20 +14,6 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::task::JoinSet;
 
-/// Keeps the right of loopback callers to operate under enforced rules, if the data directory is from an earlier
-/// release and no setting decides. Returns a warning if that right matters.
-pub(super) fn keep_legacy_loopback_right(config: &mut Config, identity: &NodeIdentity) -> Option<String> {
-    let access = &mut config.access;
-    if identity.guards_loopback || !access.loopback_operates || access.loopback_overrides_rules.is_some() {
-        return None;
-    }
-    access.loopback_overrides_rules = Some(true);
-    let notice = "any process on this machine can destroy groups without credentials, even under enforced rules; set \
-                  access.loopback_operates = false and use the certificate of a node or of the operator, or set it to true \
-                  to keep this";
-    access.file.is_some().then(|| notice.to_owned())
-}
-
 /// Reads certificate and rules for the first time.
 pub(super) fn open(
     config: &Config,

@@ -24,8 +24,6 @@ pub struct NodeIdentity {
     pub backups: pb::Backups,
     /// How far the restore of the cluster has come.
     pub restore: v1::RestoreState,
-    /// Whether enforced rules apply to loopback by default. They do not on the disks of earlier releases.
-    pub guards_loopback: bool,
     /// The access configuration that the other nodes have last reported.
     pub access: pb::KnownAccess,
     /// The groups of the cluster, by id.
@@ -53,7 +51,6 @@ pub async fn load(engine: &Engine, node_id: NodeId) -> Result<NodeIdentity, Stor
             draining: record.draining,
             backups: record.backups.unwrap_or_default(),
             restore: v1::RestoreState::decode(&record.restore_state[..]).map_err(std::io::Error::other)?,
-            guards_loopback: record.guards_loopback,
             access: record.access.unwrap_or_default(),
             known_groups: record.known_groups,
         });
@@ -66,7 +63,6 @@ pub async fn load(engine: &Engine, node_id: NodeId) -> Result<NodeIdentity, Stor
         draining: false,
         backups: pb::Backups::default(),
         restore: v1::RestoreState::default(),
-        guards_loopback: true,
         access: pb::KnownAccess::default(),
         known_groups: Vec::new(),
     };
@@ -87,7 +83,6 @@ pub async fn save(engine: &Engine, identity: &NodeIdentity) -> std::io::Result<(
         draining: identity.draining,
         backups: Some(identity.backups.clone()).filter(|known| *known != pb::Backups::default()),
         restore_state: identity.restore.encode_to_vec(),
-        guards_loopback: identity.guards_loopback,
         access: Some(identity.access.clone()),
         known_groups: identity.known_groups.clone(),
     };
