@@ -26,8 +26,8 @@ annotations: {}
 #   leaders:                             # priorities from 0 to 100; the default is 1
 #     zonePriorities: {zone-a: 2}        # leaders in this zone
 #     nodePriorities: {"3": 0}           # none on node 3, unless no other node can lead
-#   tls: {mode: Required}                # clients must use TLS
-#   access: {mode: Enforce}              # and may do only what DtKvKeyspace and DtKvAccess objects allow
+#   tls: {mode: Optional}                # admits plaintext; a new cluster is Required
+#   access: {mode: "Off"}                # admits every client; a new cluster is Enforce
 #   bootstrap:                           # a new cluster restores the newest backup, or starts empty if there is none
 #     backup: {from: {url: "s3://bucket/orders", credentialsSecretName: bucket}, id: latest, optional: true}
 spec:
@@ -53,8 +53,8 @@ networkPolicy:
   enabled: true
   # Labels of the operator's pods, in any namespace.
   operatorLabels: {app.kubernetes.io/name: dtkv-operator}
-  # Sources that may connect to the port for clients, as a list of NetworkPolicy peers. Empty: all. Every client that
-  # can connect can read and write all data, unless spec.access.mode is Enforce. The namespaces in spec.keyspaces are added.
+  # Sources that may connect to the port for clients, as a list of NetworkPolicy peers. Empty: all. The namespaces in
+  # spec.keyspaces are added.
   clientsFrom: []
   # Sources that may connect to the port for clients outside the Kubernetes cluster, which is open with spec.external.
   # Empty: all. The policy sees the addresses of clients only with spec.external.trafficPolicy: Local.

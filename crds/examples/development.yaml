@@ -21,3 +21,4 @@ metadata:
   name: scratch
 spec:
   clusterRef: {name: playground}
+  access: [{serviceAccount: "*", verbs: [read, write]}]    # all pods of this namespace

@@ -20,3 +20,4 @@ spec:
   clusterRef: {name: growing}
   partitionDepth: 3
   maxShards: 64
+  access: [{serviceAccount: "*", verbs: [read, write]}]    # all pods of this namespace

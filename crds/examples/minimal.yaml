@@ -9,4 +9,5 @@ spec:
 apiVersion: dtkv.dev/v1alpha1
 kind: DtKvKeyspace
 metadata: {name: config}
-spec: {clusterRef: {name: orders}}
+spec: {clusterRef: {name: orders},
+  access: [{serviceAccount: "*", verbs: [read, write]}]}    # all pods of this namespace, and no others

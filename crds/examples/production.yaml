@@ -19,10 +19,6 @@ spec:
     priorityClassName: stores
   recovery:
     replaceLostNodes: WhenDown
-  tls:
-    mode: Required
-  access:
-    mode: Enforce # clients may do only what DtKvAccess objects allow, like that in access.yaml
   keyspaces:
     - namespace: dtkv # the namespace in which you apply this file
 ---
@@ -35,3 +31,5 @@ spec:
   partitionDepth: 2
   maxShards: 64
   quota: 4Gi
+  access:
+    - {serviceAccount: catalogue, verbs: [read, write]}

@@ -5,6 +5,8 @@ metadata:
   name: orders
 spec:
   version: 0.27.0
+  tls: {mode: Required}    # a backup has no modes, so write those that the clients expect
+  access: {mode: Enforce}
   bootstrap:
     backup:
       # The same as spec.to below.

@@ -1,4 +1,5 @@
 # Every connection is encrypted, and clients may do only what DtKvAccess objects allow, like that in access.yaml.
+# A new cluster has these modes by default.
 apiVersion: dtkv.dev/v1alpha1
 kind: DtKvCluster
 metadata: {name: orders}

@@ -4,8 +4,6 @@ kind: DtKvCluster
 metadata: {name: orders}
 spec:
   version: 0.27.0
-  tls: {mode: Required}
-  access: {mode: Enforce}
   keyspaces:
     - {namespace: dtkv}    # as in minimal.yaml
     - {namespace: shop, quota: 2Gi, shards: 32}

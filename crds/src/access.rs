@@ -20,7 +20,7 @@ use serde::{Deserialize, Serialize};
     namespaced,
     derive = "PartialEq",
     status = "DtKvAccessStatus",
-    doc = "Rights of clients in a DtKvCluster. The rights of all such objects add up; spec.access.mode of the cluster switches them on.",
+    doc = "Rights of clients in a DtKvCluster. The rights of all such objects add up, and apply while the access mode of the cluster is Enforce.",
     printcolumn(
         name = "Cluster",
         type_ = "string",
@@ -92,7 +92,7 @@ pub struct ServiceAccountRef {
     #[schemars(length(min = 1, max = 63))]
     #[serde(skip_serializing_if = "Option::is_none")]
     pub namespace: Option<String>,
-    /// Its name.
+    /// Its name, or "*" for all of the namespace, which requires version 0.27.0.
     #[schemars(length(min = 1, max = 253))]
     pub name: String,
 }

@@ -212,8 +212,7 @@ pub struct DtKvClusterSpec {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub external: Option<External>,
 
-    /// Encryption and certificates. Requires version 0.8.0. Without it, the mode is status.tlsDefault: Optional for
-    /// new clusters, Disabled for those that were created with an earlier version.
+    /// Encryption and certificates. Requires version 0.8.0.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub tls: Option<Tls>,
 
@@ -285,6 +284,24 @@ impl DtKvClusterSpec {
         }
     }
 
+    /// Whether `version` is 0.27.0 or later. Such a cluster serves strangers only if its specification says so, and an
+    /// address gives no right under enforced rules.
+    pub fn is_secure_by_default(&self) -> bool {
+        let mut parts = self.version.split('.').map_while(|part| part.parse::<u64>().ok());
+        parts.next().zip(parts.next()).is_none_or(|version| version >= (0, 27))
+    }
+
+    /// The TLS mode, unless it is omitted.
+    pub fn tls_mode(&self) -> Option<TlsMode> {
+        self.tls.as_ref()?.mode
+    }
+
+    /// The access mode, unless it is omitted. Disabling TLS implies `Off`.
+    pub fn access_mode(&self) -> Option<AccessMode> {
+        let implied = (self.tls_mode() == Some(TlsMode::Disabled)).then_some(AccessMode::Off);
+        self.access.as_ref().and_then(|access| access.mode).or(implied)
+    }
+
     /// The image to run: `image` or else `repository`, tagged with `version` unless it has a tag or digest.
     pub fn image(&self, repository: &str) -> String {
         let image = self.image.as_deref().unwrap_or(repository);
@@ -294,10 +311,10 @@ impl DtKvClusterSpec {
 }
 
 impl DtKvCluster {
-    /// The specified TLS mode, or else the default of this cluster.
+    /// The specified TLS mode, or else the one that the operator has recorded.
     pub fn tls_mode(&self) -> TlsMode {
         let default = self.status.as_ref().and_then(|status| status.tls_default);
-        self.spec.tls.as_ref().map(|tls| tls.mode).or(default).unwrap_or(TlsMode::Disabled)
+        self.spec.tls_mode().or(default).unwrap_or(TlsMode::Disabled)
     }
 
     /// The TLS stage that new pods get.
@@ -310,9 +327,15 @@ impl DtKvCluster {
         self.metadata.owner_references.iter().flatten().any(|owner| owner.kind == "DtKvBackupSchedule")
     }
 
-    /// The specified access mode.
+    /// The specified access mode, or else the one that the operator has recorded.
     pub fn access_mode(&self) -> AccessMode {
-        self.spec.access.as_ref().map(|access| access.mode).unwrap_or_default()
+        let default = self.status.as_ref().and_then(|status| status.access_default);
+        self.spec.access_mode().or(default).unwrap_or_default()
+    }
+
+    /// Whether `kubectl dtkv` needs a token of [`crate::names::operating_account`], because its address gives no right.
+    pub fn has_operating_account(&self) -> bool {
+        self.spec.is_secure_by_default() && self.access_mode() == AccessMode::Enforce
     }
 }
 

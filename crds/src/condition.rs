@@ -38,6 +38,8 @@ pub const TRUST_PUBLISHED: &str = "TrustPublished";
 pub const NEW_CA_WAITS: &str = "NewCaWaits";
 /// The operator can read the `DtKvKeyspace` objects of all allowed namespaces. Missing without `spec.keyspaces`.
 pub const KEYSPACES_OBSERVED: &str = "KeyspacesObserved";
+/// All nodes enforce the rules of a keyspace.
+pub const RULES_ENFORCED: &str = "RulesEnforced";
 /// A keyspace accepts writes that grow its data.
 pub const WITHIN_QUOTA: &str = "WithinQuota";
 /// Set to false on a keyspace that began empty because it was not restored with its cluster. Missing otherwise.

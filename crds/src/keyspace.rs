@@ -113,7 +113,7 @@ pub struct DtKvKeyspaceSpec {
     /// its maximum, or else there is none. Requires nodes later than 0.25.0.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub rate_limits: Option<KeyspaceRateLimits>,
-    /// Rights of ServiceAccounts in this namespace.
+    /// Rights of ServiceAccounts in this namespace. Without any, only DtKvAccess objects admit clients.
     #[schemars(length(max = 32))]
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub access: Vec<KeyspaceAccess>,
@@ -216,7 +216,7 @@ pub struct KeyspaceRateLimits {
 #[serde(rename_all = "camelCase")]
 #[non_exhaustive]
 pub struct KeyspaceAccess {
-    /// Name of a ServiceAccount in the namespace of this object.
+    /// Name of a ServiceAccount in the namespace of this object, or "*" for all of them, which requires version 0.27.0.
     #[schemars(length(min = 1, max = 253))]
     pub service_account: String,
     /// A key. The rule is for it and all keys below it. Defaults to every key.
@@ -283,8 +283,11 @@ pub struct DtKvKeyspaceStatus {
     /// Name of the ConfigMap for pods, once it is written.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub config_map: Option<String>,
-    /// Conditions: Ready, Stalled, WithinQuota if there is a quota, and Restored (false) if the keyspace began empty in
-    /// a cluster that was just restored.
+    /// What the spec of a pod needs to use the keyspace, as YAML.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub pod_spec: Option<String>,
+    /// Conditions: Ready, Stalled, RulesEnforced, WithinQuota if there is a quota, and Restored (false) if the keyspace
+    /// began empty in a cluster that was just restored.
     #[schemars(length(max = 16))]
     #[x_kube(merge_strategy = ListMerge::Map(vec!["type".into()]))]
     #[serde(default, skip_serializing_if = "Vec::is_empty")]

@@ -34,7 +34,11 @@ pub const ANNOTATION_JOINED: &str = "dtkv.dev/joined";
 pub const ANNOTATION_REMOVE_FIRST: &str = "dtkv.dev/remove-first";
 /// Annotation that a user sets on a node to move its groups away, and removes to let it take groups again.
 pub const ANNOTATION_DRAIN: &str = "dtkv.dev/drain";
-/// Annotation on the volume claims of a cluster that has TLS by default, because they outlive the cluster's object.
+/// Annotation with the TLS mode of the cluster, on volume claims, because they outlive the cluster's object.
+pub const ANNOTATION_TLS_MODE: &str = "dtkv.dev/tls-mode";
+/// Annotation with the access mode of the cluster, on volume claims, because they outlive the cluster's object.
+pub const ANNOTATION_ACCESS_MODE: &str = "dtkv.dev/access-mode";
+/// Annotation of operators up to 0.26.0 on the volume claims of a cluster that had TLS by default.
 pub const ANNOTATION_TLS_DEFAULT: &str = "dtkv.dev/tls-default";
 /// Annotation that a user sets to "true" on a cluster so that it requires TLS without waiting for plaintext clients.
 pub const ANNOTATION_REFUSE_PLAINTEXT: &str = "dtkv.dev/refuse-plaintext";
@@ -167,6 +171,11 @@ pub fn ca_secret(cluster: &str) -> String {
 /// Name of the Secret with the operator's certificate.
 pub fn operator_secret(cluster: &str) -> String {
     format!("{cluster}-operator-tls")
+}
+
+/// Name of the ServiceAccount with which `kubectl dtkv` operates the cluster.
+pub fn operating_account(cluster: &str) -> String {
+    format!("{cluster}-dtkv-operate")
 }
 
 /// Name of the Secret with a node's certificate.

@@ -115,6 +115,10 @@ Without an API server, as under `helm template`, `lookup` finds not even the rel
 - apiGroups: [""]
   resources: [services]
   verbs: [get, create, patch, delete]
+# The account with which kubectl dtkv operates a cluster.
+- apiGroups: [""]
+  resources: [serviceaccounts]
+  verbs: [get, create]
 # A rollout checks that every quota admits the new pod.
 - apiGroups: [""]
   resources: [resourcequotas, limitranges]

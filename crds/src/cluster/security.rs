@@ -8,7 +8,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 /// Which connections are encrypted.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
 pub enum TlsMode {
     /// None.
     Disabled,
@@ -82,9 +82,9 @@ impl From<TlsMode> for TlsStage {
 pub struct Tls {
     /// Disabled: nothing is encrypted, and every client may operate the cluster. Optional: nodes use mutual TLS, and
     /// clients TLS or plaintext. Required: clients must use TLS too. A change restarts the nodes one at a time, twice
-    /// from or to Disabled.
-    #[serde(default)]
-    pub mode: TlsMode,
+    /// from or to Disabled. Omitted: Required for a new cluster of 0.27.0 or later, and otherwise status.tlsDefault.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub mode: Option<TlsMode>,
     /// Secret with the CA that signs all certificates, in tls.crt and tls.key. The root of an intermediate CA follows it
     /// in tls.crt, or is in ca.crt. By default the operator creates a CA.
     #[schemars(length(min = 1, max = 253))]
@@ -138,7 +138,7 @@ impl KeyType {
 impl Tls {
     /// This mode, with a CA that the operator creates.
     pub fn new(mode: TlsMode) -> Tls {
-        Tls { mode, ..Tls::default() }
+        Tls { mode: Some(mode), ..Tls::default() }
     }
 }
 
@@ -160,7 +160,7 @@ pub struct IssuerRef {
 }
 
 /// What happens to a call that no `DtKvAccess` allows.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
 pub enum AccessMode {
     /// Reads and writes succeed.
     #[default]
@@ -176,9 +176,10 @@ pub enum AccessMode {
 #[non_exhaustive]
 pub struct Access {
     /// Off: every client may read and write. Log: the same, and calls that no DtKvAccess allows are logged and
-    /// counted. Enforce: they are refused. A change restarts no node.
-    #[serde(default)]
-    pub mode: AccessMode,
+    /// counted. Enforce: they are refused. A change restarts no node. Omitted: Off without TLS, Enforce for a new
+    /// cluster of 0.27.0 or later, and otherwise status.accessDefault.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub mode: Option<AccessMode>,
     /// OpenID Connect provider whose users and groups DtKvAccess can name. A change restarts no node. Requires version
     /// 0.26.0 on all nodes.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -226,7 +227,7 @@ pub struct Oidc {
 impl Access {
     /// Access control in this mode, without an OpenID Connect provider.
     pub fn new(mode: AccessMode) -> Access {
-        Access { mode, ..Access::default() }
+        Access { mode: Some(mode), ..Access::default() }
     }
 }
 

@@ -1,7 +1,7 @@
 //! The status of a cluster. It is small and bounded, and an idle cluster does not change it: leaders, lags and
 //! heartbeats are metrics.
 
-use super::{Enforcement, ExternalStatus, TlsMode, TlsStage};
+use super::{AccessMode, Enforcement, ExternalStatus, TlsMode, TlsStage};
 use crate::condition::Condition;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use kube::KubeSchema;
@@ -40,9 +40,12 @@ pub struct DtKvClusterStatus {
     /// more nodes until the specification changes.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub failed_nodes: Option<FailedNodes>,
-    /// TLS mode without spec.tls. Written once, with clusterId. Missing means Disabled.
+    /// TLS mode while spec.tls.mode is omitted: the last one that applied.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub tls_default: Option<TlsMode>,
+    /// Access mode while spec.access.mode is omitted: the last one that applied.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub access_default: Option<AccessMode>,
     /// What new pods accept. Plaintext (or missing): no TLS. Mixed: both, during a migration. Peers: TLS from nodes,
     /// both from clients. Required: only TLS.
     #[serde(skip_serializing_if = "Option::is_none")]

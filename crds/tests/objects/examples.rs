@@ -108,6 +108,17 @@ fn what_is_stored_of_the_least_is_complete() {
 }
 
 #[test]
+fn the_definition_writes_no_mode_for_the_user() {
+    let mut cluster = example("minimal.yaml");
+    cluster["spec"]["tls"] = serde_json::json!({"caSecretName": "ours"});
+    cluster["spec"]["access"] = serde_json::json!({});
+    let stored = store(schema(&definition("DtKvCluster")), None, &cluster).expect("accepted");
+    for part in ["tls", "access"] {
+        assert_eq!(stored["spec"][part], cluster["spec"][part]);
+    }
+}
+
+#[test]
 fn one_example_names_every_field() {
     fn walk(path: &str, schema: &Value, value: &Value, absent: &mut Vec<String>) {
         for (name, field) in schema["properties"].as_object().into_iter().flatten() {

@@ -8,12 +8,13 @@ mod tls;
 pub mod tolerations;
 pub mod users;
 
+use super::specification::modes;
 use dtkv_crds::{DtKvCluster, DtKvNode, DtKvNodeSpec, Retention, names};
 use dtkv_operator_decide::observed::NodeId;
 use dtkv_operator_decide::quantity;
 use k8s_openapi::api::core::v1::{
-    ConfigMap, PersistentVolumeClaim, PersistentVolumeClaimSpec, Service, ServicePort, ServiceSpec,
-    VolumeResourceRequirements,
+    ConfigMap, PersistentVolumeClaim, PersistentVolumeClaimSpec, Service, ServiceAccount, ServicePort,
+    ServiceSpec, VolumeResourceRequirements,
 };
 use k8s_openapi::api::policy::v1::{PodDisruptionBudget, PodDisruptionBudgetSpec};
 use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
@@ -156,6 +157,12 @@ impl<'a> Blueprint<'a> {
         PodDisruptionBudget { metadata, spec: Some(spec), status: None }
     }
 
+    /// The ServiceAccount whose tokens `kubectl dtkv` requests. It has no permissions in Kubernetes.
+    pub fn operating_account(&self) -> ServiceAccount {
+        let metadata = self.metadata(names::operating_account(&self.name), names::cluster_labels(&self.name));
+        ServiceAccount { metadata, automount_service_account_token: Some(false), ..ServiceAccount::default() }
+    }
+
     /// A node's object.
     pub fn node(&self, node: NodeId, zone: Option<String>, replaces: Option<NodeId>) -> DtKvNode {
         let spec = DtKvNodeSpec { replaces, ..DtKvNodeSpec::new(self.name.clone(), node, zone) };
@@ -164,7 +171,7 @@ impl<'a> Blueprint<'a> {
         object
     }
 
-    /// A node's volume claim, annotated with the cluster's id, namespace and name.
+    /// A node's volume claim, annotated with the cluster's id, namespace, name and modes.
     pub fn volume(&self, node: NodeId, cluster_id: &str) -> PersistentVolumeClaim {
         let storage = &self.cluster.spec.storage;
         let bytes = quantity::bytes(&storage.size.0).unwrap_or_default();
@@ -178,11 +185,9 @@ impl<'a> Blueprint<'a> {
         let id = (names::ANNOTATION_CLUSTER_ID, cluster_id.to_owned());
         let home = (names::ANNOTATION_HOME, names::home(&self.name, &self.namespace));
         let options = (names::ANNOTATION_SYNC_OPTIONS, names::sync_options("").unwrap_or_default());
-        let default = self.cluster.status.as_ref().and_then(|status| status.tls_default);
-        let tls = default.map(|mode| (names::ANNOTATION_TLS_DEFAULT, format!("{mode:?}")));
         // Mark the claim as empty. One without this annotation may have been created by hand for a disk with data.
         let groups = (names::ANNOTATION_GROUPS, "0".to_owned());
-        let annotations = [id, home, groups, options].into_iter().chain(tls);
+        let annotations = [id, home, groups, options].into_iter().chain(modes::annotations(self.cluster));
         let metadata = ObjectMeta {
             name: Some(names::volume(&self.name, node)),
             namespace: Some(self.namespace.clone()),
@@ -210,8 +215,9 @@ impl<'a> Blueprint<'a> {
         if is_new && spec.bootstrap.as_ref().is_some_and(|bootstrap| !bootstrap.backup.copy) {
             settings.insert("node.awaits_restore".to_owned(), "true".to_owned());
         }
-        // In a pod, Kubernetes RBAC guards access to loopback. All versions with TLS know this setting.
-        if self.tls().is_some() {
+        // Upgrade from 0.26.0: in clusters of earlier versions, `kubectl dtkv` operates by its address, even under
+        // enforced rules. All versions with TLS know this setting.
+        if self.tls().is_some() && !spec.is_secure_by_default() {
             settings.entry("access.loopback_operates".to_owned()).or_insert_with(|| "true".to_owned());
         }
         config(&settings, spec.external.is_some(), self.is_ipv6)

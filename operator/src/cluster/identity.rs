@@ -4,7 +4,7 @@
 use super::convert;
 use crate::api::Namespaced;
 use crate::failure::Failure;
-use dtkv_crds::{DtKvCluster, FailedNodes, ITEMS_MAX, Layout, TlsMode, TlsStage, names};
+use dtkv_crds::{AccessMode, DtKvCluster, FailedNodes, ITEMS_MAX, Layout, TlsMode, TlsStage, names};
 use dtkv_operator_decide::observed::{Identity, LayoutRecord, NodeId};
 use k8s_openapi::api::core::v1::PersistentVolumeClaim;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
@@ -37,9 +37,12 @@ pub struct PermanentRecord {
     /// Removed when a newer node serves.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub failed_nodes: Option<FailedNodes>,
-    /// Set once, with the id.
+    /// The last effective TLS mode.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub tls_default: Option<TlsMode>,
+    /// The last effective access mode.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub access_default: Option<AccessMode>,
     /// Recorded before any pod is created with it.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub tls_stage: Option<TlsStage>,
@@ -97,6 +100,7 @@ impl PermanentRecord {
             layout: status.layout,
             failed_nodes: status.failed_nodes,
             tls_default: status.tls_default,
+            access_default: status.access_default,
             tls_stage: status.tls_stage,
         }
     }

@@ -15,7 +15,7 @@ use super::problems::api_server::{ApiRequest, Refusals};
 use super::problems::nodes::NodeProblems;
 use super::security::report::Report;
 use super::security::{self, Security};
-use super::specification::{Wanted, wanted};
+use super::specification::{Wanted, modes, wanted};
 use super::{external, identity, problems};
 use crate::api::{Named, Namespaced};
 use crate::context::Context;
@@ -139,6 +139,9 @@ impl Reconcile<'_> {
         }
         let retained = apply::retain_volumes(&self.api, &mut objects).await;
         self.check_owners(&objects)?;
+        if let Some(effective) = wanted.modes {
+            modes::record(&self.api, &mut objects.cluster, effective).await?;
+        }
         let mut policy = Policy { grace_limit: self.context.grace_limit, ..wanted.policy.clone() };
         let refusals = self.context.remembered(objects.uid()).refusals;
         let mut refusals = if policy.paused { refusals.while_paused() } else { refusals };

@@ -2,6 +2,7 @@
 //! operator can still repair the cluster after a user's mistake.
 
 mod memory_limit;
+pub mod modes;
 pub mod template;
 pub mod validate;
 
@@ -14,6 +15,7 @@ use dtkv_crds::{DtKvCluster, DtKvClusterSpec, Retention, names};
 use dtkv_operator_decide::policy::Policy;
 use k8s_openapi::api::core::v1::ConfigMap;
 use kube::ResourceExt;
+use modes::Modes;
 
 /// The effective specification.
 pub struct Wanted {
@@ -21,6 +23,8 @@ pub struct Wanted {
     pub cluster: DtKvCluster,
     /// The policy derived from that specification.
     pub policy: Policy,
+    /// The modes of that specification, or else the previous ones. `None` for a new cluster that never was valid.
+    pub modes: Option<Modes>,
     /// What is wrong with the user's specification.
     pub spec_error: Option<String>,
     /// Whether no valid specification is known, so that nothing can be changed.
@@ -37,45 +41,61 @@ impl Wanted {
 /// Chooses the effective specification.
 ///
 /// # Errors
-/// If the last valid specification cannot be read.
+/// If the previous modes or the last valid specification cannot be read.
 pub async fn wanted(api: &Namespaced, live: DtKvCluster, context: &Context) -> Result<Wanted, Failure> {
     let node_image = &context.node_image;
-    let checked = match policy(&live, node_image) {
-        Ok(policy) => {
+    let previous = modes::previous(api, &live).await?;
+    let checked = match validated(&live, previous, node_image) {
+        Ok(valid) => {
             let issuer = security::check::issuer(api, &live).await;
             let memory = memory_limit::spec_error(api, &live, context).await?;
             template::check(api, context, &live)
                 .await
                 .and(issuer)
                 .and(memory.map_or(Ok(()), Err))
-                .map(|()| policy)
+                .map(|()| valid)
                 .map_err(|spec_error| vec![spec_error])
         }
         spec_errors => spec_errors,
     };
     let spec_errors = match checked {
-        Ok(policy) => return Ok(Wanted { cluster: live, policy, spec_error: None, is_unknown: false }),
+        Ok((policy, modes)) => {
+            return Ok(Wanted {
+                cluster: live,
+                policy,
+                modes: Some(modes),
+                spec_error: None,
+                is_unknown: false,
+            });
+        }
         Err(spec_errors) => spec_errors.join("; "),
     };
     if let Some(cluster) = last_valid(api, &live).await?
-        && let Ok(policy) = policy(&cluster, node_image)
+        && let Ok((policy, modes)) = validated(&cluster, previous, node_image)
     {
         let spec_error = Some(format!("the last valid specification still applies: {spec_errors}"));
-        return Ok(Wanted { cluster, policy, spec_error, is_unknown: false });
+        return Ok(Wanted { cluster, policy, modes: Some(modes), spec_error, is_unknown: false });
     }
     let policy = Policy { paused: true, ..validate::unchecked(&live.spec, "") };
     let spec_error = Some(format!("nothing is changed until this is corrected: {spec_errors}"));
-    Ok(Wanted { cluster: live, policy, spec_error, is_unknown: true })
+    Ok(Wanted { cluster: live, policy, modes: previous, spec_error, is_unknown: true })
 }
 
-fn policy(cluster: &DtKvCluster, node_image: &str) -> Result<Policy, Vec<String>> {
+fn validated(
+    cluster: &DtKvCluster,
+    previous: Option<Modes>,
+    node_image: &str,
+) -> Result<(Policy, Modes), Vec<String>> {
+    let modes = modes::effective(&cluster.spec, previous);
     let mut others = validate::version(cluster, node_image).err().unwrap_or_default();
     others.extend(external::spec_errors(cluster, node_image));
-    others.extend(security::check::spec_errors(cluster));
-    match validate::policy(&cluster.spec, &Blueprint::new(cluster, node_image).revision()) {
-        Ok(policy) if others.is_empty() => Ok(policy),
-        Ok(_) => Err(others),
-        Err(spec_errors) => Err(spec_errors.into_iter().chain(others).collect()),
+    match &modes {
+        Ok(modes) => others.extend(security::check::spec_errors(cluster, *modes)),
+        Err(spec_error) => others.push(spec_error.clone()),
+    }
+    match (validate::policy(&cluster.spec, &Blueprint::new(cluster, node_image).revision()), modes) {
+        (Ok(policy), Ok(modes)) if others.is_empty() => Ok((policy, modes)),
+        (policy, _) => Err(policy.err().into_iter().flatten().chain(others).collect()),
     }
 }
 

@@ -24,7 +24,7 @@ use serde_json::Value;
 use std::time::Instant;
 
 /// Permanent fields in the status of a cluster, which belong to another field manager.
-const PERMANENT_CLUSTER_FIELDS: [&str; 9] = [
+const PERMANENT_CLUSTER_FIELDS: [&str; 10] = [
     "clusterId",
     "bootstrappedAt",
     "nextNodeId",
@@ -33,6 +33,7 @@ const PERMANENT_CLUSTER_FIELDS: [&str; 9] = [
     "layout",
     "failedNodes",
     "tlsDefault",
+    "accessDefault",
     "tlsStage",
 ];
 /// Permanent fields in the status of a node.
@@ -344,6 +345,7 @@ pub fn unobserved_status(object: &DtKvCluster, why: &str, now: Timestamp) -> DtK
         layout: None,
         failed_nodes: None,
         tls_default: None,
+        access_default: None,
         tls_stage: None,
         ..status
     }

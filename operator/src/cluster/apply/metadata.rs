@@ -1,9 +1,10 @@
 //! Maintains the labels and owners of nodes and volume claims. Also maintains the claims' annotations: the number of
-//! groups, the cluster's namespace and name, and the specified storage.
+//! groups, the cluster's namespace, name and modes, and the specified storage.
 
 use super::super::build::Blueprint;
 use super::super::identity::{self, recorded_groups};
 use super::super::objects::Objects;
+use super::super::specification::modes;
 use super::super::storage::Claim;
 use super::{controller, in_place};
 use crate::api::Namespaced;
@@ -50,6 +51,7 @@ pub(super) async fn reconcile(
     let nodes = nodes.await;
     let Identity { cluster_id, groups, .. } = identity::recorded(&objects.cluster);
     let home = identity::home(&objects.cluster);
+    let modes = modes::annotations(&objects.cluster);
     let volumes = in_place::change(api, &mut objects.volumes, |id, claim| {
         let mut change = labels(claim, &cluster, id);
         // The claim of another store keeps its annotations, and must not be deleted with this cluster.
@@ -62,6 +64,11 @@ pub(super) async fn reconcile(
         }
         if recorded_id.is_some() && !claim.annotations().contains_key(names::ANNOTATION_HOME) {
             annotations.insert(names::ANNOTATION_HOME.to_owned(), json!(home));
+        }
+        // Until the cluster has adopted a claim, the claim's modes are the only record.
+        if cluster_id.is_some() && !identity::is_retired(claim) {
+            let outdated = modes.iter().filter(|(name, mode)| claim.annotations().get(*name) != Some(mode));
+            annotations.extend(outdated.map(|(name, mode)| ((*name).to_owned(), json!(mode))));
         }
         let record = claims[&id].record.text();
         if !identity::is_retired(claim) && claim.annotations().get(names::ANNOTATION_STORAGE) != Some(&record)

@@ -1,5 +1,5 @@
-//! Adds fields that objects of earlier operators lack or that were removed from running pods. A cluster serves without
-//! them, so a refusal does not delay anything else.
+//! Adds fields that objects of earlier operators lack or that were removed from running pods, and the ServiceAccount of
+//! `kubectl dtkv`. A cluster serves without them, so a refusal does not delay anything else.
 
 use super::super::build::Blueprint;
 use super::super::objects::Objects;
@@ -7,9 +7,10 @@ use super::metadata::{labels, of_metadata};
 use super::{evictable, in_place};
 use crate::api::Namespaced;
 use crate::cluster::problems::api_server::{ApiRequest, Refusals};
+use crate::failure::Failure;
 use crate::machines::Machines;
 use dtkv_crds::names;
-use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Pod};
+use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Pod, ServiceAccount};
 use kube::ResourceExt;
 use serde_json::{Value, json};
 
@@ -23,6 +24,9 @@ pub async fn reconcile(
     objects: &mut Objects,
     refusals: &mut Refusals,
 ) {
+    if objects.cluster.has_operating_account() {
+        let _ = refusals.attempt(ApiRequest::Account, create_account(api, blueprint)).await;
+    }
     let cluster = objects.cluster.name_any();
     let relabel =
         in_place::change(api, &mut objects.pods, |id, pod: &Pod| of_metadata(labels(pod, &cluster, id)));
@@ -39,6 +43,14 @@ pub async fn reconcile(
         let _ =
             in_place::change(api, &mut objects.volumes, |_, claim| protect_from_pruning(claim, false)).await;
     }
+}
+
+async fn create_account(api: &Namespaced, blueprint: &Blueprint<'_>) -> Result<(), Failure> {
+    let account = blueprint.operating_account();
+    if api.get::<ServiceAccount>(&account.name_any()).await?.is_none() {
+        api.create_from::<ServiceAccount>(&json!(account)).await?;
+    }
+    Ok(())
 }
 
 /// A patch that protects a claim from being pruned by Argo CD. Claims of earlier operators have Argo CD's tracking

@@ -26,6 +26,28 @@ pub fn data(object: &DtKvKeyspace, trust: [(&'static str, Option<&str>); 2]) -> 
     data
 }
 
+/// What the spec of a pod needs to use the ConfigMap, as YAML. Without TLS, clients send no token.
+pub fn pod_spec(object: &DtKvKeyspace, trust: [(&'static str, Option<&str>); 2]) -> String {
+    let name = names::keyspace_config(&object.name_any());
+    let container =
+        format!("containers:\n  - name: app\n    envFrom: [{{configMapRef: {{name: {name}}}}}]\n");
+    if trust.iter().all(|(_, pem)| pem.is_none()) {
+        return container;
+    }
+    let (namespace, cluster) = object.cluster();
+    let audience = names::audience(&cluster, &namespace);
+    format!(
+        "{container}    volumeMounts: [{{name: dtkv, mountPath: /var/run/secrets/dtkv}}]
+volumes:
+  - name: dtkv
+    projected:
+      sources:
+        - configMap: {{name: {name}}}
+        - serviceAccountToken: {{audience: {audience}, path: token}}
+"
+    )
+}
+
 /// Creates or updates the ConfigMap. Avoids server-side apply, which would take over a foreign ConfigMap that appears
 /// meanwhile.
 pub async fn ensure(api: &Namespaced, object: &DtKvKeyspace, data: &Data) -> Result<(), Failure> {

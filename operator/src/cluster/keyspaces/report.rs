@@ -84,7 +84,6 @@ impl Report<'_> {
         let api = api.within(&object.namespace().unwrap_or_default());
         let keyspace = object.keyspace();
         let mut wanted = status::of(object);
-        wanted.enforced = self.security.is_enforced.or(wanted.enforced);
         match self.observed.catalog.entry(&keyspace) {
             Some(entry) if entry.state() == State::Destroying => status::clear_figures(&mut wanted),
             Some(entry) => {
@@ -108,7 +107,10 @@ impl Report<'_> {
         // need new CAs.
         if ready.is_ok() || wanted.config_map.is_some() {
             match self.publish(&api, object).await {
-                Ok(()) => wanted.config_map = Some(names::keyspace_config(&object.name_any())),
+                Ok(()) => {
+                    wanted.config_map = Some(names::keyspace_config(&object.name_any()));
+                    wanted.pod_spec = self.security.trust.map(|trust| config_map::pod_spec(object, trust));
+                }
                 Err(finding) => {
                     outdated = object.namespace().map(|namespace| (namespace, finding.1.clone()));
                     ready = ready.and(Err(finding));
@@ -117,6 +119,7 @@ impl Report<'_> {
         }
         let finding = ready.err().unwrap_or_else(|| self.conclusion(object));
         status::set_ready(&mut wanted, finding, self.is_wait_expected);
+        status::set_enforced(&mut wanted, &self.security, self.security.left_out.get(&keyspace));
         let name = object.name_any();
         let live = object.status.as_ref().map(json);
         if let Err(failure) = crate::cluster::status::write::<DtKvKeyspace>(&api, &name, live, &wanted).await

@@ -1,8 +1,9 @@
 //! Sets the parts of the status of a `DtKvKeyspace`. Pure.
 
 use super::{Finding, size, stalled};
+use crate::cluster::security::report::ForKeyspaces;
 use dtkv_client::v1::Keyspace;
-use dtkv_crds::condition::{self, READY, Status, WITHIN_QUOTA};
+use dtkv_crds::condition::{self, READY, RULES_ENFORCED, Status, WITHIN_QUOTA};
 use dtkv_crds::{DtKvKeyspace, DtKvKeyspaceStatus};
 use jiff::Timestamp;
 
@@ -37,6 +38,33 @@ pub fn set_ready(status: &mut DtKvKeyspaceStatus, finding: Finding, is_wait_expe
         reason,
         message,
         status.observed_generation,
+        Timestamp::now(),
+    );
+}
+
+/// Sets `enforced` and `RulesEnforced`, which become true only when every node enforces the rules. They then stay so
+/// while other tenants change theirs, or a node is silent. `left_out` is the error in the object's rules.
+pub fn set_enforced(status: &mut DtKvKeyspaceStatus, security: &ForKeyspaces<'_>, left_out: Option<&String>) {
+    let generation = status.observed_generation;
+    let (is_loaded, reason, why) = security.enforcement.clone();
+    let may_be_enforced = security.is_enforced != Some(false);
+    status.enforced = Some(is_loaded || (may_be_enforced && status.enforced == Some(true)));
+    let last = condition::get(&status.conditions, RULES_ENFORCED);
+    let were_loaded = last.is_some_and(|it| it.status == "True" && it.observed_generation == generation);
+    let (holds, reason, message) = match left_out {
+        Some(error) if may_be_enforced => (false, "RulesLeftOut", error.clone()),
+        _ if is_loaded || (may_be_enforced && were_loaded) => {
+            (true, "InForce", "all nodes have loaded the rules, and enforce them".to_owned())
+        }
+        _ => (false, reason, why),
+    };
+    condition::set(
+        &mut status.conditions,
+        RULES_ENFORCED,
+        holds.into(),
+        reason,
+        message,
+        generation,
         Timestamp::now(),
     );
 }

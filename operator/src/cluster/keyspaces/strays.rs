@@ -94,6 +94,7 @@ async fn finding(
 async fn write(api: &Namespaced, object: &DtKvKeyspace, finding: Finding) {
     let mut wanted = status::of(object);
     wanted.enforced = None;
+    wanted.conditions.retain(|it| it.type_ != condition::RULES_ENFORCED);
     // Keep `shards` as evidence that the object has had a keyspace, in case its cluster comes back empty.
     let shards = wanted.shards;
     status::clear_figures(&mut wanted);

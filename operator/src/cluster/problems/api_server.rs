@@ -34,6 +34,8 @@ pub enum ApiRequest {
     NewFields,
     /// Services for clients outside the Kubernetes cluster.
     External,
+    /// The ServiceAccount of `kubectl dtkv`.
+    Account,
     /// A step, as text for users.
     Step(String),
 }
@@ -50,18 +52,19 @@ impl fmt::Display for ApiRequest {
             ApiRequest::LowerRequests => out.write_str("lower requests of volume claims"),
             ApiRequest::NewFields => out.write_str("new fields of the status"),
             ApiRequest::External => out.write_str("access from outside"),
+            ApiRequest::Account => out.write_str("ServiceAccount for kubectl dtkv"),
             ApiRequest::Step(step) => out.write_str(step),
         }
     }
 }
 
 impl ApiRequest {
-    /// Whether a cluster can do without this request. These requests matter only if a machine fails or a tool prunes
-    /// objects. They are refused by earlier RBAC roles (changes of pods), earlier Kubernetes versions (lower volume
-    /// requests) and earlier CRDs (new fields).
+    /// Whether a cluster can do without this request. These requests matter only if a machine fails, a tool prunes
+    /// objects, or a person uses `kubectl dtkv`. They are refused by earlier RBAC roles (changes of pods, the account),
+    /// earlier Kubernetes versions (lower volume requests) and earlier CRDs (new fields).
     fn is_optional(&self) -> bool {
-        use ApiRequest::{Evictable, LowerRequests, NewFields, Refresh, SyncOptions, Tolerations};
-        matches!(self, Tolerations | Evictable | Refresh | SyncOptions | LowerRequests | NewFields)
+        use ApiRequest::{Account, Evictable, LowerRequests, NewFields, Refresh, SyncOptions, Tolerations};
+        matches!(self, Tolerations | Evictable | Refresh | SyncOptions | LowerRequests | NewFields | Account)
     }
 }
 

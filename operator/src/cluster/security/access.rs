@@ -5,6 +5,7 @@ pub mod revocation;
 
 use super::certificates::Certificates;
 use super::grant::Grant;
+use super::keyspace_rules::Syntax;
 use super::people::{self, Obstacle};
 use super::secret_ctx::{CONCURRENCY_MAX, SecretContext, file};
 use super::tokens::Accepted;
@@ -48,7 +49,7 @@ pub struct Rules {
     pub needs_identity: bool,
     /// Whether the file is enforced, so that calls without a matching rule are refused.
     pub is_enforced: bool,
-    /// Whether the file is enforced and has no rule.
+    /// Whether the file is enforced and has no rule but that of `kubectl dtkv`.
     pub admits_nobody: bool,
     pub grants: Vec<Grant>,
     pub left_out_of_keyspaces: keyspace_rules::LeftOut,
@@ -129,6 +130,11 @@ impl Rules {
             // Rules carried over from the live file may still name users or groups.
             people::remove_from(&mut wanted.allow);
         }
+        let operating = rules::operating(&secret_ctx.name, &secret_ctx.namespace);
+        // Rules carried over from the live file may have it already.
+        if cluster.has_operating_account() && !wanted.allow.contains(&operating) {
+            wanted.allow.push(operating.clone());
+        }
         record.keyspace_rules = self.add_keyspaces(secret_ctx, &mut wanted, of_keyspaces.unwrap_or_default());
         wanted.mode = match rules::mode(secret_ctx.objects.cluster.access_mode()) {
             Mode::Enforce if migration::lacks_rules(secret_ctx.objects) => Mode::Log,
@@ -149,7 +155,7 @@ impl Rules {
             .await?;
         self.file = Some(fingerprint(text.as_bytes()));
         self.is_enforced = wanted.mode == Mode::Enforce;
-        self.admits_nobody = self.is_enforced && wanted.allow.is_empty();
+        self.admits_nobody = self.is_enforced && wanted.allow.iter().all(|rule| *rule == operating);
         self.needs_identity =
             self.is_enforced && wanted.allow.iter().flat_map(|rule| &rule.who).all(|who| who != ANYONE);
         if !certificates.trust.phases.is_empty() {
@@ -166,12 +172,17 @@ impl Rules {
         file: &mut AccessFile,
         live: Vec<Rule>,
     ) -> usize {
-        if !keyspace_rules::are_readable(secret_ctx.objects) {
+        let syntax = Syntax::of(secret_ctx.objects);
+        if !syntax.has_keyspaces {
             return 0;
         }
         let taken = self.grants.iter().map(Grant::bytes).sum::<usize>().max(file.render().len());
-        let (rules, left_out) =
-            keyspace_rules::rules(&secret_ctx.objects.keyspaces, live, RULES_BYTES_MAX.saturating_sub(taken));
+        let (rules, left_out) = keyspace_rules::rules(
+            &secret_ctx.objects.keyspaces,
+            live,
+            syntax,
+            RULES_BYTES_MAX.saturating_sub(taken),
+        );
         self.left_out_of_keyspaces = left_out;
         file.allow.extend_from_slice(&rules);
         rules.len()
@@ -220,14 +231,10 @@ fn grants_within_limit(
     secret_ctx: &SecretContext<'_>,
     no_people: Option<&Obstacle>,
 ) -> Vec<Grant> {
+    let syntax = Syntax::of(secret_ctx.objects);
     let mut free_bytes = RULES_BYTES_MAX;
     let fit = |object: DtKvAccess| {
-        let grant = Grant::of(
-            &object,
-            &secret_ctx.cluster_id,
-            keyspace_rules::are_readable(secret_ctx.objects),
-            no_people,
-        );
+        let grant = Grant::of(&object, &secret_ctx.cluster_id, syntax, no_people);
         let Some(left) = free_bytes.checked_sub(grant.bytes()) else {
             let why = format!("all rules together exceed {} KiB; use fewer", RULES_BYTES_MAX >> 10);
             return Grant::refused(object, "TooLarge", &why);

@@ -4,6 +4,7 @@ use super::cert_manager::GROUP;
 use super::holder::is_free;
 use super::people;
 use crate::api::Namespaced;
+use crate::cluster::specification::modes::Modes;
 use crate::cluster::specification::validate::is_at_least;
 use dtkv_crds::{AccessMode, DtKvCluster, DtKvClusterSpec, TlsMode, names};
 use kube::ResourceExt;
@@ -17,11 +18,10 @@ pub fn has_tls(spec: &DtKvClusterSpec) -> bool {
 }
 
 /// The errors in `spec.tls` and `spec.access` that can be found without reading other objects.
-pub fn spec_errors(cluster: &DtKvCluster) -> Vec<String> {
+pub fn spec_errors(cluster: &DtKvCluster, modes: Modes) -> Vec<String> {
     let spec = &cluster.spec;
     let mut spec_errors = Vec::new();
-    let is_new = cluster.status.as_ref().is_none_or(|status| status.cluster_id.is_none());
-    let is_on = cluster.tls_mode() != TlsMode::Disabled || (is_new && spec.tls.is_none() && has_tls(spec));
+    let is_on = modes.tls != TlsMode::Disabled;
     if is_on && !has_tls(spec) {
         let (major, minor) = SINCE;
         spec_errors.push(format!("TLS requires version and image {major}.{minor}.0 or later: upgrade the nodes, or set tls.mode to Disabled"));
@@ -29,7 +29,7 @@ pub fn spec_errors(cluster: &DtKvCluster) -> Vec<String> {
     // Without a certificate, the operator would lock itself out.
     let closes = spec.settings.get("access.open_operate").is_some_and(|value| value != "true");
     for (is_set, what) in
-        [(cluster.access_mode() != AccessMode::Off, "access.mode"), (closes, "settings: access.open_operate")]
+        [(modes.access != AccessMode::Off, "access.mode"), (closes, "settings: access.open_operate")]
     {
         if is_set && !is_on {
             spec_errors.push(format!("{what} requires TLS: set tls.mode to Optional or Required"));
@@ -87,6 +87,7 @@ pub async fn issuer(api: &Namespaced, cluster: &DtKvCluster) -> Result<(), Strin
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::cluster::specification::modes::effective;
     use serde_json::json;
 
     #[test]
@@ -110,11 +111,8 @@ mod tests {
             (json!({"tls": {"caSecretName": "orders-7-tls"}}), Some("another name")),
         ] {
             spec["version"] = json!("0.8.0");
-            let found = spec_errors(&DtKvCluster::new(
-                "orders",
-                serde_json::from_value(spec.clone()).expect("valid"),
-            ))
-            .join("; ");
+            let cluster = DtKvCluster::new("orders", serde_json::from_value(spec.clone()).expect("valid"));
+            let found = spec_errors(&cluster, effective(&cluster.spec, None).expect("modes")).join("; ");
             assert!(expected.map_or(found.is_empty(), |text| found.contains(text)), "{spec}: {found}");
         }
     }

@@ -3,6 +3,7 @@
 
 use super::certificates::{Certificates, ClientSecret};
 use super::holder::Holder;
+use super::keyspace_rules::Syntax;
 use super::people::{self, Obstacle};
 use super::rules;
 use super::secret_ctx::SecretContext;
@@ -55,17 +56,17 @@ impl Grant {
     }
 
     /// Translates an object, without its Secrets.
-    pub fn of(
-        object: &DtKvAccess,
-        cluster_id: &str,
-        knows_keyspaces: bool,
-        no_people: Option<&Obstacle>,
-    ) -> Grant {
+    pub fn of(object: &DtKvAccess, cluster_id: &str, syntax: Syntax, no_people: Option<&Obstacle>) -> Grant {
         let mut grant = Grant::empty(object.clone());
         for (at, who) in object.spec.who.iter().enumerate() {
             match (rules::identity(object, who, cluster_id), no_people) {
                 (Ok(identity), Some((reason, why))) if people::is_named(&identity) => {
                     grant.left_out.push((reason, format!("spec.who[{at}]: {why}")));
+                }
+                (Ok(identity), _) if rules::is_wildcard(&identity) && !syntax.has_wildcards => {
+                    grant
+                        .left_out
+                        .push(("NodesTooOld", format!("spec.who[{at}]: {}", rules::WILDCARD_TOO_OLD)));
                 }
                 (Ok(identity), _) => drop(grant.who.insert(at, identity)),
                 (Err(why), _) => grant.left_out.push(("Invalid", format!("spec.who[{at}]: {why}"))),
@@ -76,7 +77,7 @@ impl Grant {
         }
         for (at, allow) in object.spec.allow.iter().enumerate() {
             match rules::rule(grant.who.values().cloned().collect(), allow) {
-                Ok(rule) if rule.keyspaces.is_some() && !knows_keyspaces => {
+                Ok(rule) if rule.keyspaces.is_some() && !syntax.has_keyspaces => {
                     grant.left_out.push(("NodesTooOld", format!("spec.allow[{at}]: {TOO_OLD}")));
                 }
                 Ok(rule) => grant.part.allow.push(rule),

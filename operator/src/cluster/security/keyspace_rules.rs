@@ -2,11 +2,12 @@
 //!
 //! A rule names only the keyspace of its object, which no other namespace can have. So rules do not depend on the catalog.
 
+use super::rules::{WILDCARD_SINCE, WILDCARD_TOO_OLD};
 use crate::cluster::keyspaces::{self, Keyspaces};
 use crate::cluster::objects::Objects;
-use crate::cluster::specification::validate::is_version_at_least;
+use crate::cluster::specification::validate::{is_at_least, is_version_at_least};
 use dtkv_crds::{DtKvKeyspace, KeyspaceAccess, KeyspaceVerb, names};
-use dtkv_credentials::access_file::{AccessFile, Audit, Rule, Verb};
+use dtkv_credentials::access_file::{ALL_ACCOUNTS, AccessFile, Audit, Rule, Verb};
 use kube::ResourceExt;
 use std::collections::BTreeMap;
 
@@ -16,21 +17,40 @@ const NAMESPACE_BYTES_MAX: usize = 64 << 10;
 /// The first error of each object, by the name of its keyspace.
 pub type LeftOut = BTreeMap<String, String>;
 
-/// Whether all nodes accept rules for keyspaces. Uses their last known versions, so that a silent node causes no rights
-/// to be revoked.
-pub fn are_readable(objects: &Objects) -> bool {
-    let mut versions = objects.nodes.values().filter_map(|node| node.status.as_ref()?.version.as_deref());
-    keyspaces::are_supported(&objects.cluster) && versions.all(|it| is_version_at_least(it, keyspaces::SINCE))
+/// The syntax that all nodes accept. A node refuses a whole file for one rule that it cannot read.
+#[derive(Clone, Copy)]
+pub struct Syntax {
+    pub has_keyspaces: bool,
+    pub has_wildcards: bool,
+}
+
+impl Syntax {
+    /// Uses the last known versions of the nodes, so that a silent node causes no rights to be revoked.
+    pub fn of(objects: &Objects) -> Syntax {
+        let cluster = &objects.cluster;
+        let are_at_least = |since| {
+            let common = cluster.status.as_ref().and_then(|status| status.version.as_deref());
+            let of_nodes = objects.nodes.values().filter_map(|node| node.status.as_ref()?.version.as_deref());
+            is_at_least(&cluster.spec, since)
+                && of_nodes.chain(common).all(|it| is_version_at_least(it, since))
+        };
+        Syntax { has_keyspaces: are_at_least(keyspaces::SINCE), has_wildcards: are_at_least(WILDCARD_SINCE) }
+    }
 }
 
 /// The rules that fit into `free_bytes` bytes. Namespaces that could not be read keep their rules from `live`.
-pub fn rules(keyspaces: &Keyspaces, live: Vec<Rule>, mut free_bytes: usize) -> (Vec<Rule>, LeftOut) {
+pub fn rules(
+    keyspaces: &Keyspaces,
+    live: Vec<Rule>,
+    syntax: Syntax,
+    mut free_bytes: usize,
+) -> (Vec<Rule>, LeftOut) {
     let mut wanted = live;
     let mut left_out = LeftOut::new();
     wanted.retain(|rule| keyspaces.unread.contains_key(namespace(rule)));
     for object in keyspaces.objects.iter().filter(|object| !object.asks_to_destroy()) {
         for (at, access) in object.spec.access.iter().enumerate() {
-            match rule(object, access) {
+            match rule(object, access, syntax) {
                 Ok(rule) => wanted.push(rule),
                 Err(why) => {
                     left_out.entry(object.keyspace()).or_insert(format!("spec.access[{at}]: {why}"));
@@ -77,7 +97,10 @@ fn namespace(rule: &Rule) -> &str {
     names::namespace_of_keyspace(keyspace(rule)).unwrap_or_default()
 }
 
-fn rule(object: &DtKvKeyspace, access: &KeyspaceAccess) -> Result<Rule, String> {
+fn rule(object: &DtKvKeyspace, access: &KeyspaceAccess, syntax: Syntax) -> Result<Rule, String> {
+    if access.service_account == ALL_ACCOUNTS && !syntax.has_wildcards {
+        return Err(WILDCARD_TOO_OLD.to_owned());
+    }
     let verb = |verb: &KeyspaceVerb| match verb {
         KeyspaceVerb::Read => Verb::Read,
         KeyspaceVerb::Write => Verb::Write,

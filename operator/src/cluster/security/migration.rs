@@ -28,9 +28,11 @@ pub fn lacks_rules(objects: &Objects) -> bool {
     objects.cluster.tls_stage() <= TlsStage::Mixed && stages.any(|stage| stage == TlsStage::Plaintext)
 }
 
-/// Whether the user has chosen the TLS mode, or depends on TLS by enabling access control.
+/// Whether the cluster must reach its TLS mode. Only the default of versions up to 0.26.0 is a best effort.
 pub fn is_specified(cluster: &DtKvCluster) -> bool {
-    cluster.spec.tls.is_some() || cluster.access_mode() != AccessMode::Off
+    cluster.spec.tls.is_some()
+        || cluster.tls_mode() == TlsMode::Required
+        || cluster.access_mode() != AccessMode::Off
 }
 
 /// The annotation with which a user skips the wait for clients to migrate.
@@ -65,7 +67,7 @@ pub async fn advance(
         kept.tls_stage.or(stage::found(members)).or(kept.bootstrapped_at.map(|_| TlsStage::Plaintext));
     let stage = match (current, security.failure()) {
         (None, None) => cluster.tls_mode().into(),
-        // A manifest that does not ask for TLS must work even if the operator's role has no access to Secrets.
+        // Upgrade from 0.26.0: its manifests work without TLS if the operator's role has no access to Secrets.
         (None, Some(failure)) if failure.is_denial() && !is_specified(cluster) => TlsStage::Plaintext,
         (None, Some(_)) => return Ok(false),
         (Some(TlsStage::Plaintext), Some(_)) => TlsStage::Plaintext,

@@ -23,7 +23,7 @@ use std::collections::BTreeMap;
 use std::time::SystemTime;
 
 /// Whether a condition holds, with its reason and message.
-type Verdict = (bool, &'static str, String);
+pub type Verdict = (bool, &'static str, String);
 
 /// Compares what was written with what the nodes have loaded.
 pub struct Report<'a> {
@@ -38,6 +38,8 @@ pub struct Report<'a> {
 pub struct ForKeyspaces<'a> {
     /// Whether the access file is enforced; `None` if it could not be written.
     pub is_enforced: Option<bool>,
+    /// Whether every node, answering or not, is known to enforce that file.
+    pub enforcement: Verdict,
     /// Why a node that answers may refuse clients that have rights.
     pub not_loaded: Option<String>,
     /// The errors in rules, by keyspace.
@@ -91,6 +93,7 @@ impl<'a> Report<'a> {
         let files = trust.files().map(|(key, pem)| (key, if uses_tls { pem } else { None }));
         ForKeyspaces {
             is_enforced: (rules.file.is_some() || !enforces).then_some(rules.is_enforced),
+            enforcement: self.enforcement(),
             not_loaded,
             left_out: &rules.left_out_of_keyspaces,
             trust: is_known.then_some(files),
@@ -115,7 +118,7 @@ impl<'a> Report<'a> {
             message,
         };
         let tls = condition(TLS_READY, self.tls());
-        let is_unaware = tls.reason == TLS_DISABLED && cluster.spec.tls.is_none();
+        let is_unaware = tls.reason == TLS_DISABLED && cluster.spec.tls_mode().is_none();
         if is_unaware || self.security.reported().is_some_and(|failure| !failure.is_harmless()) {
             let reason = if is_unaware { "NotEncrypted" } else { tls.reason };
             decision.events.push(Event { reason, note: tls.message.clone(), warning: true });
@@ -334,6 +337,20 @@ impl<'a> Report<'a> {
         } else {
             has(|phase| *phase != Phase::Signing)
                 .then_some("the old CA leaves ca.crt when the overlap has passed")
+        }
+    }
+
+    fn enforcement(&self) -> Verdict {
+        match self.objects.cluster.access_mode() {
+            AccessMode::Enforce => self.access(),
+            mode => {
+                let risk = "the rules are not in force, and every client of the cluster can read and write the keyspace";
+                (
+                    false,
+                    "NotEnforced",
+                    format!("{risk}, because the cluster's spec.access.mode is {mode:?}, not Enforce"),
+                )
+            }
         }
     }
 

@@ -3,11 +3,16 @@
 use super::holder::ISSUED;
 use super::people::PROVIDER;
 use dtkv_crds::{AccessMode, Allow, ClientSecret, DtKvAccess, ServiceAccountRef, Who, names};
-use dtkv_credentials::access_file::{ANYONE, Audit, Mode, Rule, Verb};
+use dtkv_credentials::access_file::{ALL_ACCOUNTS, ANYONE, Audit, Mode, Rule, Verb, wildcard_of};
 use dtkv_credentials::names::{Name, Role, is_label};
 use dtkv_credentials::oidc::{self, NAME_BYTES_MAX};
 use dtkv_credentials::token::check_name;
 use kube::ResourceExt;
+
+/// The first node version that accepts a wildcard for ServiceAccounts.
+pub const WILDCARD_SINCE: (u64, u64) = (0, 27);
+/// The message for a wildcard while a node would refuse it.
+pub const WILDCARD_TOO_OLD: &str = "the ServiceAccount * requires 0.27.0 or later on all nodes; raise spec.version of the cluster, or wait for the upgrade to finish";
 
 pub fn mode(mode: AccessMode) -> Mode {
     match mode {
@@ -63,10 +68,24 @@ fn group(name: &str) -> Result<String, String> {
 /// The identity of a ServiceAccount, or why its name is invalid.
 pub fn service_account(namespace: &str, name: &str) -> Result<String, String> {
     let is_allowed = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit() || "-.".contains(c);
-    if !is_label(namespace) || name.is_empty() || !name.chars().all(is_allowed) {
-        return Err(format!("{namespace}/{name} cannot be a ServiceAccount; use a-z, 0-9 and -"));
+    let is_name = name == ALL_ACCOUNTS || (!name.is_empty() && name.chars().all(is_allowed));
+    if !is_label(namespace) || !is_name {
+        return Err(format!(
+            "{namespace}/{name} cannot be a ServiceAccount; use a-z, 0-9 and -, or the name * for all"
+        ));
     }
     Ok(format!("sa:{namespace}/{name}"))
+}
+
+/// Whether an identity stands for all ServiceAccounts of a namespace.
+pub fn is_wildcard(identity: &str) -> bool {
+    wildcard_of(identity).is_some_and(|wildcard| wildcard == identity)
+}
+
+/// The rule that lets `kubectl dtkv` operate a cluster.
+pub fn operating(cluster: &str, namespace: &str) -> Rule {
+    let who = vec![format!("sa:{namespace}/{}", names::operating_account(cluster))];
+    Rule { who, verbs: vec![Verb::Operate], ..Rule::default() }
 }
 
 /// The rule for an item of `allow`, or why the item is invalid.

@@ -64,7 +64,13 @@ async fn warns(server: &Server, of_group: Origin, of_carts: Option<Origin>) -> b
         observed: &observed,
         waits: &nothing,
         is_wait_expected: false,
-        security: ForKeyspaces { is_enforced: None, not_loaded: None, left_out: &nothing, trust: None },
+        security: ForKeyspaces {
+            is_enforced: None,
+            enforcement: (false, "Loading", String::new()),
+            not_loaded: None,
+            left_out: &nothing,
+            trust: None,
+        },
     };
     report.write(&api).await;
     let status = server.get::<DtKvKeyspace>("carts").and_then(|it| it.status).expect("a status");

@@ -20,7 +20,9 @@ use serde_json::{Value, json};
 
 /// A server with a cluster that has these fields, and an operator that has not run yet.
 fn prepared(mut spec: Value) -> (Server, Arc<Context>) {
-    spec["version"] = json!("0.8.0");
+    if spec["version"].is_null() {
+        spec["version"] = json!("0.8.0");
+    }
     let server = Server::default();
     server.put(&DtKvCluster { spec: serde_json::from_value(spec).expect("a specification"), ..cluster() });
     let context = context(server.client());

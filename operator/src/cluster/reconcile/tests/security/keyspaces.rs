@@ -79,6 +79,42 @@ async fn no_rule_names_a_keyspace_while_a_node_would_refuse_it() {
 }
 
 #[tokio::test]
+async fn no_rule_has_a_wildcard_while_a_node_would_refuse_it() {
+    let (server, context) = shared().await;
+    edit(&server, |spec| {
+        spec.version = "0.27.0".to_owned();
+        spec.tls = Some(dtkv_crds::Tls::new(dtkv_crds::TlsMode::Optional));
+    });
+    put(&server, "bank", "a", &json!([{"serviceAccount": "*", "verbs": ["read"]}]));
+    super::rights::grant(&server, "all", "orders", json!([{"serviceAccount": {"name": "*"}}]), "");
+    for (version, is_known) in [("0.26.0", false), ("0.27.0", true)] {
+        let mut node: DtKvNode = server.get("orders-2").expect("a node");
+        node.status.get_or_insert_default().version = Some(version.to_owned());
+        server.put(&node);
+        once(&context).await.expect("a reconcile");
+        let text = rules(&server).render();
+        assert_eq!(["sa:bank/*", "sa:shop/*"].map(|who| text.contains(who)), [is_known; 2], "{text}");
+        assert_eq!(enforcement(&server).1 == "RulesLeftOut", !is_known);
+    }
+}
+
+/// `status.enforced` of the bank's keyspace, and the reason of `RulesEnforced`.
+fn enforcement(server: &Server) -> (Option<bool>, String) {
+    let status = server.get::<DtKvKeyspace>("bank/a").and_then(|it| it.status).expect("a status");
+    let found = condition::get(&status.conditions, condition::RULES_ENFORCED).expect("the condition");
+    (status.enforced, found.reason.clone())
+}
+
+#[tokio::test]
+async fn a_keyspace_is_not_called_enforced_before_every_node_has_its_rules() {
+    let (server, context) = shared().await;
+    assert_eq!(enforcement(&server), (Some(false), "Loading".to_owned()));
+    edit(&server, |spec| spec.access = Some(dtkv_crds::Access::new(dtkv_crds::AccessMode::Log)));
+    once(&context).await.expect("a reconcile");
+    assert_eq!(enforcement(&server), (Some(false), "NotEnforced".to_owned()));
+}
+
+#[tokio::test]
 async fn bad_large_and_numerous_objects_harm_no_other() {
     let (server, context) = shared().await;
     let item =
@@ -102,6 +138,8 @@ async fn the_config_map_follows_the_ca_and_a_foreign_one_stays() {
     let values =
         ["DTKV_ENDPOINTS", "DTKV_KEYSPACE", "DTKV_AUDIENCE"].map(|key| file(&server, "bank/a-dtkv", key));
     assert_eq!(values, ["orders.shop.svc:9332", "bank.a", "orders.shop.dtkv"]);
+    let block = server.get::<DtKvKeyspace>("bank/a").and_then(|it| it.status?.pod_spec).expect("a block");
+    assert!(block.contains("{name: a-dtkv}") && block.contains("audience: orders.shop.dtkv,"), "{block}");
     assert_at_rest(&server).await;
     let foreign = json!({"metadata": {"name": "a-dtkv", "namespace": "mail"}, "data": {CA: "theirs"}});
     server.put(&serde_json::from_value::<ConfigMap>(foreign).expect("valid"));
