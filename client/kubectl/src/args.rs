@@ -2,6 +2,7 @@
 
 mod backup;
 mod cluster;
+mod login;
 mod nodes;
 mod rebalance;
 mod values;
@@ -11,6 +12,7 @@ pub use backup::{BackupArgs, BackupCommand, RecoveryCommand};
 pub use cluster::{ClusterArg, ClusterOption, GroupArg, NodeArg, Scope};
 pub use dtkv_cli::report::Layout;
 pub use dtkv_client::text::parse_duration;
+pub use login::Login;
 pub use nodes::{DrainArgs, MoveArgs, RestartArgs};
 pub use rebalance::{Mode, RebalanceCommand};
 pub use values::NodeName;
@@ -279,19 +281,19 @@ runs the command and returns its exit code. Without, it prints these variables a
 interrupted. To reach nodes that were added later, connect again.
 
 If the cluster requires TLS, DTKV_CREDENTIALS is set to a temporary directory with its CA, unless
-you have set it. If it enforces access rules, reading and writing keys needs --secret.
+you have set it. Under enforced rules, it also has a token that may operate the cluster, which is
+renewed while the command runs. Keys need --service-account, --secret or DTKV_TOKEN_COMMAND.
 
 Examples:
   kubectl dtkv connect orders --secret alice -- dtkv -K shop.carts ls
   kubectl dtkv connect orders -- dtkv status
-  kubectl dtkv connect orders -- sh -c 'dtkv -K shop.carts export > carts.json'
+  kubectl dtkv connect orders --service-account shop/default -- dtkv -K shop.carts export
   kubectl dtkv connect orders -- bash")]
     Connect {
         #[command(flatten)]
         cluster: ClusterArg,
-        /// Use the certificate or token in this Secret of a DtKvAccess
-        #[arg(long, value_name = "NAME")]
-        secret: Option<String>,
+        #[command(flatten)]
+        login: Login,
         /// Command to run, with its arguments
         #[arg(last = true, value_name = "COMMAND")]
         command: Vec<String>,
@@ -302,9 +304,9 @@ Prints the URL, opens it with BROWSER or the default browser, and runs until int
 browser talks to a relay on 127.0.0.1, which reaches the nodes through forwarded ports and moves to
 another node when one fails. The nodes must run version 0.9.0 or later.
 
-If the cluster enforces access rules, reading and writing keys needs --secret, DTKV_CREDENTIALS or
-a token that you type into the console. With the first two, the URL carries your rights, so keep
-it private.
+Under enforced rules, keys need --service-account, --secret, DTKV_CREDENTIALS or a token that you
+type into the console. Without those, it may only operate the cluster. The URL carries your rights,
+so keep it private.
 
 Examples:
   kubectl dtkv console orders
@@ -313,9 +315,8 @@ Examples:
     Console {
         #[command(flatten)]
         cluster: ClusterArg,
-        /// Use the certificate or token in this Secret of a DtKvAccess
-        #[arg(long, value_name = "NAME")]
-        secret: Option<String>,
+        #[command(flatten)]
+        login: Login,
         #[command(flatten)]
         args: ConsoleArgs,
     },

@@ -1,5 +1,6 @@
 //! `connect`: forwards ports of this machine to the nodes of a cluster.
 
+use crate::args::Login;
 use crate::error::{CommandError, Exit};
 use crate::kubernetes::Kubernetes;
 use crate::output;
@@ -13,7 +14,7 @@ const TOKEN_COMMAND: &str = "DTKV_TOKEN_COMMAND";
 pub async fn run(
     kubernetes: &Kubernetes,
     name: Option<&str>,
-    secret: Option<&str>,
+    login: &Login,
     command: Vec<String>,
 ) -> Result<Exit, CommandError> {
     let objects = kubernetes.objects(name).await?;
@@ -25,10 +26,16 @@ pub async fn run(
         );
     }
     let mut variables = variables(&tunnels).to_vec();
-    let directory = credentials::Directory::follow(kubernetes, &objects, secret).await?;
+    let has_token_command = std::env::var_os(TOKEN_COMMAND).is_some_and(|value| !value.is_empty());
+    let found = if has_token_command {
+        credentials::find_without_operating(kubernetes, &objects, login).await?
+    } else {
+        credentials::find(kubernetes, &objects, login).await?
+    };
+    let directory = found.map(credentials::Directory::follow).transpose()?;
     variables.extend(directory.iter().map(|it| (credentials::VARIABLE, it.path().display().to_string())));
-    // Clear an inherited token command, because its token would take precedence over the Secret.
-    if secret.is_some() && std::env::var_os(TOKEN_COMMAND).is_some() {
+    // Clear an inherited token command, because its token would take precedence over the named credentials.
+    if login.is_named() && has_token_command {
         variables.push((TOKEN_COMMAND, String::new()));
     }
     let Some((program, arguments)) = command.split_first() else {

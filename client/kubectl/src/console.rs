@@ -1,10 +1,9 @@
 //! `console`: runs the relay of `dtkv console` through forwarded ports.
 
-use crate::args::Global;
+use crate::args::{Global, Login};
 use crate::error::{CommandError, Exit};
 use crate::kubernetes::Kubernetes;
 use crate::store::Store;
-use crate::store::credentials::Directory;
 use dtkv_cli::console::{Console, ConsoleArgs};
 use dtkv_cli::login::client_builder;
 
@@ -12,7 +11,7 @@ pub async fn run(
     kubernetes: &Kubernetes,
     global: &Global,
     name: Option<&str>,
-    secret: Option<&str>,
+    login: &Login,
     args: &ConsoleArgs,
 ) -> Result<Exit, CommandError> {
     let objects = kubernetes.objects(name).await?;
@@ -22,10 +21,7 @@ pub async fn run(
             CommandError::failed(format!("{} has no pods to connect to", objects.name())).with_advice(advice)
         );
     }
-    let directory = Directory::follow(kubernetes, &objects, secret).await?;
-    let builder =
-        directory.as_ref().map_or_else(client_builder, |it| client_builder().credentials(it.path()));
-    let store = Store::open_with(kubernetes, &objects, global, builder).await?;
+    let store = Store::open_renewing(kubernetes, &objects, global, login, client_builder()).await?;
     let console = Console::connect(store.client(), global.timeout()).await;
     let console = console.map_err(|e| {
         CommandError { exit: Exit::from(&e), message: store.why(e.message()) }.with_advice(advice)

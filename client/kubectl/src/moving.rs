@@ -5,13 +5,14 @@ mod mover;
 #[cfg(test)]
 mod tests;
 
-use crate::args::{Global, MoveArgs};
+use crate::args::{Global, Login, MoveArgs};
 use crate::error::{CommandError, Exit, after};
 use crate::kubernetes::{Kubernetes, Objects, cluster_of};
 use crate::output::{self, Confirmation};
 use crate::paused;
 use crate::store::Store;
 use checks::Move;
+use dtkv_client::Client;
 use dtkv_client::v1::NodeAddress;
 use dtkv_crds::names;
 use mover::Mover;
@@ -22,7 +23,8 @@ pub async fn run(kubernetes: &Kubernetes, global: &Global, args: MoveArgs) -> Re
         kubernetes.objects(cluster_of(args.cluster.name.as_deref(), &[&args.from, &args.to])).await?;
     let from = objects.node_id(&args.from)?;
     let to = objects.node_id(&args.to)?;
-    let store = Store::open(kubernetes, &objects, global).await?;
+    let store =
+        Store::open_renewing(kubernetes, &objects, global, &Login::default(), Client::builder()).await?;
     let plan = Move { group: store.group_id(&args.group).await?, from, to };
     carry_out(kubernetes, global, &objects, &store, plan, &args).await
 }

@@ -45,10 +45,16 @@ mod tests {
     #[test]
     fn only_a_ca_of_the_operator_is_rotated() {
         for (tls, expected) in [
-            (json!({}), None),
+            (json!({"mode": "Optional"}), None),
             (json!(null), Some("Set spec.tls.mode to Optional or Required.")),
-            (json!({"caSecretName": "ours"}), Some("Put the new CA into the Secret ours.")),
-            (json!({"issuerRef": {"name": "vault"}}), Some("Replace the CA of the issuer vault.")),
+            (
+                json!({"mode": "Required", "caSecretName": "ours"}),
+                Some("Put the new CA into the Secret ours."),
+            ),
+            (
+                json!({"mode": "Required", "issuerRef": {"name": "vault"}}),
+                Some("Replace the CA of the issuer vault."),
+            ),
         ] {
             let spec = serde_json::from_value(json!({"version": "0.8.0", "tls": tls})).expect("valid");
             assert_eq!(external_ca_advice(&DtKvCluster::new("orders", spec)).as_deref(), expected);

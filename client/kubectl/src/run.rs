@@ -88,11 +88,11 @@ async fn dispatch(kubernetes: &Kubernetes, global: &Global, command: Command) ->
         Command::Volumes(args) => volumes::run(kubernetes, global, args).await,
         Command::Pause(cluster) => paused::run(kubernetes, global, cluster.name.as_deref(), true).await,
         Command::Resume(cluster) => paused::run(kubernetes, global, cluster.name.as_deref(), false).await,
-        Command::Connect { cluster, secret, command } => {
-            connect::run(kubernetes, cluster.name.as_deref(), secret.as_deref(), command).await
+        Command::Connect { cluster, login, command } => {
+            connect::run(kubernetes, cluster.name.as_deref(), &login, command).await
         }
-        Command::Console { cluster, secret, args } => {
-            console::run(kubernetes, global, cluster.name.as_deref(), secret.as_deref(), &args).await
+        Command::Console { cluster, login, args } => {
+            console::run(kubernetes, global, cluster.name.as_deref(), &login, &args).await
         }
         Command::Bundle(args) => bundle::run(kubernetes, global, args).await,
         Command::Completions { .. } => Ok(Exit::Done),

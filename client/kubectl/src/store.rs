@@ -4,10 +4,11 @@ pub mod credentials;
 #[cfg(test)]
 pub mod fake;
 
-use crate::args::{Global, GroupArg};
+use crate::args::{Global, GroupArg, Login};
 use crate::error::CommandError;
 use crate::kubernetes::forward::Forward;
 use crate::kubernetes::{Kubernetes, Objects};
+use credentials::Directory;
 use dtkv_client::admin::health::{self, Finding, Reports};
 use dtkv_client::admin::{
     Admin, BackupsView, GroupInfo, GroupView, GroupsReport, KeyspaceView, NodeInfo, NodeView,
@@ -28,6 +29,8 @@ pub struct Store {
     has_pods: bool,
     timeout: Duration,
     change_timeout: Duration,
+    /// Keeps the client's credentials on disk, if they are renewed.
+    _credentials: Option<Directory>,
 }
 
 /// Display names such as `carts/3` or `catalog`, by group id.
@@ -132,23 +135,40 @@ pub async fn tunnels(kubernetes: &Kubernetes, objects: &Objects) -> Result<Tunne
 }
 
 impl Store {
-    /// Prepares a client. It connects when it is first used.
+    /// Prepares a client for a command that takes less than the lifetime of a token. It connects when it is first used.
     pub async fn open(
         kubernetes: &Kubernetes,
         objects: &Objects,
         global: &Global,
     ) -> Result<Store, CommandError> {
         let mut builder = Client::builder();
-        if let Some(files) = credentials::find(kubernetes, objects, None).await? {
+        if let Some(found) = credentials::find(kubernetes, objects, &Login::default()).await? {
             let trust = names::trust(objects.name());
             let unusable = |problem| CommandError::failed(format!("ConfigMap {trust}: {problem}"));
-            builder = builder.fixed_credentials(Credentials::for_client(files).map_err(unusable)?.into());
+            builder =
+                builder.fixed_credentials(Credentials::for_client(found.files).map_err(unusable)?.into());
         }
         Store::open_with(kubernetes, objects, global, builder).await
     }
 
-    /// Like [`Store::open`], with the credentials of `builder`.
-    pub async fn open_with(
+    /// Like [`Store::open`], with credentials that are renewed until the store is dropped.
+    pub async fn open_renewing(
+        kubernetes: &Kubernetes,
+        objects: &Objects,
+        global: &Global,
+        login: &Login,
+        mut builder: ClientBuilder,
+    ) -> Result<Store, CommandError> {
+        let directory =
+            credentials::find(kubernetes, objects, login).await?.map(Directory::follow).transpose()?;
+        if let Some(directory) = &directory {
+            builder = builder.credentials(directory.path());
+        }
+        let store = Store::open_with(kubernetes, objects, global, builder).await?;
+        Ok(Store { _credentials: directory, ..store })
+    }
+
+    async fn open_with(
         kubernetes: &Kubernetes,
         objects: &Objects,
         global: &Global,
@@ -181,6 +201,7 @@ impl Store {
             has_pods,
             timeout: global.timeout(),
             change_timeout: global.change_timeout(),
+            _credentials: None,
         })
     }
 

@@ -62,6 +62,9 @@ impl Fake {
                 if made["metadata"]["name"].is_null() {
                     made["metadata"]["name"] = json!("made-up");
                 }
+                if made["kind"] == "TokenRequest" {
+                    made["status"] = json!({ "token": "issued" });
+                }
                 return response(201, &made);
             }
         }

@@ -16,6 +16,13 @@ pub fn start(timeout: Duration) -> (Arc<World>, Vec<FakeNode>, Store) {
     (
         world,
         nodes,
-        Store { client, forwards: BTreeMap::new(), has_pods: true, timeout, change_timeout: timeout },
+        Store {
+            client,
+            forwards: BTreeMap::new(),
+            has_pods: true,
+            timeout,
+            change_timeout: timeout,
+            _credentials: None,
+        },
     )
 }
