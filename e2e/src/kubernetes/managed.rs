@@ -6,7 +6,7 @@ use crate::checker::wait::poll_slowly;
 use crate::image::Kind;
 use crate::sample::{Record, now_ms};
 use anyhow::{Context, Result, ensure};
-use dtkv_crds::{DtKvCluster, DtKvClusterSpec, DtKvNode, condition, names};
+use dtkv_crds::{Access, AccessMode, DtKvCluster, DtKvClusterSpec, DtKvNode, Tls, TlsMode, condition, names};
 use k8s_openapi::api::apps::v1::Deployment;
 use k8s_openapi::api::core::v1::Pod;
 use kube::Api;
@@ -25,6 +25,9 @@ pub const RELEASE: &str = "dtkv-operator";
 /// Shortens the operator's grace periods, which last up to a minute. The operator still observes each state more than
 /// once.
 pub const GRACE_LIMIT: &str = "--grace-limit=5";
+
+/// Values of the cluster's chart that admit clients without credentials.
+pub const OPEN: &str = "spec.tls.mode=Optional,spec.access.mode=Off";
 
 /// Settings of the nodes that shorten waits.
 const SETTINGS: [(&str, &str); 3] = [
@@ -112,13 +115,20 @@ impl Managed {
         self.namespace.helm(&all).await
     }
 
+    /// A cluster of the same name in another namespace, without installing anything.
+    pub fn beside(&self, namespace: Namespace) -> Managed {
+        Managed { namespace, writer: WRITER, name: self.name.clone(), image: self.image.clone() }
+    }
+
     pub fn name(&self) -> &str {
         &self.name
     }
 
-    /// A specification with small volumes and short waiting times.
+    /// A specification with small volumes and short waiting times, which admits clients without credentials.
     pub fn spec(&self, nodes: u32, groups: u32) -> DtKvClusterSpec {
         let mut spec = DtKvClusterSpec::new(env!("CARGO_PKG_VERSION"));
+        spec.tls = Some(Tls::new(TlsMode::Optional));
+        spec.access = Some(Access::new(AccessMode::Off));
         spec.nodes = nodes;
         spec.groups.count = groups;
         spec.image = Some(self.image.clone());
@@ -421,14 +431,14 @@ impl Managed {
         Ok(Managed { namespace, writer: WRITER, name: name.to_owned(), image })
     }
 
-    /// Runs `helm install` or `helm upgrade` for the chart of clusters. The release has the name of the cluster.
+    /// Runs `helm install` or `helm upgrade` for the chart of clusters, with [`OPEN`]. The release has the name of the cluster.
     ///
     /// # Errors
     /// With the output of `helm`, when it fails.
     pub async fn helm_cluster(&self, verb: &str, arguments: &[&str]) -> Result<String> {
         let chart = workspace("charts/dtkv-cluster").display().to_string();
         let image = format!("spec.image={}", self.image);
-        let mut all = vec![verb, &self.name, &chart, "--set", &image];
+        let mut all = vec![verb, &self.name, &chart, "--set", &image, "--set", OPEN];
         all.extend(arguments);
         self.namespace.helm(&all).await
     }

@@ -4,6 +4,7 @@ mod long;
 mod neighbour;
 mod readme;
 mod rights;
+mod strangers;
 
 use anyhow::{Context, Result, ensure};
 use dtkv_crds::{DtKvCluster, condition, names};
@@ -15,11 +16,17 @@ use serde_json::{Value, json};
 use tokio::process::Command;
 
 /// The pod of the writer that has credentials.
-const SECURE: &str = "secure";
+pub const SECURE: &str = "secure";
 
 /// The source of `ca.crt` for a projected volume.
 pub fn trust(managed: &Managed) -> Value {
     json!({"configMap": {"name": names::trust(managed.name())}})
+}
+
+/// The sources of a projected volume with `ca.crt` and the token of the pod's ServiceAccount.
+pub fn own_account(managed: &Managed) -> [Value; 2] {
+    let audience = names::audience(managed.name(), managed.namespace.name());
+    [trust(managed), json!({"serviceAccountToken": {"audience": audience, "path": "token"}})]
 }
 
 /// Waits until the cluster has converged and `TlsReady` has this reason, and a message that contains `part`.

@@ -90,6 +90,10 @@ pub const BY_PATH: &[Rule] = &[
     (&["node/docs/reference/metrics.md"], &[RELEASED_OUTPUT]),
     (&["operator/docs/reference/metrics.md"], &[OPERATOR_METRICS]),
     (&["operator/docs/backup.md"], &[Tests("dtkv-e2e kubernetes::operator_disasters::")]),
+    (
+        &["operator/docs/backup.md", "operator/docs/install.md"],
+        &[Tests("dtkv-e2e kubernetes::operator_security::")],
+    ),
     (&["operator/docs/gitops.md", "operator/docs/install.md", "operator/tests/golden/"], &[MANIFESTS]),
     (&["e2e/docs/tests.md"], &[Tests("dtkv-test-runner script::")]),
     // The lists of released interfaces.

@@ -192,10 +192,8 @@ mod long {
         let manual = Manual::open(namespace, Some(&bucket))?;
         manual.run(&manual.steps::<1>("Back up every night")?[0]).await?;
         let mut spec = managed.spec(1, 2);
-        // With the defaults, nodes have TLS and ignore all rules, so no rule can allow the restore.
+        // These nodes have TLS and ignore all rules, so no rule can allow the restore.
         spec.groups.replicas = 1;
-        spec.tls = None;
-        spec.access = None;
         spec.storage.when_deleted = Retention::Delete;
         let source = &mut spec.bootstrap.get_or_insert_default().backup;
         source.from = namespace.get::<DtKvBackupSchedule>("nightly").await?.spec.to;

@@ -150,7 +150,7 @@ async fn an_application_in_another_namespace_needs_one_object_and_stays_connecte
     ];
     both.shop.start_sample(WRITER, &["write", "--groups", "1"], &sources).await?;
     both.shop.more_writes(5).await?;
-    // The plugin has no rule, so this works only if loopback may operate.
+    // No DtKvAccess names the plugin, so this works only with the token that it requests.
     poll_slowly("a clean status", LONG, async || plugin(&both.store, "status").await.map(Some)).await?;
     both.a_mistake_locks_nobody_out_and_a_withdrawn_token_stays_so().await?;
 

@@ -1,15 +1,15 @@
 //! The smallest example: its default protection, access rules, a new CA, and expired certificates.
 
-use super::{SECURE, dtkv, plugin, plugin_command, readme, refused, secret_file, trust, wait_tls};
+use super::{SECURE, dtkv, own_account, plugin, plugin_command, readme, refused, secret_file, strangers, wait_tls};
 use anyhow::{Context, Result, ensure};
-use dtkv_crds::{Access, AccessMode, DtKvAccess, names};
+use dtkv_crds::{DtKvAccess, names};
 use dtkv_credentials::inspect::Certificate;
 use dtkv_credentials::issue::{Authority, DAY};
 use dtkv_credentials::names::{Name, Role};
 use dtkv_credentials::{CA, CERTIFICATE, KEY};
 use dtkv_e2e::checker::wait::poll_slowly;
 use dtkv_e2e::kubernetes::Namespace;
-use dtkv_e2e::kubernetes::managed::{GRACE_LIMIT, LONG, Managed, WRITER, workspace};
+use dtkv_e2e::kubernetes::managed::{GRACE_LIMIT, LONG, Managed, workspace};
 use dtkv_e2e::relay::Relay;
 use k8s_openapi::api::core::v1::{ConfigMap, Secret};
 use serde_json::{Value, json};
@@ -45,7 +45,7 @@ async fn only_insiders_operate(managed: &Managed) -> Result<()> {
         metrics.lines().any(|line| line.strip_prefix(&series).is_some_and(|count| count != "0"))
     };
     ensure!(has_peers(true) && !has_peers(false), "{metrics}");
-    refused(dtkv(managed, WRITER, "node undrain 2").await, "may not")?;
+    refused(dtkv(managed, SECURE, "node undrain 2").await, "may not")?;
     // The caller has the right, and fails only the next check: `dtkv` does not compete with an operator.
     refused(dtkv(managed, "orders-1", "node undrain 2").await, "operator epoch")?;
     // At least one of these nodes does not lead yet.
@@ -55,14 +55,11 @@ async fn only_insiders_operate(managed: &Managed) -> Result<()> {
     Ok(())
 }
 
-async fn enforce(managed: &Managed) -> Result<()> {
-    managed.namespace.apply(FOR_WRITER).await?;
-    apply_example(managed, "access.yaml").await?;
-    managed.edit(|spec| spec.access = Some(Access::new(AccessMode::Enforce))).await?;
+async fn wait_in_force(managed: &Managed, name: &str) -> Result<()> {
     let is_in_force = |access: &DtKvAccess| {
         access.status.iter().flat_map(|it| &it.conditions).any(|it| it.message == "in force on 3 of 3 nodes")
     };
-    managed.namespace.wait_for("checkout", LONG, is_in_force).await.map(drop)
+    managed.namespace.wait_for(name, LONG, is_in_force).await.map(drop)
 }
 
 async fn everybody_has_only_their_rights(managed: &Managed) -> Result<()> {
@@ -74,7 +71,7 @@ async fn everybody_has_only_their_rights(managed: &Managed) -> Result<()> {
         run("put order x").await?;
         refused(run("put price 0").await, "may not write")?;
     }
-    refused(plugin(managed, "connect -- dtkv -g 1 get order").await, "credentials")?;
+    refused(plugin(managed, "connect -- dtkv -g 1 get order").await, "may not read")?;
     dtkv(managed, "orders-1", "-g 1 get order").await?;
     poll_slowly("a status without warnings", LONG, async || plugin(managed, "status").await.map(Some))
         .await
@@ -87,7 +84,7 @@ async fn the_console_has_the_rights_of_a_secret(managed: &Managed) -> Result<()>
     let key = "/v1/groups/1/keys/order?timeout=30s";
     relay.expect(200, "/console/", &[]).await?;
     ensure!(relay.expect(200, key, &["--oauth2-bearer", &relay.token]).await? == "x");
-    ensure!(relay.expect(200, "/v1/whoami", &[]).await?.contains("anyone"));
+    relay.expect(401, "/v1/whoami", &[]).await?;
     ensure!(relay.interrupt().await?.success());
     Ok(())
 }
@@ -161,18 +158,21 @@ async fn a_new_cluster_is_protected_enforces_rights_and_outlives_its_certificate
     let values = ["--set", &arguments];
     let mut managed = Managed::install(Namespace::create("rights").await?, "orders", &values).await?;
     readme::create_cluster(&managed).await?;
-    wait_tls(&managed, "Encrypted", "mutual TLS").await?;
-    readme::a_pod_needs_only_the_config_map(&managed).await?;
+    wait_tls(&managed, "Encrypted", "all connections use TLS").await?;
     let before = processes(&managed).await?;
-    managed.start_writer().await?;
-    only_insiders_operate(&managed).await?;
-    managed.namespace.kubectl(&["delete", "pod", WRITER, "--wait=false"]).await?;
+    readme::a_pod_needs_only_the_block(&managed).await?;
+    Box::pin(strangers::get_nothing(&managed)).await?;
+    strangers::a_forwarded_port_gives_no_right_and_the_plugin_no_keys(&managed).await?;
+    readme::the_first_put_and_an_emergency_backup_are_one_command(&managed).await?;
 
-    let audience = names::audience("orders", managed.namespace.name());
+    managed.namespace.apply(FOR_WRITER).await?;
+    apply_example(&managed, "access.yaml").await?;
+    for name in ["writer", "checkout"] {
+        wait_in_force(&managed, name).await?;
+    }
     managed.writer = SECURE;
-    let token = json!({"serviceAccountToken": {"audience": audience, "path": "token"}});
-    managed.start_writer_with(&[trust(&managed), token]).await?;
-    managed.under_writer("rules enforced", async || enforce(&managed).await).await?;
+    managed.start_writer_with(&own_account(&managed)).await?;
+    only_insiders_operate(&managed).await?;
     everybody_has_only_their_rights(&managed).await?;
     the_console_has_the_rights_of_a_secret(&managed).await?;
     a_revoked_certificate_is_refused_and_replaced(&managed).await?;

@@ -2,6 +2,7 @@
 
 use crate::kubernetes::operator_disasters::VALUES;
 use crate::kubernetes::operator_disasters::manual::Manual;
+use crate::kubernetes::operator_security::own_account;
 use crate::kubernetes::workload::restarts;
 use anyhow::{Context, Result, ensure};
 use dtkv_crds::{DtKvBackupSchedule, DtKvKeyspace, RestoreTestResult, names};
@@ -57,7 +58,7 @@ async fn three_small_nodes_grow_and_split_under_a_writer() -> Result<()> {
     store.wait_converged().await?;
     namespace.kubectl(&["wait", "dtkvk/carts", "--for=condition=Ready", "--timeout=2m"]).await?;
     let command = format!("write --keyspace {keyspace} --value-bytes {VALUE_BYTES} --pause-ms {PAUSE_MS}");
-    store.start_sample(WRITER, &Vec::from_iter(command.split(' ')), &[]).await?;
+    store.start_sample(WRITER, &Vec::from_iter(command.split(' ')), &own_account(&store)).await?;
     store.more_writes(5).await?;
 
     wait_written(&store, NODE_BYTES).await?;
