@@ -1,5 +1,5 @@
 # Mirrors the keyspace default.config of another site into the cluster orders of this namespace. mirror.md describes it.
-# The rules keep other writers out only if the cluster has spec.access.mode: Enforce.
+# The rules keep other writers out, unless the cluster is open or the DtKvKeyspace lets them write.
 # Both keyspaces must exist. The Secret has the CA of the source, and a token that may read there:
 #   kubectl create secret generic mirror-source --from-file=ca.crt --from-file=token
 apiVersion: v1
