@@ -219,8 +219,8 @@ impl Rule {
         let problem = |text: &str| Err(Problem(text.to_owned()));
         if self.who.is_empty() || !self.who.iter().all(|who| is_identity(who)) {
             return problem(
-                "who must list sa:NAMESPACE/NAME, sa:NAMESPACE/*, cert:DNS_NAME, token:NAME or anyone, in lower case, or \
-                 user:PROVIDER/NAME or group:PROVIDER/NAME with the name of an [[oidc]]",
+                "who must list sa:NAMESPACE/NAME, sa:NAMESPACE/*, cert:DNS_NAME, token:NAME or anyone, in lower \
+                 case, or user:PROVIDER/NAME or group:PROVIDER/NAME with the name of an [[oidc]]",
             );
         }
         if self.verbs.is_empty() {

@@ -83,7 +83,8 @@ pub struct Tls {
     /// Disabled: nothing is encrypted, and every client may operate the cluster. Optional: nodes use mutual TLS, and
     /// clients TLS or plaintext. Required: clients must use TLS too. A change restarts the nodes one at a time, twice
     /// from or to Disabled. Omitted: Required for a new cluster of 0.27.0 or later, and otherwise status.tlsDefault.
-    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schemars(with = "TlsMode")]
+    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub mode: Option<TlsMode>,
     /// Secret with the CA that signs all certificates, in tls.crt and tls.key. The root of an intermediate CA follows it
     /// in tls.crt, or is in ca.crt. By default the operator creates a CA.
@@ -178,7 +179,8 @@ pub struct Access {
     /// Off: every client may read and write. Log: the same, and calls that no DtKvAccess allows are logged and
     /// counted. Enforce: they are refused. A change restarts no node. Omitted: Off without TLS, Enforce for a new
     /// cluster of 0.27.0 or later, and otherwise status.accessDefault.
-    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schemars(with = "AccessMode")]
+    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub mode: Option<AccessMode>,
     /// OpenID Connect provider whose users and groups DtKvAccess can name. A change restarts no node. Requires version
     /// 0.26.0 on all nodes.

@@ -41,10 +41,12 @@ pub struct DtKvClusterStatus {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub failed_nodes: Option<FailedNodes>,
     /// TLS mode while spec.tls.mode is omitted: the last one that applied.
-    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schemars(with = "TlsMode")]
+    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub tls_default: Option<TlsMode>,
     /// Access mode while spec.access.mode is omitted: the last one that applied.
-    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schemars(with = "AccessMode")]
+    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub access_default: Option<AccessMode>,
     /// What new pods accept. Plaintext (or missing): no TLS. Mixed: both, during a migration. Peers: TLS from nodes,
     /// both from clients. Required: only TLS.

@@ -431,7 +431,8 @@ impl Managed {
         Ok(Managed { namespace, writer: WRITER, name: name.to_owned(), image })
     }
 
-    /// Runs `helm install` or `helm upgrade` for the chart of clusters, with [`OPEN`]. The release has the name of the cluster.
+    /// Runs `helm install` or `helm upgrade` for the chart of clusters, with [`OPEN`]. The release has the name of
+    /// the cluster.
     ///
     /// # Errors
     /// With the output of `helm`, when it fails.
