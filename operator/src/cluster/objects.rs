@@ -7,6 +7,7 @@ use super::build::pod::USER;
 use super::external::External;
 use super::identity::is_retired;
 use super::keyspaces::Keyspaces;
+use super::specification::validate::{is_at_least, is_version_at_least};
 use crate::api::{Kind, Namespaced};
 use crate::failure::Failure;
 use dtkv_crds::{DtKvCluster, DtKvNode, DtKvRebalance, DtKvUnsafeRecovery, names};
@@ -169,6 +170,15 @@ impl Objects {
     /// data.
     pub fn has_volumes(&self) -> bool {
         self.volumes.values().any(|claim| !is_retired(claim))
+    }
+
+    /// Whether the specification and all nodes have at least this version. Uses the last known versions, so that a
+    /// silent node changes nothing.
+    pub fn are_at_least(&self, since: (u64, u64)) -> bool {
+        let common = self.cluster.status.as_ref().and_then(|status| status.version.as_deref());
+        let of_nodes = self.nodes.values().filter_map(|node| node.status.as_ref()?.version.as_deref());
+        let mut running = of_nodes.chain(common);
+        is_at_least(&self.cluster.spec, since) && running.all(|version| is_version_at_least(version, since))
     }
 
     /// Whether IPv6 is the first IP family of the Kubernetes cluster.

@@ -1,6 +1,8 @@
 //! The smallest example: its default protection, access rules, a new CA, and expired certificates.
 
-use super::{SECURE, dtkv, own_account, plugin, plugin_command, readme, refused, secret_file, strangers, wait_tls};
+use super::{
+    SECURE, dtkv, own_account, plugin, plugin_command, readme, refused, secret_file, strangers, wait_tls,
+};
 use anyhow::{Context, Result, ensure};
 use dtkv_crds::{DtKvAccess, names};
 use dtkv_credentials::inspect::Certificate;

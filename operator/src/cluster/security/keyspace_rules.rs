@@ -5,7 +5,6 @@
 use super::rules::{WILDCARD_SINCE, WILDCARD_TOO_OLD};
 use crate::cluster::keyspaces::{self, Keyspaces};
 use crate::cluster::objects::Objects;
-use crate::cluster::specification::validate::{is_at_least, is_version_at_least};
 use dtkv_crds::{DtKvKeyspace, KeyspaceAccess, KeyspaceVerb, names};
 use dtkv_credentials::access_file::{ALL_ACCOUNTS, AccessFile, Audit, Rule, Verb};
 use kube::ResourceExt;
@@ -25,16 +24,11 @@ pub struct Syntax {
 }
 
 impl Syntax {
-    /// Uses the last known versions of the nodes, so that a silent node causes no rights to be revoked.
     pub fn of(objects: &Objects) -> Syntax {
-        let cluster = &objects.cluster;
-        let are_at_least = |since| {
-            let common = cluster.status.as_ref().and_then(|status| status.version.as_deref());
-            let of_nodes = objects.nodes.values().filter_map(|node| node.status.as_ref()?.version.as_deref());
-            is_at_least(&cluster.spec, since)
-                && of_nodes.chain(common).all(|it| is_version_at_least(it, since))
-        };
-        Syntax { has_keyspaces: are_at_least(keyspaces::SINCE), has_wildcards: are_at_least(WILDCARD_SINCE) }
+        Syntax {
+            has_keyspaces: objects.are_at_least(keyspaces::SINCE),
+            has_wildcards: objects.are_at_least(WILDCARD_SINCE),
+        }
     }
 }
 

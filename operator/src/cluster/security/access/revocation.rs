@@ -2,7 +2,6 @@
 
 use crate::cluster::objects::Objects;
 use crate::cluster::security::people::Obstacle;
-use crate::cluster::specification::validate::{is_at_least, is_version_at_least};
 use dtkv_crds::DtKvCluster;
 use dtkv_credentials::access_file::{Revoked, certificate_fingerprint};
 use dtkv_credentials::{Credentials, fingerprint, twins};
@@ -15,7 +14,7 @@ const FIELD: &str = "spec.access.revokedCertificates";
 /// The section to write, and why it lacks something that is specified.
 pub fn wanted(objects: &Objects) -> (Revoked, Option<Obstacle>) {
     let specified = objects.cluster.spec.revoked_certificates();
-    if !specified.is_empty() && !are_supported(objects) {
+    if !specified.is_empty() && !objects.are_at_least(SINCE) {
         let advice = "raise spec.version of the cluster, or wait for the upgrade to finish";
         let why =
             format!("{FIELD} is not in force, because it requires 0.27.0 or later on all nodes; {advice}");
@@ -42,12 +41,4 @@ pub fn covers(cluster: &DtKvCluster, credentials: &Credentials) -> bool {
 
 fn fingerprints(cluster: &DtKvCluster) -> BTreeSet<String> {
     cluster.spec.revoked_certificates().iter().filter_map(|text| certificate_fingerprint(text).ok()).collect()
-}
-
-/// Uses the last known versions, so that a silent node makes no certificate valid again.
-fn are_supported(objects: &Objects) -> bool {
-    let of_cluster = objects.cluster.status.as_ref().and_then(|status| status.version.as_deref());
-    let of_nodes = objects.nodes.values().filter_map(|node| node.status.as_ref()?.version.as_deref());
-    let mut running = of_nodes.chain(of_cluster);
-    is_at_least(&objects.cluster.spec, SINCE) && running.all(|version| is_version_at_least(version, SINCE))
 }
