@@ -83,6 +83,7 @@ pub async fn save(engine: &Engine, identity: &NodeIdentity) -> std::io::Result<(
         draining: identity.draining,
         backups: Some(identity.backups.clone()).filter(|known| *known != pb::Backups::default()),
         restore_state: identity.restore.encode_to_vec(),
+        guards_loopback: true,
         access: Some(identity.access.clone()),
         known_groups: identity.known_groups.clone(),
     };
