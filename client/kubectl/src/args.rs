@@ -39,7 +39,7 @@ Exit codes:
 
 Examples:
   kubectl dtkv keyspaces
-  kubectl dtkv connect orders -- dtkv -K shop.carts ls
+  kubectl dtkv connect orders --service-account default -- dtkv -K shop.carts ls
   kubectl dtkv status
   kubectl dtkv status orders -n shop --watch
   kubectl dtkv groups --unhealthy

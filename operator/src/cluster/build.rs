@@ -94,6 +94,10 @@ impl<'a> Blueprint<'a> {
         if let Some(stage) = self.tls() {
             all.push_str(&format!("\ntls {}", stage.setting()));
         }
+        // Upgrade from 0.26.0: pods that let loopback operate must restart, even if their image stays.
+        if self.tls().is_some() && spec.is_secure_by_default() {
+            all.push_str("\nguards loopback");
+        }
         hash(all.as_bytes())
     }
 

@@ -15,7 +15,7 @@ use dtkv_crds::{DtKvCluster, DtKvClusterSpec, Retention, names};
 use dtkv_operator_decide::policy::Policy;
 use k8s_openapi::api::core::v1::ConfigMap;
 use kube::ResourceExt;
-use modes::Modes;
+use modes::{Modes, Previous};
 
 /// The effective specification.
 pub struct Wanted {
@@ -70,7 +70,7 @@ pub async fn wanted(api: &Namespaced, live: DtKvCluster, context: &Context) -> R
         }
         Err(spec_errors) => spec_errors.join("; "),
     };
-    if let Some(cluster) = last_valid(api, &live).await?
+    if let Some(cluster) = last_valid(api, &live, previous).await?
         && let Ok((policy, modes)) = validated(&cluster, previous, node_image)
     {
         let spec_error = Some(format!("the last valid specification still applies: {spec_errors}"));
@@ -78,12 +78,18 @@ pub async fn wanted(api: &Namespaced, live: DtKvCluster, context: &Context) -> R
     }
     let policy = Policy { paused: true, ..validate::unchecked(&live.spec, "") };
     let spec_error = Some(format!("nothing is changed until this is corrected: {spec_errors}"));
-    Ok(Wanted { cluster: live, policy, modes: previous, spec_error, is_unknown: true })
+    Ok(Wanted {
+        cluster: live,
+        policy,
+        modes: previous.map(|previous| previous.modes),
+        spec_error,
+        is_unknown: true,
+    })
 }
 
 fn validated(
     cluster: &DtKvCluster,
-    previous: Option<Modes>,
+    previous: Option<Previous>,
     node_image: &str,
 ) -> Result<(Policy, Modes), Vec<String>> {
     let modes = modes::effective(&cluster.spec, previous);
@@ -100,8 +106,12 @@ fn validated(
 }
 
 /// The cluster with its last valid specification, which is stored in the ConfigMap. `paused`, the allowances, the
-/// revocations and any `Retain` policy always come from the user's current one.
-async fn last_valid(api: &Namespaced, live: &DtKvCluster) -> Result<Option<DtKvCluster>, Failure> {
+/// revocations and any `Retain` policy always come from the user's current one, and the modes stay as they are.
+async fn last_valid(
+    api: &Namespaced,
+    live: &DtKvCluster,
+    previous: Option<Previous>,
+) -> Result<Option<DtKvCluster>, Failure> {
     let config = api.get::<ConfigMap>(&names::config(&live.name_any())).await?;
     let ours = config.filter(|config| apply::controller(config) == live.metadata.uid.as_deref());
     let text = ours.and_then(|config| config.data?.remove(SPECIFICATION));
@@ -109,6 +119,9 @@ async fn last_valid(api: &Namespaced, live: &DtKvCluster) -> Result<Option<DtKvC
     let with = |mut spec: DtKvClusterSpec| {
         spec.paused = live.spec.paused;
         spec.keyspaces = live.spec.keyspaces.clone();
+        if let Some(previous) = previous {
+            previous.write_into(&mut spec);
+        }
         if spec.revoked_certificates() != live.spec.revoked_certificates() {
             spec.access.get_or_insert_default().revoked_certificates =
                 live.spec.revoked_certificates().to_vec();

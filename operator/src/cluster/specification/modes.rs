@@ -25,6 +25,46 @@ pub struct Modes {
     pub tls: TlsMode,
 }
 
+/// The modes that a cluster with data has had so far.
+#[derive(Clone, Copy, Debug)]
+pub struct Previous {
+    pub modes: Modes,
+    /// Whether all that is left of the cluster are volume claims without a record.
+    is_guess: bool,
+}
+
+impl Previous {
+    fn known(modes: Modes) -> Previous {
+        Previous { modes, is_guess: false }
+    }
+
+    /// Makes a stored specification name these modes, unless it leads to them anyway. It can be older than a change
+    /// during a pause, and an operator up to 0.26.0 stores one of 0.27.0 without modes.
+    pub fn write_into(self, spec: &mut DtKvClusterSpec) {
+        if effective(spec, Some(self)) != Ok(self.modes) {
+            spec.tls.get_or_insert_default().mode = Some(self.modes.tls);
+            spec.access.get_or_insert_default().mode = Some(self.modes.access);
+        }
+    }
+
+    /// What to write into a specification that omits a mode.
+    fn choices(self) -> String {
+        if self.is_guess {
+            return "its volume claims record no modes, so set those that it had, or tls: {mode: Required} and \
+                    access: {mode: Enforce} for clients with credentials"
+                .to_owned();
+        }
+        let Modes { tls, access } = self.modes;
+        let next_tls = tls.max(TlsMode::Optional);
+        let next_access = access.max(AccessMode::Log);
+        format!(
+            "to stay as open as it is, set tls: {{mode: {tls:?}}} and access: {{mode: \"{access:?}\"}}; to migrate, set \
+             tls: {{mode: {next_tls:?}}} and access: {{mode: {next_access:?}}}, give credentials and rules to the clients \
+             that the audit names, and then set Required and Enforce"
+        )
+    }
+}
+
 impl Modes {
     /// The record in the status.
     fn recorded(cluster: &DtKvCluster) -> Option<Modes> {
@@ -65,10 +105,10 @@ pub fn annotations(cluster: &DtKvCluster) -> Vec<(&'static str, String)> {
 ///
 /// # Errors
 /// If the claims or the access file are needed, and cannot be read.
-pub async fn previous(api: &Namespaced, cluster: &DtKvCluster) -> Result<Option<Modes>, Failure> {
+pub async fn previous(api: &Namespaced, cluster: &DtKvCluster) -> Result<Option<Previous>, Failure> {
     let has_id = cluster.status.as_ref().is_some_and(|status| status.cluster_id.is_some());
     if has_id && let Some(recorded) = Modes::recorded(cluster) {
-        return Ok(Some(recorded));
+        return Ok(Some(Previous::known(recorded)));
     }
     let name = cluster.name_any();
     // A claim that was created by hand may lack the cluster's label.
@@ -81,14 +121,15 @@ pub async fn previous(api: &Namespaced, cluster: &DtKvCluster) -> Result<Option<
     }
     // Claims differ only after an interrupted change.
     if let Some(strictest) = claims.iter().filter_map(Modes::of_claim).max() {
-        return Ok(Some(strictest));
+        return Ok(Some(Previous::known(strictest)));
     }
     let rules = api.get::<ConfigMap>(&names::access(&name)).await?;
     let text = rules.and_then(|map| map.data?.remove(names::ACCESS_FILE));
     let file = text.and_then(|text| AccessFile::parse(&text).ok());
     // Without an id, the status describes the current manifest, not the data.
     let kept = if has_id { PermanentRecord::of(cluster) } else { PermanentRecord::default() };
-    Ok(Some(unrecorded(&kept, &claims, file.map(|file| file.mode).unwrap_or_default())))
+    let modes = unrecorded(&kept, &claims, file.map(|file| file.mode).unwrap_or_default());
+    Ok(Some(Previous { modes, is_guess: !has_id }))
 }
 
 /// Upgrade from 0.26.0: its operator recorded no modes, so they are inferred from the TLS stage, the TLS default and the
@@ -114,19 +155,17 @@ fn unrecorded(kept: &PermanentRecord, claims: &[PersistentVolumeClaim], of_file:
 ///
 /// # Errors
 /// If a specification of 0.27.0 or later would keep the cluster open by omitting a mode.
-pub fn effective(spec: &DtKvClusterSpec, previous: Option<Modes>) -> Result<Modes, String> {
-    let omitted = previous.unwrap_or_else(|| Modes::defaults(spec));
-    let tls = spec.tls_mode().unwrap_or(omitted.tls);
-    let access = spec.access_mode().unwrap_or(omitted.access);
+pub fn effective(spec: &DtKvClusterSpec, previous: Option<Previous>) -> Result<Modes, String> {
+    let omitted = previous.unwrap_or_else(|| Previous::known(Modes::defaults(spec)));
+    let tls = spec.tls_mode().unwrap_or(omitted.modes.tls);
+    let access = spec.access_mode().unwrap_or(omitted.modes.access);
     let omits_open_tls = spec.tls_mode().is_none() && tls != SECURE.tls;
     let omits_open_access = spec.access_mode().is_none() && access != SECURE.access;
     if spec.is_secure_by_default() && (omits_open_tls || omits_open_access) {
-        let with_tls = tls.max(TlsMode::Optional);
         return Err(format!(
             "from version 0.27.0 on, a cluster with data must name tls.mode and access.mode unless they are known to be \
-             Required and Enforce; to stay as open as it is, set tls: {{mode: {tls:?}}} and access: {{mode: \"{access:?}\"}}; \
-             to migrate, set tls: {{mode: {with_tls:?}}} and access: {{mode: Log}}, give credentials and rules to the \
-             clients that the audit names, and then set Required and Enforce"
+             Required and Enforce; {}",
+            omitted.choices()
         ));
     }
     Ok(Modes { tls, access })
@@ -193,10 +232,20 @@ mod tests {
             spec.tls = tls.map(Tls::new);
             spec.access = access.map(Access::new);
             assert_eq!(
-                effective(&spec, previous).ok(),
+                effective(&spec, previous.map(Previous::known)).ok(),
                 expected,
                 "{version} {tls:?} {access:?} {previous:?}"
             );
+        }
+    }
+
+    #[test]
+    fn the_advice_opens_nothing() {
+        let modes = Modes { tls: Optional, access: Enforce };
+        for is_guess in [false, true] {
+            let advice = Previous { modes, is_guess }.choices();
+            assert!(!advice.contains("Log") && !advice.contains("Off"), "{advice}");
+            assert_eq!(advice.contains("Optional"), !is_guess, "{advice}");
         }
     }
 }

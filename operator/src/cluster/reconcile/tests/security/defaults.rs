@@ -2,6 +2,7 @@
 
 use super::rights::rules;
 use super::*;
+use crate::cluster::build::SPECIFICATION;
 use dtkv_crds::TlsStage::{Mixed, Peers, Plaintext, Required};
 use dtkv_crds::{Access, AccessMode, Tls, TlsMode};
 use dtkv_credentials::access_file::Mode;
@@ -211,4 +212,48 @@ async fn retained_claims_that_were_open_or_have_no_record_need_the_modes() {
         assert!(status == "False" && message.contains("must name tls.mode and access.mode"), "{message}");
         assert!(stages(&server).is_empty());
     }
+}
+
+#[tokio::test]
+async fn a_version_that_was_raised_under_the_earlier_operator_leaves_the_cluster_managed() {
+    let (server, context) = running(json!({"version": "0.26.0"})).await;
+    forget_modes(&server);
+    edit(&server, |spec| spec.version = "0.27.0".to_owned());
+    let spec = server.get::<DtKvCluster>("orders").expect("the cluster").spec;
+    let mut config: ConfigMap = server.get("orders-config").expect("the ConfigMap");
+    config.data.get_or_insert_default().insert(SPECIFICATION.to_owned(), json!(spec).to_string());
+    server.put(&config);
+    server.remove::<Pod>("orders-1");
+    often(&context).await;
+    assert_eq!(condition_of(&server, condition::VALID).0, "False");
+    assert_eq!((stages(&server), rules(&server).mode), (vec![Peers; 3], Mode::Off));
+}
+
+#[tokio::test]
+async fn a_mistake_does_not_open_a_cluster_that_was_closed_during_a_pause() {
+    let open = json!({"version": "0.27.0", "tls": {"mode": "Required"}, "access": {"mode": "Off"}});
+    let (server, context) = running(open).await;
+    edit(&server, |spec| {
+        spec.paused = true;
+        spec.access = Some(Access::new(AccessMode::Enforce));
+    });
+    often(&context).await;
+    edit(&server, |spec| spec.storage.size.0 = "large".to_owned());
+    often(&context).await;
+    assert_eq!(
+        (condition_of(&server, condition::VALID).0.as_str(), rules(&server).mode),
+        ("False", Mode::Enforce)
+    );
+}
+
+#[tokio::test]
+async fn pods_that_let_loopback_operate_are_outdated_even_with_a_pinned_image() {
+    let mut spec = secure("0.26.0");
+    spec["image"] = json!("node:0.27.0");
+    let (server, context) = running(spec).await;
+    let revision = || server.get::<DtKvCluster>("orders").and_then(|it| it.status?.update_revision);
+    let before = revision();
+    edit(&server, |spec| spec.version = "0.27.0".to_owned());
+    once(&context).await.expect("a reconcile");
+    assert_ne!(revision(), before);
 }
