@@ -30,7 +30,7 @@ pub async fn spec_error(
         None => Some(UNCHECKED.to_owned()),
     };
     let Some(why) = why else { return Ok(None) };
-    let Some(previous) = last_valid(api, live).await? else { return Ok(None) };
+    let Some(previous) = last_valid(api, live, None).await? else { return Ok(None) };
     // Setting a limit where there was none also lowers it.
     let is_lowered = limit_of(&previous.spec).is_none_or(|previous_limit| limit < previous_limit);
     Ok(is_lowered.then_some(why))
