@@ -34,8 +34,8 @@ spec:
     schema:
       openAPIV3Schema:
         description: >-
-          Rights of clients in a DtKvCluster. The rights of all such objects add up;
-          spec.access.mode of the cluster switches them on.
+          Rights of clients in a DtKvCluster. The rights of all such objects add up, and
+          apply while the access mode of the cluster is Enforce.
         properties:
           spec:
             description: Who gets which rights.
@@ -147,7 +147,7 @@ spec:
                         the ConfigMap dtkv-ca-bundles of the ServiceAccount's namespace.
                       properties:
                         name:
-                          description: Its name.
+                          description: Its name, or "*" for all of the namespace, which requires version 0.27.0.
                           maxLength: 253
                           minLength: 1
                           type: string

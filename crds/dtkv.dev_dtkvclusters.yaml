@@ -73,8 +73,7 @@ spec:
                 description: Whether the rules in DtKvAccess and DtKvKeyspace objects apply. Requires TLS.
                 properties:
                   mode:
-                    default: "Off"
-                    description: "Off: every client may read and write. Log: the same, and calls that no DtKvAccess allows are logged and counted. Enforce: they are refused. A change restarts no node."
+                    description: "Off: every client may read and write. Log: the same, and calls that no DtKvAccess allows are logged and counted. Enforce: they are refused. A change restarts no node. Omitted: Off without TLS, Enforce for a new cluster of 0.27.0 or later, and otherwise status.accessDefault."
                     enum:
                     - "Off"
                     - Log
@@ -136,6 +135,17 @@ spec:
                       rule: self.url.startsWith('https://')
                     - message: spec.access.oidc.ca and spec.access.oidc.keys cannot be combined
                       rule: "!has(self.ca) || !has(self.keys)"
+                  revoked_certificates:
+                    description: >-
+                      SHA-256 fingerprints of client certificates that nodes refuse in every mode, in
+                      hex, with or without colons. Their open connections are closed. A change
+                      restarts no node. Requires version 0.27.0 on all nodes.
+                    items:
+                      maxLength: 95
+                      pattern: ^([0-9a-fA-F]{2}:?){31}[0-9a-fA-F]{2}$
+                      type: string
+                    maxItems: 256
+                    type: array
                 type: object
               autoscale:
                 description: >-
@@ -1767,7 +1777,7 @@ spec:
                     isQuantity(string(self.size)) &&
                     quantity(string(self.size)).compareTo(quantity('64Mi')) >= 0
               tls:
-                description: "Encryption and certificates. Requires version 0.8.0. Without it, the mode is status.tlsDefault: Optional for new clusters, Disabled for those that were created with an earlier version."
+                description: Encryption and certificates. Requires version 0.8.0.
                 properties:
                   caSecretName:
                     description: >-
@@ -1818,8 +1828,7 @@ spec:
                     - Rsa4096
                     type: string
                   mode:
-                    default: Optional
-                    description: "Disabled: nothing is encrypted, and every client may operate the cluster. Optional: nodes use mutual TLS, and clients TLS or plaintext. Required: clients must use TLS too. A change restarts the nodes one at a time, twice from or to Disabled."
+                    description: "Disabled: nothing is encrypted, and every client may operate the cluster. Optional: nodes use mutual TLS, and clients TLS or plaintext. Required: clients must use TLS too. A change restarts the nodes one at a time, twice from or to Disabled. Omitted: Required for a new cluster of 0.27.0 or later, and otherwise status.tlsDefault."
                     enum:
                     - Disabled
                     - Optional
@@ -1911,6 +1920,13 @@ spec:
               observedGeneration: -1
             description: "The observed state. No field is required, because two field managers write it: one writes the fields that are set once or only grow, the other the rest."
             properties:
+              accessDefault:
+                description: "Access mode while spec.access.mode is omitted: the last one that applied."
+                enum:
+                - "Off"
+                - Log
+                - Enforce
+                type: string
               bootstrappedAt:
                 description: When the first groups were created. Written once.
                 format: date-time
@@ -1920,7 +1936,7 @@ spec:
                 maxLength: 64
                 type: string
               conditions:
-                description: "Conditions: Ready, Available, Progressing, Degraded, Balanced, PlacementSatisfied, ScaleInBlocked, Bootstrapped, NodeNeeded, Intact, Valid, TlsReady, AccessReady."
+                description: "Conditions: Ready, Available, Progressing, Degraded, Balanced, PlacementSatisfied, ScaleInBlocked, Bootstrapped, NodeNeeded, Intact, Valid, TlsReady, AccessReady, TrustPublished."
                 items:
                   description: >-
                     Condition contains details for one aspect of the current state of this API
@@ -2262,7 +2278,7 @@ spec:
                 maxLength: 32
                 type: string
               tlsDefault:
-                description: Which connections are encrypted.
+                description: "TLS mode while spec.tls.mode is omitted: the last one that applied."
                 enum:
                 - Disabled
                 - Optional

@@ -63,7 +63,9 @@ spec:
             description: The desired keyspace.
             properties:
               access:
-                description: Rights of ServiceAccounts in this namespace.
+                description: >-
+                  Rights of ServiceAccounts in this namespace. Without any, only DtKvAccess
+                  objects admit clients.
                 items:
                   description: What one ServiceAccount may do in a keyspace.
                   properties:
@@ -72,7 +74,9 @@ spec:
                       maxLength: 256
                       type: string
                     serviceAccount:
-                      description: Name of a ServiceAccount in the namespace of this object.
+                      description: >-
+                        Name of a ServiceAccount in the namespace of this object, or "*" for all of
+                        them, which requires version 0.27.0.
                       maxLength: 253
                       minLength: 1
                       type: string
@@ -235,7 +239,7 @@ spec:
             description: The observed state of a keyspace.
             properties:
               conditions:
-                description: "Conditions: Ready, Stalled, WithinQuota if there is a quota, and Restored (false) if the keyspace began empty in a cluster that was just restored."
+                description: "Conditions: Ready, Stalled, RulesEnforced, WithinQuota if there is a quota, and Restored (false) if the keyspace began empty in a cluster that was just restored."
                 items:
                   description: >-
                     Condition contains details for one aspect of the current state of this API
@@ -339,6 +343,9 @@ spec:
                 description: Generation of the specification that this status describes.
                 format: int64
                 type: integer
+              podSpec:
+                description: What the spec of a pod needs to use the keyspace, as YAML.
+                type: string
               quotaBytes:
                 description: The quota that is in force.
                 format: int64
