@@ -174,6 +174,7 @@ pub enum AccessMode {
 
 /// Whether access rules apply.
 #[derive(JsonSchema, Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
 #[non_exhaustive]
 pub struct Access {
     /// Off: every client may read and write. Log: the same, and calls that no DtKvAccess allows are logged and

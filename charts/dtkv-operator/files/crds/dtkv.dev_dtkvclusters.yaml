@@ -135,7 +135,7 @@ spec:
                       rule: self.url.startsWith('https://')
                     - message: spec.access.oidc.ca and spec.access.oidc.keys cannot be combined
                       rule: "!has(self.ca) || !has(self.keys)"
-                  revoked_certificates:
+                  revokedCertificates:
                     description: >-
                       SHA-256 fingerprints of client certificates that nodes refuse in every mode, in
                       hex, with or without colons. Their open connections are closed. A change
