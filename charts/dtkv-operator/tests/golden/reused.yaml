@@ -280,6 +280,10 @@ rules:
   - apiGroups: [""]
     resources: [services]
     verbs: [get, create, patch, delete]
+  # The account with which kubectl dtkv operates a cluster.
+  - apiGroups: [""]
+    resources: [serviceaccounts]
+    verbs: [get, create]
   # A rollout checks that every quota admits the new pod.
   - apiGroups: [""]
     resources: [resourcequotas, limitranges]
