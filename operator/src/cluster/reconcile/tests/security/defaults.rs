@@ -100,6 +100,7 @@ async fn pods_of_the_first_version_keep_their_configuration_beside_those_of_the_
     live.spec.version = env!("CARGO_PKG_VERSION").to_owned();
     live.spec.tls = Some(Tls::new(TlsMode::Optional));
     live.spec.access = Some(Access::new(AccessMode::Off));
+    live.spec.settings.insert("access.loopback_operates".to_owned(), "false".to_owned());
     server.put(&live);
     server.remove::<Pod>("orders-1");
     once(&context).await.expect("a reconcile");
