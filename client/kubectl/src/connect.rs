@@ -51,11 +51,18 @@ pub async fn run(
         while tokio::signal::ctrl_c().await.is_ok() {}
         std::future::pending::<()>().await;
     };
-    tokio::select! {
-        ended = child.wait() => Ok(exit_of(ended?)),
+    let ended = tokio::select! {
+        ended = child.wait() => ended?,
         // Never completes. Polling it swallows Ctrl-C, so that the tunnels stay open until the command has exited.
-        () = interrupted => Ok(Exit::Done),
+        () = interrupted => return Ok(Exit::Done),
+    };
+    // The command sees only a closed connection, and cannot name the cause.
+    if !ended.success()
+        && let Some(failure) = tunnels.values().find_map(|(_, forward)| forward.failure())
+    {
+        eprintln!("kubectl dtkv: note: {failure}");
     }
+    Ok(exit_of(ended))
 }
 
 /// The environment variables that map the nodes' advertised addresses to the forwarded local ports.

@@ -158,6 +158,10 @@ impl Reconcile<'_> {
         wanted.cluster.status.clone_from(&objects.cluster.status);
         let blueprint = Blueprint::new(&wanted.cluster, &self.context.node_image);
         policy.revision = blueprint.revision();
+        if objects.cluster.has_operating_account() {
+            let create = apply::optional::create_account(&self.api, &blueprint);
+            let _ = refusals.attempt(ApiRequest::Account, create).await;
+        }
         let kept = if policy.paused {
             Ok(())
         } else {

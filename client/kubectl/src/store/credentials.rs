@@ -7,7 +7,7 @@ mod tests;
 use crate::args::Login;
 use crate::error::{CommandError, from_api};
 use crate::kubernetes::{Kubernetes, Objects};
-use dtkv_crds::{TlsStage, names};
+use dtkv_crds::{DtKvCluster, DtKvClusterSpec, TlsStage, names};
 use dtkv_credentials::{CA, CERTIFICATE, Files, KEY, TOKEN};
 use k8s_openapi::api::core::v1::{ConfigMap, Secret, ServiceAccount};
 use kube::Api;
@@ -80,7 +80,7 @@ pub async fn find(
     // Rules are enforced only once all pods have TLS. A cluster without pods may not even have a CA.
     let weakest = objects.pods.iter().map(TlsStage::of_pod).min();
     let has_tls = weakest.is_some_and(|stage| stage != TlsStage::Plaintext);
-    if login.is_named() || !objects.cluster.has_operating_account() || !has_tls {
+    if login.is_named() || !needs_token(&objects.cluster) || !has_tls {
         return find_without_operating(kubernetes, objects, login).await;
     }
     let mut found = Found::read(kubernetes, objects, login).await?;
@@ -93,6 +93,14 @@ pub async fn find(
         );
     }
     Ok(Some(found))
+}
+
+/// Whether the specified or the running cluster gives an address no right. They differ if the specification is invalid.
+fn needs_token(cluster: &DtKvCluster) -> bool {
+    let version = cluster.status.as_ref().and_then(|status| status.version.as_deref());
+    let spec = DtKvClusterSpec::new(version.unwrap_or(&cluster.spec.version));
+    let running = DtKvCluster { spec, ..cluster.clone() };
+    cluster.has_operating_account() || running.has_operating_account()
 }
 
 /// Like [`find`], but never requests a token to operate.

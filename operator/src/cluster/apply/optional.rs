@@ -24,9 +24,6 @@ pub async fn reconcile(
     objects: &mut Objects,
     refusals: &mut Refusals,
 ) {
-    if objects.cluster.has_operating_account() {
-        let _ = refusals.attempt(ApiRequest::Account, create_account(api, blueprint)).await;
-    }
     let cluster = objects.cluster.name_any();
     let relabel =
         in_place::change(api, &mut objects.pods, |id, pod: &Pod| of_metadata(labels(pod, &cluster, id)));
@@ -45,7 +42,8 @@ pub async fn reconcile(
     }
 }
 
-async fn create_account(api: &Namespaced, blueprint: &Blueprint<'_>) -> Result<(), Failure> {
+/// Creates the ServiceAccount of `kubectl dtkv`. Call it during a pause too, since the rules that name it still change.
+pub async fn create_account(api: &Namespaced, blueprint: &Blueprint<'_>) -> Result<(), Failure> {
     let account = blueprint.operating_account();
     if api.get::<ServiceAccount>(&account.name_any()).await?.is_none() {
         api.create_from::<ServiceAccount>(&json!(account)).await?;

@@ -5,6 +5,7 @@ use crate::api::Namespaced;
 use crate::cluster::apply::controller;
 use crate::failure::Failure;
 use dtkv_crds::{DtKvKeyspace, names};
+use dtkv_credentials::access_file::ALL_ACCOUNTS;
 use k8s_openapi::api::core::v1::ConfigMap;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::OwnerReference;
 use kube::{Resource, ResourceExt};
@@ -36,8 +37,10 @@ pub fn pod_spec(object: &DtKvKeyspace, trust: [(&'static str, Option<&str>); 2])
     }
     let (namespace, cluster) = object.cluster();
     let audience = names::audience(&cluster, &namespace);
+    let account =
+        needed_account(object).map(|name| format!("serviceAccountName: {name:?}\n")).unwrap_or_default();
     format!(
-        "{container}    volumeMounts: [{{name: dtkv, mountPath: /var/run/secrets/dtkv}}]
+        "{account}{container}    volumeMounts: [{{name: dtkv, mountPath: /var/run/secrets/dtkv}}]
 volumes:
   - name: dtkv
     projected:
@@ -46,6 +49,13 @@ volumes:
         - serviceAccountToken: {{audience: {audience}, path: token}}
 "
     )
+}
+
+/// The first ServiceAccount with a rule, unless the default one of a pod has a rule too.
+fn needed_account(object: &DtKvKeyspace) -> Option<&str> {
+    let mut accounts = object.spec.access.iter().map(|access| access.service_account.as_str());
+    let admits_default = accounts.clone().any(|name| name == ALL_ACCOUNTS || name == "default");
+    if admits_default { None } else { accounts.next() }
 }
 
 /// Creates or updates the ConfigMap. Avoids server-side apply, which would take over a foreign ConfigMap that appears

@@ -164,9 +164,9 @@ impl Refusals {
         self.0.remove(asked);
     }
 
-    /// The refusals that matter while a cluster is paused, when only its status is written.
+    /// The refusals that matter while a cluster is paused, when only its status and rights are written.
     pub fn while_paused(mut self) -> Refusals {
-        self.0.retain(|asked, _| *asked == ApiRequest::NewFields);
+        self.0.retain(|asked, _| matches!(asked, ApiRequest::NewFields | ApiRequest::Account));
         self
     }
 

@@ -48,3 +48,16 @@ async fn an_earlier_version_needs_no_token_and_only_a_named_account_must_get_one
     }
     assert!(found(&refusing, Some("default")).await.is_err());
 }
+
+#[test]
+fn a_refused_specification_does_not_hide_that_the_nodes_need_a_token() {
+    for (spec, mode, expected) in [
+        (json!({"version": "0.26.0"}), "Enforce", true),
+        (json!({"version": "0.27.0", "access": {"mode": "Off"}}), "Enforce", true),
+        (json!({"version": "0.27.0"}), "Log", false),
+    ] {
+        let status = json!({"version": "0.27.0", "accessDefault": mode});
+        let cluster = serde_json::from_value(json!({"metadata": {}, "spec": spec, "status": status}));
+        assert_eq!(needs_token(&cluster.expect("valid")), expected, "{spec} {mode}");
+    }
+}

@@ -239,6 +239,7 @@ async fn a_mistake_does_not_open_a_cluster_that_was_closed_during_a_pause() {
         spec.access = Some(Access::new(AccessMode::Enforce));
     });
     often(&context).await;
+    assert_eq!(server.names::<ServiceAccount>(), ["orders-dtkv-operate"]);
     edit(&server, |spec| spec.storage.size.0 = "large".to_owned());
     often(&context).await;
     assert_eq!(

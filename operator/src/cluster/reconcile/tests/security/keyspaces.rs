@@ -140,6 +140,7 @@ async fn the_config_map_follows_the_ca_and_a_foreign_one_stays() {
     assert_eq!(values, ["orders.shop.svc:9332", "bank.a", "orders.shop.dtkv"]);
     let block = server.get::<DtKvKeyspace>("bank/a").and_then(|it| it.status?.pod_spec).expect("a block");
     assert!(block.contains("{name: a-dtkv}") && block.contains("audience: orders.shop.dtkv,"), "{block}");
+    assert!(block.starts_with("serviceAccountName: \"app\"\n"), "{block}");
     assert_at_rest(&server).await;
     let foreign = json!({"metadata": {"name": "a-dtkv", "namespace": "mail"}, "data": {CA: "theirs"}});
     server.put(&serde_json::from_value::<ConfigMap>(foreign).expect("valid"));
