@@ -75,12 +75,7 @@ pub async fn ensure(api: &Namespaced, object: &DtKvKeyspace, data: &Data) -> Res
         let made = api.create_from::<ConfigMap>(&map).await?;
         return made.map(drop).ok_or_else(|| Failure::Outdated(format!("ConfigMap {name} already exists")));
     };
-    let is_ours = match controller(&live) {
-        Some(uid) => object.metadata.uid.as_deref() == Some(uid),
-        // Tools that restore objects remove their owners.
-        None => live.labels().get(names::LABEL_KEYSPACE) == Some(&own),
-    };
-    if !is_ours {
+    if !belongs_to(&live, object) {
         return Err(Failure::Foreign(format!(
             "ConfigMap {name} does not belong to this object; delete or rename the ConfigMap"
         )));
@@ -90,6 +85,14 @@ pub async fn ensure(api: &Namespaced, object: &DtKvKeyspace, data: &Data) -> Res
         api.merge::<ConfigMap>(&name, &change).await?;
     }
     Ok(())
+}
+
+pub fn belongs_to(live: &ConfigMap, object: &DtKvKeyspace) -> bool {
+    match controller(live) {
+        Some(uid) => object.metadata.uid.as_deref() == Some(uid),
+        // Tools that restore objects remove their owners.
+        None => live.labels().get(names::LABEL_KEYSPACE) == Some(&object.name_any()),
+    }
 }
 
 pub fn explain(object: &DtKvKeyspace, failure: &Failure) -> Finding {

@@ -13,6 +13,7 @@ use dtkv_operator_decide::keyspace::Catalog;
 use dtkv_operator_decide::observed::{Cluster, Seconds};
 use futures::{StreamExt, stream};
 use jiff::Timestamp;
+use k8s_openapi::api::core::v1::ConfigMap;
 use kube::{Resource, ResourceExt};
 use std::collections::{BTreeMap, BTreeSet};
 use xxhash_rust::xxh3::xxh3_64;
@@ -31,7 +32,7 @@ const WAITING: &str = "waiting for the cluster";
 pub struct Reported {
     usage_at: Seconds,
     checked_at: Seconds,
-    /// Hashes of the ConfigMaps that were verified since `checked_at`.
+    /// Hashes of the ConfigMaps that were verified, or found missing, since `checked_at`.
     config_maps: BTreeSet<u64>,
 }
 
@@ -105,7 +106,7 @@ impl Report<'_> {
         let mut outdated = None;
         // New pods wait for the ConfigMap, so create it only when ready. Once it exists, always update it: running pods
         // need new CAs.
-        if ready.is_ok() || wanted.config_map.is_some() {
+        if ready.is_ok() || wanted.config_map.is_some() || self.finds_config_map(&api, object).await {
             match self.publish(&api, object).await {
                 Ok(()) => {
                     wanted.config_map = Some(names::keyspace_config(&object.name_any()));
@@ -232,6 +233,20 @@ impl Report<'_> {
             Some(why) if !were_loaded => Err(("RulesNotLoaded", why.clone())),
             _ => Ok(()),
         }
+    }
+
+    /// Whether a keyspace has a ConfigMap that its status does not name. Tools that restore objects drop their status.
+    async fn finds_config_map(&self, api: &Namespaced, object: &DtKvKeyspace) -> bool {
+        let hash = xxh3_64(json(&object.uid()).to_string().as_bytes());
+        if self.remember(|reported| reported.config_maps.contains(&hash)) {
+            return false;
+        }
+        let live = api.get::<ConfigMap>(&names::keyspace_config(&object.name_any())).await;
+        let exists = live.ok().flatten().is_some_and(|live| config_map::belongs_to(&live, object));
+        if !exists {
+            self.remember(|reported| reported.config_maps.insert(hash));
+        }
+        exists
     }
 
     async fn publish(&self, api: &Namespaced, object: &DtKvKeyspace) -> Result<(), Finding> {

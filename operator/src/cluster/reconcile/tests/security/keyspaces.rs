@@ -156,6 +156,18 @@ async fn the_config_map_follows_the_ca_and_a_foreign_one_stays() {
 }
 
 #[tokio::test]
+async fn a_keyspace_that_has_lost_its_status_and_is_not_ready_gets_a_new_ca() {
+    let (server, context) = shared().await;
+    let old = file(&server, "bank/a-dtkv", CA);
+    let object: DtKvKeyspace = server.get("bank/a").expect("the object");
+    server.put(&DtKvKeyspace { status: None, ..object });
+    annotate::<DtKvCluster>(&server, "orders", names::ANNOTATION_ROTATE_CA);
+    while_nodes_load(&server, &context, 2).await;
+    let new = file(&server, "bank/a-dtkv", CA);
+    assert!(new != old && new == file(&server, "orders-trust", CA));
+}
+
+#[tokio::test]
 async fn objects_without_a_cluster_or_an_allowance_say_so() {
     let (server, _) = shared().await;
     let reported = async |team: &str, managed: &str| {
